@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use backon::BackoffBuilder;
 use instant_acme::{
-    Account, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error, ExternalAccountKey,
-    Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
+    Account, AccountCredentials, AuthorizationStatus, CertificateIdentifier, ChallengeStatus, ChallengeType, Error,
+    ExternalAccountKey, Identifier, NewAccount, NewOrder, Order, OrderStatus, Problem,
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_RSA_SHA256, RsaKeySize};
 use serde_json::json;
@@ -14,11 +14,13 @@ use tidegate_core::clock::unix_s;
 use tidegate_core::listen::tls::certified_key;
 use tidegate_core::supervisor::retry_pauses;
 use tidegate_plugins::security::issuance::AcmeInstance;
-use tidegate_plugins::security::issuance::records::{NameRecord, OrderClaim, PendingOrder, RenewalAdvice, account_key};
+use tidegate_plugins::security::issuance::records::{
+    NameRecord, OrderClaim, PendingOrder, RenewalAdvice, account_key, account_keys,
+};
 use tidegate_plugins::security::issuance::schedule::LEASE_S;
 use tidegate_snapshot::acme::ManagedCertificate;
 
-use crate::node::acme::authority::{AcmeDirectory, AuthorityClient};
+use crate::node::acme::authority::{AcmeDirectory, AuthorityAway, AuthorityClient, described};
 use crate::node::acme::store::{AcmeStore, NewCertificate, NotStored, PemPair};
 
 /// Time limit for an order, which ends before its claim.
@@ -26,6 +28,11 @@ const ORDER_TIMEOUT: Duration = Duration::from_secs(LEASE_S.unsigned_abs() - 30)
 /// The first and the longest pause between two looks at an order.
 const POLL_MIN: Duration = Duration::from_millis(250);
 const POLL_MAX: Duration = Duration::from_secs(4);
+/// The longest `Retry-After` in seconds for which a job waits itself, and how often it does so after refusals.
+const WAIT_MAX_S: i64 = 60;
+const WAITS_MAX: usize = 3;
+/// Number of failures in a row after which an order that the authority does not deliver is given up.
+const FAILURES_MAX: u32 = 4;
 /// Pause after a failed question for renewal information, in seconds.
 const ADVICE_RETRY_S: i64 = 3_600;
 
@@ -45,6 +52,8 @@ pub(super) struct NameJob {
 enum OrderError {
     /// The order cannot succeed.
     Refused(String),
+    /// The authority has issued a certificate that cannot be used.
+    Unusable(String),
     /// The next attempt continues the order.
     Interrupted(String),
     /// Another node has the claim.
@@ -67,10 +76,9 @@ impl NameJob {
         tracing::info!(name, "acme: ordering a certificate");
         let timed_out =
             |_| Err(OrderError::Interrupted("the authority has not completed the order in time".to_owned()));
-        let (reason, is_final) = match tokio::time::timeout(ORDER_TIMEOUT, self.obtain())
-            .await
-            .unwrap_or_else(timed_out)
-        {
+        let obtained = tokio::time::timeout(ORDER_TIMEOUT, self.obtain_patiently()).await.unwrap_or_else(timed_out);
+        let is_issued = matches!(obtained, Err(OrderError::Unusable(_)));
+        let (reason, is_final) = match obtained {
             Ok(certificate) => {
                 let is_first =
                     |record: &NameRecord| record.attempts == self.record.attempts || record.failure.is_some();
@@ -81,13 +89,18 @@ impl NameJob {
             }
             Err(OrderError::Yielded) => return Ok(()),
             Err(OrderError::NotStored(error)) => return Err(error),
-            Err(OrderError::Refused(reason)) => (reason, true),
+            Err(OrderError::Refused(reason) | OrderError::Unusable(reason)) => (reason, true),
             Err(OrderError::Interrupted(reason)) => (reason, false),
         };
         tracing::warn!(name, reason, "acme: the order failed: GET /acme/names shows the next attempt");
+        let pause = self.client.pause();
+        let retry_at_s = now() + pause.refusal_s.max(if is_final { 0 } else { pause.poll_s });
         let failed = |mut record: NameRecord| {
             record.order.take_if(|_| is_final);
-            self.is_mine(&record).then(|| record.failed(&reason, now() + self.client.pause_s(), now()))
+            if is_issued {
+                record.count_issue(now());
+            }
+            self.is_mine(&record).then(|| record.failed(&reason, retry_at_s, now()))
         };
         self.update(None, failed).await.map(drop)
     }
@@ -97,14 +110,21 @@ impl NameJob {
         let Some(certificate) = &self.certificate else { return Ok(()) };
         let advice =
             |window, pause_s| RenewalAdvice::new(&self.name, certificate.not_before_s, window, pause_s, unix_s());
-        let advice = match self.client.renewal_window(&self.instance.config.api_uri, certificate).await {
+        let window = match self.client.directory(&self.instance.config.api_uri).await {
+            Ok(directory) => self.client.renewal_window(&directory, certificate).await,
+            Err(reason) if self.client.pause().refusal_s > 0 => {
+                self.share_pause(&reason).await.map(|()| Err(reason))?
+            }
+            Err(reason) => Err(reason),
+        };
+        let advice = match window {
             Ok((window, pause_s)) => advice(window, pause_s),
             Err(reason) => {
                 tracing::info!(name = self.name, reason, "acme: the authority gave no renewal information");
                 let previous =
                     self.record.advice.as_ref().filter(|advice| advice.not_before == certificate.not_before_s);
                 let renew_at = previous.and_then(|previous| previous.renew_at);
-                RenewalAdvice { renew_at, ..advice(None, ADVICE_RETRY_S.max(self.client.pause_s())) }
+                RenewalAdvice { renew_at, ..advice(None, ADVICE_RETRY_S.max(self.client.pause().refusal_s)) }
             }
         };
         let advised = |record| (record == self.record).then(|| NameRecord { advice: Some(advice.clone()), ..record });
@@ -128,43 +148,95 @@ impl NameJob {
         record.attempts == self.record.attempts && (record.claim.is_none() || record.is_claimed_by(&self.node))
     }
 
+    /// Continues the order after the short pauses that a busy authority demands.
+    async fn obtain_patiently(&self) -> Result<NewCertificate<'_>, OrderError> {
+        let mut waits = 0;
+        loop {
+            let result = self.obtain().await;
+            if let Err(OrderError::Interrupted(reason) | OrderError::Refused(reason)) = &result {
+                self.share_pause(reason).await?;
+            }
+            let pause_s = self.client.pause().refusal_s;
+            match result {
+                Err(OrderError::Interrupted(reason)) if waits < WAITS_MAX && (1..=WAIT_MAX_S).contains(&pause_s) => {
+                    tracing::info!(name = self.name, reason, pause_s, "acme: waiting for the authority");
+                }
+                result => return result,
+            }
+            tokio::time::sleep(Duration::from_secs(pause_s.unsigned_abs())).await;
+            self.client.end_pause();
+            waits += 1;
+        }
+    }
+
+    /// Stores a failure for all names, if it does not depend on this one.
+    async fn share_pause(&self, reason: &str) -> Result<(), NotStored> {
+        let (pause, now_s) = (self.client.pause(), unix_s());
+        let is_relevant = pause.is_for_all && (pause.refusal_s > 0 || self.stored_account().is_none());
+        // The clock has whole seconds, so one more keeps the other names from being early.
+        let retry_at_s = now_s + pause.refusal_s + i64::from(pause.refusal_s > 0);
+        match NameRecord::default().failed(reason, retry_at_s, now_s).failure.filter(|_| is_relevant) {
+            Some(failure) => self.store.put_pause(&self.instance.config, &failure).await,
+            None => Ok(()),
+        }
+    }
+
     async fn obtain(&self) -> Result<NewCertificate<'_>, OrderError> {
-        let directory = self.client.directory(&self.instance.config.api_uri).await.map_err(OrderError::Interrupted)?;
-        let mut account = self.account(&directory).await?;
+        let config = &self.instance.config;
+        let directory = self.client.directory(&config.api_uri).await.map_err(OrderError::Interrupted)?;
+        let mut account = match self.stored_account() {
+            Some(stored) => Account::builder_with_http(Box::new(self.client.clone())).from_credentials(stored).await?,
+            None => self.create_account(&directory).await?,
+        };
         let (mut order, key) = match self.resumed(&account).await? {
             Some(resumed) => resumed,
             None => self.begin(&mut account, &directory).await?,
         };
-        if order.state().status == OrderStatus::Pending {
-            self.answer_challenges(&mut order).await?;
-        }
-        let mut pauses = retry_pauses(POLL_MIN, POLL_MAX).build();
-        let cert = loop {
-            let status = order.state().status;
-            match status {
-                OrderStatus::Pending | OrderStatus::Processing => {}
-                OrderStatus::Ready => order.finalize_csr(&signing_request(&self.name, &key)?).await?,
-                OrderStatus::Valid => break order.certificate().await?.unwrap_or_default(),
-                OrderStatus::Invalid => return Err(OrderError::Refused(why_invalid(&mut order).await)),
-            }
-            tokio::time::sleep(pauses.next().unwrap_or(POLL_MAX)).await;
-            order.refresh().await?;
-        };
-        let unusable = |reason: String| OrderError::Refused(format!("the certificate cannot be used: {reason}"));
+        let cert = self.complete(&mut order, &key).await?;
+        let unusable = |reason: String| OrderError::Unusable(format!("the certificate cannot be used: {reason}"));
         certified_key(cert.as_bytes(), key.as_bytes()).map_err(unusable)?;
         let read = ManagedCertificate::read(&cert).ok_or_else(|| unusable("it cannot be read".to_owned()))?;
         Ok(NewCertificate { name: &self.name, pair: PemPair { cert, key }, not_after_s: read.not_after_s })
     }
 
-    /// Returns the cluster's account, and creates it if there is none.
-    async fn account(&self, directory: &AcmeDirectory) -> Result<Account, OrderError> {
-        let stored = self.store.value(&account_key(&self.instance.config));
-        match stored.and_then(|text| serde_json::from_str(&text).ok()) {
-            Some(credentials) => {
-                Ok(Account::builder_with_http(Box::new(self.client.clone())).from_credentials(credentials).await?)
-            }
-            None => self.create_account(directory).await,
+    /// Leads an order from any status to its certificate.
+    async fn complete(&self, order: &mut Order, key: &str) -> Result<String, OrderError> {
+        if order.state().status == OrderStatus::Pending {
+            self.answer_challenges(order).await?;
         }
+        let mut pauses = retry_pauses(POLL_MIN, POLL_MAX).build();
+        loop {
+            if order.state().status == OrderStatus::Ready {
+                order.finalize_csr(&signing_request(&self.name, key)?).await?;
+            }
+            match order.state().status {
+                OrderStatus::Pending | OrderStatus::Ready | OrderStatus::Processing => {}
+                OrderStatus::Valid => break,
+                OrderStatus::Invalid => return Err(OrderError::Refused(why_invalid(order).await)),
+            }
+            let demanded_s = self.client.pause().poll_s;
+            if demanded_s > WAIT_MAX_S {
+                return Err(OrderError::Interrupted(format!("the authority needs {demanded_s} s for the order")));
+            }
+            let demanded = Duration::from_secs(demanded_s.unsigned_abs());
+            tokio::time::sleep(pauses.next().unwrap_or(POLL_MAX).max(demanded)).await;
+            order.refresh().await?;
+        }
+        // The certificate exists, so even a refusal does not end the order at once.
+        order.certificate().await.map(Option::unwrap_or_default).map_err(|error| match self.gives_up() {
+            true => OrderError::Unusable(reason_of(&error)),
+            false => OrderError::Interrupted(reason_of(&error)),
+        })
+    }
+
+    /// Whether another failure ends an order that might still succeed.
+    fn gives_up(&self) -> bool {
+        let has_failed_often = self.record.failure.as_ref().is_some_and(|failure| failure.count >= FAILURES_MAX);
+        has_failed_often && self.record.order.is_some() && self.client.pause().refusal_s == 0
+    }
+
+    fn stored_account(&self) -> Option<AccountCredentials> {
+        account_keys(&self.instance.config).find_map(|key| serde_json::from_str(&self.store.value(&key)?).ok())
     }
 
     async fn create_account(&self, directory: &AcmeDirectory) -> Result<Account, OrderError> {
@@ -173,33 +245,47 @@ impl NameJob {
         let new = NewAccount { contact: &[&contact], terms_of_service_agreed: true, only_return_existing: false };
         let binding = config.external_account.as_ref().map(|(id, key)| ExternalAccountKey::new(id.clone(), key));
         let builder = Account::builder_with_http(Box::new(self.client.clone()));
-        let (account, credentials) = builder.create(&new, directory.url.clone(), binding.as_ref()).await?;
+        let created = builder.create(&new, directory.url.clone(), binding.as_ref()).await;
+        let (account, credentials) = created.inspect_err(|_| self.client.pause_all_names())?;
         self.store.put(&account_key(config), &json!(credentials).to_string()).await?;
         Ok(account)
     }
 
     /// Returns the order that an earlier attempt has begun, with its key, if it can still succeed.
     async fn resumed(&self, account: &Account) -> Result<Option<(Order, String)>, OrderError> {
-        let Some(pending) = &self.record.order else { return Ok(None) };
-        match account.order(pending.url.clone()).await {
-            Ok(mut order) => Ok((order.state().status != OrderStatus::Invalid).then(|| (order, pending.key.clone()))),
-            Err(Error::Api(_)) if self.client.pause_s() == 0 => Ok(None),
-            Err(error) => Err(OrderError::Interrupted(error.to_string())),
+        let Some(pending) = self.store.record(&self.name, &self.instance.config).order else { return Ok(None) };
+        match account.order(pending.url).await {
+            Ok(mut order) => Ok((order.state().status != OrderStatus::Invalid).then_some((order, pending.key))),
+            Err(error @ Error::Api(_)) if !self.is_temporary(&error) => Ok(None),
+            Err(_) if self.gives_up() => Ok(None),
+            Err(error) => Err(OrderError::Interrupted(reason_of(&error))),
         }
+    }
+
+    fn is_temporary(&self, error: &Error) -> bool {
+        is_temporary(error) || self.client.pause().refusal_s > 0
     }
 
     /// Creates an order, and stores it with a new key, so that any node can complete it.
     async fn begin(&self, account: &mut Account, directory: &AcmeDirectory) -> Result<(Order, String), OrderError> {
+        if let Some(profile) = self.instance.config.profile() {
+            directory.check_profile(profile).map_err(OrderError::Refused)?;
+        }
         let rsa_bits = self.instance.config.rsa_bits;
         let generated = tokio::task::spawn_blocking(move || new_key(rsa_bits)).await;
         let key = generated.map_err(|error| OrderError::Interrupted(error.to_string()))??;
         let order = match self.new_order(account, directory).await {
             Err(Error::Api(problem)) if has_type(&problem, "accountDoesNotExist") => {
                 *account = self.create_account(directory).await?;
-                self.new_order(account, directory).await?
+                self.new_order(account, directory).await
             }
-            result => result?,
+            result => result,
         };
+        let order = order.inspect_err(|error| {
+            if is_limit_of_account(&reason_of(error), &self.name) {
+                self.client.pause_all_names();
+            }
+        })?;
         let pending = PendingOrder { url: order.url().to_owned(), key: key.clone() };
         let with_order =
             |record| self.is_mine(&record).then(|| NameRecord { order: Some(pending.clone()), ..self.claimed(record) });
@@ -210,16 +296,21 @@ impl NameJob {
     /// that for a certificate that was replaced before, or is that of another account.
     async fn new_order(&self, account: &Account, directory: &AcmeDirectory) -> Result<Order, Error> {
         let identifiers = [Identifier::Dns(self.name.clone())];
+        let new = || self.instance.config.profile().into_iter().fold(NewOrder::new(&identifiers), NewOrder::profile);
+        // An outage is no reason to give the exemption up, unless it repeats.
+        let is_refused = |error: &Error| {
+            !self.is_temporary(error) || (self.record.failure.is_some() && self.client.pause().refusal_s == 0)
+        };
         let replaced = self.certificate.as_ref().filter(|_| directory.renewal_info.is_some());
         if let Some(id) = replaced.and_then(|replaced| CertificateIdentifier::try_from(&replaced.der).ok()) {
-            match account.new_order(&NewOrder::new(&identifiers).replaces(id)).await {
-                Err(error) if self.client.pause_s() == 0 => {
+            match account.new_order(&new().replaces(id)).await {
+                Err(error) if is_refused(&error) => {
                     tracing::debug!(name = self.name, %error, "acme: the order cannot replace the certificate");
                 }
                 result => return result,
             }
         }
-        account.new_order(&NewOrder::new(&identifiers)).await
+        account.new_order(&new()).await
     }
 
     async fn answer_challenges(&self, order: &mut Order) -> Result<(), OrderError> {
@@ -244,11 +335,8 @@ impl NameJob {
 impl From<Error> for OrderError {
     fn from(error: Error) -> Self {
         match error {
-            Error::Api(problem) if has_type(&problem, "badNonce") || has_type(&problem, "serverInternal") => {
-                Self::Interrupted(described(&problem))
-            }
-            Error::Api(problem) => Self::Refused(described(&problem)),
-            other => Self::Interrupted(other.to_string()),
+            Error::Api(_) if !is_temporary(&error) => Self::Refused(reason_of(&error)),
+            _ => Self::Interrupted(reason_of(&error)),
         }
     }
 }
@@ -276,9 +364,25 @@ async fn why_invalid(order: &mut Order) -> String {
     problem.as_ref().map_or_else(|| "the authority has declared the order invalid".to_owned(), described)
 }
 
-fn described(problem: &Problem) -> String {
-    let text = problem.to_string();
-    format!("the authority reports{}", text.strip_prefix("API error").unwrap_or(&text))
+fn reason_of(error: &Error) -> String {
+    if let Error::Api(problem) = error { described(problem) } else { error.to_string() }
+}
+
+/// Whether the same request may succeed later.
+fn is_temporary(error: &Error) -> bool {
+    match error {
+        Error::Api(problem) => {
+            ["badNonce", "serverInternal", "rateLimited", "orderNotReady"].iter().any(|name| has_type(problem, name))
+        }
+        Error::Other(other) => other.is::<AuthorityAway>(),
+        _ => false,
+    }
+}
+
+/// Whether the refusal of an order is about the account and not about `name`. ACME has one type of error for all limits,
+/// so only the text tells, as in Let's Encrypt's "too many new orders from this account".
+fn is_limit_of_account(reason: &str, name: &str) -> bool {
+    reason.contains("account") && !reason.contains(name)
 }
 
 fn has_type(problem: &Problem, name: &str) -> bool {

@@ -66,7 +66,7 @@ async fn request_order(task: &AcmeTask, name: &str) -> Result<(), OrderRefusal> 
         return Err(OrderRefusal::NotAllowed(reason.to_owned()));
     }
     let before = WantedName { name: name.to_owned(), validity: None, record: task.store.record(name, config) };
-    let wait_s = before.request_at_s(config) - unix_s();
+    let wait_s = before.request_at_s(config).max(survey.paused_until_s) - unix_s();
     if wait_s > 0 {
         return Err(OrderRefusal::Failed(format!(
             "please try again in {wait_s} seconds for host {name} because of previous failure; this is configurable \

@@ -15,7 +15,9 @@ use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{Intent, prepare};
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_plugins::security::issuance::config::AcmeConfig;
-use tidegate_plugins::security::issuance::records::{AcmeEntry, NameRecord, challenge_key, name_key};
+use tidegate_plugins::security::issuance::records::{
+    AcmeEntry, NameRecord, OrderFailure, challenge_key, name_key, pause_key,
+};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::{Ledger, WriteError};
 use uuid::Uuid;
@@ -99,6 +101,15 @@ impl AcmeStore {
     /// Stores a value that does not expire.
     pub(super) async fn put(&self, key: &str, value: &str) -> Result<(), NotStored> {
         self.write(key, None, None, &|_| Some(value.to_owned())).await.map(drop)
+    }
+
+    /// Stores a failure that holds all names, unless the authority has demanded a longer pause before.
+    pub(super) async fn put_pause(&self, config: &AcmeConfig, failure: &OrderFailure) -> Result<(), NotStored> {
+        let longer = |stored: Option<&str>| {
+            let stored = stored.and_then(|text| serde_json::from_str::<OrderFailure>(text).ok());
+            stored.is_none_or(|stored| stored.retry_at <= failure.retry_at).then(|| json!(failure).to_string())
+        };
+        self.write(&pause_key(config), Some(RECORD_TTL_S), None, &longer).await.map(drop)
     }
 
     /// Stores the answer to a challenge, and waits until all nodes give it.

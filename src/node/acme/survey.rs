@@ -11,7 +11,9 @@ use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::listen::tls::certified_key;
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::config::AcmeConfig;
-use tidegate_plugins::security::issuance::records::{NameRecord, account_key, name_key, recorded_name};
+use tidegate_plugins::security::issuance::records::{
+    NameRecord, OrderFailure, account_keys, name_key, pause_key, recorded_name,
+};
 use tidegate_plugins::security::issuance::schedule::WantedName;
 use tidegate_snapshot::acme::{ManagedCertificate, NameReport, NameState};
 use uuid::Uuid;
@@ -36,6 +38,8 @@ pub(super) struct Survey {
     /// In alphabetical order.
     pub wanted: Vec<WantedName>,
     pub has_account: bool,
+    /// Until when no name may call the authority.
+    pub paused_until_s: i64,
     pub certificates: BTreeMap<String, ManagedCertificate>,
     /// The certificates on the shelf that the proxy serves, each with its stored text.
     shelved: HashMap<String, (String, Arc<CertifiedKey>)>,
@@ -80,8 +84,11 @@ impl Survey {
         if let Some(instance) = survey.input.instance.clone() {
             let config = &instance.config;
             let routes = if config.has_patterns() { all(Kind::ROUTES) } else { Vec::new() };
-            survey.has_account = values.contains_key(&account_key(config));
-            survey.list_names(config, &configured_names(config, &routes), &values, now_s);
+            survey.has_account = account_keys(config).any(|key| values.contains_key(&key));
+            let pause = values.get(&pause_key(config)).and_then(|text| serde_json::from_str::<OrderFailure>(text).ok());
+            survey.paused_until_s = pause.as_ref().map_or(0, |it| it.holds_all_until_s(config, survey.has_account));
+            let pause = pause.filter(|_| survey.paused_until_s > now_s).map(|pause| pause.reason);
+            survey.list_names(config, &configured_names(config, &routes), &values, pause.as_deref(), now_s);
         }
         survey
     }
@@ -131,11 +138,13 @@ impl Survey {
     }
 
     /// A name that is allowed but not configured is ordered on request, and renewed until its certificate has expired.
+    /// `pause` is the reason why all names wait.
     fn list_names(
         &mut self,
         config: &AcmeConfig,
         configured: &BTreeSet<String>,
         values: &BTreeMap<String, String>,
+        pause: Option<&str>,
         now_s: i64,
     ) {
         let recorded = values.keys().filter_map(|key| recorded_name(key));
@@ -165,13 +174,16 @@ impl Survey {
             let NameRecord { claim, issuer, failure, .. } = &wanted.record;
             let failure = failure.as_ref().filter(|_| matches!(state, NameState::Failing | NameState::Ordering));
             let obstacle = config.obstacle.filter(|_| is_wanted);
+            let order_at_s = wanted.order_at_s(config);
+            let pause = pause.filter(|_| is_wanted && order_at_s < self.paused_until_s);
             report.push(NameReport {
                 name: name.to_owned(),
                 state,
                 certificate,
-                next_attempt_s: (is_wanted && obstacle.is_none()).then(|| wanted.order_at_s(config).max(now_s)),
+                next_attempt_s: (is_wanted && obstacle.is_none())
+                    .then(|| order_at_s.max(self.paused_until_s).max(now_s)),
                 failures: failure.map_or(0, |failure| failure.count),
-                last_error: obstacle.or(failure.map(|failure| failure.reason.as_str())).map(str::to_owned),
+                last_error: obstacle.or(failure.map(|failure| failure.reason.as_str())).or(pause).map(str::to_owned),
                 node: claim.as_ref().map(|claim| &claim.node).or(issuer.as_ref().map(|issuer| &issuer.node)).cloned(),
             });
             self.wanted.extend(is_wanted.then_some(wanted));

@@ -64,7 +64,9 @@ impl AcmeTask {
         let mut jobs = FuturesUnordered::new();
         loop {
             let (survey, mut wake_at_s) = (self.survey().await, None);
-            if let Some(instance) = &survey.input.instance {
+            if survey.paused_until_s > unix_s() {
+                wake_at_s = Some(survey.paused_until_s);
+            } else if let Some(instance) = &survey.input.instance {
                 let peers = peers(self.store.cluster.view());
                 let plan = scheduler.plan(&instance.config, &survey.wanted, survey.has_account, &peers, unix_s());
                 for (position, kind) in plan.jobs {

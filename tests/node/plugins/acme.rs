@@ -4,6 +4,7 @@
 use std::fs::{self, File};
 use std::io::{BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -14,6 +15,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tidegate_plugins::security::issuance::config::AcmeConfig;
 use tidegate_plugins::security::issuance::records::{NameRecord, account_key, challenge_token, name_key};
+use tidegate_snapshot::acme::ManagedCertificate;
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::fleet::{Fleet, PortForwarder, node_name};
@@ -28,6 +30,7 @@ const NAME: &str = "shop.test";
 struct Pebble {
     folder: TempDir,
     address: SocketAddr,
+    management: SocketAddr,
     processes: Vec<Child>,
     port_80: Arc<ValidationPort>,
     _forwarder: Backend,
@@ -61,7 +64,26 @@ impl ValidationPort {
 impl Pebble {
     /// Starts an authority whose certificates are valid for `life_s`. Returns `None` if the test is skipped.
     fn started(life_s: u64) -> Option<Self> {
-        let (program, dns_program) = (skip::program("pebble")?, skip::program("pebble-challtestsrv")?);
+        Self::start(skip::program("pebble")?, life_s)
+    }
+
+    /// Builds and starts a release with renewal information, and with the profile `shortlived`.
+    fn recent() -> Option<Self> {
+        let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
+        let (program, toolchain) = (temporary.join("pebble"), temporary.join("go-toolchain/bin/go"));
+        let mut build = Command::new(if toolchain.exists() { toolchain } else { skip::program("go")? });
+        build.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/counterparts/go/pebble"));
+        build.args(["build", "-buildvcs=false", "-o"]).arg(&program).arg("github.com/letsencrypt/pebble/v2/cmd/pebble");
+        let built = build.output().unwrap();
+        if !built.status.success() {
+            skip::without_tool(&format!("Go cannot build Pebble: {}", String::from_utf8_lossy(&built.stderr)));
+            return None;
+        }
+        Self::start(program, DAYS_90_S)
+    }
+
+    fn start(program: PathBuf, life_s: u64) -> Option<Self> {
+        let dns_program = skip::program("pebble-challtestsrv")?;
         curl::command()?;
         let (folder, port_80) = (tempfile::tempdir().unwrap(), Arc::<ValidationPort>::default());
         let port = port_80.clone();
@@ -76,7 +98,8 @@ impl Pebble {
         let config = json!({"pebble": {
             "listenAddress": address.to_string(), "managementListenAddress": management.to_string(),
             "certificate": "own.pem", "privateKey": "own.key", "certificateValidityPeriod": life_s,
-            "httpPort": forwarder.address.port(), "tlsPort": unused.port(),
+            "httpPort": forwarder.address.port(), "tlsPort": unused.port(), "retryAfter": {"authz": 1, "order": 1},
+            "profiles": {"default": {"validityPeriod": life_s}, "shortlived": {"validityPeriod": SHORT_LIFE_S}},
         }});
         let files = [
             ("api.pem", authority.pem()),
@@ -101,7 +124,8 @@ impl Pebble {
             spawn(dns_program, "dns.log", &only_dns),
             spawn(program, "log", &format!("-config=config -dnsserver={dns}")),
         ];
-        let (pebble, start) = (Self { folder, address, processes, port_80, _forwarder: forwarder }, Instant::now());
+        let (pebble, start) =
+            (Self { folder, address, management, processes, port_80, _forwarder: forwarder }, Instant::now());
         while [address, management, dns_management].iter().any(|address| TcpStream::connect(address).is_err()) {
             assert!(start.elapsed() < START_LIMIT, "Pebble does not start: {}", pebble.log());
             std::thread::sleep(std::time::Duration::from_millis(20));
@@ -209,6 +233,7 @@ fn five_nodes_make_one_order(pebble: &Pebble, settings: &[(String, String)], con
 }
 
 const DAYS_90_S: u64 = 90 * 86_400;
+const SHORT_LIFE_S: u64 = 160 * 3_600;
 
 #[test]
 #[ignore = "waits until the nodes have lost the killed one"]
@@ -335,6 +360,35 @@ fn accounts_orders_and_certificates_of_the_first_format_are_read() {
     assert!(shown["data"]["issuer_cn"].as_str().unwrap().starts_with("Pebble"), "{shown}");
     let (key, token) = sample.keys().find_map(|key| Some((key, challenge_token(key)?))).unwrap();
     assert_eq!(node.get(node.proxy, &format!("/.well-known/acme-challenge/{token}")).unwrap().text(), value(key));
+}
+
+#[test]
+#[ignore = "builds Pebble"]
+fn orders_have_the_profile_and_advice_renews_beyond_the_weekly_limit() {
+    let Some(pebble) = Pebble::recent() else { return };
+    let (mut node, mut plugin) = (Node::started([pebble.trust()]), pebble.plugin());
+    pebble.port_80.lead_to([node.proxy]);
+    (plugin["config"]["profile"], plugin["config"]["fail_backoff_minutes"]) = (json!("short"), json!(0));
+    store_plugin(&node, &plugin);
+    let unknown = "the authority does not offer the profile \"short\": set profile to one of default, shortlived";
+    node.wait_for("the profile is not refused", START_LIMIT, |node| state(node, NAME)["last_error"] == unknown);
+    plugin["config"]["profile"] = json!("shortlived");
+    store_plugin(&node, &plugin);
+    while pebble.totals().1 < 4 {
+        order(&node, NAME);
+    }
+    let stored = |node: &Node| node.admin_ok("GET", "/certificates", &Value::Null)["data"][0]["cert"].take();
+    let fourth = stored(&node);
+    let read = ManagedCertificate::read(fourth.as_str().unwrap()).unwrap();
+    assert!((read.not_after_s - read.not_before_s).unsigned_abs().abs_diff(SHORT_LIFE_S) <= 1);
+
+    let window = json!({"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}});
+    let advice = json!({"Certificate": fourth, "ARIResponse": window.to_string()}).to_string();
+    assert_eq!(curl::fetch(&format!("https://{}/set-renewal-info/", pebble.management), &["-d", &advice]).status, 200);
+    node.admin_ok("PATCH", "/acme", &Value::Null);
+    node.wait_for("there is no renewal", START_LIMIT, |node| stored(node) != fourth);
+    assert_eq!(pebble.totals(), (1, 5));
+    assert!(pebble.log().contains("is a replacement of"), "{}", pebble.log());
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Plugins in running nodes.
 
 mod acme;
+mod acme_pauses;
 mod checked_requests;
 mod identity;
 pub mod log_receivers;

@@ -44,6 +44,7 @@ pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
         Field::record("storage_config", &STORAGE_CONFIG).required(),
         Field::string("preferred_chain"),
         flag("enable_ipv4_common_name", true),
+        Field::string("profile").tidegate_only(),
     ]),
     rules: &[
         DocumentRule::Conditional {

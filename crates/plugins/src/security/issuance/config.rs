@@ -30,6 +30,7 @@ pub struct AcmeConfig {
     /// In lower case.
     domains: Vec<String>,
     allows_any_domain: bool,
+    profile: Option<String>,
 }
 
 /// The config as it is stored. A field that is not required can be null.
@@ -46,6 +47,7 @@ struct Config {
     fail_backoff_minutes: Option<f64>,
     domains: Option<Vec<String>>,
     allow_any_domain: Option<bool>,
+    profile: Option<String>,
 }
 
 /// Warns about configs of `acme` that order less than their author expects.
@@ -85,7 +87,13 @@ impl AcmeConfig {
             obstacle,
             domains: config.domains.iter().flatten().map(|domain| domain.to_ascii_lowercase()).collect(),
             allows_any_domain: config.allow_any_domain == Some(true),
+            profile: config.profile,
         })
+    }
+
+    /// Returns the profile that orders name; `None` for the authority's default.
+    pub fn profile(&self) -> Option<&str> {
+        self.profile.as_deref()
     }
 
     /// Returns the names in `domains` without a wildcard.
@@ -120,6 +128,12 @@ impl ConfigReview for AcmeReview {
         let addresses = has_address.then_some("acme orders no certificates for the IP addresses in domains");
         [obstacle, patterns, addresses].into_iter().flatten().map(str::to_owned).collect()
     }
+}
+
+/// Returns an `api_uri` without the endings that make no other authority: `/` and `/directory`.
+pub fn authority_base(api_uri: &str) -> &str {
+    let trimmed = api_uri.trim_end_matches('/');
+    trimmed.strip_suffix("/directory").unwrap_or(trimmed)
 }
 
 /// Whether a text in lower case is a domain name, without a wildcard or a port, and not an IP address.

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::security::issuance::config::AcmeConfig;
+use crate::security::issuance::config::{AcmeConfig, authority_base};
 
 /// The path at which an authority asks for the token that follows it.
 pub const CHALLENGE_PATH: &str = "/.well-known/acme-challenge/";
@@ -15,6 +15,9 @@ const CHALLENGE_SUFFIX: &str = "#http-01";
 /// Number of certificates that are ordered for a name in a week without a request. Let's Encrypt issues five, so one
 /// is left for the operator.
 pub(super) const ISSUES_MAX: usize = 4;
+/// Number of certificates that are ordered for a name in a day on the authority's advice, which its limits do not count.
+/// This only bounds an authority that advises to replace each new certificate at once.
+pub(super) const ADVISED_ISSUES_MAX: usize = 8;
 /// Maximum length of the reason of a failure in bytes.
 const REASON_LEN_MAX: usize = 1_000;
 
@@ -60,7 +63,7 @@ pub struct PendingOrder {
     pub key: String,
 }
 
-/// The last of the orders that have failed in a row.
+/// The last of the orders that have failed in a row. Under `pause_key`, a failure that any other name would have had, too.
 #[derive(Clone, Debug, Deserialize, PartialEq, Eq, Serialize)]
 pub struct OrderFailure {
     pub count: u32,
@@ -91,7 +94,13 @@ pub struct RenewalAdvice {
 impl NameRecord {
     /// Reads a stored record. The failures and limits of another authority than `api_uri` do not count.
     pub fn read(value: Option<&str>, config: &AcmeConfig) -> Self {
-        let record: Self = value.and_then(|value| serde_json::from_str(value).ok()).unwrap_or_default();
+        let mut record: Self = value.and_then(|value| serde_json::from_str(value).ok()).unwrap_or_default();
+        let issuer = record.issuer.as_mut().map(|issuer| &mut issuer.authority);
+        for authority in issuer.into_iter().chain([&mut record.authority]) {
+            if authority_base(authority) == authority_base(&config.api_uri) {
+                authority.clone_from(&config.api_uri);
+            }
+        }
         if record.authority == config.api_uri {
             return record;
         }
@@ -105,10 +114,15 @@ impl NameRecord {
     /// Returns the record after `node` has received a certificate.
     #[must_use]
     pub fn issued(mut self, node: &str, now_s: i64) -> Self {
-        self.issued_at.push(now_s);
-        self.issued_at.drain(..self.issued_at.len().saturating_sub(ISSUES_MAX));
+        self.count_issue(now_s);
         let issuer = Some(CertificateOrigin { authority: self.authority.clone(), node: node.to_owned() });
         Self { order: None, failure: None, advice: None, issuer, ..self.ended() }
+    }
+
+    /// Counts a certificate that the authority has issued, also one that cannot be used.
+    pub fn count_issue(&mut self, now_s: i64) {
+        self.issued_at.push(now_s);
+        self.issued_at.drain(..self.issued_at.len().saturating_sub(ADVISED_ISSUES_MAX));
     }
 
     /// Returns the record after a failure. `retry_at_s`: the end of the pause that the authority has asked for.
@@ -124,11 +138,35 @@ impl NameRecord {
     }
 }
 
-/// Returns the key of the account. Another authority, address or binding has another account.
+impl OrderFailure {
+    /// Returns until when this failure under `pause_key` holds all names: as long as the authority demands. While there is
+    /// no account, also for `fail_backoff_minutes`, because the next name would repeat the same call.
+    pub fn holds_all_until_s(&self, config: &AcmeConfig, has_account: bool) -> i64 {
+        if has_account { self.retry_at } else { self.retry_at.max(self.at.saturating_add(config.fail_backoff_s)) }
+    }
+}
+
+/// Returns the key of a new account. Another authority, address or binding has another account.
 pub fn account_key(config: &AcmeConfig) -> String {
+    format!("tidegate:account:{}", account_id(&config.api_uri, config))
+}
+
+/// Returns the keys under which the account may be stored, one for each spelling of `api_uri`; `account_key` first.
+pub fn account_keys(config: &AcmeConfig) -> impl Iterator<Item = String> {
+    let spellings = ["/directory", "", "/", "/directory/"].map(|end| [authority_base(&config.api_uri), end].concat());
+    let others = spellings.map(|api_uri| format!("tidegate:account:{}", account_id(&api_uri, config)));
+    std::iter::once(account_key(config)).chain(others)
+}
+
+/// Returns the key of the `OrderFailure` that concerns all names of the account.
+pub fn pause_key(config: &AcmeConfig) -> String {
+    format!("tidegate:pause:{}", account_id(authority_base(&config.api_uri), config))
+}
+
+fn account_id(api_uri: &str, config: &AcmeConfig) -> Uuid {
     let binding = config.external_account.as_ref().map(|(id, _)| id.as_str());
-    let parts = [&config.api_uri, &config.account_email, binding.unwrap_or_default()].join("\n");
-    format!("tidegate:account:{}", Uuid::new_v5(&Uuid::NAMESPACE_URL, parts.as_bytes()))
+    let parts = [api_uri, &config.account_email, binding.unwrap_or_default()].join("\n");
+    Uuid::new_v5(&Uuid::NAMESPACE_URL, parts.as_bytes())
 }
 
 /// Returns the key of a `NameRecord`.

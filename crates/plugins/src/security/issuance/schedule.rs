@@ -9,7 +9,7 @@ use std::collections::HashMap;
 use uuid::Uuid;
 
 use crate::security::issuance::config::AcmeConfig;
-use crate::security::issuance::records::{ISSUES_MAX, NameRecord, RenewalAdvice};
+use crate::security::issuance::records::{ADVISED_ISSUES_MAX, ISSUES_MAX, NameRecord, RenewalAdvice};
 
 const HOUR_S: i64 = 3_600;
 const DAY_S: i64 = 24 * HOUR_S;
@@ -86,10 +86,20 @@ impl WantedName {
         let has_other_issuer = record.issuer.as_ref().is_some_and(|issuer| issuer.authority != config.api_uri);
         let is_unfinished = record.claim.is_some() || record.order.is_some();
         let renewal_s = self.renewal_at_s(config).filter(|_| !has_other_issuer && !is_unfinished);
-        let period_s = self.validity.map_or(ISSUE_PERIOD_S, |(start_s, end_s)| ISSUE_PERIOD_S.min(end_s - start_s));
-        let oldest_s = record.issued_at.iter().rev().nth(ISSUES_MAX - 1);
-        let allowed_s = oldest_s.map(|oldest_s| oldest_s.saturating_add(period_s));
+        let allowed_s = (!is_unfinished).then(|| self.allowed_at_s());
         [renewal_s, allowed_s, self.retry_at_s()].into_iter().flatten().fold(self.request_at_s(config), i64::max)
+    }
+
+    /// Returns the time from which the number of earlier certificates permits another. A renewal that the authority
+    /// advises is exempt from the weekly limit (RFC 9773 §4.2).
+    fn allowed_at_s(&self) -> i64 {
+        let life_s = self.validity.map_or(i64::MAX, |(start_s, end_s)| end_s - start_s);
+        let after = |count: usize, period_s: i64| {
+            let oldest_s = self.record.issued_at.iter().rev().nth(count - 1);
+            oldest_s.map_or(0, |oldest_s| oldest_s.saturating_add(period_s.min(life_s)))
+        };
+        let advised_s = self.advice().and_then(|advice| advice.renew_at).unwrap_or(i64::MAX);
+        after(ISSUES_MAX, ISSUE_PERIOD_S).min(advised_s.max(after(ADVISED_ISSUES_MAX, DAY_S)))
     }
 
     /// Returns the time from which an operator can ask for an order.

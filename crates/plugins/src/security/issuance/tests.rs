@@ -2,7 +2,7 @@ use serde_json::{Value, json};
 use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
 
 use crate::security::issuance::config::{AcmeConfig, AcmeReview};
-use crate::security::issuance::records::{NameRecord, OrderClaim, RenewalAdvice};
+use crate::security::issuance::records::{NameRecord, OrderClaim, RenewalAdvice, account_key, account_keys, pause_key};
 use crate::security::issuance::schedule::{AcmeJob, AcmeScheduler, IssuerPeers, LEASE_S, WantedName};
 use crate::testing::tools::config_with_defaults;
 
@@ -150,6 +150,45 @@ fn a_certificate_that_is_deleted_again_and_again_leaves_one_order_for_the_operat
     assert_eq!(name.order_at_s(&config), NOW_S + 7 * DAY_S);
     name.record.is_requested = true;
     assert!(name.order_at_s(&config) <= NOW_S);
+}
+
+#[test]
+fn the_weekly_limit_holds_neither_an_advised_renewal_nor_a_begun_order() {
+    let (config, mut name) = (config(json!({})), wanted("a.test", Some(90 * DAY_S)));
+    let due = [(); 8].map(|()| {
+        name.record = name.record.clone().issued("a", NOW_S);
+        name.record.advice = Some(RenewalAdvice { not_before: NOW_S, renew_at: Some(NOW_S - 1), ask_at: 0 });
+        name.order_at_s(&config) - NOW_S
+    });
+    assert_eq!(due, [-1, -1, -1, -1, -1, -1, -1, DAY_S]);
+    name.validity = None;
+    assert_eq!(name.order_at_s(&config), NOW_S + 7 * DAY_S);
+    name.record.order = serde_json::from_value(json!({"url": "", "key": ""})).ok();
+    assert_eq!(name.order_at_s(&config), 0);
+}
+
+#[test]
+fn all_spellings_of_an_authority_share_its_account_and_its_certificates() {
+    let of = |end: &str| config(json!({"api_uri": format!("https://127.0.0.1/acme{end}")}));
+    let spellings = ["/directory", "", "/", "/directory/"];
+    for before in spellings.map(of) {
+        let stored = json!(NameRecord::read(None, &before).issued("a", NOW_S)).to_string();
+        for (after, is_same) in spellings.map(|end| (of(end), true)).into_iter().chain([(of("/staging"), false)]) {
+            let name = WantedName { record: NameRecord::read(Some(&stored), &after), ..wanted("a", Some(90 * DAY_S)) };
+            let has_account = account_keys(&after).any(|key| key == account_key(&before));
+            let is_kept = name.order_at_s(&after) > NOW_S && name.record.issued_at == [NOW_S];
+            assert_eq!([has_account, is_kept, pause_key(&before) == pause_key(&after)], [is_same; 3]);
+        }
+    }
+}
+
+#[test]
+fn a_failure_for_all_names_holds_them_as_demanded_and_longer_without_an_account() {
+    let ends = |demanded_s| {
+        let failure = NameRecord::default().failed("busy", demanded_s, 0).failure.unwrap();
+        [true, false].map(|has_account| failure.holds_all_until_s(&config(json!({})), has_account))
+    };
+    assert_eq!([0, 2, 3_600].map(ends), [[0, 300], [2, 300], [3_600, 3_600]]);
 }
 
 #[test]
