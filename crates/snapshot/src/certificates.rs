@@ -1,7 +1,7 @@
 //! Compiles certificates, their server names (SNIs) and certificate authorities.
 //!
-//! Certificates that TLS cannot use are valid entities, as in Kong: those of X.509 version 1, and those with short RSA
-//! keys. They are reported when they are compiled, and handshakes for their names fail.
+//! Certificates that TLS cannot use are valid entities, as in Kong: those with short RSA keys. They are reported when
+//! they are compiled, and handshakes for their names fail.
 
 use std::sync::Arc;
 

@@ -3,9 +3,14 @@
 use std::io::{BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
+use rcgen::{CertificateParams, DnType, DnValue, KeyPair};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
+use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::process::{Node, START_LIMIT};
@@ -44,7 +49,10 @@ ca=basicConstraints=critical,CA:true
 "#;
 /// The extensions of a root and of the authorities below it, the subject and the extensions of the client, and whether
 /// OpenSSL accepts that chain.
-const CHAINS: &[(&[&str], &str, &str, bool)] = &[
+/// Without authorities, the client's certificate is the root.
+type Chain = (&'static [&'static str], &'static str, &'static str, bool);
+
+const CHAINS: &[Chain] = &[
     (&["$ca keyUsage=keyCertSign"], "/CN=a", "keyUsage=digitalSignature", true),
     (&["$ca"], "/CN=a", "keyUsage=keyAgreement", true),
     (&["$ca"], "/CN=a", "keyUsage=keyEncipherment", false),
@@ -66,7 +74,62 @@ const CHAINS: &[(&[&str], &str, &str, bool)] = &[
     (&[PARTNER, "$ca"], "/CN=nopartner.test", "basicConstraints=CA:false", false),
     (&["$ca nameConstraints=excluded;DNS:.corp.test"], "/CN=a.corp.test", "basicConstraints=CA:false", false),
     (&["$ca nameConstraints=permitted;email:a.test"], "/emailAddress=a@b.test", "basicConstraints=CA:false", false),
+    (&["$ca", COMPANY], "/O=corp/CN=a", "subjectAltName=email:a@corp.test,URI:spiffe://a.corp.test/b", true),
+    (&["$ca", COMPANY], "/O=Other/CN=a", "subjectAltName=email:a@corp.test", false),
+    (&["$ca", "$ca policyConstraints=critical,requireExplicitPolicy:0"], "/CN=a", CRITICAL_POLICY, true),
+    (&[], "/CN=a", "$ca", true),
 ];
+const RARE_CHAINS: &[Chain] = &[
+    (&["$ca", COMPANY], "/O=Corp/CN=a", "", true),
+    (&["$ca", COMPANY], "/CN=a/O=Corp", "", false),
+    (&["$ca", COMPANY], "/O=Corp/emailAddress=a@other.test", "", false),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=email:a@CORP.test", true),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=email:a@b.corp.test", false),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=email:corp.test", false),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=otherName:1.3.6.1.5.5.7.8.9;UTF8:a@other.test", false),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=otherName:1.3.6.1.4.1.311.20.2.3;UTF8:a@other.test", true),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=URI:https://a.corp.test:8443/b", true),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=URI:https://corp.test/", false),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=URI:https://other.test/a.corp.test", false),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=URI:urn:a.corp.test", false),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=dirName:n [n] O=Corp CN=a", true),
+    (&["$ca", COMPANY], "/O=Corp", "subjectAltName=dirName:n [n] O=Other", false),
+    (&[COMPANY, "$ca"], "/O=Corp/CN=a", "", false),
+    (&["$ca nameConstraints=excluded;dirName:d [d] O=Corp"], "/O=Other/CN=a", "", true),
+    (&["$ca nameConstraints=excluded;dirName:d [d] O=Corp"], "/O= CORP /CN=a", "", false),
+    (&["$ca nameConstraints=excluded;email:a@corp.test"], "/CN=a", "subjectAltName=email:b@corp.test", true),
+    (&["$ca nameConstraints=excluded;email:a@corp.test"], "/CN=a", "subjectAltName=email:a@corp.test", false),
+    (&["$ca nameConstraints=excluded;URI:corp.test"], "/CN=a", "subjectAltName=URI:spiffe://b.test/c", true),
+    (&["$ca nameConstraints=excluded;URI:corp.test"], "/CN=a", "subjectAltName=URI:spiffe://corp.test/c", false),
+    (&["$ca nameConstraints=permitted;IP:10.0.0.0/255.0.0.0"], "/CN=a", "subjectAltName=IP:10.1.2.3", true),
+    (&["$ca nameConstraints=permitted;IP:10.0.0.0/255.0.0.0"], "/CN=a", "subjectAltName=IP:11.1.2.3", false),
+    (&["$ca nameConstraints=permitted;IP:10.0.0.0/255.0.0.0"], "/CN=a", "subjectAltName=IP:a00::1", false),
+    (&["$ca nameConstraints=permitted;RID:1.2.3"], "/CN=a", "subjectAltName=RID:1.2.3", false),
+    (&["$ca nameConstraints=critical,DER:3004a0023000"], "/CN=a", "", false),
+    (&["$ca", PARTNER], "/CN=a.partner.test", "", true),
+    (&["$ca", PARTNER], "/CN=a.corp.test", "", false),
+    (&["$ca", PARTNER], "/CN=a", "subjectAltName=DNS:a.partner.test,DNS:a.corp.test", false),
+    (&[PARTNER, "$ca subjectAltName=DNS:corp.test"], "/CN=a", "", false),
+    (&["$ca", "$ca policyConstraints=critical,requireExplicitPolicy:0"], "/CN=a", "", true),
+    (&["$ca", "$ca inhibitAnyPolicy=critical,0 policyMappings=critical,1.2.3:1.2.4"], "/CN=a", "", true),
+    (&["$ca certificatePolicies=critical,1.2.3", "$ca certificatePolicies=critical,1.2.3"], "/CN=a", "", true),
+    (&["$ca", "$ca 1.2.3.4=critical,ASN1:NULL"], "/CN=a", "", false),
+    (&["$ca", "$ca extendedKeyUsage=serverAuth"], "/CN=a", "", false),
+    (&["$ca", "basicConstraints=CA:false"], "/CN=a", "", false),
+    (&["$ca", "keyUsage=keyCertSign"], "/CN=a", "", false),
+    (&["$ca", ""], "/CN=a", "", false),
+    (&["$ca", "$ca,pathlen:0", "$ca"], "/CN=a", "", false),
+    (&["$ca", "$ca", "$ca", "$ca", "$ca", "$ca", "$ca", "$ca"], "/CN=a", "", true),
+    (&["$ca"], "/CN=a", "1.2.3.4=critical,ASN1:NULL", false),
+    (&["$ca"], "/CN=a", "issuerAltName=critical,DNS:a.test", false),
+    (&["$ca"], "/CN=a", "nsCertType=critical,client", true),
+    (&["$ca"], "/CN=a", "extendedKeyUsage=anyExtendedKeyUsage", false),
+    (&["$ca,pathlen:0"], "/CN=a", "$ca", true),
+    (&[], "/CN=a", "$ca keyUsage=keyCertSign", false),
+];
+const CRITICAL_POLICY: &str = "certificatePolicies=critical,1.2.3.4";
+const COMPANY: &str =
+    "$ca nameConstraints=critical,permitted;email:corp.test,permitted;URI:.corp.test,permitted;dirName:d [d] O=Corp";
 const PARTNER: &str = "$ca nameConstraints=critical,permitted;DNS:partner.test";
 
 struct TlsClients<'a> {
@@ -113,13 +176,16 @@ fn clients_are_identified_by_their_certificates() {
     let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
     let (temporary, service) = (tempfile::tempdir().unwrap(), Backend::responding_ok());
     let (folder, list) = (temporary.path(), temporary.path().join("list.pem"));
+    let hold = Arc::new(Mutex::new(()));
+    let held = Arc::clone(&hold);
     let lists = Backend::with_handler(move |stream| {
         read_head(&mut BufReader::new(stream.try_clone().unwrap()));
-        let list = std::fs::read_to_string(&list).unwrap();
+        drop(held.lock());
+        let Ok(list) = std::fs::read_to_string(&list) else { return };
         let _ = write!(&stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{list}", list.len());
     });
     shell(folder, CREATE, &format!("{}/list.crl", lists.url()));
-    let node = Node::started([("database", "embedded")]);
+    let mut node = Node::started([("database", "embedded")]);
     let (clients, post) =
         (TlsClients { node: &node, folder }, |path: &str, body: Value| node.admin_ok("POST", path, &body));
     let authority = post("/ca_certificates", json!({"cert": std::fs::read_to_string(folder.join("ca.pem")).unwrap()}));
@@ -179,17 +245,35 @@ fn clients_are_identified_by_their_certificates() {
     assert!(clients.openssl("closed.test", "-cert ann.pem -key ann.key -sess_out proved").contains("200 OK"));
     assert!(!folder.join("proved").exists(), "a session with a certificate can be resumed");
 
+    let silence = hold.lock().unwrap();
+    assert_eq!(clients.curl("closed.test", "ann", &[]).status, 200);
+    assert!(!node.log().contains("cannot use the CRL"), "the request has waited for the end of the download");
     shell(folder, REVOKE, "");
-    assert_refused(&clients.curl("closed.test", "ann", &[]), 401, FAILED);
+    drop(silence);
+    let status = |node: &Node| TlsClients { node, folder }.curl("closed.test", "ann", &[]).status;
+    node.wait_for("the revocation has no effect", START_LIMIT, |node| status(node) == 401);
+    std::fs::remove_file(folder.join("list.pem")).unwrap();
+    node.restart_with("log_level", "info");
+    assert_refused(&TlsClients { node: &node, folder }.curl("closed.test", "ann", &[]), 401, FAILED);
 }
 
 #[test]
 fn chains_get_the_verdicts_of_openssl() {
+    compare_verdicts(CHAINS);
+}
+
+#[test]
+#[ignore = "makes more than a hundred certificates"]
+fn rare_chains_get_the_verdicts_of_openssl() {
+    compare_verdicts(RARE_CHAINS);
+}
+
+fn compare_verdicts(chains: &[Chain]) {
     let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
     let (temporary, service) = (tempfile::tempdir().unwrap(), Backend::responding_ok());
     let (folder, node) = (temporary.path(), Node::started([("database", "embedded")]));
     let mut roots = Vec::new();
-    for (number, (authorities, subject, extensions, _)) in CHAINS.iter().enumerate() {
+    for (number, (authorities, subject, extensions, _)) in chains.iter().enumerate() {
         let (mut script, mut issuer, mut sent) = (ISSUE.to_owned(), format!("{number}-0"), String::new());
         for (depth, extensions) in authorities.iter().enumerate() {
             let name = format!("{number}-{depth}");
@@ -197,18 +281,71 @@ fn chains_get_the_verdicts_of_openssl() {
             sent = if depth == 0 { sent } else { format!("{name}.pem {sent}") };
             issuer = name;
         }
-        script += &format!("issue own {issuer} '{subject}' '{extensions}'\n");
+        script += &match authorities {
+            [] => format!("issue own own '{subject}' \"{extensions}\"; cp own.pem {issuer}.pem\n"),
+            _ => format!("issue own {issuer} '{subject}' \"{extensions}\"\n"),
+        };
         shell(folder, &format!("{script}cat own.pem {sent} > {number}.pem; mv own.key {number}.key"), "");
         roots.push(store_authority(&node, &folder.join(format!("{number}-0.pem"))));
     }
     let config = json!({"ca_certificates": roots, "skip_consumer_lookup": true});
     protect(&node, &service, &config);
-    for (number, case @ (.., is_valid)) in CHAINS.iter().enumerate() {
+    for (number, case @ (.., is_valid)) in chains.iter().enumerate() {
         let arguments =
             format!("verify -purpose sslclient -CAfile {number}-0.pem -untrusted {number}.pem {number}.pem");
         let verified = Command::new("openssl").args(arguments.split(' ')).current_dir(folder).output().unwrap();
-        let status = TlsClients { node: &node, folder }.curl("a.test", &number.to_string(), &[]).status;
+        let version = ["--tls-max", if number % 2 == 0 { "1.3" } else { "1.2" }];
+        let status = TlsClients { node: &node, folder }.curl("a.test", &number.to_string(), &version).status;
         assert_eq!((verified.status.success(), status), (*is_valid, if *is_valid { 200 } else { 401 }), "{case:?}");
+    }
+    // The node can also present such a certificate.
+    let Some(number) = chains.iter().position(|(_, _, extensions, _)| *extensions == CRITICAL_POLICY) else { return };
+    let [cert, key] =
+        ["pem", "key"].map(|end| std::fs::read_to_string(folder.join(format!("{number}.{end}"))).unwrap());
+    node.admin_ok("POST", "/certificates", &json!({"cert": cert, "key": key, "snis": ["own.test"]}));
+    let clients = TlsClients { node: &node, folder };
+    assert!(clients.openssl("own.test", "").contains(&format!("{number}-1")));
+    assert_eq!(clients.curl("own.test", &number.to_string(), &["--tls-max", "1.2"]).status, 200);
+}
+
+#[test]
+fn names_are_printed_as_by_openssl() {
+    let Some(_) = skip::program("openssl") else { return };
+    let (temporary, mut params) = (tempfile::tempdir().unwrap(), CertificateParams::default());
+    let values = [
+        DnValue::Utf8String("#Ä, +\"\\<>;=/\n\x7f ".to_owned()),
+        DnValue::BmpString(" Jürgen €".try_into().unwrap()),
+        DnValue::UniversalString("😀".try_into().unwrap()),
+        DnValue::TeletexString("#".try_into().unwrap()),
+        DnValue::PrintableString(" ".try_into().unwrap()),
+        DnValue::Ia5String("a@b.test".try_into().unwrap()),
+    ];
+    let arcs: [(&[u64], Vec<u64>); 7] = [
+        (&[2, 5, 4], (1..=101).collect()),
+        (&[0, 9, 2342, 19_200_300, 100, 1], (1..=57).collect()),
+        (&[1, 2, 840, 113_549, 1, 9], vec![1, 2, 7, 8, 20]),
+        (&[1, 3, 6, 1, 4, 1, 311, 60, 2, 1], (1..=4).collect()),
+        (&[1, 3, 6, 1, 5, 5, 7, 9], (1..=6).collect()),
+        (&[1, 2, 643, 100], vec![1, 3, 5]),
+        (&[1, 2, 643, 3, 131, 1], vec![1]),
+    ];
+    let types = arcs.iter().flat_map(|(arc, numbers)| numbers.iter().map(|number| [*arc, &[*number]].concat()));
+    for (oid, value) in types.zip(values.iter().cycle()) {
+        params.distinguished_name.push(DnType::CustomDnType(oid), value.clone());
+    }
+    let all_types = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+    std::fs::write(temporary.path().join("types.pem"), all_types.pem()).unwrap();
+    let script = "printf '[req]\\nstring_mask=default\\ndistinguished_name=d\\n[d]\\n' > cnf; openssl req -x509 -config cnf \
+                  -newkey ed25519 -nodes -keyout key -out sets.pem -utf8 -subj '/O=Müller/CN=a+UID=b+SN=c/OU=d'";
+    shell(temporary.path(), script, "");
+    for file in ["types.pem", "sets.pem"].map(|name| temporary.path().join(name)) {
+        let certificate = ClientCertificate::new(&[CertificateDer::from_pem_file(&file).unwrap()]).unwrap();
+        for (variable, form) in [("s_dn", "RFC2253"), ("s_dn_legacy", "compat")] {
+            let arguments = ["x509", "-noout", "-subject", "-nameopt", form, "-in"];
+            let printed = Command::new("openssl").args(arguments).arg(&file).output().unwrap().stdout;
+            let own = format!("subject={}\n", certificate.variable(variable, 0).unwrap());
+            assert_eq!(own, String::from_utf8(printed).unwrap());
+        }
     }
 }
 

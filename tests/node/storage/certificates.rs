@@ -40,6 +40,9 @@ issue outside db.test confined
 issue last last root 'basicConstraints=critical,CA:TRUE,pathlen:0'
 issue beyond beyond last "$authority"
 issue too_deep localhost beyond
+issue company company root "${authority}policyConstraints=critical,requireExplicitPolicy:0\nnameConstraints=permitted;dirName:d\n[d]\nCN=db"
+issue member db company 'certificatePolicies=critical,1.2.3.4\nsubjectAltName=DNS:localhost'
+issue foreign other company 'subjectAltName=DNS:localhost'
 issue ann ann root
 issue bob bob root
 chmod 600 *.key
@@ -127,6 +130,9 @@ fn server_certificates(site: &Site) {
         ("modern", "1.3", "other", FULL, misnamed),
         ("modern", "1.3", "other", AUTHORITY, Ok(())),
         ("chained", "1.3", "localhost", FULL, Ok(())),
+        ("member", "1.3", "localhost", FULL, Ok(())),
+        ("member", "1.3", "db.test", FULL, misnamed),
+        ("foreign", "1.3", "localhost", FULL, Err("invalid peer certificate")),
         ("forged", "1.3", "localhost", AUTHORITY, Err("invalid peer certificate")),
         ("of_leaf", "1.3", "localhost", AUTHORITY, Err("invalid peer certificate")),
         ("outside", "1.3", "db.test", FULL, Err("invalid peer certificate")),

@@ -1,25 +1,31 @@
 //! Verifies the certificates of all servers that the node calls: upstreams, the servers of plugins, and PostgreSQL.
 //!
 //! As in Kong, a certificate that is itself trusted needs no authority, and a host name may be in the common name if
-//! the certificate has no alternative DNS name.
+//! the certificate has no alternative DNS name. rustls verifies the chains of the public web, and `chain` those that
+//! rustls refuses for their form.
 
 use std::collections::HashSet;
 use std::fmt;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-use aws_lc_rs::digest::{SHA256, digest};
+use memchr::memmem;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, OtherError, RootCertStore, SignatureScheme};
 use x509_parser::extensions::GeneralName;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::X509Certificate;
 
 use crate::entity::kinds::service::TlsSans;
 use crate::entity::syntax::pem;
+use crate::entity::syntax::x509::name::attribute_text;
+use crate::listen::chain::extensions::ChainPurpose;
+use crate::listen::chain::path::{self, PathRules};
+use crate::listen::chain::signatures::{parse, verify_tls12, verify_tls13};
 
 /// The certificate authorities of the system. Read once for all threads, because there are hundreds of files.
 static SYSTEM_CERTIFICATES: LazyLock<Arc<TrustedCertificates>> = LazyLock::new(|| {
@@ -32,13 +38,12 @@ static SYSTEM_CERTIFICATES: LazyLock<Arc<TrustedCertificates>> = LazyLock::new(|
 #[derive(Clone)]
 pub struct TrustedCertificates {
     authorities: RootCertStore,
-    /// SHA-256 of each certificate. A server may present one of them as its own.
-    digests: HashSet<Vec<u8>>,
+    certificates: HashSet<CertificateDer<'static>>,
 }
 
 impl TrustedCertificates {
     pub fn none() -> Self {
-        Self { authorities: RootCertStore::empty(), digests: HashSet::new() }
+        Self { authorities: RootCertStore::empty(), certificates: HashSet::new() }
     }
 
     /// Returns the certificate authorities of the system, and `more`.
@@ -53,8 +58,8 @@ impl TrustedCertificates {
     /// Adds certificates. Invalid ones are skipped.
     pub fn add(&mut self, certificates: impl IntoIterator<Item = CertificateDer<'static>>) {
         for certificate in certificates {
-            self.digests.insert(digest(&SHA256, &certificate).as_ref().to_vec());
-            self.authorities.add_parsable_certificates([certificate]);
+            self.authorities.add_parsable_certificates([CertificateDer::from(&*certificate)]);
+            self.certificates.insert(certificate);
         }
     }
 }
@@ -94,15 +99,24 @@ impl CertificateVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), rustls::Error> {
-        if self.trusted.digests.contains(digest(&SHA256, end_entity).as_ref()) {
-            return verify_time(end_entity, now);
+        let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+        let trusted: &HashSet<CertificateDer<'_>> = &self.trusted.certificates;
+        if trusted.contains(end_entity) {
+            return path::check_time(&parse(end_entity)?, now_s).map_err(refusal);
         }
         // Servers send their chain in order, so the certificates that are cut off could only lengthen the chain.
         let intermediates = &intermediates[..self.depth.min(intermediates.len())];
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        let authorities = &self.trusted.authorities;
-        verify_server_cert_signed_by_trust_anchor(&certificate, authorities, intermediates, now, self.algorithms.all)
-            .map_err(|error| if is_self_signed(end_entity) { CertificateError::UnknownIssuer.into() } else { error })
+        let (authorities, algorithms) = (&self.trusted.authorities, self.algorithms.all);
+        let of_rustls = ParsedCertificate::try_from(end_entity).and_then(|certificate| {
+            verify_server_cert_signed_by_trust_anchor(&certificate, authorities, intermediates, now, algorithms)
+        });
+        match of_rustls {
+            Err(_) if is_self_signed(end_entity) => Err(CertificateError::UnknownIssuer.into()),
+            Err(rustls::Error::InvalidCertificate(CertificateError::Other(_))) => {
+                self.search_path(end_entity, intermediates, now_s)
+            }
+            result => result,
+        }
     }
 
     /// Checks that the certificate is for the server name or one of the other accepted names.
@@ -111,11 +125,14 @@ impl CertificateVerifier {
         end_entity: &CertificateDer<'_>,
         server_name: &ServerName<'_>,
     ) -> Result<(), rustls::Error> {
-        let certificate = ParsedCertificate::try_from(end_entity)?;
-        let of_server = verify_server_name(&certificate, server_name);
-        let is_for = |name: &String| {
-            ServerName::try_from(name.as_str()).is_ok_and(|name| verify_server_name(&certificate, &name).is_ok())
+        let certificate = ParsedCertificate::try_from(end_entity);
+        let verify = |name: &ServerName<'_>| match &certificate {
+            Ok(certificate) => verify_server_name(certificate, name),
+            Err(_) if has_alternative_name(&parse(end_entity)?, name) => Ok(()),
+            Err(_) => Err(CertificateError::NotValidForName.into()),
         };
+        let of_server = verify(server_name);
+        let is_for = |name: &String| ServerName::try_from(name.as_str()).is_ok_and(|name| verify(&name).is_ok());
         if of_server.is_err()
             && (self.names.dnsnames.iter().flatten().any(is_for)
                 || has_uri(end_entity, self.names.uris.as_deref().unwrap_or_default())
@@ -125,11 +142,30 @@ impl CertificateVerifier {
         }
         of_server
     }
+
+    fn search_path(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now_s: i64,
+    ) -> Result<(), rustls::Error> {
+        // The system has hundreds of authorities, so only those that contain the name of an issuer are parsed.
+        let sent = intermediates.iter().chain([end_entity]).filter_map(|der| parse(der).ok());
+        let issuers: HashSet<Vec<u8>> = sent.map(|certificate| certificate.issuer().as_raw().to_vec()).collect();
+        let is_named = |der: &&CertificateDer<'_>| issuers.iter().any(|issuer| memmem::find(der, issuer).is_some());
+        let trusted = &Vec::from_iter(self.trusted.certificates.iter().filter(is_named));
+        let rules = PathRules { trusted, purpose: ChainPurpose::Server, algorithms: self.algorithms.all, now_s };
+        rules.path(end_entity, &Vec::from_iter(intermediates)).map(drop).map_err(refusal)
+    }
 }
 
-fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, rustls::Error> {
-    let parsed = X509Certificate::from_der(certificate);
-    parsed.map(|(_, parsed)| parsed).map_err(|_| CertificateError::BadEncoding.into())
+fn refusal(reason: &'static str) -> rustls::Error {
+    rustls::Error::InvalidCertificate(match reason {
+        path::UNKNOWN_ISSUER => CertificateError::UnknownIssuer,
+        path::EXPIRED => CertificateError::Expired,
+        path::NOT_VALID_YET => CertificateError::NotValidYet,
+        _ => CertificateError::Other(OtherError(Box::<dyn std::error::Error + Send + Sync>::from(reason).into())),
+    })
 }
 
 /// Whether a certificate names itself as its issuer. If it is also an authority, rustls would report only that.
@@ -137,14 +173,21 @@ fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_ok_and(|certificate| certificate.issuer() == certificate.subject())
 }
 
-/// Checks the validity period.
-fn verify_time(certificate: &CertificateDer<'_>, now: UnixTime) -> Result<(), rustls::Error> {
-    let validity = parse(certificate)?.validity().clone();
-    let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-    if now < validity.not_before.timestamp() {
-        return Err(CertificateError::NotValidYet.into());
-    }
-    if now > validity.not_after.timestamp() { Err(CertificateError::Expired.into()) } else { Ok(()) }
+fn has_alternative_name(certificate: &X509Certificate<'_>, server_name: &ServerName<'_>) -> bool {
+    alternative_names(certificate).any(|name| match (name, server_name) {
+        (GeneralName::DNSName(pattern), ServerName::DnsName(host)) => matches_host(pattern, host.as_ref()),
+        (GeneralName::IPAddress(bytes), ServerName::IpAddress(address)) => match IpAddr::from(*address) {
+            IpAddr::V4(address) => address.octets() == **bytes,
+            IpAddr::V6(address) => address.octets() == **bytes,
+        },
+        _ => false,
+    })
+}
+
+/// Whether a name of a certificate, whose first label may be a wildcard, matches a host name.
+fn matches_host(pattern: &str, host: &str) -> bool {
+    let rest = pattern.strip_prefix("*.").zip(host.split_once('.'));
+    pattern.eq_ignore_ascii_case(host) || rest.is_some_and(|(rest, (_, of_host))| rest.eq_ignore_ascii_case(of_host))
 }
 
 /// Whether one of the certificate's alternative names is an accepted URI.
@@ -162,13 +205,8 @@ pub fn is_common_name(certificate: &CertificateDer<'_>, server_name: &ServerName
     if alternative_names(&certificate).any(|name| matches!(name, GeneralName::DNSName(_))) {
         return false;
     }
-    let matches = |pattern: &str| {
-        let host = host.as_ref();
-        let rest = || Some((pattern.strip_prefix("*.")?, host.split_once('.')?.1));
-        pattern.eq_ignore_ascii_case(host) || rest().is_some_and(|(rest, of_host)| rest.eq_ignore_ascii_case(of_host))
-    };
     let subject = certificate.subject();
-    subject.iter_common_name().any(|name| name.as_str().is_ok_and(matches))
+    subject.iter_common_name().filter_map(attribute_text).any(|name| matches_host(&name, host.as_ref()))
 }
 
 fn alternative_names<'a>(certificate: &'a X509Certificate<'_>) -> impl Iterator<Item = &'a GeneralName<'a>> {
@@ -196,7 +234,7 @@ impl ServerCertVerifier for CertificateVerifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12_signature(message, cert, signed, &self.algorithms)
+        verify_tls12(message, cert, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -205,7 +243,7 @@ impl ServerCertVerifier for CertificateVerifier {
         cert: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, cert, signed, &self.algorithms)
+        verify_tls13(message, cert, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -7,6 +7,7 @@ pub mod access_log;
 pub mod address_text;
 pub mod bind;
 pub mod certificate_verifier;
+pub mod chain;
 pub mod directive;
 pub mod log_interval;
 pub mod no_verification;

@@ -7,13 +7,13 @@ use std::io;
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{self, WebPkiSupportedAlgorithms};
-use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
+use tidegate_core::listen::chain::signatures::{verify_tls12, verify_tls13};
 use tidegate_core::listen::tls::Certificates;
-use x509_parser::prelude::{FromDer, X509Certificate, X509Version};
 
 /// Maximum length in bytes of all certificates of a client, which its connection keeps.
 const CHAIN_BYTES_MAX: usize = 16 * 1024;
@@ -67,14 +67,7 @@ impl ClientCertVerifier for AnyCertificate {
         leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(certificate) = of_version_1(leaf) else {
-            return crypto::verify_tls12_signature(message, leaf, signed, &self.algorithms);
-        };
-        let key = &certificate.public_key().subject_public_key.data;
-        let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-        let mut algorithms = of_scheme.flat_map(|(_, algorithms)| *algorithms);
-        let is_valid = algorithms.any(|algorithm| algorithm.verify_signature(key, message, signed.signature()).is_ok());
-        is_valid.then(HandshakeSignatureValid::assertion).ok_or_else(|| CertificateError::BadSignature.into())
+        verify_tls12(message, leaf, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -83,20 +76,10 @@ impl ClientCertVerifier for AnyCertificate {
         leaf: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(certificate) = of_version_1(leaf) else {
-            return crypto::verify_tls13_signature(message, leaf, signed, &self.algorithms);
-        };
-        let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
-        crypto::verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+        verify_tls13(message, leaf, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.algorithms.supported_schemes()
     }
-}
-
-/// Returns a certificate of X.509 version 1, which rustls cannot read.
-fn of_version_1(der: &[u8]) -> Option<X509Certificate<'_>> {
-    let (_, certificate) = X509Certificate::from_der(der).ok()?;
-    (certificate.version() == X509Version::V1).then_some(certificate)
 }

@@ -21,7 +21,6 @@ mod rows;
 mod schema;
 mod servers;
 mod tls;
-mod version_1;
 mod write;
 
 pub use kong::{KongRelease, KongTables};

@@ -6,21 +6,18 @@ use std::sync::Arc;
 
 use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
-use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
+use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use tidegate_core::entity::syntax::pem;
-use tidegate_core::listen::certificate_verifier::{
-    CertificateVerifier, TrustedCertificates, is_common_name, read_bundles,
-};
-use x509_parser::prelude::{X509Certificate, X509Version};
+use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
+use tidegate_core::listen::chain::signatures::{parse, verify_tls12, verify_tls13};
+use x509_parser::prelude::X509Certificate;
 
 use crate::postgres::options::PostgresAccess;
-use crate::postgres::version_1::{self, is_signed_by, parse};
 
-/// Verifies servers like libpq. Handshake signatures are verified with the bare key of the certificate, because rustls
-/// parses only certificates of version 3.
+/// Verifies servers like libpq.
 #[derive(Debug)]
 struct ServerVerifier {
     /// `None`: any certificate is accepted.
@@ -31,8 +28,6 @@ struct ServerVerifier {
 #[derive(Debug)]
 struct Trust {
     verifier: CertificateVerifier,
-    /// The trusted certificates that are not the system's.
-    own_roots: Vec<CertificateDer<'static>>,
     checks_name: bool,
 }
 
@@ -84,17 +79,17 @@ impl Trust {
         let checks_name = !parameters.accepts_any_name;
         // Anybody gets a certificate for some name from the authorities of the system.
         let trusted = if checks_name && parameters.root_file.is_none() {
-            TrustedCertificates::of_system_and(own_roots.clone())
+            TrustedCertificates::of_system_and(own_roots)
         } else if own_roots.is_empty() {
             return Err("no certificate is trusted for the database: name a file with that of its authority in \
                         sslrootcert, or use sslmode=verify-full without sslrootcert for the system's"
                 .to_owned());
         } else {
             let mut trusted = TrustedCertificates::none();
-            trusted.add(own_roots.clone());
+            trusted.add(own_roots);
             Arc::new(trusted)
         };
-        Ok(Self { verifier: CertificateVerifier::new(trusted, algorithms), own_roots, checks_name })
+        Ok(Self { verifier: CertificateVerifier::new(trusted, algorithms), checks_name })
     }
 }
 
@@ -107,19 +102,12 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let Some(Trust { verifier, own_roots, checks_name }) = &self.trust else {
+        let Some(Trust { verifier, checks_name }) = &self.trust else {
             return Ok(ServerCertVerified::assertion());
         };
-        let certificate = parse(end_entity)?;
-        let of_name = if certificate.version() == X509Version::V1 {
-            version_1::verify_chain(end_entity, intermediates, own_roots, now, self.algorithms.all)?;
-            if is_common_name(end_entity, server_name) { Ok(()) } else { Err(CertificateError::NotValidForName.into()) }
-        } else {
-            verifier.verify_chain(end_entity, intermediates, now)?;
-            verifier.verify_name(end_entity, server_name)
-        };
-        if *checks_name && !has_address_as_common_name(&certificate, server_name) {
-            of_name?;
+        verifier.verify_chain(end_entity, intermediates, now)?;
+        if *checks_name && !has_address_as_common_name(&parse(end_entity)?, server_name) {
+            verifier.verify_name(end_entity, server_name)?;
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -130,12 +118,7 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let certificate = parse(certificate)?;
-        let mut of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-        if of_scheme.any(|(_, algorithms)| is_signed_by(&certificate, message, signed.signature(), algorithms)) {
-            return Ok(HandshakeSignatureValid::assertion());
-        }
-        Err(CertificateError::BadSignature.into())
+        verify_tls12(message, certificate, signed, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -144,9 +127,7 @@ impl ServerCertVerifier for ServerVerifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let certificate = parse(certificate)?;
-        let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
-        verify_tls13_signature_with_raw_key(message, &key, signed, &self.algorithms)
+        verify_tls13(message, certificate, signed, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

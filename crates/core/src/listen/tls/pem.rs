@@ -9,6 +9,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 use crate::entity::syntax::pem::{certificates, is_pem, private_key};
+use crate::listen::chain::signatures::parse;
 
 /// Returns the PEM text that `value` contains or refers to.
 pub(super) fn fetch(value: &str) -> Result<Vec<u8>, String> {
@@ -36,10 +37,13 @@ pub(super) fn certified_key(
     key: PrivateKeyDer<'static>,
 ) -> Result<CertifiedKey, String> {
     let provider = rustls::crypto::aws_lc_rs::default_provider();
-    CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => "the key does not belong to the certificate".to_owned(),
-        other => other.to_string(),
-    })
+    let key = provider.key_provider.load_private_key(key).map_err(|error| error.to_string())?;
+    // Not `CertifiedKey::from_der`, which refuses version 1 and critical policies.
+    let first = parse(chain.first().map_or(&[][..], |der| der)).map_err(|error| error.to_string())?;
+    if key.public_key().is_some_and(|own| *own != *first.public_key().raw) {
+        return Err("the key does not belong to the certificate".to_owned());
+    }
+    Ok(CertifiedKey::new(chain, key))
 }
 
 /// Returns `value` in a form that is safe for error messages: the path, or a placeholder for PEM and base64 text.

@@ -1,16 +1,15 @@
 //! The certificate that a client presented in its TLS handshake, and its parts as nginx's variables show them.
 
 use std::cell::{Cell, RefCell};
-use std::fmt::Write;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::CertificateDer;
-use x509_parser::objects::{oid_registry, oid2abbrev};
-use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
 
+use crate::entity::syntax::x509::name::{legacy, rfc_2253};
 use crate::hex::hex;
 use crate::plugin::exchange::extensions::Extensions;
 
@@ -71,8 +70,8 @@ impl ClientCertificate {
             "serial" => hex(&parsed.serial.to_bytes_be()).to_uppercase(),
             "s_dn" => distinguished_name(parsed.subject()),
             "i_dn" => distinguished_name(parsed.issuer()),
-            "s_dn_legacy" => legacy_name(parsed.subject()),
-            "i_dn_legacy" => legacy_name(parsed.issuer()),
+            "s_dn_legacy" => legacy(parsed.subject()),
+            "i_dn_legacy" => legacy(parsed.issuer()),
             "v_start" => time(start_s)?,
             "v_end" => time(end_s)?,
             "v_remain" => ((end_s - now_s).max(0) / 86_400).to_string(),
@@ -83,36 +82,7 @@ impl ClientCertificate {
 
 /// Returns a name in the form of RFC 4514, such as `CN=ann,O=Example`. The result is printable ASCII.
 pub fn distinguished_name(name: &X509Name<'_>) -> String {
-    let mut parts: Vec<String> =
-        name.iter().map(|part| part.iter().map(attribute).collect::<Vec<_>>().join("+")).collect();
-    parts.reverse();
-    parts.join(",")
-}
-
-/// Returns a name in the older form of OpenSSL, such as `/O=Example/CN=ann`.
-fn legacy_name(name: &X509Name<'_>) -> String {
-    name.iter_attributes().flat_map(|part| ["/".to_owned(), attribute(part)]).collect()
-}
-
-/// Returns `TYPE=value`. The value is escaped, so that it cannot pass for further attributes.
-fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
-    let mut text = match oid2abbrev(attribute.attr_type(), oid_registry()) {
-        Ok("Email") => "emailAddress=".to_owned(),
-        Ok(short) => format!("{short}="),
-        Err(_) => format!("{}=", attribute.attr_type().to_id_string()),
-    };
-    let value = attribute.as_slice();
-    for (at, byte) in value.iter().copied().enumerate() {
-        let is_special = b",+\"\\<>;".contains(&byte)
-            || (at == 0 && matches!(byte, b' ' | b'#'))
-            || (at + 1 == value.len() && byte == b' ');
-        let _ = match byte {
-            _ if is_special => write!(text, "\\{}", char::from(byte)),
-            b' '..=b'~' => text.write_char(byte.into()),
-            _ => write!(text, "\\{byte:02X}"),
-        };
-    }
-    text
+    rfc_2253(name)
 }
 
 fn pem(der: &[u8]) -> String {
@@ -138,7 +108,7 @@ mod tests {
         let certificate = ClientCertificate::new(&[issued.der().clone()]).unwrap();
         let value = |name| certificate.variable(name, 1_893_283_200).unwrap();
         assert_eq!(value("s_dn"), r"CN=ann\,O=other,O=\C3\84\0A");
-        assert_eq!(value("i_dn_legacy"), r"/O=\C3\84\0A/CN=ann\,O=other");
+        assert_eq!(value("i_dn_legacy"), r"/O=\xC3\x84\x0A/CN=ann,O=other");
         assert_eq!([value("serial"), value("v_end"), value("v_remain")], ["8A01", "Jan  2 00:00:00 2030 GMT", "3"]);
         assert_eq!(value("raw_cert"), issued.pem());
         assert_eq!(ClientCertificate::verify_status(Some(&certificate)), "FAILED:not verified");

@@ -7,9 +7,11 @@ use aws_lc_rs::signature::{
 };
 use memchr::memmem;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, SubjectPublicKeyInfoDer};
+use rustls::pki_types::{CertificateDer, CertificateRevocationListDer};
+use tidegate_core::entity::syntax::x509::name::ComparableName;
+use tidegate_core::listen::chain::signatures::is_signed_by;
 use uuid::Uuid;
-use webpki::{ALL_VERIFICATION_ALGS, RawPublicKeyEntity};
+use webpki::ALL_VERIFICATION_ALGS;
 use x509_parser::extensions::{DistributionPointName, ParsedExtension};
 use x509_parser::num_bigint::BigUint;
 use x509_parser::oid_registry::{
@@ -18,12 +20,14 @@ use x509_parser::oid_registry::{
 };
 use x509_parser::prelude::{CertificateRevocationList, FromDer, GeneralName, X509Certificate, X509Extension};
 
+/// Maximum length of a list in bytes, which is about 400,000 certificates.
+pub(super) const LIST_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of lists that are read from one file of PEM.
 const BLOCKS_MAX: usize = 16;
 
 /// Where a list is, and what it must cover.
 pub(super) struct ListSource {
-    /// Derived from the other fields.
+    /// Derived from the other fields. The names of stored lists begin with it.
     pub id: Uuid,
     pub urls: Vec<String>,
     pub issuer: CertificateDer<'static>,
@@ -73,7 +77,8 @@ impl ListSource {
             CertificateRevocationList::from_der(der).map_err(|_| ListFailure::unreadable("it is damaged"))?;
         let (_, issuer) = X509Certificate::from_der(&self.issuer)
             .map_err(|_| ListFailure::unreadable("the issuer cannot be read"))?;
-        let (is_signed, has_name) = (has_signed(&issuer, &list), list.issuer().as_raw() == issuer.subject().as_raw());
+        let is_signed = has_signed(&issuer, &list);
+        let has_name = ComparableName::of(list.issuer()) == ComparableName::of(issuer.subject());
         if !is_signed && (!has_name || has_known_algorithm(&list)) {
             return Err(ListFailure::new("the issuer of the certificate has not signed it"));
         }
@@ -129,14 +134,6 @@ impl ListFailure {
     }
 }
 
-/// Whether `signature` is one of `message` by the key of `issuer`, with any algorithm that webpki accepts.
-pub(super) fn is_signed_by(issuer: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
-    let key = SubjectPublicKeyInfoDer::from(issuer.public_key().raw);
-    RawPublicKeyEntity::try_from(&key).is_ok_and(|key| {
-        ALL_VERIFICATION_ALGS.iter().any(|algorithm| key.verify_signature(*algorithm, message, signature).is_ok())
-    })
-}
-
 pub(super) fn urls_of<'a>(name: &'a DistributionPointName<'a>) -> impl Iterator<Item = &'a str> {
     let names = match name {
         DistributionPointName::FullName(names) => names.as_slice(),
@@ -151,7 +148,7 @@ fn has_signed(issuer: &X509Certificate<'_>, list: &CertificateRevocationList<'_>
     let key = &*issuer.public_key().subject_public_key.data;
     let with_sha1: [&'static dyn VerificationAlgorithm; 2] =
         [&RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, &ECDSA_P256_SHA1_ASN1];
-    is_signed_by(issuer, message, signature)
+    is_signed_by(issuer, message, signature, ALL_VERIFICATION_ALGS)
         || with_sha1
             .into_iter()
             .any(|algorithm| UnparsedPublicKey::new(algorithm, key).verify(message, signature).is_ok())

@@ -4,10 +4,10 @@
 //! against the authorities of its instance (`chain`), and looks for it in their revocation lists (`revocation`).
 
 mod chain;
-mod constraints;
 mod declaration;
 mod lists;
 mod revocation;
+mod stored;
 mod subject;
 
 use std::sync::Arc;

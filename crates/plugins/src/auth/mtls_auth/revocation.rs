@@ -1,20 +1,21 @@
 //! Downloads and keeps the revocation lists (CRLs) that verified certificates name.
 //!
-//! Requests wait for the download of a list that is missing or due, and share it. After a failure, downloads run in the
-//! background until one succeeds, so that an unreachable server delays requests only once.
+//! Requests share the download of a list, and wait for it only if there is no current one. After a failure, downloads
+//! run in the background until one succeeds, so that an unreachable server delays requests only once.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use bytes::Bytes;
 use http::header::LOCATION;
-use rustls::pki_types::CertificateDer;
 use tidegate_core::entity::syntax::path::normalise;
 use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpProxy, HttpReply, Outbound, OutboundError};
 use tidegate_core::plugin::tools::tasks::Tasks;
+use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 use x509_parser::extensions::ParsedExtension;
@@ -22,18 +23,20 @@ use x509_parser::num_bigint::BigUint;
 use x509_parser::prelude::X509Certificate;
 
 use crate::auth::mtls_auth::declaration::{LIST_TTL_MS, MtlsConfig, RevocationMode, TIMEOUT_MS};
-use crate::auth::mtls_auth::lists::{ListFailure, ListSource, RevocationList, urls_of};
+use crate::auth::mtls_auth::lists::{LIST_BYTES_MAX, ListFailure, ListSource, RevocationList, urls_of};
+use crate::auth::mtls_auth::stored::ListFiles;
 
 /// Maximum number of lists of an instance. The one whose download is oldest is evicted.
 const LISTS_MAX: usize = 256;
-/// Maximum length of a list in bytes, which is about 400,000 certificates.
-const LIST_BYTES_MAX: usize = 16 << 20;
 /// Maximum number of addresses at which one list is tried.
 const ADDRESSES_MAX: usize = 3;
 /// Maximum number of redirects that are followed from one address.
 const REDIRECTS_MAX: usize = 10;
 /// Maximum pause after a failed download.
 const RETRY_PAUSE_MS: u64 = 10_000;
+/// Time for which requests wait for the successor of a current list that is overdue, as after a time without requests.
+/// A near server responds in it, so that the first request already meets the revocations of that time.
+const OVERDUE_WAIT: Duration = Duration::from_millis(250);
 
 /// A certificate of a verified chain.
 pub(super) struct Revocable {
@@ -54,8 +57,15 @@ struct KeptList {
     /// Unix time in milliseconds at which the last download began.
     downloaded_ms: u64,
     has_failed: bool,
-    /// The running download. The token is cancelled at its end.
-    download: Option<CancellationToken>,
+    download: Option<RunningDownload>,
+}
+
+/// The tokens for which requests wait.
+#[derive(Clone)]
+struct RunningDownload {
+    ended: CancellationToken,
+    /// Cancelled when a current list is sufficient, and at the end.
+    released: CancellationToken,
 }
 
 /// How an instance checks revocation.
@@ -64,6 +74,7 @@ pub(super) struct RevocationCheck {
     mode: RevocationMode,
     ttl_ms: u64,
     client: Arc<ListClient>,
+    files: Option<Arc<ListFiles>>,
     tasks: Arc<dyn Tasks>,
 }
 
@@ -76,7 +87,7 @@ struct ListClient {
 }
 
 impl Revocable {
-    pub(super) fn new(certificate: &X509Certificate<'_>, issuer: &CertificateDer<'static>) -> Self {
+    pub(super) fn new(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> Self {
         let points = certificate.iter_extensions().filter_map(|extension| match extension.parsed_extension() {
             ParsedExtension::CRLDistributionPoints(points) => Some(points),
             _ => None,
@@ -85,9 +96,9 @@ impl Revocable {
         let urls = names.flat_map(urls_of).filter(|url| HttpUrl::parse(url, true).is_ok()).take(ADDRESSES_MAX);
         let (urls, is_for_authority) = (urls.map(str::to_owned).collect::<Vec<_>>(), certificate.is_ca());
         let source = (!urls.is_empty()).then(|| {
-            let fields = [format!("{urls:?} {is_for_authority}").as_bytes(), issuer].concat();
+            let fields = [format!("{urls:?} {is_for_authority}").as_bytes(), issuer.as_raw()].concat();
             let id = Uuid::new_v5(&Uuid::NAMESPACE_URL, &fields);
-            Arc::new(ListSource { id, urls, issuer: issuer.clone(), is_for_authority })
+            Arc::new(ListSource { id, urls, issuer: issuer.as_raw().to_vec().into(), is_for_authority })
         });
         Self { serial: certificate.serial.clone(), source }
     }
@@ -109,7 +120,8 @@ impl RevocationCheck {
             https_proxy: proxy(&config.https_proxy_host, config.https_proxy_port),
         };
         let (mode, ttl_ms) = (config.revocation_check_mode.unwrap_or_default(), ms(config.cert_cache_ttl, LIST_TTL_MS));
-        Self { lists, mode, ttl_ms, client: Arc::new(client), tasks: Arc::clone(&tools.tasks) }
+        let files = tools.tasks.directory().map(|prefix| Arc::new(ListFiles::in_prefix(prefix)));
+        Self { lists, mode, ttl_ms, client: Arc::new(client), files, tasks: Arc::clone(&tools.tasks) }
     }
 
     /// Starts the downloads that are due, and returns those for which the request has to wait.
@@ -157,23 +169,53 @@ impl RevocationCheck {
             lists.remove(&oldest);
         }
         let kept = lists.entry(source.id).or_default();
+        let is_current = kept.is_current((now_ms / 1000).cast_signed());
         if kept.download.is_none() && kept.is_due(self.ttl_ms, now_ms) {
-            (kept.download, kept.downloaded_ms) = (self.start_download(source), now_ms);
+            let is_overdue = now_ms.saturating_sub(kept.downloaded_ms) >= self.ttl_ms.saturating_mul(2);
+            (kept.download, kept.downloaded_ms) =
+                (self.start_download(source, kept.downloaded_ms == 0, now_ms), now_ms);
+            if let Some(download) = kept.download.as_ref().filter(|_| is_current && !is_overdue) {
+                download.released.cancel();
+            }
         }
-        kept.download.clone().filter(|_| !kept.has_failed)
+        let RunningDownload { ended, released } = kept.download.as_ref().filter(|_| !kept.has_failed)?;
+        if released.is_cancelled() { (!is_current).then(|| ended.clone()) } else { Some(released.clone()) }
     }
 
-    /// Returns `None` if the node is stopping.
-    fn start_download(&self, source: &Arc<ListSource>) -> Option<CancellationToken> {
+    /// The first download of a list begins with the stored one. Returns `None` if the node is stopping.
+    fn start_download(&self, source: &Arc<ListSource>, is_first: bool, now_ms: u64) -> Option<RunningDownload> {
         let (client, lists, source) = (Arc::clone(&self.client), Arc::clone(&self.lists), Arc::clone(source));
-        let ended = CancellationToken::new();
-        let guard = ended.clone().drop_guard();
-        let download = async move {
-            let downloaded = client.download(&source).await;
+        let (files, ended, now_s) = (self.files.clone(), CancellationToken::new(), (now_ms / 1000).cast_signed());
+        let running = RunningDownload { released: ended.child_token(), ended: ended.clone() };
+        let (guard, released) = (ended.drop_guard(), running.released.clone());
+        let task = async move {
+            if let Some(files) = files.clone().filter(|_| is_first) {
+                let own = Arc::clone(&source);
+                let stored = spawn_blocking(move || files.load(&own, now_s)).await.unwrap_or_default();
+                let mut lists = lists.0.locked();
+                let kept = lists.entry(source.id).or_default();
+                (kept.list, kept.unusable.serials) = stored;
+            }
+            let is_current = lists.0.locked().get(&source.id).is_some_and(|kept| kept.is_current(now_s));
+            let mut download = std::pin::pin!(client.download(&source));
+            let (downloaded, body) = match tokio::time::timeout(OVERDUE_WAIT, &mut download).await {
+                Ok(result) => result,
+                Err(_) => {
+                    if is_current {
+                        released.cancel();
+                    }
+                    download.await
+                }
+            };
+            let issued_s = downloaded.as_ref().ok().map(|list| list.issued_s);
             lists.0.locked().entry(source.id).or_default().update(downloaded);
             drop(guard);
+            if let Some((files, body)) = files.zip(body) {
+                let source = Arc::clone(&source);
+                let _ = spawn_blocking(move || files.save(&source, &body, issued_s, now_s)).await;
+            }
         };
-        self.tasks.spawn("download of a CRL", Box::new(|_| Box::pin(download))).ok().map(|()| ended)
+        self.tasks.spawn("download of a CRL", Box::new(|_| Box::pin(task))).ok().map(|()| running)
     }
 }
 
@@ -206,28 +248,34 @@ impl KeptList {
 }
 
 impl ListClient {
-    async fn download(&self, source: &Arc<ListSource>) -> Result<RevocationList, ListFailure> {
-        let mut failures = ListFailure::default();
+    /// Also returns the body that is worth storing: the list, or else one that revokes certificates nevertheless.
+    async fn download(&self, source: &Arc<ListSource>) -> (Result<RevocationList, ListFailure>, Option<Bytes>) {
+        let (mut failures, mut partial) = (ListFailure::default(), None);
         for url in &source.urls {
-            let failure = match self.download_from(url, Arc::clone(source)).await {
-                Ok(list) => return Ok(list),
+            let failure = match self.body_at(url).await {
+                Ok(body) => match read(Arc::clone(source), body.clone()).await {
+                    Ok(list) => return (Ok(list), Some(body)),
+                    Err(failure) => {
+                        partial = partial.or((!failure.serials.is_empty()).then_some(body));
+                        failure
+                    }
+                },
                 Err(failure) => failure,
             };
             tracing::error!(url, reason = failure.reason, "mtls-auth: cannot use the CRL");
             failures.merge(failure);
         }
-        Err(failures)
+        (Err(failures), partial)
     }
 
-    async fn download_from(&self, url: &str, source: Arc<ListSource>) -> Result<RevocationList, ListFailure> {
+    async fn body_at(&self, url: &str) -> Result<Bytes, ListFailure> {
         // With redirects, a download takes no longer than one call can: a time limit to connect, and one for the reply.
         let reply = tokio::time::timeout(self.timeout.saturating_mul(2), self.follow(url)).await;
         let reply = reply.map_err(|_| ListFailure::new("timeout"))??;
         if !reply.status.is_success() {
             return Err(ListFailure::new(format!("the server responded with status {}", reply.status.as_u16())));
         }
-        let read = tokio::task::spawn_blocking(move || source.read(&reply.body)).await;
-        read.map_err(|error| ListFailure::unreadable(error.to_string()))?
+        Ok(reply.body)
     }
 
     /// Returns the first reply that is no redirect. Any server may send the list, because its signature is checked.
@@ -250,6 +298,10 @@ impl ListClient {
         }
         Err(ListFailure::new(format!("the server redirects more than {REDIRECTS_MAX} times")))
     }
+}
+
+async fn read(source: Arc<ListSource>, body: Bytes) -> Result<RevocationList, ListFailure> {
+    spawn_blocking(move || source.read(&body)).await.map_err(|error| ListFailure::unreadable(error.to_string()))?
 }
 
 /// Returns the URL that a `Location` refers to (RFC 3986 §5.2).

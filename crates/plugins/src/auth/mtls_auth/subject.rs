@@ -1,14 +1,15 @@
 //! The names of a certificate's subject, by which its consumer is found.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
 use http::HeaderValue;
+use tidegate_core::entity::syntax::x509::name::{attribute_text, attribute_type};
+use tidegate_core::listen::chain::name_constraints::IssuableNames;
 use tidegate_core::plugin::exchange::client_certificate::distinguished_name;
 use uuid::Uuid;
 use x509_parser::objects::{oid_registry, oid2abbrev, oid2sn};
 use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Certificate};
-
-use crate::auth::mtls_auth::constraints::permits_name;
 
 /// The subject of a verified certificate.
 pub(super) struct CertificateSubject {
@@ -33,17 +34,18 @@ impl CertificateSubject {
     /// `directoryName`. A name that `issuers` may not issue is left out, whatever type of name it is written as.
     pub(super) fn of(
         certificate: &X509Certificate<'_>,
-        issuers: &[X509Certificate<'_>],
+        issuers: &[IssuableNames<'_>],
         directory_types: &[String],
     ) -> Self {
         let extension = certificate.subject_alternative_name().ok().flatten();
         let general_names = extension.iter().flat_map(|extension| &extension.value.general_names);
         let alternatives: Vec<String> = general_names.flat_map(|name| texts(name, directory_types)).collect();
-        let permitted = || alternatives.iter().map(String::as_str).filter(|name| permits_name(issuers, name));
+        let is_permitted = |name: &&str| issuers.iter().all(|issuer| issuer.permits_text(name));
+        let permitted = || alternatives.iter().map(String::as_str).filter(is_permitted);
         let listed: Vec<&str> = permitted().filter(|name| !name.contains(',') && header(name).is_some()).collect();
         // The last common name is the most specific one.
-        let common_name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
-        let common_name = common_name.filter(|name| permits_name(issuers, name));
+        let common_name = certificate.subject().iter_common_name().last().and_then(text);
+        let common_name = common_name.as_deref().filter(is_permitted);
         let (issuer, subject) = (distinguished_name(certificate.issuer()), distinguished_name(certificate.subject()));
         Self {
             id: Uuid::new_v5(&Uuid::NAMESPACE_X500, format!("{issuer}\n{subject}\n{alternatives:?}").as_bytes()),
@@ -84,16 +86,21 @@ fn texts(name: &GeneralName<'_>, directory_types: &[String]) -> Vec<String> {
         }
         GeneralName::DirectoryName(name) => {
             let selected = name.iter_attributes().filter(|attribute| has_type(attribute, directory_types));
-            selected.filter_map(|attribute| Some(attribute.as_str().ok()?.to_owned())).collect()
+            selected.filter_map(|attribute| text(attribute).map(Cow::into_owned)).collect()
         }
         _ => Vec::new(),
     }
+}
+
+/// Unlike OpenSSL, this reads UTF-8 also in the string types for ASCII, where some authorities put it.
+fn text<'a>(attribute: &'a AttributeTypeAndValue<'_>) -> Option<Cow<'a, str>> {
+    attribute.as_str().ok().map(Cow::Borrowed).or_else(|| attribute_text(attribute))
 }
 
 /// Whether the type of an attribute is listed, in one of the forms `CN`, `commonName` and `2.5.4.3`.
 fn has_type(attribute: &AttributeTypeAndValue<'_>, types: &[String]) -> bool {
     let (oid, registry) = (attribute.attr_type(), oid_registry());
     let dotted = oid.to_id_string();
-    let forms = [oid2abbrev(oid, registry).ok(), oid2sn(oid, registry).ok(), Some(&dotted)];
+    let forms = [attribute_type(attribute), oid2abbrev(oid, registry).ok(), oid2sn(oid, registry).ok(), Some(&dotted)];
     types.iter().any(|listed| forms.contains(&Some(listed)))
 }

@@ -1,17 +1,21 @@
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, CrlDistributionPoint,
-    CrlIssuingDistributionPoint, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyIdMethod, KeyPair,
+    CrlIssuingDistributionPoint, DnType, DnValue, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyIdMethod, KeyPair,
     NameConstraints, RevokedCertParams, SanType, date_time_ymd,
 };
 use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
 use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
+use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::{HttpReply, OutboundError};
+use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 
 use super::*;
-use crate::testing::tools::{FakeTools, ToolCall, ToolScript, build_with, reply};
+use crate::testing::tools::{FakeTools, ToolCall, ToolScript, build_with, config_with_defaults, reply};
 use crate::testing::{ExchangeFixture, describe, directory_of, principal};
 
 type TestAuthority = CertifiedIssuer<'static, KeyPair>;
@@ -271,7 +275,7 @@ async fn a_current_list_outlasts_a_damaged_one() {
         let (plugin, tools) = instance(json!({}), vec![list(&trusted, 8, (2020, end), LIST_URL), damaged.clone()]);
         let mut fixture = request(&chain, &[&trusted]);
         assert_eq!(outcome(&*plugin, &mut fixture, 0).await, "ann");
-        assert_eq!((&*outcome(&*plugin, &mut fixture, 60).await, tools.calls().len()), (expected, 2));
+        assert_eq!((&*outcome(&*plugin, &mut fixture, 120).await, tools.calls().len()), (expected, 2));
     }
 }
 
@@ -305,6 +309,127 @@ async fn a_renewed_authority_with_the_same_key_passes_beside_its_stricter_predec
 }
 
 #[tokio::test]
+async fn a_common_name_of_any_string_type_finds_its_consumer() {
+    let trusted = root("root");
+    for value in [
+        DnValue::BmpString("ann".try_into().unwrap()),
+        DnValue::TeletexString("ann".try_into().unwrap()),
+        DnValue::UniversalString("ann".try_into().unwrap()),
+    ] {
+        let mut subject = params("", &[]);
+        subject.distinguished_name.push(DnType::CommonName, value);
+        check(json!({}), &[issue(&subject, &trusted)], &[&trusted], "ann").await;
+    }
+}
+
+#[tokio::test]
+async fn a_listed_certificate_is_its_own_authority_and_no_other_of_its_name_is() {
+    let (listed, namesake) = (root("device"), root("device"));
+    check(json!({}), &[listed.der().clone()], &[&namesake, &listed], "cy").await;
+    check(json!({}), &[namesake.der().clone()], &[&listed], FAILED).await;
+}
+
+#[tokio::test]
+async fn the_search_for_a_path_is_bounded() {
+    let namesakes = [(); 30].map(|()| root("root"));
+    let mut chain = vec![issue(&params("ann", &[]), &namesakes[0])];
+    chain.extend(namesakes.iter().map(|authority| authority.der().clone()));
+    let mut fixture = request(&chain, &[&root("root")]);
+    assert_eq!(outcome(&*instance(json!({}), Vec::new()).0, &mut fixture, 0).await, FAILED);
+    assert!(fixture.details.client_certificate.unwrap().verdict.get().unwrap_err().contains("too many ways"));
+}
+
+#[tokio::test]
+async fn a_current_list_is_renewed_in_the_background() {
+    let trusted = root("root");
+    let lists = vec![list(&trusted, 8, (2024, 2030), LIST_URL), list(&trusted, 7, (2025, 2030), LIST_URL)];
+    let (plugin, tools) = instance(json!({}), lists);
+    let mut fixture = request(&[issue(&with_list(params("ann", &[])), &trusted)], &[&trusted]);
+    assert_eq!(outcome(&*plugin, &mut fixture, 0).await, "ann");
+    assert_eq!((&*outcome(&*plugin, &mut fixture, 60).await, tools.calls().len()), ("ann", 1));
+    tools.stop().await;
+    assert_eq!((&*outcome(&*plugin, &mut fixture, 60).await, tools.calls().len()), (FAILED, 2));
+}
+
+/// The tasks of a node with a prefix.
+struct TasksWithPrefix(Arc<FakeTools>, PathBuf);
+
+impl Tasks for TasksWithPrefix {
+    fn spawn(&self, name: &'static str, task: BackgroundTask) -> Result<(), TasksEnded> {
+        self.0.spawn(name, task)
+    }
+
+    fn directory(&self) -> Option<&Path> {
+        Some(&self.1)
+    }
+}
+
+/// Starts a node with a prefix, sends it one request, and stops it.
+async fn outcome_after_start(prefix: &Path, mode: &str, download: Download, fixture: &mut ExchangeFixture) -> String {
+    let fake = FakeTools::new(ToolScript { http: [download].into(), ..ToolScript::default() });
+    let tools = Tools { tasks: Arc::new(TasksWithPrefix(Arc::clone(&fake), prefix.to_owned())), ..fake.tools() };
+    let config = config_with_defaults("mtls-auth", json!({"ca_certificates": [id(1)], "revocation_check_mode": mode}));
+    let outcome = outcome(&*crate::testing::build_with("mtls-auth", config.into(), &tools).unwrap(), fixture, 0).await;
+    fake.stop().await;
+    outcome
+}
+
+#[tokio::test]
+async fn a_revocation_outlasts_restarts_until_a_newer_list_ends_it() {
+    let (trusted, prefix, away) = (root("root"), tempfile::tempdir().unwrap(), Err(OutboundError::Busy));
+    let mut fixture = request(&[issue(&with_list(params("ann", &[])), &trusted)], &[&trusted]);
+    for (step, (download, expected)) in [
+        (list(&trusted, 7, (2022, 2023), LIST_URL), FAILED),
+        (away.clone(), FAILED),
+        (list(&trusted, 8, (2021, 2030), LIST_URL), FAILED),
+        (away.clone(), FAILED),
+        (list(&trusted, 8, (2023, 2030), LIST_URL), "ann"),
+        (list(&trusted, 7, (2024, 2030), "http://crl.test/b.crl"), FAILED),
+        (away.clone(), FAILED),
+        (list(&trusted, 8, (2025, 2030), LIST_URL), "ann"),
+        (away.clone(), "ann"),
+        (list(&trusted, 8, (2029, 2030), LIST_URL), "ann"),
+        (list(&trusted, 7, (2025, 2030), LIST_URL), FAILED),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        assert_eq!(
+            outcome_after_start(prefix.path(), "IGNORE_CA_ERROR", download, &mut fixture).await,
+            expected,
+            "{step}"
+        );
+    }
+    // A file that another key has signed proves nothing, and the folder is bounded.
+    let folder = prefix.path().join("revocation-lists");
+    let file = std::fs::read_dir(&folder).unwrap().next().unwrap().unwrap().path();
+    std::fs::write(&file, list(&root("root"), 8, (2025, 2030), LIST_URL).unwrap().body).unwrap();
+    assert_eq!(outcome_after_start(prefix.path(), "STRICT", away, &mut fixture).await, FAILED);
+    std::fs::File::create(folder.join("other.crl")).unwrap().set_len(256 << 20).unwrap();
+    outcome_after_start(prefix.path(), "STRICT", list(&trusted, 8, (2025, 2030), LIST_URL), &mut fixture).await;
+    assert_eq!(Vec::from_iter(std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path())), [file]);
+}
+
+#[tokio::test]
+async fn stored_lists_of_the_first_format_are_read() {
+    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/revocation-lists-1.json");
+    let sample: Value = serde_json::from_slice(&std::fs::read(sample).unwrap()).unwrap();
+    let prefix = tempfile::tempdir().unwrap();
+    let folder = prefix.path().join("revocation-lists");
+    std::fs::create_dir(&folder).unwrap();
+    for (name, text) in sample["files"].as_object().unwrap() {
+        std::fs::write(folder.join(name), text.as_str().unwrap()).unwrap();
+    }
+    let der = |name: &str| CertificateDer::from_pem_slice(sample["certificates"][name].as_str().unwrap().as_bytes());
+    for (owner, expected) in [("listed", FAILED), ("in_delta", FAILED), ("valid", "ann")] {
+        let mut fixture = request(&[der(owner).unwrap()], &[]);
+        fixture.details.ca_certificates = vec![(id(1), Arc::new(der("authority").unwrap()))];
+        let outcome = outcome_after_start(prefix.path(), "STRICT", Err(OutboundError::Busy), &mut fixture).await;
+        assert_eq!(outcome, expected, "{owner}");
+    }
+}
+
+#[tokio::test]
 async fn a_timeout_of_zero_does_not_turn_the_lists_off() {
     let (trusted, config) = (root("root"), json!({"http_timeout": 0}));
     let (plugin, tools) = instance(config, vec![list(&trusted, 7, (2025, 2030), LIST_URL)]);
@@ -322,7 +447,7 @@ async fn a_revocation_reaches_open_connections_and_is_not_taken_back() {
     let (plugin, tools) = instance(json!({}), vec![old.clone(), new, old, Err(OutboundError::Busy)]);
     let mut fixture = request(&[issue(&params("ann", &[]), &middle), middle.der().clone()], &[&trusted]);
     for (later_s, expected, downloads) in
-        [(0, "ann", 1), (59, "ann", 1), (60, FAILED, 2), (120, FAILED, 3), (180, FAILED, 4)]
+        [(0, "ann", 1), (59, "ann", 1), (120, FAILED, 2), (240, FAILED, 3), (360, FAILED, 4)]
     {
         assert_eq!(outcome(&*plugin, &mut fixture, later_s).await, expected);
         assert_eq!(tools.calls().len(), downloads);

@@ -5,6 +5,8 @@
 //!
 //! RSA keys are not read by rustls or aws-lc-rs, because both refuse keys of less than 2,048 bits.
 
+pub mod name;
+
 use aws_lc_rs::digest;
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1_SIGNING, ECDSA_P256K1_SHA256_ASN1_SIGNING, ECDSA_P384_SHA384_ASN1_SIGNING,

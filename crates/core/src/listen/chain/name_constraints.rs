@@ -1,0 +1,232 @@
+//! The names for which an authority may issue certificates (RFC 5280 §4.2.1.10).
+//!
+//! A name that cannot be compared with a constraint of its type does not meet that constraint.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use x509_parser::asn1_rs::{Any, Class, Tag};
+use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
+use x509_parser::prelude::{AttributeTypeAndValue, FromDer, GeneralName, X509Certificate};
+
+use crate::entity::syntax::x509::name::{ComparableName, attribute_text};
+use crate::listen::chain::extensions::{ChainPurpose, UNREADABLE_EXTENSION};
+
+/// Maximum product of the numbers of a certificate's names and of an issuer's constraints.
+const COMPARISONS_MAX: usize = 1 << 16;
+/// The type of `otherName` that holds an e-mail address in UTF-8 (RFC 9598).
+const UTF8_MAILBOX: &str = "1.3.6.1.5.5.7.8.9";
+
+/// The name constraints of one authority.
+#[derive(Default)]
+pub struct IssuableNames<'a> {
+    permitted: Vec<TypedName<'a>>,
+    excluded: Vec<TypedName<'a>>,
+}
+
+/// A name, or the base of a constraint. The value is `None` if it cannot be read.
+struct TypedName<'a> {
+    /// The tag in `GeneralName`, and for an `otherName` its type.
+    kind: (u32, Vec<u8>),
+    value: Option<NameValue<'a>>,
+}
+
+enum NameValue<'a> {
+    Mailbox(Cow<'a, str>),
+    Host(Cow<'a, str>),
+    Directory(ComparableName),
+    Uri(&'a str),
+    Address(Cow<'a, [u8]>),
+}
+
+impl<'a> IssuableNames<'a> {
+    /// Not the extension as x509-parser reads it, because that drops a list of constraints with a damaged member.
+    pub fn of(authority: &'a X509Certificate<'_>) -> Result<Self, &'static str> {
+        let extension = authority.get_extension_unique(&OID_X509_EXT_NAME_CONSTRAINTS);
+        let Some(extension) = extension.map_err(|_| UNREADABLE_EXTENSION)? else { return Ok(Self::default()) };
+        Self::read(extension.value).ok_or(UNREADABLE_EXTENSION)
+    }
+
+    /// Whether a text may stand for an identity. Its form decides which constraints apply, not the type that the
+    /// certificate gives it. None applies to a text such as `ann`.
+    pub fn permits_text(&self, text: &str) -> bool {
+        let value = match text.parse() {
+            Ok(IpAddr::V4(address)) => NameValue::Address(address.octets().to_vec().into()),
+            Ok(IpAddr::V6(address)) => NameValue::Address(address.octets().to_vec().into()),
+            Err(_) if text.contains(':') && !text.contains(": ") => NameValue::Uri(text),
+            Err(_) if text.contains('@') => NameValue::Mailbox(text.into()),
+            Err(_) if is_host_name(text) => NameValue::Host(text.into()),
+            Err(_) => return true,
+        };
+        self.permits(&value.into())
+    }
+
+    fn read(der: &'a [u8]) -> Option<Self> {
+        let mut names = Self::default();
+        let ([], sequence) = Any::from_der(der).ok()? else { return None };
+        for list in members(sequence.data)? {
+            let bases = match (list.class(), list.tag()) {
+                (Class::ContextSpecific, Tag(0)) => &mut names.permitted,
+                (Class::ContextSpecific, Tag(1)) => &mut names.excluded,
+                _ => return None,
+            };
+            for subtree in members(list.data)? {
+                // Only the default may follow the base: a minimum of 0, and no maximum.
+                let ([] | [0x80, 1, 0], base) = GeneralName::from_der(subtree.data).ok()? else { return None };
+                bases.push(TypedName::of(&base));
+            }
+        }
+        Some(names)
+    }
+
+    fn permits(&self, name: &TypedName<'_>) -> bool {
+        let mut permitted = self.permitted.iter().filter(|base| base.kind == name.kind).peekable();
+        let mut excluded = self.excluded.iter().filter(|base| base.kind == name.kind);
+        (permitted.peek().is_none() || permitted.any(|base| base.covers(name) == Some(true)))
+            && excluded.all(|base| base.covers(name) == Some(false) && !base.overlaps_wildcard(name))
+    }
+}
+
+/// Checks the names of a certificate against the constraints of all authorities above it. `leaf_of` is `None` for an
+/// intermediate certificate.
+pub(super) fn check<'a>(
+    certificate: &X509Certificate<'_>,
+    leaf_of: Option<ChainPurpose>,
+    issuers: impl Iterator<Item = &'a X509Certificate<'a>>,
+) -> Result<(), &'static str> {
+    for issuer in issuers {
+        let issuable = IssuableNames::of(issuer)?;
+        let count = issuable.permitted.len() + issuable.excluded.len();
+        let names = if count == 0 { Vec::new() } else { names_of(certificate, leaf_of) };
+        if names.len() * count > COMPARISONS_MAX {
+            return Err("a certificate has too many names for the name constraints of its issuer");
+        }
+        if !names.iter().all(|name| issuable.permits(name)) {
+            return Err("an issuer may not issue certificates for this name");
+        }
+    }
+    Ok(())
+}
+
+/// Returns the alternative names, the subject, and its e-mail addresses. For a leaf without an alternative host name,
+/// also the common names that have the form of one.
+fn names_of<'a>(certificate: &'a X509Certificate<'_>, leaf_of: Option<ChainPurpose>) -> Vec<TypedName<'a>> {
+    let (subject, extension) = (certificate.subject(), certificate.subject_alternative_name().ok().flatten());
+    let alternatives = extension.map(|extension| &extension.value.general_names[..]).unwrap_or_default();
+    let text = |attribute: &AttributeTypeAndValue<'_>| attribute_text(attribute).unwrap_or_default().replace('\0', "");
+    let mut values: Vec<_> = subject.iter_email().map(|address| NameValue::Mailbox(text(address).into())).collect();
+    values.extend(subject.iter().next().map(|_| NameValue::Directory(ComparableName::of(subject))));
+    if leaf_of.is_some() && !alternatives.iter().any(|name| matches!(name, GeneralName::DNSName(_))) {
+        let wildcard = if leaf_of == Some(ChainPurpose::Server) { "*." } else { "" };
+        let hosts = subject.iter_common_name().map(text);
+        let hosts = hosts.filter(|name| is_host_name(name.strip_prefix(wildcard).unwrap_or(name)));
+        values.extend(hosts.map(|host| NameValue::Host(host.into())));
+    }
+    alternatives.iter().map(TypedName::of).chain(values.into_iter().map(TypedName::from)).collect()
+}
+
+impl<'a> TypedName<'a> {
+    fn of(name: &GeneralName<'a>) -> Self {
+        let opaque = |tag, kind: &[u8]| Self { kind: (tag, kind.to_vec()), value: None };
+        match name {
+            GeneralName::RFC822Name(text) => NameValue::Mailbox((*text).into()).into(),
+            GeneralName::DNSName(text) => NameValue::Host((*text).into()).into(),
+            GeneralName::DirectoryName(name) => NameValue::Directory(ComparableName::of(name)).into(),
+            GeneralName::URI(text) => NameValue::Uri(text).into(),
+            GeneralName::IPAddress(bytes) => NameValue::Address((*bytes).into()).into(),
+            GeneralName::OtherName(kind, value) if kind.to_id_string() == UTF8_MAILBOX => {
+                let text = Any::from_der(value).and_then(|(_, tagged)| Any::from_der(tagged.data));
+                NameValue::Mailbox(String::from_utf8_lossy(text.map_or(&[], |(_, text)| text.data))).into()
+            }
+            GeneralName::OtherName(kind, _) => opaque(0, kind.as_bytes()),
+            GeneralName::X400Address(_) => opaque(3, &[]),
+            GeneralName::EDIPartyName(_) => opaque(5, &[]),
+            GeneralName::RegisteredID(_) => opaque(8, &[]),
+            GeneralName::Invalid(tag, _) => opaque(tag.0, &[]),
+        }
+    }
+
+    /// Whether this base covers a name; `None` if they cannot be compared.
+    fn covers(&self, name: &TypedName<'_>) -> Option<bool> {
+        match (self.value.as_ref()?, name.value.as_ref()?) {
+            (NameValue::Host(base), NameValue::Host(host)) => {
+                has_labels(host.strip_prefix("*.").unwrap_or(host)).then(|| is_in_domain(host, base))
+            }
+            (NameValue::Mailbox(base), NameValue::Mailbox(address)) => {
+                let (user, host) = address.rsplit_once('@')?;
+                let (own_user, own_host) = base.rsplit_once('@').unwrap_or(("", base));
+                Some(is_at_host(host, own_host)? && (own_user.is_empty() || own_user == user))
+            }
+            (NameValue::Uri(base), NameValue::Uri(uri)) => {
+                let authority = uri.split_once(':')?.1.strip_prefix("//")?.split(['/', '?', '#']).next()?;
+                let (host, port) = authority.split_once(':').unwrap_or((authority, ""));
+                is_at_host(host, base).filter(|_| port.bytes().all(|byte| byte.is_ascii_digit()))
+            }
+            (NameValue::Directory(base), NameValue::Directory(name)) => Some(name.is_below(base)),
+            (NameValue::Address(range), NameValue::Address(address)) => {
+                let (network, mask) = range.split_at(range.len() / 2);
+                let mut bytes = address.iter().zip(network).zip(mask);
+                let is_inside = bytes.all(|((own, network), mask)| (own ^ network) & mask == 0);
+                matches!((range.len(), address.len()), (8 | 32, 4 | 16))
+                    .then_some(is_inside && network.len() == address.len())
+            }
+            _ => None,
+        }
+    }
+
+    /// Whether `name` has a wildcard that matches the host of this base.
+    fn overlaps_wildcard(&self, name: &TypedName<'_>) -> bool {
+        let (Some(NameValue::Host(base)), Some(NameValue::Host(host))) = (&self.value, &name.value) else {
+            return false;
+        };
+        host.strip_prefix("*.").zip(base.split_once('.')).is_some_and(|(own, (_, rest))| own.eq_ignore_ascii_case(rest))
+    }
+}
+
+impl<'a> From<NameValue<'a>> for TypedName<'a> {
+    fn from(value: NameValue<'a>) -> Self {
+        let tag = match value {
+            NameValue::Mailbox(_) => 1,
+            NameValue::Host(_) => 2,
+            NameValue::Directory(_) => 4,
+            NameValue::Uri(_) => 6,
+            NameValue::Address(_) => 7,
+        };
+        Self { kind: (tag, Vec::new()), value: Some(value) }
+    }
+}
+
+/// Returns the values in the content of a sequence.
+fn members(mut content: &[u8]) -> Option<Vec<Any<'_>>> {
+    let mut members = Vec::new();
+    while !content.is_empty() {
+        let (rest, member) = Any::from_der(content).ok()?;
+        members.push(member);
+        content = rest;
+    }
+    Some(members)
+}
+
+fn has_labels(host: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    host.split('.').all(|label| !label.is_empty() && label.bytes().all(is_allowed))
+}
+
+/// Whether a text has the form of a host name with several labels.
+fn is_host_name(text: &str) -> bool {
+    text.contains('.') && has_labels(text) && !text.split('.').any(|it| it.starts_with('-') || it.ends_with('-'))
+}
+
+/// Whether `host` is `domain` or lies below it. A domain that begins with a dot covers only the hosts below it.
+fn is_in_domain(host: &str, domain: &str) -> bool {
+    let Some(start) = host.len().checked_sub(domain.len()) else { return false };
+    let (rest, end) = host.as_bytes().split_at(start);
+    let is_boundary = rest.is_empty() || rest.ends_with(b".") || domain.is_empty() || domain.starts_with('.');
+    is_boundary && end.eq_ignore_ascii_case(domain.as_bytes())
+}
+
+/// Whether `host` is `base`, or lies below a base that begins with a dot; `None` if it is no host name.
+fn is_at_host(host: &str, base: &str) -> Option<bool> {
+    has_labels(host)
+        .then(|| if base.starts_with('.') { is_in_domain(host, base) } else { host.eq_ignore_ascii_case(base) })
+}
