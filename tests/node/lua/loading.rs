@@ -86,8 +86,17 @@ fn a_node_that_lacks_a_plugin_fails_its_requests_and_keeps_its_instances() {
     assert_eq!(without.admin_ok("GET", &path, &Value::Null), of_ann);
     check(without, "cluster status --check", 2, &sentence, "");
 
-    with.admin_ok("POST", "/plugins", &json!({"name": "greeter"}));
+    let global = with.admin_ok("POST", "/plugins", &json!({"name": "greeter"}));
     fleet.until("a global instance does not fail all routes", |_| statuses(1) == [500; 3]);
+
+    // Without the schema, a node can only disable and delete instances.
+    let changed = json!({"enabled": false, "config": {"times": 3}});
+    assert_eq!(without.admin("PATCH", &path, &changed).unwrap().status, 400);
+    let disabled = without.admin_ok("PATCH", &path, &json!({"enabled": false}));
+    assert_eq!((&disabled["enabled"], &disabled["config"]), (&json!(false), &of_ann["config"]));
+    assert_eq!(without.admin_ok("PUT", &path, &disabled)["enabled"], false);
+    without.admin_ok("DELETE", &format!("/plugins/{}", global["id"].as_str().unwrap()), &Value::Null);
+    assert_eq!(statuses(1), [500, 200, 200]);
 }
 
 #[test]

@@ -206,6 +206,9 @@ fn validate_input(
     if !is_copy {
         input.remove(UPDATED_AT);
     }
+    if let Some(disabled) = disable_missing_plugin(stored_kind, &input, intent, draft, plugins, now_s) {
+        return Ok(disabled);
+    }
     if let Some(fields) = kind.plugin_fields()
         && let Some(text) = input.get(fields.name).and_then(|name| plugins.absence(name.as_str()?))
     {
@@ -277,6 +280,32 @@ fn validate_input(
     // Peers validate the stored document again, and must not reject it.
     debug_assert_eq!(entity.as_ref().map_or(Ok(()), |entity| recheck(entity, plugins)), Ok(()));
     entity.map(Checked::new).ok_or(Rejection::InvalidPrimaryKey)
+}
+
+/// Returns the stored instance of a plugin that this node lacks, disabled, if that is all that a PATCH or PUT changes.
+/// Other changes cannot be validated without the plugin's schema.
+fn disable_missing_plugin(
+    kind: Kind,
+    input: &Doc,
+    intent: &Intent<'_>,
+    draft: Option<&Draft<'_>>,
+    plugins: &Plugins,
+    now_s: i64,
+) -> Option<Checked> {
+    let fields = kind.plugin_fields().filter(|fields| input.get(fields.enabled) == Some(&Value::Bool(false)))?;
+    let mut doc = match intent {
+        Intent::Update { stored } => (*stored).clone(),
+        Intent::Replace { id: Some(id) } => draft?.get(kind, *id)?.doc(),
+        Intent::Replace { id: None } | Intent::Insert | Intent::Document { .. } | Intent::Copy => return None,
+    };
+    doc.insert(fields.enabled.to_owned(), false.into());
+    let shown = as_sent::restored(doc.clone());
+    let is_kept = |(name, value): (&String, &Value)| shown.get(name).unwrap_or(&Value::Null) == value;
+    if plugin_of(kind, &doc, None, plugins).is_some() || !input.iter().all(is_kept) {
+        return None;
+    }
+    generate_values(kind.fields, &mut doc, now_s);
+    Entity::from_doc(kind, &doc).map(Checked::new)
 }
 
 /// Replaces an `id` in the input by the id of the entity that the request path addresses. In Kong the `id` in the body
