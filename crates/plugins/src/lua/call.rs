@@ -11,9 +11,6 @@ use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::{Exchange, PluginResponse};
 use uuid::Uuid;
 
-/// The searches of `ngx.re` in one call may cost this many times as much as those of the router: about 300 ms.
-pub(super) const SEARCH_BUDGETS: u8 = 32;
-
 /// One run of the Lua code that a plugin instance has for a phase.
 pub struct LuaCall<'c, 'e> {
     pub exchange: &'c mut Exchange<'e>,
@@ -27,7 +24,8 @@ pub struct LuaCall<'c, 'e> {
     pub printed: Vec<u8>,
     /// Status that the code set before there is a response. It applies to the output of `ngx.print`.
     pub status: Option<StatusCode>,
-    /// Limits the total cost of the searches with regular expressions.
+    /// Has no effect: searches count against `lua_time_limit`.
+    #[doc(hidden)]
     pub searches: SearchBudget,
 }
 
@@ -70,7 +68,7 @@ impl<'c, 'e> LuaCall<'c, 'e> {
             ended: None,
             printed: Vec::new(),
             status: None,
-            searches: SearchBudget::enlarged(SEARCH_BUDGETS),
+            searches: SearchBudget::default(),
         }
     }
 }

@@ -10,7 +10,7 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 use uuid::Uuid;
 
 use crate::lua::engine::current::{Origin, Phase};
-use crate::lua::engine::errors::describe;
+use crate::lua::engine::errors::{TRACEBACK, describe};
 use crate::lua::pdk::json::to_json;
 use crate::lua::{phase, worker};
 use crate::testing::ExchangeFixture;
@@ -66,9 +66,15 @@ pub(crate) fn check_error(code: &str, part: &str) {
 /// Returns the first result of code that runs in the phase `access`; null if it responds. Its file is `test.lua`.
 pub(crate) async fn evaluate_in(tools: &Tools, fixture: &mut ExchangeFixture, code: &str) -> Result<Value, String> {
     match run(tools, fixture, code).await? {
-        (Step::Fail(reason), _) => Err(reason.trim_start_matches("the access of plugin test failed: ").to_owned()),
+        (Step::Fail(reason), _) => {
+            Err(without_traceback(reason.trim_start_matches("the access of plugin test failed: ")))
+        }
         (_, result) => result,
     }
+}
+
+pub(crate) fn without_traceback(error: &str) -> String {
+    error.split(TRACEBACK).next().unwrap_or_default().to_owned()
 }
 
 /// Returns the last step of code that runs in the phase `access`.

@@ -65,6 +65,21 @@ function internal.waiting(start)
   end
 end
 
+local function unblock(...)
+  internal.end_blocking()
+  return results(...)
+end
+
+-- Returns a function that also works in the phases that cannot wait. There, its waits block the worker.
+function internal.blocking(run)
+  return function(...)
+    if internal.begin_blocking() then
+      return unblock(pcall(run, ...))
+    end
+    return run(...)
+  end
+end
+
 -- The coroutines that code has created: true, or false while one waits. Code can resume no other coroutine.
 local resumable = setmetatable({}, { __mode = "k" })
 
@@ -121,6 +136,8 @@ local function explain(problem)
   end
   return locate(problem)
 end
+
+internal.explain = explain
 
 -- As `pcall`, for code that cleans up and raises the error again: it catches every error, and gives it a position.
 function internal.attempt(run, ...)

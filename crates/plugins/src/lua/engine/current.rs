@@ -59,6 +59,8 @@ pub(super) struct CallData {
     pub(super) phase: Phase,
     pub(super) origin: Origin,
     pub(super) may_wait: bool,
+    /// Whether waits block the thread, for a call that cannot wait otherwise.
+    pub(super) blocks: Cell<bool>,
     pub(super) usage: CallUsage,
     /// Whether the code must not go on: it made a response, or exceeded a limit.
     pub(super) has_ended: Cell<bool>,
@@ -66,6 +68,8 @@ pub(super) struct CallData {
     pub(super) has_succeeded: bool,
     /// The error about the limit that the code exceeded.
     pub(super) exceeded: RefCell<Option<String>>,
+    /// The last error that no code has caught, and the calls that led to it.
+    pub(super) traceback: Cell<Option<Box<(String, String)>>>,
     /// The future of the function that is about to yield.
     pub(super) started: RefCell<Option<LocalBoxFuture<'static, LuaResult>>>,
     pub(super) waiting: RefCell<Vec<WaitingThread>>,
@@ -75,7 +79,6 @@ pub(super) struct CallData {
 /// How much a call has run.
 #[derive(Default)]
 pub(super) struct CallUsage {
-    pub(super) instructions: Cell<u64>,
     /// Number of timers that the call has started.
     pub(super) timers: Cell<usize>,
     /// The address of the thread's stack at which the code was last resumed.
@@ -143,10 +146,12 @@ impl CallData {
             phase,
             origin,
             may_wait,
+            blocks: Cell::new(false),
             usage: CallUsage::default(),
             has_ended: Cell::new(false),
             has_succeeded: false,
             exceeded: RefCell::default(),
+            traceback: Cell::new(None),
             started: RefCell::default(),
             waiting: RefCell::default(),
             held: RefCell::default(),
@@ -203,7 +208,7 @@ pub(crate) fn origin() -> Origin {
 
 /// Returns OpenResty's error if the running call cannot wait.
 pub(crate) fn check_may_wait() -> LuaResult<()> {
-    if with_call(|call| call.may_wait) == Some(true) {
+    if with_call(|call| call.may_wait || call.blocks.get()) == Some(true) {
         return Ok(());
     }
     Err(failure(format!("API disabled in the context of {}_by_lua*", phase().name())))

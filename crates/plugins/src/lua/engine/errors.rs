@@ -3,10 +3,16 @@
 use mlua::debug::Debug;
 use mlua::{Function, Lua, Value};
 
+use crate::lua::engine::current::CallData;
+
 /// The names of all built-in chunks begin with this.
 pub(super) const BUILT_IN: &str = "=tidegate/";
-/// Number of frames that are searched for the user's code.
-const FRAMES_MAX: usize = 64;
+/// Number of frames that are searched for the user's code. A match of `lpeg` can take hundreds.
+const FRAMES_MAX: usize = 1_024;
+/// Maximum number of calls in a traceback.
+const TRACED_MAX: usize = 16;
+/// What separates an error from its traceback.
+pub(crate) const TRACEBACK: &str = "; stack traceback: ";
 
 /// Returns the text of an error without the stack trace.
 pub(crate) fn describe(error: &mlua::Error) -> String {
@@ -31,12 +37,36 @@ pub(super) fn describe_value(error: &Value) -> String {
 
 /// Returns `FILE:LINE` of the innermost running function that is not built in.
 pub(crate) fn position(lua: &Lua) -> Option<String> {
+    (0..FRAMES_MAX).map_while(|level| lua.inspect_stack(level, frame_position)).flatten().next()
+}
+
+/// Keeps the running functions of the user's code as the traceback of `error`. An error that is raised again keeps its
+/// first traceback.
+pub(super) fn note_traceback(lua: &Lua, call: &CallData, error: &str) {
     let of_frame = |frame: &Debug<'_>| {
-        let source = frame.source();
-        source.source.filter(|name| !name.starts_with(BUILT_IN))?;
-        Some(format!("{}:{}", source.short_src?, frame.current_line()?))
+        let name = frame.names().name.map(|name| format!(" in function '{name}'"));
+        Some(frame_position(frame)? + &name.unwrap_or_default())
     };
-    (0..FRAMES_MAX).map_while(|level| lua.inspect_stack(level, of_frame)).flatten().next()
+    let noted = call.traceback.take().filter(|noted| noted.0 == error).unwrap_or_else(|| {
+        let frames = (0..FRAMES_MAX).map_while(|level| lua.inspect_stack(level, of_frame)).flatten();
+        Box::new((error.to_owned(), frames.take(TRACED_MAX).collect::<Vec<_>>().join(" < ")))
+    });
+    call.traceback.set(Some(noted));
+}
+
+/// Returns an error with the traceback that was kept for it, on one line.
+pub(super) fn with_traceback(call: &CallData, error: String) -> String {
+    match call.traceback.take().filter(|noted| error.ends_with(&noted.0) && !noted.1.is_empty()) {
+        Some(noted) => format!("{error}{TRACEBACK}{}", noted.1),
+        None => error,
+    }
+}
+
+/// Returns `FILE:LINE` of a running function, unless it is built in.
+fn frame_position(frame: &Debug<'_>) -> Option<String> {
+    let source = frame.source();
+    source.source.filter(|name| !name.starts_with(BUILT_IN))?;
+    Some(format!("{}:{}", source.short_src?, frame.current_line()?))
 }
 
 /// Returns `FILE:LINE` of the beginning of a function, unless it is built in.

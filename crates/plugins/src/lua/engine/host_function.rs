@@ -10,6 +10,7 @@ use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, one};
 use crate::lua::engine::current::{check_may_wait, phase, with_call, with_request};
 use crate::lua::engine::errors::{describe, located, position};
 use crate::lua::engine::state::StateData;
+use crate::lua::engine::{blocking, limits};
 
 /// A function that Lua code can call and that is written in Rust.
 #[derive(Clone, Copy)]
@@ -88,6 +89,15 @@ impl HostFunction {
                 with_call(|call| call.has_ended.set(true));
                 Err(failure("the code has ended the phase"))
             }),
+            HostCode::Waiting(run) if with_call(|call| call.blocks.get()) == Some(true) => {
+                let _entered = blocking::enter()?;
+                match run(lua, arguments)? {
+                    Wait::Ready(results) => Ok(results),
+                    Wait::Pending(future) => {
+                        limits::timed(lua, |left| blocking::wait(future, left))?.ok_or_else(|| failure("timeout"))?
+                    }
+                }
+            }
             HostCode::Waiting(run) => match run(lua, arguments)? {
                 Wait::Ready(results) => Ok(results),
                 Wait::Pending(future) => {

@@ -8,15 +8,12 @@ use std::time::{Duration, Instant};
 use mlua::{Lua, VmState};
 
 use crate::lua::engine::arguments::{LuaResult, failure};
-use crate::lua::engine::current::{CallData, CallUsage, Phase, stack_address, with_call};
-use crate::lua::engine::errors::{located, position};
+use crate::lua::engine::current::{CallData, CallUsage, Phase, phase, stack_address, with_call};
+use crate::lua::engine::errors::{located, note_traceback, position};
 use crate::lua::engine::state::StateData;
 
 /// Number of instructions between two checks of the limits.
 pub(super) const INSTRUCTIONS_PER_CHECK: u32 = 250;
-/// Number of instructions that a call may run per millisecond of its time limit. A plain loop runs several times as
-/// many, and so ends well before that limit.
-const INSTRUCTIONS_PER_MS: u64 = 50_000;
 /// The limits are this many times higher while plugins are loaded, which compiles their libraries.
 const LOADING_FACTOR: u32 = 5;
 /// Maximum size in bytes of the thread's stack that a call uses. LuaJIT does not limit recursion through its own C
@@ -28,9 +25,25 @@ pub(super) fn check(lua: &Lua) -> LuaResult<VmState> {
     let check = |call: &CallData| {
         let Some(reason) = exceeded(lua, &*StateData::of(lua)?, call) else { return Ok(VmState::Continue) };
         call.has_ended.set(true);
-        Err(failure(call.exceeded.borrow_mut().get_or_insert_with(|| located(reason, || position(lua))).clone()))
+        let reason = call.exceeded.borrow_mut().get_or_insert_with(|| located(reason, || position(lua))).clone();
+        note_traceback(lua, call, &reason);
+        Err(failure(reason))
     };
     with_call(check).unwrap_or(Ok(VmState::Continue))
+}
+
+/// Runs work that can be slow, and counts all of its time against the limit. `work` gets the time that is left. Fails as
+/// `check` does.
+pub(crate) fn timed<R>(lua: &Lua, work: impl FnOnce(Duration) -> R) -> LuaResult<R> {
+    let (time_max, began) = (time_max(&*StateData::of(lua)?, phase()), Instant::now());
+    let used = with_call(|call| count_time(&call.usage, time_max, began)).unwrap_or_default();
+    let result = work(time_max.saturating_sub(used));
+    with_call(|call| {
+        let ended = Instant::now();
+        call.usage.since.set(Some(ended));
+        call.usage.run_time.set(used + (ended - began));
+    });
+    check(lua).map(|_| result)
 }
 
 /// The text of LuaJIT's error when an allocation fails.
@@ -44,20 +57,17 @@ pub(super) fn count_time(usage: &CallUsage, time_max: Duration, now: Instant) ->
     usage.run_time.get()
 }
 
+fn time_max(state: &StateData, phase: Phase) -> Duration {
+    state.options.run_time_max.saturating_mul(if phase == Phase::Init { LOADING_FACTOR } else { 1 })
+}
+
 fn exceeded(lua: &Lua, state: &StateData, call: &CallData) -> Option<String> {
-    let usage = &call.usage;
-    let time_max =
-        state.options.run_time_max.saturating_mul(if call.phase == Phase::Init { LOADING_FACTOR } else { 1 });
-    let instructions_max = INSTRUCTIONS_PER_MS.saturating_mul(whole_ms(time_max));
-    usage.instructions.set(usage.instructions.get() + u64::from(INSTRUCTIONS_PER_CHECK));
-    if usage.instructions.get() > instructions_max {
-        return Some(format!("the Lua code runs more than {instructions_max} instructions (see lua_time_limit)"));
-    }
+    let (usage, time_max) = (&call.usage, time_max(state, call.phase));
     if usage.stack_base.get().abs_diff(stack_address()) > STACK_BYTES_MAX {
         return Some("stack overflow".to_owned());
     }
     if count_time(usage, time_max, Instant::now()) > time_max {
-        return Some(format!("the Lua code runs longer than {} ms (see lua_time_limit)", whole_ms(time_max)));
+        return Some(format!("the Lua code runs longer than {} ms (see lua_time_limit)", time_max.as_millis()));
     }
     // The error of a failed allocation has no position, so the last place at which the memory grew stands in for it.
     let (used, step) = (lua.used_memory(), state.memory.bytes_max() / 32);
@@ -66,8 +76,4 @@ fn exceeded(lua: &Lua, state: &StateData, call: &CallData) -> Option<String> {
         usage.allocating_at.replace(position(lua));
     }
     (!state.memory.make_room(lua, true)).then(|| NO_MEMORY.to_owned())
-}
-
-fn whole_ms(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -8,12 +8,13 @@
 //! (`host_function`) borrow the exchange while the coroutine runs, so no Lua value ever refers to it.
 
 pub(crate) mod arguments;
+mod blocking;
 pub(crate) mod current;
 pub(crate) mod errors;
 pub(crate) mod host_function;
 mod inspection;
 pub(crate) mod library;
-mod limits;
+pub(crate) mod limits;
 pub(crate) mod memory;
 pub(crate) mod modules;
 pub(crate) mod run;

@@ -24,9 +24,7 @@ static SOURCES: Mutex<BTreeMap<PathBuf, Arc<[u8]>>> = Mutex::new(BTreeMap::new()
 pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("internal.package_path", |lua, _| one(lua, StateData::of(lua)?.options.search_path())),
     plain("internal.built_in_module", |lua, arguments| {
-        let name = arguments.text(0, "name")?;
-        let module = built_in(lua, &name).filter(|module| !module.is_fallback || file(lua, &name).is_none());
-        one(lua, module.map(|module| module.loader(lua)).transpose()?)
+        one(lua, provided(lua, &arguments.text(0, "name")?).map(|module| module.loader(lua)).transpose()?)
     }),
     plain("internal.module_file", load_file),
 ];
@@ -56,6 +54,18 @@ pub(crate) fn is_built_in(lua: &Lua, name: &str) -> bool {
     built_in(lua, name).is_some_and(|module| !module.is_fallback)
 }
 
+/// Whether `require` loads a built-in module, as things are installed.
+pub(crate) fn is_provided(lua: &Lua, name: &str) -> bool {
+    let is_preloaded = package(lua).and_then(|package| package.raw_get::<Table>("preload")?.contains_key(name));
+    !is_preloaded.unwrap_or(false) && provided(lua, name).is_some()
+}
+
+/// Returns the names of the modules that have been loaded.
+pub(crate) fn loaded(lua: &Lua) -> Vec<String> {
+    let loaded = package(lua).and_then(|package| package.raw_get::<Table>("loaded"));
+    loaded.iter().flat_map(Table::pairs::<String, Value>).flatten().map(|(name, _)| name).collect()
+}
+
 /// Returns the first file on the search path that has a module's name.
 pub(crate) fn file(lua: &Lua, name: &str) -> Option<PathBuf> {
     find(name, &package(lua).and_then(|package| package.raw_get::<String>("path")).ok()?)
@@ -67,6 +77,10 @@ fn package(lua: &Lua) -> LuaResult<Table> {
 
 fn built_in(lua: &Lua, name: &str) -> Option<Module> {
     lua.app_data_ref::<BuiltInModules>()?.0.get(name).copied()
+}
+
+fn provided(lua: &Lua, name: &str) -> Option<Module> {
+    built_in(lua, name).filter(|module| !module.is_fallback || file(lua, name).is_none())
 }
 
 fn candidates(name: &str, path: &str) -> impl Iterator<Item = String> {

@@ -11,7 +11,7 @@ use tidegate_core::plugin::tools::Tools;
 use crate::lua::call::LuaCall;
 use crate::lua::engine::arguments::{LuaResult, failure};
 use crate::lua::engine::current::{CallData, Origin, Phase, WaitingThread};
-use crate::lua::engine::errors::{definition, describe, describe_value, located};
+use crate::lua::engine::errors::{definition, describe, describe_value, located, with_traceback};
 use crate::lua::engine::host_function::wait_mark;
 use crate::lua::engine::limits::{NO_MEMORY, count_time};
 use crate::lua::engine::state::StateData;
@@ -127,7 +127,6 @@ impl Run {
         });
         let wakeup = self.state.closed.run_until_cancelled(next).await;
         if self.data.phase == Phase::Timer && began.elapsed() >= TIMER_REST {
-            usage.instructions.set(0);
             usage.timers.set(0);
             usage.run_time.set(Duration::ZERO);
         }
@@ -195,7 +194,9 @@ impl Run {
             }
         };
         if !reason.ends_with(NO_MEMORY) {
-            return Poll::Ready(Err(reason));
+            // The errors of the phase `Init` are not for the log, but for a command or the Admin API.
+            let is_logged = self.data.phase != Phase::Init;
+            return Poll::Ready(Err(if is_logged { with_traceback(&self.data, reason) } else { reason }));
         }
         self.data.waiting.get_mut().clear();
         let memory = &self.state.memory;

@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::lua::engine::arguments::{LuaResult, bytes, one};
 use crate::lua::engine::current::with_call;
-use crate::lua::engine::errors::{describe_value, located, position};
+use crate::lua::engine::errors::{describe_value, located, note_traceback, position};
 use crate::lua::engine::host_function::{HostFunction, plain, wait_mark};
 use crate::lua::engine::library::{Library, Script, define, table_of};
 use crate::lua::engine::limits::{self, INSTRUCTIONS_PER_CHECK};
@@ -27,9 +27,14 @@ const GC_PAUSE_PERCENT: i32 = 400;
 /// The functions that `calls.lua` uses.
 const CALL_FUNCTIONS: &[HostFunction] = &[
     plain("has_ended", |lua, _| one(lua, with_call(|call| call.has_ended.get()))),
+    // Returns whether the call could not wait before.
+    plain("begin_blocking", |lua, _| one(lua, with_call(|call| !call.may_wait && !call.blocks.replace(true)))),
+    plain("end_blocking", |lua, _| one(lua, with_call(|call| call.blocks.replace(false)))),
     plain("describe", |lua, arguments| bytes(lua, describe_value(arguments.value(0)).as_bytes())),
     plain("locate", |lua, arguments| {
-        bytes(lua, located(describe_value(arguments.value(0)), || position(lua)).as_bytes())
+        let error = located(describe_value(arguments.value(0)), || position(lua));
+        with_call(|call| (!call.has_ended.get()).then(|| note_traceback(lua, call, &error)));
+        bytes(lua, error.as_bytes())
     }),
 ];
 

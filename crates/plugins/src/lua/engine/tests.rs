@@ -13,7 +13,9 @@ use tidegate_core::plugin::tools::Tools;
 use crate::lua::engine::current::{Held, Phase, hold};
 use crate::lua::engine::{modules, run};
 use crate::lua::options::LuaOptions;
-use crate::lua::testing::{ORIGIN, block_on, check, check_error, evaluate, evaluate_in, last_step, request, step_in};
+use crate::lua::testing::{
+    ORIGIN, block_on, check, check_error, evaluate, evaluate_in, last_step, request, step_in, without_traceback,
+};
 use crate::lua::{phase, worker};
 use crate::testing::describe;
 
@@ -75,7 +77,8 @@ fn many_requests_wait_at_the_same_time_and_keep_their_own_data() {
 #[test]
 fn some_phases_cannot_wait() {
     for code in ["ngx.sleep(0)", "ngx.socket.tcp()", "ngx.thread.spawn(print)"] {
-        assert_eq!(call_in(Phase::Log, code), Err("test.lua:1: API disabled in the context of log_by_lua*".to_owned()));
+        let error = call_in(Phase::Log, &format!("socket.sleep(0) {code}")).unwrap_err();
+        assert_eq!(without_traceback(&error), "test.lua:1: API disabled in the context of log_by_lua*");
     }
     assert!(call_in(Phase::Init, "ngx.timer.at(0, print)").unwrap_err().contains("start them in init_worker"));
 }
@@ -109,6 +112,20 @@ fn errors_are_strings_with_the_file_and_line() {
 }
 
 #[test]
+fn errors_for_the_log_have_a_traceback() {
+    let calls = |body: &str| format!("local function inner() {body} end\nlocal function outer() inner() end\nouter()");
+    let traceback = "; stack traceback: test.lua:1 in function 'inner' < test.lua:2 in function 'outer' < test.lua:3";
+    with_low_limits();
+    for body in ["error('boom')", "ngx.sleep(-1)", "while true do end"] {
+        let error = call_in(Phase::Log, &calls(body)).unwrap_err();
+        assert!(error.ends_with(traceback), "{error}");
+    }
+    let in_module = format!("package.preload.faulty = function() {} end require 'faulty'", calls("error('boom')"));
+    assert!(call_in(Phase::Log, &in_module).unwrap_err().contains(traceback));
+    assert_eq!(call_in(Phase::Init, &calls("error('boom')")), Err("test.lua:1: boom".to_owned()));
+}
+
+#[test]
 fn endless_code_is_ended() {
     with_low_limits();
     let endless = "function() while true do end end";
@@ -123,9 +140,12 @@ fn endless_code_is_ended() {
         format!("table.sort({{1, 2}}, {endless})"),
         "while true do ngx.sleep(0) end".to_owned(),
         "local function f() return f() end f()".to_owned(),
+        "local l = require 'lpeg' l.match({'a' * l.V(1) * 'b' + 'a' * l.V(1)}, ('a'):rep(99))".to_owned(),
+        "ngx.re.find(('a'):rep(4e6), '(?<!b)ac')".to_owned(),
     ] {
-        check_error(&code, "test.lua:1: the Lua code runs ");
+        check_error(&code, "test.lua:1: the Lua code runs longer than 50 ms");
     }
+    assert!(call_in(Phase::Log, "socket.sleep(600)").unwrap_err().contains("runs longer than 50 ms"));
     assert!(call_in(Phase::Init, "while true do end").unwrap_err().starts_with("test.lua:1: the Lua code runs "));
     check("1", json!(1));
 }

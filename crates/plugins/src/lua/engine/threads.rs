@@ -9,6 +9,7 @@ use tokio::sync::Semaphore;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nil_and, nothing, one};
 use crate::lua::engine::current::{check_may_wait, origin, phase, with_call};
+use crate::lua::engine::errors::with_traceback;
 use crate::lua::engine::host_function::{HostFunction, Wait, plain, waiting};
 use crate::lua::engine::run::adopt;
 
@@ -51,6 +52,7 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     plain("internal.log_thread_error", |_, arguments| {
         let (origin, reason) = (origin(), arguments.text(0, "reason")?);
+        let reason = with_call(|call| with_traceback(call, reason)).unwrap_or_default();
         tracing::error!(plugin = %origin, phase = phase().name(), "a Lua thread failed: {reason}");
         nothing()
     }),

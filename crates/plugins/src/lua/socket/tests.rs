@@ -16,6 +16,7 @@ use tokio::task::spawn_local;
 use tokio_rustls::TlsAcceptor;
 
 use crate::lua::engine::current::Phase;
+use crate::lua::engine::run;
 use crate::lua::options::LuaOptions;
 use crate::lua::testing::{ORIGIN, block_on, check_error, evaluate, request};
 use crate::lua::{phase, worker};
@@ -239,4 +240,33 @@ fn unix_sockets_and_datagrams_work() {
         s:settimeout(1) return {{echoed, select(2, s:receive()), s:close()}}"
     );
     assert_eq!(evaluate(&code), Ok(json!(["a1", "timeout", 1])));
+}
+
+#[test]
+fn luasocket_works_in_the_phases_that_cannot_wait() {
+    use std::io::{BufRead, BufReader, Write};
+    let (server, receiver) =
+        (std::net::TcpListener::bind("127.0.0.1:0").unwrap(), std::net::UdpSocket::bind("127.0.0.1:0").unwrap());
+    let code = format!(
+        "socket.sleep(0.001)
+        local body, status = socket.http.request('http://127.0.0.1:{}/')
+        assert(socket.udp():sendto(body .. status, '127.0.0.1', {}))",
+        server.local_addr().unwrap().port(),
+        receiver.local_addr().unwrap().port()
+    );
+    let phases = [Phase::Init, Phase::InitWorker, Phase::HeaderFilter, Phase::BodyFilter, Phase::Log];
+    std::thread::spawn(move || {
+        for stream in server.incoming().take(phases.len()).flatten() {
+            BufReader::new(&stream).lines().find(|line| line.as_ref().unwrap().is_empty());
+            (&stream).write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").unwrap();
+        }
+    });
+    worker::replace(LuaOptions { run_time_max: std::time::Duration::from_secs(60), ..LuaOptions::default() }).unwrap();
+    let lua = worker::state(&Tools::none()).unwrap();
+    let (code, mut received) = (lua.load(code).into_function().unwrap(), [0; 5]);
+    for phase in phases {
+        block_on(async { run::call(&lua, phase, ORIGIN, &code, ()) }).unwrap();
+        receiver.recv(&mut received).unwrap();
+        assert_eq!(&received, b"ok200");
+    }
 }

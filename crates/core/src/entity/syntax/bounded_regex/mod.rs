@@ -59,20 +59,30 @@ impl BoundedRegex {
         Self::compile_unanchored(&format!("^{pattern}"))
     }
 
-    /// As [`BoundedRegex::compile`], but the expression can match anywhere in the text. For header values and Lua code.
+    /// As [`BoundedRegex::compile`], but the expression can match anywhere in the text. For header values.
     pub fn compile_unanchored(pattern: &str) -> Result<Self, String> {
+        match Self::compile_with_any_overlap(pattern)? {
+            Self { overlap, .. } if overlap > OVERLAP_MAX => {
+                Err(format!("too expensive: {overlap} positions can match at once, at most {OVERLAP_MAX} are allowed"))
+            }
+            compiled => Ok(compiled),
+        }
+    }
+
+    /// As [`BoundedRegex::compile_unanchored`], for a caller that limits each search by its [`BoundedRegex::cost`].
+    pub fn compile_with_any_overlap(pattern: &str) -> Result<Self, String> {
         let regex = RegexBuilder::new(pattern)
             .size_limit(COMPILED_BYTES_MAX)
             .dfa_size_limit(CACHE_BYTES_MAX)
             .build()
             .map_err(|error| reason(&error))?;
         let hir = ParserBuilder::new().utf8(false).build().parse(pattern).map_err(|error| error.to_string())?;
-        match overlap(&hir) {
-            overlap if overlap > OVERLAP_MAX => {
-                Err(format!("too expensive: {overlap} positions can match at once, at most {OVERLAP_MAX} are allowed"))
-            }
-            overlap => Ok(Self { regex, overlap }),
-        }
+        Ok(Self { regex, overlap: overlap(&hir) })
+    }
+
+    /// Returns the greatest cost of a search in `len` bytes, in positions times bytes; 0 if every search is fast.
+    pub fn cost(&self, len: usize) -> u64 {
+        if self.overlap > OVERLAP_FREE { u64::from(self.overlap).saturating_mul(len as u64) } else { 0 }
     }
 
     pub fn regex(&self) -> &Regex {

@@ -130,11 +130,13 @@ pub(super) fn without_look_around(pattern: &str) -> String {
     openers.iter().fold(pattern.to_owned(), |pattern, opener| pattern.replace(opener, "(?:"))
 }
 
-pub(super) fn is_linear(pattern: &str) -> bool {
+/// Whether the linear engine can parse a pattern.
+pub fn is_linear(pattern: &str) -> bool {
     ParserBuilder::new().utf8(false).build().parse(pattern).is_ok()
 }
 
-pub(super) fn classify(error: &Error) -> PatternError {
+/// Returns why the engine that backtracks has refused a pattern.
+pub fn classify(error: &Error) -> PatternError {
     let unsupported = |reason: &str| PatternError::Unsupported(reason.to_owned());
     match error {
         Error::ParseError(_, ParseError::UnknownFlag(group)) => unsupported(&format!("a group begins with {group}")),
@@ -151,7 +153,7 @@ pub(super) fn classify(error: &Error) -> PatternError {
 
 /// Rewrites the syntax of PCRE that both engines lack or read differently: `\Q…\E`, `\h`, `\H`, `\R`, `\N`, and `[`
 /// inside a class.
-pub(super) fn translate(pattern: &str) -> String {
+pub fn translate(pattern: &str) -> String {
     let (mut translated, mut rest, mut is_in_class) = (String::new(), pattern, false);
     while let Some(first) = rest.chars().next() {
         let len = match first {

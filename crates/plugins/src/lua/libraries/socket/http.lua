@@ -1,11 +1,12 @@
 -- LuaSocket's `socket.http` and LuaSec's `ssl.https`, over `resty.http`. As in LuaSec, a certificate is verified only
 -- with `verify = "peer"`.
+local module_name, internal = ...
 
 local ltn12 = require "ltn12"
 local resty_http = require "resty.http"
 local url = require "socket.url"
 
-local is_https_module = ... == "ssl.https"
+local is_https_module = module_name == "ssl.https"
 local http = { TIMEOUT = 60, PORT = is_https_module and 443 or 80, USERAGENT = "LuaSocket 3.0-rc1" }
 
 local REDIRECTS_MAX = 5
@@ -51,6 +52,7 @@ local function send(client, request)
     scheme = scheme,
     host = request.host:find(":", 1, true) and "[" .. request.host .. "]" or request.host,
     port = request.port,
+    pool = require("socket")._POOL,
     ssl_verify = verify:find("peer") ~= nil,
     proxy_opts = { http_proxy = proxy, https_proxy = proxy },
   }
@@ -135,8 +137,6 @@ function http.request(options, body)
   return ok and table.concat(pieces), status, headers, line
 end
 
-if not is_https_module then
-  require("socket").http = http
-end
+http.request = internal.blocking(http.request)
 
 return http

@@ -1,6 +1,18 @@
--- LuaSocket's `socket`. Its sockets wait as those of `ngx.socket.tcp` do, so they never block the worker.
+-- LuaSocket's `socket`. Its sockets wait as those of `ngx.socket.tcp` do, and block the worker only in the phases that
+-- cannot wait.
+local _, internal = ...
 
-local socket = { _VERSION = "LuaSocket 3.0-rc1", BLOCKSIZE = 2048 }
+local blocking = internal.blocking
+
+-- Nothing is ever put into this pool. A connection of another one cannot be used while the worker is blocked.
+local socket = { _VERSION = "LuaSocket 3.0-rc1", BLOCKSIZE = 2048, _POOL = "LuaSocket" }
+
+-- Kong has loaded these parts before any plugin runs.
+setmetatable(socket, {
+  __index = function(_, name)
+    return (name == "http" or name == "url") and require("socket." .. name) or nil
+  end,
+})
 
 function socket.gettime()
   ngx.update_time()
@@ -68,11 +80,14 @@ function Client:settimeout(seconds)
 end
 
 function Client:connect(host, port)
-  return self.sock:connect(host, tonumber(port))
+  return self.sock:connect(host, tonumber(port), { pool = socket._POOL })
 end
 
 function Client:setpeername(host, port)
-  return (self.sock.setpeername or self.sock.connect)(self.sock, host, tonumber(port))
+  if self.sock.setpeername then
+    return self.sock:setpeername(host, tonumber(port))
+  end
+  return self:connect(host, port)
 end
 
 -- Returns the position of the last byte that was sent.
@@ -108,7 +123,9 @@ function Client:close()
   return 1
 end
 
--- LuaSocket sets this global, and plugins rely on it.
-_G.socket = socket
+socket.sleep, socket.tcp, socket.udp = blocking(socket.sleep), blocking(socket.tcp), blocking(socket.udp)
+for _, name in ipairs { "connect", "receive", "send", "setpeername" } do
+  Client[name] = blocking(Client[name])
+end
 
 return socket

@@ -1,7 +1,9 @@
 //! The search behind the functions of `ngx.re`, which `regex.lua` defines.
 //!
-//! Patterns run in linear time, unless they have look-around or backreferences. All searches of a call share a budget.
+//! Patterns run in linear time, unless they have look-around or backreferences. Searches count against the time limit
+//! of the call.
 
+mod backtracking;
 mod pattern;
 mod syntax;
 
@@ -11,14 +13,14 @@ use std::rc::Rc;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use mlua::{IntoLuaMulti, Lua, Table, Value};
-use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
 use tidegate_core::entity::syntax::bounded_regex::pcre::PatternError;
 
-use crate::lua::call::SEARCH_BUDGETS;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, one};
-use crate::lua::engine::current::{with_request, worker_data};
+use crate::lua::engine::current::worker_data;
 use crate::lua::engine::host_function::{HostFunction, plain};
-use crate::lua::pdk::regex::pattern::{LuaPattern, MatchedGroups, OPTIONS};
+use crate::lua::pdk::regex::backtracking::MatchedGroups;
+use crate::lua::pdk::regex::pattern::{LuaPattern, OPTIONS};
+use crate::lua::pdk::regex::syntax::TextEnd;
 use crate::lua::pdk::values::{is_true, optional_string, string};
 
 /// Maximum number of compiled patterns per worker. When it is reached, all are dropped.
@@ -41,9 +43,8 @@ fn search(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     let options = optional_string(arguments, 2, "options")?;
     let (options, shown) = (options.as_deref().unwrap_or_default(), || String::from_utf8_lossy(&source));
     let invalid = |reason: String| (Value::Nil, Value::Nil, reason).into_lua_multi(lua);
-    let is_one_line =
-        source.contains(&b'$') && text.ends_with(b"\n") && memchr::memchr(b'\n', &text) == Some(text.len() - 1);
-    let pattern = match worker_data::<PatternCache>(lua).compiled(&source, options, is_one_line)? {
+    let end = if source.contains(&b'$') { TextEnd::of(&text) } else { TextEnd::Plain };
+    let pattern = match worker_data::<PatternCache>(lua).compiled(&source, options, end)? {
         Ok(pattern) => pattern,
         Err(PatternError::Invalid) => {
             return invalid(format!("pcre2_compile() failed: invalid pattern \"{}\"", shown()));
@@ -54,15 +55,7 @@ fn search(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
         return invalid("pcre_exec() failed: the subject is not UTF-8".to_owned());
     }
     let start = (arguments.number(3, "position").unwrap_or(1.0) as usize).saturating_sub(1);
-    let run =
-        |budget: &SearchBudget| match (start <= text.len()).then(|| pattern.search(&text, start, budget)).flatten() {
-            None if budget.is_exceeded() => Err(failure(format!("searching for '{}' takes too long", shown()))),
-            found => Ok(found),
-        };
-    let found = with_request(|call| match call {
-        Some(call) => run(&call.searches),
-        None => run(&SearchBudget::enlarged(SEARCH_BUDGETS)),
-    })?;
+    let found = if start <= text.len() { pattern.search(lua, &text, start)? } else { None };
     let Some(groups) = found else { return one(lua, Value::Nil) };
     let positions = |number: usize| {
         groups.get(number).map(|group| group.as_ref().map(|group| (group.start + 1, group.end)).unzip())
@@ -94,12 +87,7 @@ fn groups_table(lua: &Lua, pattern: &LuaPattern, text: &[u8], groups: &MatchedGr
 }
 
 impl PatternCache {
-    fn compiled(
-        &self,
-        source: &[u8],
-        options: &[u8],
-        is_one_line: bool,
-    ) -> LuaResult<Result<Rc<LuaPattern>, PatternError>> {
+    fn compiled(&self, source: &[u8], options: &[u8], end: TextEnd) -> LuaResult<Result<Rc<LuaPattern>, PatternError>> {
         if let Some(unknown) = options.iter().find(|option| !OPTIONS.contains(option)) {
             return Err(failure(format!(
                 "unknown flag \"{}\" (flags \"{}\")",
@@ -107,14 +95,14 @@ impl PatternCache {
                 options.escape_ascii()
             )));
         }
-        let (key, mut patterns) = ([options, &[u8::from(is_one_line)], source].concat(), self.0.borrow_mut());
+        let (key, mut patterns) = ([options, &[end as u8], source].concat(), self.0.borrow_mut());
         if let Some(found) = patterns.get(&key) {
             return Ok(Ok(Rc::clone(found)));
         }
         if patterns.len() >= PATTERNS_MAX {
             patterns.clear();
         }
-        let compiled = LuaPattern::compile(source, options, is_one_line).map(Rc::new);
+        let compiled = LuaPattern::compile(source, options, end).map(Rc::new);
         Ok(compiled.inspect(|compiled| drop(patterns.insert(key, Rc::clone(compiled)))))
     }
 }

@@ -1,4 +1,4 @@
-//! Rewrites a pattern of PCRE so that the engines of `PcrePattern` read it as PCRE does in OpenResty.
+//! Rewrites a pattern of PCRE so that the linear engine and the one that backtracks read it as PCRE does in OpenResty.
 
 use std::fmt::Write;
 
@@ -11,8 +11,38 @@ const CLASSES: [(char, &str); 6] =
 pub(super) struct PatternReading {
     /// Whether the characters of the pattern stand for bytes.
     pub(super) is_bytes: bool,
-    /// Whether the text is one line with a line break at its end, before which `$` matches, too.
-    pub(super) is_one_line: bool,
+    pub(super) end: TextEnd,
+    /// Whether `$` may become a `FINAL_BREAK_GROUP`. That changes the numbers of groups, but needs no look-ahead.
+    pub(super) may_add_groups: bool,
+}
+
+/// How a text ends. `$` also matches before a final line break.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum TextEnd {
+    Plain,
+    /// With its only line break.
+    OneLine,
+    /// With the last of several line breaks.
+    LastLine,
+}
+
+/// The beginning of the names of the groups that match the final line break for a `$`. It is no part of the match.
+pub(super) const FINAL_BREAK_GROUP: &str = "__final_break";
+const BEFORE_FINAL_BREAK: &str = r"(?=\n?\z)";
+
+impl TextEnd {
+    pub(super) fn of(text: &[u8]) -> Self {
+        match text.strip_suffix(b"\n").map(|lines| memchr::memchr(b'\n', lines)) {
+            None => Self::Plain,
+            Some(None) => Self::OneLine,
+            Some(Some(_)) => Self::LastLine,
+        }
+    }
+}
+
+/// Whether a pattern sets the option `m` itself, as `(?im)` does.
+pub(super) fn has_inline_multiline(pattern: &str) -> bool {
+    pattern.split("(?").skip(1).any(|rest| rest.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'm'))
 }
 
 /// Returns the rewritten pattern, or the part of it that the engines lack.
@@ -40,7 +70,15 @@ pub(super) fn rewrite(pattern: &str, reading: PatternReading) -> Result<String, 
             '[' | ']' | '&' | '~' | ' ' | '#' if is_in_class => push_literal(&mut out, first, reading),
             '-' if is_in_class && out.ends_with('-') => push_literal(&mut out, first, reading),
             '{' if !is_in_class && !is_repetition(rest) => push_literal(&mut out, first, reading),
-            '$' if !is_in_class && reading.is_one_line => out.push_str("(?m:$)"),
+            '$' if !is_in_class && reading.end == TextEnd::OneLine => out.push_str("(?m:$)"),
+            '$' if !is_in_class && reading.end == TextEnd::LastLine => {
+                // What follows the `$` may have to match the line break itself.
+                if reading.may_add_groups && matches!(rest.trim_start_matches(')').chars().next(), None | Some('|')) {
+                    out.push_str(&format!(r"(?:\z|(?P<{FINAL_BREAK_GROUP}{}>\n)\z)", out.len()));
+                } else {
+                    out.push_str(BEFORE_FINAL_BREAK);
+                }
+            }
             '(' if !is_in_class && rest.starts_with('*') => return Err("(*".to_owned()),
             _ if !first.is_ascii() => push_literal(&mut out, first, reading),
             _ => out.push(first),
@@ -74,11 +112,17 @@ fn rewrite_escape<'p>(
             let _ = write!(out, "\\{letter}{name}");
             return Ok(after);
         }
-        Some('0') => {
-            let digits = rest.chars().take(2).take_while(|digit| digit.is_digit(8)).count();
-            push_literal(out, u8::from_str_radix(&rest[..digits], 8).unwrap_or(0).into(), reading);
-            return Ok(&rest[digits..]);
+        Some('0'..='7') if is_in_class || !is_backreference(out, text) => {
+            let digits = text.chars().take(3).take_while(|digit| digit.is_digit(8)).count();
+            let code = u32::from_str_radix(&text[..digits], 8).ok().filter(|code| *code < 256 || !reading.is_bytes);
+            push_literal(out, code.and_then(char::from_u32).ok_or_else(|| format!("\\{}", &text[..digits]))?, reading);
+            return Ok(&text[digits..]);
         }
+        Some('c') if rest.starts_with(|letter: char| letter.is_ascii_graphic()) => {
+            push_literal(out, char::from(rest.as_bytes()[0].to_ascii_uppercase() ^ 0x40), reading);
+            return Ok(&rest[1..]);
+        }
+        Some('Z') if !is_in_class => out.push_str(BEFORE_FINAL_BREAK),
         Some('e') => push_literal(out, '\x1b', reading),
         Some('b') if is_in_class => push_literal(out, '\x08', reading),
         Some(letter @ ('C' | 'X' | 'c' | 'g' | 'o')) => return Err(format!("\\{letter}")),
@@ -87,6 +131,14 @@ fn rewrite_escape<'p>(
         None => out.push('\\'),
     }
     Ok(rest)
+}
+
+/// Whether the digits with which a text begins are the number of a group, and not the octal code of a character.
+/// `before`: the rewritten pattern so far.
+fn is_backreference(before: &str, text: &str) -> bool {
+    let digits = &text[..text.bytes().take_while(u8::is_ascii_digit).count()];
+    let groups = || before.matches('(').count() - before.matches("(?").count();
+    !digits.starts_with('0') && digits.parse().is_ok_and(|number: usize| number < 10 || number <= groups())
 }
 
 /// Appends a character in a form that has no special meaning anywhere.

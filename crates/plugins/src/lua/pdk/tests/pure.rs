@@ -1,9 +1,13 @@
 //! The functions that need no request.
 
+use std::time::Duration;
+
 use proptest::prelude::*;
 use serde_json::json;
 
+use crate::lua::options::LuaOptions;
 use crate::lua::testing::{check, check_error, evaluate};
+use crate::lua::worker;
 
 #[test]
 fn texts_are_encoded_and_decoded() {
@@ -50,10 +54,39 @@ fn patterns_match_as_in_pcre() {
         ("a.c", r"\Qa.\Ec", "", Some("a.c")),
         ("A b", "a [ ] b # c", "ix", Some("A b")),
         ("ba", "a", "a", None),
+        ("ba", "(?<=b)a", "a", None),
+        ("ab", "a(?=b) # c", "x", Some("a")),
+        ("aA\t", r"\141[\101]\cI", "", Some("aA\t")),
+        ("x\n'--\n", "--$", "", Some("--")),
+        ("x\n'--\n", r"(?<=')--$", "", Some("--")),
+        ("x\n'--\n", r"--$\n", "", Some("--\n")),
+        ("x\n'--\n", r"--\Z", "", Some("--")),
+        ("x\n'--\n\n", r"--\Z|x$", "", None),
+        ("x\ny\n", "(?m)x$", "", Some("x")),
     ] {
         check(&format!("(ngx.re.match([=[{subject}]=], [=[{pattern}]=], '{options}') or {{}})[0]"), json!(expected));
     }
     check(r"ngx.re.match('a.php\n', [[\.php$]])[0]", json!(".php"));
+}
+
+#[test]
+fn groups_keep_their_numbers_before_a_final_line_break() {
+    check(r"ngx.re.match('a\nb\n', '(x$)|(?<n>b$)')", json!({"0": "b", "1": false, "2": "b", "n": "b"}));
+    check(r"(ngx.re.gsub('a\nb\n', '$', '-'))", json!("a\nb-\n-"));
+}
+
+#[test]
+fn large_patterns_and_long_texts_are_searched() {
+    worker::replace(LuaOptions { run_time_max: Duration::from_secs(60), ..LuaOptions::default() }).unwrap();
+    check("{ngx.re.find('Mozilla bot7/1', ('bot%d/.?|'):rep(400) .. 'bot7')}", json!([9, 12]));
+    check(
+        "{ngx.re.find(('harmless é '):rep(2e3) .. 'a<script <script', '(?<![a-z])<script')}",
+        json!([24_010, 24_016]),
+    );
+    check("select(2, ngx.re.gsub(('to a@b.test '):rep(2e3), [[\\w{1,64}@\\w+]], ''))", json!(2_000));
+    // A match can begin at each place of a part of the search.
+    let missed = "for n = 0, 130 do if ngx.re.find(('a'):rep(n), '(?!a)') ~= n + 1 then return n end end";
+    assert_eq!(evaluate(missed), Ok(json!(null)));
 }
 
 #[test]
@@ -85,9 +118,11 @@ fn matches_are_found_replaced_and_split() {
 fn invalid_patterns_are_results_and_unsupported_ones_are_errors() {
     check("select(2, ngx.re.match('a', '('))", json!("pcre2_compile() failed: invalid pattern \"(\""));
     check("select(3, ngx.re.gsub('a', 'a', '$x'))", json!("failed to compile the replacement template"));
+    check("select(2, ngx.re.match('a', 'a)(?=b'))", json!("pcre2_compile() failed: invalid pattern \"a)(?=b\""));
+    check_error("ngx.re.match(('1'):rep(2e5), '1[01]{600}x')", "split the pattern, or raise lua_time_limit");
     check_error("ngx.re.match('a', 'a', 'z')", "unknown flag \"z\"");
     check_error(r"ngx.re.match('a', [[\X]])", "is not supported");
-    check_error("ngx.re.match(('a'):rep(40), '^(a+(?=a))+(a|aa)+\\\\1b')", "takes too long");
+    check_error("ngx.re.match(('a'):rep(40) .. ('c'):rep(3e4), '^(a+(?=a))+(a|aa)+\\\\1b')", "takes too long");
 }
 
 #[test]
