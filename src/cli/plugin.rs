@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use tidegate_admin::endpoints::of_custom_plugins::is_built_in_path;
 use tidegate_plugins::lua::custom;
 use tidegate_plugins::lua::custom::report::{PluginFinding, PluginReport};
 
@@ -13,7 +14,7 @@ use crate::cli::terminal::print;
 pub(crate) fn run(global: &GlobalOptions, command: PluginCommand) -> Result<(), CommandFailure> {
     let PluginCommand::Check { folder } = command;
     std::fs::read_dir(&folder).map_err(|error| format!("cannot read the folder {folder}: {error}"))?;
-    let reports = custom::survey(Path::new(&folder), &load(global)?.prepare_lua())?;
+    let reports = custom::survey_beside(Path::new(&folder), &load(global)?.prepare_lua(), &is_built_in_path)?;
     if reports.is_empty() {
         return Err(format!("there is no plugin in {folder}: no folder below it has a handler.lua").into());
     }

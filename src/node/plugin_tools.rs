@@ -7,6 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tidegate_core::clock::unix_s;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{Intent, prepare, present};
 use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
@@ -117,6 +118,11 @@ impl EntityWriter for LedgerEntityWriter {
         self.put(kind, Some(id), doc)
     }
 
+    fn update(&self, kind: Kind, id: Uuid, changes: Doc) -> BoxFuture<'static, Result<Doc, EntityWriteError>> {
+        let shared = self.shared.clone();
+        self.write(async move { shared.update(kind, id, changes).await })
+    }
+
     fn delete(&self, kind: Kind, id: Uuid) -> BoxFuture<'static, Result<bool, EntityWriteError>> {
         let shared = self.shared.clone();
         self.write(async move {
@@ -141,6 +147,20 @@ impl WriterState {
         self.live.wait_for(revision).await;
         Ok(present(kind, entity.doc(), &self.plugins, now_s))
     }
+
+    async fn update(&self, kind: Kind, id: Uuid, changes: Doc) -> Result<Doc, EntityWriteError> {
+        let now_s = unix_s();
+        let written = self.ledger.write_from_anywhere(now_s, |draft| {
+            let not_found = || Rejection::NotFound { key: Doc::from_iter([("id".to_owned(), id.to_string().into())]) };
+            let stored = draft.get(kind, id).ok_or_else(not_found)?.doc();
+            let intent = Intent::Update { stored: &stored };
+            let checked = prepare(kind, changes.clone(), intent, draft, &self.plugins, now_s)?;
+            draft.put(checked)
+        });
+        let (entity, revision) = written.await.map_err(write_failed)?;
+        self.live.wait_for(revision).await;
+        Ok(present(kind, entity.doc(), &self.plugins, now_s))
+    }
 }
 
 fn write_failed(error: WriteError) -> EntityWriteError {
@@ -154,7 +174,6 @@ fn write_failed(error: WriteError) -> EntityWriteError {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::json;
-    use tidegate_core::entity::validate::rejection::Rejection;
     use tidegate_plugins::bundled;
     use tidegate_store::Store;
     use tidegate_store::declarative::DeclarativeStore;

@@ -45,6 +45,11 @@ impl LuaSettings {
         options::install(self.options.clone());
     }
 
+    /// Returns `kong.configuration.loaded_plugins`: true by the name of each enabled plugin.
+    pub(super) fn loaded_plugins(&self) -> serde_json::Value {
+        self.enabled.iter().map(|name| (name.as_str(), true)).collect()
+    }
+
     /// Loads the custom plugins. Their code gets `tools` while it loads.
     pub(super) fn load_plugins(&self, tools: &Tools) -> Result<(), Vec<String>> {
         installed::load(&self.enabled.iter().map(String::as_str).collect::<Vec<_>>(), tools)

@@ -151,6 +151,7 @@ impl Settings {
     pub(crate) fn install_lua_node(&self) -> Arc<LuaNode> {
         let mut options = self.lua_shared.clone();
         (options.workers, options.configuration) = (self.node.workers, self.document.clone());
+        options.configuration["loaded_plugins"] = self.lua.loaded_plugins();
         LuaNode::install(&options)
     }
 

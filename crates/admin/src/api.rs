@@ -10,15 +10,17 @@ use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use tidegate_core::clock::{unix_ms, unix_s};
 use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_plugins::lua::custom::admin_calls;
+use tidegate_plugins::lua::custom::admin_route::AdminRoute;
 use tokio::sync::Semaphore;
 
 use crate::endpoints::audit::{self, AuditSubject};
 use crate::endpoints::config::ConfigLoader;
 use crate::endpoints::info::NodeInfo;
 use crate::endpoints::kind_endpoints::{self, EndpointContext};
-use crate::endpoints::strict;
 use crate::endpoints::table::{self, BodyUse, EndpointCall, FixedEndpoint, WriteEffect};
 use crate::endpoints::wait_for_all::WaitForAll;
+use crate::endpoints::{of_custom_plugins, strict};
 use crate::entities::conditional::{self, RequestConditions};
 use crate::entities::planned_write::PlannedWrite;
 use crate::entities::{AdminRequest, EntityApi};
@@ -48,6 +50,7 @@ pub(crate) struct AdminApi {
 enum Target<'a> {
     Fixed(&'static FixedEndpoint, Vec<PathKey<'a>>),
     Entities(AdminEndpoint<'a>),
+    Custom(&'static AdminRoute),
 }
 
 impl Target<'_> {
@@ -55,13 +58,14 @@ impl Target<'_> {
         match self {
             Self::Fixed(endpoint, _) => endpoint.methods(),
             Self::Entities(endpoint) => endpoint.methods().to_owned(),
+            Self::Custom(route) => route.methods.clone(),
         }
     }
 
     fn body(&self) -> BodyUse {
         match self {
             Self::Fixed(endpoint, _) => endpoint.body,
-            Self::Entities(_) => BodyUse::Parsed,
+            Self::Entities(_) | Self::Custom(_) => BodyUse::Parsed,
         }
     }
 
@@ -69,13 +73,13 @@ impl Target<'_> {
         match self {
             Self::Fixed(endpoint, _) => endpoint.effect,
             Self::Entities(endpoint) if kind_endpoints::writes_entities(endpoint) => WriteEffect::ChangesUnlessDryRun,
-            Self::Entities(_) => WriteEffect::Changes,
+            Self::Entities(_) | Self::Custom(_) => WriteEffect::Changes,
         }
     }
 
     fn entities(&self) -> Option<&AdminEndpoint<'_>> {
         match self {
-            Self::Fixed(..) => None,
+            Self::Fixed(..) | Self::Custom(_) => None,
             Self::Entities(endpoint) => Some(endpoint),
         }
     }
@@ -97,6 +101,7 @@ impl AdminService for AdminApi {
         let path = head.uri.path().to_owned();
         let fixed = table::find(&path).map(|(endpoint, keys)| Target::Fixed(endpoint, keys));
         let target = fixed.or_else(|| paths::find(&path, &self.handles.plugins).map(Target::Entities));
+        let target = target.or_else(|| admin_calls::find(&path).map(Target::Custom));
         let body_use = target.as_ref().map_or(BodyUse::Parsed, Target::body);
         let has_body = matches!(head.method, Method::POST | Method::PUT | Method::PATCH);
         let media = if has_body { MediaType::of(&head.headers, &body) } else { Some(MediaType::Nothing) };
@@ -138,7 +143,7 @@ impl AdminService for AdminApi {
         let conditions = RequestConditions::parse(&head.headers);
         let is_audited = is_write && !is_dry_run && target.effect() != WriteEffect::ChangesNothing;
         let is_large = body.len() > LARGE_BODY_BYTES && body_use != BodyUse::Configuration;
-        let permit = if is_large { self.large_bodies.acquire().await.ok() } else { None };
+        let mut permit = if is_large { self.large_bodies.acquire().await.ok() } else { None };
         let parsed = match body_use {
             BodyUse::Parsed => ParsedBody::read(media, &head.headers, body.clone()).await,
             BodyUse::Raw | BodyUse::Configuration => Ok(ParsedBody::default()),
@@ -162,6 +167,11 @@ impl AdminService for AdminApi {
                 self.write(endpoint, request, &conditions, is_dry_run).await
             }
             Target::Entities(endpoint) => self.read(endpoint, request, &conditions),
+            Target::Custom(route) => {
+                // The code can wait for long, and has its own limit of memory.
+                drop(permit.take());
+                of_custom_plugins::respond(route, &head, body, request.body.into_doc(), client).await
+            }
         };
         drop(permit);
         if let Some(subject) = subject {

@@ -116,6 +116,7 @@ impl Admin {
     /// Binds the listeners and serves them on the current tokio runtime.
     pub fn start_with(options: AdminOptions, gui: ConsoleOptions, handles: AdminHandles) -> io::Result<Self> {
         let stop = ServerShutdown::default();
+        endpoints::of_custom_plugins::warn_of_taken_paths();
         let (console, status) = services(&options, handles);
         let is_api_guarded = options.admin_listen.is_empty() || options.admin_clients.is_some();
         let admin = server(ApiListener(console.clone()), &options.admin_access_log, options.max_body_size);

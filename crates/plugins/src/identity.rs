@@ -6,6 +6,7 @@ use http::{HeaderName, HeaderValue};
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::http1::header_name::is_same_name;
 use tidegate_core::plugin::Exchange;
+use uuid::Uuid;
 
 pub(crate) static CONSUMER_ID: HeaderName = HeaderName::from_static("x-consumer-id");
 pub(crate) static CONSUMER_CUSTOM_ID: HeaderName = HeaderName::from_static("x-consumer-custom-id");
@@ -33,6 +34,21 @@ pub(crate) static IDENTITY_HEADERS: [&HeaderName; 9] = [
 /// The tokens that plugins accepted for a request, in `Exchange::extensions`. Many users can share a credential, each
 /// with a token of their own, so `proxy-cache` stores responses by token. A token in `Authorization` need not be listed.
 pub(crate) struct AcceptedTokens(pub(crate) Vec<Box<[u8]>>);
+
+/// The `consumer_id` of a credential that Lua code has set, in `Exchange::extensions`.
+#[cfg_attr(not(feature = "lua"), allow(dead_code, reason = "only the interpreter creates it"))]
+pub(crate) struct CredentialOwner {
+    pub(crate) credential: Uuid,
+    pub(crate) consumer: Option<Uuid>,
+}
+
+/// Returns the id of the request's consumer, or else that of the consumer to which its credential belongs.
+pub(crate) fn consumer_or_owner(exchange: &Exchange<'_>) -> Option<Uuid> {
+    exchange.consumer.map(|consumer| consumer.id).or_else(|| {
+        let credential = exchange.credential?;
+        exchange.extensions.find::<CredentialOwner>().filter(|owner| owner.credential == credential.id)?.consumer
+    })
+}
 
 /// The request header whose first value is a verified signature, in `Exchange::extensions`. The signature differs with
 /// each request and identifies nothing but the credential, so `proxy-cache` ignores it.

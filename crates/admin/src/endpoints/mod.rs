@@ -15,6 +15,7 @@ pub(super) mod limits;
 mod log_level;
 pub(super) mod metrics;
 pub(super) mod models;
+pub mod of_custom_plugins;
 pub(super) mod of_plugins;
 pub(crate) mod overview;
 pub(super) mod schemas;

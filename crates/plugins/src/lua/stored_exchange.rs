@@ -1,8 +1,10 @@
-//! The data of an exchange that functions read while the response's body is sent, when its `Exchange` is gone.
+//! The data of an exchange that functions read without the proxy's `Exchange`: while the response's body is sent, and for
+//! a request to the Admin API.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::HeaderValue;
 use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::http1::header_name::StaticHeaderName;
@@ -21,10 +23,11 @@ use tidegate_limits::counter::Counters;
 use crate::identity::{VerifiedJwt, verified_jwt};
 use crate::lua::context::LuaContext;
 
-/// A copy of an exchange without the request's body.
+/// A copy of an exchange. It has the request's body only for the Admin API.
 pub(crate) struct StoredExchange {
     request: RequestHead,
     path: Vec<u8>,
+    body: Option<Bytes>,
     client_ip: IpAddr,
     now_ms: u64,
     consumer: Option<Principal>,
@@ -73,6 +76,7 @@ impl StoredExchange {
         Self {
             request: exchange.request.clone(),
             path: exchange.path.to_vec(),
+            body: None,
             client_ip: exchange.client_ip,
             now_ms: exchange.now_ms,
             consumer: exchange.consumer.map(copy_consumer),
@@ -104,11 +108,58 @@ impl StoredExchange {
         }
     }
 
+    /// Returns an exchange without a route for a request to the Admin API; `None` if its target is not valid.
+    #[cfg(feature = "lua")]
+    pub(crate) fn of_request(request: http::Request<Bytes>, client: IpAddr) -> Option<Self> {
+        use tidegate_core::http1::target::RequestTarget;
+        use tidegate_limits::counter::CounterOptions;
+
+        let ((head, body), mut request) = (request.into_parts(), RequestHead::default());
+        let stated = || head.headers.get(http::header::HOST)?.to_str().ok()?.parse().ok();
+        let authority: Option<http::uri::Authority> = head.uri.authority().cloned().or_else(stated);
+        request.target = RequestTarget::parse(head.uri.path_and_query()?.to_string().into())?;
+        (request.method, request.version, request.headers) = (head.method, head.version, head.headers);
+        Some(Self {
+            path: request.target.path().to_vec(),
+            request,
+            body: Some(body),
+            client_ip: client,
+            now_ms: tidegate_core::clock::unix_ms(),
+            consumer: None,
+            credential: None,
+            request_edits: RequestEdits::default(),
+            response_headers: Vec::new(),
+            extensions: Extensions::default(),
+            trace: TraceRecorder::default(),
+            log_members: Doc::new(),
+            directory: Directory::default(),
+            // Lua code counts with the counters of the node.
+            counters: Arc::new(Counters::new(CounterOptions { capacity: 1, ..CounterOptions::default() })),
+            details: StoredDetails {
+                scheme: "http",
+                peer_ip: client,
+                peer_port: 0,
+                is_peer_trusted: false,
+                host: authority.as_ref().map(|found| found.host().to_ascii_lowercase()).unwrap_or_default(),
+                external_port: authority.and_then(|found| found.port_u16()).unwrap_or_default(),
+                local_ip: None,
+                connection_and_request_numbers: (1, 1),
+                request_id: uuid::Uuid::new_v4().simple().to_string(),
+                route: None,
+                service: None,
+                response_source: None,
+                upstream_path: None,
+                variables: None,
+                may_have_body: false,
+            },
+        })
+    }
+
     pub(crate) fn exchange(&mut self) -> Exchange<'_> {
         Exchange {
             request: &self.request,
             path: &self.path,
-            body: None,
+            body: self.body.clone(),
             route_id: self.details.route.as_ref().map(|route| route.id()),
             service_id: self.details.service.as_ref().map(|service| service.id()),
             client_ip: self.client_ip,

@@ -18,6 +18,11 @@ pub trait EntityWriter: Send + Sync {
     /// Creates or replaces the entity with this id, as a PUT request does. Returns the complete document.
     fn replace(&self, kind: Kind, id: Uuid, doc: Doc) -> BoxFuture<'static, Result<Doc, EntityWriteError>>;
 
+    /// Changes the entity with this id, as a PATCH request does. Returns the complete document.
+    fn update(&self, _kind: Kind, _id: Uuid, _changes: Doc) -> BoxFuture<'static, Result<Doc, EntityWriteError>> {
+        Box::pin(async { Err(EntityWriteError::Unavailable("no node is running".to_owned())) })
+    }
+
     /// Deletes an entity and all entities that reference it with cascading deletes. Returns whether the entity existed.
     fn delete(&self, kind: Kind, id: Uuid) -> BoxFuture<'static, Result<bool, EntityWriteError>>;
 }

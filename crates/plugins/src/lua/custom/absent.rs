@@ -15,7 +15,7 @@ pub(super) fn load(_: &str, _: &Tools) -> Result<Option<&'static CustomPlugin>, 
     Err(REFUSAL.to_owned())
 }
 
-pub(super) fn survey(_: &Path, _: &Tools) -> Result<Vec<PluginReport>, String> {
+pub(super) fn survey(_: &Path, _: &Tools, _: &dyn Fn(&str) -> bool) -> Result<Vec<PluginReport>, String> {
     Err(REFUSAL.to_owned())
 }
 

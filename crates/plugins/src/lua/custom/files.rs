@@ -21,7 +21,7 @@ pub(super) fn read_ahead(lua: &Lua, plugin: &str, handler: &Path) {
     let folder = handler.parent().unwrap_or(handler);
     let parts = below(folder, "lua").into_iter().filter_map(|file| relative_module(folder, &file));
     let own = parts.filter_map(|part| modules::file(lua, &module_name(plugin, &part)));
-    reachable(own.collect(), |module| library_file(lua, module));
+    reachable(own.collect(), |module, _| library_file(lua, module));
 }
 
 /// Returns the file that `require` loads for a module.
@@ -29,13 +29,18 @@ pub(super) fn library_file(lua: &Lua, module: &str) -> Option<PathBuf> {
     modules::file(lua, module).filter(|_| !modules::is_built_in(lua, module))
 }
 
-/// Reads files and those that they require, and returns them all. `file_of` returns the file of a module.
-pub(super) fn reachable(mut unread: Vec<PathBuf>, file_of: impl Fn(&str) -> Option<PathBuf>) -> BTreeSet<PathBuf> {
+/// Reads files and those that they require, and returns them all. `file_of` returns the file of a module. It
+/// also gets whether the code catches the error of that `require`.
+pub(super) fn reachable(
+    mut unread: Vec<PathBuf>,
+    file_of: impl Fn(&str, bool) -> Option<PathBuf>,
+) -> BTreeSet<PathBuf> {
     let mut found = BTreeSet::new();
     while let Some(file) = unread.pop() {
         let source = modules::source(&file).unwrap_or_default();
         if found.insert(file) {
-            unread.extend(usage::required(&String::from_utf8_lossy(&source)).iter().filter_map(|name| file_of(name)));
+            let required = usage::required(&String::from_utf8_lossy(&source));
+            unread.extend(required.iter().filter_map(|(name, is_protected)| file_of(name, *is_protected)));
         }
     }
     found

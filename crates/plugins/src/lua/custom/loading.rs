@@ -11,6 +11,7 @@ use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclar
 use tidegate_core::entity::syntax::misspelling;
 use tidegate_core::plugin::tools::Tools;
 
+use crate::lua::custom::admin_worker::read_routes;
 use crate::lua::custom::declaration::{DeclaredSchema, SchemaMistake, declare};
 use crate::lua::custom::files;
 use crate::lua::custom::program::{LuaSchema, call_with_schema, module_name, require};
@@ -21,9 +22,8 @@ use crate::lua::pdk::json::to_json;
 use crate::lua::worker;
 
 /// The files of a plugin that Kong loads and tidegate does not, each with the warning about it.
-pub(super) const UNUSED_FILES: [(&str, &str); 3] = [
+pub(super) const UNUSED_FILES: [(&str, &str); 2] = [
     ("daos.lua", "daos.lua is not loaded: a plugin cannot have tables of its own, so code that uses them fails"),
-    ("api.lua", "api.lua is not loaded: a plugin cannot add paths to the Admin API"),
     ("status_api.lua", "status_api.lua is not loaded: a plugin cannot add paths to the status listener"),
 ];
 /// The warning about a handler with the method `certificate`.
@@ -49,11 +49,24 @@ pub(super) fn load(name: &str, tools: &Tools) -> Result<Option<&'static CustomPl
     let (DeclaredSchema { declaration, descriptions, has_shorthand_functions }, schema) =
         read_schema(&lua, name, &schema_file)?;
 
+    // A plugin works without its paths.
+    let (admin_routes, api_failure) = match modules::file(&lua, &module_name(name, "api")) {
+        Some(api) => match read_routes(&lua, name) {
+            Ok(routes) => (routes, None),
+            Err(error) => (Vec::new(), Some(&*format!("api.lua is not loaded: {}", located(&api, &error)).leak())),
+        },
+        None => (Vec::new(), None),
+    };
+
     let unused = UNUSED_FILES.iter().filter(|(unused, _)| file.with_file_name(unused).is_file()).map(|(_, text)| *text);
     // No config has a field with an empty name, so these notices always apply.
     let notice = |text| ConfigNotice { field: "", when: FieldMatch::Null, text };
-    let notices: Vec<_> =
-        unused.chain(handler.has_certificate.then_some(CERTIFICATE)).chain(handler.warnings).map(notice).collect();
+    let notices: Vec<_> = unused
+        .chain(api_failure)
+        .chain(handler.has_certificate.then_some(CERTIFICATE))
+        .chain(handler.warnings)
+        .map(notice)
+        .collect();
     Ok(Some(Box::leak(Box::new(CustomPlugin {
         declaration: PluginDeclaration { name, priority: handler.priority, notices: notices.leak(), ..declaration },
         version: handler.version,
@@ -62,6 +75,7 @@ pub(super) fn load(name: &str, tools: &Tools) -> Result<Option<&'static CustomPl
         program: Box::new(LuaSchema { plugin: name, has_shorthand_functions, tools: AssertUnwindSafe(tools.clone()) }),
         descriptions,
         methods: handler.methods,
+        admin_routes,
     }))))
 }
 
@@ -142,7 +156,7 @@ fn version(text: &str) -> Option<String> {
 }
 
 /// Returns the text of an error that occurred while `file` was loaded. It begins with a file.
-fn located(file: &Path, error: &mlua::Error) -> String {
+pub(super) fn located(file: &Path, error: &mlua::Error) -> String {
     let text = describe(error);
     if text.contains(".lua:") { text } else { format!("{}: {text}", file.display()) }
 }

@@ -3,14 +3,21 @@
 //! `loading` reads a plugin once, at the start of the process, and `registry` keeps it. Its schema becomes a
 //! `declaration`, and a `program` for the checks that are code. An `instance` runs the phases with the `handlers` of the
 //! worker, which has its own copy of each handler and config. `survey` finds what a plugin lacks without installing it.
+//! An `admin_route` is a path of its `api.lua`, for which `admin_calls` passes the requests to the `admin_worker`.
 
 #[cfg(not(feature = "lua"))]
 mod absent;
+pub mod admin_calls;
+pub mod admin_route;
+#[cfg(feature = "lua")]
+mod admin_worker;
 pub mod configs;
 #[cfg(feature = "lua")]
 mod declaration;
 #[cfg(feature = "lua")]
 mod files;
+#[cfg(feature = "lua")]
+mod findings;
 #[cfg(feature = "lua")]
 mod handlers;
 #[cfg(feature = "lua")]
@@ -45,7 +52,16 @@ pub(crate) fn load(name: &str, tools: &Tools) -> Result<Option<&'static CustomPl
 
 /// Loads the plugins in a repository, and returns for each what it uses that this node lacks.
 pub fn survey(repository: &Path, tools: &Tools) -> Result<Vec<PluginReport>, String> {
-    survey::survey(repository, tools)
+    survey_beside(repository, tools, &|_| false)
+}
+
+/// As `survey`. `is_taken` returns whether the Admin API has a path itself.
+pub fn survey_beside(
+    repository: &Path,
+    tools: &Tools,
+    is_taken: &dyn Fn(&str) -> bool,
+) -> Result<Vec<PluginReport>, String> {
+    survey::survey(repository, tools, is_taken)
 }
 
 /// Builds an instance.
@@ -57,6 +73,8 @@ pub fn build(config: InstanceConfig, tools: &Tools) -> BuildResult {
 /// the configuration that is in use.
 pub fn start_worker(current: impl Fn() -> Option<Arc<CustomInstances>> + 'static) {
     handlers::start_worker(Box::new(current));
+    #[cfg(feature = "lua")]
+    admin_worker::start();
 }
 
 /// Runs `configure` on this worker if the plugin instances have changed.

@@ -8,6 +8,8 @@ use serde_json::Value;
 use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, SchemaProgram};
 use tidegate_core::order::Order;
 
+use crate::lua::custom::admin_route::AdminRoute;
+
 static LOADED: OnceLock<Vec<&'static CustomPlugin>> = OnceLock::new();
 
 /// A plugin in Lua that was loaded at the start.
@@ -23,6 +25,7 @@ pub struct CustomPlugin {
     /// The sentences about fields, by their dotted path in `config`.
     pub(super) descriptions: Vec<(String, &'static str)>,
     pub methods: Vec<HandlerMethod>,
+    pub(super) admin_routes: Vec<AdminRoute>,
 }
 
 impl CustomPlugin {

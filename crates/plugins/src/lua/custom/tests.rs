@@ -1,6 +1,7 @@
 //! Tests of loading, of schemas, and of the config that a handler gets.
 
 use std::fs;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -11,6 +12,7 @@ use tidegate_core::plugin::{BuildContext, Plugin, Scope};
 use uuid::Uuid;
 
 use super::*;
+use crate::lua::custom::report::PluginFinding;
 use crate::lua::options::LuaOptions;
 use crate::lua::testing::request;
 use crate::lua::worker;
@@ -26,8 +28,9 @@ fn loaded(handler: &str, schema: &str) -> (Result<&'static CustomPlugin, String>
     fs::write(folder.join("handler.lua"), handler).unwrap();
     fs::write(folder.join("schema.lua"), schema).unwrap();
     fs::write(folder.join("late.lua"), "return 'first'").unwrap();
-    worker::replace(LuaOptions { package_path: format!("{}/?.lua", root.path().display()), ..LuaOptions::default() })
-        .unwrap();
+    // Code that is loaded has five times this limit.
+    let (package_path, run_time_max) = (format!("{}/?.lua", root.path().display()), Duration::from_millis(200));
+    worker::replace(LuaOptions { package_path, run_time_max, ..LuaOptions::default() }).unwrap();
     (load("mine", &Tools::none()).map(Option::unwrap), root)
 }
 
@@ -306,4 +309,66 @@ fn a_worker_has_room_for_the_configs_of_many_instances() {
     let instances: Vec<_> = (0..9_000).map(|_| instance(plugin, &json!({}), &tools)).collect();
     let mut fixture = request();
     assert!(instances.iter().all(|instance| describe(&instance.access(&mut fixture.exchange())) == "continue"));
+}
+
+/// Returns the errors and warnings about a repository with the plugin `mine`, whose handler begins with `code`.
+fn surveyed(code: &str, files: &[(&str, &str)]) -> Vec<String> {
+    let root = tempfile::tempdir().unwrap();
+    let (folder, handler) = (root.path().join("kong/plugins/mine"), format!("{code}\n{HANDLER}"));
+    let handler = handler.replace("PRIORITY", "log = print, PRIORITY");
+    let schema = schema("fields = { { policy = { type = 'string', one_of = { 'a', 'b' }, default = 'a' } } }", "");
+    fs::create_dir_all(&folder).unwrap();
+    for (name, text) in [("handler.lua", &*handler), ("schema.lua", &*schema)].iter().chain(files) {
+        fs::write(folder.join(name), text).unwrap();
+    }
+    worker::replace(LuaOptions::default()).unwrap();
+    let text = |finding| match finding {
+        PluginFinding::Works(_) => None,
+        PluginFinding::Missing(text) => Some(format!("error {text}")),
+        PluginFinding::Warning(text) => Some(format!("warning {text}")),
+    };
+    let reports = survey_beside(root.path(), &Tools::none(), &|path| path == "/taken/1").unwrap();
+    reports.into_iter().flat_map(|report| report.findings).filter_map(text).collect()
+}
+
+#[test]
+fn a_survey_has_errors_for_what_fails_and_warnings_for_what_does_not_run() {
+    let called = |code: &str| format!("local function f(it) {code} end");
+    let capture = "return function(it) if it then ngx.location.capture(it) end end";
+    let rockspec = "build = { modules = { ['kong.plugins.mine.handler'] = 'handler.lua',
+        ['kong.plugins.mine.schema'] = 'schema.lua' } }";
+    let computed = called("require('kong.plugins.mine.' .. it)");
+    let (own_table, daos) =
+        ("return function() kong.db.mine:select() end", ("daos.lua", "return { { name = 'mine' } }"));
+    type Row<'a> = (String, &'a [(&'a str, &'a str)], &'a [(&'a str, &'a str)]);
+    let rows: &[Row<'_>] = &[
+        (called("kong.db.consumers:update() kong.db.consumers:upsert_by_username() kong.version:sub(1)"), &[], &[]),
+        (called("socket.sleep(1) ngx.var.upstream_uri = ngx.var.other it:proxy_request()"), &[], &[]),
+        (called("kong.db.consumers:truncate()"), &[], &[("error", "kong.db.consumers.truncate is not supported")]),
+        (called("require 'resty.http' it:proxy_request()"), &[], &[("error", "proxy_request of resty.http")]),
+        (called("require 'resty.openssl.pkey' it:sign_raw()"), &[], &[("error", "sign_raw of resty.openssl")]),
+        (called("require 'socket' function it:accept() end it:accept()"), &[], &[]),
+        (called("local s = require 'socket' local bind = s.bind bind()"), &[], &[("error", "bind of socket")]),
+        (called("local s = require 'socket' return s.bind and s.bind()"), &[], &[("warning", "bind of socket")]),
+        (called("ngx.var.tenant = 1"), &[], &[("error", "nginx_proxy_set = $tenant")]),
+        (called("pcall(function() local a = require 'absent' end)"), &[], &[("warning", "can do without it")]),
+        ("local a = kong or require 'absent'".to_owned(), &[], &[("warning", "loads without running this line")]),
+        ("require 'kong.plugins.mine.a'".to_owned(), &[("a.lua", capture)], &[("error", "ngx.location.capture")]),
+        ("require 'library'".to_owned(), &[("../../../library.lua", capture)], &[("warning", "only in some cases")]),
+        (String::new(), &[("tool.lua", "require 'absent'")], &[("warning", "no code of the plugin requires")]),
+        (computed.clone(), &[("a.lua", own_table), daos], &[("error", "daos.lua"), ("error", "kong.db.mine")]),
+        (computed, &[("b.lua", own_table), daos], &[("warning", "daos.lua"), ("warning", "config.policy to b")]),
+        (String::new(), &[("daos.lua", "return { { name = 'acls' } }")], &[("warning", "tidegate's own acls")]),
+        (called("require 'kong.plugins.mine.a'"), &[("a.lua", ""), ("a.rockspec", rockspec)], &[("error", "omits")]),
+        (String::new(), &[("api.lua", "return { ['/a'] = {}, ['/taken/:b'] = {} }")], &[("warning", "/taken/:b")]),
+        (String::new(), &[("api.lua", "return 1")], &[("error", "must return a table of routes")]),
+    ];
+    for (code, files, expected) in rows {
+        let found = surveyed(code, files);
+        let agrees = |(text, (label, part)): (&String, &(&str, &str))| text.starts_with(label) && text.contains(part);
+        assert!(
+            found.len() == expected.len() && found.iter().zip(*expected).all(agrees),
+            "{code} {files:?}: {found:#?}"
+        );
+    }
 }

@@ -16,7 +16,7 @@ use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::{CredentialRef, Principal};
 use uuid::Uuid;
 
-use crate::identity::remove_forged_headers;
+use crate::identity::{CredentialOwner, remove_forged_headers};
 use crate::lua::call::LuaCall;
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nil_and, nothing, one};
 use crate::lua::engine::current::{origin, tools, with_request};
@@ -159,7 +159,10 @@ fn set_credential(exchange: &mut Exchange<'_>, table: Option<&Table>) -> LuaResu
     exchange.log_members.remove("authenticated_entity");
     exchange.credential = None;
     let Some(table) = table else { return Ok(()) };
-    exchange.credential = Some(CredentialRef { id: id_of(table, ["id", "key", "username"], exchange)? });
+    let credential = id_of(table, ["id", "key", "username"], exchange)?;
+    exchange.credential = Some(CredentialRef { id: credential });
+    let consumer = member(table, "consumer_id")?.and_then(|id| id.parse().ok());
+    exchange.extensions.insert(CredentialOwner { credential, consumer });
     if exchange.is_logged {
         let mut logged = Doc::new();
         for name in ["id", "consumer_id"] {

@@ -25,7 +25,7 @@ use crate::lua::pdk::phases::{REQUEST_BODY, UNTIL_HEAD_SENT};
 use crate::lua::pdk::response::{print, service_headers, status};
 use crate::lua::pdk::response_head::EarlierValues;
 
-const JSON_TYPE: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
+pub(crate) const JSON_TYPE: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
 /// The status with which the proxy closes the connection without a response.
 const NO_RESPONSE: u16 = 444;
 /// `ngx.OK`, `ngx.ERROR` and `ngx.DECLINED`.

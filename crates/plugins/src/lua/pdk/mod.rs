@@ -8,7 +8,7 @@ mod client;
 mod constants;
 mod context_tables;
 mod encodings;
-mod exit;
+pub(crate) mod exit;
 mod formats;
 mod headers;
 pub(crate) mod json;
@@ -24,7 +24,7 @@ mod response_head;
 mod service;
 mod time;
 mod values;
-mod variables;
+pub(crate) mod variables;
 
 use crate::lua::call::LuaCall;
 use crate::lua::engine::arguments::{LuaResult, nothing};

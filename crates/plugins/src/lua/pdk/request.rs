@@ -25,13 +25,13 @@ use crate::lua::pdk::values::{is_true, string};
 
 pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("kong.request.get_scheme", |lua, _| read(|exchange| one(lua, exchange.details.scheme()))),
-    plain("kong.request.get_host", |lua, _| read(|exchange| one(lua, exchange.details.host()))),
+    plain("kong.request.get_host", |lua, _| read(|exchange| one(lua, host(exchange)))),
     plain("kong.request.get_port", |lua, _| read(|exchange| one(lua, exchange.details.external_port()))),
     plain("kong.request.get_forwarded_scheme", |lua, _| read(|exchange| one(lua, forwarded_scheme(exchange)))),
     plain("kong.request.get_forwarded_host", |lua, _| {
         read(|exchange| match forwarded_authority(exchange) {
             Some((host, _)) => one(lua, host.to_ascii_lowercase()),
-            None => one(lua, exchange.details.host()),
+            None => one(lua, host(exchange)),
         })
     }),
     plain("kong.request.get_forwarded_port", |lua, _| {
@@ -108,6 +108,14 @@ pub(super) fn headers(exchange: &Exchange<'_>) -> HeaderMap {
     headers
 }
 
+/// Returns the host of the request in lower case and without the port, also if code has set it.
+pub(super) fn host(exchange: &Exchange<'_>) -> String {
+    match changed_apart(exchange, &HOST) {
+        Some(header) => split_port(&String::from_utf8_lossy(header.as_bytes())).0.to_ascii_lowercase(),
+        None => exchange.details.host(),
+    }
+}
+
 /// Returns the value of a variable that the proxy supplies, unless a plugin has set it.
 pub(super) fn edited_value(exchange: &Exchange<'_>, variable: &ExchangeValue) -> Option<Vec<u8>> {
     match exchange.extensions.find::<VariableEdits>().and_then(|edits| edits.find(variable)) {
@@ -164,8 +172,11 @@ fn forwarded<'e>(exchange: &'e Exchange<'_>, name: &'static HeaderName) -> Optio
 /// Returns the host and the port in a trusted `X-Forwarded-Host`. The port may be empty.
 fn forwarded_authority<'e>(exchange: &'e Exchange<'_>) -> Option<(&'e str, &'e str)> {
     let stated = forwarded(exchange, &X_FORWARDED_HOST)?;
-    let authority = stated.split_once('@').map_or(stated, |(_, rest)| rest);
-    Some(authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).unwrap_or((authority, "")))
+    Some(split_port(stated.split_once('@').map_or(stated, |(_, rest)| rest)))
+}
+
+fn split_port(authority: &str) -> (&str, &str) {
+    authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']')).unwrap_or((authority, ""))
 }
 
 /// Returns the first value of a header. As in Kong, `_` and `-` are equal in its name, and all lines of `Cookie` are
@@ -209,7 +220,7 @@ fn underscored_value<'e>(exchange: &'e Exchange<'_>, name: &HeaderName) -> Optio
 }
 
 /// Returns the new value of a header whose changes are not in `RequestEdits::headers`.
-fn changed_apart(exchange: &Exchange<'_>, name: &HeaderName) -> Option<HeaderValue> {
+pub(super) fn changed_apart(exchange: &Exchange<'_>, name: &HeaderName) -> Option<HeaderValue> {
     if *name == HOST {
         return exchange.extensions.find::<LuaContext>()?.pdk().host.clone();
     }

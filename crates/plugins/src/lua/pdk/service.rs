@@ -1,6 +1,8 @@
 //! `kong.service`, `kong.service.request` and the functions of `ngx.req` that change the head of the request for the
 //! upstream, and where it is sent.
 
+use std::net::Ipv6Addr;
+
 use http::Method;
 use http::header::{CONTENT_TYPE, HOST, HeaderName};
 use mlua::{Lua, Value};
@@ -25,13 +27,17 @@ use crate::lua::pdk::values::{integer, is_true, string};
 const TIMEOUT_MAX_MS: u32 = 2_147_483_646;
 
 pub(super) const FUNCTIONS: &[HostFunction] = &[
+    // As in Kong, the header `Host` has no port.
     plain("kong.service.set_target", |_, arguments| {
         edit(UNTIL_FORWARDED, |exchange| {
-            let host = String::from_utf8_lossy(&string(arguments, 0, "host")?).into();
-            let port = integer(arguments, 1, "port", 0..=65_535)? as u16;
-            destination(exchange).target = Some(TargetEdit::Host { host, port });
+            let host = set_target(exchange, arguments)?;
+            let header = if host.parse::<Ipv6Addr>().is_ok() { format!("[{host}]") } else { host };
+            exchange.request_edits.host = header.try_into().ok();
             Ok(())
         })
+    }),
+    plain("internal.set_target", |_, arguments| {
+        edit(UNTIL_FORWARDED, |exchange| set_target(exchange, arguments).map(drop))
     }),
     plain("kong.service.set_upstream", |lua, arguments| {
         ACCESS.with(|call| {
@@ -122,8 +128,13 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     // As in OpenResty, these work in later phases too, where they only change what plugins read.
     plain("ngx.req.set_header", |_, arguments| {
         edit(REQUEST, |exchange| {
-            if let Some(name) = header_name(arguments.value(0))? {
-                set_header(exchange, &name, nginx_values(arguments.value(1))?);
+            match (header_name(arguments.value(0))?, nginx_values(arguments.value(1))?) {
+                // As in Kong, the upstream gets its own `Host` all the same.
+                (Some(name), values) if name == HOST => {
+                    LuaContext::of(exchange.extensions).pdk().host = values.into_iter().next();
+                }
+                (Some(name), values) => set_header(exchange, &name, values),
+                (None, _) => {}
             }
             Ok(())
         })
@@ -180,6 +191,14 @@ fn edit(phases: AllowedPhases, change: impl FnOnce(&mut Exchange<'_>) -> LuaResu
 /// Returns the changes to where the request is sent.
 fn destination<'e>(exchange: &'e mut Exchange<'_>) -> &'e mut DestinationEdits {
     exchange.request_edits.destination.get_or_insert_default()
+}
+
+/// Takes the host and the port, and returns the host.
+fn set_target(exchange: &mut Exchange<'_>, arguments: &LuaArguments) -> LuaResult<String> {
+    let host = String::from_utf8_lossy(&string(arguments, 0, "host")?).into_owned();
+    let port = integer(arguments, 1, "port", 0..=65_535)? as u16;
+    destination(exchange).target = Some(TargetEdit::Host { host: host.as_str().into(), port });
+    Ok(host)
 }
 
 fn set_method(exchange: &mut Exchange<'_>, name: &str) -> LuaResult<()> {

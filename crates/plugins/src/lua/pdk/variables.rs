@@ -23,7 +23,7 @@ use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nothing, o
 use crate::lua::engine::host_function::{HostFunction, plain};
 use crate::lua::pdk::headers::header_value;
 use crate::lua::pdk::phases::{REQUEST, REWRITE_ACCESS};
-use crate::lua::pdk::request::{edited_value, headers, request_line};
+use crate::lua::pdk::request::{changed_apart, edited_value, headers, host, request_line};
 use crate::lua::pdk::request_body::body;
 use crate::lua::pdk::response::service_headers;
 use crate::lua::pdk::service::{set_path, set_query, set_scheme};
@@ -96,7 +96,7 @@ fn line_value(exchange: &Exchange<'_>, variable: LineVariable, status: u16) -> O
         LineVariable::Args => Some(exchange.query().to_vec()).filter(|query| !query.is_empty()),
         LineVariable::ServerProtocol => text(format!("{:?}", request.version)),
         LineVariable::Scheme => text(details.scheme()),
-        LineVariable::Host => text(details.host()),
+        LineVariable::Host => text(host(exchange)),
         LineVariable::ServerPort => text(details.external_port()),
         LineVariable::Status => text(format!("{status:03}")),
         LineVariable::BodyBytesSent => text(progress()?.response_body_bytes),
@@ -166,7 +166,8 @@ fn cookie(headers: &http::HeaderMap, name: &str) -> Option<Vec<u8>> {
 
 fn headers_with_edits<'e>(exchange: &'e Exchange<'_>) -> Cow<'e, http::HeaderMap> {
     let edits = &*exchange.request_edits;
-    let has_edits = edits.headers.bloom_filter() != 0 || edits.host.is_some() || edits.body.is_some();
+    let has_edits =
+        edits.headers.bloom_filter() != 0 || edits.body.is_some() || changed_apart(exchange, &HOST).is_some();
     let is_complete = !has_edits && exchange.request.target.authority().is_none();
     if is_complete { Cow::Borrowed(exchange.request.header_map()) } else { Cow::Owned(headers(exchange)) }
 }
@@ -183,7 +184,10 @@ fn planned_host(exchange: &Exchange<'_>) -> Option<Vec<u8>> {
     match (&edits.host, edits.destination.as_ref().and_then(|edits| edits.target.as_ref())) {
         (Some(host), _) => Some(host.as_bytes().to_vec()),
         (None, Some(TargetEdit::Host { host, .. })) => text(host),
-        (None, _) if is_preserved() => request_header(exchange, &HOST),
+        (None, _) if is_preserved() => {
+            let authority = || exchange.request.target.authority().map(|host| host.to_vec());
+            joined_header(exchange.request.header_map(), HOST.as_str()).or_else(authority)
+        }
         (None, _) => text(""),
     }
 }
@@ -226,13 +230,28 @@ fn set(exchange: &mut Exchange<'_>, name: &str, value: Option<Vec<u8>>) -> LuaRe
         Some(NginxVariable::Value(ExchangeValue::Declared(name))) => {
             edit(exchange, |edits| replace(&mut edits.declared, name, value));
         }
-        Some(_) => return Err(failure(format!("variable \"{name}\" not changeable"))),
-        None => {
-            let advice = format!("declare it with the setting nginx_proxy_set = ${name} \"\"");
-            return Err(failure(format!("variable \"{name}\" not found for writing; {advice}")));
-        }
+        other => return Err(failure(write_refusal(name, other.as_ref()))),
     }
     Ok(())
+}
+
+/// Returns why code cannot set a variable that the operator has not declared; `None` if it can.
+pub(crate) fn check_write(name: &str) -> Option<String> {
+    use ExchangeValue::{UpstreamAdded, UpstreamHost, UpstreamScheme, UpstreamUri};
+    match NginxVariable::named(name) {
+        Some(NginxVariable::Line(LineVariable::Args))
+        | Some(NginxVariable::Value(UpstreamUri | UpstreamScheme | UpstreamHost | UpstreamAdded(_))) => None,
+        other => Some(write_refusal(name, other.as_ref())),
+    }
+}
+
+fn write_refusal(name: &str, variable: Option<&NginxVariable>) -> String {
+    match variable {
+        Some(_) => format!("variable \"{name}\" not changeable"),
+        None => format!(
+            "variable \"{name}\" not found for writing; declare it with the setting nginx_proxy_set = ${name} \"\""
+        ),
+    }
 }
 
 fn edit(exchange: &mut Exchange<'_>, change: impl FnOnce(&mut VariableEdits)) {

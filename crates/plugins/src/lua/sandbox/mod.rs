@@ -63,6 +63,8 @@ pub(super) fn check_functions(code: &str) -> Result<(), String> {
     let policy = Arc::clone(&StateData::of(&lua).map_err(|error| describe(&error))?.options.policy);
     // What the sandbox forbids fails in Kong, too, which accepts such code. A write warns of forbidden modules.
     let is_allowed = |missing: &Missing| match missing.kind {
+        // Earlier releases accept these, so a file that has them must still load.
+        MissingKind::Member | MissingKind::Variable(_) => false,
         _ if policy.access == UntrustedLua::On => true,
         MissingKind::Module => policy.requires.contains(&missing.name),
         MissingKind::Function => missing.name.starts_with("kong.") || missing.name.starts_with("ngx."),
@@ -121,7 +123,7 @@ fn script(lua: &Lua) -> LuaResult<Table> {
         return Ok(script.0.clone());
     }
     let script = Script::new("sandbox", include_str!("sandbox.lua")).compile(lua)?;
-    let script: Table = script.call(&StateData::of(lua)?.internal)?;
+    let script: Table = script.call(("tidegate.sandbox", &StateData::of(lua)?.internal))?;
     lua.set_app_data(SandboxScript(script.clone()));
     Ok(script)
 }

@@ -2,7 +2,7 @@
 --
 -- Sandboxed code shares its state with custom plugins. So it reaches the tables of the state only through views that it
 -- cannot change, and has no function that returns metatables, environments or upvalues.
-local internal = ...
+local _, internal = ...
 
 local error, getmetatable, ipairs, load, pairs = error, getmetatable, ipairs, load, pairs
 local select, setmetatable, tostring, type = select, setmetatable, tostring, type
@@ -111,6 +111,7 @@ end
 for name, members in pairs(STANDARD) do
   visible[name] = library_view(name, pick(_G[name], members))
 end
+local standard = table.clone(visible)
 visible.kong = view("kong", setmetatable(internal.sandboxed_kong, { __index = kong }), true)
 visible.ngx = view("ngx", ngx, true)
 
@@ -173,6 +174,40 @@ local sandbox = {}
 
 function sandbox.function_globals(...)
   return new_globals(visible, ...)
+end
+
+-- Returns globals for `kong.tools.sandbox`: those of `env`, which also takes the assignments, and then the standard
+-- ones. `kong` and `ngx` are visible only if `env` has them.
+function sandbox.globals_with(env, is_trusted, ...)
+  local base, globals = new_globals(standard, is_trusted, ...), {}
+  for _, name in ipairs(is_trusted and {} or { "kong", "ngx" }) do
+    globals[name] = env[name] == _G[name] and visible[name] or env[name] and view(name, env[name], true)
+  end
+  globals._G = not is_trusted and globals or nil
+  return setmetatable(globals, {
+    __index = function(_, name)
+      local value = env[name]
+      if value == nil then
+        return base[name]
+      end
+      return value
+    end,
+    __newindex = env,
+    __metatable = "protected",
+  })
+end
+
+-- Returns only `require` and the granted globals, in tables that a plugin can copy.
+function sandbox.granted_globals(...)
+  local globals = {}
+  for name, value in pairs(new_globals({}, false, ...)) do
+    globals[name] = type(value) ~= "table" and value or name ~= "_G" and setmetatable({}, {
+      __index = function(_, member)
+        return value[member]
+      end,
+    }) or nil
+  end
+  return globals
 end
 
 -- Returns the function that runs a chunk. As in Kong, a function that the chunk returns is called, and takes the place

@@ -13,7 +13,17 @@ function Callable.__call(definition, changes)
   return field
 end
 
+-- By name: functions that take a value and the attribute, and return true, or nil and the error text.
+local validators = {}
+for _, validator in ipairs(require "tidegate.schema.validators") do
+  validators[validator.name] = function(value, attribute)
+    local problem = validator.test(value, attribute)
+    return not problem or nil, problem
+  end
+end
+
 return {
+  validators = validators,
   define = function(definition)
     return setmetatable(definition, Callable)
   end,

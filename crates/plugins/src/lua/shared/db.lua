@@ -65,6 +65,24 @@ local function add_field_methods(dao, kind, name, field)
     dao["select_by_" .. name] = function(_, value, options)
       return node.select_by(kind, options, name, value)
     end
+    dao["update_by_" .. name] = function(_, value, changes, options)
+      local found = node.select_by(kind, nil, name, value)
+      if not found then
+        return node.not_found(name, value)
+      end
+      return dao:update(found, changes, options)
+    end
+    dao["upsert_by_" .. name] = function(_, value, entity, options)
+      local found = node.select_by(kind, nil, name, value)
+      return node.write(kind, options, found and found.id, kong.table.merge(entity_of(entity), { [name] = value }))
+    end
+    dao["delete_by_" .. name] = function(_, value, options)
+      local found = node.select_by(kind, nil, name, value)
+      if not found then
+        return true
+      end
+      return dao:delete(found, options)
+    end
   elseif field.type == "foreign" then
     dao["page_for_" .. name] = function(_, key, size, offset, options)
       return node.page(kind, options, size, offset, name, id_of(key, "foreign_key"))
@@ -94,6 +112,10 @@ end
 
 local function new_dao(kind, schema)
   local dao = { schema = schema }
+
+  function schema.extract_pk_values(_, entity)
+    return { id = entity.id }
+  end
 
   function dao.cache_key(_, ...)
     return (cache_key(schema, ...))
@@ -135,8 +157,8 @@ local function new_dao(kind, schema)
     return node.write(kind, options, id_of(key, "primary_key"))
   end
 
-  function dao.update()
-    error("tidegate has no kong.db." .. kind .. ":update: pass the whole entity to upsert, or use the Admin API", 2)
+  function dao.update(_, key, changes, options)
+    return node.write(kind, options, id_of(key, "primary_key"), entity_of(changes), true)
   end
 
   for name, field in pairs(schema.fields) do

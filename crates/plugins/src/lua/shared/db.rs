@@ -35,6 +35,11 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("internal.db.select_by", select_by),
     plain("internal.db.select_by_cache_key", select_by_cache_key),
     plain("internal.db.page", page),
+    // Takes a unique field and its value.
+    plain("internal.db.not_found", |lua, arguments| {
+        let key = Doc::from_iter([(arguments.text(0, "field")?, arguments.text(1, "value")?.into())]);
+        rejected(lua, &Rejection::NotFound { key })
+    }),
     waiting("internal.db.write", write),
 ];
 
@@ -124,7 +129,8 @@ fn page(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     (rows, Value::Nil, Value::Nil, page.next.map(|id| id.to_string())).into_lua_multi(lua)
 }
 
-/// Takes the options, an id and an entity. Without the id it inserts, and without the entity it deletes.
+/// Takes the options, an id, an entity, and true if that has only the changes. Without the id it inserts, and without
+/// the entity it deletes.
 fn write(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
     let (kind, nulls, writer) = (kind(arguments)?, nulls(arguments)?, Arc::clone(&tools(lua).entity_writer));
     let mut doc = match to_json(arguments.value(3))? {
@@ -139,9 +145,11 @@ fn write(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
         return Err(failure(format!("kong.db cannot write in the phase {}: use ngx.timer.at", phase().name())));
     }
     let (lua, has_id, id) = (lua.clone(), !arguments.value(2).is_nil(), id(arguments.value(2)));
+    let is_update = *arguments.value(4) == Value::Boolean(true);
     Wait::until(async move {
         let written = match (id, doc) {
             (None, Some(doc)) if !has_id => writer.insert(kind, doc).await.map(Some),
+            (Some(id), Some(doc)) if is_update => writer.update(kind, id, doc).await.map(Some),
             (Some(id), Some(doc)) => writer.replace(kind, id, doc).await.map(Some),
             (Some(id), None) => writer.delete(kind, id).await.map(|_| None),
             (None, _) => Err(EntityWriteError::Rejected(Rejection::InvalidPrimaryKey)),

@@ -24,11 +24,14 @@ pub(super) const LIBRARY: Library = Library {
         Script::new("shared", include_str!("shared.lua")),
         Script::new("cache", include_str!("cache.lua")),
         Script::new("db", include_str!("db.lua")),
+        Script::new("timer", include_str!("timer.lua")),
     ],
     modules: &[
+        Module::lua("kong.resty.mlcache", include_str!("resty/mlcache.lua")),
         Module::lua("resty.lock", include_str!("resty/lock.lua")),
         Module::lua("resty.lrucache", include_str!("resty/lrucache.lua")),
         Module::lua("resty.lrucache.pureffi", "return require 'resty.lrucache'"),
+        Module::lua("resty.mlcache", include_str!("resty/mlcache.lua")),
         Module::native("tidegate.counters", counters::open),
     ],
 };

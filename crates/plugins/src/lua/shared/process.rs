@@ -1,12 +1,14 @@
 //! What Lua code can learn about its node: the settings, the secrets, and the workers.
 
-use mlua::{Lua, Value};
+use mlua::{IntoLuaMulti, Lua, Value};
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::kinds::vault::Vault;
+use tidegate_core::plugin::tools::lua_policy::UntrustedLua;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, nil_and, one};
 use crate::lua::engine::current::tools;
 use crate::lua::engine::host_function::{HostFunction, plain};
+use crate::lua::engine::state::StateData;
 use crate::lua::engine::timer::is_stopping;
 use crate::lua::node::worker_number;
 use crate::lua::pdk::json::{NullMembers, from_json};
@@ -15,6 +17,7 @@ use crate::lua::shared::values::node;
 pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("internal.setting", setting),
     plain("internal.settings", |lua, _| one(lua, from_json(lua, &node(lua).options.configuration, NullMembers::Drop)?)),
+    plain("internal.sandbox_policy", sandbox_policy),
     plain("kong.vault.is_reference", |lua, arguments| one(lua, reference(arguments).is_some())),
     plain("kong.vault.get", secret),
     plain("ngx.worker.id", |lua, _| one(lua, worker_number())),
@@ -30,6 +33,17 @@ fn setting(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
         Some(value) => one(lua, from_json(lua, value, NullMembers::Drop)?),
         None => one(lua, Value::Nil),
     }
+}
+
+/// Returns the settings `untrusted_lua`, `untrusted_lua_sandbox_requires` and `untrusted_lua_sandbox_environment`.
+fn sandbox_policy(lua: &Lua, _: &LuaArguments) -> LuaResult {
+    let policy = &StateData::of(lua)?.options.policy;
+    let access = match policy.access {
+        UntrustedLua::Off => "off",
+        UntrustedLua::Sandbox => "sandbox",
+        UntrustedLua::On => "on",
+    };
+    (access, &*policy.requires, &*policy.globals).into_lua_multi(lua)
 }
 
 fn secret(lua: &Lua, arguments: &LuaArguments) -> LuaResult {

@@ -36,6 +36,18 @@ function ngx.worker.pids()
   return { ngx.worker.pid() }
 end
 
+-- A config has the secrets in place of their references, and its instance is built again when they change.
+function kong.vault.try(callback, options)
+  return callback(options)
+end
+
+function kong.vault.update(options)
+  for name, reference in pairs(type(options) == "table" and options["$refs"] or {}) do
+    options[name] = kong.vault.get(reference) or options[name]
+  end
+  return options
+end
+
 kong.worker_events.register_weak = kong.worker_events.register
 
 local function broadcast_later(_, channel, data)

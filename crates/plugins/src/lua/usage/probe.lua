@@ -1,4 +1,5 @@
--- Returns why code cannot use a member of a global or a regular expression, or nil if it can.
+-- Returns why code cannot use a member of a global or of a module, or a regular expression,
+-- or nil if it can.
 local kind, name, options = ...
 
 if kind == "pattern" then
@@ -6,6 +7,8 @@ if kind == "pattern" then
     return load("return " .. literal)()
   end
   return (select(3, ngx.re.find("", value(name), value(options))))
+elseif kind == "module" then
+  return require(name)[options] == nil and options or nil
 end
 
 -- The members of these are known only while a request runs.
@@ -18,7 +21,7 @@ for part in name:gmatch("[^.]+") do
   if OF_REQUEST:find(" " .. path .. " ", 1, true) then
     return nil
   end
-  member = (type(member) == "table" or type(member) == "userdata") and member[part] or nil
+  member = (type(member) == "table" or type(member) == "userdata" or type(member) == "string") and member[part] or nil
   if member == nil then
     return path
   end

@@ -1,9 +1,11 @@
 //! Finds the names, modules and regular expressions that Lua code uses, without running it.
 //!
-//! The search follows `local a = kong.b`. It skips other variables, and the globals that the code declares itself.
+//! The search follows `local a = kong.b` and `local a = require "b"`. It skips other variables, and the globals that
+//! the code declares itself.
 
 use std::collections::BTreeMap;
 
+use crate::lua::usage::nesting::{Nesting, nestings};
 use crate::lua::usage::tokens::Token::{Name, Symbol, Text};
 use crate::lua::usage::tokens::{Token, tokens};
 
@@ -13,55 +15,90 @@ const ROOTS: [&str; 4] = ["kong", "ngx", "debug", "jit"];
 const SEARCHES: [(&str, usize); 5] =
     [("ngx.re.match", 2), ("ngx.re.find", 2), ("ngx.re.gmatch", 2), ("ngx.re.sub", 3), ("ngx.re.gsub", 3)];
 
+/// What the name of a module's member begins with. The module follows, and then `'.` and the member.
+pub(super) const OF_MODULE: &str = "require'";
+
 /// One thing that code uses.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Use<'c> {
     /// A function that is called, such as `kong.request.get_path`, or an object whose method is called.
     Call(String),
-    /// A member that is tested, set or passed on.
+    /// The object of a `Call` with its method, such as `kong.cache.get`.
+    Method(String),
+    /// A method of an object that the search does not follow.
+    AnyMethod(&'c str),
+    /// A member that is tested, set or passed on. For a method that the code defines, only its name.
     Mention(String),
-    /// `is_protected`: the code loads it with `pcall(require, …)`.
+    /// A member of `ngx.var` that is set.
+    Assignment(String),
+    /// `is_protected`: the code loads it within `pcall`.
     Module { name: &'c str, is_protected: bool },
+    /// A module whose name the code computes.
+    ComputedModule,
     /// The literals of a regular expression and its options, with their quotes.
     Pattern { literal: &'c str, options: &'c str },
 }
 
-/// Returns what code uses, with the line of each use.
-pub(super) fn uses(code: &str) -> Vec<(usize, Use<'_>)> {
+/// Returns what code uses, with the place of each use.
+pub(super) fn uses(code: &str) -> Vec<(Nesting, Use<'_>)> {
     let (tokens, lines) = tokens(code);
     let declarations = declarations(&tokens);
     let is_kept = |root: &&str| !declarations.contains_key(root);
     let mut roots: BTreeMap<&str, String> =
         ROOTS.into_iter().filter(is_kept).map(|root| (root, root.to_owned())).collect();
     let mut found = Vec::new();
-    for (at, (token, line)) in tokens.iter().zip(lines).enumerate() {
+    for (at, (token, place)) in tokens.iter().zip(nestings(&tokens, &lines)).enumerate() {
         let (before, mut rest) = (&tokens[..at], &tokens[at + 1..]);
         let Name(first) = *token else { continue };
-        if matches!(before, [.., Symbol(b'.' | b':')]) && !before.ends_with(&[Symbol(b'.'); 2]) {
-            continue;
+        let is_member = matches!(before, [.., Symbol(b'.' | b':')]) && !before.ends_with(&[Symbol(b'.'); 2]);
+        if matches!(before, [.., Name("function"), Name(_), Symbol(b'.' | b':')]) || (is_member && is_assigned(rest)) {
+            found.push((place, Use::Mention(first.to_owned())));
+        } else if matches!((before, rest), ([.., Symbol(b':')], [Symbol(b'(' | b'{') | Text(_), ..])) {
+            found.push((place, Use::AnyMethod(first)));
         }
-        if first == "require" {
-            found.extend(module(before, rest).map(|module| (line, module)));
-        }
-        let Some(mut name) = roots.get(first).cloned() else { continue };
+        let root = match (first, module(before, rest)) {
+            _ if is_member => None,
+            ("require", Some((name, is_protected, after))) => {
+                found.push((place, Use::Module { name, is_protected: is_protected || place.is_protected }));
+                rest = after;
+                (!is_protected).then(|| format!("{OF_MODULE}{name}'"))
+            }
+            ("require" | "load_module_if_exists", _) if matches!(rest, [Symbol(b'(' | b','), ..]) => {
+                found.push((place, Use::ComputedModule));
+                None
+            }
+            _ => roots.get(first).cloned(),
+        };
+        let Some(mut name) = root else { continue };
         while let [Symbol(b'.'), Name(member), after @ ..] = rest {
             (name, rest) = (format!("{name}.{member}"), after);
         }
         match (before, rest) {
-            ([.., Name("function")], _) => found.push((line, Use::Mention(name))),
+            ([.., Name("function")], _) => found.push((place, Use::Mention(name))),
             (_, [Symbol(b'(' | b'{' | b':') | Text(_), ..]) => {
-                found.extend(pattern(&name, rest).map(|pattern| (line, pattern)));
-                found.push((line, Use::Call(name)));
+                found.extend(pattern(&name, rest).map(|pattern| (place, pattern)));
+                if let [Symbol(b':'), Name(method), ..] = rest {
+                    found.push((place, Use::Method(format!("{name}.{method}"))));
+                }
+                found.push((place, Use::Call(name)));
             }
             ([.., Name("local"), Name(alias), Symbol(b'=')], _)
                 if declarations.get(alias) == Some(&1) && is_end(rest) =>
             {
                 roots.insert(alias, name);
             }
-            _ => found.push((line, Use::Mention(name))),
+            _ => match name.strip_prefix("ngx.var.").filter(|_| is_assigned(rest)) {
+                Some(variable) => found.push((place, Use::Assignment(variable.to_ascii_lowercase()))),
+                None => found.push((place, Use::Mention(name))),
+            },
         }
     }
     found
+}
+
+/// Whether the tokens after a name assign a value to it.
+fn is_assigned(rest: &[Token<'_>]) -> bool {
+    matches!(rest, [Symbol(b'='), next, ..] if *next != Symbol(b'='))
 }
 
 /// Returns how often the code declares or assigns each variable. `local kong = kong` does not count.
@@ -105,17 +142,19 @@ fn is_end(rest: &[Token<'_>]) -> bool {
     matches!(rest, [] | [Symbol(b';') | Name(_), ..]) && !matches!(rest, [Name("and" | "or"), ..])
 }
 
-/// Returns the module of a `require` between these tokens, if its name is a literal.
-fn module<'c>(before: &[Token<'c>], rest: &[Token<'c>]) -> Option<Use<'c>> {
-    let (literal, is_protected) = match (before, rest) {
-        ([.., Name("pcall"), Symbol(b'(')], [Symbol(b','), Text(literal), Symbol(b')'), ..]) => (literal, true),
-        (_, [Text(literal), ..] | [Symbol(b'('), Text(literal), Symbol(b')'), ..]) => {
-            let function = [Name("pcall"), Symbol(b'('), Name("function"), Symbol(b'('), Symbol(b')'), Name("return")];
-            (literal, before.ends_with(&function))
+/// Returns the module of a `require` between these tokens if its name is a literal, whether it is an argument of `pcall`,
+/// and the tokens after it.
+fn module<'t, 'c>(before: &[Token<'c>], rest: &'t [Token<'c>]) -> Option<(&'c str, bool, &'t [Token<'c>])> {
+    let (literal, is_protected, after) = match (before, rest) {
+        ([.., Name("pcall"), Symbol(b'(')], [Symbol(b','), Text(literal), Symbol(b')'), after @ ..]) => {
+            (literal, true, after)
+        }
+        (_, [Text(literal), after @ ..] | [Symbol(b'('), Text(literal), Symbol(b')'), after @ ..]) => {
+            (literal, false, after)
         }
         _ => return None,
     };
-    Some(Use::Module { name: literal.trim_matches(['"', '\'', '[', ']', '=']), is_protected })
+    Some((literal.trim_matches(['"', '\'', '[', ']', '=']), is_protected, after))
 }
 
 /// Returns the regular expression in a call of `function`, if it and its options are literals.
@@ -177,7 +216,8 @@ mod tests {
             ngx.re.sub(f(1, 2), [[x]], '', 'i') ngx.re.find(a, 'y' .. b)";
         let module = |name, is_protected| Use::Module { name, is_protected };
         let pattern = Use::Pattern { literal: "[[x]]", options: "'i'" };
-        let found: Vec<_> = uses(code).into_iter().filter(|(_, it)| !matches!(it, Use::Call(_))).collect();
+        let found = uses(code).into_iter().filter(|(_, it)| matches!(it, Use::Module { .. } | Use::Pattern { .. }));
+        let found: Vec<_> = found.map(|(place, it)| (place.line, it)).collect();
         assert_eq!(found, [(1, module("a", false)), (2, module("b.c", false)), (3, module("f", true)), (4, pattern)]);
     }
 

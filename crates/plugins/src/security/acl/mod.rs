@@ -15,7 +15,7 @@ use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, ClaimedGroup
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 
 use crate::fields::{TEXT, flag};
-use crate::identity::{AUTHENTICATED_GROUPS, CONSUMER_GROUPS, remove_forged_headers};
+use crate::identity::{AUTHENTICATED_GROUPS, CONSUMER_GROUPS, consumer_or_owner, remove_forged_headers};
 use crate::steps::refuse;
 
 /// The definition of `acl`.
@@ -81,7 +81,7 @@ impl Plugin for Acl {
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
         let (header_name, groups) = self.groups(exchange);
         let claimed = self.include_consumer_groups.then(|| exchange.extensions.find::<ClaimedGroups>()).flatten();
-        let is_identified = exchange.consumer.is_some() || groups.is_some() || claimed.is_some();
+        let is_identified = consumer_or_owner(exchange).is_some() || groups.is_some() || claimed.is_some();
         let has_listed = |groups: &GroupList| groups.names().any(|name| self.listed.contains(name));
         let is_listed = groups.is_some_and(has_listed) || claimed.map(ClaimedGroups::names).is_some_and(has_listed);
         if !is_identified || is_listed != self.is_allow_list {
@@ -112,10 +112,10 @@ impl Acl {
         let use_authenticated =
             exchange.consumer.is_none() || exchange.credential.is_none() || self.always_use_authenticated_groups;
         let authenticated = use_authenticated.then(|| exchange.extensions.find::<AuthenticatedGroups>()).flatten();
-        match (authenticated, exchange.consumer) {
+        match (authenticated, consumer_or_owner(exchange)) {
             (Some(groups), _) => (&AUTHENTICATED_GROUPS, Some(&groups.0)),
             (None, Some(consumer)) => {
-                (&CONSUMER_GROUPS, exchange.directory.groups.find(consumer.id, self.include_consumer_groups))
+                (&CONSUMER_GROUPS, exchange.directory.groups.find(consumer, self.include_consumer_groups))
             }
             (None, None) => (&CONSUMER_GROUPS, None),
         }

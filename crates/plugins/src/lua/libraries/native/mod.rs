@@ -6,9 +6,11 @@
 mod certificate;
 mod cipher;
 mod compression;
+mod files;
 mod hash;
 mod key;
 mod public_key_operations;
+mod rsa_sha1;
 
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -44,6 +46,11 @@ pub(super) fn open(lua: &Lua) -> mlua::Result<Value> {
     add(lua, &module, "read_certificates", certificate::read)?;
     add(lua, &module, "deflate", compression::deflate)?;
     add(lua, &module, "inflate", compression::inflate)?;
+    add(lua, &module, "file_attributes", files::attributes)?;
+    add(lua, &module, "folder_entries", files::entries)?;
+    add(lua, &module, "current_folder", files::current)?;
+    add(lua, &module, "create_folder", files::create)?;
+    add(lua, &module, "remove_folder", files::remove)?;
     Ok(Value::Table(module))
 }
 

@@ -12,6 +12,7 @@ use mlua::BString;
 
 use crate::lua::libraries::native::hash::normalized;
 use crate::lua::libraries::native::key::{EllipticCurve, Key, KeyFamily};
+use crate::lua::libraries::native::rsa_sha1;
 
 /// The key, the name of the digest, and the form of the signature: `pss` for RSA, `raw` for ECDSA, or none for the
 /// default of OpenSSL.
@@ -20,6 +21,7 @@ pub(super) fn sign((key, digest, form, message): (Key, String, Option<String>, B
     let signed = match key.family()? {
         KeyFamily::Rsa => {
             let encoding: &'static dyn RsaEncoding = match (&*digest, form.as_deref() == Some("pss")) {
+                ("sha1", false) => return rsa_sha1::sign(&key, &message).map(BString::from),
                 ("sha256", false) => &signature::RSA_PKCS1_SHA256,
                 ("sha384", false) => &signature::RSA_PKCS1_SHA384,
                 ("sha512", false) => &signature::RSA_PKCS1_SHA512,

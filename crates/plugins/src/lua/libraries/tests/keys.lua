@@ -21,6 +21,10 @@ local rsa, ec, digest = pkey.new(samples.rsa), pkey.new(samples.ec), require("re
 digest:update("hel", "lo")
 local pkcs1 = rsa:tostring("private", "DER"):sub(27)
 equal(pkey.new(pkcs1):sign(digest), samples.rsa_signature)
+local with_sha1 = rsa:sign("hello", "sha1")
+equal(require("kong.tools.sha256").sha256_hex(with_sha1),
+  "384f6630fc86e8c9775a20ccb58d96993fcd9abc55d3184dd49214d9c3585442")
+equal(rsa:verify(with_sha1, "hello", "sha1"), true)
 equal(rsa:verify(samples.pss_signature, "hello", "sha384", PSS), true)
 equal(rsa:verify(samples.pss_signature, "hello", "sha384"), false)
 equal(rsa:decrypt(samples.oaep_ciphertext, OAEP), "hello")

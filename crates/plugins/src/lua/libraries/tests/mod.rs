@@ -53,3 +53,13 @@ fn the_redis_client_reads_all_kinds_of_replies() {
 fn utilities_give_the_documented_results() {
     run(include_str!("utilities.lua"));
 }
+
+#[test]
+fn lpeg_matches_and_captures_as_the_original_does() {
+    run(include_str!("lpeg.lua"));
+}
+
+#[test]
+fn the_modules_of_kongs_bundled_plugins_give_the_documented_results() {
+    run(include_str!("of_bundled.lua"));
+}

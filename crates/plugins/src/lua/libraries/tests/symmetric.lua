@@ -24,6 +24,7 @@ equal(hex(require("resty.openssl.mac").new("Jefe", "HMAC", nil, "sha512"):final(
 local kdf = require "resty.openssl.kdf"
 local options = { type = kdf.PBKDF2, pass = "password", salt = "salt", pbkdf2_iter = 2, outlen = 20 }
 equal(hex(kdf.derive(options)), "ea6c014dc72d6f8ccd1ed92ace1d41f0d8de8957")
+equal(kdf.new("PBKDF2"):derive(20, { pass = "password", salt = "salt", iter = 2 }), kdf.derive(options))
 options.pbkdf2_iter = 1e9
 refused("iterations", kdf.derive(options))
 equal(hex(kdf.derive { type = kdf.HKDF, md = "sha256", hkdf_key = ("\11"):rep(22), outlen = 42 }),

@@ -105,15 +105,38 @@ local function once(name, compute)
   end
 end
 
-local route_entity, service_entity = once("route", internal.route), once("service", internal.service)
+local function in_workspace(name)
+  return once(name, function()
+    local entity = internal[name]()
+    return entity and rawset(entity, "ws_id", kong.default_workspace)
+  end)
+end
+
+local route_entity, service_entity = in_workspace("route"), in_workspace("service")
+
+-- Returns the path of a route that has matched: a regular expression without its `~`, or else the longest prefix.
+local function matched_path(paths)
+  local path, longest = kong.request.get_path(), nil
+  for _, candidate in ipairs(paths or {}) do
+    if candidate:sub(1, 1) == "~" then
+      if #paths == 1 or select(2, pcall(ngx.re.find, path, candidate:sub(2), "a")) == 1 then
+        return candidate:sub(2)
+      end
+    elseif path:sub(1, #candidate) == candidate and #candidate > #(longest or "") then
+      longest = candidate
+    end
+  end
+  return longest
+end
 
 local function router_matches()
-  if not route_entity() then
+  local route = route_entity()
+  if not route then
     return nil
   end
   local captures = kong.request.get_uri_captures()
   local all = kong.table.merge(captures.unnamed, captures.named)
-  return { uri_captures = next(all) and all or nil }
+  return { uri = matched_path(route.paths), uri_captures = next(all) and all or nil }
 end
 
 -- The members of `balancer_data` that have another name in a service.
@@ -132,10 +155,10 @@ end
 function balancer_data.__newindex(data, name, value)
   if name == "host" then
     if not service.set_upstream(value) then
-      service.set_target(value, data.port)
+      internal.set_target(value, data.port)
     end
   elseif name == "port" then
-    service.set_target(data.host, tonumber(value))
+    internal.set_target(data.host, tonumber(value))
     -- An upstream has its own ports.
     service.set_upstream(data.host)
   elseif name == "scheme" then

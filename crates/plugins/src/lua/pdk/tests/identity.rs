@@ -84,11 +84,12 @@ fn users_of_an_identity_provider_are_limited_and_logged_one_by_one() {
 #[test]
 fn the_context_has_the_route_its_captures_and_the_target() {
     let mut fixture = ExchangeFixture::get("/").with_route_path(r"~/a/(?<id>\d+)", "/a/7");
-    let route = json!({"id": Uuid::nil(), "name": "r", "tags": []});
+    let mut route = json!({"id": Uuid::nil(), "name": "r", "tags": [], "paths": ["/", "/pa", "~/a", "/paths"]});
     fixture.details.route = Entity::from_doc(Kind::ROUTES, route.as_object().unwrap()).map(Arc::new);
     fixture.details.variables.progress.started_at_ms = 5;
+    route["ws_id"] = json!(tidegate_core::plugin::entry::WORKSPACE.to_string());
     let code = "local ctx = ngx.ctx
-        assert(ctx.route == kong.router.get_route())
+        assert(ctx.route == kong.router.get_route() and ctx.router_matches.uri == '/pa')
         ctx.balancer_data.port, ctx.balancer_data.host = 81, 'b.test'
         return {ctx.route, ctx.router_matches.uri_captures, ctx.balancer_data.port, ctx.KONG_PROCESSING_START}";
     result(&mut fixture, "kong.service.set_target('a.test', 80)");

@@ -124,6 +124,15 @@ fn changes_of_the_request_are_visible_at_once() {
 }
 
 #[test]
+fn the_host_that_ngx_sets_is_not_that_for_the_upstream() {
+    let code =
+        "ngx.req.set_header('Host', 'B.test:81') return {kong.request.get_host(), ngx.var.host, ngx.var.http_host}";
+    let mut fixture = request();
+    assert_eq!(result(&mut fixture, code), json!(["b.test", "b.test", "B.test:81"]));
+    assert_eq!(fixture.request_edits.host, None);
+}
+
+#[test]
 fn forwarded_values_come_only_from_trusted_peers() {
     let code =
         "local r = kong.request return {r.get_forwarded_scheme(), r.get_forwarded_host(), r.get_forwarded_port()}";
@@ -148,6 +157,7 @@ fn the_target_of_the_request_is_changed() {
     let mut fixture = ExchangeFixture::get("/");
     assert_eq!(result(&mut fixture, code), json!(["other.test", "https"]));
     assert_eq!(fixture.request_edits.destination.as_deref(), Some(&expected));
+    assert_eq!(fixture.request_edits.host.take().unwrap(), "other.test");
     result(&mut fixture, "assert(kong.service.set_upstream('up'))");
     assert_eq!(fixture.request_edits.destination.unwrap().target, Some(TargetEdit::Upstream("up".into())));
     check("select(2, kong.service.set_upstream('none'))", json!("could not find an Upstream named 'none'"));

@@ -81,10 +81,11 @@ fn a_write_that_fails_returns_the_reason() {
     start();
     check_all(&[
         ("db.consumers:insert({ username = 'new' })", "nil the entity was not written: no node is running"),
+        ("select(3, db.consumers:update_by_username('new', {})).name", "not found"),
+        ("db.consumers:delete_by_username('new')", "true"),
         ("select(3, db.consumers:upsert({}, { username = 'new' })).name", "invalid primary key"),
     ]);
     check_error("db.consumers:upsert({ id = id(1) })", "entity must be a table");
-    check_error("db.consumers:update({ id = id(1) }, {})", "pass the whole entity to upsert");
 }
 
 #[test]

@@ -42,4 +42,31 @@ function kdf.derive(options)
   return hkdf(options, digest)
 end
 
+local Context = { reset = function() return true end }
+Context.__index = Context
+
+-- The interface of OpenSSL 3, whose parameters have other names.
+function kdf.new(name)
+  local kind = ({ PBKDF2 = kdf.PBKDF2, HKDF = kdf.HKDF })[tostring(name):upper()]
+  if not kind then
+    return nil, "kdf.new: unknown type " .. tostring(name) .. ": use PBKDF2 or HKDF"
+  end
+  return setmetatable({ type = kind }, Context)
+end
+
+function Context:derive(length, parameters)
+  local mode = parameters.mode
+  return kdf.derive {
+    type = self.type,
+    outlen = length,
+    md = parameters.digest,
+    salt = parameters.salt,
+    pass = parameters.pass,
+    pbkdf2_iter = parameters.iter or 2048,
+    hkdf_key = parameters.key,
+    hkdf_info = parameters.info,
+    hkdf_mode = type(mode) == "string" and kdf["HKDEF_MODE_" .. mode:upper()] or mode,
+  }
+end
+
 return kdf
