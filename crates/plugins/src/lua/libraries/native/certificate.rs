@@ -2,7 +2,8 @@
 
 use mlua::{BString, IntoLua, Lua, Value};
 use tidegate_core::entity::syntax::pem;
-use x509_parser::objects::{oid_registry, oid2abbrev, oid2sn};
+use tidegate_core::entity::syntax::x509::name::{attribute_text, attribute_type};
+use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
 
 /// A certificate, which becomes a table of its fields in Lua.
@@ -46,9 +47,8 @@ impl IntoLua for LuaCertificate {
 /// Returns the type and the value of each attribute of a name, such as `CN` and `example.com`.
 fn attributes(name: &X509Name<'_>) -> Vec<[String; 2]> {
     let pairs = name.iter_attributes().map(|attribute| {
-        let kind = attribute.attr_type();
-        let kind = oid2abbrev(kind, oid_registry()).map_or_else(|_| kind.to_id_string(), str::to_owned);
-        [kind, String::from_utf8_lossy(attribute.as_slice()).into_owned()]
+        let kind = attribute_type(attribute).map_or_else(|| attribute.attr_type().to_id_string(), str::to_owned);
+        [kind, attribute_text(attribute).unwrap_or_else(|| String::from_utf8_lossy(attribute.as_slice())).into_owned()]
     });
     pairs.collect()
 }
