@@ -19,6 +19,9 @@ pub trait ClientExchange: BodySource {
     /// known to be longer. The data stays available for `take_body` and for the methods of `BodySource`.
     async fn read_ahead(&mut self, at_most: usize) -> Result<bool, ClientFault>;
 
+    /// Declares that plugins need the whole body, so that only their limit and that of the node apply to its memory.
+    fn hold_body_for_plugins(&mut self) {}
+
     /// Returns the number of received bytes of the request's body.
     fn received_bytes(&self) -> u64;
 

@@ -224,6 +224,7 @@ async fn read_body<C: ClientExchange>(
     record: &ExchangeRecord,
     bytes_max: usize,
 ) -> Result<(), EarlyEnd> {
+    client.hold_body_for_plugins();
     if client.read_ahead(bytes_max).await? {
         let mut slices = Slices::new();
         client.slices(&mut slices);

@@ -34,8 +34,11 @@ pub(super) struct Http2RequestBody {
     inbox: Option<Rc<RefCell<Inbox>>>,
     id: StreamId,
     connection: Rc<Http2Connection>,
-    /// Memory of the stream, including `frames`.
+    /// Memory of the stream, including `frames` unless plugins hold them.
     memory: StreamMemory,
+    /// Memory in bytes of a body that plugins read. It counts towards the node's limit only, as with HTTP/1: one body
+    /// may be larger than the connection's limit, and must not make the connection refuse streams.
+    plugin_bytes: Option<usize>,
     /// Received data that was not consumed.
     frames: VecDeque<Bytes>,
     /// Number of bytes in `frames`.
@@ -59,6 +62,7 @@ impl Http2RequestBody {
             allowance: BodyAllowance::new(connection.connection.body_bytes_max()),
             connection,
             memory,
+            plugin_bytes: None,
             frames: VecDeque::new(),
             ready: 0,
             has_data_ended: ended,
@@ -82,6 +86,21 @@ impl Http2RequestBody {
         self.allowance.withholds_trailers = true;
     }
 
+    pub(super) fn hold_for_plugins(&mut self) {
+        if self.plugin_bytes.is_none() {
+            self.memory.change(self.ready, 0);
+            self.plugin_bytes = Some(0);
+            self.count_frames(0, self.ready);
+        }
+    }
+
+    /// Changes the memory of the received data from `before` to `now` bytes.
+    fn count_frames(&mut self, before: usize, now: usize) {
+        let Some(bytes) = &mut self.plugin_bytes else { return self.memory.change(before, now) };
+        *bytes = *bytes + now - before;
+        self.connection.connection.open.change_held(before, now);
+    }
+
     /// Receives the next frame, or notes the end of the body.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), ClientFault>> {
         let Some(inbox) = self.inbox.as_ref().filter(|_| !self.has_data_ended) else { return self.poll_trailers(cx) };
@@ -96,7 +115,7 @@ impl Http2RequestBody {
         self.idle_time.reset();
         self.allowance.count(data.len() as u64)?;
         if !data.is_empty() {
-            self.memory.change(0, data.len());
+            self.count_frames(0, data.len());
             self.ready += data.len();
             self.frames.push_back(data);
         }
@@ -130,10 +149,10 @@ impl Http2RequestBody {
 
     /// Reads the whole body if it has at most `at_most` bytes, and returns whether it did. Stops as soon as the body is
     /// known to be longer. Returns false for a body with trailers, because only a chunked body can carry them to the
-    /// upstream, and if the connection has reached its memory limit.
+    /// upstream, and if the connection has reached a memory limit that applies to the body.
     pub(super) async fn read_ahead(&mut self, at_most: usize) -> Result<bool, ClientFault> {
         let mut deadline = Deadline::default();
-        while !self.is_ended() && self.ready <= at_most && at_most > 0 && self.connection.memory.has_room_for(0) {
+        while !self.is_ended() && self.ready <= at_most && at_most > 0 && self.has_room() {
             let more = poll_fn(|cx| match self.poll_frame(cx) {
                 Poll::Ready(outcome) => Poll::Ready(outcome),
                 Poll::Pending => {
@@ -149,6 +168,10 @@ impl Http2RequestBody {
             self.join_frames();
         }
         Ok(is_whole)
+    }
+
+    fn has_room(&self) -> bool {
+        self.plugin_bytes.is_some() || self.connection.memory.has_room_for(0)
     }
 
     fn join_frames(&mut self) {
@@ -202,6 +225,9 @@ impl Drop for Http2RequestBody {
     fn drop(&mut self) {
         self.end();
         self.report_upstream_buffer(0);
+        if let Some(bytes) = self.plugin_bytes {
+            self.count_frames(bytes, 0);
+        }
     }
 }
 
@@ -228,7 +254,7 @@ impl BodySource for Http2RequestBody {
     fn consume(&mut self, length: usize) {
         let mut left = length.min(self.ready);
         self.ready -= left;
-        self.memory.change(left, 0);
+        self.count_frames(left, 0);
         while let Some(first) = self.frames.front_mut().filter(|_| left > 0) {
             let used = left.min(first.len());
             first.advance(used);

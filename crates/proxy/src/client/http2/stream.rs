@@ -195,6 +195,10 @@ impl ClientExchange for Http2Client<'_> {
         }
     }
 
+    fn hold_body_for_plugins(&mut self) {
+        self.source.iter_mut().for_each(Http2RequestBody::hold_for_plugins);
+    }
+
     fn received_bytes(&self) -> u64 {
         self.source.as_ref().map_or(0, Http2RequestBody::received_bytes)
     }
