@@ -14,6 +14,13 @@ pub trait BodyFilter {
         let _ = trailers;
     }
 
+    /// Is called if the service's body breaks off. A filter whose format has a message for errors appends one to `out`
+    /// and returns true; the response then ends in order after it. No filter gets a final chunk.
+    fn report_break(&mut self, out: &mut Vec<u8>) -> bool {
+        let _ = out;
+        false
+    }
+
     /// Returns the place of the filter among those of the response.
     fn stage(&self) -> FilterStage {
         FilterStage::Edit

@@ -76,7 +76,10 @@ impl ResponseBody {
             if self.ready() > 0 || self.is_ended() {
                 return Poll::Ready(Ok(()));
             }
-            let polled = self.source.poll_data(cx, client, deadline)?;
+            let polled = match self.source.poll_data(cx, client, deadline) {
+                Poll::Ready(Err(fault)) => return Poll::Ready(self.end_after(fault)),
+                polled => polled.map(drop),
+            };
             if !self.is_filtered {
                 return polled.map(Ok);
             }
@@ -109,6 +112,24 @@ impl ResponseBody {
             ResponseBodySource::Upstream(download) => download.grpc_status(),
             ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
         }
+    }
+
+    /// Ends the body with the message of the first filter that can report a fault of the upstream. Returns the fault if
+    /// there is no such filter. Later filters get no final chunk, so that none takes the body for complete.
+    #[cold]
+    fn end_after(&mut self, fault: ResponseFault) -> Result<(), ResponseFault> {
+        if !matches!(fault, ResponseFault::Broken(_) | ResponseFault::Timeout) {
+            return Err(fault);
+        }
+        let mut message = Vec::new();
+        let Some(position) = self.filters.iter_mut().position(|filter| filter.report_break(&mut message)) else {
+            return Err(fault);
+        };
+        tracing::info!(%fault, "response body is incomplete");
+        (self.consumed, self.filtered) = (0, Vec::new());
+        run_filters(&mut self.filters[position + 1..], &message, false, &mut self.filtered)?;
+        (self.source, self.is_flushed) = (ResponseBodySource::Bytes(Bytes::new()), true);
+        self.compress()
     }
 
     /// Replaces the output of the filters by its compressed form.
@@ -245,7 +266,12 @@ impl ResponseBody {
 
 /// Passes one piece of the body through all filters in order. If one withholds the rest of the body, later ones get
 /// nothing, so that none takes the body for complete.
-fn run_filters(filters: &mut BodyFilters, piece: &[u8], last: bool, out: &mut Vec<u8>) -> Result<(), ResponseFault> {
+fn run_filters(
+    filters: &mut [Box<dyn BodyFilter>],
+    piece: &[u8],
+    last: bool,
+    out: &mut Vec<u8>,
+) -> Result<(), ResponseFault> {
     let run = |filter: &mut dyn BodyFilter, piece: &[u8], out: &mut Vec<u8>| {
         filter.filter(piece, last, out);
         filter.failure().map_or(Ok(()), |reason| Err(ResponseFault::Plugin(reason.into())))
