@@ -9,6 +9,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 
 use crate::ai::client::body::{BodyLimit, Undecorated};
 use crate::ai::client::error::{ClientFormat, Refusal};
+use crate::ai::client::model_list;
 use crate::ai::llm;
 use crate::decode::json_object::{JsonObject, elements};
 use crate::fields::null_as_default;
@@ -75,6 +76,9 @@ impl Plugin for Decorator {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        if model_list::is_requested(exchange) {
+            return Step::Continue;
+        }
         let format = self.llm_format.or_detected(exchange);
         let decorated = self.max_request_body_size.object(exchange).and_then(|body| {
             let decorated = self.decorate(body.clone(), format);

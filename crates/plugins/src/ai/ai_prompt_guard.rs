@@ -14,6 +14,7 @@ use tokio::sync::Semaphore;
 
 use crate::ai::client::body::{BodyLimit, Undecorated};
 use crate::ai::client::error::{ClientFormat, Refusal};
+use crate::ai::client::model_list;
 use crate::ai::client::prompt::{self, PromptText};
 use crate::ai::llm;
 use crate::fields::{flag, null_as_default};
@@ -102,6 +103,9 @@ impl Plugin for Guard {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        if model_list::is_requested(exchange) {
+            return Step::Continue;
+        }
         let format = self.config.llm_format.or_detected(exchange);
         let body = match exchange.extensions.remove() {
             Some(Undecorated(body)) => Ok(body),

@@ -12,6 +12,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin,
 
 use crate::ai::client::body::BodyLimit;
 use crate::ai::client::error::{ClientFormat, Refusal};
+use crate::ai::client::model_list;
 use crate::ai::llm;
 use crate::decode::json_object::JsonObject;
 use crate::fields::flag;
@@ -66,6 +67,9 @@ impl Plugin for Templates {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        if model_list::is_requested(exchange) {
+            return Step::Continue;
+        }
         if let Ok(text) = self.max_request_body_size.text(exchange)
             && self.log_original_request
             && exchange.is_logged

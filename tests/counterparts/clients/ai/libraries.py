@@ -1,7 +1,11 @@
-"""Calls every provider through a gateway with the libraries of OpenAI and Anthropic. Arguments: ADMIN_URL PROXY_URL"""
+"""Calls every provider through a gateway with the libraries of OpenAI and Anthropic.
+
+Arguments: HTTP2_PROXY_URL ADMIN_URL PROXY_URL
+"""
 
 import asyncio
 import json
+import subprocess
 import sys
 import time
 from pathlib import Path
@@ -12,7 +16,7 @@ import openai
 import requests
 from provider import CONTENT_TYPES, KEY, Call, add_route, frame, metric, serve, target
 
-ADMIN, PROXY = sys.argv[1:]
+HTTP2_PROXY, ADMIN, PROXY = sys.argv[1:]
 PROVIDERS = json.loads((Path(__file__).parents[4] / "crates/plugins/src/ai/tests/answers.json").read_text())
 TEXT = 'Héllo 🌍\n"}'
 SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}}
@@ -58,6 +62,17 @@ async def reason_unseen(call: Call) -> None:
     call.begin(200, "text/event-stream")
     call.chunk(frame("events", "", {"choices": [{"index": 0, "delta": {"content": "42"}, "finish_reason": "stop"}]}))
     await asyncio.wait_for(call.reader.read(), 30)
+
+
+async def break_off(call: Call) -> None:
+    call.begin(200, "text/event-stream")
+    call.chunk(frame("events", *PROVIDERS["gemini"]["stream"][0]))
+    await call.writer.drain()
+    call.writer.close()
+
+
+async def ask_for_delay(call: Call) -> None:
+    call.respond(429, json.dumps({"error": {"message": "quota", "details": [{"retryDelay": "36.5s"}]}}))
 
 
 def ask_openai(route: str, messages: list[Any], *, streams: bool = False, has_tools: bool = True) -> list[Any]:
@@ -164,6 +179,38 @@ def check_budgets(url: str) -> None:
     assert refusal("openai", "strict", "long " * 500).status_code == 429
 
 
+def check_thinking_budget(url: str) -> None:
+    """A strict budget keeps `max_tokens` above the budget for reasoning."""
+    proxy = target(PROVIDERS["anthropic"]["model"], url)
+    limit = {"name": "anthropic", "limit": [9000], "window_size": [31_536_000]}
+    limiter = {"llm_providers": [limit], "window_type": "fixed", "strategy": "cluster", "guarantee": "strict"}
+    add_route(ADMIN, "thinking", {"ai-proxy": proxy, "ai-rate-limiting-advanced": limiter})
+    for budget, limits, status in [(10_000, {"max_tokens": 20_000}, 429), (10_000, {}, 429), (5000, {}, 200)]:
+        body = {"messages": user("Hi"), "thinking": {"type": "enabled", "budget_tokens": budget}, **limits}
+        assert requests.post(f"{PROXY}/thinking/", json=body, timeout=30).status_code == status
+    assert CALLS[-1].body["thinking"]["budget_tokens"] == 5000 < CALLS[-1].body["max_tokens"] < 9000
+
+
+def check_transport(url: str) -> None:
+    """A lost connection is an error event, a delay is a header, and a photo passes by HTTP/2."""
+    for route, server in [("lost", break_off), ("delayed", ask_for_delay)]:
+        add_route(ADMIN, route, {"ai-proxy": target(PROVIDERS["gemini"]["model"], serve(server))})
+    body = {"messages": user("Hi"), "stream": True}
+    assert "broke off" in requests.post(f"{PROXY}/lost/", json=body, timeout=30).text
+    for library in LIBRARIES:
+        assert refusal(library, "delayed", "Hi", streams=True).response.headers["retry-after"] == "37"
+    targets = [target(PROVIDERS["openai"]["model"], url)]
+    guard = {"deny_patterns": ["secret"]}
+    add_route(ADMIN, "photos", {"ai-proxy-advanced": {"targets": targets}})
+    add_route(ADMIN, "guarded", {"ai-proxy": targets[0], "ai-prompt-guard": guard})
+    curl = ["curl", "-sk", "--http2", "--json", "@-", f"{HTTP2_PROXY}/photos/"]
+    for size, expected in [(3 << 20, "chat.completion"), (8 << 20, "longer than 8388608 bytes")]:
+        photo = json.dumps({"messages": user("A" * size)})
+        assert expected in subprocess.run(curl, input=photo, capture_output=True, text=True, check=False).stdout
+    assert [model.id for model in OPENAI.with_options(base_url=f"{PROXY}/guarded/v1").models.list()] == ["m"]
+    assert [model.id for model in ANTHROPIC.with_options(base_url=f"{PROXY}/photos").models.list()] == ["m"]
+
+
 def check_failures(library: str, name: str) -> None:
     """A library raises an error for a failed answer or invalid arguments, and names a block."""
     route, has_tools = f"{library}-{name}", "without-tools" not in name
@@ -224,6 +271,8 @@ def main() -> None:
         for name in PROVIDERS.keys() - {library}:
             check_failures(library, name)
     check_hang_ups()
+    check_thinking_budget(url)
+    check_transport(url)
     print(json.dumps({"calls": count}))
 
 

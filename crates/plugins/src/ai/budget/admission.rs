@@ -17,6 +17,7 @@ use tidegate_limits::counter::strict::ReservationWait;
 use crate::ai::budget::policy::{CallNames, Measure};
 use crate::ai::budget::refusal::{Exceeded, refusal};
 use crate::ai::budget::rules::{AppliedLimit, BudgetRules};
+use crate::ai::client::billing;
 use crate::ai::client::error::Refusal;
 use crate::ai::client::prompt::PromptSize;
 use crate::ai::client::request::{Api, ModelRequest};
@@ -48,6 +49,7 @@ pub(crate) struct PlannedCall<'a> {
     pub further: &'a [String],
     pub prompt: PromptSize,
     pub prices: Prices,
+    pub is_translated: bool,
 }
 
 #[expect(clippy::large_enum_variant, reason = "only returned, and a box would cost each call an allocation")]
@@ -76,6 +78,8 @@ struct Claims<'a> {
     call: &'a PlannedCall<'a>,
     applied: &'a [AppliedLimit<'a>],
     is_strict: bool,
+    /// The prices by which the call is reserved.
+    prices: Prices,
 }
 
 impl ExchangeBudgets {
@@ -106,11 +110,12 @@ impl ExchangeBudgets {
         if applied.is_empty() {
             return Ok(BudgetAdmission::Unlimited);
         }
-        let claims = Claims { call, applied: &applied, is_strict: rules.consistency == Consistency::Strict };
+        let claims = Claims::new(call, &applied, rules.consistency == Consistency::Strict);
         claims.check_countable()?;
         let balances: SmallVec<[_; 2]> = applied.iter().map(|it| counters.balance(&it.budget, now_ms)).collect();
-        let wanted = self.wanted_output(call.request, claims.is_strict);
-        let least = wanted.min(MAX_TOKENS_MIN);
+        let thinking = claims.is_strict.then(|| billing::thinking_budget(&call.request.body)).flatten().unwrap_or(0);
+        let wanted = self.wanted_output(call.request, claims.is_strict, thinking);
+        let least = wanted.min(thinking + MAX_TOKENS_MIN);
         let mut output = claims.fitting(least..=wanted, &balances, |balance| balance.left).unwrap_or(least);
         let mut reserved = counters.reserve(&claims.with(output), now_ms);
         let wait_for = |reserved: &mut Result<Reservation, BudgetShortage>| {
@@ -165,21 +170,32 @@ impl ExchangeBudgets {
         }))
     }
 
-    /// Returns the tokens of one answer that are reserved if the budgets have room.
-    fn wanted_output(&self, request: &ModelRequest, is_strict: bool) -> u64 {
+    /// Returns the tokens of one answer that are reserved if the budgets have room. `thinking`: those for reasoning.
+    fn wanted_output(&self, request: &ModelRequest, is_strict: bool, thinking: u64) -> u64 {
         match (request.max_tokens, self.rules.mean_output.load(Ordering::Relaxed)) {
             _ if !request.api.has_output() => 0,
-            (max_tokens, _) if is_strict => max_tokens.unwrap_or(self.rules.default_max_tokens),
+            (max_tokens, _) if is_strict => max_tokens.unwrap_or(self.rules.default_max_tokens + thinking),
             (max_tokens, mean) => max_tokens.unwrap_or(u64::MAX).min(if mean == 0 { FIRST_OUTPUT } else { mean }),
         }
     }
 }
 
-impl Claims<'_> {
+impl<'a> Claims<'a> {
+    fn new(call: &'a PlannedCall<'a>, applied: &'a [AppliedLimit<'a>], is_strict: bool) -> Self {
+        let mut claims = Self { call, applied, is_strict, prices: call.prices };
+        if is_strict && claims.limits_cost() {
+            claims.prices = call.prices.highest(billing::may_cache_for_an_hour(&call.request.body));
+        }
+        claims
+    }
+
+    fn limits_cost(&self) -> bool {
+        self.applied.iter().any(|it| it.limit.measure == Measure::Cost)
+    }
+
     fn with(&self, output: u64) -> SmallVec<[BudgetClaim; 2]> {
-        let PlannedCall { request, prompt, prices, .. } = self.call;
-        let (prompt, prices) =
-            if self.is_strict { (prompt.bound, prices.highest()) } else { (prompt.estimate, *prices) };
+        let (PlannedCall { request, prompt, .. }, prices) = (self.call, self.prices);
+        let prompt = if self.is_strict { prompt.bound } else { prompt.estimate };
         let input = TokenCounts { prompt, ..TokenCounts::default() };
         let tokens = TokenCounts { completion: output.saturating_mul(request.answers), ..input };
         let claim = |&AppliedLimit { policy, limit, budget, .. }: &AppliedLimit<'_>| {
@@ -224,19 +240,28 @@ impl Claims<'_> {
 
     /// Refuses a call that a budget could not count.
     fn check_countable(&self) -> Result<(), Refusal> {
-        let PlannedCall { request, names, prices, .. } = self.call;
+        let PlannedCall { request, names, prices, is_translated, .. } = self.call;
         if self.is_strict && request.api == Api::Unknown {
             return Err(Refusal::bad_request(
                 "a strict budget applies, and the usage of this request cannot be counted",
             ));
         }
-        let has_prices = prices.are_known(request.api.has_output());
-        if !has_prices && self.applied.iter().any(|it| it.limit.measure == Measure::Cost) {
+        if !self.limits_cost() {
+            return Ok(());
+        }
+        if !prices.are_known(request.api.has_output()) {
             let reason =
                 format!("a limit of cost applies: set input_cost and output_cost of the model {}", names.model);
             return Err(Refusal::internal(&reason));
         }
-        Ok(())
+        // A translation carries no member with a surcharge, except inside the one for Bedrock's models.
+        let nested = || billing::surcharge(&request.body.object("additionalModelRequestFields")?);
+        match (!is_translated).then(|| billing::surcharge(&request.body)).flatten().or_else(nested) {
+            Some(name) => Err(Refusal::bad_request(format!(
+                "a limit of cost applies, and the price of '{name}' is not known: remove it from the request"
+            ))),
+            None => Ok(()),
+        }
     }
 }
 

@@ -39,6 +39,8 @@ pub(super) struct AnswerPlan {
     /// Whether the client has not asked for the chunk with the usage, and may fail on its empty `choices`.
     pub hides_usage: bool,
     pub secrets: Secrets,
+    /// The members of the request that the provider does not get.
+    pub dropped: Option<HeaderValue>,
 }
 
 pub(super) struct AnswerFilter {
@@ -57,6 +59,8 @@ enum Reading {
     Frames(FrameReader),
     /// A body that is read at its end, with its coding. Of one that passes unchanged, the middle may be missing.
     Whole(Vec<u8>, Option<ContentCoding>),
+    /// A body that would have to be read, but has an unknown coding. This message replaces it.
+    Unreadable(String),
 }
 
 /// The members of a whole answer that say what it has used.
@@ -77,6 +81,17 @@ impl AnswerFilter {
         let events = head.headers.get(CONTENT_TYPE).and_then(|value| FrameReader::for_events(value.as_bytes()));
         let reading = match events.or_else(|| is_stream.then(FrameReader::for_documents)).filter(|_| is_readable) {
             Some(frames) => Reading::Frames(frames),
+            None if coding.is_none() && (plan.translation.is_some() || !status.is_success()) => {
+                let name = head.headers.get(CONTENT_ENCODING).map(|name| String::from_utf8_lossy(name.as_bytes()));
+                let message = format!(
+                    "the provider responded with status {} in the coding '{}', although it was asked for none: turn its \
+                     compression off",
+                    status.as_u16(),
+                    name.unwrap_or_default(),
+                );
+                head.status = if status.is_success() { StatusCode::BAD_GATEWAY } else { head.status };
+                Reading::Unreadable(message)
+            }
             None => Reading::Whole(Vec::new(), coding),
         };
         let filter = Self { plan, reading, status, error: None, has_ended: false, failure: None };
@@ -91,8 +106,9 @@ impl AnswerFilter {
             headers.remove(name);
         }
         let is_translated = self.plan.translation.is_some();
-        if is_translated {
-            let has_events = self.plan.record.facts.is_stream && self.status.is_success();
+        let is_unreadable = matches!(self.reading, Reading::Unreadable(_));
+        if is_translated || is_unreadable {
+            let has_events = self.plan.record.facts.is_stream && self.status.is_success() && !is_unreadable;
             headers.insert(CONTENT_TYPE, if has_events { HeaderValue::from_static("text/event-stream") } else { JSON });
         }
         if is_translated || !self.status.is_success() {
@@ -108,7 +124,12 @@ impl AnswerFilter {
         let is_usage = dialect.read(frame, &mut |event| match event {
             _ if has_ended => {}
             AnswerEvent::End => end = Some(Ok(())),
-            AnswerEvent::Error(error) => end = Some(Err(error)),
+            AnswerEvent::Error(error) => {
+                if !record.has_begun() {
+                    record.end(CallEnd::NotServed);
+                }
+                end = Some(Err(error));
+            }
             event => {
                 let tokens = record.observe(&event);
                 translation.iter_mut().for_each(|(translation, _)| translation.add(&event, tokens, out));
@@ -120,6 +141,10 @@ impl AnswerFilter {
                 secrets.mask(&mut out[start..]);
             }
         }
+        let is_silent = passes && record.facts.is_stream && out.len() == start && !has_ended && end.is_none();
+        if let Some((translation, _)) = translation.as_ref().filter(|_| is_silent) {
+            translation.keep_alive(out);
+        }
         end.into_iter().for_each(|end| self.end(end, out));
     }
 
@@ -130,7 +155,7 @@ impl AnswerFilter {
         let tokens = record.end(if result.is_ok() { CallEnd::Complete } else { CallEnd::BrokenOff });
         let Some((translation, name)) = translation else { return };
         let start = out.len();
-        let Err(mut error) = result.and_then(|()| translation.end(*format, tokens, out)) else { return };
+        let Err(mut error) = result.and_then(|()| translation.end(tokens, out)) else { return };
         if record.facts.is_stream {
             let event = if *format == ClientFormat::Anthropic { "error" } else { "" };
             write_event(event, format.error(StatusCode::BAD_GATEWAY, &error), out);
@@ -211,11 +236,28 @@ impl BodyFilter for AnswerFilter {
                     if self.status.is_success() { self.read_whole(&body, out) } else { self.write_error(body, out) }
                 }
             }
+            Reading::Unreadable(message) if is_last => {
+                self.plan.record.end(CallEnd::Complete);
+                let status = if self.status.is_success() { StatusCode::BAD_GATEWAY } else { self.status };
+                let error = self.plan.format.error(status, &ModelError::new(&**message));
+                out.extend(masked(&self.plan.secrets, error.to_string().into()));
+            }
+            Reading::Unreadable(_) => {}
         }
         self.reading = reading;
         if !self.plan.record.facts.is_stream || !self.status.is_success() {
             self.plan.record.keep_payload(&out[start..]);
         }
+    }
+
+    fn report_break(&mut self, out: &mut Vec<u8>) -> bool {
+        let has_events = self.plan.record.facts.is_stream && matches!(self.reading, Reading::Frames(_));
+        let is_reported = has_events && self.plan.translation.is_some();
+        if is_reported && !self.has_ended {
+            self.plan.record.end(CallEnd::Abandoned);
+            self.end(Err(ModelError::new("the answer of the provider broke off")), out);
+        }
+        is_reported
     }
 
     fn keeps_length(&self) -> bool {
@@ -232,6 +274,7 @@ impl BodyFilter for AnswerFilter {
             + match &self.reading {
                 Reading::Frames(frames) => frames.buffered_bytes(),
                 Reading::Whole(body, _) => body.capacity(),
+                Reading::Unreadable(_) => 0,
             }
     }
 }
@@ -258,6 +301,9 @@ fn summary(body: &[u8]) -> Option<AnswerSummary> {
 /// Returns the seconds for which an error of Gemini asks clients to wait. Their libraries read only a header.
 pub(super) fn retry_delay_s(error: &[u8]) -> Option<u64> {
     let error: Value = serde_json::from_slice(error).ok()?;
-    let delay = error["error"]["details"].as_array()?.iter().find_map(|detail| detail["retryDelay"].as_str())?;
+    let delay = error.get(0).unwrap_or(&error)["error"]["details"]
+        .as_array()?
+        .iter()
+        .find_map(|detail| detail["retryDelay"].as_str())?;
     Some(delay.strip_suffix('s')?.parse::<f64>().ok()?.ceil() as u64)
 }

@@ -159,7 +159,9 @@ fn read_reply(reply: Result<HttpReply, OutboundError>, plan: AnswerPlan) -> Resu
     match (finish, message["content"].as_str()) {
         (Some(Finish::Filtered), _) => Err(failed("the answer breached the content safety of the provider")),
         (_, None) => Err(failed("the answer has no text")),
-        (_, Some(text)) if finish == Some(Finish::Stop) || reason.is_null() => Ok(text.to_owned()),
+        (_, Some(text)) if matches!(finish, Some(Finish::Stop | Finish::StopSequence)) || reason.is_null() => {
+            Ok(text.to_owned())
+        }
         _ => Err(failed(&format!("the model did not complete its answer: the reason is {reason}"))),
     }
 }

@@ -6,13 +6,16 @@ use http::{HeaderValue, Method};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::tools::outbound::HttpCall;
 
+use crate::ai::chat::dropped::DroppedMembers;
+use crate::ai::chat::reasoning::budget_below;
 use crate::ai::client::error::{JSON, Refusal};
 use crate::ai::client::request::{Api, ModelRequest, Parameter};
-use crate::ai::client::{anthropic, openai};
+use crate::ai::client::{anthropic, billing, openai};
 use crate::ai::model::auth::{Auth, CloudCredential, Secrets, encoded};
 use crate::ai::model::endpoint::{Model, NO_REGION};
 use crate::ai::model::options::{ModelOptions, Provider};
-use crate::ai::provider::Dialect;
+use crate::ai::provider::members::Sieve;
+use crate::ai::provider::{Dialect, call_ids, same_api};
 use crate::aws::signature::{SigningScope, sign};
 use crate::decode::json_object::JsonObject;
 
@@ -26,6 +29,7 @@ pub(super) struct Composition<'a> {
     pub is_budgeted: bool,
     /// Whether the request is that of the exchange's client, and not one of a transformer.
     pub is_proxied: bool,
+    pub dropped: &'a DroppedMembers,
 }
 
 /// Applies the options of a model, which take precedence over the client's values.
@@ -43,6 +47,14 @@ pub(super) fn apply_options(request: &mut ModelRequest, options: &ModelOptions) 
     }
     if let Some(tokens) = options.max_tokens.filter(|tokens| *tokens > 0 && request.api.has_output()) {
         request.set_max_tokens(tokens.unsigned_abs());
+        // A limit below the client's budget for reasoning would make the request invalid.
+        if let Some(mut thinking) = request.body.object("thinking")
+            && let Some(budget) =
+                billing::thinking_budget(&request.body).and_then(|it| budget_below(it, tokens.unsigned_abs()))
+        {
+            thinking.set("budget_tokens", budget);
+            request.body.set_raw("thinking", thinking.encode());
+        }
     }
 }
 
@@ -56,7 +68,7 @@ fn hides_usage(pair: &str) -> bool {
 
 impl Composition<'_> {
     pub(super) fn is_translated(&self) -> bool {
-        Dialect::of(self.request.api).is_some_and(|native| native != self.model.dialect(self.request))
+        self.model.translates(self.request)
     }
 
     /// Returns the request, and the secrets in it.
@@ -123,6 +135,7 @@ impl Composition<'_> {
             model.url.query.iter().flat_map(|query| query.split('&')).chain(received.split('&').filter(is_kept));
         let mut pairs: Vec<String> = pairs.filter(|pair| !pair.is_empty()).map(str::to_owned).collect();
         let version = model.options.azure_api_version.as_deref().filter(|_| model.provider == Provider::Azure);
+        let version = version.filter(|version| !model.is_azure_v1() || matches!(*version, "v1" | "preview"));
         let has_events = request.is_stream && model.provider == Provider::Gemini && self.is_translated();
         let own = [
             version.map(|version| ("api-version", version)),
@@ -145,9 +158,12 @@ impl Composition<'_> {
             return Ok(request.text.clone().unwrap_or_default());
         }
         let dialect = model.dialect(request);
-        let mut body = if self.is_translated() { self.translate(dialect)? } else { request.body.clone() };
+        let mut body = if self.is_translated() { self.translate(dialect)? } else { self.fitted(dialect)? };
         if matches!(dialect, Dialect::OpenAi | Dialect::Anthropic) && !request.is_preserved {
-            body.set("model", name);
+            body.set(
+                "model",
+                model.options.azure_deployment_id.as_deref().filter(|_| model.is_azure_v1()).unwrap_or(name),
+            );
             if request.api.has_output() {
                 body.set("stream", request.is_stream);
             }
@@ -161,18 +177,35 @@ impl Composition<'_> {
         Ok(body.encode())
     }
 
+    /// Returns the body for a provider that has the client's API.
+    fn fitted(&self, dialect: Dialect) -> Result<JsonObject, String> {
+        let Self { request, model, name, dropped, .. } = *self;
+        let is_chat = matches!(request.api, Api::Chat | Api::Messages) && !request.is_preserved;
+        let fit = || same_api::fit(&request.body, model.recipient(dialect, request.api, name), name, dropped);
+        Ok(is_chat.then(fit).transpose()?.flatten().unwrap_or_else(|| request.body.clone()))
+    }
+
     fn translate(&self, dialect: Dialect) -> Result<JsonObject, String> {
-        let request = self.request;
+        let Self { request, model, name, dropped, .. } = *self;
+        let recipient = model.recipient(dialect, request.api, name);
         let translated = || {
-            let source = request.body.decode()?;
+            if request.answers > 1 {
+                return Err("only one answer can be requested".to_owned());
+            }
+            let mut source = request.body.decode()?;
+            let is_of_anthropic = request.api == Api::Messages;
+            Sieve { recipient, is_of_anthropic, keeps_unknown: false, dropped }.apply(&mut source)?;
+            source.get_mut("messages").into_iter().for_each(|messages| call_ids::fit(recipient, messages));
             let mut chat = match request.api {
-                _ if request.answers > 1 => return Err("only one answer can be requested".to_owned()),
-                Api::Chat | Api::Completions => openai::read(&source, request.api == Api::Completions)?,
-                Api::Messages => anthropic::read(&source)?,
+                Api::Chat | Api::Completions => openai::read(&source, dropped, request.api == Api::Completions)?,
+                Api::Messages => anthropic::read(&source, dropped)?,
                 _ => return Err("the provider does not have this API".to_owned()),
             };
             (chat.max_tokens, chat.is_stream) = (request.max_tokens, request.is_stream);
-            dialect.write(&chat, self.name).map(|body| JsonObject::of(&body))
+            if model.drops("reasoning_content") {
+                chat.retain_thoughts(|_| false);
+            }
+            dialect.write(chat, recipient, name).map(|body| JsonObject::of(&body))
         };
         translated().map_err(|reason| format!("error transforming to {}: {reason}", self.format_name()))
     }
@@ -186,8 +219,11 @@ impl Composition<'_> {
     /// Changes a chat or completion in OpenAI's format to what this server accepts, and has a stream report its usage.
     fn adapt_to_server(&self, body: &mut JsonObject) {
         let Self { request, model, .. } = *self;
-        if matches!(model.provider, Provider::OpenAi | Provider::Azure | Provider::Mistral) && !request.is_preserved {
-            body.remove("top_k");
+        if matches!(model.provider, Provider::OpenAi | Provider::Azure)
+            && !request.is_preserved
+            && body.remove("top_k").is_some()
+        {
+            self.dropped.add("top_k");
         }
         if let Some(name) = model.max_tokens_name(self.name).filter(|_| request.api != Api::Completions) {
             let [newer, older] =

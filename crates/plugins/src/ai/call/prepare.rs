@@ -15,6 +15,7 @@ use crate::ai::budget::policy::CallNames;
 use crate::ai::call::answer::AnswerPlan;
 use crate::ai::call::compose::{Composition, apply_options};
 use crate::ai::call::record::{CallFacts, CallRecord, Caller};
+use crate::ai::chat::dropped::DroppedMembers;
 use crate::ai::client::answer::{AnswerHead, Translation};
 use crate::ai::client::error::{ClientFormat, Refusal};
 use crate::ai::client::prompt::PromptSize;
@@ -134,6 +135,7 @@ impl Draft {
             further: &further,
             prompt: self.prompt,
             prices: self.prices(),
+            is_translated: self.model.translates(&self.request),
         };
         budgets.admit(exchange, &call, waited)
     }
@@ -159,6 +161,7 @@ impl Draft {
         }
         let prices = self.prices();
         let Self { caller, target, model, name, request, format, is_proxied, .. } = self;
+        let dropped = DroppedMembers::default();
         let composition = Composition {
             request: &request,
             model: &model,
@@ -166,6 +169,7 @@ impl Draft {
             auth: &target.auth,
             is_budgeted: hold.is_some(),
             is_proxied,
+            dropped: &dropped,
         };
         let (call, secrets) = composition.call(exchange, self.cloud.as_ref().and_then(|found| found.as_ref().ok()))?;
         let wants_usage = request.is_stream && request.wants_usage();
@@ -177,9 +181,13 @@ impl Draft {
             let head = AnswerHead {
                 id: exchange.details.request_id().to_owned(),
                 model: name.to_string(),
-                created: exchange.now_s.into(),
+                created: exchange.now_s,
+                stop_sequence: None,
             };
-            (Translation::new(writer, head), composition.format_name())
+            let thinks =
+                || request.body.object("thinking").is_some_and(|it| it.text("type").as_deref() != Some("disabled"));
+            let wraps_signatures = request.api == Api::Messages && thinks();
+            (Translation::new(writer, head, request.api, wraps_signatures), composition.format_name())
         });
         let output_max = request.max_tokens.unwrap_or(u64::MAX).saturating_mul(request.answers);
         let (dialect, logging) = (model.dialect(&request), target.logging);
@@ -207,7 +215,11 @@ impl Draft {
             None => exchange.extensions.insert(ModelCalls(vec![record.clone()])),
         }
         let hides_usage = !wants_usage && matches!(request.api, Api::Chat | Api::Completions);
-        Ok(PreparedCall { call, plan: AnswerPlan { record, dialect, format, translation, hides_usage, secrets } })
+        let dropped = dropped.into_header();
+        Ok(PreparedCall {
+            call,
+            plan: AnswerPlan { record, dialect, format, translation, hides_usage, secrets, dropped },
+        })
     }
 }
 

@@ -23,16 +23,19 @@ use crate::ai::call::balancer::Balancer;
 use crate::ai::call::prepare::{Draft, PreparedCall};
 use crate::ai::call::record::{CallEnd, Caller};
 use crate::ai::chat::event::ModelError;
-use crate::ai::client::body::{BodyLimit, is_plain};
+use crate::ai::client::body::{ADVANCED_KONG_DEFAULT, BodyLimit, is_plain};
 use crate::ai::client::error::{ClientFormat, JSON, Refusal};
+use crate::ai::client::model_list;
 use crate::ai::client::request::{Api, ModelRequest, ReceivedBody, RouteType};
 use crate::ai::model::auth::CLIENT_CREDENTIALS;
 use crate::ai::model::options::Provider;
 use crate::ai::model::target::{ModelTarget, TargetConfig};
+use crate::ai::provider::Dialect;
 use crate::fields::null_as_default;
 use crate::unfiltered_headers::UnfilteredHeaders;
 
 static MODEL_HEADER: StaticHeaderName = header_name!("x-kong-llm-model");
+static DROPPED_HEADER: StaticHeaderName = header_name!("x-tidegate-dropped");
 /// The headers with which a `GET` can generate tokens.
 static NO_READ: [HeaderName; 2] = [UPGRADE, HeaderName::from_static("x-http-method-override")];
 /// Selects the members of Google's responses, and so can leave out the usage.
@@ -86,7 +89,10 @@ pub(crate) struct ReadAnswer(pub Bytes);
 
 /// Builds an instance for these targets.
 pub(crate) fn build(build: &BuildContext<'_>, targets: Vec<TargetConfig>, balancer: Option<Balancer>) -> BuildResult {
-    let options = ProxyOptions::deserialize(build.config).map_err(|error| error.to_string())?;
+    let mut options = ProxyOptions::deserialize(build.config).map_err(|error| error.to_string())?;
+    if balancer.is_some() && options.max_request_body_size.0 == ADVANCED_KONG_DEFAULT {
+        options.max_request_body_size = BodyLimit::from(None);
+    }
     let targets = targets.into_iter().map(|config| ModelTarget::new(config, build.tools));
     let targets = targets.collect::<Result<Vec<_>, _>>()?;
     let price_list: Arc<[_]> = targets.iter().filter_map(ModelTarget::listed_prices).collect();
@@ -115,6 +121,9 @@ impl Plugin for ProxyPlugin {
             return Step::Continue;
         }
         let (proxy, format) = (Arc::clone(&self.0), self.0.options.llm_format.or_detected(exchange));
+        if model_list::is_requested(exchange) && proxy.targets.iter().all(|it| it.route_type != RouteType::Preserve) {
+            return model_list::respond(&proxy.model_names(), format, exchange);
+        }
         let text = match proxy.options.max_request_body_size.text(exchange) {
             Ok(text) => Some(text),
             Err(_) if proxy.targets.iter().all(|target| target.route_type == RouteType::Preserve) => None,
@@ -175,6 +184,17 @@ impl Plugin for ProxyPlugin {
 }
 
 impl ModelProxy {
+    /// Returns the names under which clients ask for the models of the targets, each once.
+    fn model_names(&self) -> Vec<&str> {
+        let mut names = Vec::new();
+        for name in self.targets.iter().filter_map(|target| target.alias.as_deref().or(target.name())) {
+            if !names.contains(&name) {
+                names.push(name);
+            }
+        }
+        names
+    }
+
     /// Returns the positions of the targets for the model that a client has asked for, the first to try last.
     fn candidates(&self, asked: Option<&str>, exchange: &Exchange<'_>) -> Result<SmallVec<[u32; 8]>, Refusal> {
         let those = |is_candidate: &dyn Fn(&ModelTarget) -> bool| {
@@ -192,9 +212,7 @@ impl ModelProxy {
         if positions.is_empty() {
             positions = those(&has_name);
             if positions.is_empty() {
-                let mut names: Vec<&str> =
-                    self.targets.iter().filter_map(|it| it.alias.as_deref().or(it.name())).collect();
-                names.dedup();
+                let names = self.model_names();
                 let names =
                     if names.is_empty() { "the one that the route selects".to_owned() } else { names.join(", ") };
                 return Err(Refusal::bad_request(format!("cannot use own model - must be: {names}")));
@@ -237,7 +255,7 @@ impl ModelProxy {
 
     /// Begins to read the provider's response, unless that was done. Leaves a `ReadAnswer` or a body filter.
     fn receive(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
-        let Some(ProxiedCall { plan, outcome: Some(TryOutcome::Response(status)) }) = exchange.extensions.remove()
+        let Some(ProxiedCall { mut plan, outcome: Some(TryOutcome::Response(status)) }) = exchange.extensions.remove()
         else {
             return;
         };
@@ -246,17 +264,16 @@ impl ModelProxy {
             status.is_success() && self.options.model_name_header != Some(false) && !facts.name.is_empty();
         let model = names_model.then(|| [facts.model.provider.name(), "/", &facts.name].concat());
         let model = model.and_then(|name| HeaderValue::try_from(name).ok());
+        let own = [(&MODEL_HEADER, model), (&DROPPED_HEADER, plan.dropped.take())];
         let mut filter = AnswerFilter::new(plan, status, head);
         let is_of_provider = exchange.details.response_source() == Some(ResponseSource::Service);
         if let Some(UnfilteredHeaders(stored)) = exchange.extensions.find_mut() {
             if is_of_provider {
                 filter.fit_headers(stored);
             }
-            if let Some(model) = &model {
-                stored.insert(&MODEL_HEADER.header, model.clone());
-            }
+            stored.extend(own.iter().filter_map(|(name, value)| Some((name.header.clone(), value.clone()?))));
         }
-        exchange.response_headers.extend(model.map(|value| (&MODEL_HEADER, value)));
+        exchange.response_headers.extend(own.into_iter().filter_map(|(name, value)| Some((name, value?))));
         let Some(BufferedResponse { body, .. }) = exchange.extensions.find() else {
             return exchange.extensions.insert::<Box<dyn BodyFilter>>(Box::new(filter));
         };
@@ -343,13 +360,22 @@ impl Tries {
             TryOutcome::Failure { was_sent: true, .. } => _ = call.plan.record.end(CallEnd::BrokenOff),
             TryOutcome::Response(_) | TryOutcome::Failure { .. } => _ = call.plan.record.end(CallEnd::NotServed),
         }
+        // The delay that Gemini asks for is in the body, and becomes a header.
+        let has_delay = matches!(outcome, TryOutcome::Response(StatusCode::TOO_MANY_REQUESTS))
+            && call.plan.dialect == Dialect::Gemini;
         exchange.now_ms = clock.0 + clock.1.elapsed().as_millis() as u64;
         exchange.now_s = exchange.now_ms / 1_000;
         let fails_over = |it: &Balancer| it.fails_over(position, outcome, exchange.now_ms) && self.sent <= it.retries;
         // A body that was too long to be read cannot be sent again.
-        match self.proxy.balancer.as_ref().is_some_and(fails_over) && self.received.text.is_some() {
-            true => self.next(exchange),
-            false => Step::Continue,
+        if self.proxy.balancer.as_ref().is_some_and(fails_over)
+            && self.received.text.is_some()
+            && !self.untried.is_empty()
+        {
+            return self.next(exchange);
         }
+        if has_delay {
+            ResponseBuffering::enable(exchange.extensions);
+        }
+        Step::Continue
     }
 }

@@ -66,6 +66,8 @@ pub(super) struct CallRecord {
 struct CallState {
     hold: Option<BudgetHold>,
     usage: ReportedUsage,
+    /// Whether an event of the answer has arrived.
+    has_begun: bool,
     /// Whether the model has stopped, and whether counts have followed.
     has_finished: bool,
     is_usage_final: bool,
@@ -113,8 +115,11 @@ impl CallRecord {
     /// Counts an event of the answer. Returns the counts that the provider has reported so far.
     pub(super) fn observe(&self, event: &AnswerEvent<'_>) -> TokenCounts {
         let state = &mut *self.state.borrow_mut();
+        state.has_begun = true;
         let piece: &str = match event {
-            AnswerEvent::Text(text) | AnswerEvent::Reasoning(text) | AnswerEvent::Call { name: text, .. } => text,
+            AnswerEvent::Text(text) | AnswerEvent::Reasoning { text, .. } | AnswerEvent::Call { name: text, .. } => {
+                text
+            }
             AnswerEvent::Refusal(text) => text,
             AnswerEvent::Arguments { text, .. } => text,
             _ => "",
@@ -132,7 +137,9 @@ impl CallRecord {
             AnswerEvent::Text(text) | AnswerEvent::Refusal(text) if self.facts.is_stream => {
                 self.keep(state, text.as_bytes())
             }
-            AnswerEvent::Reasoning(_) => state.has_reasoned = true,
+            AnswerEvent::Reasoning { .. } | AnswerEvent::Signature(_) | AnswerEvent::Redacted(_) => {
+                state.has_reasoned = true
+            }
             AnswerEvent::Finish(_) | AnswerEvent::Failure(_) => state.has_finished = true,
             AnswerEvent::Usage(usage) => {
                 state.usage.update(usage);
@@ -164,6 +171,10 @@ impl CallRecord {
 
     pub(super) fn has_content(&self) -> bool {
         self.state.borrow().pieces > 0
+    }
+
+    pub(super) fn has_begun(&self) -> bool {
+        self.state.borrow().has_begun
     }
 
     pub(super) fn buffered_bytes(&self) -> usize {
@@ -203,7 +214,7 @@ impl CallRecord {
             (state.seen() + unseen).max(least.completion).min(*output_max).max(reported.unwrap_or(0))
         });
         let prompt = usage.prompt().unwrap_or_else(|| target.calibration.tokens(self.facts.prompt).max(least.prompt));
-        let (mut tokens, mut millionths) = (TokenCounts::default(), 0.0);
+        let (mut tokens, mut millionths) = (TokenCounts::default(), prices.hour_surcharge(usage.written_for_an_hour()));
         for (model, part) in usage.billed(usage.with(prompt, completion)) {
             let listed = model.filter(|model| **model != *self.facts.name).and_then(|model| target.prices_of(model));
             millionths += listed.unwrap_or(*prices).millionths(part);

@@ -4,6 +4,8 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
+use crate::ai::chat::media::Media;
+use crate::ai::chat::reasoning::UNSIGNED;
 use crate::ai::chat::usage::ReportedUsage;
 
 #[derive(Debug)]
@@ -15,7 +17,19 @@ pub(crate) enum AnswerEvent<'a> {
         created: &'a Value,
     },
     Text(&'a str),
-    Reasoning(&'a str),
+    /// `signature` is one of the gateway's, for the case that no `Signature` follows.
+    Reasoning {
+        text: &'a str,
+        signature: &'static str,
+    },
+    /// Anthropic's signature, which ends a block of reasoning.
+    Signature(&'a str),
+    /// Reasoning that the provider has encrypted.
+    Redacted(&'a str),
+    /// An image or a sound that the model has generated.
+    Media(Media<'a>),
+    /// The text at which the model has stopped.
+    StopSequence(&'a str),
     /// Text with which the model declines to answer.
     Refusal(&'a str),
     /// Begins a tool call. `slot` is the provider's number for it, and `id` may be empty.
@@ -49,6 +63,7 @@ pub(crate) type Emit<'e> = &'e mut dyn FnMut(AnswerEvent<'_>);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Finish {
     Stop,
+    StopSequence,
     Length,
     ToolCalls,
     Filtered,
@@ -67,7 +82,8 @@ impl Finish {
     /// failure, such as `error` or `malformed_function_call`, and for an unknown one.
     pub(crate) fn named(reason: &str) -> Option<Self> {
         Some(match reason.to_ascii_lowercase().as_str() {
-            "stop" | "end_turn" | "stop_sequence" | "complete" | "eos" | "eos_token" => Self::Stop,
+            "stop" | "end_turn" | "complete" | "eos" | "eos_token" => Self::Stop,
+            "stop_sequence" => Self::StopSequence,
             "length" | "max_tokens" | "model_length" | "model_context_window_exceeded" => Self::Length,
             // The answer is incomplete, and a further request can continue it.
             "pause_turn" | "compaction" | "continuation" => Self::Length,
@@ -104,7 +120,10 @@ impl ModelError {
         let document = document.get(0).unwrap_or(document);
         let error = &document["error"];
         let text = |values: &[&Value]| values.iter().find_map(|value| value.as_str().map(str::to_owned));
-        let message = text(&[&error["message"], error, &document["message"], &document["Message"]])?;
+        let places = [&error["message"], error, &document["message"], &document["Message"], &document["detail"]];
+        // Servers that validate with pydantic, such as Mistral's, list the faults in an object.
+        let listed = || [places[0], places[2], places[4]].into_iter().find(|it| !it.is_null()).map(Value::to_string);
+        let message = text(&places).or_else(listed)?;
         Some(Self { message, kind: text(&[&error["type"], &error["status"]]) })
     }
 }
@@ -112,6 +131,22 @@ impl ModelError {
 /// Emits `Text` if the value is a string.
 pub(crate) fn emit_text(text: &Value, emit: Emit<'_>) {
     text.as_str().into_iter().for_each(|text| emit(AnswerEvent::Text(text)));
+}
+
+/// Emits `Reasoning` if the value is a string.
+pub(crate) fn emit_reasoning(text: &Value, emit: Emit<'_>) {
+    text.as_str().into_iter().for_each(|text| emit(AnswerEvent::Reasoning { text, signature: UNSIGNED }));
+}
+
+/// Emits `Signature` or `Redacted` for each of the two values that is a string with content.
+pub(crate) fn emit_signed(signature: &Value, redacted: &Value, emit: Emit<'_>) {
+    first_text([signature]).into_iter().for_each(|signature| emit(AnswerEvent::Signature(signature)));
+    first_text([redacted]).into_iter().for_each(|data| emit(AnswerEvent::Redacted(data)));
+}
+
+/// Emits `StopSequence` if the value is a string.
+pub(crate) fn emit_stop_sequence(text: &Value, emit: Emit<'_>) {
+    text.as_str().into_iter().for_each(|text| emit(AnswerEvent::StopSequence(text)));
 }
 
 /// Returns the first string that is not empty. Some servers send one text under several names.

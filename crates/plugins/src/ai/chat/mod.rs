@@ -1,16 +1,27 @@
 //! The one form of a chat into which requests of clients are read, and from which those for providers are written.
 //! Answers are a sequence of `event::AnswerEvent`s, whether they arrive whole or as a stream.
 
+pub(super) mod dropped;
 pub(super) mod event;
+pub(super) mod media;
+pub(super) mod reasoning;
 pub(super) mod usage;
 
 use serde_json::Value;
+
+use crate::ai::chat::dropped::DroppedMembers;
+use crate::ai::chat::media::Media;
+use crate::ai::chat::reasoning::Reasoning;
 
 /// A request, with the texts of the document that it was read from.
 #[derive(Debug)]
 pub(crate) struct Chat<'a> {
     /// The client's request, for the members that only one provider has.
     pub source: &'a Value,
+    /// Receives the members that a provider cannot take in this request.
+    pub dropped: &'a DroppedMembers,
+    /// Whether the request has Anthropic's format, and not OpenAI's.
+    pub is_of_anthropic: bool,
     pub messages: Vec<Message<'a>>,
     pub tools: Vec<Tool<'a>>,
     pub tool_choice: Option<ToolChoice<'a>>,
@@ -41,16 +52,8 @@ pub(crate) enum Role {
 
 #[derive(Clone, Debug)]
 pub(crate) enum Part<'a> {
-    /// `cache_control` is Anthropic's mark for the end of a cached prefix, or null.
-    Text {
-        text: &'a str,
-        cache_control: &'a Value,
-    },
-    /// An image or document in base64.
-    Inline {
-        media_type: &'a str,
-        data: &'a str,
-    },
+    Text(&'a str),
+    Inline(Media<'a>),
     ImageUrl(&'a str),
     /// `signature` is the one that Gemini has attached to the call.
     Call {
@@ -64,6 +67,15 @@ pub(crate) enum Part<'a> {
         text: String,
         is_error: bool,
     },
+    /// Reasoning of an earlier answer. `signature` may be empty.
+    Thought {
+        text: &'a str,
+        signature: &'a str,
+    },
+    /// Reasoning that Anthropic has encrypted.
+    Redacted(&'a str),
+    /// Anthropic's `cache_control`: a cached prefix ends with the previous part.
+    CacheMark(&'a Value),
 }
 
 #[derive(Debug)]
@@ -72,6 +84,10 @@ pub(crate) struct Tool<'a> {
     pub description: Option<&'a str>,
     /// The JSON Schema of the arguments.
     pub schema: Value,
+    /// Whether the arguments must match the schema.
+    pub is_strict: bool,
+    /// As in `Part::CacheMark`, or null.
+    pub cache_mark: &'a Value,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -83,6 +99,52 @@ pub(crate) enum ToolChoice<'a> {
 }
 
 impl<'a> Chat<'a> {
+    pub(crate) fn reasoning(&self) -> Option<Reasoning<'a>> {
+        Reasoning::of(self.source)
+    }
+
+    /// Reports that the request for reasoning does not reach the provider.
+    pub(crate) fn drop_reasoning(&self) {
+        self.reasoning().into_iter().flat_map(Reasoning::names).for_each(|name| self.dropped.add(name));
+    }
+
+    /// Reports that the reasoning of an earlier answer does not reach the provider.
+    pub(crate) fn drop_thought(&self) {
+        self.dropped.add(if self.is_of_anthropic { "content.thinking" } else { "messages.reasoning_content" });
+    }
+
+    /// Removes the reasoning of earlier answers for which `keeps` does not hold. It gets the signature.
+    pub(crate) fn retain_thoughts(&mut self, keeps: impl Fn(&str) -> bool) {
+        let mut is_dropped = false;
+        for message in &mut self.messages {
+            message.parts.retain(|part| {
+                let (Part::Thought { signature, .. } | Part::Redacted(signature)) = part else { return true };
+                is_dropped |= !keeps(signature);
+                keeps(signature)
+            });
+        }
+        if is_dropped {
+            self.drop_thought();
+        }
+    }
+
+    /// Returns `strict` for a tool. Names the member if the model does not support it.
+    pub(crate) fn strictness(&self, tool: &Tool<'_>, is_supported: bool) -> Option<bool> {
+        if tool.is_strict && !is_supported {
+            self.dropped.add("tools.strict");
+        }
+        (tool.is_strict && is_supported).then_some(true)
+    }
+
+    /// Returns the tools among which the model may choose, for an API in which a request cannot name one.
+    pub(crate) fn offered_tools(&self) -> impl Iterator<Item = &Tool<'a>> {
+        self.tools.iter().filter(|tool| !matches!(self.tool_choice, Some(ToolChoice::Named(name)) if name != tool.name))
+    }
+
+    pub(crate) fn parts(&self) -> impl DoubleEndedIterator<Item = &Part<'a>> {
+        self.messages.iter().flat_map(|message| &message.parts)
+    }
+
     /// Returns the parts of all system messages.
     pub(crate) fn system(&self) -> impl Iterator<Item = &Part<'a>> {
         self.messages.iter().filter(|message| message.role == Role::System).flat_map(|message| &message.parts)
@@ -102,23 +164,16 @@ impl<'a> Chat<'a> {
 
     /// Finds the tool call with this id in the messages of the chat, and returns the name of its tool.
     pub(crate) fn called_tool(&self, call_id: &str) -> Result<&'a str, String> {
-        let mut parts = self.messages.iter().flat_map(|message| &message.parts).rev();
-        let name = parts.find_map(|part| match part {
+        let name = self.parts().rev().find_map(|part| match part {
             Part::Call { id, name, .. } if *id == call_id => Some(*name),
             _ => None,
         });
         name.ok_or_else(|| format!("no tool call has the id '{call_id}' of a result"))
     }
 
-    /// Whether the request offers tools, or contains calls.
-    pub(crate) fn uses_tools(&self) -> bool {
-        let mut parts = self.messages.iter().flat_map(|message| &message.parts);
-        !self.tools.is_empty() || parts.any(|part| matches!(part, Part::Call { .. }))
-    }
-
     /// Returns the text of all messages.
     pub(crate) fn prompt(&self) -> Result<String, String> {
-        only_text(self.messages.iter().flat_map(|message| &message.parts))
+        only_text(self.parts())
     }
 }
 
@@ -134,8 +189,19 @@ impl Role {
 
 impl<'a> Part<'a> {
     /// Returns `None` for an empty text, which several providers refuse.
-    pub(crate) fn text(text: &'a str, cache_control: &'a Value) -> Option<Self> {
-        (!text.is_empty()).then_some(Self::Text { text, cache_control })
+    pub(crate) fn text(text: &'a str) -> Option<Self> {
+        (!text.is_empty()).then_some(Self::Text(text))
+    }
+
+    /// Returns the mark that a message, a part or a tool call has.
+    pub(crate) fn cache_mark(marked: &'a Value) -> Option<Self> {
+        marked.get("cache_control").filter(|mark| !mark.is_null()).map(Self::CacheMark)
+    }
+
+    /// Returns the result of a tool, followed by the last mark in its content.
+    pub(crate) fn result(id: &'a str, content: Vec<Self>, is_error: bool) -> Result<Vec<Self>, String> {
+        let (mut marks, texts): (Vec<_>, Vec<_>) = content.into_iter().partition(|it| matches!(it, Self::CacheMark(_)));
+        Ok([Self::Result { id, text: only_text(&texts)?, is_error }].into_iter().chain(marks.pop()).collect())
     }
 }
 
@@ -144,14 +210,22 @@ impl<'a> Tool<'a> {
     pub(crate) fn read(tool: &'a Value, schema_name: &str) -> Result<Self, String> {
         let without_arguments = || serde_json::json!({"type": "object", "properties": {}});
         let schema = Some(&tool[schema_name]).filter(|it| !it.is_null()).map_or_else(without_arguments, Value::clone);
-        Ok(Self { name: required(tool, "name")?, description: tool["description"].as_str(), schema })
+        let (description, is_strict) = (tool["description"].as_str(), tool["strict"] == true);
+        Ok(Self { name: required(tool, "name")?, description, schema, is_strict, cache_mark: &tool["cache_control"] })
+    }
+
+    /// Returns the schema with the `type` that OpenAI's format may leave out.
+    pub(crate) fn object_schema(&self) -> Value {
+        let mut schema = self.schema.clone();
+        schema.as_object_mut().into_iter().for_each(|members| _ = members.entry("type").or_insert("object".into()));
+        schema
     }
 }
 
 /// Joins parts by line breaks. Fails if one is no text.
 pub(crate) fn only_text<'p, 'a: 'p>(parts: impl IntoIterator<Item = &'p Part<'a>>) -> Result<String, String> {
     let text = |part: &'p Part<'a>| match part {
-        Part::Text { text, .. } => Ok(*text),
+        Part::Text(text) => Ok(*text),
         _ => Err("this API takes only text here, no images, files or tool calls".to_owned()),
     };
     parts.into_iter().map(text).collect::<Result<Vec<_>, _>>().map(|texts| texts.join("\n"))
@@ -160,6 +234,11 @@ pub(crate) fn only_text<'p, 'a: 'p>(parts: impl IntoIterator<Item = &'p Part<'a>
 /// Returns the elements of a list; nothing for any other value.
 pub(crate) fn items(list: &Value) -> &[Value] {
     list.as_array().map_or(&[], Vec::as_slice)
+}
+
+/// As `items`, for a member that may be absent.
+pub(crate) fn elements_mut(list: Option<&mut Value>) -> impl Iterator<Item = &mut Value> {
+    list.and_then(Value::as_array_mut).into_iter().flatten()
 }
 
 /// Returns a member that must be a string.

@@ -18,6 +18,8 @@ pub(crate) struct ReportedUsage {
     total: Option<u64>,
     cache_read: Option<u64>,
     cache_written: Option<u64>,
+    /// The part of `cache_written` that is kept for an hour.
+    hourly: Option<u64>,
     reasoning: Option<u64>,
     iterations: Vec<Iteration>,
 }
@@ -49,6 +51,9 @@ struct UsageObject {
     cache_read_input_tokens: Option<f64>,
     #[serde(alias = "cacheWriteInputTokens")]
     cache_creation_input_tokens: Option<f64>,
+    /// The writes by their lifetime: an object of Anthropic, or a list of Bedrock.
+    #[serde(default, alias = "cacheDetails")]
+    cache_creation: Value,
     #[serde(rename = "thoughtsTokenCount")]
     thoughts: Option<f64>,
     /// Input that tools of the provider have added.
@@ -80,7 +85,10 @@ impl From<UsageObject> for ReportedUsage {
         let inclusive = usage.input_tokens.filter(|_| usage.input_tokens_details.is_some());
         let input = usage.prompt_tokens_details.or(usage.input_tokens_details).unwrap_or_default();
         let output = usage.completion_tokens_details.or(usage.output_tokens_details).unwrap_or_default();
+        let listed = items(&usage.cache_creation).iter().find(|it| it["ttl"] == "1h");
+        let hourly = listed.map_or(&usage.cache_creation["ephemeral_1h_input_tokens"], |it| &it["inputTokens"]);
         Self {
+            hourly: whole(hourly.as_f64()),
             prompt: sum(usage.prompt_tokens.or(inclusive), usage.tool_prompt),
             uncached: whole(usage.input_tokens),
             completion: sum(usage.completion_tokens.or(usage.output_tokens), usage.thoughts),
@@ -90,6 +98,13 @@ impl From<UsageObject> for ReportedUsage {
             reasoning: whole(output.reasoning_tokens.or(usage.reasoning_tokens).or(usage.thoughts)),
             iterations: items(&usage.iterations).iter().filter_map(|it| Iteration::deserialize(it).ok()).collect(),
         }
+    }
+}
+
+impl Iteration {
+    /// Whether the top-level counts include this run.
+    fn is_repeated(&self) -> bool {
+        matches!(self.kind.as_deref(), None | Some("message" | "fallback_message"))
     }
 }
 
@@ -108,6 +123,7 @@ impl ReportedUsage {
             total: later.total.or(self.total),
             cache_read: later.cache_read.or(self.cache_read),
             cache_written: later.cache_written.or(self.cache_written),
+            hourly: later.hourly.or(self.hourly),
             reasoning: later.reasoning.or(self.reasoning),
             iterations: (if later.iterations.is_empty() { &self.iterations } else { &later.iterations }).clone(),
         };
@@ -138,10 +154,17 @@ impl ReportedUsage {
     /// The top-level counts leave out compactions, advisors, and the attempts before a fallback to another model. They
     /// repeat the other iterations, so only what exceeds those is added.
     pub(crate) fn billed(&self, top: TokenCounts) -> impl Iterator<Item = (Option<&str>, TokenCounts)> {
-        let is_repeated = |it: &&Iteration| matches!(it.kind.as_deref(), None | Some("message" | "fallback_message"));
-        let repeated = self.iterations.iter().filter(is_repeated);
+        let repeated = self.iterations.iter().filter(|it| it.is_repeated());
         let rest = repeated.fold(top, |rest, it| combine(rest, it.usage.counts(), u64::saturating_sub));
         self.iterations.iter().map(|it| (it.model.as_deref(), it.usage.counts())).chain([(None, rest)])
+    }
+
+    /// Returns the tokens of all iterations that were written to the cache for an hour.
+    pub(crate) fn written_for_an_hour(&self) -> u64 {
+        let sum = |is_repeated: bool| -> u64 {
+            self.iterations.iter().filter(|it| it.is_repeated() == is_repeated).filter_map(|it| it.usage.hourly).sum()
+        };
+        self.hourly.unwrap_or(0).max(sum(true)) + sum(false)
     }
 
     /// Returns the reported details with these two counts.

@@ -1,22 +1,27 @@
 //! Puts the events of a provider in order for the writer of a client's format.
 
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use tidegate_core::traffic::models::TokenCounts;
 
 use crate::ai::chat::event::{AnswerEvent, Finish, ModelError};
-use crate::ai::client::error::ClientFormat;
+use crate::ai::chat::reasoning::CALL_SIGNATURE;
+use crate::ai::client::request::Api;
 
 /// Maximum number of tool calls in an answer.
 const CALLS_MAX: usize = 1_024;
-/// Maximum length in bytes of the arguments of all calls in an answer, which are kept to be checked.
-const ARGUMENTS_BYTES_MAX: usize = 16 << 20;
+/// Maximum length in bytes of what is kept of an answer: the arguments of its calls, the current block of reasoning,
+/// and all that follows a `Piece::Suspension`.
+const KEPT_BYTES_MAX: usize = 16 << 20;
 
 /// What identifies an answer.
 #[derive(Clone, Debug)]
 pub(crate) struct AnswerHead {
     pub id: String,
     pub model: String,
-    pub created: Value,
+    /// Unix time in seconds.
+    pub created: u64,
+    /// The text at which the model has stopped.
+    pub stop_sequence: Option<String>,
 }
 
 #[derive(Clone, Debug)]
@@ -26,12 +31,27 @@ pub(crate) struct ToolCall {
     pub signature: Option<String>,
 }
 
+/// A whole block of reasoning.
+#[derive(Clone, Debug)]
+pub(crate) enum Thought {
+    /// `signature` is Anthropic's, or one of the gateway's.
+    Text {
+        text: String,
+        signature: String,
+    },
+    Redacted(String),
+}
+
 /// One step of an answer. `position` counts its tool calls.
 pub(crate) enum Piece<'a> {
     /// Comes first, with the counts that are known.
     Start(TokenCounts),
     Text(&'a str),
     Reasoning(&'a str),
+    /// Ends a block of reasoning, and repeats its pieces.
+    Thought(&'a Thought),
+    /// A `data:` URL.
+    Image(&'a str),
     Call {
         position: usize,
         call: &'a ToolCall,
@@ -45,7 +65,7 @@ pub(crate) enum Piece<'a> {
         position: usize,
     },
     Extra(&'static str, &'a Value),
-    /// Another call or text follows, although the arguments of the latest call are incomplete.
+    /// Further content follows, although the arguments of the latest call are incomplete. Comes at most once.
     Suspension,
     /// Comes last, unless the answer has failed. `None`: the provider has named no reason.
     End(Option<Finish>, TokenCounts),
@@ -60,10 +80,17 @@ pub(crate) trait AnswerWriter {
 pub(crate) struct Translation {
     writer: Box<dyn AnswerWriter>,
     head: AnswerHead,
+    /// The API of the client.
+    api: Api,
+    /// Whether Gemini's signatures of calls become blocks of redacted reasoning.
+    wraps_signatures: bool,
     is_identified: bool,
     is_started: bool,
     calls: Vec<ReceivedCall>,
-    arguments_bytes: usize,
+    /// The text and the gateway's signature of the block of reasoning that has begun.
+    thought: Option<(String, &'static str)>,
+    kept_bytes: usize,
+    is_suspended: bool,
     /// Whether no text has followed the latest call.
     is_in_call: bool,
     /// Makes the ids that the provider leaves out differ from those in other answers.
@@ -85,9 +112,12 @@ struct ReceivedCall {
 /// Collects the pieces of an answer that is sent as one JSON document, which `render` builds after the last piece.
 pub(crate) struct WholeAnswer {
     pub text: String,
-    pub reasoning: String,
+    pub thoughts: Vec<Thought>,
+    pub images: Vec<String>,
     /// Each with its arguments.
     pub calls: Vec<(ToolCall, String)>,
+    /// The position of the first of `calls`.
+    pub first_call: usize,
     extra: Map<String, Value>,
     render: Render,
 }
@@ -96,15 +126,19 @@ type Render = fn(&WholeAnswer, &AnswerHead, Option<Finish>, TokenCounts) -> Valu
 
 impl Translation {
     /// `head` has the values for what the provider leaves out.
-    pub(crate) fn new(writer: Box<dyn AnswerWriter>, head: AnswerHead) -> Self {
+    pub(crate) fn new(writer: Box<dyn AnswerWriter>, head: AnswerHead, api: Api, wraps_signatures: bool) -> Self {
         let call_prefix = format!("call_{}", head.id.get(..24).unwrap_or(&head.id));
         Self {
             writer,
             head,
+            api,
+            wraps_signatures,
             is_identified: false,
             is_started: false,
             calls: Vec::new(),
-            arguments_bytes: 0,
+            thought: None,
+            kept_bytes: 0,
+            is_suspended: false,
             is_in_call: false,
             call_prefix,
             finish: None,
@@ -121,31 +155,36 @@ impl Translation {
                 self.is_identified = text(id).or(text(model)).is_some();
                 text(id).into_iter().for_each(|id| self.head.id = id);
                 text(model).into_iter().for_each(|model| self.head.model = model);
-                if !created.is_null() {
-                    self.head.created = (*created).clone();
-                }
+                let of_date = || created.as_str()?.parse::<jiff::Timestamp>().ok()?.as_second().try_into().ok();
+                self.head.created = created.as_u64().or_else(of_date).unwrap_or(self.head.created);
             }
             AnswerEvent::Text(text) | AnswerEvent::Refusal(text) if !text.is_empty() => {
                 if matches!(event, AnswerEvent::Refusal(_)) {
                     self.finish = Some(Finish::Filtered);
                 }
+                self.end_thought(None, tokens, out);
                 self.leave_call(tokens, out);
+                self.keep(if self.is_suspended { text.len() } else { 0 });
                 self.write(Piece::Text(text), tokens, out);
             }
-            AnswerEvent::Reasoning(text) if !text.is_empty() => self.write(Piece::Reasoning(text), tokens, out),
-            AnswerEvent::Call { slot, id, name, signature } if !self.has_begun(*slot, id, name) => {
-                let position = self.calls.len();
-                if position == CALLS_MAX {
-                    self.failure = Some(format!("the answer has more than {CALLS_MAX} tool calls"));
-                    return;
-                }
+            AnswerEvent::Reasoning { text, signature } if !text.is_empty() => {
                 self.leave_call(tokens, out);
-                let (id, name) = ((*id).to_owned(), (*name).to_owned());
-                let own_id = if id.is_empty() { format!("{}_{position}", self.call_prefix) } else { id.clone() };
-                let call = ToolCall { id: own_id, name: name.clone(), signature: signature.map(str::to_owned) };
-                self.calls.push(ReceivedCall { slot: *slot, id, name, arguments: String::new() });
-                self.is_in_call = true;
-                self.write(Piece::Call { position, call: &call }, tokens, out);
+                self.keep(text.len());
+                self.thought.get_or_insert((String::new(), *signature)).0.push_str(text);
+                self.write(Piece::Reasoning(text), tokens, out);
+            }
+            AnswerEvent::Signature(signature) => self.end_thought(Some(signature), tokens, out),
+            AnswerEvent::Redacted(data) => self.add_redacted((*data).to_owned(), tokens, out),
+            AnswerEvent::Media(media) if media.is_image() && self.api == Api::Chat => {
+                self.write(Piece::Image(&media.url()), tokens, out);
+            }
+            AnswerEvent::Media(media) => {
+                let kind = &media.media_type;
+                self.failure = Some(format!("the answer has content of the type '{kind}', which this API cannot hold"));
+            }
+            AnswerEvent::StopSequence(text) => self.head.stop_sequence = Some((*text).to_owned()),
+            AnswerEvent::Call { slot, id, name, signature } if !self.has_begun(*slot, id, name) => {
+                self.begin_call(*slot, [*id, *name], *signature, tokens, out);
             }
             AnswerEvent::Arguments { slot, text } if !text.is_empty() => self.add_arguments(*slot, text, tokens, out),
             AnswerEvent::Extra(name, value) => self.write(Piece::Extra(name, value), tokens, out),
@@ -158,14 +197,9 @@ impl Translation {
         }
     }
 
-    /// Writes the end of the answer for a client of this format. Writes nothing if the answer has failed, or if the
-    /// arguments of a call are no JSON object.
-    pub(crate) fn end(
-        &mut self,
-        format: ClientFormat,
-        tokens: TokenCounts,
-        out: &mut Vec<u8>,
-    ) -> Result<(), ModelError> {
+    /// Writes the end of the answer. Writes nothing if the answer has failed, or if the arguments of a call are no JSON
+    /// object.
+    pub(crate) fn end(&mut self, tokens: TokenCounts, out: &mut Vec<u8>) -> Result<(), ModelError> {
         self.failure.take().map_or(Ok(()), |reason| Err(ModelError::new(reason)))?;
         if !self.is_started && self.finish.is_none() {
             return Err(ModelError::new("the response of the provider contains no answer"));
@@ -176,7 +210,7 @@ impl Translation {
         for (position, call) in calls.iter().enumerate() {
             let is_last = position + 1 == calls.len();
             // Arguments are text in OpenAI's format, so it can show them as far as they came, with the reason.
-            if is_last && is_cut && format == ClientFormat::OpenAi {
+            if is_last && is_cut && self.api != Api::Messages {
                 continue;
             }
             if call.arguments.is_empty() && !(is_last && (is_cut || self.finish.is_none())) {
@@ -186,15 +220,78 @@ impl Translation {
                 return Err(ModelError::new(format!("the arguments of the model's call of '{}' {fault}", call.name)));
             }
         }
+        self.end_thought(None, tokens, out);
         without_arguments.into_iter().for_each(|position| self.write(Piece::NoArguments { position }, tokens, out));
         let finish = if calls.is_empty() || is_cut { self.finish } else { Some(Finish::ToolCalls) };
+        let is_at_sequence = finish == Some(Finish::Stop) && self.head.stop_sequence.is_some();
+        let finish = if is_at_sequence { Some(Finish::StopSequence) } else { finish };
         self.write(Piece::End(finish, tokens), tokens, out);
         Ok(())
     }
 
-    /// Returns the size in bytes of the arguments that are kept.
+    /// Writes an event without content, so that an idle timeout does not end a stream while the model works.
+    pub(crate) fn keep_alive(&self, out: &mut Vec<u8>) {
+        let is_event = self.api == Api::Messages && self.is_started;
+        out.extend_from_slice(if is_event { b"event: ping\ndata: {\"type\":\"ping\"}\n\n" } else { b": ping\n\n" });
+    }
+
     pub(crate) fn buffered_bytes(&self) -> usize {
-        self.arguments_bytes
+        self.kept_bytes
+    }
+
+    /// Counts bytes that are kept, and fails the answer above their maximum.
+    fn keep(&mut self, bytes: usize) {
+        self.kept_bytes += bytes;
+        if self.kept_bytes > KEPT_BYTES_MAX {
+            self.failure = Some("the tool calls or the reasoning of the answer are longer than 16 MiB".to_owned());
+        }
+    }
+
+    /// Ends the block of reasoning, if one has begun. The provider's `signature` also stands for a block without text.
+    fn end_thought(&mut self, signature: Option<&str>, tokens: TokenCounts, out: &mut Vec<u8>) {
+        let Some((text, own)) = self.thought.take().or(signature.map(|_| Default::default())) else { return };
+        self.kept_bytes -= text.len();
+        self.write_thought(&Thought::Text { text, signature: signature.unwrap_or(own).to_owned() }, tokens, out);
+    }
+
+    fn add_redacted(&mut self, data: String, tokens: TokenCounts, out: &mut Vec<u8>) {
+        self.end_thought(None, tokens, out);
+        self.write_thought(&Thought::Redacted(data), tokens, out);
+    }
+
+    fn write_thought(&mut self, thought: &Thought, tokens: TokenCounts, out: &mut Vec<u8>) {
+        self.leave_call(tokens, out);
+        self.keep(match thought {
+            _ if !self.is_suspended => 0,
+            Thought::Text { text, signature } => text.len() + signature.len(),
+            Thought::Redacted(data) => data.len(),
+        });
+        self.write(Piece::Thought(thought), tokens, out);
+    }
+
+    fn begin_call(
+        &mut self,
+        slot: u64,
+        [id, name]: [&str; 2],
+        signature: Option<&str>,
+        tokens: TokenCounts,
+        out: &mut Vec<u8>,
+    ) {
+        let position = self.calls.len();
+        if position == CALLS_MAX {
+            self.failure = Some(format!("the answer has more than {CALLS_MAX} tool calls"));
+            return;
+        }
+        self.end_thought(None, tokens, out);
+        self.leave_call(tokens, out);
+        if let Some(signature) = signature.filter(|_| self.wraps_signatures) {
+            self.add_redacted([CALL_SIGNATURE, signature].concat(), tokens, out);
+        }
+        let own_id = if id.is_empty() { format!("{}_{position}", self.call_prefix) } else { id.to_owned() };
+        let call = ToolCall { id: own_id, name: name.to_owned(), signature: signature.map(str::to_owned) };
+        self.calls.push(ReceivedCall { slot, id: id.to_owned(), name: name.to_owned(), arguments: String::new() });
+        self.is_in_call = true;
+        self.write(Piece::Call { position, call: &call }, tokens, out);
     }
 
     /// Whether a call has begun before. Some servers repeat its name, with or without the id, in each piece.
@@ -213,19 +310,16 @@ impl Translation {
         if arguments.is_empty() && matches!(text.trim(), "" | "null") {
             return;
         }
-        if self.arguments_bytes + text.len() > ARGUMENTS_BYTES_MAX {
-            self.failure = Some("the arguments of the tool calls are longer than 16 MiB".to_owned());
-            return;
-        }
         arguments.push_str(text);
-        self.arguments_bytes += text.len();
+        self.keep(text.len());
         self.write(Piece::Arguments { position, text }, tokens, out);
     }
 
-    /// Precedes text and each further call.
+    /// Precedes text, reasoning and each further call.
     fn leave_call(&mut self, tokens: TokenCounts, out: &mut Vec<u8>) {
-        let is_incomplete = |call: &ReceivedCall| !call.arguments.is_empty() && !call.is_complete();
-        if std::mem::take(&mut self.is_in_call) && self.calls.last().is_some_and(is_incomplete) {
+        let is_open = std::mem::take(&mut self.is_in_call) && !self.is_suspended;
+        if is_open && self.calls.last().is_some_and(|call| !call.is_complete()) {
+            self.is_suspended = true;
             self.write(Piece::Suspension, tokens, out);
         }
     }
@@ -238,6 +332,16 @@ impl Translation {
     }
 }
 
+impl Thought {
+    /// Returns the block in Anthropic's format.
+    pub(crate) fn block(&self) -> Value {
+        match self {
+            Self::Text { text, signature } => json!({"type": "thinking", "thinking": text, "signature": signature}),
+            Self::Redacted(data) => json!({"type": "redacted_thinking", "data": data}),
+        }
+    }
+}
+
 impl ReceivedCall {
     fn is_complete(&self) -> bool {
         serde_json::from_str::<Map<String, Value>>(&self.arguments).is_ok()
@@ -246,19 +350,31 @@ impl ReceivedCall {
 
 impl WholeAnswer {
     pub(crate) fn new(render: Render) -> Self {
-        Self { text: String::new(), reasoning: String::new(), calls: Vec::new(), extra: Map::new(), render }
+        Self {
+            text: String::new(),
+            thoughts: Vec::new(),
+            images: Vec::new(),
+            calls: Vec::new(),
+            first_call: 0,
+            extra: Map::new(),
+            render,
+        }
     }
 }
 
 impl AnswerWriter for WholeAnswer {
     fn write(&mut self, head: &AnswerHead, piece: Piece<'_>, out: &mut Vec<u8>) {
         match piece {
-            Piece::Start(_) | Piece::Suspension => {}
+            Piece::Start(_) | Piece::Suspension | Piece::Reasoning(_) => {}
             Piece::Text(text) => self.text.push_str(text),
-            Piece::Reasoning(text) => self.reasoning.push_str(text),
+            Piece::Thought(thought) => self.thoughts.push(thought.clone()),
+            Piece::Image(url) => self.images.push(url.to_owned()),
             Piece::Call { call, .. } => self.calls.push((call.clone(), String::new())),
-            Piece::Arguments { position, text } => self.calls[position].1.push_str(text),
-            Piece::NoArguments { position } => self.calls[position].1.push_str("{}"),
+            Piece::Arguments { position, text } => {
+                let call = position.checked_sub(self.first_call).and_then(|at| self.calls.get_mut(at));
+                call.into_iter().for_each(|(_, arguments)| arguments.push_str(text));
+            }
+            Piece::NoArguments { position } => self.write(head, Piece::Arguments { position, text: "{}" }, out),
             Piece::Extra(name, value) => drop(self.extra.insert(name.to_owned(), value.clone())),
             Piece::End(finish, tokens) => {
                 let mut document = (self.render)(self, head, finish, tokens);

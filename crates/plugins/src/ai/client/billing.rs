@@ -1,6 +1,7 @@
 //! What a request makes a provider bill besides a prompt and the answer that the client sees.
 
 use bytes::Bytes;
+use memchr::memmem;
 
 use crate::decode::json_object::{JsonObject, elements};
 
@@ -47,6 +48,65 @@ const FREE_PATHS: [&str; 4] = ["/files", "/cancel", "/moderations", "/responses/
 /// The members that contain the input of an operation that answers at once.
 const INPUTS: [&str; 10] =
     ["messages", "message", "contents", "content", "prompt", "input", "inputs", "inputText", "texts", "query"];
+
+/// The members that select a price, each with the values for which the usual prices or lower ones apply.
+const TIERS: [(&str, &[&str]); 5] = [
+    ("speed", &["standard"]),
+    ("service_tier", &["auto", "default", "flex", "standard", "standard_only", "on_demand"]),
+    ("serviceTier", &["default", "flex", "standard"]),
+    ("performanceConfig", &["standard"]),
+    ("inference_geo", &["global"]),
+];
+/// The starts of the types and names of tools for which providers charge a fee, in lower case and without `_`.
+const PAID_TOOLS: [&str; 11] = [
+    "websearch",
+    "xsearch",
+    "filesearch",
+    "googlesearch",
+    "googlemaps",
+    "enterprisewebsearch",
+    "retrieval",
+    "codeinterpreter",
+    "codeexecution2",
+    "imagegeneration",
+    "systemtool",
+];
+
+/// Returns the member or the tool with which a request costs more than its tokens at the usual prices.
+pub(crate) fn surcharge(body: &JsonObject) -> Option<String> {
+    let is_raised = |(name, usual): &&(&str, &[&str])| {
+        let nested = || body.object(name).and_then(|it| it.text("type").or(it.text("latency")));
+        body.text(name).or_else(nested).is_some_and(|it| !usual.contains(&&*it.to_ascii_lowercase()))
+    };
+    let is_paid = |name: &String| {
+        let name = name.to_ascii_lowercase().replace('_', "");
+        PAID_TOOLS.iter().any(|start| name.starts_with(start))
+    };
+    let paid_tool = |tool: Bytes| match JsonObject::parse(&tool) {
+        Some(tool) => {
+            let names = tool.members().map(|(name, _)| String::from_utf8_lossy(name).into_owned());
+            tool.text("type").into_iter().chain(names).find(is_paid)
+        }
+        // A repeated or escaped name may hide the type.
+        None => Some("tools".to_owned()),
+    };
+    let of_bedrock = list(&body.object("toolConfig").unwrap_or_default(), "tools");
+    let member = TIERS.iter().find(is_raised).map(|(name, _)| *name);
+    let member = member.or(Some("web_search_options").filter(|name| body.has(name)));
+    member.map(str::to_owned).or_else(|| list(body, "tools").into_iter().chain(of_bedrock).find_map(paid_tool))
+}
+
+/// Whether a request may have a cache mark with the lifetime of an hour, in any spelling.
+pub(crate) fn may_cache_for_an_hour(body: &JsonObject) -> bool {
+    let spellings = [r#""1h""#, r#""1\u0068"#, r#""\u0031"#];
+    body.members().any(|(_, value)| spellings.iter().any(|it| memmem::find(value, it.as_bytes()).is_some()))
+}
+
+/// Returns the tokens that a request grants for reasoning. Anthropic requires a higher limit for the whole answer.
+pub(crate) fn thinking_budget(body: &JsonObject) -> Option<u64> {
+    let of_bedrock = || body.object("additionalModelRequestFields")?.object("thinking");
+    body.object("thinking").or_else(of_bedrock)?.read::<u32>("budget_tokens", "a number").ok()?.map(u64::from)
+}
 
 /// Whether the provider may bill tokens for this request that its stream does not show.
 pub(crate) fn has_unseen_work(body: &JsonObject) -> bool {

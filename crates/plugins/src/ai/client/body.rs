@@ -11,7 +11,9 @@ use crate::decode::json_object::JsonObject;
 
 /// The default of Kong 3.9, which is part of every config that does not set the option.
 const KONG_DEFAULT: usize = 8_192;
-/// Maximum length in bytes in place of `KONG_DEFAULT`, which hardly any conversation fits.
+/// The same for `ai-proxy-advanced`.
+pub(crate) const ADVANCED_KONG_DEFAULT: usize = 1 << 20;
+/// Maximum length in bytes in place of these defaults, which no conversation with a photo fits.
 const DEFAULT_BYTES: usize = 8 << 20;
 /// Maximum length in bytes with any config.
 const BYTES_MAX: usize = 64 << 20;

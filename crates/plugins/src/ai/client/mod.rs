@@ -5,6 +5,7 @@ pub(super) mod anthropic;
 pub(super) mod billing;
 pub(super) mod body;
 pub(super) mod error;
+pub(super) mod model_list;
 pub(super) mod openai;
 pub(super) mod prompt;
 pub(super) mod request;

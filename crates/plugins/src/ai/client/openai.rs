@@ -1,23 +1,36 @@
 //! OpenAI's chats and completions as the format of a client.
 
+use std::sync::LazyLock;
+
 use serde_json::{Value, json};
 use tidegate_core::traffic::models::TokenCounts;
 
-use crate::ai::chat::event::Finish;
+use crate::ai::chat::dropped::DroppedMembers;
+use crate::ai::chat::event::{Finish, first_text};
+use crate::ai::chat::media::Media;
+use crate::ai::chat::reasoning::is_signed;
 use crate::ai::chat::{
-    Chat, Message, Part, Role, Tool, ToolChoice, call_arguments, items, list_or_null, only_text, present, required,
+    Chat, Message, Part, Role, Tool, ToolChoice, call_arguments, items, list_or_null, present, required,
 };
-use crate::ai::client::answer::{AnswerHead, AnswerWriter, Piece, ToolCall, WholeAnswer};
+use crate::ai::client::answer::{AnswerHead, AnswerWriter, Piece, Thought, ToolCall, WholeAnswer};
+use crate::ai::client::anthropic;
 use crate::ai::frames::write_event;
 
+/// What stands for OpenAI's `prompt_cache_breakpoint`.
+static CACHE_MARK: LazyLock<Value> = LazyLock::new(|| json!({"type": "ephemeral"}));
+
 /// Reads a request. The caller sets `max_tokens` and `is_stream`.
-pub(crate) fn read(source: &Value, is_completion: bool) -> Result<Chat<'_>, String> {
+pub(crate) fn read<'a>(
+    source: &'a Value,
+    dropped: &'a DroppedMembers,
+    is_completion: bool,
+) -> Result<Chat<'a>, String> {
     let messages = if is_completion {
         let prompt = match items(&source["prompt"]) {
             [only] => only.as_str(),
             _ => source["prompt"].as_str(),
         };
-        let part = Part::text(prompt.ok_or("'prompt' must be one string")?, &Value::Null);
+        let part = Part::text(prompt.ok_or("'prompt' must be one string")?);
         vec![Message { role: Role::User, parts: part.into_iter().collect() }]
     } else {
         items(&source["messages"]).iter().map(message).collect::<Result<_, _>>()?
@@ -25,6 +38,8 @@ pub(crate) fn read(source: &Value, is_completion: bool) -> Result<Chat<'_>, Stri
     let (choice, format) = (&source["tool_choice"], &source["response_format"]);
     Ok(Chat {
         source,
+        dropped,
+        is_of_anthropic: false,
         messages,
         tools: items(&source["tools"]).iter().map(tool).collect::<Result<_, _>>()?,
         tool_choice: match choice.as_str() {
@@ -48,26 +63,36 @@ pub(crate) fn read(source: &Value, is_completion: bool) -> Result<Chat<'_>, Stri
 }
 
 fn tool(tool: &Value) -> Result<Tool<'_>, String> {
-    match tool["function"].is_object() {
-        true => Tool::read(&tool["function"], "parameters"),
-        false => Err(format!("tools of the type {} are not supported", tool["type"])),
+    if !tool["function"].is_object() {
+        return Err(format!("tools of the type {} are not supported", tool["type"]));
     }
+    let read = Tool::read(&tool["function"], "parameters")?;
+    Ok(Tool { cache_mark: tool.get("cache_control").unwrap_or(read.cache_mark), ..read })
 }
 
 fn message(message: &Value) -> Result<Message<'_>, String> {
-    let mut parts = match &message["content"] {
-        Value::Null => Vec::new(),
-        Value::String(text) => Part::text(text, &message["cache_control"]).into_iter().collect(),
-        Value::Array(parts) => parts.iter().filter_map(|it| part(it).transpose()).collect::<Result<_, _>>()?,
+    let mut parts: Vec<_> =
+        items(&message["thinking_blocks"]).iter().map(anthropic::thought).collect::<Result<_, _>>()?;
+    let unsigned = first_text([&message["reasoning_content"], &message["reasoning"]]).filter(|_| parts.is_empty());
+    parts.extend(unsigned.map(|text| Part::Thought { text, signature: "" }));
+    match &message["content"] {
+        Value::Null => {}
+        Value::String(text) => parts.extend(Part::text(text)),
+        Value::Array(list) => {
+            for it in list {
+                let breakpoint = it["prompt_cache_breakpoint"].is_object().then(|| Part::CacheMark(&CACHE_MARK));
+                parts.extend(part(it)?.into_iter().chain(Part::cache_mark(it).or(breakpoint)));
+            }
+        }
         _ => return Err("'content' must be a string or a list of parts".to_owned()),
-    };
+    }
     let role = match required(message, "role")? {
         "system" | "developer" => Role::System,
         "user" => Role::User,
         "assistant" => Role::Assistant,
         "tool" => {
-            let (id, text) = (required(message, "tool_call_id")?, only_text(&parts)?);
-            return Ok(Message { role: Role::User, parts: vec![Part::Result { id, text, is_error: false }] });
+            parts = Part::result(required(message, "tool_call_id")?, parts, false)?;
+            Role::User
         }
         other => return Err(format!("the role '{other}' is not supported")),
     };
@@ -76,41 +101,47 @@ fn message(message: &Value) -> Result<Message<'_>, String> {
         let arguments = call_arguments(id, &call["function"]["arguments"])?;
         let signature = call["extra_content"]["google"]["thought_signature"].as_str();
         parts.push(Part::Call { id, name, arguments, signature });
+        parts.extend(Part::cache_mark(call).or(Part::cache_mark(&call["function"])));
     }
+    parts.extend(Part::cache_mark(message));
     Ok(Message { role, parts })
 }
 
 fn part(part: &Value) -> Result<Option<Part<'_>>, String> {
     Ok(match required(part, "type")? {
-        kind @ ("text" | "refusal") => Part::text(required(part, kind)?, &part["cache_control"]),
+        kind @ ("text" | "refusal") => Part::text(required(part, kind)?),
         "image_url" => {
             let url = required(&part["image_url"], "url")?;
-            inline(url).or(Some(Part::ImageUrl(url)))
+            Some(Media::of_url(url).map_or(Part::ImageUrl(url), Part::Inline))
         }
-        "file" => Some(part["file"]["file_data"].as_str().and_then(inline).ok_or("a file must be a data: URL")?),
+        "file" => {
+            let media = part["file"]["file_data"].as_str().and_then(Media::of_url);
+            Some(Part::Inline(media.ok_or("a file must be a data: URL")?))
+        }
         other => return Err(format!("parts of the type '{other}' are not supported")),
     })
-}
-
-/// Reads a `data:` URL.
-fn inline(url: &str) -> Option<Part<'_>> {
-    let (media_type, data) = url.strip_prefix("data:")?.split_once(";base64,")?;
-    Some(Part::Inline { media_type, data })
 }
 
 /// Returns the writer of an answer. `has_usage`: whether a stream ends with the usage.
 pub(crate) fn writer(is_completion: bool, is_stream: bool, has_usage: bool) -> Box<dyn AnswerWriter> {
     match (is_stream, is_completion) {
-        (true, _) => Box::new(ChunkWriter { is_completion, has_usage }),
+        (true, _) => Box::new(ChunkWriter { is_completion, has_usage, thoughts: 0, images: 0 }),
         (false, true) => Box::new(WholeAnswer::new(completion)),
         (false, false) => Box::new(WholeAnswer::new(chat)),
     }
 }
 
 fn chat(answer: &WholeAnswer, head: &AnswerHead, finish: Option<Finish>, tokens: TokenCounts) -> Value {
+    let reasoning = answer.thoughts.iter().map(|thought| match thought {
+        Thought::Text { text, .. } => text.as_str(),
+        Thought::Redacted(_) => "",
+    });
+    let signed = answer.thoughts.iter().filter(|thought| is_of_anthropic(thought));
     let mut message = present(json!({
         "role": "assistant",
-        "reasoning_content": Some(&answer.reasoning).filter(|text| !text.is_empty()),
+        "reasoning_content": Some(reasoning.collect::<String>()).filter(|text| !text.is_empty()),
+        "thinking_blocks": list_or_null(signed.enumerate().map(|(index, thought)| thinking_block(index, thought))),
+        "images": list_or_null(answer.images.iter().enumerate().map(|(index, url)| image(index, url))),
         "tool_calls": list_or_null(answer.calls.iter().map(|(call, arguments)| tool_call(call, arguments))),
     }));
     message["content"] = json!(Some(&answer.text).filter(|text| !text.is_empty() || answer.calls.is_empty()));
@@ -124,7 +155,7 @@ fn completion(answer: &WholeAnswer, head: &AnswerHead, finish: Option<Finish>, t
 }
 
 fn document(head: &AnswerHead, object: &str, choice: Option<Value>, tokens: Option<TokenCounts>) -> Value {
-    let AnswerHead { id, model, created } = head;
+    let AnswerHead { id, model, created, .. } = head;
     let (choices, usage) = (choice.as_slice(), tokens.map(usage));
     present(json!({"id": id, "object": object, "created": created, "model": model, "choices": choices, "usage": usage}))
 }
@@ -150,9 +181,28 @@ fn tool_call(call: &ToolCall, arguments: &str) -> Value {
     }))
 }
 
+/// Whether the provider needs this block back with its signature.
+fn is_of_anthropic(thought: &Thought) -> bool {
+    let (Thought::Text { signature, .. } | Thought::Redacted(signature)) = thought;
+    is_signed(signature)
+}
+
+/// Returns an entry of `thinking_blocks`, a member that LiteLLM has introduced. OpenAI's library needs `index` to join the
+/// lists of a stream.
+fn thinking_block(index: usize, thought: &Thought) -> Value {
+    let mut block = thought.block();
+    block["index"] = index.into();
+    block
+}
+
+/// Returns an entry of `images`, a member that OpenRouter has introduced.
+fn image(index: usize, url: &str) -> Value {
+    json!({"index": index, "type": "image_url", "image_url": {"url": url}})
+}
+
 fn reason(finish: Finish) -> &'static str {
     match finish {
-        Finish::Stop => "stop",
+        Finish::Stop | Finish::StopSequence => "stop",
         Finish::Length => "length",
         Finish::ToolCalls => "tool_calls",
         Finish::Filtered => "content_filter",
@@ -162,6 +212,9 @@ fn reason(finish: Finish) -> &'static str {
 struct ChunkWriter {
     is_completion: bool,
     has_usage: bool,
+    /// Number of entries that were written to `thinking_blocks` and to `images`.
+    thoughts: usize,
+    images: usize,
 }
 
 impl AnswerWriter for ChunkWriter {
@@ -173,6 +226,14 @@ impl AnswerWriter for ChunkWriter {
             _ if self.is_completion => return,
             Piece::Start(_) => (json!({"role": "assistant", "content": ""}), None),
             Piece::Reasoning(text) => (json!({"reasoning_content": text}), None),
+            Piece::Thought(thought) if is_of_anthropic(thought) => {
+                self.thoughts += 1;
+                (json!({"thinking_blocks": [thinking_block(self.thoughts - 1, thought)]}), None)
+            }
+            Piece::Image(url) => {
+                self.images += 1;
+                (json!({"images": [image(self.images - 1, url)]}), None)
+            }
             Piece::Call { position, call } => {
                 let mut call = tool_call(call, "");
                 call["index"] = position.into();
@@ -182,7 +243,7 @@ impl AnswerWriter for ChunkWriter {
                 (json!({"tool_calls": [{"index": position, "function": {"arguments": text}}]}), None)
             }
             Piece::NoArguments { position } => return self.write(head, Piece::Arguments { position, text: "{}" }, out),
-            Piece::Extra(..) | Piece::Suspension => return,
+            Piece::Thought(_) | Piece::Extra(..) | Piece::Suspension => return,
         };
         let finish = end.and_then(|(reason, _)| reason);
         let choice = match self.is_completion {

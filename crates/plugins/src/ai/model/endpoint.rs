@@ -11,6 +11,7 @@ use crate::ai::client::error::ANTHROPIC_VERSION;
 use crate::ai::client::request::{Api, ModelRequest};
 use crate::ai::model::options::{ModelConfig, ModelOptions, Provider};
 use crate::ai::provider::Dialect;
+use crate::ai::provider::members::Recipient;
 use crate::aws::aws_host;
 use crate::aws::environment::AwsEnvironment;
 use crate::aws::signature::ENCODED;
@@ -67,9 +68,7 @@ impl Model {
             Provider::Llama2 if is(&self.options.llama2_format, "raw") => Dialect::LlamaRaw,
             Provider::Mistral if is(&self.options.mistral_format, "ollama") => Dialect::Ollama,
             Provider::HuggingFace if request.api == Api::Completions => Dialect::HuggingFace,
-            Provider::Cohere if request.body.has("tools") || self.url.path.ends_with("/v2/chat") => {
-                Dialect::CohereTools
-            }
+            Provider::Cohere if request.body.has("tools") || self.is_cohere_v2(request.api) => Dialect::CohereTools,
             Provider::Cohere => Dialect::Cohere,
             Provider::Anthropic => Dialect::Anthropic,
             Provider::Gemini => Dialect::Gemini,
@@ -81,22 +80,59 @@ impl Model {
         Dialect::of(request.api).filter(|_| request.is_preserved).unwrap_or(own)
     }
 
+    /// Whether the provider has another API than the request.
+    pub(crate) fn translates(&self, request: &ModelRequest) -> bool {
+        Dialect::of(request.api).is_some_and(|native| native != self.dialect(request))
+    }
+
+    /// Whether `drop_fields` lists a member.
+    pub(crate) fn drops(&self, member: &str) -> bool {
+        self.options.drop_fields.iter().flatten().any(|name| name == member)
+    }
+
+    /// Returns the column of the table of members for a request in this dialect to the model `name`.
+    pub(crate) fn recipient(&self, dialect: Dialect, api: Api, name: &str) -> Recipient {
+        let is_of_openai = || is_reasoning(name) || (name.starts_with("gpt-") && !name.starts_with("gpt-oss"));
+        match (dialect, self.provider) {
+            (Dialect::OpenAi, Provider::Mistral) => Recipient::Mistral,
+            (Dialect::OpenAi, Provider::OpenAi) if self.options.upstream_url.is_none() || is_of_openai() => {
+                Recipient::OpenAi
+            }
+            (Dialect::OpenAi, Provider::Azure) if !name.to_ascii_lowercase().contains("deepseek") => Recipient::OpenAi,
+            (Dialect::OpenAi, _) => Recipient::Compatible,
+            (Dialect::Anthropic, _) if api != Api::Completions => Recipient::Anthropic,
+            (Dialect::Gemini, _) => Recipient::Gemini,
+            (Dialect::Bedrock, _) => Recipient::Bedrock,
+            (Dialect::CohereTools, _) => Recipient::Cohere,
+            (Dialect::Cohere, _) => Recipient::CohereV1,
+            (Dialect::Ollama, _) => Recipient::Ollama,
+            (Dialect::Anthropic | Dialect::HuggingFace | Dialect::LlamaRaw, _) => Recipient::Text,
+        }
+    }
+
     /// Returns the path of a request for the model `name`. `received`: the path of the client's request.
     pub(crate) fn path(&self, request: &ModelRequest, name: &str, received: &[u8]) -> Result<String, String> {
         let dialect = self.dialect(request);
         // These servers answer at their root.
         let has_path = self.url.path != "/" || dialect == Dialect::LlamaRaw;
         let has_path = has_path || (dialect == Dialect::HuggingFace && self.options.upstream_url.is_some());
-        // Servers name such a URL as the `base_url` for OpenAI's library.
-        let base = self.url.path.trim_end_matches('/').strip_suffix("/v1");
+        // Servers name such a URL as the `base_url` for a library.
+        let base = self.url.path.trim_end_matches('/').rsplit_once('/').filter(|(_, version)| match dialect {
+            Dialect::HuggingFace | Dialect::LlamaRaw => false,
+            Dialect::Gemini => matches!(*version, "v1" | "v1beta" | "v1beta1"),
+            Dialect::Cohere | Dialect::CohereTools => matches!(*version, "v1" | "v2"),
+            _ => *version == "v1",
+        });
         let path = match &self.options.upstream_path {
             Some(path) => format!("/{}", path::escape(path.trim_start_matches('/').as_bytes())),
             None if has_path && (base.is_none() || request.is_preserved) => self.url.path.clone(),
             None if request.is_preserved => return Ok(path::escape(received).into_owned()),
             None => match (base, self.default_path(dialect, request.api, name)?) {
                 (None, usual) => usual,
-                (Some(base), usual) if usual.starts_with("/v1/") => [base, &usual].concat(),
-                (Some(_), _) => self.url.path.clone(),
+                (Some((base, version)), usual) => match usual[1..].split_once('/') {
+                    Some((_, operation)) if dialect == Dialect::Gemini => format!("{base}/{version}/{operation}"),
+                    _ => [base, &usual].concat(),
+                },
             },
         };
         let operations = [[":generateContent", ":streamGenerateContent"], ["/converse", "/converse-stream"]];
@@ -130,12 +166,15 @@ impl Model {
             |chat: &str, completion: &str| (if api == Api::Completions { completion } else { chat }).to_owned();
         let vertex = &self.options.gemini;
         Ok(match (dialect, self.provider) {
+            (Dialect::OpenAi, Provider::Azure) if self.is_azure_v1() => format!("/v1/{operation}"),
             (Dialect::OpenAi, Provider::Azure) if api == Api::Responses => "/openai/responses".to_owned(),
             (Dialect::OpenAi, Provider::Azure) => {
                 format!("/openai/deployments/{}/{operation}", option(&self.options.azure_deployment_id)?)
             }
-            (Dialect::OpenAi, Provider::HuggingFace) if self.options.upstream_url.is_none() => {
-                format!("/models/{}/v1/{operation}", encoded(name, ENCODED_IN_NAME)?)
+            (Dialect::OpenAi, Provider::HuggingFace)
+                if self.options.upstream_url.is_none() && matches!(api, Api::Embeddings) =>
+            {
+                format!("/hf-inference/models/{}/v1/{operation}", encoded(name, ENCODED_IN_NAME)?)
             }
             (Dialect::OpenAi, _) => format!("/v1/{operation}"),
             (Dialect::Anthropic, _) => either("/v1/messages", "/v1/complete"),
@@ -156,14 +195,15 @@ impl Model {
             (Dialect::Cohere, _) => either("/v1/chat", "/v1/generate"),
             (Dialect::CohereTools, _) => "/v2/chat".to_owned(),
             (Dialect::Ollama, _) => either("/api/chat", "/api/generate"),
-            (Dialect::HuggingFace | Dialect::LlamaRaw, _) => format!("/models/{}", encoded(name, ENCODED_IN_NAME)?),
+            (Dialect::HuggingFace | Dialect::LlamaRaw, _) => {
+                format!("/hf-inference/models/{}", encoded(name, ENCODED_IN_NAME)?)
+            }
         })
     }
 
     /// Whether the server accepts `stream_options`. Mistral refuses it, and reports the usage anyway.
     pub(crate) fn has_stream_options(&self) -> bool {
-        let is_dropped = self.options.drop_fields.iter().flatten().any(|name| name == "stream_options");
-        self.provider != Provider::Mistral && !self.is_old_azure() && !is_dropped
+        self.provider != Provider::Mistral && !self.is_old_azure() && !self.drops("stream_options")
     }
 
     /// Returns the name that the server needs for the limit of a chat's answer; `None` if it takes both names.
@@ -176,7 +216,20 @@ impl Model {
     }
 
     fn is_old_azure(&self) -> bool {
-        self.provider == Provider::Azure && self.options.azure_api_version.as_deref() < Some(AZURE_CURRENT)
+        self.provider == Provider::Azure
+            && self.options.azure_api_version.as_deref() < Some(AZURE_CURRENT)
+            && !self.is_azure_v1()
+    }
+
+    /// Whether the URL is that of Azure's API without dated versions, in which the body names the deployment.
+    pub(crate) fn is_azure_v1(&self) -> bool {
+        let path = || self.url.path.trim_end_matches('/');
+        self.provider == Provider::Azure && (path().ends_with("/v1") || path().contains("/openai/v1/"))
+    }
+
+    fn is_cohere_v2(&self, api: Api) -> bool {
+        let path = self.url.path.trim_end_matches('/');
+        path.ends_with("/v2/chat") || (path.ends_with("/v2") && api != Api::Completions)
     }
 }
 
@@ -191,7 +244,7 @@ fn default_host(provider: Provider, options: &ModelOptions, region: Option<&str>
         Provider::Anthropic => "api.anthropic.com",
         Provider::Cohere => "api.cohere.com",
         Provider::Mistral => "api.mistral.ai",
-        Provider::HuggingFace => "api-inference.huggingface.co",
+        Provider::HuggingFace => "router.huggingface.co",
         Provider::Gemini => options.gemini.api_endpoint.as_deref().unwrap_or("generativelanguage.googleapis.com"),
         Provider::Azure => {
             return Ok(format!("{}.openai.azure.com", options.azure_instance.as_deref().unwrap_or_default()));

@@ -5,6 +5,9 @@ use tidegate_core::traffic::models::TokenCounts;
 
 use crate::fields::null_as_default;
 
+/// The price of a write to the cache for an hour, as a multiple of the price of input, at Anthropic and in Bedrock.
+const HOUR_FACTOR: f64 = 2.0;
+
 #[derive(Deserialize)]
 pub(crate) struct ModelConfig {
     pub provider: Provider,
@@ -113,9 +116,17 @@ impl Prices {
             + tokens.completion as f64 * self.output_cost.unwrap_or(0.0)
     }
 
-    /// Returns prices by which all input costs as much as its most expensive kind.
-    pub(crate) fn highest(&self) -> Self {
-        let input = [self.input_cost, self.cache_read_cost, self.cache_write_cost].into_iter().flatten();
+    /// Returns the millionths that these tokens, written to the cache for an hour, cost more than other writes.
+    pub(crate) fn hour_surcharge(&self, tokens: u64) -> f64 {
+        let input = self.input_cost.unwrap_or(0.0);
+        tokens as f64 * (HOUR_FACTOR * input - self.cache_write_cost.unwrap_or(input)).max(0.0)
+    }
+
+    /// Returns prices by which all input costs as much as its most expensive kind. `has_hour`: whether that may be a
+    /// write to the cache for an hour.
+    pub(crate) fn highest(&self, has_hour: bool) -> Self {
+        let hour = self.input_cost.filter(|_| has_hour).map(|input| HOUR_FACTOR * input);
+        let input = [self.input_cost, self.cache_read_cost, self.cache_write_cost, hour].into_iter().flatten();
         Self { input_cost: input.reduce(f64::max), ..*self }
     }
 }

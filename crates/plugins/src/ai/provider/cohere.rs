@@ -3,18 +3,24 @@
 use serde_json::{Value, json};
 
 use crate::ai::chat::event::{
-    AnswerEvent, Emit, emit_call, emit_finish, emit_marked_end, emit_text, emit_usage, first_text,
+    AnswerEvent, Emit, emit_call, emit_finish, emit_marked_end, emit_reasoning, emit_text, emit_usage, first_text,
 };
 use crate::ai::chat::{Chat, Message, Role, ToolChoice, items, list_or_null, only_text, present};
+use crate::ai::provider::openai;
 
 pub(super) fn write(chat: &Chat<'_>, model: &str) -> Result<Value, String> {
     let (last, earlier) = chat.messages.split_last().ok_or("there is no message")?;
     let text = only_text(&last.parts)?;
     if chat.is_completion {
+        chat.answer_schema.iter().for_each(|_| chat.dropped.add("response_format"));
         return Ok(with_parameters(chat, model, json!({"prompt": text})));
     }
     let entry = |message: &Message<'_>| {
-        let role = if message.role == Role::Assistant { "CHATBOT" } else { "USER" };
+        let role = match message.role {
+            Role::System => "SYSTEM",
+            Role::User => "USER",
+            Role::Assistant => "CHATBOT",
+        };
         Ok(json!({"role": role, "message": only_text(&message.parts)?}))
     };
     let history = list_or_null(earlier.iter().map(entry).collect::<Result<Vec<_>, String>>()?);
@@ -23,20 +29,38 @@ pub(super) fn write(chat: &Chat<'_>, model: &str) -> Result<Value, String> {
     Ok(with_parameters(chat, model, body))
 }
 
-/// `like_openai`: the same request for OpenAI, whose messages and tools version 2 shares.
-pub(super) fn write_with_tools(chat: &Chat<'_>, model: &str, mut like_openai: Value) -> Value {
-    let mut tools = like_openai["tools"].take();
-    if let (Some(ToolChoice::Named(name)), Some(tools)) = (chat.tool_choice, tools.as_array_mut()) {
-        tools.retain(|tool| tool["function"]["name"] == name);
+/// `messages`: those of the same request for OpenAI, which version 2 shares except for reasoning.
+pub(super) fn write_with_tools(chat: &Chat<'_>, model: &str, mut messages: Vec<Value>) -> Value {
+    let reasoning = chat.reasoning();
+    for message in &mut messages {
+        let Some(text) = message.as_object_mut().and_then(|it| it.shift_remove("reasoning_content")) else { continue };
+        if reasoning.is_some_and(|it| !it.is_off()) || model.contains("reasoning") {
+            let answer = message["content"].as_str().map(|text| json!({"type": "text", "text": text}));
+            message["content"] = [json!({"type": "thinking", "thinking": text})].into_iter().chain(answer).collect();
+        } else if message["tool_calls"].is_array() {
+            message["tool_plan"] = text;
+        } else {
+            chat.drop_thought();
+        }
     }
+    let thinking = reasoning.map(|it| match it.is_off() {
+        true => json!({"type": "disabled"}),
+        false => json!({"type": "enabled", "token_budget": it.budget()}),
+    });
+    // The API has one switch for all tools.
+    let is_strict = chat.tools.iter().all(|tool| tool.is_strict);
+    let is_strict = chat.tools.iter().filter_map(|tool| chat.strictness(tool, is_strict)).next();
+    let tools = list_or_null(chat.offered_tools().map(|tool| openai::tool(tool, None)));
     let choice = match chat.tool_choice {
         None | Some(ToolChoice::Auto) => None,
         Some(ToolChoice::Required | ToolChoice::Named(_)) => Some("REQUIRED"),
         Some(ToolChoice::None) => Some("NONE"),
     };
     let format = chat.answer_schema.map(|schema| present(json!({"type": "json_object", "json_schema": schema})));
-    let body =
-        json!({"messages": like_openai["messages"], "tools": tools, "tool_choice": choice, "response_format": format});
+    let body = json!({
+        "messages": messages, "tools": tools, "strict_tools": is_strict, "tool_choice": choice,
+        "response_format": format, "thinking": thinking,
+    });
     with_parameters(chat, model, body)
 }
 
@@ -56,13 +80,14 @@ pub(super) fn read(document: &Value, emit: Emit<'_>) {
     let answer = document.get("delta").unwrap_or(document);
     let message = &answer["message"];
     let generation = &answer["generations"][0];
+    emit_reasoning(&message["tool_plan"], emit);
+    items(&message["content"]).iter().chain([&message["content"]]).for_each(|it| emit_reasoning(&it["thinking"], emit));
     if answer["event_type"].as_str().is_none_or(|kind| kind == "text-generation") {
         match first_text([answer, generation, &message["content"]].map(|part| &part["text"])) {
             Some(text) => emit(AnswerEvent::Text(text)),
             None => items(&message["content"]).iter().for_each(|part| emit_text(&part["text"], emit)),
         }
     }
-    message["tool_plan"].as_str().into_iter().for_each(|text| emit(AnswerEvent::Reasoning(text)));
     let piece = document["index"].as_u64().map(|slot| (slot, &message["tool_calls"]));
     for (slot, call) in (0..).zip(items(&message["tool_calls"])).chain(piece) {
         emit_call(slot, [&call["id"], &call["function"]["name"], &call["function"]["arguments"]], None, emit);

@@ -3,19 +3,24 @@
 
 mod anthropic;
 mod bedrock;
+pub(super) mod call_ids;
+mod claude;
 mod cohere;
 mod gemini;
+pub(super) mod members;
 mod ollama;
 mod openai;
+pub(super) mod same_api;
 mod text_generation;
 
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::ai::chat::Chat;
 use crate::ai::chat::event::{AnswerEvent, Emit, ModelError, emit_usage};
+use crate::ai::chat::{Chat, Part};
 use crate::ai::client::request::Api;
 use crate::ai::frames::StreamFrame;
+use crate::ai::provider::members::Recipient;
 use crate::decode::json_object::JsonObject;
 
 /// The format of a provider's requests and answers.
@@ -49,15 +54,19 @@ impl Dialect {
     }
 
     /// Returns the body of a request. Members that are null are not sent.
-    pub(crate) fn write(self, chat: &Chat<'_>, model: &str) -> Result<Value, String> {
+    pub(crate) fn write(self, mut chat: Chat<'_>, recipient: Recipient, model: &str) -> Result<Value, String> {
+        let chat = &mut chat;
+        if self != Self::Gemini && chat.parts().any(|part| matches!(part, Part::Call { signature: Some(_), .. })) {
+            chat.dropped.add("content.redacted_thinking");
+        }
         match self {
-            Self::OpenAi => Ok(openai::write(chat, model)),
+            Self::OpenAi => openai::write(chat, recipient, model),
             Self::Anthropic => anthropic::write(chat, model),
-            Self::Gemini => gemini::write(chat),
-            Self::Bedrock => bedrock::write(chat),
+            Self::Gemini => gemini::write(chat, model),
+            Self::Bedrock => bedrock::write(chat, model),
             Self::Cohere => cohere::write(chat, model),
-            Self::CohereTools => Ok(cohere::write_with_tools(chat, model, openai::write(chat, model))),
-            Self::Ollama => ollama::write(chat, model, openai::tools(chat)),
+            Self::CohereTools => Ok(cohere::write_with_tools(chat, model, openai::messages(chat, recipient)?)),
+            Self::Ollama => ollama::write(chat, model),
             Self::HuggingFace => Ok(text_generation::write(chat, chat.prompt()?)),
             Self::LlamaRaw => Ok(text_generation::write(chat, text_generation::llama_prompt(chat)?)),
         }

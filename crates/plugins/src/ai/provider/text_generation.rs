@@ -19,9 +19,6 @@ pub(super) fn write(chat: &Chat<'_>, prompt: String) -> Value {
 
 /// Returns a chat in the template of Llama 2.
 pub(super) fn llama_prompt(chat: &Chat<'_>) -> Result<String, String> {
-    if chat.uses_tools() {
-        return Err("the format raw has no tools".to_owned());
-    }
     let system = only_text(chat.system())?;
     let mut system = (!system.is_empty()).then(|| format!("<<SYS>>\n{system}\n<</SYS>>\n\n"));
     let turn = |(role, parts): (Role, Vec<&Part<'_>>)| {

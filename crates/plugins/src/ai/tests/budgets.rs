@@ -2,8 +2,9 @@
 
 use serde_json::{Value, json};
 use tidegate_core::plugin::Plugin;
+use tidegate_core::plugin::exchange::model_calls::ModelCalls;
 
-use crate::ai::tests::{CHAT, access, access_at, answer, counted, proxy, request, respond, target};
+use crate::ai::tests::{CHAT, access, access_at, answer, counted, model, proxy, request, respond, sent, target};
 use crate::testing::build_validated;
 
 /// Returns the result of a call through `proxy` under this policy.
@@ -83,4 +84,51 @@ fn a_stream_that_breaks_off_counts_its_prompt_as_the_model_has_counted_others() 
         // Two tokens of text, and four that may be under way.
         assert_eq!(counted(&mut broken), (31, 6), "{route_type}");
     }
+}
+
+#[test]
+fn a_limit_of_cost_refuses_what_has_a_price_of_its_own() {
+    let plugin = proxy(json!({"model": {"options": {"input_cost": 1, "output_cost": 1}}}));
+    for (members, expected) in [
+        (json!({"speed": "fast"}), "'speed'"),
+        (json!({"service_tier": "priority"}), "'service_tier'"),
+        (json!({"web_search_options": {}}), "'web_search_options'"),
+        (json!({"tools": [{"type": "web_search_20250305"}]}), "'web_search_20250305'"),
+        (json!({"tools": [{"google_search": {}}]}), "'google_search'"),
+        (json!({"speed": "standard", "service_tier": "flex", "tools": [{"name": "web_search"}]}), "continue"),
+    ] {
+        let mut body = members;
+        body["messages"] = json!([{}]);
+        for (strategy, expected) in [("cost", expected), ("total_tokens", "continue")] {
+            let policy = json!({"limits": [{"limit": 1_000, "window_size": 60, "tokens_count_strategy": strategy}]});
+            let result = call(policy, &*plugin, "/", &body.to_string());
+            assert!(result.contains(expected), "{body}: {result}");
+        }
+    }
+}
+
+#[test]
+fn a_write_to_the_cache_for_an_hour_costs_twice_the_input() {
+    let of_anthropic = json!({"input_tokens": 0, "output_tokens": 0, "cache_creation_input_tokens": 100_000,
+        "cache_creation": {"ephemeral_1h_input_tokens": 100_000}});
+    let of_bedrock = json!({"inputTokens": 0, "outputTokens": 0, "cacheWriteInputTokens": 100_000,
+        "cacheDetails": [{"ttl": "1h", "inputTokens": 100_000}]});
+    for usage in [of_anthropic, of_bedrock] {
+        let plugin = proxy(json!({"model": {"options": {"input_cost": 3, "cache_write_cost": 3.75}}}));
+        let mut fixture = request(CHAT);
+        assert_eq!(access(&*plugin, &mut fixture), "continue");
+        answer(&*plugin, &mut fixture, &json!({"usage": usage}).to_string());
+        let ModelCalls(calls) = fixture.exchange().extensions.remove().unwrap();
+        assert_eq!(calls[0].finish(None).unwrap().cost, 0.6);
+    }
+}
+
+#[test]
+fn the_limit_of_the_config_also_lowers_the_budget_for_reasoning() {
+    let mut model = model("anthropic", "m");
+    model["options"]["max_tokens"] = 4_000.into();
+    let mut fixture =
+        request(r#"{"messages":[{}],"max_tokens":20000,"thinking":{"type":"enabled","budget_tokens":10000}}"#);
+    assert_eq!(access(&*proxy(json!({"llm_format": "anthropic", "model": model})), &mut fixture), "continue");
+    assert_eq!(sent(&fixture).1["thinking"]["budget_tokens"], 3_000);
 }

@@ -1,11 +1,14 @@
 //! Calls through the plugins, without a network. The test with the clients' libraries uses `answers.json` too.
 
+mod answers;
 mod balancing;
 mod billing;
 mod budgets;
 mod credentials;
 mod failures;
 mod prompts;
+mod reference;
+mod requests;
 mod routes;
 mod streams;
 
@@ -75,6 +78,26 @@ fn access_at(path: &'static str, plugin: &dyn Plugin, fixture: &mut ExchangeFixt
 fn sent(fixture: &ExchangeFixture) -> (String, Value) {
     let (path, body) = (fixture.request_edits.path.clone().unwrap(), fixture.request_edits.body.as_ref().unwrap());
     (String::from_utf8(path).unwrap(), serde_json::from_slice(body).unwrap())
+}
+
+/// Returns the record `model` for a provider of `answers.json`, or for `mistral`, with this name.
+fn model(provider: &str, name: &str) -> Value {
+    let providers: Value = serde_json::from_str(include_str!("answers.json")).unwrap();
+    let mut model = match provider {
+        "mistral" => json!({"provider": "mistral", "options": {"mistral_format": "openai"}}),
+        _ => providers[provider]["model"].clone(),
+    };
+    model["name"] = name.into();
+    model
+}
+
+/// Returns the body that a model gets for a request in this format and the names of the dropped members, or the refusal.
+fn translated(format: &str, model: &Value, body: &Value) -> Result<(Value, String), String> {
+    let (plugin, mut fixture) = (proxy(json!({"llm_format": format, "model": model})), request(&body.to_string()));
+    Some(access(&*plugin, &mut fixture)).filter(|result| result != "continue").map_or(Ok(()), Err)?;
+    respond(&*plugin, &mut fixture, "application/json");
+    let dropped = fixture.response_headers.iter().find(|(name, _)| name.header == "x-tidegate-dropped");
+    Ok((sent(&fixture).1, dropped.map_or("", |(_, value)| value.to_str().unwrap()).to_owned()))
 }
 
 /// Ends the current try.

@@ -2,8 +2,9 @@
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use tidegate_core::plugin::diversion::Diversion;
 
-use crate::ai::tests::{CHAT, access, access_at, answer, counted, proxy, request, respond_with, sent, target};
+use crate::ai::tests::{CHAT, access, access_at, answer, counted, model, proxy, request, respond_with, sent, target};
 use crate::testing::build_validated;
 
 const INPUT: &str = r#"{"input":"Hi"}"#;
@@ -79,6 +80,29 @@ fn a_base_url_gets_the_usual_path() {
         let mut fixture = request(CHAT);
         assert_eq!(access(&*plugin, &mut fixture), "continue");
         assert_eq!(sent(&fixture).0, expected);
+    }
+}
+
+#[test]
+fn each_provider_gets_its_operation_after_a_base_url() {
+    let azure = json!({"provider": "azure", "options": {"azure_instance": "i", "azure_deployment_id": "d"}});
+    for (mut model, base, expected) in [
+        (azure, "/openai/v1", "/openai/v1/chat/completions"),
+        (model("gemini", "m"), "/v1", "/v1/models/m:generateContent"),
+        (model("gemini", "m"), "/a/v1beta/", "/a/v1beta/models/m:generateContent"),
+        (model("ollama", "m"), "/v1", "/api/chat"),
+        (model("bedrock", "m"), "/a/v1", "/a/model/m/converse"),
+        (model("cohere", "m"), "/v2", "/v2/chat"),
+        (json!({"provider": "huggingface"}), "", "/v1/chat/completions"),
+    ] {
+        model["options"]["upstream_url"] = json!((!base.is_empty()).then(|| format!("http://127.0.0.1:9{base}")));
+        let mut fixture = request(CHAT);
+        assert_eq!(access(&*proxy(json!({"model": model})), &mut fixture), "continue");
+        let Diversion { query, .. } = fixture.exchange().extensions.remove().unwrap();
+        assert_eq!((sent(&fixture).0.as_str(), query.as_str()), (expected, ""));
+        assert_eq!(sent(&fixture).1["model"] == "d", model["provider"] == "azure");
+        let destination = format!("{:?}", fixture.request_edits.destination);
+        assert_eq!(destination.contains("router.huggingface.co"), base.is_empty(), "{destination}");
     }
 }
 
