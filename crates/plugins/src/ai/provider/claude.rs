@@ -57,6 +57,12 @@ fn thinking<'a>(chat: &Chat<'a>, reasoning: Reasoning<'a>, version: Option<(u32,
             own.clone()
         }
     };
+    // Some servers with OpenAI's API have a `thinking` with further members.
+    if let Some(members) = thinking.as_object_mut().filter(|_| !chat.is_of_anthropic) {
+        let is_known = |name: &str| ["type", "budget_tokens", "display"].contains(&name);
+        members.keys().filter(|name| !is_known(name)).for_each(|name| chat.dropped.add(&format!("thinking.{name}")));
+        members.retain(|name, _| is_known(name));
+    }
     if thinking["type"] == "enabled" {
         let budget = budget_below(reasoning.budget(), chat.max_tokens.unwrap_or(u64::MAX));
         match budget.filter(|_| allows_budget(chat) && version.is_none_or(|version| version >= (3, 7))) {

@@ -79,6 +79,7 @@ pub(crate) const TABLE: &[(&str, [Treatment; 10])] = &[
       o:messages.prefix o:prompt_cache_key", [C, C, C, N, N, N, N, N, N, N]),
     ("o:logit_bias o:verbosity o:echo o:messages.refusal o:prompt_cache_options o:prompt_cache_retention o:store",
      [C, C, N, N, N, N, N, N, N, N]),
+    ("o:reasoning o:messages.reasoning_details", [N, C, N, N, N, N, N, N, N, N]),
     ("o:prediction o:metadata", [C, C, C, H, H, H, H, H, H, H]),
     ("o:user o:safety_identifier o:messages.annotations o:messages.parsed o:tool_calls.index \
       o:tool_calls.parsed_arguments", [C, C, H, H, H, H, H, H, H, H]),

@@ -142,8 +142,15 @@ pub(super) fn fit_to_mistral(body: &mut Value) {
         if message["role"] == "developer" {
             message["role"] = "system".into();
         }
-        for part in elements_mut(message.get_mut("content")).filter(|part| part["file"]["file_data"].is_string()) {
-            *part = json!({"type": "document_url", "document_url": part["file"]["file_data"]});
+        // Mistral refuses members that it lacks even if they are null.
+        if let Some(members) = message.as_object_mut() {
+            members.retain(|name, value| name == "content" || !value.is_null());
+        }
+        for part in elements_mut(message.get_mut("content")) {
+            *part = match part["file"]["file_data"].as_str() {
+                Some(url) => json!({"type": "document_url", "document_url": url}),
+                None => present(part.take()),
+            };
         }
         // Only the model may follow a tool.
         if message["role"] == "user" && messages.last().is_some_and(|last| last["role"] == "tool") {

@@ -239,6 +239,15 @@ fn guarantees_about_the_form_of_an_answer_are_kept_or_named() {
 }
 
 #[test]
+fn members_of_other_servers_do_not_reach_a_provider_that_refuses_them() {
+    let body = json!({"thinking": {"type": "disabled", "clear_thinking": true}});
+    check("openai", ANTHROPIC, body, json!({"/thinking": {"type": "disabled"}}), "thinking.clear_thinking");
+    let body = json!({"messages": [{"role": "developer", "content": "Hi", "name": null}], "seed": 1, "reasoning": {}});
+    let expected = json!({"/messages/0": {"role": "system", "content": "Hi"}, "/random_seed": 1, "/seed": null});
+    check("openai", ("mistral", "m"), body, expected, "reasoning");
+}
+
+#[test]
 fn cohere_gets_system_messages_as_such() {
     let body = json!({"system": "Be brief"});
     check("anthropic", ("cohere", "m"), body, json!({"/chat_history/0/role": "SYSTEM"}), "");
