@@ -1,8 +1,8 @@
 //! Turns the request of an exchange into a gRPC call.
 
 use bytes::Bytes;
+use http::HeaderValue;
 use http::header::CONTENT_TYPE;
-use http::{HeaderValue, Version};
 use prost::Message;
 use prost_reflect::{DynamicMessage, MethodDescriptor};
 use tidegate_core::plugin::Exchange;
@@ -18,10 +18,7 @@ pub(crate) fn call_path(method: &MethodDescriptor) -> String {
 /// Returns the body with the edits of earlier plugins, unless it is longer than `bytes_max`.
 pub(crate) fn body(exchange: &Exchange<'_>, bytes_max: usize) -> Result<Bytes, CallRefusal> {
     let body = exchange.request_edits.body.as_ref().or(exchange.body.as_ref()).filter(|body| body.len() <= bytes_max);
-    body.cloned().ok_or_else(|| {
-        let other_limit = if exchange.request.version == Version::HTTP_2 { " or connection_memory_max" } else { "" };
-        CallRefusal::too_large(format!("the body is longer than {} MiB{other_limit}", bytes_max >> 20))
-    })
+    body.cloned().ok_or_else(|| CallRefusal::too_large(format!("the body is longer than {} MiB", bytes_max >> 20)))
 }
 
 /// Encodes a protobuf message, and appends it to `out` as an uncompressed gRPC frame.
