@@ -172,7 +172,9 @@ install_missing_packages() {
 
 # Installs the Python packages. If that fails, the environment is removed, and the tests that need it report so.
 install_python_packages() {
-    local requirements=tests/counterparts/requirements.txt
+    local requirements=$target/tmp/requirements.txt
+    # Only an ignored test needs the libraries of all providers of models.
+    cat tests/counterparts/requirements.txt ${long:+tests/counterparts/clients/ai/requirements.txt} >"$requirements"
     ! cmp -s "$requirements" "$venv/requirements.txt" || return 0
     step "Python packages: installing them"
     if { [ -x "$venv/bin/python" ] || python3 -m venv "$venv"; } &&
