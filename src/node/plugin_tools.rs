@@ -11,6 +11,7 @@ use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{Intent, prepare, present};
 use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
+use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::tools::{BODY_BUFFER_BYTES, NodeIdentity, Tools};
 use tidegate_core::plugin::trace::sampling::TraceSettings;
@@ -30,12 +31,13 @@ pub fn of_node(
     outbound: NodeOutbound,
     entity_writer: LedgerEntityWriter,
     supervisor: Supervisor,
+    sessions: Arc<SessionKeeper>,
 ) -> Tools {
     let functions = outbound.for_functions();
     for (name, calls) in [("idle connections", &outbound), ("idle connections to functions", &functions)] {
         supervisor.spawn(name, calls.clone(), |calls| Box::pin(calls.close_idle()));
     }
-    let tasks = NodeTasks { prefix, supervisor };
+    let tasks = NodeTasks { prefix, supervisor, sessions };
     Tools {
         node: Arc::new(node),
         functions: Arc::new(functions),
@@ -57,6 +59,7 @@ pub fn of_node(
 struct NodeTasks {
     prefix: PathBuf,
     supervisor: Supervisor,
+    sessions: Arc<SessionKeeper>,
 }
 
 impl Tasks for NodeTasks {
@@ -71,6 +74,10 @@ impl Tasks for NodeTasks {
 
     fn directory(&self) -> Option<&Path> {
         Some(&self.prefix)
+    }
+
+    fn sessions(&self) -> Arc<SessionKeeper> {
+        self.sessions.clone()
     }
 }
 
@@ -200,7 +207,8 @@ mod tests {
         let supervisor = Supervisor::new(Arc::default());
         let outbound = NodeOutbound::new(Vec::new());
         let entity_writer = LedgerEntityWriter::new(ledger, Arc::default(), bundled::declarations());
-        let tools = of_node(NodeIdentity::default(), folder.path().into(), outbound, entity_writer, supervisor.clone());
+        let (node, sessions) = (NodeIdentity::default(), Tools::none().tasks.sessions());
+        let tools = of_node(node, folder.path().into(), outbound, entity_writer, supervisor.clone(), sessions);
         TestTools { tools, supervisor, _folder: folder }
     }
 

@@ -20,6 +20,7 @@ use tidegate_core::listen::access_log::LogTarget;
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
+use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_core::supervisor::Supervisor;
 use tidegate_core::traffic::Traffic;
@@ -54,7 +55,9 @@ use crate::node::stores::{self, OpenedStore};
 use crate::node::strict::StrictLimits;
 use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
-use crate::node::tasks::{cache_purges, resumption, retire, session_tickets, snapshot_writer, sweep, undone_changes};
+use crate::node::tasks::{
+    cache_purges, resumption, retire, session_tickets, sessions, snapshot_writer, sweep, undone_changes,
+};
 use crate::node::telemetry::{self, Telemetry};
 use crate::node::{cluster, limits, lua, peer_plugins, plugin_tools};
 use crate::settings::Settings;
@@ -119,6 +122,7 @@ struct Node {
     strict: StrictLimits,
     counts: LastingCounts,
     places: PlaceExchange,
+    sessions: Arc<SessionKeeper>,
     acme: Arc<AcmeTask>,
     traffic: Arc<Traffic>,
     admin: Admin,
@@ -206,6 +210,8 @@ impl Node {
         let entity_writer = LedgerEntityWriter::new(ledger.clone(), live.clone(), plugins.clone());
         let node = NodeIdentity { id: uuid_of_node(&node_id), hostname: hostname() };
         let (exchange_metrics, response_cache) = (Arc::<ExchangeMetrics>::default(), Arc::<ResponseCache>::default());
+        let sessions = sessions::start(&settings, &cluster, &mut handlers, &supervisor);
+        let prefix = settings.node.prefix.clone();
         let tools = Tools {
             secrets: settings.node.secrets.clone(),
             body_buffer_bytes: settings.proxy.body_buffer_bytes,
@@ -214,7 +220,7 @@ impl Node {
             log_feed: telemetry.feed.clone(),
             exchange_metrics: exchange_metrics.clone(),
             response_cache: response_cache.clone(),
-            ..plugin_tools::of_node(node, settings.node.prefix.clone(), outbound, entity_writer, supervisor.clone())
+            ..plugin_tools::of_node(node, prefix, outbound, entity_writer, supervisor.clone(), sessions.clone())
         };
         let acme_store = AcmeStore {
             ledger: ledger.clone(),
@@ -264,6 +270,7 @@ impl Node {
             strict,
             counts,
             places,
+            sessions,
             acme,
             traffic,
             admin,
@@ -447,7 +454,8 @@ impl Node {
             () = wind_down => {}
             () = next_stop_signal(signals) => tracing::warn!("second stop signal: stopping without waiting for running requests"),
         }
-        tokio::join!(self.strict.stop(), self.counts.save_last());
+        let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, sessions::hand_over(&self.sessions));
+        let _ = tokio::join!(self.strict.stop(), self.counts.save_last(), handed_over);
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.counts.save_received()).await;
         self.supervisor.stop();

@@ -15,6 +15,50 @@ pub struct TrafficQuery {
     pub route: Option<Uuid>,
 }
 
+/// What a node asks about the sessions that the cluster keeps.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum SessionQuery {
+    /// The caller has these records.
+    Offer(Vec<SessionHead>),
+    Keep(Vec<SessionRecord>),
+    /// Asks for a record that is newer than `version`. With `claim`, the caller wants to refresh the session, and that is
+    /// its rank.
+    Find {
+        id: Uuid,
+        version: Option<u64>,
+        claim: Option<Uuid>,
+    },
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct SessionAnswer {
+    /// The offered records that the peer lacks.
+    pub wanted: Vec<Uuid>,
+    pub record: Option<SessionRecord>,
+    /// Whether the peer refreshes the session, or has asked for that with a smaller rank.
+    pub is_claimed: bool,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SessionRecord {
+    pub head: SessionHead,
+    /// Encrypted by the plugin.
+    pub content: Vec<u8>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionHead {
+    pub id: Uuid,
+    pub version: u64,
+    /// Unix time in seconds.
+    pub expires_s: u64,
+}
+
+impl SessionHead {
+    /// The version of a session after its logout. Such a record has no content.
+    pub const ENDED: u64 = u64::MAX;
+}
+
 /// The traffic of a node by route.
 #[derive(Serialize, Deserialize)]
 pub struct NodeTraffic<Routes> {

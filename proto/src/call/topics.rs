@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
     BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, NodeEvent, NodeTraffic, PlaceRow,
-    ShadowRow, ShelfEntries, ShelfEntry, ShelfQuery, TrafficQuery, UpstreamFinding,
+    SessionAnswer, SessionQuery, ShadowRow, ShelfEntries, ShelfEntry, ShelfQuery, TrafficQuery, UpstreamFinding,
 };
 use crate::call::{Call, Extent, Priority, Topic};
 
@@ -84,6 +84,13 @@ pub const ACME: Call<ShelfQuery, ShelfEntries> = Call {
 /// Delivers events of Lua code. The response is `true`.
 pub const LUA_EVENTS: Call<EventBatch, bool> =
     Call { topic: finite("lua_events", KIB, 5_000, Priority::Normal), request: Format::JSON, response: Format::JSON };
+
+/// Shares the sessions that the cluster keeps, and decides which node refreshes one.
+pub const SESSIONS: Call<SessionQuery, SessionAnswer> = Call {
+    topic: Topic { concurrent_max: 1_024, ..finite("sessions", MIB, 2_000, Priority::Urgent) },
+    request: Format::BINCODE,
+    response: Format::BINCODE,
+};
 
 /// Follows the requests of the peer as they end.
 pub const fn requests<Filter: Message, Event: Message>() -> Call<Filter, NodeEvent<Event>> {

@@ -6,6 +6,7 @@ pub(super) mod publisher;
 pub(super) mod resumption;
 pub(super) mod retire;
 pub(super) mod session_tickets;
+pub(super) mod sessions;
 pub(super) mod snapshot_writer;
 pub(super) mod sweep;
 pub(super) mod undone_changes;

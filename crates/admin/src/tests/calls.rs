@@ -58,6 +58,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(USAGE),
         check(topics::ACME),
         check(topics::LUA_EVENTS),
+        check(topics::SESSIONS),
         check(REQUESTS),
         check(TRAFFIC),
         check(TIMELINE),

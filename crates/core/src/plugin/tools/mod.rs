@@ -14,6 +14,7 @@ pub mod lua_policy;
 pub mod outbound;
 pub mod queue_totals;
 pub mod response_cache;
+pub mod sessions;
 pub mod tasks;
 
 use std::sync::Arc;

@@ -2,9 +2,12 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
+
+use crate::plugin::tools::sessions::keeper::{SessionKeeper, SessionOptions};
 
 /// Creates the future of a task. The token is cancelled when the node stops. Five seconds later, a task that has not
 /// ended is dropped.
@@ -18,6 +21,11 @@ pub trait Tasks: Send + Sync {
     /// Returns the node's `prefix`, in which tasks keep files for the next start; `None` if there is no such directory.
     fn directory(&self) -> Option<&Path> {
         None
+    }
+
+    /// Returns the sessions that the cluster keeps. Without a node, each call returns an empty keeper.
+    fn sessions(&self) -> Arc<SessionKeeper> {
+        SessionKeeper::new(SessionOptions::default(), None)
     }
 }
 

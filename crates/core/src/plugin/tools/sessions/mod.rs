@@ -1,0 +1,15 @@
+//! The sessions that a cluster keeps for plugins, and the right to refresh one of them.
+//!
+//! Every node has all records. Their content is encrypted with a key that only the client's cookie has. Of two records
+//! with one id, the greater version and the later expiry win; the mark of a logout has the greatest version.
+//!
+//! A node sends its own records to all peers at once, and `reconcile` repairs what was lost. A node that lacks a record
+//! asks its peers. Records are no entities, because a login must not wait for a store, nor change the configuration.
+//!
+//! Before a refresh, a node asks all peers for a claim. Of two nodes that ask at the same time, the one with the greater
+//! rank yields. So two nodes that reach each other never refresh one session at once.
+
+pub mod file;
+pub mod keeper;
+pub mod peers;
+pub mod table;
