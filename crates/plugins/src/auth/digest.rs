@@ -3,6 +3,7 @@
 use aws_lc_rs::digest::{Context, SHA256};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use uuid::Uuid;
 
 /// Returns the SHA-256 of a list. Each part has its length before it, so that no two lists have the same bytes.
 pub(crate) fn digest<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> [u8; 32] {
@@ -14,6 +15,11 @@ pub(crate) fn digest<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> [u8;
     let mut bytes = [0; 32];
     bytes.copy_from_slice(context.finish().as_ref());
     bytes
+}
+
+/// Returns the first half of `digest`.
+pub(crate) fn digest_id<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> Uuid {
+    Uuid::from_bytes(digest(parts).first_chunk().copied().unwrap_or_default())
 }
 
 /// Returns `digest` as 43 characters that need no escaping in a URL.

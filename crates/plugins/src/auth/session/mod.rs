@@ -5,7 +5,8 @@
 //!
 //! The cookie contains the encrypted ticket of the session. Its format differs from Kong's, so sessions that Kong
 //! started are not accepted. With `storage: kong`, a session also needs an entity of the kind `sessions`, so that a
-//! logout ends it for every copy of the cookie.
+//! logout ends it for every copy of the cookie. No response waits for that entity: until it is written, a record in the
+//! cluster's sessions stands in for it.
 
 pub(super) mod cookie;
 pub(super) mod property;
@@ -13,7 +14,9 @@ pub(super) mod seal;
 pub(super) mod ticket;
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::join;
 use http::header::SET_COOKIE;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
@@ -27,6 +30,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
 use tidegate_core::plugin::directory::{CredentialRef, Principal, uuid_header};
 use tidegate_core::plugin::tools::Tools;
+use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
 use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, form_value};
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
@@ -34,6 +38,7 @@ use tidegate_core::plugin::{
 use uuid::Uuid;
 
 use crate::auth::authentication::set_identity;
+use crate::auth::digest::digest_id;
 use crate::auth::session::cookie::{CookieOptions, CookieTemplate};
 use crate::auth::session::property::{SESSION_PROPERTY, SessionFacts, SessionProperty};
 use crate::auth::session::seal::Sealer;
@@ -113,6 +118,11 @@ fn set(config: &mut Doc, name: &str, value: &Value) {
 const BODY_MAX: usize = 1 << 20;
 /// Maximum lifetime of a cookie in seconds. Browsers limit it to 400 days.
 pub(super) const COOKIE_AGE_MAX_S: f64 = 400.0 * 86_400.0;
+/// Longest time in seconds for which a record stands in for the entity of a session. A write ends much earlier.
+const STAND_IN_S: u64 = 60;
+/// A logout waits this many times this long for the write of its session.
+const WRITE_WAIT_STEPS: usize = 250;
+const WRITE_WAIT_STEP: Duration = Duration::from_millis(20);
 
 #[derive(Deserialize)]
 struct Config {
@@ -164,6 +174,7 @@ struct Session {
     logout_query_arg: Option<Box<str>>,
     logout_post_arg: Option<Box<str>>,
     tools: Tools,
+    keeper: Arc<SessionKeeper>,
 }
 
 /// The session of an exchange, passed from `access` to `header_filter`.
@@ -219,6 +230,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         logout_query_arg: config.logout_query_arg,
         logout_post_arg: config.logout_post_arg.filter(|_| config.read_body_for_logout == Some(true)),
         tools: build.tools.clone(),
+        keeper: build.tools.tasks.sessions(),
     }))
 }
 
@@ -241,7 +253,7 @@ impl Plugin for Session {
         let Some((ticket, session_use)) = self.open(exchange) else { return Step::Continue };
         if self.is_logout(exchange) {
             exchange.extensions.insert(SessionState::Ended);
-            return self.end(ticket);
+            return self.end(ticket, exchange.now_s);
         }
         let Some(consumer) = exchange.directory.consumers.get(&ticket.consumer).map(Arc::as_ref) else {
             exchange.extensions.insert(SessionState::Ended);
@@ -313,7 +325,10 @@ impl Session {
     fn is_known(&self, ticket: &SessionTicket, exchange: &Exchange<'_>) -> bool {
         let mut key = [0; 32];
         let key: &str = ticket.id.simple().encode_lower(&mut key);
-        !self.is_stored || exchange.directory.tickets.find::<()>(SESSIONS.kind, key, exchange.now_s).is_some()
+        let has_stand_in = || self.keeper.find(stand_in(ticket.id), exchange.now_s).is_some_and(|it| !it.has_ended());
+        !self.is_stored
+            || exchange.directory.tickets.find::<()>(SESSIONS.kind, key, exchange.now_s).is_some()
+            || has_stand_in()
     }
 
     /// Whether the request has a method for logouts, and the logout parameter in its query or body.
@@ -327,14 +342,25 @@ impl Session {
     }
 
     /// Ends a session and responds with status 200.
-    fn end(&self, ticket: SessionTicket) -> Step {
+    fn end(&self, ticket: SessionTicket, now_s: u64) -> Step {
         let response = PluginResponse::Exit { status: StatusCode::OK, headers: Vec::new(), body: Default::default() };
         if !self.is_stored {
             return Step::Respond(response);
         }
-        let deleted = self.tools.entity_writer.delete(SESSIONS.kind, ticket.id);
+        let (keeper, writer) = (Arc::clone(&self.keeper), Arc::clone(&self.tools.entity_writer));
         Step::wait_for(async move {
-            match deleted.await {
+            // A deletion before the write would end nothing.
+            for _ in 0..WRITE_WAIT_STEPS {
+                if keeper.find(stand_in(ticket.id), now_s).is_none_or(|record| record.has_ended()) {
+                    break;
+                }
+                tokio::time::sleep(WRITE_WAIT_STEP).await;
+            }
+            let deleted = writer.delete(SESSIONS.kind, ticket.id).await;
+            if keeper.find(stand_in(ticket.id), now_s).is_some_and(|record| !record.has_ended()) {
+                keeper.end(stand_in(ticket.id), now_s + STAND_IN_S, now_s).await;
+            }
+            match deleted {
                 Ok(_) => Step::Respond(response),
                 Err(error) => Step::Fail(format!("the session was not ended: {error}").into()),
             }
@@ -351,14 +377,22 @@ impl Session {
             self.timeouts.rolling.or(self.timeouts.absolute).map(|ttl| ttl.max(remembered.unwrap_or(0.0)) as u64);
         let stale = replaced.map(|id| (id, Some(self.stale_ttl_s.max(1))));
         let writer = Arc::clone(&self.tools.entity_writer);
-        let sessions = [Some((ticket.id, ttl_s)), stale];
+        let (keeper, id) = (Arc::clone(&self.keeper), ticket.id);
+        let sent = keeper.keep(stand_in(id), 0, &[], now_s + STAND_IN_S, now_s);
         let write = async move {
-            for (id, ttl_s) in sessions.into_iter().flatten() {
-                if let Err(error) = writer.replace(SESSIONS.kind, id, session_doc(id, ttl_s, now_s)).await {
-                    tracing::warn!("a session was not stored: {error}");
-                }
+            let replace = |id, ttl_s| writer.replace(SESSIONS.kind, id, session_doc(id, ttl_s, now_s));
+            let written = replace(id, ttl_s).await;
+            let ended = keeper.end(stand_in(id), now_s + STAND_IN_S, now_s);
+            let written = match (written, stale) {
+                (Ok(_), Some((id, ttl_s))) => replace(id, ttl_s).await,
+                (written, _) => written,
+            };
+            if let Err(error) = written {
+                tracing::warn!("a session was not stored: {error}");
             }
+            ended.await;
         };
+        let write = async move { _ = join(sent, write).await };
         if self.tools.tasks.spawn("session", Box::new(|_| Box::pin(write))).is_err() {
             tracing::warn!("a session was not stored: the node is stopping");
         }
@@ -402,6 +436,11 @@ impl Session {
         let subject = Some(name.unwrap_or(&consumer.id_header));
         property.value(&SessionFacts { ticket, timeouts: &self.timeouts, audience: &self.audience, subject, now_s })
     }
+}
+
+/// Returns the id of the record that stands in for the entity of a session.
+fn stand_in(session: Uuid) -> Uuid {
+    digest_id([&b"session"[..], session.as_bytes()])
 }
 
 /// Returns the document of a session's entity.

@@ -37,17 +37,26 @@ impl Sealer {
     /// Encrypts `content`. A text can only be decrypted for the same purpose. Fails only without a source of
     /// randomness.
     pub(crate) fn seal(&self, purpose: &'static str, content: &[u8]) -> Option<String> {
+        Some(URL_SAFE_NO_PAD.encode(self.seal_bytes(purpose, content)?))
+    }
+
+    /// As `seal`, without the encoding as text.
+    pub(crate) fn seal_bytes(&self, purpose: &'static str, content: &[u8]) -> Option<Vec<u8>> {
         let mut salt = [0; SALT_LEN];
         rand::fill(&mut salt).ok()?;
         let (key, nonce) = self.key(purpose, &salt)?;
         let mut sealed = content.to_vec();
         key.seal_in_place_append_tag(nonce, Aad::empty(), &mut sealed).ok()?;
-        Some(URL_SAFE_NO_PAD.encode([&salt[..], &sealed].concat()))
+        Some([&salt[..], &sealed].concat())
     }
 
     /// Decrypts a text; `None` if it was not made by `seal` with the same secret.
     pub(crate) fn open(&self, purpose: &'static str, text: &[u8]) -> Option<Vec<u8>> {
-        let mut sealed = URL_SAFE_NO_PAD.decode(Some(text).filter(|text| text.len() <= TEXT_MAX)?).ok()?;
+        self.open_bytes(purpose, URL_SAFE_NO_PAD.decode(Some(text).filter(|text| text.len() <= TEXT_MAX)?).ok()?)
+    }
+
+    /// Decrypts the result of `seal_bytes`.
+    pub(crate) fn open_bytes(&self, purpose: &'static str, mut sealed: Vec<u8>) -> Option<Vec<u8>> {
         let (salt, content) = sealed.split_at_mut_checked(SALT_LEN)?;
         let (key, nonce) = self.key(purpose, salt)?;
         key.open_in_place(nonce, Aad::empty(), content).ok().map(|content| content.to_vec())
