@@ -3,8 +3,8 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
+use futures_util::future::join;
 use http::Method;
 use regex::bytes::RegexSet;
 use tidegate_core::entity::syntax::path_readings::other_readings;
@@ -22,13 +22,11 @@ use crate::auth::openid_connect::credentials::{CredentialPlace, token_text};
 use crate::auth::openid_connect::engine::{Admitted, OpenidEngine};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::provider::endpoints::{CallContext, TokenGrant};
+use crate::auth::openid_connect::refresh::provide_tokens;
 use crate::auth::openid_connect::request::RequestParameters;
 use crate::auth::openid_connect::responses::{add_response_header, redirect};
 use crate::auth::openid_connect::second_tokens::{self, FORM_BYTES_MAX};
 use crate::identity::{accept_token, remove_forged_headers};
-
-/// Longest wait for a refresh while the old token is valid. A later request gets the result.
-const EARLY_REFRESH_WAIT: Duration = Duration::from_secs(2);
 
 /// How the credentials of a request have arrived.
 enum Arrival {
@@ -57,11 +55,14 @@ pub(crate) fn run(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> St
         let client = clients.position(&session.content.client_id).or(clients.all.is_empty().then_some(0))?;
         Some((sessions, session, client))
     });
-    let Some((sessions, session, client)) = session else { return without_session(engine, exchange) };
+    let Some((sessions, mut session, client)) = session else { return without_session(engine, exchange) };
     let context = engine.endpoints().context(&request, client, true);
-    match engine.logout.is_requested(&request) {
-        true => log_out(engine, exchange, sessions, session, context),
-        false => with_session(engine, exchange, sessions, session, context),
+    if engine.logout.is_requested(&request) {
+        log_out(engine, exchange, sessions, session, context)
+    } else if sessions.resume(&mut session, exchange.now_s) {
+        with_session(engine, exchange, sessions, session, context)
+    } else {
+        without_session(engine, exchange)
     }
 }
 
@@ -107,7 +108,7 @@ fn with_session(
     wait(
         engine,
         async move |engine| {
-            let admitted = match refresh(engine, &mut session, need, &context).await {
+            let admitted = match provide_tokens(engine, &mut session, &context).await {
                 Ok(()) => engine.admit_session(&session.content, &context).await,
                 Err(failure) => Err(failure),
             };
@@ -126,29 +127,7 @@ fn with_session(
     )
 }
 
-/// Gives a session the tokens that it needs.
-async fn refresh(
-    engine: &OpenidEngine,
-    session: &mut BrowserSession,
-    need: TokenNeed,
-    context: &CallContext,
-) -> AuthResult<()> {
-    let refreshed = || engine.refresh(&session.content.tokens, context);
-    let tokens = match need {
-        TokenNeed::Nothing => None,
-        TokenNeed::EarlyRefresh => {
-            tokio::time::timeout(EARLY_REFRESH_WAIT, refreshed()).await.ok().and_then(Result::ok)
-        }
-        TokenNeed::Refresh => Some(refreshed().await?),
-        TokenNeed::NewLogin => return Err(AuthFailure::Invalid("the access token has expired".into())),
-    };
-    if let Some((tokens, sessions)) = tokens.zip(engine.sessions.as_ref()) {
-        session.content.tokens = tokens;
-        sessions.renew(session, context.clock.now_s() as u64);
-    }
-    Ok(())
-}
-
+/// Also after a timeout of the session, because some providers need its ID token.
 fn log_out(
     engine: &Arc<OpenidEngine>,
     exchange: &mut Exchange<'_>,
@@ -158,14 +137,19 @@ fn log_out(
 ) -> Step {
     sessions.delete(exchange);
     sessions.hide(exchange);
-    let marked = sessions.mark_as_ended(&session);
-    let engine = Arc::clone(engine);
+    let (engine, now_s) = (Arc::clone(engine), exchange.now_s);
     Step::wait_for(async move {
-        let response = engine.logout.end(&session.content.tokens, engine.endpoints(), &context).await;
-        let Some(marked) = marked else { return response };
-        match marked.await {
-            Ok(_) => response,
-            Err(error) => Step::Fail(format!("openid-connect: copies of a session were not ended: {error}").into()),
+        let Some(sessions) = &engine.sessions else { return engine.refusals.step(AuthFailure::NoCredentials, 0) };
+        let tokens = match sessions.need(&session, now_s) {
+            TokenNeed::Search => sessions.search(&session, now_s).await.ok(),
+            _ => Some(session.content.tokens.clone()),
+        };
+        let revoked = engine.logout.end(tokens.as_ref(), engine.endpoints(), &context);
+        match join(sessions.end(&session, now_s), revoked).await {
+            (Ok(()), response) => response,
+            (Err(error), _) => {
+                Step::Fail(format!("openid-connect: copies of a session were not ended: {error}").into())
+            }
         }
     })
 }
@@ -213,7 +197,9 @@ fn without_token(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, client
 fn without_credentials(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, client: usize) -> Step {
     let request = RequestParameters::of(exchange);
     if engine.sessions.is_some() && engine.logout.is_requested(&request) {
-        return engine.logout.response(None, client);
+        // The provider's session may outlast that of the gateway.
+        let (engine, context) = (Arc::clone(engine), engine.endpoints().context(&request, client, true));
+        return Step::wait_for(async move { engine.logout.end(None, engine.endpoints(), &context).await });
     }
     if engine.login.as_ref().is_some_and(|login| login.is_foreign_return(&request)) {
         let failure = AuthFailure::Invalid("this browser has not begun the login, or has not kept its cookie".into());
@@ -341,8 +327,7 @@ fn refuse(
     place: Option<&CredentialPlace>,
     client: usize,
 ) -> Step {
-    let is_decided = !matches!(failure, AuthFailure::Ambiguous(_) | AuthFailure::Provider(_) | AuthFailure::Busy);
-    if let Some(anonymous) = engine.anonymous.as_ref().filter(|_| is_decided) {
+    if let Some(anonymous) = engine.anonymous.as_ref().filter(|_| failure.is_decided()) {
         remove_own_headers(engine, exchange);
         return continue_as_anonymous(exchange, anonymous);
     }
@@ -381,7 +366,7 @@ fn remember(scope: Option<AdmissionScope>, text: &[u8], admitted: Admitted, cont
 /// Returns a step that runs `work` without the exchange, and then `resume` with its result.
 fn wait<T: 'static>(
     engine: &Arc<OpenidEngine>,
-    work: impl AsyncFnOnce(&OpenidEngine) -> T + 'static,
+    work: impl AsyncFnOnce(&Arc<OpenidEngine>) -> T + 'static,
     resume: impl FnOnce(&Arc<OpenidEngine>, &mut Exchange<'_>, T) -> Step + 'static,
 ) -> Step {
     let engine = Arc::clone(engine);

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use tidegate_core::plugin::Exchange;
-use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, form_without};
+use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, decode, form_without};
 
 use crate::auth::jwt::bearer;
 use crate::auth::login::Login;
@@ -146,14 +146,15 @@ impl CredentialSearch {
             let (user_names, client_names) = (["username", "password"], ["client_id", "client_secret"]);
             let user =
                 pair(&self.password_parts, user_names).map(|(user, password)| TokenGrant::Password { user, password });
-            let client =
-                pair(&self.client_parts, client_names).map(|(id, secret)| TokenGrant::ClientCredentials { id, secret });
+            let client = pair(&self.client_parts, client_names);
             let names = [user.is_some().then_some(user_names), client.is_some().then_some(client_names)];
             let place = match part {
                 RequestPart::Header => CredentialPlace::Header(AUTHORIZATION),
                 _ => CredentialPlace::In(part, names.into_iter().flatten().flatten().map(str::to_owned).collect()),
             };
-            let grants: Vec<_> = user.into_iter().chain(client).collect();
+            let clients = client.into_iter().flat_map(|login| client_readings(login, part == RequestPart::Header));
+            let clients = clients.map(|(id, secret)| TokenGrant::ClientCredentials { id, secret });
+            let grants: Vec<_> = user.into_iter().chain(clients).collect();
             (!grants.is_empty()).then_some((grants, place))
         })
     }
@@ -193,6 +194,17 @@ pub(crate) fn token_text(token: &[u8]) -> AuthResult<String> {
     let is_token = token.len() <= TOKEN_LEN_MAX && token.iter().all(u8::is_ascii_graphic);
     let text = str::from_utf8(token).ok().filter(|_| is_token);
     text.map(str::to_owned).ok_or(AuthFailure::Invalid("the token is too long or has invalid characters".into()))
+}
+
+/// Returns the id and the secret of a client in each way that they can be meant, the likelier first. In a header, RFC 6749
+/// §2.3.1 encodes them as in a form, and many clients do not.
+fn client_readings(sent: (String, String), is_in_header: bool) -> Vec<(String, String)> {
+    let decoded = |text: &str| String::from_utf8(decode(text.as_bytes()).into_owned()).ok();
+    match decoded(&sent.0).zip(decoded(&sent.1)).filter(|decoded| is_in_header && *decoded != sent) {
+        Some(decoded) if sent.0.contains('%') || sent.1.contains('%') => vec![decoded, sent],
+        Some(decoded) => vec![sent, decoded],
+        None => vec![sent],
+    }
 }
 
 fn basic_login(request: &RequestParameters<'_, '_>) -> Option<(String, String)> {

@@ -154,7 +154,11 @@ impl OpenidEngine {
         let (new, _) = self.endpoints().tokens(&grant, context).await?;
         let subject = |tokens: &TokenSet| UnverifiedToken::parse(tokens.id.as_deref()?)?.claims.remove("sub");
         ensure(subject(old).zip(subject(&new)).is_none_or(|(old, new)| old == new), "the refresh is for another user")?;
+        let is_same = new.access == old.access && (new.refresh.is_none() || new.refresh == old.refresh);
+        let is_same = is_same && new.expires_s == old.expires_s;
         Ok(TokenSet {
+            received_s: if is_same { old.received_s } else { new.received_s.max(old.received_s.saturating_add(1)) },
+            userinfo: old.userinfo.clone(),
             id: new.id.or_else(|| old.id.clone()),
             refresh: new.refresh.or_else(|| old.refresh.clone()),
             ..new
@@ -172,8 +176,11 @@ impl OpenidEngine {
     fn admit(&self, mut evidence: Evidence, caller: Option<&str>, context: &CallContext) -> Admitted {
         self.policy.check(&mut evidence, context.clock.now_s())?;
         let state = self.endpoints().provider.current();
+        let named = evidence.claims.find(&["iss"]).and_then(|claim| claim.as_str());
+        let issuer =
+            named.map_or(self.verifier.rules.issuer(&state), |named| self.endpoints().issuers.usual_name(named));
         Ok(Rc::new(Admission {
-            identity: self.policy.identity(&evidence.claims, self.verifier.rules.issuer(&state), caller),
+            identity: self.policy.identity(&evidence.claims, issuer, caller),
             upstream_headers: self.upstream_headers.values(&evidence),
             downstream_headers: self.downstream_headers.values(&evidence),
             is_verifiable: evidence.has_claims(),

@@ -18,6 +18,7 @@ mod instance;
 mod policy;
 mod provider;
 mod purpose;
+mod refresh;
 mod request;
 mod responses;
 pub(crate) mod review;

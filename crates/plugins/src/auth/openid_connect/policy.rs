@@ -39,8 +39,8 @@ pub(crate) struct ClaimPolicy {
 }
 
 struct Requirement {
-    /// The option, such as `scopes_required`.
-    option: String,
+    /// The start of its options, such as `scopes`.
+    name: &'static str,
     claim: ClaimPath,
     /// Alternatives, each with words that are all needed.
     alternatives: Vec<String>,
@@ -65,16 +65,16 @@ pub(crate) struct ClaimedIdentity {
 
 impl ClaimPolicy {
     pub(crate) fn new(config: &EngineConfig) -> Result<Self, String> {
-        let requirement = |name: &str| {
+        let requirement = |name: &'static str| {
             let option = format!("{name}_required");
             let (claim, alternatives) = (config.texts(&format!("{name}_claim")), config.texts(&option));
-            (!alternatives.is_empty()).then_some(Requirement { option, claim, alternatives })
+            (!alternatives.is_empty()).then_some(Requirement { name, claim, alternatives })
         };
         let mut consumer_claims: Vec<ClaimPath> = config.list("consumer_claims")?;
         consumer_claims.extend(Some(config.texts("consumer_claim")).filter(|path| !path.is_empty()));
         let consumer_groups_claim = config.texts("consumer_groups_claim");
         Ok(Self {
-            requirements: ["scopes", "audience", "roles", "groups"].into_iter().filter_map(requirement).collect(),
+            requirements: ["audience", "scopes", "roles", "groups"].into_iter().filter_map(requirement).collect(),
             exempts_logins: config.flag("separate_logins"),
             forbidden_claims: config.texts("claims_forbidden"),
             domains: config.texts("domains"),
@@ -114,12 +114,12 @@ impl ClaimPolicy {
         }
         let is_exempt = self.exempts_logins && !AuthMethod::WITH_TOKEN.contains(&evidence.method);
         match self.requirements.iter().find(|requirement| !is_exempt && !requirement.is_met(claims)) {
-            Some(requirement) => forbidden(format!("the token does not meet {}", requirement.option)),
+            Some(requirement) => Err(requirement.failure(claims)),
             None => Ok(()),
         }
     }
 
-    /// `issuer` stands in for a missing claim `iss`. `caller` is the name by which the client has obtained the tokens.
+    /// `caller` is the name by which the client has obtained the tokens.
     pub(crate) fn identity(&self, claims: &VerifiedClaims, issuer: &str, caller: Option<&str>) -> ClaimedIdentity {
         let name = claims
             .name(&self.credential_claim)
@@ -127,7 +127,6 @@ impl ClaimPolicy {
             .or_else(|| claims.name(&["client_id"]));
         // All clients without a name share one credential, so that none escapes its limits.
         let name = name.as_deref().or(caller);
-        let issuer = claims.find(&["iss"]).and_then(|claim| claim.as_str()).unwrap_or(issuer);
         let namespace = Uuid::new_v5(&Uuid::NAMESPACE_URL, issuer.as_bytes());
         let identifier = claims.name(&self.identifier_claim);
         let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
@@ -187,11 +186,26 @@ impl ClaimPolicy {
 
 impl Requirement {
     fn is_met(&self, claims: &VerifiedClaims) -> bool {
-        let present = claims.names(&self.claim).unwrap_or_default();
+        let scalar = claims.find(&self.claim).filter(|claim| claim.is_boolean() || claim.is_number());
+        let scalar = scalar.map(ToString::to_string);
+        let present = claims.names(&self.claim).unwrap_or_else(|| Vec::from_iter(scalar.as_deref()));
         self.alternatives.iter().any(|words| {
             let has_all =
                 !words.trim_ascii().is_empty() && words.split_ascii_whitespace().all(|word| present.contains(&word));
             has_all || present.contains(&words.as_str())
         })
+    }
+
+    fn failure(&self, claims: &VerifiedClaims) -> AuthFailure {
+        let Self { name, claim, .. } = self;
+        let mut reason = format!("the token does not meet {name}_required");
+        if claims.find(claim).is_none() {
+            reason += &format!(": it lacks the claim {}, which {name}_claim names", claim.join("."));
+        }
+        if *name == "audience" {
+            AuthFailure::OtherAudience(reason.into())
+        } else {
+            AuthFailure::Forbidden(reason.into())
+        }
     }
 }

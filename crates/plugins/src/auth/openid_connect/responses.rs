@@ -56,8 +56,10 @@ impl RefusalOptions {
     pub(crate) fn ends_session(&self, failure: &AuthFailure) -> bool {
         match failure {
             AuthFailure::NoCredentials | AuthFailure::Invalid(_) => self.unauthorized.ends_session,
-            AuthFailure::Forbidden(_) => self.forbidden.ends_session,
-            AuthFailure::Ambiguous(_) | AuthFailure::Provider(_) | AuthFailure::Busy => false,
+            AuthFailure::Forbidden(_) | AuthFailure::OtherAudience(_) => self.forbidden.ends_session,
+            AuthFailure::Ambiguous(_) | AuthFailure::Provider(_) | AuthFailure::Busy | AuthFailure::SessionAway => {
+                false
+            }
         }
     }
 
@@ -70,12 +72,16 @@ impl RefusalOptions {
             AuthFailure::Forbidden(reason) => {
                 (StatusCode::FORBIDDEN, &self.forbidden, Some("insufficient_scope"), reason)
             }
+            AuthFailure::OtherAudience(reason) => {
+                (StatusCode::FORBIDDEN, &self.forbidden, Some("invalid_token"), reason)
+            }
             AuthFailure::Ambiguous(reason) => {
                 tracing::info!("openid-connect: request refused: {reason}");
                 return self.response(StatusCode::BAD_REQUEST, Some("invalid_request"), reason);
             }
             AuthFailure::Provider(reason) => return self.unexpected(&reason, client),
-            AuthFailure::Busy => return Step::Respond(busy()),
+            AuthFailure::Busy => return unavailable("Too many requests wait for the identity provider"),
+            AuthFailure::SessionAway => return unavailable("The node that has the session does not answer"),
         };
         tracing::info!("openid-connect: request refused: {reason}");
         if let Some(uri) = of_client(&refusal.redirect_uris, client) {
@@ -102,12 +108,12 @@ impl RefusalOptions {
     }
 }
 
-fn busy() -> PluginResponse {
-    PluginResponse::Error {
+fn unavailable(message: &'static str) -> Step {
+    Step::Respond(PluginResponse::Error {
         status: StatusCode::SERVICE_UNAVAILABLE,
-        message: Cow::Borrowed("Too many requests wait for the identity provider"),
+        message: Cow::Borrowed(message),
         headers: vec![(RETRY_AFTER, HeaderValue::from_static("1"))],
-    }
+    })
 }
 
 /// Returns the header that keeps a response with tokens or cookies out of caches.

@@ -101,11 +101,12 @@ impl TokenRules {
     ) -> AuthResult<()> {
         let discovered = state.text("issuer");
         issuers.check_discovered(discovered)?;
-        let is_accepted = |issuer: &Value| issuer.as_str().is_some_and(|issuer| issuers.accepts(issuer, discovered));
-        ensure(
-            !self.checks_issuer(issuers) || claims.get("iss").is_none_or(is_accepted),
-            "the token is of another issuer",
-        )
+        let Some(issuer) = claims.get("iss").filter(|_| self.checks_issuer(issuers)) else { return Ok(()) };
+        let (issuer, tenant) = (issuer.as_str(), claims.get("tid").and_then(Value::as_str).unwrap_or_default());
+        match issuer.is_some_and(|issuer| issuers.accepts(issuer, Some(tenant), discovered)) {
+            true => Ok(()),
+            false => Err(issuers.refusal(issuer.unwrap_or_default(), discovered)),
+        }
     }
 
     /// Returns the identifier of the provider, for claims without `iss`.
@@ -121,7 +122,9 @@ impl TokenRules {
         };
         let valid_until_s = time("exp", f64::MAX)? + self.leeway_s;
         ensure(now_s < valid_until_s, "the token has expired")?;
-        let start_s = time("nbf", 0.0)?.max(time("iat", 0.0)? - ISSUE_TIME_SKEW_S);
+        let (not_before_s, issued_s) = (time("nbf", 0.0)?, time("iat", 0.0)?);
+        // An `nbf` that is no later than `iat` only repeats the provider's clock.
+        let start_s = if not_before_s > issued_s { not_before_s } else { issued_s - ISSUE_TIME_SKEW_S };
         ensure(start_s <= now_s + self.leeway_s, "the token is not yet valid")?;
         Ok(valid_until_s)
     }

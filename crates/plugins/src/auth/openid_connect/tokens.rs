@@ -14,10 +14,13 @@ pub(crate) struct TokenSet {
     pub(crate) access: String,
     pub(crate) id: Option<String>,
     pub(crate) refresh: Option<String>,
-    /// Unix time in seconds at which the gateway received the access token.
+    /// Unix time in seconds at which the gateway received the access token. It grows with each refresh.
     pub(crate) received_s: u64,
     /// Unix time in seconds at which the access token expires; `None`: the provider has not stated it.
     pub(crate) expires_s: Option<u64>,
+    /// The user info of a login of `oidc`, which its session keeps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) userinfo: Option<Box<Doc>>,
 }
 
 /// A JSON Web Token whose signature is not yet verified.
@@ -39,7 +42,14 @@ impl TokenSet {
         let claimed = UnverifiedToken::parse(&access).and_then(|token| number(&token.claims, "exp"));
         let expires_s = stated.into_iter().chain(claimed).reduce(f64::min).map(|time| time as u64);
         let received_s = received_s as u64;
-        Some(Self { access, id: text("id_token"), refresh: text("refresh_token"), received_s, expires_s })
+        Some(Self {
+            access,
+            id: text("id_token"),
+            refresh: text("refresh_token"),
+            received_s,
+            expires_s,
+            userinfo: None,
+        })
     }
 
     /// Returns the texts of the access token, the ID token and the refresh token; an empty one for a missing token.

@@ -1,6 +1,6 @@
 //! Turns tokens into verified claims, by their signatures or by asking the provider.
 //!
-//! Sessions contain only tokens and pass the same checks. So the key of the cookies is not enough to invent a user.
+//! The tokens of a session pass the same checks. So the key of the cookies is not enough to invent a user.
 
 use std::sync::Arc;
 
@@ -15,6 +15,9 @@ use crate::auth::openid_connect::provider::endpoints::{CallContext, ProviderEndp
 use crate::auth::openid_connect::purpose::TokenPurpose;
 use crate::auth::openid_connect::token_rules::{TokenChecks, TokenRules};
 use crate::auth::openid_connect::tokens::{TokenSet, UnverifiedToken, number};
+
+/// Seconds after which a worker asks again for the user info of a session that lacks it.
+const USERINFO_RETRY_S: f64 = 60.0;
 
 /// The options that select the checks.
 pub(crate) struct TokenVerifier {
@@ -148,10 +151,12 @@ impl TokenVerifier {
             evidence.claims.id_token = Some(claims);
             evidence.limit(valid_until_s);
         }
-        if !self.separates_logins {
+        if self.separates_logins {
+            self.keep_userinfo(&mut evidence, context).await;
+        } else {
             self.add_access_claims(&mut evidence, signature, context).await?;
+            self.search_userinfo(&mut evidence, context).await?;
         }
-        self.search_userinfo(&mut evidence, context).await?;
         ensure(!is_stored || evidence.has_claims(), "the provider does not confirm the tokens of the session")?;
         Ok(evidence)
     }
@@ -205,9 +210,24 @@ impl TokenVerifier {
         self.check_purpose(TokenPurpose::of_token(&text))?;
         if let Some(token) = UnverifiedToken::parse(&text) {
             let checks = TokenChecks { signature, expiry: true };
-            evidence.limit(self.rules.verify(&token, checks, &self.endpoints, context).await?);
-            evidence.claims.access_token = Some(token.claims);
-            return if self.introspects_signed_tokens { self.introspect(evidence, context).await } else { Ok(()) };
+            match self.rules.verify(&token, checks, &self.endpoints, context).await {
+                Ok(valid_until_s) => {
+                    evidence.limit(valid_until_s);
+                    evidence.claims.access_token = Some(token.claims);
+                }
+                // The token is for a service, and opaque to the client that has obtained it (RFC 6749 §1.4).
+                Err(AuthFailure::Invalid(reason)) if evidence.claims.id_token.is_some() => {
+                    evidence.limit(self.rules.check_times(&token.claims, context.clock.now_s())?);
+                    tracing::debug!("openid-connect: only the ID token gives claims, not the access token: {reason}");
+                }
+                Err(failure) => return Err(failure),
+            }
+            if self.introspects_signed_tokens {
+                return self.introspect(evidence, context).await;
+            }
+            if evidence.claims.access_token.is_some() {
+                return Ok(());
+            }
         }
         if (self.needs_access_claims || !evidence.has_claims()) && self.endpoints.can_introspect().await? {
             without_refusal(self.introspect(evidence, context).await)?;
@@ -248,8 +268,8 @@ impl TokenVerifier {
                 "the token names no issuer, and issuers_allowed lacks issuer",
             );
         }
-        let is_own = |issuer: &Value| issuer.as_str().is_some_and(|issuer| issuers.accepts_as_own(issuer, discovered));
-        ensure(named.all(is_own), "the token is of another issuer")
+        let other = named.map(|it| it.as_str().unwrap_or_default()).find(|it| !issuers.accepts_as_own(it, discovered));
+        other.map_or(Ok(()), |other| Err(issuers.refusal(other, discovered)))
     }
 
     fn check_purpose(&self, purpose: TokenPurpose) -> AuthResult<()> {
@@ -277,6 +297,20 @@ impl TokenVerifier {
             without_refusal(self.add_userinfo(evidence, context).await)?;
         }
         Ok(())
+    }
+
+    /// Adds the user info that the session keeps, or else asks for it. Without an answer, the ID token stands in for it.
+    async fn keep_userinfo(&self, evidence: &mut Evidence, context: &CallContext) {
+        if let Some(kept) = &evidence.tokens.userinfo {
+            evidence.claims.userinfo = Some(Arc::new(Doc::clone(kept)));
+            return;
+        }
+        if let Err(failure) = self.search_userinfo(evidence, context).await {
+            let reason = if let AuthFailure::Provider(reason) = &failure { reason } else { "too many calls" };
+            tracing::warn!("openid-connect: a session goes on without its user info: {reason}");
+            evidence.limit(context.clock.now_s() + USERINFO_RETRY_S);
+        }
+        evidence.tokens.userinfo = evidence.claims.userinfo.as_deref().cloned().map(Box::new);
     }
 
     async fn add_userinfo(&self, evidence: &mut Evidence, context: &CallContext) -> AuthResult<()> {

@@ -22,9 +22,11 @@ pub(crate) struct BrowserLogout {
     body_field: Option<String>,
     revokes_access_token: bool,
     revokes_refresh_token: bool,
-    /// Replaces the provider's `end_session_endpoint`, also for a request without a session.
+    /// Replaces the provider's `end_session_endpoint`.
     address: Option<String>,
     sends_id_token: bool,
+    /// Cognito has a name of its own for `post_logout_redirect_uri`.
+    is_of_cognito: bool,
     /// By client: where the browser goes in the end.
     redirect_uris: Vec<String>,
 }
@@ -42,6 +44,7 @@ impl BrowserLogout {
             revokes_refresh_token: revokes("logout_revoke_refresh_token"),
             address: config.text("logout_uri"),
             sends_id_token: !config.flag("logout_without_hint"),
+            is_of_cognito: config.issuer().contains("cognito-idp"),
             redirect_uris: config.texts("logout_redirect_uri"),
         }
     }
@@ -62,9 +65,15 @@ impl BrowserLogout {
     }
 
     /// Revokes the tokens, and returns the response. The session ends even if the provider is away.
-    pub(crate) async fn end(&self, tokens: &TokenSet, endpoints: &ProviderEndpoints, context: &CallContext) -> Step {
-        let refresh = tokens.refresh.as_ref().filter(|_| self.revokes_refresh_token);
-        let access = Some(&tokens.access).filter(|_| self.revokes_access_token);
+    pub(crate) async fn end(
+        &self,
+        tokens: Option<&TokenSet>,
+        endpoints: &ProviderEndpoints,
+        context: &CallContext,
+    ) -> Step {
+        let refresh = tokens.and_then(|tokens| tokens.refresh.as_ref()).filter(|_| self.revokes_refresh_token);
+        let access = tokens.map(|tokens| &tokens.access).filter(|_| self.revokes_access_token);
+        let id_token = tokens.and_then(|tokens| tokens.id.as_deref());
         for (token, kind) in [(refresh, "refresh_token"), (access, "access_token")] {
             let Some(token) = token else { continue };
             if let Err(failure) = endpoints.revoke(token, kind, context).await {
@@ -73,21 +82,16 @@ impl BrowserLogout {
             }
         }
         if self.address.is_some() {
-            return self.response(tokens.id.as_deref(), context.client);
+            return self.response(id_token, context.client);
         }
         let Ok(Some(address)) = endpoints.url(&endpoints.end_session).await else {
             return self.response(None, context.client);
         };
-        redirect(&self.with_arguments(
-            &address,
-            tokens.id.as_deref(),
-            endpoints.clients.id(context.client),
-            context.client,
-        ))
+        redirect(&self.with_arguments(&address, id_token, endpoints.clients.id(context.client), context.client))
     }
 
     /// Returns the response to a logout that does not lead to the provider's endpoint.
-    pub(crate) fn response(&self, id_token: Option<&str>, client: usize) -> Step {
+    fn response(&self, id_token: Option<&str>, client: usize) -> Step {
         match (&self.address, of_client(&self.redirect_uris, client)) {
             (Some(address), _) => {
                 redirect(&self.with_arguments(address, id_token.filter(|_| self.sends_id_token), "", client))
@@ -102,10 +106,12 @@ impl BrowserLogout {
     }
 
     fn with_arguments(&self, address: &str, id_token: Option<&str>, client_id: &str, client: usize) -> String {
+        let return_uri = of_client(&self.redirect_uris, client).map_or("", String::as_str);
         let arguments = [
             ("id_token_hint", id_token.unwrap_or_default()),
             ("client_id", client_id),
-            ("post_logout_redirect_uri", of_client(&self.redirect_uris, client).map_or("", String::as_str)),
+            ("post_logout_redirect_uri", return_uri),
+            ("logout_uri", if self.is_of_cognito { return_uri } else { "" }),
         ];
         with_query(address, &CallAdditions::default().form(&arguments, &[]))
     }

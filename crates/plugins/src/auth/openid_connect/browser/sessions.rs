@@ -1,18 +1,17 @@
-//! Sessions: the tokens of a login in encrypted cookies, and the decision when they are refreshed.
+//! Sessions: the tokens of a login in encrypted cookies or in the cluster, and the decision when they are refreshed.
+//!
+//! A session is kept by the cluster if its cookies would be too long, or if the config names a storage. Its one cookie then
+//! has no tokens, only their version.
 //!
 //! Providers that rotate refresh tokens end a login whose token is used twice. So shortly before the access token expires,
-//! only the node that wrote the cookie refreshes it, and the others go on with the old one. After the expiry any node does.
+//! only the node that wrote the cookie refreshes it, and the others go on with the old one. After the expiry any node may,
+//! and the cluster lets one of them do it for all.
 //!
-//! With a `session_storage` other than `cookie`, a logout writes an entity of the kind `sessions` that marks the session as
-//! ended. Not the login, because the browser's next request can reach another region before the entity does.
+//! A logout marks the session as ended on all members of the cluster. With a `session_storage` other than `cookie` it also
+//! writes an entity of the kind `sessions`, which reaches nodes without a mesh and those of version 0.2.0.
 
-use std::io::{Read, Write};
 use std::sync::Arc;
 
-use flate2::Compression;
-use flate2::read::DeflateDecoder;
-use flate2::write::DeflateEncoder;
-use futures_util::future::BoxFuture;
 use http::HeaderValue;
 use http::header::USER_AGENT;
 use serde::{Deserialize, Serialize};
@@ -25,6 +24,8 @@ use uuid::Uuid;
 
 use crate::auth::digest::digest_text;
 use crate::auth::openid_connect::browser::cookies::{CookieAttributes, sealer};
+use crate::auth::openid_connect::browser::kept::{RecordKey, SessionRecords};
+use crate::auth::openid_connect::browser::packing::{pack, unpack};
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::request::is_https;
@@ -37,12 +38,14 @@ use crate::decode::request_headers::remove_named_cookies;
 
 /// Purpose for which the cookie is encrypted. Another format of its content needs another purpose.
 const PURPOSE: &str = "openid-connect session 1";
+/// The same for the cookie of a kept session.
+const KEPT_PURPOSE: &str = "openid-connect kept session 1";
 /// Maximum length of the value of one cookie. Browsers keep 4,096 bytes of name and value.
 const PART_LEN_MAX: usize = 3_900;
 /// Maximum number of cookies of one session.
 const PARTS_MAX: usize = 4;
-/// Maximum length in bytes of the content after decompression.
-const CONTENT_LEN_MAX: u64 = 64 << 10;
+/// Bytes of the header `Cookie` that always remain for the names, and for other cookies.
+const OTHER_COOKIES_LEN: usize = 512;
 /// Longest time in seconds before the expiry of an access token at which it is refreshed.
 const EARLY_REFRESH_MAX_S: f64 = 60.0;
 
@@ -59,7 +62,8 @@ pub(crate) struct SessionCookies {
     refreshes: bool,
     leeway_s: f64,
     node: Uuid,
-    /// `None`: a logout only deletes the cookies.
+    pub(crate) records: SessionRecords,
+    /// `None` unless the config names a storage.
     entity_writer: Option<Arc<dyn EntityWriter>>,
 }
 
@@ -74,7 +78,10 @@ enum SessionBinding {
 
 pub(crate) struct BrowserSession {
     ticket: SessionTicket,
+    pub(crate) key: RecordKey,
     pub(crate) content: SessionContent,
+    /// Whether the cluster keeps the tokens. Until they are found, those of `content` are empty.
+    is_kept: bool,
     /// Whether the client needs new cookies.
     pub(crate) is_changed: bool,
 }
@@ -95,6 +102,8 @@ pub(crate) struct SessionContent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TokenNeed {
     Nothing,
+    /// The cluster keeps the tokens, and this node has to ask its peers.
+    Search,
     /// The access token is still valid, so a failure of the refresh does no harm.
     EarlyRefresh,
     Refresh,
@@ -122,6 +131,7 @@ impl SessionCookies {
             refreshes: config.flag("refresh_tokens"),
             leeway_s: config.seconds("leeway").unwrap_or_default(),
             node: tools.node.id,
+            records: SessionRecords::new(tools),
             entity_writer: (config.value("session_storage") != "cookie").then(|| Arc::clone(&tools.entity_writer)),
         })
     }
@@ -134,32 +144,56 @@ impl SessionCookies {
         tokens: TokenSet,
     ) -> BrowserSession {
         let (client_id, binding) = (client_id.to_owned(), self.binding(exchange));
+        let ticket = SessionTicket::new(Uuid::nil(), RecordKey::new_secret(method, &tokens), exchange.now_s);
         BrowserSession {
-            ticket: SessionTicket::new(Uuid::nil(), Uuid::nil(), exchange.now_s),
+            ticket,
+            key: RecordKey::of(&ticket, method),
+            is_kept: false,
             content: SessionContent { method, client_id, tokens, node: self.node, binding },
             is_changed: true,
         }
     }
 
-    /// Returns the session of a request, unless it has ended.
+    /// Returns the session of a request with the newest tokens that this node has, unless a logout has ended it. Its
+    /// timeouts may have passed.
     pub(crate) fn open(&self, exchange: &Exchange<'_>) -> Option<BrowserSession> {
         let (mut session, now_s) = (self.decode(exchange)?, exchange.now_s);
-        let session_use = self.timeouts.check(&session.ticket, now_s)?;
         let is_marked = || exchange.directory.tickets.find::<()>(Kind::SESSIONS, &end_mark(&session), now_s).is_some();
-        if session.content.binding != self.binding(exchange) || (self.entity_writer.is_some() && is_marked()) {
+        if session.content.binding != self.binding(exchange)
+            || self.records.has_ended(&session.key, now_s)
+            || (self.entity_writer.is_some() && is_marked())
+        {
             return None;
         }
-        // While another node may refresh, a cookie with the old tokens could overwrite the one with the new tokens.
-        if session_use != SessionUse::Unchanged && !self.is_refresh_near(&session.content.tokens, now_s) {
-            self.renew(&mut session, now_s);
+        let version = session.content.tokens.received_s;
+        if let Some(tokens) =
+            self.records.find(&session.key, version.saturating_add(u64::from(!session.is_kept)), now_s)
+        {
+            session.is_changed = tokens.received_s > version;
+            session.content.tokens = tokens;
         }
         Some(session)
+    }
+
+    /// Counts a request as a use of the session. Returns false if a timeout has ended it.
+    pub(crate) fn resume(&self, session: &mut BrowserSession, now_s: u64) -> bool {
+        let Some(session_use) = self.timeouts.check(&session.ticket, now_s) else { return false };
+        // While another node may refresh, a cookie with the old tokens could overwrite the one with the new tokens.
+        let is_safe = session.is_kept || !self.is_refresh_near(&session.content.tokens, now_s);
+        if session.is_changed || (session_use != SessionUse::Unchanged && is_safe) {
+            self.renew(session, now_s);
+        } else if session_use != SessionUse::Unchanged && self.records.keeper.is_shared() {
+            // So this node refreshes, which records the use too.
+            session.content.node = self.node;
+        }
+        true
     }
 
     pub(crate) fn need(&self, session: &BrowserSession, now_s: u64) -> TokenNeed {
         let SessionContent { tokens, node, .. } = &session.content;
         let has_expired = |leeway_s: f64| tokens.expires_s.is_some_and(|end_s| now_s as f64 >= end_s as f64 + leeway_s);
         match self.is_refresh_near(tokens, now_s) {
+            _ if tokens.access.is_empty() => TokenNeed::Search,
             true if has_expired(0.0) => TokenNeed::Refresh,
             true if *node == self.node => TokenNeed::EarlyRefresh,
             false if has_expired(self.leeway_s) => TokenNeed::NewLogin,
@@ -167,8 +201,21 @@ impl SessionCookies {
         }
     }
 
+    /// Returns the tokens of a kept session from the peers.
+    pub(crate) async fn search(&self, session: &BrowserSession, now_s: u64) -> AuthResult<TokenSet> {
+        self.records.search(&session.key, session.content.tokens.received_s, now_s).await
+    }
+
+    /// Replaces the tokens. With newer ones, the client needs new cookies.
+    pub(crate) fn adopt(&self, session: &mut BrowserSession, tokens: TokenSet, now_s: u64) {
+        if tokens.received_s > session.content.tokens.received_s {
+            self.renew(session, now_s);
+        }
+        session.content.tokens = tokens;
+    }
+
     /// Restarts the idling and the rolling timeout. The id stays, so that a logout ends all copies of the cookies.
-    pub(crate) fn renew(&self, session: &mut BrowserSession, now_s: u64) {
+    fn renew(&self, session: &mut BrowserSession, now_s: u64) {
         session.ticket = SessionTicket { renewed_s: now_s, used_s: now_s, ..session.ticket };
         (session.content.node, session.is_changed) = (self.node, true);
     }
@@ -182,26 +229,27 @@ impl SessionCookies {
         SessionFacts { ticket: &session.ticket, timeouts: &self.timeouts, audience: &self.audience, subject, now_s }
     }
 
-    /// Sets the cookies if the session has changed. The first one begins with their number.
+    /// Sets the cookies if the session has changed. The first one begins with their number, or with 0 if the cluster keeps
+    /// the tokens.
     pub(crate) fn save(&self, exchange: &mut Exchange<'_>, session: &BrowserSession) -> AuthResult<()> {
         if !session.is_changed {
             return Ok(());
         }
-        let text = self.encode(session).filter(|text| text.len() <= PARTS_MAX * PART_LEN_MAX).ok_or_else(|| {
-            AuthFailure::Provider(format!(
-                "the tokens do not fit into {PARTS_MAX} cookies: ask for fewer scopes or claims"
-            ))
-        })?;
+        let len_max = if session.is_kept { 0 } else { self.cookies_len_max() };
+        let whole = (len_max > 0).then(|| self.encode(PURPOSE, &session.ticket, &session.content)).flatten();
+        let (count, text) = match whole.filter(|text| text.len() <= len_max) {
+            Some(text) => (text.len().div_ceil(PART_LEN_MAX), text),
+            None => (0, self.keep(session, exchange.now_s)?),
+        };
         let Timeouts { rolling, absolute, .. } = self.timeouts;
         let max_age_s =
             self.is_persistent.then(|| rolling.or(absolute).unwrap_or(f64::MAX).min(COOKIE_AGE_MAX_S) as u64);
-        let count = text.len().div_ceil(PART_LEN_MAX);
         for (position, (name, part)) in self.names.iter().zip(text.as_bytes().chunks(PART_LEN_MAX)).enumerate() {
             let part = String::from_utf8_lossy(part);
             let value = if position == 0 { format!("{count}.{part}") } else { part.into_owned() };
             self.attributes.set(exchange, name, &value, max_age_s);
         }
-        self.delete_from(exchange, count);
+        self.delete_from(exchange, count.max(1));
         Ok(())
     }
 
@@ -215,16 +263,53 @@ impl SessionCookies {
         remove_named_cookies(exchange, &self.names);
     }
 
-    /// Ends all copies of a session's cookies, if the config has a storage. The mark lasts until they would end anyway.
-    pub(crate) fn mark_as_ended(
+    /// Ends all copies of a session's cookies. The marks last until those would end anyway.
+    pub(crate) fn end(
         &self,
         session: &BrowserSession,
-    ) -> Option<BoxFuture<'static, Result<Doc, EntityWriteError>>> {
+        now_s: u64,
+    ) -> impl Future<Output = Result<(), EntityWriteError>> + use<> {
         let Timeouts { rolling, absolute, .. } = self.timeouts;
-        let ttl_s = absolute.or(rolling).filter(|ttl_s| *ttl_s <= COOKIE_AGE_MAX_S).map(|ttl_s| ttl_s as u64 + 1);
+        let life_s = absolute.or(rolling).unwrap_or(f64::MAX);
+        let ttl_s = (life_s <= COOKIE_AGE_MAX_S).then(|| life_s as u64 + 1);
         let doc =
             Doc::from_iter([("session_id".to_owned(), end_mark(session).into()), ("ttl".to_owned(), ttl_s.into())]);
-        Some(self.entity_writer.as_ref()?.replace(Kind::SESSIONS, session.ticket.id, doc))
+        let written = self.entity_writer.as_ref().map(|writer| writer.replace(Kind::SESSIONS, session.ticket.id, doc));
+        // The write goes on without its future. The logout waits for it only if some nodes depend on it.
+        let written = written.filter(|_| !session.is_kept && !self.records.keeper.is_shared());
+        let marked = self.records.end(&session.key, now_s + life_s.min(COOKIE_AGE_MAX_S) as u64, now_s);
+        async move {
+            marked.await;
+            match written {
+                Some(written) => written.await.map(drop),
+                None => Ok(()),
+            }
+        }
+    }
+
+    /// Returns the length in bytes up to which tokens go into cookies. While a node may be unable to find a kept session,
+    /// that is all that a request can have.
+    fn cookies_len_max(&self) -> usize {
+        let line_max = self.records.keeper.options.header_line_max;
+        match (self.records.keeper.is_shared(), &self.entity_writer) {
+            (true, Some(_)) => 0,
+            (true, None) => PART_LEN_MAX.min(line_max / 2),
+            (false, _) => line_max.saturating_sub(OTHER_COOKIES_LEN).min(PARTS_MAX * PART_LEN_MAX),
+        }
+    }
+
+    /// Gives the tokens to the cluster, and returns the text of the cookie.
+    fn keep(&self, session: &BrowserSession, now_s: u64) -> AuthResult<String> {
+        let SessionContent { method, client_id, tokens, node, binding } = &session.content;
+        if !tokens.access.is_empty() {
+            let left_s = self.timeouts.remaining(&session.ticket, now_s).into_iter().flatten();
+            self.records.keep(&session.key, tokens, now_s + left_s.fold(COOKIE_AGE_MAX_S, f64::min) as u64, now_s)?;
+        }
+        let tokens = TokenSet { received_s: tokens.received_s, ..TokenSet::default() };
+        let (client_id, binding) = (client_id.clone(), binding.clone());
+        let content = SessionContent { method: *method, client_id, tokens, node: *node, binding };
+        let text = self.encode(KEPT_PURPOSE, &session.ticket, &content);
+        text.ok_or_else(|| AuthFailure::Provider("there is no source of randomness".to_owned()))
     }
 
     fn delete_from(&self, exchange: &mut Exchange<'_>, first: usize) {
@@ -256,25 +341,27 @@ impl SessionCookies {
     }
 
     /// Returns the ticket and the compressed JSON of the content, encrypted.
-    fn encode(&self, session: &BrowserSession) -> Option<String> {
-        let mut encoder = DeflateEncoder::new(session.ticket.encode().to_vec(), Compression::default());
-        encoder.write_all(&serde_json::to_vec(&session.content).ok()?).ok()?;
-        self.sealer.seal(PURPOSE, &encoder.finish().ok()?)
+    fn encode(&self, purpose: &'static str, ticket: &SessionTicket, content: &SessionContent) -> Option<String> {
+        self.sealer.seal(purpose, &pack(&ticket.encode(), content)?)
     }
 
     fn decode(&self, exchange: &Exchange<'_>) -> Option<BrowserSession> {
         let part = |name: &String| cookie_value(exchange.request.header_map(), name);
-        let [count @ b'1'..=b'9', b'.', first @ ..] = part(self.names.first()?)? else { return None };
-        let mut text = first.to_vec();
-        for name in self.names.get(1..usize::from(count - b'0'))? {
+        let [count @ b'0'..=b'9', b'.', first @ ..] = part(self.names.first()?)? else { return None };
+        let (mut text, is_kept) = (first.to_vec(), *count == b'0');
+        for name in self.names.get(1..usize::from(count - b'0').max(1))? {
             text.extend_from_slice(part(name)?);
         }
-        let bytes = self.sealer.open(PURPOSE, &text)?;
+        let bytes = self.sealer.open(if is_kept { KEPT_PURPOSE } else { PURPOSE }, &text)?;
         let (ticket, compressed) = bytes.split_at_checked(ENCODED_LEN)?;
-        let mut json = Vec::new();
-        DeflateDecoder::new(compressed).take(CONTENT_LEN_MAX).read_to_end(&mut json).ok()?;
-        let content = serde_json::from_slice(&json).ok()?;
-        Some(BrowserSession { ticket: SessionTicket::decode(ticket)?, content, is_changed: false })
+        let (ticket, content) = (SessionTicket::decode(ticket)?, unpack::<SessionContent>(compressed)?);
+        Some(BrowserSession {
+            ticket,
+            key: RecordKey::of(&ticket, content.method),
+            content,
+            is_kept,
+            is_changed: false,
+        })
     }
 }
 

@@ -40,6 +40,7 @@ pub(crate) struct ProviderEndpoints {
     userinfo: CalledEndpoint,
     revocation: CalledEndpoint,
     scopes: Vec<String>,
+    audience: String,
     introspection_parameter: String,
     introspection_hint: String,
     revocation_parameter: String,
@@ -62,6 +63,7 @@ struct CalledEndpoint {
 }
 
 /// What the calls for one request have in common.
+#[derive(Clone)]
 pub(crate) struct CallContext {
     pub(crate) clock: RequestClock,
     /// Position of the client.
@@ -121,6 +123,7 @@ impl ProviderEndpoints {
                 retention(config, false, |_, _| None),
             )?,
             scopes: config.texts("scopes"),
+            audience: config.texts("audience").join(" "),
             introspection_parameter: config.text("introspection_token_param_name").unwrap_or_default(),
             introspection_hint: config.text("introspection_hint").unwrap_or_default(),
             revocation_parameter: config.text("revocation_token_param_name").unwrap_or_default(),
@@ -236,7 +239,9 @@ impl ProviderEndpoints {
         let method = self.token.auth_method.filter(|method| caller.is_none() || *method != ClientAuthMethod::None);
         let authorization =
             caller.as_ref().or(configured).and_then(|client| client.authenticate(method, &mut arguments));
-        let form = context.token.form(&arguments, &[("scope", &scope)]);
+        // A code and a refresh token have the audience of their login.
+        let audience = if grant.caller().is_some() { self.audience.as_str() } else { "" };
+        let form = context.token.form(&arguments, &[("scope", &scope), ("audience", audience)]);
         let call = self.post(&self.token, &context.token, authorization, form).await?;
         self.check_supported("grant_types_supported", grant_type)?;
         let answer = self.ask(call, retention, context).await?;
@@ -245,7 +250,7 @@ impl ProviderEndpoints {
                 Some(tokens) => Ok((tokens, answer.valid_until_s)),
                 None => Err(AuthFailure::Invalid("the provider issued no access token".into())),
             },
-            Err(code) if caller.is_none() && code == "invalid_client" => Err(refused_client(&self.token)),
+            Err(code) if grant.is_gateway_refused(answer.status, code) => Err(refused_client(&self.token)),
             Err(code) => Err(AuthFailure::Invalid(format!("the provider refused the grant: {code}").into())),
         }
     }
@@ -349,6 +354,18 @@ impl TokenGrant {
         match self {
             Self::Code { .. } | Self::Refresh(_) => None,
             Self::Password { user: name, .. } | Self::ClientCredentials { id: name, .. } => Some(name),
+        }
+    }
+
+    /// Whether a refusal of this grant is about the gateway's own client. For a wrong secret, Keycloak answers 401 with
+    /// `unauthorized_client` and Auth0 with `access_denied`. Some providers answer 401 for a wrong password too.
+    fn is_gateway_refused(&self, status: StatusCode, code: &str) -> bool {
+        let is_unauthorized = status == StatusCode::UNAUTHORIZED;
+        match self {
+            Self::ClientCredentials { .. } => false,
+            _ if code == "invalid_client" || (is_unauthorized && code == "unauthorized_client") => true,
+            Self::Code { .. } => is_unauthorized && code == "access_denied",
+            Self::Refresh(_) | Self::Password { .. } => false,
         }
     }
 

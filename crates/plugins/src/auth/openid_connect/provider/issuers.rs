@@ -8,7 +8,7 @@ use tidegate_core::plugin::tools::http_url::HttpUrl;
 use uuid::Uuid;
 
 use crate::auth::openid_connect::config::EngineConfig;
-use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
+use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, shown_issuer};
 
 /// The domains of Entra ID and Azure AD B2C. Their documents name a tenant by its id, and often on another of these hosts.
 const MICROSOFT_DOMAINS: &[&str] = &[
@@ -25,6 +25,8 @@ const MICROSOFT_DOMAINS: &[&str] = &[
 ];
 /// Stands for the id of any tenant in the issuer of Entra's documents for several tenants.
 const ANY_TENANT: &str = "{tenantid}";
+/// Google's tokens have this issuer with or without its scheme.
+const GOOGLE: &str = "https://accounts.google.com";
 
 pub(crate) struct TrustedIssuers {
     /// `issuer` of the config, without the path of the discovery document.
@@ -80,26 +82,53 @@ impl TrustedIssuers {
         if configured.as_ref().zip(IssuerUrl::parse(discovered)).is_some_and(|(own, found)| own.stands_for(&found)) {
             return Ok(());
         }
-        // Not the option's text, which can have a password.
-        let configured = configured.map(|url| [vec![url.origin], url.segments].concat().join("/")).unwrap_or_default();
         Err(AuthFailure::Provider(format!(
-            "the discovery document of the issuer '{configured}' names the issuer '{}': correct issuer, or list the \
-             issuer of the tokens in issuers_allowed",
-            discovered.escape_debug().take(200).collect::<String>()
+            "the discovery document of the issuer '{}' names the issuer '{}': correct issuer, or list the issuer of the \
+             tokens in issuers_allowed",
+            self.shown_configured(),
+            shown_issuer(discovered)
         )))
     }
 
-    pub(crate) fn accepts(&self, issuer: &str, discovered: Option<&str>) -> bool {
+    /// `tenant` is the claim `tid` of a token, which must fill `ANY_TENANT`; `None`: any id may fill it.
+    pub(crate) fn accepts(&self, issuer: &str, tenant: Option<&str>, discovered: Option<&str>) -> bool {
+        let fits = |accepted: &str| match accepted.split_once(ANY_TENANT) {
+            Some((start, end)) => {
+                let id = issuer.strip_prefix(start).and_then(|rest| rest.strip_suffix(end));
+                id.is_some_and(|id| Uuid::try_parse(id).is_ok() && tenant.is_none_or(|tenant| tenant == id))
+            }
+            None => issuer == accepted,
+        };
         match discovered {
-            _ if self.has_list() => self.allowed.iter().any(|allowed| allowed == issuer),
-            Some(discovered) => issuer == discovered,
+            _ if self.has_list() => self.allowed.iter().any(|allowed| fits(allowed)),
+            Some(discovered) => fits(discovered) || (discovered == GOOGLE && issuer == spelling(GOOGLE)),
             None => issuer.trim_end_matches('/') == self.configured,
         }
     }
 
+    /// Returns the refusal of a token of this issuer.
+    pub(crate) fn refusal(&self, issuer: &str, discovered: Option<&str>) -> AuthFailure {
+        let accepted = match discovered {
+            _ if self.has_list() => self.allowed.join("' or '"),
+            Some(discovered) => shown_issuer(discovered),
+            None => self.shown_configured(),
+        };
+        let reason = format!(
+            "the token is of another issuer, '{}', than '{accepted}': to accept both, list them in issuers_allowed",
+            shown_issuer(issuer)
+        );
+        AuthFailure::Invalid(reason.into())
+    }
+
+    /// Returns the name of an issuer with its scheme, so that a user has one credential under both spellings.
+    pub(crate) fn usual_name<'s>(&'s self, issuer: &'s str) -> &'s str {
+        let mut known = self.allowed.iter().chain([&self.configured]).map(String::as_str).chain([GOOGLE]);
+        known.find(|known| known.split_once("://").is_some_and(|(_, rest)| rest == issuer)).unwrap_or(issuer)
+    }
+
     /// Whether an issuer is accepted, and not that of a further provider.
     pub(crate) fn accepts_as_own(&self, issuer: &str, discovered: Option<&str>) -> bool {
-        self.accepts(issuer, discovered) && self.key_sets(issuer, discovered).contains(&0)
+        self.accepts(issuer, None, discovered) && self.key_sets(issuer, discovered).contains(&0)
     }
 
     /// Whether `issuers_allowed` has the provider itself.
@@ -169,6 +198,12 @@ impl TrustedIssuers {
         let is_own = nearest.contains(&&*self.configured);
         let is_certain = if is_same_server { path_len > 0 || !is_own } else { is_unique };
         if is_certain { nearest } else { Vec::new() }
+    }
+
+    /// Not the option's text, which can have a password.
+    fn shown_configured(&self) -> String {
+        let url = IssuerUrl::parse(&self.configured);
+        url.map(|url| [vec![url.origin], url.segments].concat().join("/")).unwrap_or_default()
     }
 
     fn is_own(&self, issuer: &str, discovered: Option<&str>) -> bool {

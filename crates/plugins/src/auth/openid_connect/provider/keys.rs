@@ -6,6 +6,7 @@
 use serde_json::Value;
 use tidegate_core::entity::kinds::credentials::jwt_secret;
 use tidegate_core::entity::syntax::x509::PublicKeyValue;
+use uuid::Uuid;
 
 use crate::auth::jwt::verification_key::public_key;
 use crate::auth::openid_connect::tokens::UnverifiedToken;
@@ -24,6 +25,8 @@ struct SigningKey {
     /// `None`: any algorithm for the type of the key.
     algorithm: Option<String>,
     value: PublicKeyValue,
+    /// The only tenant of Entra ID for which the key signs.
+    tenant: Option<Uuid>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +49,7 @@ impl ProviderKeys {
                 set,
                 id: text("kid"),
                 algorithm: text("alg"),
+                tenant: key["issuer"].as_str().and_then(|url| url.split('/').find_map(|it| Uuid::try_parse(it).ok())),
                 value: jwt_secret::public_key(&key.to_string())?,
             })
         };
@@ -59,7 +63,9 @@ impl ProviderKeys {
 
     /// Verifies a signature with the keys of the sets at these positions.
     pub(crate) fn verify(&self, token: &UnverifiedToken<'_>, sets: &[usize]) -> SignatureVerdict {
-        let trusted = || self.0.iter().filter(|key| sets.contains(&key.set));
+        let tenant = token.claims.get("tid").and_then(|claim| Uuid::try_parse(claim.as_str()?).ok());
+        let is_for_tenant = |key: &&SigningKey| key.tenant.zip(tenant).is_none_or(|(own, named)| own == named);
+        let trusted = || self.0.iter().filter(|key| sets.contains(&key.set)).filter(is_for_tenant);
         let named = || trusted().filter(|key| token.key_id.is_none() || key.id.is_none() || key.id == token.key_id);
         let fitting = named().filter(|key| key.algorithm.as_ref().is_none_or(|name| *name == token.algorithm));
         let mut prepared = fitting.filter_map(|key| public_key(&token.algorithm, &key.value)).take(TRIES_MAX);

@@ -90,3 +90,19 @@ async fn forged_headers_pass_neither_filters_nor_switched_off_headers() {
         assert_eq!(gateway.send(ExchangeFixture::get(target)).await.status, 302, "{target}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_session_keeps_its_user_info_and_a_login_does_without() {
+    let (provider, mut browser) = (MockProvider::new(), TestBrowser::default());
+    browser.log_in(&gateway(&provider, json!({})), "/").await;
+    for status in [429, 503] {
+        provider.state().failures.insert("userinfo", (status, "later"));
+        tokio::time::sleep(std::time::Duration::from_secs(301)).await;
+        let restarted = gateway(&provider, json!({}));
+        assert_eq!(decoded(&browser.open(&restarted, "/").await, "x-userinfo")["username"], "Ann");
+    }
+    assert_eq!(provider.count("userinfo"), 1);
+    let (gateway, mut other) = (gateway(&provider, json!({})), TestBrowser::default());
+    assert_eq!(other.log_in(&gateway, "/page").await.location(), "/page");
+    assert_eq!(decoded(&other.open(&gateway, "/page").await, "x-userinfo")["sub"], "ann");
+}

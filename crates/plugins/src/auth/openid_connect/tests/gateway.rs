@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::HeaderMap;
@@ -12,6 +14,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::Directory;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
+use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_core::plugin::{BuildContext, Plugin, PluginResponse, Scope, Step};
@@ -53,7 +56,7 @@ pub(super) struct Visit {
 #[derive(Clone, Default)]
 pub(super) struct TestBrowser(pub(super) BTreeMap<String, String>);
 
-struct NodeTools(MockProvider, Option<PathBuf>);
+struct NodeTools(MockProvider, Option<PathBuf>, Arc<SessionKeeper>);
 
 impl TestGateway {
     /// Starts `openid-connect` with the provider's issuer and the client `web`.
@@ -62,8 +65,12 @@ impl TestGateway {
     }
 
     pub(super) fn empty(provider: &MockProvider, prefix: Option<&Path>) -> Self {
+        Self::keeping(provider, prefix, Tools::none().tasks.sessions())
+    }
+
+    pub(super) fn keeping(provider: &MockProvider, prefix: Option<&Path>, keeper: Arc<SessionKeeper>) -> Self {
         let (node, writes) =
-            (Arc::new(NodeTools(provider.clone(), prefix.map(Path::to_owned))), Arc::<FakeTools>::default());
+            (Arc::new(NodeTools(provider.clone(), prefix.map(Path::to_owned), keeper)), Arc::<FakeTools>::default());
         let identity = Arc::new(NodeIdentity { id: Uuid::new_v4(), hostname: String::new() });
         let tools = Tools {
             node: identity,
@@ -188,13 +195,22 @@ impl TestBrowser {
             fixture = fixture.with_header("cookie", &cookies.join("; "));
         }
         let visit = gateway.send(fixture).await;
+        self.receive(&visit);
+        visit
+    }
+
+    /// Takes the cookies of a response.
+    pub(super) fn receive(&mut self, visit: &Visit) {
         for cookie in visit.cookies() {
             match cookie.split(';').next().unwrap().split_once('=').unwrap() {
                 (name, "") => self.0.remove(name),
                 (name, value) => self.0.insert(name.to_owned(), value.to_owned()),
             };
         }
-        visit
+    }
+
+    pub(super) fn cookies_len(&self) -> usize {
+        self.0.iter().map(|(name, value)| name.len() + value.len()).sum()
     }
 
     /// Begins a login, and returns the arguments with which the provider sends the browser back.
@@ -211,6 +227,10 @@ impl TestBrowser {
 
 pub(super) fn bearer(token: &str) -> ExchangeFixture {
     ExchangeFixture::get("/").with_header("authorization", &format!("Bearer {token}"))
+}
+
+pub(super) fn basic(login: &str) -> ExchangeFixture {
+    ExchangeFixture::get("/").with_header("authorization", &format!("Basic {}", STANDARD.encode(login)))
 }
 
 impl Outbound for NodeTools {
@@ -239,5 +259,9 @@ impl Tasks for NodeTools {
 
     fn directory(&self) -> Option<&Path> {
         self.1.as_deref()
+    }
+
+    fn sessions(&self) -> Arc<SessionKeeper> {
+        Arc::clone(&self.2)
     }
 }

@@ -6,12 +6,11 @@ use std::time::Duration;
 use futures_util::future::join;
 use http::Method;
 use serde_json::{Value, json};
-use tidegate_core::entity::write::random_secret;
 use tidegate_core::entity::{Entity, Kind};
 use tokio::time::sleep;
 
 use crate::auth::openid_connect::tests::gateway::{TestBrowser, TestGateway};
-use crate::auth::openid_connect::tests::provider::{ISSUER, MockKey, MockProvider, arguments_of, merged};
+use crate::auth::openid_connect::tests::provider::{ISSUER, MockKey, MockProvider, arguments_of, groups, merged};
 use crate::auth::session::SESSIONS;
 use crate::testing::ExchangeFixture;
 use crate::testing::tools::ToolCall;
@@ -72,7 +71,7 @@ async fn a_return_needs_the_state_nonce_and_verifier_of_its_own_login() {
     TestBrowser::default().open(&gateway, &format!("/?{own}")).await.assert_refused(401, "has not begun");
     assert_eq!(provider.count("token"), 1);
 
-    let forged = MockKey::new("first").sign(&Value::Null, &provider.claims(&json!({"aud": "web"})));
+    let expired = provider.token(&json!({"iss": "other", "exp": provider.now_s()}));
     for (id_claims, members, reason) in [
         (json!({"nonce": "other"}), json!({}), "another login"),
         (json!({"nonce": null}), json!({}), "another login"),
@@ -83,7 +82,7 @@ async fn a_return_needs_the_state_nonce_and_verifier_of_its_own_login() {
         (json!({"typ": "ID"}), json!({"access_token": provider.token(&json!({"typ": "ID"}))}), "is an ID token"),
         (json!({"exp": provider.now_s()}), json!({}), "expired"),
         (json!({}), json!({"id_token": null}), "no ID token"),
-        (json!({}), json!({"access_token": forged}), "signature"),
+        (json!({}), json!({"access_token": expired}), "expired"),
     ] {
         provider.state().id_claims = id_claims;
         provider.state().token_members = members;
@@ -251,10 +250,9 @@ async fn a_session_is_checked_by_each_instance_and_ends_with_its_timeouts() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn large_tokens_are_split_into_several_cookies() {
+async fn without_a_cluster_large_tokens_are_split_into_several_cookies() {
     let provider = MockProvider::new();
     let (gateway, other, mut browser) = cluster(&provider, json!({}));
-    let groups = |count: usize| json!({"groups": (0..count).map(|_| random_secret()).collect::<Vec<_>>()});
     provider.state().id_claims = groups(110);
     browser.log_in(&gateway, "/").await.assert_forwarded();
     assert_eq!(browser.0.keys().collect::<Vec<_>>(), ["session", "session2"]);
@@ -263,8 +261,8 @@ async fn large_tokens_are_split_into_several_cookies() {
     sleep(Duration::from_secs(301)).await;
     browser.open(&other, "/").await.assert_forwarded();
     assert_eq!(browser.0.keys().collect::<Vec<_>>(), ["session"]);
-    provider.state().id_claims = groups(1_000);
-    TestBrowser::default().log_in(&gateway, "/").await.assert_refused(500, "do not fit");
+    provider.state().id_claims = groups(6_000);
+    TestBrowser::default().log_in(&gateway, "/").await.assert_refused(500, "too long for a session");
 }
 
 #[tokio::test(start_paused = true)]
@@ -314,7 +312,9 @@ async fn a_logout_revokes_the_tokens_and_with_a_storage_ends_all_copies() {
         (&*arguments_of(visit.location())["post_logout_redirect_uri"], provider.count("revoke")),
         ("https://app.test/bye", 2)
     );
-    assert_eq!(browser.send(&gateway, logout()).await.location(), "https://app.test/bye");
+    let without_session =
+        format!("{ISSUER}/logout?client_id=web&post_logout_redirect_uri=https%3A%2F%2Fapp.test%2Fbye");
+    assert_eq!(browser.send(&gateway, logout()).await.location(), without_session);
 
     copy.open(&other, "/").await.assert_forwarded();
     let [ToolCall::Replace(_, id, doc)] = &gateway.writes.calls()[..] else { panic!("no entity was written") };
@@ -323,6 +323,25 @@ async fn a_logout_revokes_the_tokens_and_with_a_storage_ends_all_copies() {
     let ticket = (SESSIONS.read)(&Entity::from_doc(Kind::SESSIONS, &doc).unwrap()).unwrap();
     Arc::make_mut(&mut Arc::make_mut(&mut other.directory).tickets).insert(Kind::SESSIONS, &ticket);
     assert_eq!(copy.open(&other, "/").await.status, 302);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_logout_after_the_idling_timeout_ends_the_session_at_the_provider() {
+    let provider = MockProvider::new();
+    let (gateway, _, mut browser) = cluster(&provider, json!({"logout_uri_suffix": "/logout"}));
+    browser.log_in(&gateway, "/").await.assert_forwarded();
+    sleep(Duration::from_secs(901)).await;
+    let visit = browser.send(&gateway, post(ExchangeFixture::get("/logout"))).await;
+    assert!(visit.location().starts_with(&format!("{ISSUER}/logout?id_token_hint=ey")) && browser.0.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_id_token_of_a_login_needs_the_signature_of_the_provider() {
+    let provider = MockProvider::new();
+    let (gateway, _, mut browser) = cluster(&provider, json!({"verify_nonce": false, "display_errors": true}));
+    let forged = MockKey::new("first").sign(&Value::Null, &provider.claims(&json!({"aud": "web"})));
+    provider.state().token_members = json!({"id_token": forged});
+    browser.log_in(&gateway, "/").await.assert_refused(401, "signature");
 }
 
 #[tokio::test(start_paused = true)]

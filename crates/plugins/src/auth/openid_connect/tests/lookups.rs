@@ -2,24 +2,18 @@
 
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use futures_util::future::{join, join_all};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use crate::auth::openid_connect::provider::lookups::{CALLS_MAX, PENDING_MAX};
-use crate::auth::openid_connect::tests::gateway::{TestBrowser, TestGateway};
+use crate::auth::openid_connect::tests::gateway::{TestBrowser, TestGateway, basic};
 use crate::auth::openid_connect::tests::provider::{MockProvider, merged};
 use crate::testing::ExchangeFixture;
 
 fn issue(provider: &MockProvider, token: &str, changes: &Value) {
     let claims = merged(provider.claims(&json!({"active": true})), changes);
     provider.state().opaque.insert(token.to_owned(), claims);
-}
-
-fn basic(login: &str) -> ExchangeFixture {
-    ExchangeFixture::get("/").with_header("authorization", &format!("Basic {}", STANDARD.encode(login)))
 }
 
 #[tokio::test(start_paused = true)]
@@ -161,4 +155,39 @@ async fn passwords_refresh_tokens_and_user_info_authenticate_too() {
     let by_userinfo = TestGateway::new(&provider, json!({"auth_methods": ["userinfo"], "groups_required": ["staff"]}));
     by_userinfo.bearer("opaque").await.assert_forwarded();
     by_userinfo.bearer("invented").await.assert_refused(401, "Unauthorized");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_secret_of_a_client_passes_with_and_without_the_encoding_of_a_form() {
+    let provider = MockProvider::new();
+    let gateway = TestGateway::new(
+        &provider,
+        json!({"auth_methods": ["client_credentials"], "client_auth": ["client_secret_post"]}),
+    );
+    for (login, client) in [
+        ("a%2Bb:secret-of-a%2Bb", Some("a+b")),
+        ("a+b:secret-of-a+b", Some("a+b")),
+        ("a+c:secret-of-a%20c", Some("a c")),
+        ("d%41:secret-of-dA", Some("dA")),
+        ("a%2Bb:secret-of-a%2Bc", None),
+    ] {
+        assert_eq!(gateway.send(basic(login)).await.header("x-credential-identifier"), client, "{login}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refusal_of_the_gateway_differs_from_that_of_a_user() {
+    for (answer, code, at_login, with_password) in [
+        (401, "unauthorized_client", 500, 500),
+        (400, "invalid_client", 500, 500),
+        (401, "access_denied", 500, 401),
+        (401, "invalid_grant", 401, 401),
+    ] {
+        let provider = MockProvider::new();
+        provider.state().failures.insert("token", (answer, code));
+        let gateway = TestGateway::new(&provider, json!({"auth_methods": ["authorization_code", "password"]}));
+        let statuses =
+            [TestBrowser::default().log_in(&gateway, "/").await.status, gateway.send(basic("ann:a")).await.status];
+        assert_eq!(statuses, [at_login, with_password], "{code}");
+    }
 }

@@ -10,6 +10,7 @@ use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPai
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
+use tidegate_core::entity::write::random_secret;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError};
 use tokio::time::Instant;
 
@@ -32,7 +33,13 @@ pub(super) struct MockState {
     pub(super) other_keys: HashMap<String, Arc<MockKey>>,
     /// Members that replace those of the discovery document.
     pub(super) discovery: Value,
+    /// Members that are added to the published keys.
+    pub(super) key_members: Value,
+    /// A further host under which the provider responds.
+    pub(super) alias: String,
     pub(super) is_away: bool,
+    /// The status and the error code of endpoints that fail.
+    pub(super) failures: HashMap<&'static str, (u16, &'static str)>,
     /// The results of introspection by token.
     pub(super) opaque: HashMap<String, Value>,
     /// Claims that replace those of the next ID tokens.
@@ -128,7 +135,8 @@ impl MockProvider {
         if let Some(key) = self.state().other_keys.get(&format!("{}{}", call.remote.host, call.target)) {
             return Ok(reply(200, &json!({"keys": [key.jwk()]}).to_string()));
         }
-        if self.state().is_away || &*call.remote.host != "id.test" {
+        let is_known = &*call.remote.host == "id.test" || self.state().alias == *call.remote.host;
+        if self.state().is_away || !is_known {
             return Err(OutboundError::Connect { remote: call.remote.to_string(), reason: "refused".to_owned() });
         }
         let endpoint = call.target.rsplit('/').next().unwrap();
@@ -146,11 +154,18 @@ impl MockProvider {
         }
         tokio::time::sleep(LATENCY).await;
         self.state().running -= 1;
+        if let Some((status, code)) = self.state().failures.get(endpoint) {
+            return Ok(reply(*status, &json!({"error": code}).to_string()));
+        }
         let is_client =
             arguments.get("client_id").map(|id| format!("secret-of-{id}")).as_ref() == arguments.get("client_secret");
         let (status, body) = match endpoint {
             "openid-configuration" => (200, merged(discovery(), &self.state().discovery)),
-            "keys" => (200, json!({"keys": self.state().keys.iter().map(|key| key.jwk()).collect::<Vec<_>>()})),
+            "keys" => {
+                let state = self.state();
+                let keys: Vec<_> = state.keys.iter().map(|key| merged(key.jwk(), &state.key_members)).collect();
+                (200, json!({ "keys": keys }))
+            }
             "userinfo" if authorization.contains("invented") => (401, Value::Null),
             "userinfo" => (200, json!({"sub": "ann", "preferred_username": "Ann", "groups": ["staff"]})),
             _ if !is_client => (401, json!({"error": "invalid_client", "error_description": format!("{arguments:?}")})),
@@ -202,6 +217,11 @@ fn discovery() -> Value {
         "introspection_endpoint": at("introspect"), "userinfo_endpoint": at("userinfo"),
         "revocation_endpoint": at("revoke"), "end_session_endpoint": at("logout"), "scopes_supported": ["openid"],
     })
+}
+
+/// Returns the claim `groups` with this many ids, which compress as badly as real ones.
+pub(super) fn groups(count: usize) -> Value {
+    json!({"groups": (0..count).map(|_| random_secret()).collect::<Vec<_>>()})
 }
 
 pub(super) fn arguments_of(address: &str) -> Arguments {

@@ -37,6 +37,8 @@ async fn bad_tokens_are_refused() {
     let signature = valid.rsplit('.').next().unwrap();
     let changed = signed_text(&json!({"alg": "ES256", "kid": "first"}), &provider.claims(&json!({"sub": "root"})));
     gateway.bearer(&valid).await.assert_forwarded();
+    // The provider's clock is ahead.
+    gateway.bearer(&provider.token(&json!({"iat": now_s + 3, "nbf": now_s + 3}))).await.assert_forwarded();
     for (token, status, reason) in [
         (format!("{}.", signed_text(&json!({"alg": "none"}), &claims)), 401, "algorithm"),
         (format!("{}.{signature}", signed_text(&json!({"alg": "NoNe", "kid": "first"}), &claims)), 401, "algorithm"),
@@ -63,6 +65,7 @@ async fn bad_tokens_are_refused() {
         (provider.token(&json!({"exp": "never"})), 401, "no number"),
         (provider.token(&json!({"exp": now_s})), 401, "expired"),
         (provider.token(&json!({"nbf": now_s + 10})), 401, "not yet valid"),
+        (provider.token(&json!({"iat": now_s + 100, "nbf": now_s + 100})), 401, "not yet valid"),
         (provider.token(&json!({"iat": now_s + 100})), 401, "not yet valid"),
         (provider.token(&json!({"typ": "Refresh"})), 401, "refresh token"),
         (provider.token(&json!({"aud": ["other", "api2"]})), 403, "audience_required"),
@@ -133,7 +136,10 @@ async fn requirements_are_alternatives_whose_words_are_all_needed() {
     let provider = MockProvider::new();
     let (scopes, now_s) = (json!({"scopes_required": ["read write", "admin"]}), provider.now_s());
     let roles = json!({"roles_required": ["ops"], "roles_claim": ["realm_access", "roles"]});
+    let flag = json!({"roles_required": ["true"], "roles_claim": ["admin"]});
     for (config, claims, status) in [
+        (&flag, json!({"admin": true}), 0),
+        (&flag, json!({"admin": false}), 403),
         (&scopes, json!({"scope": "write openid read"}), 0),
         (&scopes, json!({"scope": ["admin"]}), 0),
         (&scopes, json!({"scope": "read"}), 403),
@@ -163,11 +169,17 @@ async fn requirements_are_alternatives_whose_words_are_all_needed() {
 #[tokio::test(start_paused = true)]
 async fn refusals_have_the_form_of_kong() {
     let provider = MockProvider::new();
-    let gateway = gateway(&provider, &json!({"display_errors": false, "scopes_required": ["a"]}));
+    let gateway =
+        gateway(&provider, &json!({"display_errors": false, "scopes_required": ["a"], "audience_required": ["api"]}));
     for (request, message, challenge) in [
         (ExchangeFixture::get("/"), "Unauthorized", r#"Bearer realm="id.test""#),
         (bearer("a"), "Unauthorized", r#"Bearer realm="id.test", error="invalid_token""#),
         (bearer(&provider.token(&Value::Null)), "Forbidden", r#"Bearer realm="id.test", error="insufficient_scope""#),
+        (
+            bearer(&provider.token(&json!({"aud": "other"}))),
+            "Forbidden",
+            r#"Bearer realm="id.test", error="invalid_token""#,
+        ),
     ] {
         let visit = gateway.send(request).await;
         assert_eq!(visit.text, json!({ "message": message }).to_string());
