@@ -29,10 +29,11 @@ esac
 
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 logs=$target/rings
-# The tests find these four by the variable CARGO_TARGET_TMPDIR, which cargo sets.
+# The tests find these five by the variable CARGO_TARGET_TMPDIR, which cargo sets.
 venv=$target/tmp/python
 npm_packages=$target/tmp/npm
 go_programs=$target/tmp/go-programs
+keycloak=$target/tmp/keycloak
 skipped_tests=$target/tmp/skipped
 go_module=tests/counterparts/go
 go_toolchain=$target/tmp/go-toolchain
@@ -40,6 +41,7 @@ tools=$target/tmp/tools
 PATH=$go_toolchain/bin:$PATH:$tools/bin
 nextest_version=0.9.132
 deny_version=0.22.2
+keycloak_version=26.4.7
 # Seconds between two progress lines.
 progress_interval=30
 # Time limit of one job in seconds, about twice what the slowest needs on two cores.
@@ -124,7 +126,7 @@ install_missing_packages() {
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
     for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base h2load:nghttp2-client \
-        ${long:+ip:iproute2 git:git dpkg-shlibdeps:dpkg-dev}; do
+        ${long:+ip:iproute2 git:git dpkg-shlibdeps:dpkg-dev mvn:maven}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
     if [ -n "$long" ] && can_run_containers; then
@@ -196,6 +198,17 @@ install_npm_packages() {
         cp "$manifest" "$npm_packages/installed.json"
     else
         rm -rf "$npm_packages"
+    fi
+}
+
+# Fetches the distribution of Keycloak with Maven, whose package also brings Java. If that fails, its test reports so.
+install_keycloak() {
+    [ ! -e "$keycloak/$keycloak_version" ] || return 0
+    step "Keycloak: installing version $keycloak_version"
+    rm -rf "$keycloak"
+    if mvn --batch-mode --quiet dependency:copy -Dmdep.stripVersion -DoutputDirectory="$keycloak" \
+        -Dartifact="org.keycloak:keycloak-quarkus-dist:$keycloak_version:tar.gz"; then
+        touch "$keycloak/$keycloak_version"
     fi
 }
 
@@ -421,6 +434,8 @@ check_workspace() {
     install_nextest
     install_python_packages
     install_npm_packages
+    # A subject selects the slow tests too.
+    if [ -n "$long" ] || [ "$subject" = keycloak ]; then install_keycloak; fi
     install_go_toolchain
     # The tests run the same script, and report its failure.
     start_job go 0 "$go_module/build.sh" "$go_programs"

@@ -46,12 +46,17 @@ impl Programs {
 
     /// Starts a server and waits until it accepts TCP connections.
     pub(super) fn serve(&mut self, address: SocketAddr, line: &str) {
+        self.serve_within(address, line, WAIT_MAX);
+    }
+
+    /// As `serve`, with another time limit.
+    pub(super) fn serve_within(&mut self, address: SocketAddr, line: &str, limit: Duration) {
         let log = File::create(self.folder.path().join("log")).unwrap();
         let server = self.command(line).stdin(Stdio::piped()).stdout(log.try_clone().unwrap()).stderr(log).spawn();
         self.servers.push(server.unwrap());
         let start = Instant::now();
         while TcpStream::connect(address).is_err() {
-            assert!(in_time(start.elapsed(), WAIT_MAX), "{line}: {}", self.read("log"));
+            assert!(in_time(start.elapsed(), limit), "{line}: {}", self.read("log"));
             std::thread::sleep(Duration::from_millis(10));
         }
     }

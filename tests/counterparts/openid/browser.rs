@@ -52,7 +52,7 @@ fn a_browser_logs_in_across_two_nodes_refreshes_and_logs_out() {
     ]);
     let app = json!({
         "redirect_uri": [returns[0]], "preserve_query_args": true, "logout_uri_suffix": "/logout", "logout_methods": ["GET"],
-        "logout_revoke": true, "logout_redirect_uri": [returns[3]], "session_cookie_name": "app", "session_storage": "redis",
+        "logout_revoke": true, "logout_redirect_uri": [returns[3]], "session_cookie_name": "app",
     });
     let posted = json!({
         "redirect_uri": [returns[1]], "response_mode": "form_post", "scopes": ["openid", "email"], "search_user_info": true,
@@ -105,5 +105,4 @@ fn a_browser_logs_in_across_two_nodes_refreshes_and_logs_out() {
     );
     assert_eq!(provider.count("granted authorization_code"), 3, "{}", provider.log());
     assert!(provider.count("granted refresh_token") > 0 && provider.count("revoked") > 0, "{}", provider.log());
-    assert_eq!(nodes[1].admin_ok("GET", "/sessions", &json!(null))["data"].as_array().unwrap().len(), 1);
 }

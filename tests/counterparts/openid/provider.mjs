@@ -8,6 +8,9 @@ const [library, port, ...addresses] = argv.slice(2);
 const { default: Provider } = await import(library);
 const { privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
 
+/** The groups in the ID tokens of the client `staff`. */
+const groups = Array.from({ length: 200 }, () => randomUUID());
+
 /** Returns a page that submits its form at once. */
 const submitting = (form) => `<!doctype html>${form}<script>document.forms[0].submit()</script>`;
 
@@ -21,12 +24,15 @@ const client = (id, method) => ({
 });
 
 const provider = new Provider(`http://127.0.0.1:${port}`, {
-  clients: [client("web", "client_secret_basic"), client("job", "client_secret_basic"), client("old", "client_secret_post")],
+  clients: [...["web", "job", "staff"].map((id) => client(id, "client_secret_basic")), client("old", "client_secret_post")],
   jwks: { keys: [{ ...privateKey.export({ format: "jwk" }), kid: randomUUID() }] },
   cookies: { keys: [randomUUID()] },
   scopes: ["openid", "read"],
-  claims: { openid: ["sub"], email: ["email"] },
-  findAccount: (_, sub) => ({ accountId: sub, claims: () => ({ sub, email: `${sub}@mail.test` }) }),
+  claims: { openid: ["sub", "groups"], email: ["email"] },
+  findAccount: ({ oidc }, sub) => ({
+    accountId: sub,
+    claims: () => ({ sub, email: `${sub}@mail.test`, groups: oidc.client?.clientId === "staff" ? groups : undefined }),
+  }),
   issueRefreshToken: () => true,
   rotateRefreshToken: true,
   ttl: { AccessToken: (_, token) => (token.scope.includes("email") ? 600 : 2) },
