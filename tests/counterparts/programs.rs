@@ -61,6 +61,14 @@ impl Programs {
         }
     }
 
+    /// Ends the servers with SIGTERM. A script that starts a server passes that signal on, which it cannot do with SIGKILL.
+    pub(super) fn terminate(&mut self) {
+        for server in &mut self.servers {
+            let _ = Command::new("sh").args(["-c", &format!("kill {}", server.id())]).status();
+            let _ = server.wait();
+        }
+    }
+
     /// Runs a program with this input. Returns its output, or that of errors if it fails.
     pub(super) fn run(&self, line: &str, input: &str) -> Result<String, String> {
         self.write("input", input);

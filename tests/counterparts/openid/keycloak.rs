@@ -23,6 +23,15 @@ use crate::scenario::client::{Client, Response};
 const TOKEN_LIFE_S: u64 = 15;
 const JOB_SECRET: &str = "job+secret/1";
 
+/// A running Keycloak. It ends when this is dropped.
+struct Keycloak(Programs);
+
+impl Drop for Keycloak {
+    fn drop(&mut self) {
+        self.0.terminate();
+    }
+}
+
 /// Returns a realm that accepts each refresh token once, with a user in 200 groups.
 fn realm() -> Value {
     let groups: Vec<_> = (0..200).map(|_| Uuid::new_v4().to_string()).collect();
@@ -53,8 +62,8 @@ fn realm() -> Value {
 }
 
 /// Starts Keycloak, or skips the running test.
-fn start(address: SocketAddr) -> Option<Programs> {
-    let mut programs = Programs::with(&["java", "tar"])?;
+fn start(address: SocketAddr) -> Option<Keycloak> {
+    let programs = Programs::with(&["java", "tar"])?;
     let archive = Path::new(env!("CARGO_TARGET_TMPDIR")).join("keycloak/keycloak-quarkus-dist.tar.gz");
     if !archive.is_file() {
         skip::without_tool("Keycloak is not installed: tests/run.sh --long installs it");
@@ -69,8 +78,9 @@ fn start(address: SocketAddr) -> Option<Programs> {
     programs.run(&format!("{keycloak} build --db dev-file"), "").unwrap();
     let listening = format!("--http-enabled true --http-host {} --http-port {}", address.ip(), address.port());
     let line = format!("{keycloak} start --optimized --import-realm --cache local --hostname-strict false {listening}");
-    programs.serve_within(address, &line, 5 * WAIT_MAX);
-    Some(programs)
+    let mut server = Keycloak(programs);
+    server.0.serve_within(address, &line, 5 * WAIT_MAX);
+    Some(server)
 }
 
 /// Returns the page's config for Keycloak at this address, with further members.
