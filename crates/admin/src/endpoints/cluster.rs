@@ -162,8 +162,7 @@ fn missing_plugins(handles: &AdminHandles, view: &ClusterView) -> Option<String>
         Some(format!("the plugin '{}' is missing on {nodes}, where {effect}", name.escape_debug()))
     });
     let clauses: Vec<String> = clauses.take(MISSING_PLUGINS_MAX).collect();
-    let way_out = "install the plugin there and add it to the setting 'plugins', disable its instances through a node \
-                   that has it, or delete them";
+    let way_out = "install the plugin there and add it to the setting 'plugins', or disable or delete its instances";
     (!clauses.is_empty()).then(|| format!("{}: {way_out}", clauses.join("; ")))
 }
 
