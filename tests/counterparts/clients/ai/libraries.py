@@ -209,6 +209,9 @@ def check_transport(url: str) -> None:
         assert expected in subprocess.run(curl, input=photo, capture_output=True, text=True, check=False).stdout
     assert [model.id for model in OPENAI.with_options(base_url=f"{PROXY}/guarded/v1").models.list()] == ["m"]
     assert [model.id for model in ANTHROPIC.with_options(base_url=f"{PROXY}/photos").models.list()] == ["m"]
+    assert OPENAI.with_options(base_url=f"{PROXY}/guarded/v1").models.retrieve("m").id == "m"
+    assert ANTHROPIC.with_options(base_url=f"{PROXY}/photos").models.retrieve("m").display_name == "m"
+    assert requests.get(f"{PROXY}/photos/v1/models/other", timeout=30).status_code == 404
 
 
 def check_failures(library: str, name: str) -> None:

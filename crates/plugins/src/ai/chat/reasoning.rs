@@ -60,6 +60,11 @@ impl<'a> Reasoning<'a> {
     }
 }
 
+/// Whether a text names an effort. `max` has the greatest budget.
+pub(crate) fn is_effort(text: &str) -> bool {
+    matches!(text, "none" | "max") || BUDGETS.iter().any(|(effort, _)| *effort == text)
+}
+
 /// Returns a budget below the limit of the answer, as Anthropic requires; `None` if the limit is too low for any.
 pub(crate) fn budget_below(budget: u64, max_tokens: u64) -> Option<u64> {
     let (_, least) = BUDGETS[0];

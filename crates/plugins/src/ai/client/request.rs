@@ -2,12 +2,14 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tidegate_core::entity::Doc;
 
 use crate::ai::client::billing;
 use crate::ai::client::error::ClientFormat;
 use crate::decode::json_object::{JsonObject, elements};
 
 const NO_PROMPTS: &str = "request body doesn't contain valid prompts";
+const AMBIGUOUS_NAMES: &str = "the request body must have at most 200 members, with different names in ASCII and without escapes: remove the others";
 
 /// The option `route_type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -190,7 +192,11 @@ impl ReceivedBody {
             (RouteType::Preserve, _) if billing::is_free(&self.path) => return Ok(Api::Free),
             (RouteType::Preserve, None) if self.addressed != Api::Free => return Ok(Api::Unknown),
             (RouteType::Preserve, _) => return Ok(self.addressed),
-            (_, body) => body.as_ref().ok_or(NO_PROMPTS)?,
+            (_, Some(body)) => body,
+            (_, None) => {
+                let is_object = self.text.as_ref().is_some_and(|text| serde_json::from_slice::<Doc>(text).is_ok());
+                return Err(if is_object { AMBIGUOUS_NAMES } else { NO_PROMPTS }.to_owned());
+            }
         };
         // Both have their prompt in `input`, so only the path distinguishes them.
         for (api, found) in [(Api::Responses, RouteType::Responses), (Api::Embeddings, RouteType::Embeddings)] {

@@ -5,10 +5,12 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use serde_json::Value;
+use tidegate_core::entity::syntax::excerpt::shorten;
 
 use self::Treatment::{Carried as C, Fitted as F, Harmless as H, Named as N, Refused as R};
 use crate::ai::chat::dropped::DroppedMembers;
 use crate::ai::chat::items;
+use crate::ai::chat::reasoning::is_effort;
 
 /// A column of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -163,7 +165,10 @@ impl Sieve<'_> {
     fn keeps_member(&self, scope: &str, member: &str, value: &mut Value) -> Result<bool, String> {
         let name = [scope, member].concat();
         match self.treatment(&name).filter(|_| !member.contains('.')) {
-            Some(C | F) => inner_scope(&name).map_or(Ok(()), |scope| self.sift(scope, value)).map(|()| true),
+            Some(C | F) => match missed_form(&name, value).filter(|_| !self.keeps_unknown) {
+                Some(form) => Err(format!("'{name}' must be {form}, and is {}", shorten(&value.to_string()))),
+                None => inner_scope(&name).map_or(Ok(()), |scope| self.sift(scope, value)).map(|()| true),
+            },
             None if self.keeps_unknown => Ok(true),
             _ if has_no_effect(member, value) => Ok(false),
             treatment => self.remove(&name, treatment.unwrap_or(N)),
@@ -178,6 +183,23 @@ impl Sieve<'_> {
         }
         Ok(false)
     }
+}
+
+/// Returns the form that a member needs and lacks. A translation would take the value for an absent one, or guess.
+fn missed_form(name: &str, value: &Value) -> Option<&'static str> {
+    let is_texts = || value.is_array() && items(value).iter().all(Value::is_string);
+    let (has_form, form) = match name {
+        "tools" | "messages.tool_calls" | "messages.thinking_blocks" => (value.is_array(), "a list"),
+        "thinking" | "output_config" | "output_format" | "response_format" => (value.is_object(), "an object"),
+        "parallel_tool_calls" | "tools.strict" | "content.is_error" => (value.is_boolean(), "true or false"),
+        "stop" => (value.is_string() || is_texts(), "a string or a list of strings"),
+        "stop_sequences" => (is_texts(), "a list of strings"),
+        "reasoning_effort" | "output_config.effort" => {
+            (value.as_str().is_some_and(is_effort), "none, minimal, low, medium, high, xhigh or max")
+        }
+        _ => return None,
+    };
+    (!has_form && !value.is_null()).then_some(form)
 }
 
 /// Returns what precedes the names inside a member; `None` if the table does not list them.

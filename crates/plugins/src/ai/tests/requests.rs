@@ -248,6 +248,21 @@ fn members_of_other_servers_do_not_reach_a_provider_that_refuses_them() {
 }
 
 #[test]
+fn a_member_that_a_translation_would_overlook_or_guess_is_refused() {
+    for (name, value, error) in [
+        ("reasoning_effort", json!("off"), "must be none, minimal, low, medium, high, xhigh or max"),
+        ("reasoning_effort", json!(5), "xhigh or max, and is 5"),
+        ("tools", json!({"type": "function"}), "'tools' must be a list"),
+        ("stop", json!([1]), "'stop' must be a string or a list of strings"),
+        ("bär", json!(1), "names in ASCII"),
+    ] {
+        let body = json!({"messages": [user("Hi".into())], name: value});
+        let refusal = translated("openai", &model("anthropic", "m"), &body).unwrap_err();
+        assert!(refusal.contains(error), "{refusal}");
+    }
+}
+
+#[test]
 fn cohere_gets_system_messages_as_such() {
     let body = json!({"system": "Be brief"});
     check("anthropic", ("cohere", "m"), body, json!({"/chat_history/0/role": "SYSTEM"}), "");
