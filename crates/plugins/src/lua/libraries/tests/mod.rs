@@ -1,12 +1,18 @@
 //! Runs the tests of the libraries, which are written in Lua.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use crate::lua::libraries::MODULES;
+use crate::lua::options::LuaOptions;
 use crate::lua::testing::{check, evaluate};
+use crate::lua::worker;
 
 /// Runs a file, whose arguments are the functions of `checks.lua` and the content of `samples.lua`.
 fn run(source: &str) {
+    // A file does the work of many requests in one call, and the machine may be busy.
+    worker::replace(LuaOptions { run_time_max: Duration::from_secs(600), ..LuaOptions::default() }).unwrap();
     let load = |name: &str, source: &str| format!("assert(loadstring([====[{source}]====], '@{name}'))");
     let (checks, samples) = (load("checks", include_str!("checks.lua")), load("samples", include_str!("samples.lua")));
     assert_eq!(evaluate(&format!("{}({checks}(), {samples}()) return true", load("test", source))), Ok(json!(true)));
