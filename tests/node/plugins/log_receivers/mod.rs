@@ -76,14 +76,25 @@ fn failing_receivers_cost_bounded_memory_and_no_request() {
                 { "name": "logged", "paths": ["/logged"], "plugins": [{ "name": "http-log", "config": config }] },
             ] }],
         });
-        let node = Node::started([("database", "off"), ("declarative_config_string", &configuration.to_string())]);
+        let mut node = Node::new([("database", "off"), ("declarative_config_string", &configuration.to_string())]);
+        // The allocator keeps freed pages for 10 s, which is longer than the load of a debug build lasts.
+        node.limits = other_program().is_none().then(|| "export MALLOC_CONF=dirty_decay_ms:0".to_owned());
+        node.start();
+        node.wait_ready(WAIT_MAX);
         send(&node, "/plain", 100, per_second);
         let plain = send(&node, "/plain", requests / 10, per_second);
-        // How much of a debug build's code the kernel maps when it first runs depends on the page cache.
-        let code_mb = || if other_program().is_some() { 0.0 } else { node.memory_mb("RssFile:") };
-        let before = node.memory_mb("VmRSS:") - code_mb();
-        let logged = send(&node, "/logged", requests, per_second);
-        let grown = node.memory_mb("VmHWM:") - code_mb() - before;
+        // The kernel maps and reclaims the code of a debug build as it likes, and its own peak includes that code.
+        let [now, peak] = if other_program().is_some() { ["VmRSS:", "VmHWM:"] } else { ["RssAnon:"; 2] };
+        let (before, mut greatest) = (node.memory_mb(now), 0.0);
+        let logged = thread::scope(|scope| {
+            let sender = scope.spawn(|| send(&node, "/logged", requests, per_second));
+            while !sender.is_finished() {
+                sleep(Duration::from_millis(5));
+                greatest = node.memory_mb(peak).max(greatest);
+            }
+            sender.join().unwrap()
+        });
+        let grown = greatest - before;
         let p99 = |latencies: &[Duration]| latencies[latencies.len() * 99 / 100];
         println!("{behaviour}: {grown:.1} MB more, p99 {:?}, without log {:?}", p99(&logged), p99(&plain));
         assert!(grown <= QUEUE_BYTES as f64 / 1e6 + MEMORY_MB, "{behaviour}: {grown} MB more");
