@@ -49,7 +49,7 @@ ca=basicConstraints=critical,CA:true
 "#;
 /// The extensions of a root and of the authorities below it, the subject and the extensions of the client, and whether
 /// OpenSSL accepts that chain.
-/// Without authorities, the client's certificate is the root.
+/// If the list of authorities is empty, the client's certificate is self-signed and trusted itself.
 type Chain = (&'static [&'static str], &'static str, &'static str, bool);
 
 const CHAINS: &[Chain] = &[

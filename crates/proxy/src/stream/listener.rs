@@ -28,8 +28,8 @@ pub(crate) struct StreamListener {
 }
 
 impl StreamListener {
-    /// `tls`: the configuration that an HTTP listener would have. `protocols` replace its application protocols;
-    /// without any, those that a client offers are ignored.
+    /// `tls` is the TLS configuration of the HTTP listeners. `protocols` replaces its ALPN list; if it is empty, the
+    /// listener ignores what clients offer by ALPN.
     pub(crate) fn new(
         port: u16,
         mut tls: Option<Arc<ServerConfig>>,

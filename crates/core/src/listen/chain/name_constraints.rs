@@ -225,7 +225,8 @@ fn is_in_domain(host: &str, domain: &str) -> bool {
     is_boundary && end.eq_ignore_ascii_case(domain.as_bytes())
 }
 
-/// Whether `host` is `base`, or lies below a base that begins with a dot; `None` if it is no host name.
+/// Whether `host` matches `base`: `a.test` matches only itself, and `.a.test` its subdomains. `None` if `host` is no
+/// host name.
 fn is_at_host(host: &str, base: &str) -> Option<bool> {
     has_labels(host)
         .then(|| if base.starts_with('.') { is_in_domain(host, base) } else { host.eq_ignore_ascii_case(base) })

@@ -103,7 +103,7 @@ impl<'a> Chat<'a> {
         Reasoning::of(self.source)
     }
 
-    /// Reports that the request for reasoning does not reach the provider.
+    /// Lists the members that ask for reasoning, such as `thinking`, among those that the provider does not get.
     pub(crate) fn drop_reasoning(&self) {
         self.reasoning().into_iter().flat_map(Reasoning::names).for_each(|name| self.dropped.add(name));
     }

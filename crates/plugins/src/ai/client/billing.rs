@@ -96,7 +96,7 @@ pub(crate) fn surcharge(body: &JsonObject) -> Option<String> {
     member.map(str::to_owned).or_else(|| list(body, "tools").into_iter().chain(of_bedrock).find_map(paid_tool))
 }
 
-/// Whether a request may have a cache mark with the lifetime of an hour, in any spelling.
+/// Whether the body contains the JSON string `"1h"`, also with escapes. It may be the `ttl` of a `cache_control`.
 pub(crate) fn may_cache_for_an_hour(body: &JsonObject) -> bool {
     let spellings = [r#""1h""#, r#""1\u0068"#, r#""\u0031"#];
     body.members().any(|(_, value)| spellings.iter().any(|it| memmem::find(value, it.as_bytes()).is_some()))

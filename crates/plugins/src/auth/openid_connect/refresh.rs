@@ -19,7 +19,8 @@ use crate::auth::openid_connect::tokens::TokenSet;
 const EARLY_REFRESH_WAIT: Duration = Duration::from_secs(2);
 /// Longest wait for the refresh of another request, a little more than the default time limit of a call.
 const CLAIM_WAIT: Duration = Duration::from_secs(15);
-/// Tokens that a node finds may have expired too. This many rounds allow a search, such a find, and a refresh.
+/// Maximum number of steps to get valid tokens: ask the peers, adopt the result of another node's refresh, and refresh
+/// again if that has expired too.
 const ROUNDS_MAX: usize = 3;
 
 pub(crate) async fn provide_tokens(

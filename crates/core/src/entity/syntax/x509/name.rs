@@ -76,7 +76,7 @@ impl ComparableName {
     }
 }
 
-/// Returns the value of an attribute in any of the string types; `None` for other values.
+/// Returns the value of an attribute, such as the common name, as text; `None` unless it is a valid ASN.1 string.
 pub fn attribute_text<'a>(attribute: &'a AttributeTypeAndValue<'_>) -> Option<Cow<'a, str>> {
     let bytes = attribute.as_slice();
     let text: String = match attribute.attr_value().tag() {

@@ -107,7 +107,7 @@ impl SessionKeeper {
         self.options.knows_all_nodes && self.state.locked().offered.values().all(Option::is_some)
     }
 
-    /// Returns this node's record.
+    /// Returns this node's copy of a session unless it has expired. Asks no peer.
     pub fn find(&self, id: Uuid, now_s: u64) -> Option<KeptSession> {
         self.state.locked().table.find(id, now_s).cloned()
     }

@@ -24,7 +24,7 @@ use crate::testing::ExchangeFixture;
 const MOVES: usize = 60;
 const IDLING_S: u64 = 900;
 const ABSOLUTE_S: u64 = 2_500;
-/// Seconds by which the last use in a cookie may be older than the last request.
+/// A cookie is not rewritten for each request, so its time of last use may be this many seconds behind.
 const USE_LAG_S: u64 = 70;
 
 struct SessionWorld {

@@ -14,7 +14,7 @@ pub(super) type MatchedGroups = Vec<Option<Range<usize>>>;
 
 /// Number of beginnings that one run tries.
 const BEGINNINGS: usize = 64;
-/// Limits on the steps of a run, which are tried in this order.
+/// Maximum numbers of backtracking steps for one attempt of a search. The smallest is tried first.
 const STEP_LIMITS: [usize; 4] = [2_000, 16_000, 100_000, 1_000_000];
 /// Maximum of steps times bytes for a pattern of which a single step can read the rest of the text.
 const SCANNED_BYTES_MAX: usize = 1 << 31;
