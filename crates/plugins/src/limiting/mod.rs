@@ -5,4 +5,5 @@ pub(crate) mod header_names;
 pub(crate) mod identifier;
 pub(crate) mod strict;
 pub(crate) mod subject;
+pub(crate) mod units;
 pub(crate) mod windows;

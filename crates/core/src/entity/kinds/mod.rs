@@ -2,6 +2,7 @@
 
 pub mod acme_storage;
 pub mod automatic_weights;
+pub mod billing_tags;
 pub mod ca_certificate;
 pub mod cache_purge;
 pub mod certificate;

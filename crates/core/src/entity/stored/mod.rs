@@ -72,6 +72,13 @@ impl Entity {
         memchr::memmem::find(&self.packed, text.as_bytes()).is_some()
     }
 
+    /// Returns the rest of the first tag that begins with `prefix`, as JSON text. Fast enough for requests.
+    pub(in crate::entity) fn tag_value(&self, prefix: &str) -> Option<&str> {
+        let tags = packed::text_of(self.kind, &self.packed, "tags")?.strip_prefix('[')?.strip_suffix(']')?;
+        // A tag has no comma.
+        tags.split(',').find_map(|tag| tag.strip_prefix('"')?.strip_prefix(prefix)?.strip_suffix('"'))
+    }
+
     /// Returns a hash of the document. It is the same on all nodes with this version.
     pub fn digest(&self) -> u128 {
         packed::digest(self.kind, &self.packed)

@@ -107,6 +107,21 @@ pub(in crate::entity) fn select(kind: Kind, packed: &[u8], is_selected: impl Fn(
     doc
 }
 
+/// Returns the JSON text of a declared member that is neither null, nor its default, nor a UUID. Decodes no other member.
+pub(in crate::entity) fn text_of<'p>(kind: Kind, mut packed: &'p [u8], name: &str) -> Option<&'p str> {
+    let fields = kind.declaration().fields;
+    loop {
+        let (&first, rest) = packed.split_first()?;
+        packed = rest;
+        match first % 4 {
+            NULL | DEFAULT => {}
+            ID if first != UNDECLARED => packed = packed.get(16..)?,
+            TEXT if fields.get(usize::from(first / 4))?.name == name => return Some(take_text(&mut packed)),
+            _ => packed = packed.get(memchr::memchr(END, packed)? + 1..)?,
+        }
+    }
+}
+
 /// Returns a hash of a document. It does not depend on the order of members, which PostgreSQL changes.
 pub(in crate::entity) fn digest(kind: Kind, packed: &[u8]) -> u128 {
     let mut rest = Members { kind, packed };
