@@ -14,7 +14,8 @@ use tidegate_core::plugin::Exchange;
 
 use crate::decode::header_config::changeable_response_header;
 
-pub(crate) const COST_HEADER_FIELD: Field = Field::string("cost_header").checks(&[Check::Format(&format::HEADER_NAME)]);
+pub(crate) const COST_HEADER_FIELD: Field = Field::string("cost_header").checks(HEADER_CHECKS);
+const HEADER_CHECKS: &[Check] = &[Check::Format(&format::HEADER_NAME)];
 
 pub(crate) const COUNT_STATUSES_FIELD: Field =
     Field::set("count_statuses", &Field::integer("").checks(&[Check::Between(100, 599)])).checks(&[Check::LenMin(1)]);
