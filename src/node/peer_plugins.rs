@@ -1,14 +1,15 @@
 //! Publishes the plugins of this node, and warns about writes of a plugin that some members cannot run, because of
-//! their version or their setting `plugins`.
+//! their version or their setting `plugins`. The same for hashed API keys.
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
+use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists, lacking_hashes};
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::kind::plugin_declaration::{ConfigReview, Plugins};
+use tidegate_core::entity::kind::plugin_declaration::{ConfigReview, EntityReview, Plugins};
+use tidegate_core::entity::kinds::credentials::keyauth_credential::is_hashed;
+use tidegate_core::entity::{Doc, Kind};
 use tidegate_plugins::installed;
 use tidegate_plugins::lua::custom::registry;
 
@@ -17,10 +18,19 @@ struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);
 
 /// Publishes the plugins that this node runs. Returns `plugins` with the warnings about peers.
 pub fn share(plugins: Plugins, cluster: &Arc<dyn Cluster>) -> Plugins {
-    let names: Vec<&str> = plugins.iter().map(|plugin| plugin.name).filter(|name| installed::can_run(name)).collect();
+    let names = plugins.iter().map(|plugin| plugin.name).filter(|name| installed::can_run(name));
+    let names: Vec<&str> = names.chain([plugin_lists::HASHED_KEYS]).collect();
     let custom: Vec<&str> = registry::all().iter().map(|plugin| plugin.declaration.name).collect();
     cluster.publish(plugin_lists::KEY, plugin_lists::published_form(&names, &custom));
-    plugins.with_review(Arc::new(PeerPlugins(AssertUnwindSafe(cluster.clone()))))
+    let review = Arc::new(PeerPlugins(AssertUnwindSafe(cluster.clone())));
+    plugins.with_review(review.clone()).with_entity_review(review)
+}
+
+impl EntityReview for PeerPlugins {
+    fn notice(&self, kind: Kind, doc: &Doc) -> Option<&'static str> {
+        let is_rejected = kind == Kind::KEYAUTH_CREDENTIALS && is_hashed(doc) && lacking_hashes(&**self.0).is_some();
+        is_rejected.then_some("the cluster has nodes of an earlier version, which reject hashed keys: upgrade them")
+    }
 }
 
 impl ConfigReview for PeerPlugins {

@@ -56,7 +56,7 @@ use crate::node::strict::StrictLimits;
 use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::tasks::{
-    cache_purges, resumption, retire, session_tickets, sessions, snapshot_writer, sweep, undone_changes,
+    cache_purges, key_uses, resumption, retire, session_tickets, sessions, snapshot_writer, sweep, undone_changes,
 };
 use crate::node::telemetry::{self, Telemetry};
 use crate::node::{cluster, limits, lua, peer_plugins, plugin_tools};
@@ -212,6 +212,7 @@ impl Node {
         let (exchange_metrics, response_cache) = (Arc::<ExchangeMetrics>::default(), Arc::<ResponseCache>::default());
         let sessions = sessions::start(&settings, &cluster, &mut handlers, &supervisor);
         let prefix = settings.node.prefix.clone();
+        key_uses::start(&prefix, &ledger, &cluster, &mut handlers, &supervisor);
         let tools = Tools {
             secrets: settings.node.secrets.clone(),
             body_buffer_bytes: settings.proxy.body_buffer_bytes,
@@ -455,7 +456,8 @@ impl Node {
             () = next_stop_signal(signals) => tracing::warn!("second stop signal: stopping without waiting for running requests"),
         }
         let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, sessions::hand_over(&self.sessions));
-        let _ = tokio::join!(self.strict.stop(), self.counts.save_last(), handed_over);
+        let key_uses = tokio::time::timeout(CLEANUP_TIMEOUT, key_uses::hand_over(&self.ledger, &*self.cluster));
+        let _ = tokio::join!(self.strict.stop(), self.counts.save_last(), handed_over, key_uses);
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.counts.save_received()).await;
         self.supervisor.stop();

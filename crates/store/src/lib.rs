@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_core::entity::{Change, Entity, StampedChange};
+use tidegate_proto::call::messages::KeyUse;
 use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
 
@@ -111,6 +112,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns where the counts of rate limits are kept for all nodes; `None` if nodes do not share the store.
     fn count_table(&self) -> Option<&dyn CountTable> {
+        None
+    }
+
+    /// Returns where the last uses of API keys are kept for all nodes; `None` if nodes do not share the store.
+    fn key_use_table(&self) -> Option<&dyn KeyUseTable> {
         None
     }
 
@@ -221,6 +227,15 @@ pub trait CountTable: Send + Sync {
 
 /// A row of a `CountTable`: its id, and an encoded set of rate-limit counts (`CountBook`).
 pub type StoredBook = (i64, Vec<u8>);
+
+/// The last uses of API keys in a store that nodes share.
+pub trait KeyUseTable: Send + Sync {
+    /// Adds uses of different keys. The later hour wins.
+    fn write<'a>(&'a self, uses: &'a [KeyUse]) -> BoxFuture<'a, Result<(), StoreError>>;
+
+    /// Returns the uses that were written within the last `age`, or else all. Removes old ones of deleted keys.
+    fn read(&self, age: Option<Duration>) -> BoxFuture<'_, Result<Vec<KeyUse>, StoreError>>;
+}
 
 /// What was committed after a given revision.
 #[derive(Debug)]

@@ -15,6 +15,18 @@ pub struct TrafficQuery {
     pub route: Option<Uuid>,
 }
 
+/// The id of an API key's credential, and the hour of its last use, counted from 1970.
+pub type KeyUse = (Uuid, u32);
+
+/// What a node sends or asks about the uses of API keys.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum KeyUseQuery {
+    /// The caller has accepted these keys. The response is empty.
+    Report(Vec<KeyUse>),
+    /// Asks for the uses in the groups of keys for which the peer has other digests.
+    Compare(Vec<u64>),
+}
+
 /// What a node asks about the sessions that the cluster keeps.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum SessionQuery {

@@ -9,8 +9,9 @@ use uuid::Uuid;
 
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
-    BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, NodeEvent, NodeTraffic, PlaceRow,
-    SessionAnswer, SessionQuery, ShadowRow, ShelfEntries, ShelfEntry, ShelfQuery, TrafficQuery, UpstreamFinding,
+    BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, KeyUse, KeyUseQuery, NodeEvent,
+    NodeTraffic, PlaceRow, SessionAnswer, SessionQuery, ShadowRow, ShelfEntries, ShelfEntry, ShelfQuery, TrafficQuery,
+    UpstreamFinding,
 };
 use crate::call::{Call, Extent, Priority, Topic};
 
@@ -88,6 +89,13 @@ pub const LUA_EVENTS: Call<EventBatch, bool> =
 /// Shares the sessions that the cluster keeps, and decides which node refreshes one.
 pub const SESSIONS: Call<SessionQuery, SessionAnswer> = Call {
     topic: Topic { concurrent_max: 1_024, ..finite("sessions", MIB, 2_000, Priority::Urgent) },
+    request: Format::BINCODE,
+    response: Format::BINCODE,
+};
+
+/// Shares the hours in which API keys were last used.
+pub const KEY_USES: Call<KeyUseQuery, Vec<KeyUse>> = Call {
+    topic: finite("key_uses", 128 * MIB, 10_000, Priority::Normal),
     request: Format::BINCODE,
     response: Format::BINCODE,
 };

@@ -2,6 +2,7 @@
 
 pub(super) mod cache_purges;
 pub(super) mod follow;
+pub(super) mod key_uses;
 pub(super) mod publisher;
 pub(super) mod resumption;
 pub(super) mod retire;

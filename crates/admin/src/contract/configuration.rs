@@ -22,6 +22,27 @@ pub(crate) const AUDIT: PathOperations = &[ApiOperation::own(
 )
 .query(&[SIZE])];
 
+pub(crate) const HASH_KEYS: PathOperations = &[ApiOperation::own(
+    "POST",
+    "hash_api_keys",
+    "Replaces all clear keys of `key-auth` by their hashes, which cannot be undone.",
+    &[
+        json(
+            200,
+            "The result.",
+            Named(
+                "KeyHashing",
+                &Object(&[
+                    member("hashed", Integer, "The number of keys that this request has hashed."),
+                    member("failed", List(&Uuid), "The keys that stay clear. A PATCH of `hash_key` shows the reason."),
+                ]),
+            ),
+        ),
+        json(409, "The cluster has nodes of a version that rejects hashed keys.", ERROR),
+    ],
+)
+.query(WRITING)];
+
 pub(crate) const BATCH: PathOperations = &[ApiOperation::own(
     "POST",
     "write_batch",

@@ -1,6 +1,7 @@
 //! The handlers of all endpoints other than those that read and write entities.
 
 pub(crate) mod acme;
+mod api_keys;
 pub(super) mod audit;
 pub(super) mod batch;
 pub mod calls;

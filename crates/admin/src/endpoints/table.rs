@@ -20,8 +20,8 @@ use crate::endpoints::config::{self, ConfigLoader};
 use crate::endpoints::info::{self, NodeInfo};
 use crate::endpoints::usage::{self, UsageAction};
 use crate::endpoints::{
-    acme, audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, models, of_plugins, overview,
-    schemas, shadow, strict, tags, tail, traffic,
+    acme, api_keys, audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, models, of_plugins,
+    overview, schemas, shadow, strict, tags, tail, traffic,
 };
 use crate::entities::{AdminRequest, EntityApi};
 use crate::handles::AdminHandles;
@@ -42,6 +42,10 @@ static TABLE: &[FixedEndpoint] = &[
         async move { acme::certificate(call.handles, &call.keys[0], call.entities.now_s).await }.boxed()
     }),
     awaited("/acme/names", of_acme::NAMES, |call| acme::names(call.handles).boxed()),
+    awaited("/api-keys/hash", configuration::HASH_KEYS, |call| {
+        api_keys::hash_all(call.handles, call.entities, call.request.query.is_on("dry_run")).boxed()
+    })
+    .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
     report("/audit", configuration::AUDIT, |handles, query| audit::show(handles, query).boxed()),
     awaited("/batch", configuration::BATCH, write_batch).with(BodyUse::Raw, WriteEffect::ChangesUnlessDryRun),
     direct("/cache", node::CACHE, cache),

@@ -16,17 +16,19 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tidegate_core::entity::catalog::ListFilter;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::declare::Nesting;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT, is_hashed};
 use tidegate_core::entity::stored::checked::expired;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::child_list;
 use tidegate_core::entity::write::present;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::entity::{Doc, Entity, Kind};
 use tidegate_core::order::Order;
+use tidegate_core::traffic::key_uses::KEY_USES;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 
@@ -186,15 +188,24 @@ impl<'a> EntityApi<'a> {
     /// Converts an entity to JSON, with its current child entities.
     pub(crate) fn show(&self, entity: &Entity) -> Value {
         match entity.kind().declaration().child_lists {
-            [] => json!(present(entity.kind(), entity.doc(), self.plugins, self.now_s)),
+            [] => self.present(entity, entity.doc()),
             _ => self.ledger.read(|catalog| self.show_in(entity, &Draft::new(catalog, self.now_s))),
         }
     }
 
     /// Converts an entity to JSON, with the child entities in `draft`.
     pub(crate) fn show_in(&self, entity: &Entity, draft: &Draft<'_>) -> Value {
-        let (kind, mut doc) = (entity.kind(), entity.doc());
-        child_list::show(kind, &mut doc, draft);
-        json!(present(kind, doc, self.plugins, self.now_s))
+        let mut doc = entity.doc();
+        child_list::show(entity.kind(), &mut doc, draft);
+        self.present(entity, doc)
+    }
+
+    fn present(&self, entity: &Entity, doc: Doc) -> Value {
+        let mut doc = present(entity.kind(), doc, self.plugins, self.now_s);
+        if entity.kind().has_hashable_key() {
+            doc.insert(HASH_KEY.to_owned(), is_hashed(&doc).into());
+            doc.insert(LAST_USED_AT.to_owned(), KEY_USES.last_use_s(entity.id()).into());
+        }
+        doc.into()
     }
 }

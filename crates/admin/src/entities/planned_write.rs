@@ -163,13 +163,24 @@ impl<'a> EntityApi<'a> {
         of_body: Vec<String>,
         decide: impl Fn(&mut Draft<'_>) -> Result<WriteOutcome, Rejection> + Send + Sync + 'a,
     ) -> PlannedWrite<'a> {
-        Box::new(move |draft| decide(draft).map(|outcome| self.write_response(kind, &outcome, draft, of_body.clone())))
+        Box::new(move |draft| {
+            decide(draft).map(|outcome| self.write_response(kind, &outcome, None, draft, of_body.clone()))
+        })
     }
 
-    fn write_response(&self, kind: Kind, outcome: &WriteOutcome, draft: &Draft<'_>, mut notices: Vec<String>) -> Reply {
+    /// `clear_key` is shown in place of the hash that the entity has.
+    fn write_response(
+        &self,
+        kind: Kind,
+        outcome: &WriteOutcome,
+        clear_key: Option<&str>,
+        draft: &Draft<'_>,
+        mut notices: Vec<String>,
+    ) -> Reply {
         let (status, entity) = match outcome {
             WriteOutcome::Created(entity) => (StatusCode::CREATED, entity),
             WriteOutcome::Stored(entity) => (StatusCode::OK, entity),
+            WriteOutcome::Hashed(outcome, key) => return self.write_response(kind, outcome, Some(key), draft, notices),
             WriteOutcome::Deleted => return reply::empty(StatusCode::NO_CONTENT),
             WriteOutcome::Missing => return reply::not_found(),
             WriteOutcome::Unlisted(text) => return reply::message(StatusCode::NOT_FOUND, text),
@@ -180,7 +191,11 @@ impl<'a> EntityApi<'a> {
             notices.extend(warnings(kind, &entity.doc(), self.plugins).into_iter().chain(link_warning(entity, draft)));
             notices.dedup();
         }
-        let reply = reply::with_notices(reply::json(status, &self.show_in(entity, draft)), &notices);
+        let mut shown = self.show_in(entity, draft);
+        if let Some(key) = clear_key {
+            shown["key"] = key.into();
+        }
+        let reply = reply::with_notices(reply::json(status, &shown), &notices);
         conditional::with_tag(reply, &conditional::entity_tag(entity, draft))
     }
 }

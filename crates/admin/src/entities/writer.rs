@@ -25,6 +25,8 @@ pub(crate) enum WriteOutcome {
     Created(Arc<Entity>),
     /// A PUT or PATCH stored the entity.
     Stored(Arc<Entity>),
+    /// The outcome of a write that has hashed a new API key, and this key.
+    Hashed(Box<WriteOutcome>, Box<str>),
     Deleted,
     /// The entity, or its parent or child in the path, does not exist.
     Missing,
@@ -65,16 +67,25 @@ pub(crate) struct ChildInPath {
 
 type WriteResult = Result<WriteOutcome, Rejection>;
 
+impl WriteOutcome {
+    fn with_key(self, key: Option<Box<str>>) -> Self {
+        match key {
+            Some(key) => Self::Hashed(Box::new(self), key),
+            None => self,
+        }
+    }
+}
+
 impl DraftWriter<'_> {
     /// POST. Creates an entity.
     pub(crate) fn insert(&self, draft: &mut Draft<'_>, mut input: Doc) -> WriteResult {
         let child_lists = child_list::take(self.kind, &mut input, false)?;
         child_list::check(draft, None, &child_lists)?;
-        let checked = self.prepare(draft, input, Intent::Insert)?;
+        let (checked, key) = self.prepare(draft, input, Intent::Insert)?;
         self.check_writable("create", None)?;
         let entity = draft.insert(checked)?;
         self.write_child_lists(draft, &entity, &child_lists)?;
-        Ok(WriteOutcome::Created(entity))
+        Ok(WriteOutcome::Created(entity).with_key(key))
     }
 
     /// PUT. The id or key in the path takes precedence over the body. As in Kong, an `id` in the body is used only if
@@ -99,12 +110,12 @@ impl DraftWriter<'_> {
             child_list::add(&mut child_lists, list, key);
         }
         child_list::check(draft, id, &child_lists)?;
-        let checked = self.prepare(draft, input, Intent::Replace { id })?;
+        let (checked, key) = self.prepare(draft, input, Intent::Replace { id })?;
         self.check_writable("create or update", Some(address))?;
         let stored = if id.is_some() { draft.put(checked) } else { draft.insert(checked) };
         let entity = stored?;
         self.write_child_lists(draft, &entity, &child_lists)?;
-        Ok(WriteOutcome::Stored(entity))
+        Ok(WriteOutcome::Stored(entity).with_key(key))
     }
 
     /// PATCH. An `id` in the body is ignored; Kong would update the entity with that id instead.
@@ -113,11 +124,11 @@ impl DraftWriter<'_> {
         input.remove("id");
         let child_lists = child_list::take(self.kind, &mut input, false)?;
         child_list::check(draft, Some(stored.id()), &child_lists)?;
-        let checked = self.prepare(draft, input, Intent::Update { stored: &stored.doc() })?;
+        let (checked, key) = self.prepare(draft, input, Intent::Update { stored: &stored.doc() })?;
         self.check_writable("update", Some(address))?;
         let entity = draft.put(checked)?;
         self.write_child_lists(draft, &entity, &child_lists)?;
-        Ok(WriteOutcome::Stored(entity))
+        Ok(WriteOutcome::Stored(entity).with_key(key))
     }
 
     /// DELETE. Succeeds also if the entity does not exist.
@@ -233,8 +244,16 @@ impl DraftWriter<'_> {
         child_list::replace(draft, entity.id(), child_lists, self.plugins, self.now_s)
     }
 
-    fn prepare(&self, draft: &Draft<'_>, input: Doc, intent: Intent<'_>) -> Result<Checked, Rejection> {
-        prepare(self.kind, input, intent, draft, self.plugins, self.now_s)
+    /// Returns the entity, and the new API key of which it has only the hash.
+    fn prepare(
+        &self,
+        draft: &Draft<'_>,
+        input: Doc,
+        intent: Intent<'_>,
+    ) -> Result<(Checked, Option<Box<str>>), Rejection> {
+        let mut checked = prepare(self.kind, input, intent, draft, self.plugins, self.now_s)?;
+        let key = checked.take_clear_key();
+        Ok((checked, key))
     }
 
     /// Returns an error if the store is read-only. `verb` and `address` are for the message.

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use tidegate_core::entity::declare::{Field, FieldType, PluginFields, Variants};
 use tidegate_core::entity::descriptions::of_kind;
 use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
 use tidegate_core::entity::{Doc, Kind};
 use tidegate_plugins::descriptions::of_plugin;
 
@@ -169,6 +170,12 @@ fn entity(kind: Kind, fields: &[Field], form: EntityForm) -> Value {
     if kind.ttl {
         let text = "The seconds until the entity expires; null if it does not expire.";
         properties["ttl"] = described(nullable(integer()), text);
+    }
+    if kind.has_hashable_key() {
+        for (name, value) in [(HASH_KEY, json!({ "type": "boolean" })), (LAST_USED_AT, nullable(integer()))] {
+            properties[name] = described(value, describe(name).unwrap_or_default());
+        }
+        properties[LAST_USED_AT]["readOnly"] = true.into();
     }
     for children in kind.child_lists {
         let names = list(json!({ "type": "string" }));

@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 
 use tidegate_core::version::split_build;
 
-use crate::core::view::{ClusterView, Member, MemberState};
+use crate::core::view::{Cluster, ClusterView, Member, MemberState};
 
 /// The key in the gossip.
 pub const KEY: &str = "plugins";
+/// An entry that is no plugin: the node accepts API keys that are stored as hashes.
+pub const HASHED_KEYS: &str = "key-auth.hash_key";
 /// Maximum number of nodes that a text names.
 const NAMED_MAX: usize = 3;
 
@@ -57,6 +59,11 @@ impl<'a> PeerPluginLists<'a> {
         let has = |list: &str| list.split(',').any(|entry| entry.strip_prefix(sign) == Some(plugin));
         self.0.iter().filter(|(_, list)| has(list) == has_it).map(|(node_id, _)| *node_id).collect()
     }
+}
+
+/// Returns the peers that reject hashed API keys, as a text; `None` if there are none.
+pub fn lacking_hashes(cluster: &dyn Cluster) -> Option<String> {
+    some_nodes(&PeerPluginLists::new(&cluster.view(), &cluster.published(KEY)).lacking(HASHED_KEYS))
 }
 
 /// Returns the first few nodes as a text; `None` if there are none.

@@ -3,6 +3,7 @@
 
 pub mod durations;
 pub mod history;
+pub mod key_uses;
 pub mod models;
 pub mod redaction;
 pub mod requests;

@@ -15,6 +15,7 @@ use redb::{
     WriteTransaction,
 };
 use tidegate_cluster::core::writer;
+use tidegate_core::entity::kinds::credentials::keyauth_credential::is_hashed;
 use tidegate_core::entity::{Change, Entity, Kind, StampedChange};
 use tidegate_proto::{Revision, Stamp, VersionVector};
 use uuid::Uuid;
@@ -42,6 +43,9 @@ const NAMES: TableDefinition<&str, &str> = TableDefinition::new("names");
 
 /// The entries `epoch` and `number` are the revision; `time` is the latest timestamp.
 const REVISION: TableDefinition<&str, u64> = TableDefinition::new("revision");
+
+/// An entry of `REVISION` that is 1 if unused pages of the file may have the clear text of a hashed API key.
+const HAS_OLD_KEYS: &str = "has_old_keys";
 
 /// The log of changes in files of the first version.
 const LOG: TableDefinition<(u64, u32), Logged> = TableDefinition::new("log");
@@ -79,9 +83,25 @@ impl DatabaseFile {
                 self.database = None;
                 file::open_copy(&self.path).and_then(|copy| load(&with_tables(copy, &self.node_id)?))
             }
-            loaded => loaded,
+            loaded => loaded.inspect(|_| self.remove_old_keys()),
         };
         loaded.map_err(|error| self.store_error(&error))
+    }
+
+    /// Writes the file anew if API keys were hashed, because redb does not erase the pages that it frees.
+    fn remove_old_keys(&mut self) {
+        let Some(Ok(reading)) = self.database.as_ref().map(Database::begin_read) else { return };
+        if !reading.open_table(REVISION).is_ok_and(|table| matches!(read(&table, HAS_OLD_KEYS), Ok(1))) {
+            return;
+        }
+        if let Err(error) = file::replace(&self.path, |copy| copy_tables(&reading, copy)) {
+            let path = self.path.display();
+            tracing::warn!(%error, "cannot rewrite {path}: it may contain API keys from before they were hashed");
+        }
+        drop(reading);
+        // Opened at once, which locks the new file. After an error, the next job tries again.
+        self.database = None;
+        let _ = self.database();
     }
 
     fn database(&mut self) -> Result<&Database, redb::Error> {
@@ -161,10 +181,51 @@ fn put(writing: &WriteTransaction, commit: &MergeCommit) -> Result<(), redb::Err
     for StampedChange { change, stamp } in &commit.changes {
         let key = (change.kind.name, change.id.as_u128());
         match &change.entity {
-            Some(entity) => drop(entities.insert(key, [&[FORMAT], entity.text().as_bytes()].concat().as_slice())?),
+            Some(entity) => {
+                let replaced = entities.insert(key, [&[FORMAT], entity.text().as_bytes()].concat().as_slice())?;
+                if replaced.is_some_and(|replaced| hashes_key(entity, replaced.value())) {
+                    writing.open_table(REVISION)?.insert(HAS_OLD_KEYS, 1)?;
+                }
+            }
             None => drop(entities.remove(key)?),
         }
         stamps.insert(key, (stamp.epoch, stamp.time, stamp.origin.as_str()))?;
+    }
+    Ok(())
+}
+
+/// Whether `entity` is a hashed API key, and the stored value that it replaces has a clear one.
+fn hashes_key(entity: &Entity, replaced: &[u8]) -> bool {
+    let is_clear = |old: Arc<Entity>| !is_hashed(&old.doc());
+    entity.kind().has_hashable_key()
+        && is_hashed(&entity.doc())
+        && change(entity.kind().name, entity.id(), Some(replaced)).and_then(|old| old.entity).is_some_and(is_clear)
+}
+
+/// Writes the content of a file to an empty one.
+fn copy_tables(reading: &ReadTransaction, copy: &Database) -> Result<(), redb::Error> {
+    let writing = copy.begin_write()?;
+    copy_table(reading, &writing, ENTITIES)?;
+    copy_table(reading, &writing, STAMPS)?;
+    copy_table(reading, &writing, COUNTS)?;
+    copy_table(reading, &writing, NAMES)?;
+    copy_table(reading, &writing, REVISION)?;
+    if writing.list_tables()?.count() != reading.list_tables()?.count() {
+        return Err(io::Error::other("it has tables of a newer version").into());
+    }
+    writing.open_table(REVISION)?.remove(HAS_OLD_KEYS)?;
+    Ok(writing.commit()?)
+}
+
+fn copy_table<K: redb::Key + 'static, V: redb::Value + 'static>(
+    reading: &ReadTransaction,
+    writing: &WriteTransaction,
+    table: TableDefinition<'_, K, V>,
+) -> Result<(), redb::Error> {
+    let mut copy = writing.open_table(table)?;
+    for entry in reading.open_table(table)?.iter()? {
+        let (key, value) = entry?;
+        copy.insert(key.value(), value.value())?;
     }
     Ok(())
 }

@@ -6,6 +6,7 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 use redb::backends::{FileBackend, InMemoryBackend};
@@ -25,6 +26,18 @@ pub fn create_if_missing(path: &Path) -> Result<(), StoreError> {
     };
     let create = || if path.try_exists()? { Ok(()) } else { durable_file::replace_with(path, format).map(drop) };
     create().map_err(|error| StoreError::Broken(format!("cannot create {}: {error}", path.display())))
+}
+
+/// Replaces the file at `path` by a new one with the same owner, and with the content that `fill` writes.
+pub fn replace(path: &Path, fill: impl FnOnce(&Database) -> Result<(), redb::Error>) -> io::Result<()> {
+    let (old, path) = (fs::metadata(path)?, fs::canonicalize(path)?);
+    let write = |file: &mut File| {
+        fchown(&*file, Some(old.uid()), None)?;
+        let backend = FileBackend::new(file.try_clone()?).map_err(io::Error::other)?;
+        let database = Builder::new().set_cache_size(CACHE_BYTES).create_with_backend(backend);
+        fill(&database.map_err(io::Error::other)?).map_err(io::Error::other)
+    };
+    durable_file::replace_with(&path, write).map(drop)
 }
 
 /// Opens the file at `path`, and verifies the checksums of its content.

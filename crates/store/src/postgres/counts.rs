@@ -69,7 +69,7 @@ impl CountTable for SingleConnectionPool {
 }
 
 /// Runs one statement in a transaction of its own. `transfer` is added to the time limit.
-async fn execute(
+pub(super) async fn execute(
     leased: LeasedConnection,
     statement: &str,
     parameters: &Parameters<'_>,

@@ -10,6 +10,7 @@ mod connect;
 mod counts;
 mod error;
 mod fingerprints;
+mod key_uses;
 mod kong;
 mod migrate;
 mod notifications;
@@ -42,7 +43,7 @@ use crate::postgres::error::PostgresError;
 use crate::postgres::notifications::RevisionNotifications;
 use crate::postgres::pool::{Pooling, SingleConnectionPool};
 use crate::postgres::write::{BeginOutcome, PostgresTransaction};
-use crate::{CountTable, Store, StoreContents, StoreError, StoreUpdates, Transaction};
+use crate::{CountTable, KeyUseTable, Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
 /// Stores entities in a PostgreSQL database.
 pub struct PostgresStore {
@@ -156,6 +157,10 @@ impl Store for PostgresStore {
     }
 
     fn count_table(&self) -> Option<&dyn CountTable> {
+        Some(&self.reader)
+    }
+
+    fn key_use_table(&self) -> Option<&dyn KeyUseTable> {
         Some(&self.reader)
     }
 

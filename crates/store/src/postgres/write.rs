@@ -6,6 +6,7 @@ use aws_lc_rs::digest;
 use futures_util::future::{BoxFuture, try_join, try_join_all, try_join3};
 use tidegate_core::entity::catalog::{references, unique_keys};
 use tidegate_core::entity::declare::{FieldType, OnDelete};
+use tidegate_core::entity::kinds::credentials::keyauth_credential::is_hashed;
 use tidegate_core::entity::{Change, Doc, Kind};
 use tidegate_core::hex::hex;
 use tidegate_proto::Revision;
@@ -309,7 +310,7 @@ impl WritePhase {
                     entities.map(|entity| IndexEntries::of(entity.kind(), entity.id(), &entity.indexed_members()));
                 insert_index_entries(&entries.collect::<Vec<_>>(), OnViolation::Fail).into()
             }
-            Self::Log => vec![append_to_log(changes, number)],
+            Self::Log => overwrite_clear_keys(changes).into_iter().chain([append_to_log(changes, number)]).collect(),
         }
     }
 }
@@ -404,6 +405,19 @@ fn insert_index_entries(entries: &[IndexEntries], on_violation: OnViolation) -> 
             .with(refs.iter().map(|(_, reference)| reference.2).collect::<Vec<_>>(), Type::UUID_ARRAY)
             .with(refs.iter().map(|(_, reference)| reference.3).collect::<Vec<_>>(), Type::TEXT_ARRAY),
     ]
+}
+
+/// Returns the statement that replaces the logged states of hashed API keys that have another `key`, such as the clear
+/// one. A reader of the log applies all changes up to the latest, so it arrives at the same state.
+fn overwrite_clear_keys(changes: &[Change]) -> Option<Statement> {
+    let keys = changes.iter().filter(|change| change.kind.has_hashable_key());
+    let hashed = keys.filter_map(|change| change.entity.as_ref()).filter(|entity| is_hashed(&entity.doc()));
+    let (ids, texts): (Vec<_>, Vec<_>) = hashed.map(|entity| (entity.id(), entity.text())).unzip();
+    let update = Statement::new(
+        "UPDATE changes SET doc = new.doc::jsonb FROM unnest($1, $2) AS new (id, doc) \
+         WHERE kind = 'keyauth_credentials' AND changes.id = new.id AND changes.doc -> 'key' <> new.doc::jsonb -> 'key'",
+    );
+    (!ids.is_empty()).then(|| update.with(ids, Type::UUID_ARRAY).with(texts, Type::TEXT_ARRAY))
 }
 
 /// Returns the statement that appends the changes to the log.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::entity::catalog::journal::JournalPosition;
-use crate::entity::catalog::{Catalog, KindTable, foreign_keys, unique_keys};
+use crate::entity::catalog::{Catalog, KindTable, foreign_keys, index_keys};
 use crate::entity::declare::OnKeyConflict;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
@@ -114,7 +114,7 @@ impl Catalog {
     fn without_lost_keys(&self, entity: &Arc<Entity>) -> Option<Arc<Entity>> {
         let (kind, mut doc) = (entity.kind(), entity.doc());
         let is_lost = |key: &str| self.by_key_text(kind, key).is_none_or(|owner| owner.id() != entity.id());
-        let mut lost = unique_keys(kind, &doc).into_iter().filter(|(key, _)| is_lost(key)).peekable();
+        let mut lost = index_keys(kind, &doc).into_iter().filter(|(key, _)| is_lost(key)).peekable();
         if lost.peek().is_none() {
             return Some(entity.clone());
         }
@@ -186,7 +186,7 @@ impl KindTable {
     fn conflict(&self, key: &str) -> Option<KeyConflict> {
         let winner = *self.keys.get(key)?;
         let doc = self.entities.get(&winner)?.doc();
-        let (_, members) = unique_keys(self.kind, &doc).into_iter().find(|(text, _)| text == key)?;
+        let (_, members) = index_keys(self.kind, &doc).into_iter().find(|(text, _)| text == key)?;
         let losers = self.contested.get(key)?.iter().copied().filter(|id| *id != winner).collect();
         Some(KeyConflict { kind: self.kind, key: members, winner, losers })
     }

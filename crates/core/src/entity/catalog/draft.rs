@@ -12,7 +12,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::entity::catalog::lookup::Lookup;
-use crate::entity::catalog::{Catalog, foreign_keys, key_text, together_text, unique_keys};
+use crate::entity::catalog::{Catalog, foreign_keys, index_keys, index_text, key_text, together_text};
 use crate::entity::declare::violations::Violations;
 use crate::entity::declare::{EntityLookup, FieldType, OnDelete};
 use crate::entity::doc::Doc;
@@ -65,7 +65,10 @@ impl<'a> Draft<'a> {
         let digest = |kind, id| self.stored(kind, id).map_or(0, |entity| entity.digest());
         match lookup {
             Lookup::Entity(_, id) => digest(kind, *id),
-            Lookup::Key(_, key) => self.key_owner(kind, key).map_or(0, |entity| entity.digest()),
+            // Peers of version 0.2.0 send API keys in clear text.
+            Lookup::Key(_, key) => {
+                self.key_owner(kind, &index_text(kind, key.clone())).map_or(0, |entity| entity.digest())
+            }
             Lookup::Children(_, field, parent) => {
                 self.child_ids(kind, field, *parent).into_iter().map(|id| digest(kind, id)).fold(0, u128::wrapping_add)
             }
@@ -96,7 +99,8 @@ impl<'a> Draft<'a> {
     }
 
     pub fn by_key(&self, kind: Kind, field: &str, value: &str) -> Option<Arc<Entity>> {
-        self.key_owner(kind, &key_text(field, value)).filter(|entity| !self.is_expired(entity)).cloned()
+        let key = index_text(kind, key_text(field, value));
+        self.key_owner(kind, &key).filter(|entity| !self.is_expired(entity)).cloned()
     }
 
     /// Returns the entity of `kind` whose fields that are unique together have these values. `members` must have all of
@@ -237,7 +241,7 @@ impl<'a> Draft<'a> {
     /// another one unless `is_replace` is true. Removes expired owners.
     fn check_unique_keys(&mut self, entity: &Checked, doc: &Doc, is_replace: bool) -> Result<(), Rejection> {
         let kind = entity.kind();
-        for (key, members) in unique_keys(kind, doc) {
+        for (key, members) in index_keys(kind, doc) {
             let Some(owner) = self.key_owner(kind, &key) else { continue };
             let id = owner.id();
             match (self.is_expired(owner), id == entity.id()) {

@@ -29,6 +29,7 @@ use crate::entity::declare::FieldType;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::stored::{Change, Entity};
+use crate::entity::syntax::key_hash::stored_form;
 use crate::order::Order;
 use crate::pace;
 
@@ -50,7 +51,7 @@ struct KindTable {
     kind: Kind,
     entities: BTreeMap<Uuid, Arc<Entity>>,
     stamps: EntityStamps,
-    /// Text of each unique key (`key_text`), with the entity that owns the key.
+    /// Text of each unique key (`index_text`), with the entity that owns the key.
     keys: HashMap<Box<str>, Uuid>,
     /// Unique keys that several entities have, with all of these entities. They occur if several nodes write at the
     /// same time.
@@ -116,7 +117,7 @@ impl Catalog {
 
     /// Returns the entity with this value of a unique field, such as `name` or `username`.
     pub fn by_key(&self, kind: Kind, field: &str, value: &str) -> Option<&Arc<Entity>> {
-        self.by_key_text(kind, &key_text(field, value))
+        self.by_key_text(kind, &index_text(kind, key_text(field, value)))
     }
 
     /// Returns all entities of a kind, in ascending order of id.
@@ -235,7 +236,7 @@ impl Catalog {
         self.remove(kind, id);
         self.journal.record(kind, id);
         let table = self.tables.entry(kind.name).or_insert_with(|| KindTable::of(kind));
-        for (key, _) in unique_keys(kind, &doc) {
+        for (key, _) in index_keys(kind, &doc) {
             table.add_key(key.as_str().into(), id);
             table.contenders(&key).for_each(|other| self.journal.record(kind, other));
         }
@@ -255,7 +256,7 @@ impl Catalog {
         table.stamps.remove(id);
         self.journal.record(kind, id);
         let doc = entity.indexed_members();
-        for (key, _) in unique_keys(kind, &doc) {
+        for (key, _) in index_keys(kind, &doc) {
             table.contenders(&key).for_each(|other| self.journal.record(kind, other));
             table.remove_key(&key, id);
         }
@@ -408,6 +409,20 @@ fn together_text(members: &Doc) -> String {
 /// Returns the index text of a unique key. Field names contain no `=`, so different keys have different texts.
 fn key_text(field: &str, value: &str) -> String {
     format!("{field}={value}")
+}
+
+/// As `unique_keys`, with the texts that the catalog's index has.
+fn index_keys(kind: Kind, doc: &Doc) -> Vec<(String, Doc)> {
+    unique_keys(kind, doc).into_iter().map(|(text, members)| (index_text(kind, text), members)).collect()
+}
+
+/// Returns the text of a unique key as the catalog's index has it. A key that can be hashed is always indexed by its hash.
+/// So it cannot exist both clear and hashed, either form finds it, and the lookups of a forwarded write contain no key.
+fn index_text(kind: Kind, text: String) -> String {
+    match text.split_once('=').filter(|_| kind.has_hashable_key()) {
+        Some((field, value)) => key_text(field, &stored_form(value)),
+        None => text,
+    }
 }
 
 /// Returns the lower bound of a range that begins after the id `after`, or with the first id if `after` is `None`.

@@ -214,8 +214,9 @@ impl SplitDocument {
 
     /// Warns of a placeholder in a secret, which cannot be recognized after it has been hashed.
     fn warn_of_password(&mut self, kind: Kind, input: &Doc) {
-        let is_hashed = input.contains_key("password") || input.get("hash_secret") == Some(&Value::Bool(true));
-        if self.hashes_secrets && kind.hash_secrets.is_some() && is_hashed {
+        let is_on = |name| input.get(name) == Some(&Value::Bool(true));
+        let is_hashed = input.contains_key("password") || is_on("hash_secret");
+        if (self.hashes_secrets && kind.hash_secrets.is_some() && is_hashed) || is_on("hash_key") {
             placeholders::warnings(kind, input).for_each(|warning| self.warn_once(format!("{kind}: a {warning}")));
         }
     }

@@ -9,6 +9,7 @@ use crate::entity::kind::Kind;
 use crate::entity::stored::Entity;
 
 /// Internal member of documents: the time, in Unix seconds, at which the entity expires. Clients see `ttl` instead.
+/// A hashed API key has the time in a list; see `write::key_hashing`.
 pub(in crate::entity) const EXPIRES_AT: &str = "expires_at";
 
 /// An entity that passed validation: the document has all fields of its kind and breaks no rule about a single entity.
@@ -17,18 +18,27 @@ pub(in crate::entity) const EXPIRES_AT: &str = "expires_at";
 /// Holds the packed `Entity` instead of a JSON tree. While a whole configuration is loaded, trees would take ten times
 /// the memory, and the allocator does not return that memory to the operating system.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Checked(Arc<Entity>);
+pub struct Checked(Arc<Entity>, Option<Box<str>>);
 
 impl Checked {
     /// Called only by `entity::write`, after validation.
     pub(in crate::entity) fn new(entity: Entity) -> Self {
-        Self(Arc::new(entity))
+        Self(Arc::new(entity), None)
+    }
+
+    pub(in crate::entity) fn with_clear_key(self, key: Option<Box<str>>) -> Self {
+        Self(self.0, key)
+    }
+
+    /// Returns the new API key of which the entity has only the hash. Only the response to the write may show it.
+    pub fn take_clear_key(&mut self) -> Option<Box<str>> {
+        self.1.take()
     }
 
     /// Wraps an entity without validation, for tests of stores and catalogs.
     #[cfg(any(test, feature = "testing"))]
     pub fn assume_checked(entity: Entity) -> Self {
-        Self(Arc::new(entity))
+        Self::new(entity)
     }
 
     pub fn kind(&self) -> Kind {
@@ -60,5 +70,6 @@ pub fn expired(kind: Kind, doc: &Doc, now_s: i64) -> bool {
 
 /// Returns the time at which the entity expires, in Unix seconds. `None` if it never expires.
 pub(in crate::entity) fn expires_at(doc: &Doc) -> Option<i64> {
-    doc.get(EXPIRES_AT)?.as_i64()
+    let value = doc.get(EXPIRES_AT)?;
+    value.get(0).unwrap_or(value).as_i64()
 }

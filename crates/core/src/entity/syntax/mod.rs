@@ -7,6 +7,7 @@ pub mod fly_names;
 pub mod fly_replay;
 pub mod invisible;
 pub(super) mod jwk;
+pub mod key_hash;
 pub mod lua_table;
 pub mod misspelling;
 pub(super) mod older_path;

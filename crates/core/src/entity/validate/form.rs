@@ -14,6 +14,7 @@ use crate::entity::declare::{Field, FieldType, Shorthand};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::kind::plugin_declaration::Plugins;
+use crate::entity::kinds::credentials::keyauth_credential::HASH_KEY;
 
 /// Names and values of a form's arguments, in the order sent.
 pub type FormPairs = Vec<(String, String)>;
@@ -60,6 +61,7 @@ pub fn coerce(kind: Kind, tree: Doc, plugins: &Plugins, plugin_name: Option<&str
         let value = match config {
             Some((field, config)) if field == name => convert(&FieldType::Record(config), value),
             _ if name == "ttl" && kind.ttl => convert(&FieldType::Integer, value),
+            _ if name == HASH_KEY && kind.has_hashable_key() => convert(&FieldType::Boolean, value),
             _ if kind.child_lists.iter().any(|list| list.field == name) => {
                 convert(&FieldType::Array(&LISTED_CHILD), value)
             }

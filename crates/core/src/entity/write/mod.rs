@@ -8,6 +8,7 @@
 mod as_sent;
 pub mod child_list;
 pub mod foreign;
+mod key_hashing;
 pub mod placeholders;
 
 use std::borrow::Cow;
@@ -24,6 +25,7 @@ use crate::entity::declare::{Auto, Field, PluginFields, ProposedWrite};
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use crate::entity::kinds::credentials::keyauth_credential::HASH_KEY;
 use crate::entity::kinds::link_notices::LINK_NOTICES;
 use crate::entity::stored::Entity;
 use crate::entity::stored::checked::{Checked, EXPIRES_AT, expires_at};
@@ -33,6 +35,7 @@ use crate::entity::validate::rejection::Rejection;
 use crate::entity::validate::shorthand;
 use crate::entity::validate::{self, EffectiveSchema};
 use crate::entity::write::as_sent::SentValues;
+use crate::entity::write::key_hashing::KeyHashing;
 
 const TTL: &str = "ttl";
 const UPDATED_AT: &str = "updated_at";
@@ -136,7 +139,9 @@ pub fn warnings(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<String> {
 /// Returns the warnings about the secrets in a client's input that may be stored as a hash, in which `warnings` finds
 /// nothing.
 pub fn input_warnings(kind: Kind, input: &Doc) -> Vec<String> {
-    placeholders::warnings(kind, input).filter(|_| kind.hash_secrets.is_some()).collect()
+    placeholders::warnings(kind, input)
+        .filter(|_| kind.hash_secrets.is_some() || input.contains_key(HASH_KEY))
+        .collect()
 }
 
 /// Returns a warning if a written entity cannot work with its parent, or with one of its children.
@@ -202,6 +207,7 @@ fn validate_input(
         Intent::Update { stored } => (Some(stored), true),
     };
     let expiry = take_expiry(kind, &mut input, stored, intent, now_s)?;
+    let hashing = take_key_hashing(kind, &mut input, intent, draft)?;
     let is_copy = matches!(intent, Intent::Copy);
     if !is_copy {
         input.remove(UPDATED_AT);
@@ -275,11 +281,30 @@ fn validate_input(
     if let Some(end) = expiry {
         doc.insert(EXPIRES_AT.to_owned(), end.into());
     }
+    let clear_key = hashing.and_then(|hashing| hashing.apply(&mut doc));
     let id = doc.get("id").and_then(check::uuid).ok_or(Rejection::InvalidPrimaryKey)?;
     let entity = Entity::from_doc(stored_kind, &doc).filter(|entity| entity.id() == id);
     // Peers validate the stored document again, and must not reject it.
     debug_assert_eq!(entity.as_ref().map_or(Ok(()), |entity| recheck(entity, plugins)), Ok(()));
-    entity.map(Checked::new).ok_or(Rejection::InvalidPrimaryKey)
+    entity.map(|entity| Checked::new(entity).with_clear_key(clear_key)).ok_or(Rejection::InvalidPrimaryKey)
+}
+
+/// Removes the option `hash_key` from the input of an API key. `None` for other kinds.
+fn take_key_hashing(
+    kind: Kind,
+    input: &mut Doc,
+    intent: &Intent<'_>,
+    draft: Option<&Draft<'_>>,
+) -> Result<Option<KeyHashing>, Rejection> {
+    if !kind.has_hashable_key() {
+        return Ok(None);
+    }
+    let existing = match *intent {
+        Intent::Update { stored } => Some(stored.clone()),
+        Intent::Replace { id: Some(id) } => draft.and_then(|draft| draft.get(kind, id)).map(|entity| entity.doc()),
+        Intent::Replace { id: None } | Intent::Insert | Intent::Document { .. } | Intent::Copy => None,
+    };
+    KeyHashing::take(input, existing.as_ref()).map(Some)
 }
 
 /// Returns the stored instance of a plugin that this node lacks, disabled, if that is all that a PATCH or PUT changes.

@@ -4,6 +4,7 @@
 //! lookup waits for I/O. Header values are made once per consumer and credential, because each authenticated request
 //! sends them to the upstream.
 
+pub mod api_keys;
 pub mod groups;
 pub mod sharded_map;
 pub mod tickets;
@@ -103,7 +104,7 @@ pub struct CredentialData {
     pub consumer: Uuid,
     /// Unix time in seconds at which the credential expires; `None`: never.
     pub expires_at_s: Option<i64>,
-    /// Whether other entities, such as tokens, refer to the credential by its id.
+    /// Whether other entities, such as tokens, or the redaction of logs find the credential by its id.
     pub is_referenced: bool,
     /// Value of the header `X-Credential-Identifier` for upstreams; `None` if the text is not valid in a header.
     pub identifier: Option<HeaderValue>,

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 
 use crate::entity::Kind;
 use crate::http1::target::RequestTarget;
+use crate::plugin::directory::api_keys::HashedKey;
 use crate::plugin::directory::{CredentialRef, Directory};
 use crate::plugin::values::header_lines::HeaderLines;
 use crate::plugin::values::parameter::decode;
@@ -37,17 +38,24 @@ impl RequestRedaction<'_> {
 
     pub fn headers(&self, mut headers: HeaderLines) -> HeaderLines {
         if self.credential.is_some() {
-            headers.redact(|value| self.is_key(value));
+            let hashed = self.hashed_key();
+            headers.redact(|value| self.is_key(value, hashed));
         }
         headers
     }
 
     fn is_encoded_key(&self, value: &[u8]) -> bool {
-        self.credential.is_some() && self.is_key(&decode(value))
+        self.credential.is_some() && self.is_key(&decode(value), self.hashed_key())
     }
 
-    fn is_key(&self, value: &[u8]) -> bool {
-        let credentials = &self.directory.credentials;
-        str::from_utf8(value).is_ok_and(|key| credentials.find(Kind::KEYAUTH_CREDENTIALS, key).is_some())
+    fn hashed_key(&self) -> Option<&HashedKey> {
+        HashedKey::of(self.directory, self.credential?)
+    }
+
+    fn is_key(&self, value: &[u8], hashed: Option<&HashedKey>) -> bool {
+        str::from_utf8(value).is_ok_and(|key| {
+            self.directory.credentials.find(Kind::KEYAUTH_CREDENTIALS, key).is_some()
+                || hashed.is_some_and(|hashed| hashed.is_or_resembles(self.directory, key))
+        })
     }
 }

@@ -4,18 +4,18 @@
 //! snapshot is published. A key whose `ttl` has passed can still be in the snapshot, so the expiry time is checked at
 //! each use.
 
+mod keys;
+
 use http::{HeaderName, HeaderValue, Method};
 use serde::Deserialize;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kinds::credentials::keyauth_credential::KeyauthCredential;
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind, uuid_header};
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without, text_value};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
 use crate::auth::authentication::{self, challenge, set_consumer, unauthorized};
+use crate::auth::key_auth::keys::{CREDENTIALS, FoundKey};
 use crate::decode::body::{BodyFields, remove_field};
 use crate::decode::header_config::header_name;
 use crate::decode::request_headers::other_spellings;
@@ -24,20 +24,6 @@ use crate::identity::remove_forged_headers;
 /// The definition of `key-auth`.
 pub static PLUGIN: PluginDefinition =
     PluginDefinition { declaration: &DECLARATION, credentials: Some(&CREDENTIALS), build: Some(build) };
-
-static CREDENTIALS: CredentialKind = CredentialKind { kind: Kind::KEYAUTH_CREDENTIALS, read: read_credential };
-
-fn read_credential(entity: &Entity) -> Result<CredentialData, Box<str>> {
-    let key: KeyauthCredential = entity.read()?;
-    Ok(CredentialData {
-        lookup_key: key.key.into(),
-        consumer: key.consumer.id,
-        expires_at_s: key.expires_at,
-        is_referenced: false,
-        identifier: Some(uuid_header(key.id)),
-        verification_data: None,
-    })
-}
 
 static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "key-auth",
@@ -134,8 +120,13 @@ impl Plugin for KeyAuth {
             authentication::run(
                 exchange,
                 self.config.anonymous.as_deref(),
-                |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
-                |error| unauthorized(error.message(), &self.challenge),
+                |exchange| {
+                    let FoundKey { credential, mark } = self.authenticate(exchange)?;
+                    mark.record(&credential.reference.id, exchange.now_s);
+                    set_consumer(exchange, credential);
+                    Ok(())
+                },
+                |error: AuthenticationError| unauthorized(error.message(), &self.challenge),
             )
         };
         if self.config.hide_credentials {
@@ -156,7 +147,7 @@ impl Plugin for KeyAuth {
 impl KeyAuth {
     /// Returns the credential for the request's key. With `hide_credentials`, removes the key from the request, even if
     /// no credential matches it.
-    fn authenticate<'a>(&self, exchange: &mut Exchange<'a>) -> Result<&'a Credential, AuthenticationError> {
+    fn authenticate<'a>(&self, exchange: &mut Exchange<'a>) -> Result<FoundKey<'a>, AuthenticationError> {
         let fields = self.fields(exchange);
         for name in &self.names {
             let credential = match self.parameter(name, exchange, fields.as_ref()) {
@@ -266,14 +257,14 @@ impl KeyName {
 }
 
 /// Returns the credential with this key, unless it has expired.
-fn find_credential<'a>(exchange: &Exchange<'a>, key: &[u8]) -> Result<&'a Credential, AuthenticationError> {
+fn find_credential<'a>(exchange: &Exchange<'a>, key: &[u8]) -> Result<FoundKey<'a>, AuthenticationError> {
     if key.is_empty() {
         return Err(AuthenticationError::Missing);
     }
     let directory = exchange.directory;
-    let credential = str::from_utf8(key).ok().and_then(|key| directory.credentials.find(CREDENTIALS.kind, key));
+    let found = str::from_utf8(key).ok().and_then(|key| keys::find(&directory.credentials, key));
     let now_s = i64::try_from(exchange.now_s).unwrap_or(i64::MAX);
-    let valid = credential.filter(|credential| credential.expires_at_s.is_none_or(|end_s| end_s > now_s));
+    let valid = found.filter(|found| found.credential.expires_at_s.is_none_or(|end_s| end_s > now_s));
     valid.ok_or(AuthenticationError::Unknown)
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use tidegate_core::entity::syntax::key_hash::hash;
 use tidegate_core::plugin::{PluginResponse, Scope};
 
 use super::*;
@@ -27,6 +28,24 @@ fn run_access(fixture: &mut ExchangeFixture, config: Value) -> (String, Option<S
     let mut exchange = fixture.exchange();
     let step = plugin.access(&mut exchange);
     (describe(&step), fixture.request_edits.query.take(), fixture.request_edits.body.take())
+}
+
+#[test]
+fn a_hashed_key_is_accepted_while_its_credential_is_valid_and_its_stored_form_never() {
+    let (ann, stored) = (principal(10, Some("ann"), None), hash("secret"));
+    let result = |credential: &str, expires_at: Option<i64>, sent: &str| {
+        let keys = directory(&[(&ann, credential, expires_at)]);
+        let mut fixture = ExchangeFixture::get("/").with_directory(&keys).with_header("apikey", sent);
+        let first = run_access(&mut fixture, json!({})).0;
+        // The second request finds the key by its fingerprint.
+        let mut fixture = ExchangeFixture::get("/").with_directory(&keys).with_header("apikey", sent);
+        assert_eq!(run_access(&mut fixture, json!({})).0, first);
+        first == "continue"
+    };
+    assert!(result(&stored, None, "secret"));
+    assert!(!result(&stored, None, &stored) && !result("secret", None, &stored) && !result(&stored, None, "secreT"));
+    assert!(!result(&stored, Some(1), "secret") && !result(&hash("next"), None, "secret"));
+    assert!(result(&stored[..71], None, &stored[..71]) && !result(&stored[..71], None, "secret"));
 }
 
 #[test]

@@ -8,7 +8,9 @@ use tidegate_core::clock::unix_s;
 use tidegate_core::entity::catalog::{Catalog, ListFilter, TagFilter};
 use tidegate_core::entity::declare::{Field, FieldType};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::entity::kinds::credentials::keyauth_credential::key_of;
 use tidegate_core::entity::stored::checked::expired;
+use tidegate_core::entity::syntax::key_hash::{hash, is_stored_form};
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::present;
 use tidegate_core::entity::{Doc, Entity, Kind};
@@ -76,29 +78,43 @@ fn follow_changes(lua: &Lua, _: &LuaArguments) -> LuaResult {
 /// Takes the options and an id.
 fn select(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     let Some(id) = id(arguments.value(2)) else { return rejected(lua, &Rejection::InvalidPrimaryKey) };
-    select_one(lua, arguments, |catalog, kind| catalog.get(kind, id).cloned())
+    select_one(lua, arguments, None, |catalog, kind| catalog.get(kind, id).cloned())
 }
 
 /// Takes the options, a unique field and its value.
 fn select_by(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     let field = arguments.text(2, "field")?;
     let value = arguments.value(3).as_string().ok_or_else(|| failure(format!("{field} must be a string")))?.to_str();
-    select_one(lua, arguments, |catalog, kind| catalog.by_key(kind, &field, &value.ok()?).cloned())
+    let value = value.as_deref().ok();
+    select_one(lua, arguments, value, |catalog, kind| catalog.by_key(kind, &field, value?).cloned())
 }
 
 /// Takes the options and a key.
 fn select_by_cache_key(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     let key = String::from_utf8(arguments.bytes(2, "cache_key")?);
-    select_one(lua, arguments, |catalog, kind| mirror::by_cache_key(catalog, kind, &key.ok()?).cloned())
+    let key = key.as_deref().ok();
+    select_one(lua, arguments, key, |catalog, kind| mirror::by_cache_key(catalog, kind, key?).cloned())
 }
 
+/// `searched` is the text by which `find` searches, unless that is an id.
 fn select_one(
     lua: &Lua,
     arguments: &LuaArguments,
+    searched: Option<&str>,
     find: impl FnOnce(&Catalog, Kind) -> Option<Arc<Entity>>,
 ) -> LuaResult {
     let (kind, nulls) = (kind(arguments)?, nulls(arguments)?);
     let doc = node(lua).read_entities(|catalog| find(catalog, kind)).and_then(|entity| unexpired(&entity));
+    let api_key = doc.as_ref().filter(|_| kind == Kind::KEYAUTH_CREDENTIALS).and_then(key_of);
+    match searched.zip(api_key) {
+        // Code would cache the result under the clear key, and no change of the entity could remove it from there.
+        Some((_, key)) if is_stored_form(key) => {
+            return Err(failure("the API key is stored as a hash: kong.db selects it only by its id".to_owned()));
+        }
+        // The catalog also finds a clear key by its hash, which must not authenticate a client.
+        Some((searched, key)) if searched.contains(&hash(key)) => return one(lua, Value::Nil),
+        _ => {}
+    }
     one(lua, doc.map(|doc| row(lua, kind, doc, nulls)).transpose()?)
 }
 

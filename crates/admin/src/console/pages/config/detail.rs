@@ -87,7 +87,7 @@ fn settings(stored: StoredEntities<'_>, entity: &OpenedEntity, shows_secrets: bo
                 }
             }
             dt.mono { "id" } dd.mono { (entity.id) }
-            @for field in ["created_at", "updated_at"] {
+            @for field in ["created_at", "updated_at", "last_used_at"] {
                 @if !entity.doc[field].is_null() { dt.mono { (field) } dd { (time(&entity.doc[field])) } }
             }
         }

@@ -10,6 +10,8 @@ use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_core::entity::descriptions::of_kind;
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::kinds::credentials::keyauth_credential::HASH_KEY;
+use tidegate_core::entity::syntax::key_hash::is_stored_form;
 use tidegate_core::entity::validate::{foreign_id, foreign_key};
 use tidegate_plugins::descriptions::of_plugin;
 use uuid::Uuid;
@@ -142,8 +144,23 @@ impl Editor<'_> {
             Some(id) => self.view.page_path(id),
             None => self.view.list_path(),
         };
+        if let Some(key) =
+            answer.body["key"].as_str().filter(|key| answer.body[HASH_KEY] == true && !is_stored_form(key))
+        {
+            return Ok(self.key_page(key, &path));
+        }
         let verb = if self.entity.is_some() { "saved" } else { "created" };
         Ok(after_write(visit, &before, &path, &format!("The {} was {verb}.", self.view.singular)).await)
+    }
+
+    /// Shows a new API key of which only the hash was stored. `path` is that of its entity's page.
+    fn key_page(&self, key: &str, path: &str) -> Page {
+        let content = html! {
+            (parts::notice(Tone::Warn, "Copy the key now. Only its hash is stored, so no page can show it again."))
+            (parts::card("Key", html! { p.mono id="new-key" { (parts::text(key)) } }))
+            div.row { a.button.primary href=(path) { "Continue" } }
+        };
+        page_below(self.view, "The API key was saved".to_owned(), content)
     }
 
     /// Returns the body for the Admin API: all of a new entity, or the changes to a stored one.

@@ -69,3 +69,23 @@ fn an_invalid_ttl_is_reported_before_other_errors() {
         assert_eq!(rejection.message(), "invalid option (ttl: must be an integer between 0 and 100000000)");
     }
 }
+
+#[test]
+fn a_forwarded_write_of_a_hashed_key_contains_no_key_and_version_0_2_cannot_read_it() {
+    use crate::entity::catalog::Catalog;
+    use crate::entity::catalog::draft::Draft;
+
+    let input = doc(key(json!({"key": "hunter2", "hash_key": true, "ttl": 5})));
+    let mut checked = prepare_standalone(KEYS, input, Intent::Insert, &plugins(), NOW).unwrap();
+    assert_eq!(checked.take_clear_key().as_deref(), Some("hunter2"));
+    let stored = checked.doc();
+    assert_eq!(stored["expires_at"], json!([NOW + 5]));
+    assert_eq!([NOW + 4, NOW + 5].map(|now_s| expired(KEYS, &stored, now_s)), [false, true]);
+
+    let (catalog, lookups) = (Catalog::default(), std::sync::Mutex::default());
+    let mut draft = Draft::recording(&catalog, NOW, &lookups);
+    assert!(draft.by_key(KEYS, "key", "hunter2").is_none());
+    assert!(matches!(draft.insert(checked), Err(Rejection::DanglingReference { .. })));
+    let sent = format!("{lookups:?} {stored:?}");
+    assert!(sent.contains("key=sha256:") && !sent.contains("hunter2"), "{sent}");
+}

@@ -171,6 +171,29 @@ fn a_change_invalidates_the_keys_of_the_old_and_the_new_entity() {
 }
 
 #[test]
+fn code_finds_no_api_key_through_a_hash() {
+    use tidegate_core::entity::syntax::key_hash::hash;
+
+    let node = start();
+    node.write(Kind::KEYAUTH_CREDENTIALS, 2, json!({"key": "clear", "consumer": {"id": id(1)}}));
+    node.write(Kind::KEYAUTH_CREDENTIALS, 3, json!({"key": hash("hashed"), "consumer": {"id": id(1)}}));
+    run("local credentials = kong.db.keyauth_credentials
+         function outcome(key)
+           local function try(method, text)
+             local ok, found = pcall(credentials[method], credentials, text)
+             return not ok and 'error' or found and 'found' or 'nil'
+           end
+           return try('select_by_key', key) .. ' ' .. try('select_by_cache_key', credentials:cache_key(key))
+         end");
+    check_all(&[
+        ("outcome('clear')", "found found"),
+        (&format!("outcome('{}')", hash("clear")), "nil nil"),
+        ("outcome('hashed')", "error error"),
+        (&format!("outcome('{}'):sub(1, 5)", hash("hashed")), "error"),
+    ]);
+}
+
+#[test]
 fn a_revoked_credential_does_not_stay_cached() {
     let node = start();
     let credential = json!({"key": "secret", "consumer": {"id": id(1)}});

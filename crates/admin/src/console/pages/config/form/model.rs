@@ -5,6 +5,7 @@ use tidegate_core::entity::declare::rules::is_vault_reference;
 use tidegate_core::entity::declare::{Auto, Check, Field, FieldType, Literal, Variants};
 use tidegate_core::entity::descriptions::of_kind;
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::entity::kinds::credentials::keyauth_credential::HASH_KEY;
 use tidegate_core::entity::{Doc, Kind};
 use tidegate_plugins::descriptions::of_plugin;
 
@@ -129,6 +130,8 @@ impl FormField {
         let lists = kind.declaration().child_lists.iter();
         fields.extend(lists.map(|list| added(list.field, FormControl::Lines(ScalarType::String, Vec::new()))));
         fields.extend(kind.ttl.then(|| added("ttl", FormControl::Text { scalar: ScalarType::Number, is_long: false })));
+        let hash_key = || Self { default: false.into(), ..added(HASH_KEY, FormControl::Flag) };
+        fields.extend(kind.has_hashable_key().then(hash_key));
         fields.retain_mut(|field| field.apply_variants(kind, plugin));
         Self { is_required: true, ..Self::plain("", FormControl::Record(fields)) }
     }

@@ -1,0 +1,78 @@
+//! `POST /api-keys/hash`: replaces all clear API keys by their hashes.
+//!
+//! The path is not below `/key-auths`, where any segment can be a key.
+
+use http::StatusCode;
+use serde_json::json;
+use tidegate_cluster::core::plugin_lists::lacking_hashes;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, is_hashed};
+use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::{Doc, Kind};
+use tidegate_core::pace;
+use uuid::Uuid;
+
+use crate::entities::EntityApi;
+use crate::entities::address::EntityAddress;
+use crate::handles::AdminHandles;
+use crate::message::reply::{self, Reply};
+
+const KEYS: Kind = Kind::KEYAUTH_CREDENTIALS;
+/// Maximum number of keys in one transaction. Other writes wait for it, about 0.1 ms for each key.
+const TRANSACTION_KEYS_MAX: usize = 500;
+
+/// Hashes the keys in several transactions. After a failure, a repeated request continues with the remaining ones.
+pub(super) async fn hash_all(handles: &AdminHandles, entities: EntityApi<'_>, is_dry_run: bool) -> Reply {
+    let (ledger, now_s) = (&handles.ledger, entities.now_s);
+    if !ledger.store().writable() {
+        let message = "cannot hash keys when not using a database: put their stored forms into the file".to_owned();
+        return reply::rejected(Rejection::Unsupported { message });
+    }
+    if let Some(nodes) = lacking_hashes(&*handles.cluster) {
+        let text = format!("no key was hashed, because {nodes} would reject all of them: upgrade these nodes first");
+        return reply::message(StatusCode::CONFLICT, &text);
+    }
+    let keys: Vec<_> = ledger.read(|catalog| catalog.all(KEYS).cloned().collect());
+    let clear = move || Vec::from_iter(keys.iter().filter(|key| !is_hashed(&key.doc())).map(|key| key.id()));
+    let ids = match pace::run_in_background(clear).await {
+        Ok(ids) => ids,
+        Err(error) => return reply::unexpected(&error),
+    };
+    let (mut hashed, mut failed, mut revision) = (0, Vec::new(), ledger.read(|catalog| catalog.revision()));
+    for ids in ids.chunks(TRANSACTION_KEYS_MAX) {
+        let outcome = if is_dry_run {
+            tokio::task::yield_now().await;
+            Ok((ledger.read(|catalog| hash(entities, ids, &mut Draft::new(catalog, now_s))), revision))
+        } else {
+            ledger.write_from_anywhere(now_s, |draft| Ok(hash(entities, ids, draft))).await
+        };
+        match outcome {
+            Ok(((count, rejected), committed)) => {
+                (hashed, revision) = (hashed + count, committed);
+                failed.extend(rejected);
+            }
+            Err(error) => return reply::write_failed(error),
+        }
+    }
+    let reply = reply::ok(&json!({ "hashed": hashed, "failed": failed }));
+    if is_dry_run {
+        return reply::with_dry_run(reply);
+    }
+    handles.live.wait_for(revision).await;
+    reply::with_revision(reply, revision)
+}
+
+/// Returns the number of the keys that were hashed, and the ids of those that cannot be written.
+fn hash(entities: EntityApi<'_>, ids: &[Uuid], draft: &mut Draft<'_>) -> (usize, Vec<Uuid>) {
+    let (writer, input) = (entities.writer(KEYS), Doc::from_iter([(HASH_KEY.to_owned(), true.into())]));
+    let (mut hashed, mut failed) = (0, Vec::new());
+    for id in ids {
+        match writer.update(draft, &EntityAddress::Id(*id), input.clone()) {
+            Ok(_) => hashed += 1,
+            // The key has expired, or was deleted meanwhile.
+            Err(Rejection::NotFound { .. }) => {}
+            Err(_) => failed.push(*id),
+        }
+    }
+    (hashed, failed)
+}

@@ -1,0 +1,259 @@
+//! The hour in which each API key was last used, at any node.
+//!
+//! A request compares the time with a mark in its credential, so only the first one of each hour records a use. Copies of
+//! the table merge in any order, because the later hour wins. A task of the node exchanges them with the disk, the peers
+//! and the database.
+
+use std::collections::BTreeMap;
+use std::mem;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{LazyLock, Mutex};
+
+use tidegate_proto::call::messages::KeyUse;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+use crate::lock::Lock;
+
+/// The table of this process.
+pub static KEY_USES: LazyLock<KeyUses> = LazyLock::new(KeyUses::default);
+
+/// Length of an hour in seconds.
+pub const HOUR_S: u64 = 3_600;
+/// Maximum number of keys in the table, which then takes about 200 MB. Uses of further keys are dropped.
+const KEYS_MAX: usize = 4_000_000;
+/// Number of hours by which a use may lie in the future. A later one comes from a wrong clock, and would hide real uses.
+const AHEAD_MAX_HOURS: u32 = 1;
+/// Number of the groups that peers compare. The first byte of its id is the group of a key.
+const GROUPS: usize = 256;
+/// The beginning of the file. Each use follows as its id and its hour, big endian.
+const FILE_HEADER: &[u8] = b"tidegate key uses 1\n";
+const RECORD_LEN: usize = 20;
+
+/// The Unix time in seconds from which the next use of a key has to be recorded.
+#[derive(Default)]
+pub struct UseMark(AtomicU64);
+
+/// The last use of each key, by the id of its credential.
+#[derive(Default)]
+pub struct KeyUses {
+    /// The uses at this node that `take_own` has not returned. Apart from `known`, so that no request waits for a scan.
+    own: Mutex<BTreeMap<Uuid, u32>>,
+    known: Mutex<BTreeMap<Uuid, KnownUse>>,
+    /// Number of the changes of `known`, except those of `KnownUse::is_stored`.
+    changes: AtomicU64,
+    wake: watch::Sender<()>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct KnownUse {
+    hour: u32,
+    /// Whether the database has this hour.
+    is_stored: bool,
+}
+
+impl UseMark {
+    /// Records that the key with this id is used at the Unix time `now_s`.
+    #[inline]
+    pub fn record(&self, id: &Uuid, now_s: u64) {
+        if now_s >= self.0.load(Relaxed) {
+            self.begin_hour(*id, now_s);
+        }
+    }
+
+    #[cold]
+    fn begin_hour(&self, id: Uuid, now_s: u64) {
+        self.0.store((now_s / HOUR_S + 1) * HOUR_S, Relaxed);
+        KEY_USES.record(id, hour_of(now_s));
+    }
+}
+
+impl KeyUses {
+    /// Returns the beginning of the hour of a key's last use, in Unix seconds.
+    pub fn last_use_s(&self, id: Uuid) -> Option<u64> {
+        let known = self.known.locked();
+        let hour = self.own.locked().get(&id).copied().max(known.get(&id).map(|known| known.hour))?;
+        Some(u64::from(hour) * HOUR_S)
+    }
+
+    /// Returns the uses at this node since the last call. The other methods include them from now on.
+    pub fn take_own(&self) -> Vec<KeyUse> {
+        let mut known = self.known.locked();
+        let own = mem::take(&mut *self.own.locked());
+        let own: Vec<KeyUse> = own.into_iter().collect();
+        self.merge_into(&mut known, own.iter(), false);
+        own
+    }
+
+    /// Adds the uses of another copy. `is_stored`: whether the database has them.
+    pub fn merge(&self, uses: &[KeyUse], is_stored: bool, now_s: u64) {
+        let plausible = uses.iter().filter(|(_, hour)| *hour <= hour_of(now_s).saturating_add(AHEAD_MAX_HOURS));
+        self.merge_into(&mut self.known.locked(), plausible, is_stored);
+    }
+
+    /// Returns all uses, in the order of their ids.
+    pub fn all(&self) -> Vec<KeyUse> {
+        self.select(|_, _| true)
+    }
+
+    /// Returns the uses that the database may lack, in the order of their ids.
+    pub fn unstored(&self) -> Vec<KeyUse> {
+        self.select(|_, known| !known.is_stored)
+    }
+
+    /// Returns a digest of each group of keys, as `proto/README.md` specifies it.
+    pub fn digests(&self) -> Vec<u64> {
+        let mut digests = vec![0_u64; GROUPS];
+        for (id, known) in self.known.locked().iter() {
+            let digest = &mut digests[group(id)];
+            *digest = digest.wrapping_add((id.as_u64_pair().1 | 1).wrapping_mul(known.hour.into()));
+        }
+        digests
+    }
+
+    /// Returns the uses in the groups for which another copy has another digest.
+    pub fn differing(&self, others: &[u64]) -> Vec<KeyUse> {
+        let own = self.digests();
+        self.select(|id, _| others.get(group(id)).is_some_and(|other| *other != own[group(id)]))
+    }
+
+    /// Removes keys that were deleted.
+    pub fn remove(&self, uses: &[KeyUse]) {
+        let mut known = self.known.locked();
+        for (id, _) in uses {
+            known.remove(id);
+            self.changes.fetch_add(1, Relaxed);
+        }
+    }
+
+    /// Returns a number that grows with each change of `all`.
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Relaxed)
+    }
+
+    /// Returns the number of keys that have a use.
+    pub fn key_count(&self) -> usize {
+        self.known.locked().len()
+    }
+
+    /// Returns a receiver that is notified of each new use, and of each change of `all`.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.wake.subscribe()
+    }
+
+    fn record(&self, id: Uuid, hour: u32) {
+        let mut own = self.own.locked();
+        if own.len() < KEYS_MAX {
+            own.insert(id, hour);
+        }
+        drop(own);
+        self.wake.send_replace(());
+    }
+
+    fn merge_into<'a>(
+        &self,
+        table: &mut BTreeMap<Uuid, KnownUse>,
+        uses: impl Iterator<Item = &'a KeyUse>,
+        is_stored: bool,
+    ) {
+        let before = self.changes();
+        for &(id, hour) in uses {
+            if table.len() >= KEYS_MAX && !table.contains_key(&id) {
+                continue;
+            }
+            let known = table.entry(id).or_default();
+            if hour > known.hour {
+                *known = KnownUse { hour, is_stored };
+                self.changes.fetch_add(1, Relaxed);
+            }
+            known.is_stored |= is_stored && hour == known.hour;
+        }
+        if self.changes() != before {
+            self.wake.send_replace(());
+        }
+    }
+
+    fn select(&self, is_selected: impl Fn(&Uuid, &KnownUse) -> bool) -> Vec<KeyUse> {
+        let table = self.known.locked();
+        table.iter().filter(|(id, known)| is_selected(id, known)).map(|(id, known)| (*id, known.hour)).collect()
+    }
+}
+
+/// Returns the content of the file with these uses.
+pub fn encode_file(uses: &[KeyUse]) -> Vec<u8> {
+    let records = uses.iter().flat_map(|(id, hour)| id.into_bytes().into_iter().chain(hour.to_be_bytes()));
+    FILE_HEADER.iter().copied().chain(records).collect()
+}
+
+/// Returns the uses in a file; `None` if it has another format.
+pub fn decode_file(content: &[u8]) -> Option<Vec<KeyUse>> {
+    let read = |record: &[u8]| {
+        let (id, hour) = record.split_first_chunk()?;
+        Some((Uuid::from_bytes(*id), u32::from_be_bytes(hour.try_into().ok()?)))
+    };
+    content.strip_prefix(FILE_HEADER)?.chunks(RECORD_LEN).map(read).collect()
+}
+
+/// Returns the number of whole hours from 1970 to a Unix time in seconds.
+pub fn hour_of(unix_s: u64) -> u32 {
+    u32::try_from(unix_s / HOUR_S).unwrap_or(u32::MAX)
+}
+
+fn group(id: &Uuid) -> usize {
+    id.as_bytes()[0].into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_S: u64 = 100 * HOUR_S + 7;
+
+    fn id(group: u8) -> Uuid {
+        Uuid::from_bytes([group; 16])
+    }
+
+    #[test]
+    fn the_latest_plausible_hour_wins_and_is_stored_once() {
+        let table = KeyUses::default();
+        table.record(id(1), 99);
+        assert_eq!((table.last_use_s(id(1)), table.last_use_s(id(2))), (Some(99 * HOUR_S), None));
+        table.merge(&[(id(1), 98), (id(2), 100), (id(3), 102)], true, NOW_S);
+        assert_eq!((table.take_own(), table.take_own()), (vec![(id(1), 99)], vec![]));
+        assert_eq!((table.all(), table.unstored()), (vec![(id(1), 99), (id(2), 100)], vec![(id(1), 99)]));
+        let changes = table.changes();
+        table.merge(&[(id(1), 99)], true, NOW_S);
+        table.merge(&[(id(2), 100)], false, NOW_S);
+        assert_eq!((table.unstored(), table.changes()), (vec![], changes));
+    }
+
+    #[test]
+    fn copies_exchange_only_the_groups_that_differ() {
+        let (one, other) = (KeyUses::default(), KeyUses::default());
+        one.merge(&[(id(1), 90), (id(2), 91), (id(3), 92)], false, NOW_S);
+        other.merge(&[(id(1), 90), (id(2), 95)], false, NOW_S);
+        assert_eq!(one.differing(&other.digests()), [(id(2), 91), (id(3), 92)]);
+        other.merge(&one.differing(&other.digests()), false, NOW_S);
+        one.merge(&other.differing(&one.digests()), false, NOW_S);
+        assert_eq!((one.all(), one.differing(&other.digests())), (other.all(), vec![]));
+    }
+
+    #[test]
+    fn only_the_first_use_of_an_hour_is_recorded() {
+        let (mark, id) = (UseMark::default(), Uuid::new_v4());
+        let is_recorded = |now_s| {
+            mark.record(&id, now_s);
+            KEY_USES.take_own().contains(&(id, hour_of(now_s)))
+        };
+        assert_eq!([NOW_S, 101 * HOUR_S - 1, 101 * HOUR_S].map(is_recorded), [true, false, true]);
+    }
+
+    #[test]
+    fn a_file_is_read_whole_or_not_at_all() {
+        let uses = vec![(id(1), 90), (id(2), u32::MAX)];
+        let content = encode_file(&uses);
+        assert_eq!(decode_file(&content), Some(uses));
+        assert_eq!((decode_file(&content[1..]), decode_file(&content[..content.len() - 1])), (None, None));
+    }
+}
