@@ -367,6 +367,8 @@ def check_traffic(api: Api, proxy: str) -> None:
         api.call("get_upstream_health", "pool")
         api.call("get_upstream_health", "pool", params={"balancer_health": "true"})
     api.call("list_targets_by_id", "pool")
+    api.call("create_keyauth_credential_of_consumer", "metered", body={"hash_key": True})
+    api.call("hash_api_keys", params={"dry_run": "true"})
 
 
 def check_acme(api: Api) -> None:

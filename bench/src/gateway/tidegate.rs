@@ -166,13 +166,16 @@ fn configuration(setup: &GatewayOptions<'_>) -> String {
     } else {
         (format!("http://{}", setup.backend), json!([]))
     };
+    // The other workloads also run on releases without hashed keys.
+    let hashed = (setup.workload.name == "hashed-key").then(|| json!({"key": "other-key", "hash_key": true}));
+    let keys: Vec<_> = [json!({"key": KEY})].into_iter().chain(hashed).collect();
     let document = json!({
         "_format_version": "3.0",
         "services": [{"name": "s", "url": url, "routes": routes, "plugins": plugins}],
         "upstreams": upstreams,
         "consumers": [{
             "username": "bench",
-            "keyauth_credentials": [{"key": KEY}],
+            "keyauth_credentials": keys,
             "jwt_secrets": [{"key": "bench", "secret": "bench-secret"}],
             "acls": [{"group": "bench"}],
         }],

@@ -1,10 +1,10 @@
 //! The workloads of this program. The cost of a plugin is the difference to the same request without it: for `cors` to
-//! `origin`, for `jwt` to `authorization`, for `openid-connect` to `access-token`, for `acl` to `key-auth`, and for the
-//! others to `plain`.
+//! `origin`, for `jwt` to `authorization`, for `openid-connect` to `access-token`, for `acl` and `hashed-key` to
+//! `key-auth`, and for the others to `plain`.
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
-pub const WORKLOADS: [Workload; 28] = [
+pub const WORKLOADS: [Workload; 29] = [
     workload("plain", "plain route", WorkloadKind::Plain),
     workload("limited", "key-auth + rate-limiting", WorkloadKind::Limited),
     workload("typical", "five plugins and the access log", WorkloadKind::Typical),
@@ -18,6 +18,7 @@ pub const WORKLOADS: [Workload; 28] = [
     plugins("origin", "[]", "Origin: https://web.test\r\n"),
     plugins("authorization", "[]", TOKEN),
     plugins("key-auth", r#"[{"name": "key-auth"}]"#, "apikey: bench-key\r\n"),
+    plugins("hashed-key", r#"[{"name": "key-auth"}]"#, "apikey: other-key\r\n"),
     plugins(
         "acl",
         r#"[{"name": "key-auth"}, {"name": "acl", "config": {"allow": ["bench"]}}]"#,

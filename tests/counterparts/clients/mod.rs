@@ -75,6 +75,30 @@ fn a_second_sync_of_inert_values_and_old_names_changes_nothing() {
     assert_eq!(deck.changes("diff", &[&dump]), UNCHANGED);
 }
 
+#[test]
+fn a_dump_and_a_sync_keep_hashed_keys() {
+    let Some(deck) = Deck::built() else { return };
+    let node = Node::started(store_all("embedded"));
+    node.admin_ok("PUT", "/consumers/ann", &json!({}));
+    node.admin_ok("POST", "/consumers/ann/key-auth", &json!({"key": "key-of-ann", "hash_key": true}));
+    node.admin_ok("POST", "/routes", &json!({"name": "all", "paths": ["/"]}));
+    node.admin_ok("POST", "/plugins", &json!({"name": "key-auth"}));
+    node.admin_ok("POST", "/plugins", &json!({"name": "request-termination", "config": {"status_code": 200}}));
+    let stored = node.admin_ok("GET", "/key-auths/key-of-ann", &Value::Null)["key"].as_str().unwrap().to_owned();
+    let statuses =
+        || ["key-of-ann", &stored].map(|key| node.get(node.proxy, &format!("/?apikey={key}")).unwrap().status);
+    assert_eq!(statuses(), [200, 401]);
+
+    let deck = deck.of(&node);
+    let dump = deck.dump(&[]);
+    assert!(dump.contains(&stored) && !dump.contains("key-of-ann"), "{dump}");
+    let file = deck.write("dump.yaml", &dump);
+    assert_eq!(deck.changes("sync", &[&file]), UNCHANGED);
+    deck.changes("reset", &[]);
+    deck.changes("sync", &[&file]);
+    assert_eq!((deck.dump(&[]), statuses()), (dump, [200, 401]));
+}
+
 /// Removes the passwords of basic-auth credentials from a dump. The gateway hashes them again when they are restored.
 fn without_hashes(dump: &str) -> String {
     dump.lines().filter(|line| !line.trim_start().starts_with("password: ")).collect::<Vec<_>>().join("\n")

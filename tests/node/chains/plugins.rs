@@ -99,6 +99,8 @@ const AUTHORITY: &str = "5b7c1f0e-3a52-4d6b-9c1e-0f2a8d4e6b71";
 const YEAR: u32 = 365 * 86_400;
 
 const KEY: &str = "the-key-of-ann";
+/// The stored form of `KEY`, which is hashed. It is a wrong key.
+const STORED_KEY: &str = "sha256:8af0254f7f09ed2950bff1b2a9956bee008019cd91e242ea17081664eacd65b7:44ac92c9";
 const OAUTH_TOKEN: &str = "the-token-of-ann";
 /// `ann:pw-ann` in base64.
 const LOGIN: &str = "YW5uOnB3LWFubg==";
@@ -122,7 +124,7 @@ pub fn consumers() -> Value {
             {
                 "username": "ann",
                 "acls": [{"group": "staff"}],
-                "keyauth_credentials": [{"key": KEY}],
+                "keyauth_credentials": [{"key": KEY, "hash_key": true}],
                 "basicauth_credentials": [{"username": "ann", "password": "pw-ann"}],
                 "hmacauth_credentials": [{"username": "ann", "secret": SIGNING_SECRET}],
                 "jwt_secrets": [{"key": "ann", "secret": SIGNING_SECRET}],
@@ -166,7 +168,7 @@ fn key_auth(random: &mut Random, _: Ports) -> Instance {
     // Hiding the key decompresses the body.
     let rewrites_body = instance.config["hide_credentials"] == true;
     instance.promise_if(rewrites_body, Supplies(Body)).facet(|random, request| {
-        let key = random.mostly(KEY, 0.4, &["bob", "bob", "wrong"]);
+        let key = random.mostly(KEY, 0.4, &["bob", "bob", STORED_KEY]);
         for _ in 0..random.mostly(1, 0.2, &[0, 2]) {
             random.pick(&[Request::add_header, Request::add_header, Request::add_argument, Request::add_member])(
                 request, "api-key", key,

@@ -5,6 +5,7 @@
 
 mod declared;
 mod gateway;
+mod hashed_keys;
 
 use std::net::SocketAddr;
 
