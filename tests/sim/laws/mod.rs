@@ -13,6 +13,8 @@ mod moves;
 mod operator;
 mod oracle;
 pub mod process;
+#[cfg(test)]
+mod quotas;
 mod sequences;
 pub mod storage;
 pub mod strict;

@@ -189,11 +189,18 @@ impl Counter {
         Some(HitOutcome { newly_dirty, ..HitOutcome::new(usage, None) })
     }
 
-    /// Counts a request in the most frequent case: the window has been hit before, no request was refused in it, the
-    /// metadata stay the same, and only counts and forecast decide. Returns the usage before the hit. `None`: nothing
-    /// was changed, and `hit_slow` has to decide. A test checks that both decide alike.
+    /// Counts a request in the case of `simple_usage`, and returns the usage before it. `None`: nothing was changed, and
+    /// `hit_slow` has to decide. A test checks that both decide alike.
     #[inline]
     fn hit_fast(&self, hit: &CounterHit<'_>) -> Option<u64> {
+        let (word, usage) = self.simple_usage(hit).filter(|_| hit.amount == 1)?;
+        self.own.compare_exchange(word, word + 1, SeqCst, Relaxed).is_ok().then_some(usage)
+    }
+
+    /// Returns the word `own` and the usage in the most frequent case: the window has been hit before, no request was
+    /// refused in it, the metadata stay the same, and counts and forecast admit one more request.
+    #[inline(always)]
+    pub(crate) fn simple_usage(&self, hit: &CounterHit<'_>) -> Option<(u64, u64)> {
         if hit.window.period.is_sliding() {
             return None;
         }
@@ -212,15 +219,13 @@ impl Counter {
             || mode_in(mode, hit.tag) != AdmissionMode::Forecast
             || hit.now_ms < hit.parameters.guard_until_ms().max(hit.parameters.boot_ms() + CONNECTING_MS);
         let is_simple = self.key.load(Acquire) == hit.key
-            && hit.amount == 1
             && !is_restricted
             && metadata.unchanged_by(hit.limit, hit.consistency)
             && !metadata.refused_in(hit.tag)
             && (metadata.named || own.count + 1 < naming_threshold(hit.limit))
             && usage < hit.limit
             && usage as f64 + PackedRate::unpack(forecast).accumulated(hit.now_ms) < hit.limit as f64;
-        let counted = is_simple && self.own.compare_exchange(word, word + 1, SeqCst, Relaxed).is_ok();
-        counted.then_some(usage)
+        is_simple.then_some((word, usage))
     }
 
     /// Decides and counts a hit that `hit_fast` left undecided, and updates metadata and history. Returns `None` if the

@@ -24,18 +24,18 @@ use crate::counter::limit::{AnyLimit, Charge, LimitHit, Verdict};
 use crate::counter::period::Consistency;
 
 /// Longest wait of a request in ms: several rounds of reports between the most distant regions.
-const REPORT_WAIT_MS: u64 = 2_000;
+pub(super) const REPORT_WAIT_MS: u64 = 2_000;
 /// Maximum number of requests that wait on a node. Further ones are refused provisionally.
-const WAITING_MAX: u64 = 8_192;
+pub(super) const WAITING_MAX: u64 = 8_192;
 /// Shortest time in ms between two tries of a request.
-const PAUSE_MS: u64 = 25;
+pub(super) const PAUSE_MS: u64 = 25;
 /// Time in ms at the start of a fixed window in which requests of the previous one are not tried. A flood fills the window
 /// meanwhile, and they are refused without making the node divide it by quotas.
 const LATE_PAUSE_MS: u64 = 300;
 /// Maximum number of tries per ms on a node; the pauses grow with the number of waiting requests.
-const TRIES_PER_MS: u64 = 40;
+pub(super) const TRIES_PER_MS: u64 = 40;
 /// Exclusive or of a subject and the keys of its waiting and its held requests among the reserved amounts.
-const WAITING: u64 = 0x3d4f_6a1b_92c7_e805;
+pub(super) const WAITING: u64 = 0x3d4f_6a1b_92c7_e805;
 const HELD: u64 = 0xc81e_2f97_5ab3_640d;
 /// Exclusive or of a subject and that of a local counter of its requests that have waited into the next window.
 const LATE: u64 = 0x1b87_d3e9_46fa_2c51;

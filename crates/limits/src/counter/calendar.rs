@@ -1,4 +1,5 @@
-//! Windows: the calendar's seconds, minutes, hours, days, months and years in UTC, and multiples of any length.
+//! Windows: the calendar's seconds, minutes, hours, days, months and years in UTC, billing periods, and multiples of
+//! any length.
 //!
 //! A window is identified by its period and a number that counts the windows since 1970. All nodes compute the same
 //! number for the same time. It needs half the bits of a start time in seconds, which saves space in counters and in
@@ -7,6 +8,7 @@
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::period::Period;
+use crate::counter::shift::Shift;
 
 const DAY_S: u64 = 86_400;
 /// The Gregorian calendar repeats after 400 years.
@@ -14,6 +16,8 @@ const ERA_DAYS: u64 = 146_097;
 const ERA_MONTHS: u64 = 400 * 12;
 /// Number of days from 1 March of the year 0 to 1970.
 const DAYS_BEFORE_1970: u64 = 719_468;
+/// Number of days from a Monday to 1970.
+const WEEKDAY_OF_1970: u64 = 3;
 
 /// A window. Its number is the Unix time in seconds divided by the length; months and years are counted from January
 /// 1970.
@@ -58,6 +62,23 @@ impl<P: Copy + Into<AnyPeriod>> Window<P> {
     }
 }
 
+impl AnyPeriod {
+    /// Returns the period whose window at `unix_s` begins and ends at the same times as that of this one, but in a time
+    /// zone. `offset_s` returns local time minus UTC at a local time, which is given in seconds since 1970; for hours, it
+    /// must be constant and below an hour. Minutes, seconds and lengths are the same in all zones.
+    #[must_use]
+    pub fn in_zone(self, unix_s: u64, offset_s: impl Fn(u64) -> i64) -> AnyPeriod {
+        let Some((unit, shift)) = self.shift().or(self.calendar().map(|unit| (unit, Shift::default()))) else {
+            return self;
+        };
+        let offset_at = |number| offset_s(start_of(self, number));
+        let has_begun = |number: &u64| start_of(self, *number).saturating_add_signed(-offset_at(*number)) <= unix_s;
+        let in_utc = number_at(self, unix_s);
+        let number = [in_utc + 1, in_utc].into_iter().find(has_begun).unwrap_or(in_utc.saturating_sub(1));
+        AnyPeriod::shifted(unit, shift.with_offsets(number, [number, number + 1].map(offset_at))).unwrap_or(self)
+    }
+}
+
 #[inline]
 fn number_at(period: AnyPeriod, unix_s: u64) -> u64 {
     match period.calendar() {
@@ -68,7 +89,10 @@ fn number_at(period: AnyPeriod, unix_s: u64) -> u64 {
         Some(Period::Day) => unix_s / DAY_S,
         Some(Period::Month) => month(unix_s / DAY_S),
         Some(Period::Year) => month(unix_s / DAY_S) / 12,
-        None => unix_s / period.length_s(),
+        None => match period.shift() {
+            Some((unit, shift)) => shifted_number(unit, shift, unix_s),
+            None => unix_s / period.length_s(),
+        },
     }
 }
 
@@ -77,8 +101,38 @@ fn start_of(period: AnyPeriod, number: u64) -> u64 {
     match period.calendar() {
         Some(Period::Month) => DAY_S * month_start(number),
         Some(Period::Year) => DAY_S * month_start(12 * number),
-        Some(Period::Second | Period::Minute | Period::Hour | Period::Day) | None => number * period.length_s(),
+        Some(Period::Second | Period::Minute | Period::Hour | Period::Day) => number * period.length_s(),
+        None => match period.shift() {
+            Some((unit, shift)) => shifted_start(unit, shift, number),
+            None => number * period.length_s(),
+        },
     }
+}
+
+/// A shifted window has the number of the calendar's window in which it begins by local time.
+#[inline(never)]
+fn shifted_number(unit: Period, shift: Shift, unix_s: u64) -> u64 {
+    let latest_s = unix_s.saturating_add_signed(shift.offset_s(0).max(shift.offset_s(1)));
+    let latest = match shift.is_week(unit) {
+        true => (latest_s / DAY_S + WEEKDAY_OF_1970) / 7,
+        false => number_at(unit.into(), latest_s),
+    };
+    (0..=latest.min(u32::MAX.into())).rfind(|number| shifted_start(unit, shift, *number) <= unix_s).unwrap_or(0)
+}
+
+#[inline(never)]
+fn shifted_start(unit: Period, shift: Shift, number: u64) -> u64 {
+    let day_in = |month: u64| match u64::from(shift.days) {
+        days @ ..28 => month_start(month) + days,
+        days => (month_start(month) + days).min(month_start(month + 1) - 1),
+    };
+    let local_s = match unit {
+        Period::Month => DAY_S * day_in(number),
+        Period::Year => DAY_S * day_in(12 * number + u64::from(shift.months)),
+        Period::Day if shift.is_week(unit) => DAY_S * (7 * number).saturating_sub(WEEKDAY_OF_1970),
+        Period::Second | Period::Minute | Period::Hour | Period::Day => number * unit.length_s(),
+    };
+    local_s.saturating_add_signed(-shift.offset_s(number))
 }
 
 /// Returns the month that contains a day. Both are counted from January 1970.
@@ -144,6 +198,21 @@ mod tests {
     }
 
     proptest! {
+        /// Peers can send any code.
+        #[test]
+        fn the_windows_of_each_billing_period_follow_each_other(
+            unit in 2_u32..6, shift in 1_u32..1 << 23, now_s in 1_u64 << 27..1 << 32,
+        ) {
+            let codes = [shift, shift & 0x7_ffff, shift & 0x3fff, shift & 0x3fff | 7 << 14, (shift & 3) * 129];
+            for period in codes.into_iter().filter_map(|shift| AnyPeriod::from_code(shift << 3 | unit)) {
+                let window = Window::at(period, now_s);
+                prop_assert!(window.start_s() <= now_s && now_s < window.end_s());
+                prop_assert_eq!(Window::at(period, window.start_s()), window);
+                prop_assert_eq!(Window::at(period, window.end_s()), window.next());
+                prop_assert_eq!(Window::at(period, u64::MAX).number, u32::MAX);
+            }
+        }
+
         /// Up to the year 9999, where the date library ends; windows of a second end in 2106.
         #[test]
         fn starts_agree_with_a_date_library(now_s in 0_u64..253_300_000_000) {

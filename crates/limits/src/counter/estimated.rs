@@ -235,15 +235,41 @@ impl EstimatedCounters {
         needs_name
     }
 
+    /// Decides a hit whose amount is 0, and records its refusal.
+    #[inline]
+    pub(crate) fn check(&self, hit: &CounterHit<'_>) -> HitOutcome {
+        let found = self.table.find(hit.key).filter(|(_, counter)| hit.held == Some(0) && counter.is_hit());
+        let usage = found.and_then(|(_, counter)| counter.simple_usage(hit));
+        usage.map_or_else(|| hit_counter(self, hit), |(_, usage)| HitOutcome::new(usage, None))
+    }
+
+    /// Decides a hit, and counts it or records its refusal.
+    #[inline]
+    pub(crate) fn count(&self, hit: &CounterHit<'_>) -> HitOutcome {
+        hit_counter(self, hit)
+    }
+
     /// Returns the hit of one request on the counter of one limit. `now_ms` is cluster time.
     #[inline]
     fn one_hit(&self, subject: u64, consistency: Consistency, limit: &AnyLimit, now_ms: u64) -> CounterHit<'_> {
-        let window = Window::at(limit.period, now_ms / 1000);
+        self.hit_at(subject, consistency, (limit.period, limit.max_requests()), now_ms)
+    }
+
+    /// Like `one_hit`, for a limit that is a whole number.
+    #[inline]
+    pub(crate) fn hit_at(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        (period, limit): (AnyPeriod, u64),
+        now_ms: u64,
+    ) -> CounterHit<'_> {
+        let window = Window::at(period, now_ms / 1000);
         CounterHit {
-            key: key_of(subject, limit.period),
+            key: key_of(subject, period),
             window,
             tag: WindowTag::of(window.number),
-            limit: limit.max_requests(),
+            limit,
             consistency,
             now_ms,
             amount: 1,

@@ -12,7 +12,7 @@
 //! count of the previous one, and no window should begin with an allocation.
 //!
 //! A [`Period`] is a unit of the calendar. An [`AnyPeriod`] may also be a length in seconds, with fixed or sliding
-//! windows. The types that contain a period are generic over both.
+//! windows, or a billing period. The types that contain a period are generic over both.
 
 mod admission;
 mod any_period;
@@ -28,8 +28,10 @@ mod names;
 mod packed;
 mod parameters;
 mod period;
+pub mod quota;
 mod reserved;
 mod shadow;
+pub(crate) mod shift;
 mod siphash;
 mod sketch;
 mod sliding;
@@ -88,6 +90,7 @@ use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
 use crate::counter::usage::NodeUsage;
 use crate::counter::usage::UsageQuery;
 use crate::counter::usage::credits::Credits;
+use crate::counter::usage::thresholds::Outbox;
 use crate::places::InProgress;
 
 #[derive(Clone, Copy, Debug)]
@@ -110,6 +113,7 @@ pub struct Counters {
     in_progress: Arc<InProgress>,
     credits: Arc<Credits>,
     reservations: Reservations,
+    outbox: Outbox,
 }
 
 impl Counters {
@@ -123,6 +127,7 @@ impl Counters {
         Counters {
             key: [key as u64, (key >> 64) as u64].map(AtomicU64::new),
             strict: StrictCounters::beside(estimated.clone(), credit, options.capacity / 4),
+            outbox: Outbox::new(estimated.clone()),
             estimated,
             shadow: ShadowRefusals::default(),
             in_progress: Arc::default(),
@@ -406,6 +411,11 @@ impl Counters {
     /// Returns the credits and resets, which raise limits.
     pub fn credits(&self) -> &Credits {
         &self.credits
+    }
+
+    /// Returns the messages about thresholds of quotas that wait for their delivery.
+    pub fn outbox(&self) -> &Outbox {
+        &self.outbox
     }
 
     /// Returns the counts of this node, without credits, in the order of the query.

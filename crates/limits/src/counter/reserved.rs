@@ -1,4 +1,4 @@
-//! The reservations of a node, which `budget` and `attempt` take and end.
+//! The reservations of a node, which `budget`, `attempt` and `quota` take and end.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;
@@ -14,7 +14,7 @@ const SHARDS: usize = 16;
 #[derive(Default)]
 pub(crate) struct Reservations {
     /// The reserved amounts of budgets that are not strict, by the key of the counter. Also the numbers of held and
-    /// of waiting requests, by keys of their subject.
+    /// of waiting requests, by keys of their subject. The held units of a quota are in the shard of its payer.
     amounts: [Mutex<HashMap<u64, u64, FixedState>>; SHARDS],
     /// Number of requests that have a reservation.
     pub open: AtomicU64,

@@ -10,24 +10,29 @@ const GREATEST_MAX: usize = 65_536;
 
 #[derive(Default)]
 pub(super) struct LimitHistory {
-    /// `None`: the limits are unknown, and may have any family and period.
+    /// With unshifted periods. `None`: the limits are unknown, and may have any family and period.
     pub limits: Option<BTreeSet<ConfiguredLimit>>,
     /// The families of `limits` by period, each with its highest limit.
     pub families: BTreeMap<AnyPeriod, BTreeMap<CounterFamily, u64>>,
     /// The greatest limit of each family in earlier configurations, by current window.
     greatest: BTreeMap<(CounterFamily, AnyWindow), u64>,
     pub lowerings: Lowerings,
+    /// Length in seconds of the longest shifted period; 0 if there is none.
+    pub shifted_s: u64,
 }
 
 impl LimitHistory {
     /// Returns the highest limit that the counters of a family have in the current configuration.
     pub fn highest(&self, family: CounterFamily, period: AnyPeriod) -> Option<u64> {
-        self.families.get(&period)?.get(&family).copied()
+        self.families.get(&period.unshifted())?.get(&family).copied()
     }
 
     /// Replaces the limits. Returns whether they have changed. A new or changed limit counts as lowered if its family
     /// has had a higher one in the current window, because it may apply to the same counters.
     pub fn replace(&mut self, limits: BTreeSet<ConfiguredLimit>, now_ms: u64) -> bool {
+        let shifted = limits.iter().map(|limit| limit.period).filter(|period| *period != period.unshifted());
+        self.shifted_s = shifted.map(AnyPeriod::length_s).max().unwrap_or(0);
+        let limits = limits.into_iter().map(|it| ConfiguredLimit { period: it.period.unshifted(), ..it }).collect();
         if self.limits.as_ref() == Some(&limits) {
             return false;
         }
@@ -40,7 +45,9 @@ impl LimitHistory {
                 *greatest = earlier.limit.max(*greatest);
             }
         }
-        self.lowerings.retain(|_, old| limits.contains(&old.to) && old.applies_to(current(old.to.period)));
+        // A shifted window may have begun in the previous one of the calendar.
+        let earliest = |period| if self.shifted_s > 0 { current(period).previous() } else { current(period) };
+        self.lowerings.retain(|_, old| limits.contains(&old.to) && old.applies_to(earliest(old.to.period)));
         for to in limits.difference(&previous).copied() {
             if self.greatest.get(&(to.family, current(to.period))) > Some(&to.limit) {
                 self.lowerings.insert((to.family, to.period, to.limit), Lowering { to, at_ms: now_ms });

@@ -9,6 +9,7 @@
 //!    rights of the open counters to peers.
 //! 3. `save` writes the remaining rights to the disk for the next process.
 
+use crate::counter::shift::SHIFT_UNIT_S;
 use crate::counter::strict::InheritedShare;
 use crate::counter::{AnyPeriod, Window};
 use crate::rights::Rights;
@@ -96,13 +97,23 @@ impl Rights {
         self.shares.is_saved()
     }
 
-    /// Drops the inherited shares in which no current window of a usual or a configured length starts.
+    /// Drops the inherited shares in which no current window of a usual or a configured length starts. Shifted windows
+    /// may start at any quarter of an hour; their shares are kept while there is room.
     pub(super) fn drop_unneeded(&self, estate: &mut Estate, now: Now) {
         let (history, now_s) = (&self.transfers.history, now.cluster_ms / 1000);
         let keeps_all = history.limits.is_none() && estate.rights.inherited.len() <= SHARES_MAX;
+        let may_start = |from_s: u64, until_s: u64| {
+            let earliest_s = from_s.max(now_s.saturating_sub(history.shifted_s + history.shifted_s / 10));
+            history.shifted_s > 0 && earliest_s.next_multiple_of(SHIFT_UNIT_S) < until_s
+        };
+        let shifted = estate.rights.inherited.iter().filter(|share| may_start(share.from_s, share.until_s));
+        let keeps_shifted = shifted.count() <= INHERITED_MAX / 2;
         estate.rights.inherited.retain(|InheritedShare { from_s, until_s, .. }| {
             let starts = |period: &AnyPeriod| (*from_s..*until_s).contains(&Window::at(*period, now_s).start_s());
-            keeps_all || is_needed(*from_s, *until_s, now_s) || history.families.keys().any(starts)
+            keeps_all
+                || (keeps_shifted && may_start(*from_s, *until_s))
+                || is_needed(*from_s, *until_s, now_s)
+                || history.families.keys().any(starts)
         });
     }
 

@@ -155,7 +155,8 @@ impl StrictShard {
     /// Whether the limit was lowered in this window, and the connected peers have not confirmed that they have no debts.
     /// The counter then has them asked.
     fn is_unsettled(&mut self, limit: &WindowLimit) -> bool {
-        let lowering = self.lowerings.get(&(limit.subject.family, limit.window.period, limit.configured)).copied();
+        let period = limit.window.period.unshifted();
+        let lowering = self.lowerings.get(&(limit.subject.family, period, limit.configured)).copied();
         let lowering = lowering.filter(|it| it.applies_to(limit.window) && self.prospect != RightProspect::None);
         let Some(lowering) = lowering else { return false };
         let Some(counter) = self.counters.get_mut(&limit.key()) else { return false };

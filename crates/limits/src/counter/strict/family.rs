@@ -32,7 +32,7 @@ pub struct StrictSubject {
 pub struct RecordedFamilies {
     /// Whether every family counts as recorded.
     has_all: bool,
-    /// One key for each family and period, the oldest first.
+    /// One key for each family and unshifted period, the oldest first.
     keys: Vec<u64>,
     /// Number of `keys` at the last crash. These have lost the windows `lost`.
     lost_len: usize,
@@ -59,13 +59,13 @@ impl RecordedFamilies {
     }
 
     pub fn contains(&self, family: CounterFamily, period: AnyPeriod) -> bool {
-        self.has_all || self.keys.contains(&key_of(family.0, period))
+        self.has_all || self.keys.contains(&key_of(family.0, period.unshifted()))
     }
 
     pub fn insert(&mut self, family: CounterFamily, period: AnyPeriod) {
         if !self.contains(family, period) {
             self.has_all = family == CounterFamily::UNKNOWN || self.keys.len() >= RECORDED_MAX;
-            self.keys.extend((!self.has_all).then(|| key_of(family.0, period)));
+            self.keys.extend((!self.has_all).then(|| key_of(family.0, period.unshifted())));
         }
     }
 
@@ -85,8 +85,8 @@ impl RecordedFamilies {
     }
 
     pub fn is_lost(&self, family: CounterFamily, window: AnyWindow) -> bool {
-        let mut earlier = self.keys.iter().take(self.lost_len);
+        let (mut earlier, period) = (self.keys.iter().take(self.lost_len), window.period.unshifted());
         self.lost.contains(window)
-            && (family == CounterFamily::UNKNOWN || earlier.any(|key| *key == key_of(family.0, window.period)))
+            && (family == CounterFamily::UNKNOWN || earlier.any(|key| *key == key_of(family.0, period)))
     }
 }

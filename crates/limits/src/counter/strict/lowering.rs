@@ -15,6 +15,7 @@ pub struct ConfiguredLimit {
     /// Id of the plugin entity.
     pub plugin: Uuid,
     pub family: CounterFamily,
+    /// A shifted period stands for all shifts of it.
     pub period: AnyPeriod,
     pub limit: u64,
 }
@@ -27,7 +28,7 @@ pub struct Lowering {
     pub at_ms: u64,
 }
 
-/// The lowerings by the family, the period and the number of their limit.
+/// The lowerings by the family, the unshifted period and the number of their limit.
 pub type Lowerings = HashMap<(CounterFamily, AnyPeriod, u64), Lowering, FixedState>;
 
 /// What a lowering means for one window of a counter.

@@ -1,6 +1,7 @@
 //! What the Admin API needs to show and correct usage: where a plugin counts a client, and the counts of each node.
 
 pub mod credits;
+pub mod thresholds;
 
 use serde::{Deserialize, Serialize};
 
@@ -19,7 +20,7 @@ pub struct Meter {
     pub limit_by: Vec<&'static str>,
     /// The values of these attributes, as far as they may be shown.
     pub identifier: String,
-    /// What is counted, if not requests.
+    /// What is counted, if not requests; for a quota, the name of the limit.
     pub unit: Option<String>,
     pub subject: u64,
     /// Known for strict limits.
