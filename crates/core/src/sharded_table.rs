@@ -37,6 +37,10 @@ impl<T> ShardedTable<T> {
         self.shards.get(self.shard(hash))?.find(hash, equal)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
+        self.shards.iter().flat_map(|shard| shard.iter())
+    }
+
     fn shard(&self, hash: u64) -> usize {
         (hash >> SHARD_BIT) as usize & (self.shards.len() - 1)
     }

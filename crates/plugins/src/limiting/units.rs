@@ -40,7 +40,7 @@ struct UnitConfig {
 
 /// Returns the units of a request before its response: 1, or the number in the tag `cost:N` of its route.
 pub(crate) fn route_units(exchange: &Exchange<'_>) -> u64 {
-    exchange.details.route().and_then(|route| billing_tags::cost(route)).unwrap_or(1)
+    exchange.details.route().and_then(|route| route.cost()).unwrap_or(1)
 }
 
 impl UnitRules {

@@ -1,16 +1,36 @@
 //! The tags that `quota` and `metering` read. They are no fields, because Kong's tools remove unknown fields.
 
-use crate::entity::stored::Entity;
+use crate::entity::doc::Doc;
+use crate::entity::kinds::upstream_tags::tags;
 
 /// Maximum number of units of one request.
 pub const COST_MAX: u64 = 1_000_000_000;
 
-/// Returns the units in the tag `cost:N` of a route.
-pub fn cost(route: &Entity) -> Option<u64> {
-    parse_cost(route.tag_value("cost:")?)
-}
+pub(in crate::entity) const COST: &str = "cost:";
+pub(in crate::entity) const BILLING_DAY: &str = "billing-day:";
 
 /// Parses a number of units: digits only, at most `COST_MAX`.
 pub fn parse_cost(text: &str) -> Option<u64> {
     text.parse().ok().filter(|units| *units <= COST_MAX && !text.starts_with('+'))
+}
+
+/// Returns the warning about a tag `cost` of a route that has no effect.
+pub(super) fn cost_notice(route: &Doc) -> Option<&'static str> {
+    is_invalid(route, COST, parse_cost)
+        .then_some("the tag cost must occur once, with a whole number from 0 to 1000000000 such as cost:5")
+}
+
+/// Returns the warning about a tag `billing-day` of a consumer that has no effect.
+pub(super) fn billing_day_notice(consumer: &Doc) -> Option<&'static str> {
+    is_invalid(consumer, BILLING_DAY, parse_day)
+        .then_some("the tag billing-day must occur once, with a day from 1 to 31 such as billing-day:15")
+}
+
+pub(in crate::entity) fn parse_day(text: &str) -> Option<u8> {
+    u8::try_from(parse_cost(text)?).ok().filter(|day| (1..=31).contains(day))
+}
+
+fn is_invalid<T>(doc: &Doc, prefix: &str, parse: fn(&str) -> Option<T>) -> bool {
+    let mut values = tags(doc).filter_map(|tag| tag.strip_prefix(prefix));
+    values.next().is_some_and(|first| parse(first).is_none()) || values.next().is_some()
 }

@@ -2,6 +2,7 @@
 
 use crate::entity::declare::fields::{CREATED_AT, ID, TAGS, UPDATED_AT};
 use crate::entity::declare::{Declaration, DocumentRule, Field, KindEndpoint, OnKeyConflict};
+use crate::entity::kinds::{billing_tags, upstream_tags};
 
 pub static DECLARATION: Declaration = Declaration {
     name: "consumers",
@@ -33,6 +34,8 @@ pub static DECLARATION: Declaration = Declaration {
             tag_of: None,
         },
     ],
+    notices: Some(|consumer| Vec::from_iter(billing_tags::billing_day_notice(consumer))),
+    tag_warnings: Some(|consumer| upstream_tags::misspelt(consumer, &["billing-day"])),
     ..Declaration::EMPTY
 };
 

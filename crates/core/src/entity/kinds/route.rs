@@ -13,6 +13,7 @@ use crate::entity::declare::{
     Variant, Variants, Violation,
 };
 use crate::entity::doc::Doc;
+use crate::entity::kinds::billing_tags;
 use crate::entity::syntax::bounded_regex::route::RouteRegex;
 use crate::entity::syntax::older_path;
 
@@ -79,7 +80,8 @@ const ORDINARY: Declaration = Declaration {
 
 fn notices(route: &Doc) -> Vec<&'static str> {
     let is_v1 = *rules::value_at(route, "path_handling") == "v1";
-    Vec::from_iter(is_v1.then_some("path_handling v1 has no effect: paths are joined as with v0"))
+    let v1 = is_v1.then_some("path_handling v1 has no effect: paths are joined as with v0");
+    v1.into_iter().chain(billing_tags::cost_notice(route)).collect()
 }
 
 /// Rule that routes without TLS have no server names.

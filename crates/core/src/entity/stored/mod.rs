@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::entity::declare::FieldType;
 use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
+use crate::entity::kinds::billing_tags;
 
 /// An immutable entity. The document is kept in a packed encoding, since a JSON tree takes 50 times the memory.
 #[derive(Debug, PartialEq, Eq)]
@@ -72,11 +73,29 @@ impl Entity {
         memchr::memmem::find(&self.packed, text.as_bytes()).is_some()
     }
 
-    /// Returns the rest of the first tag that begins with `prefix`, as JSON text. Fast enough for requests.
+    /// Returns the rest of the first tag that begins with `prefix`, as JSON text. The prefix ends with a colon. Fast enough
+    /// for requests.
     pub(in crate::entity) fn tag_value(&self, prefix: &str) -> Option<&str> {
+        // Most entities have no such tag, and few colons.
+        memchr::memchr_iter(b':', &self.packed).find(|at| self.packed[..=*at].ends_with(prefix.as_bytes()))?;
         let tags = packed::text_of(self.kind, &self.packed, "tags")?.strip_prefix('[')?.strip_suffix(']')?;
         // A tag has no comma.
         tags.split(',').find_map(|tag| tag.strip_prefix('"')?.strip_prefix(prefix)?.strip_suffix('"'))
+    }
+
+    /// Returns the units in the tag `cost:N` of a route.
+    pub fn cost(&self) -> Option<u64> {
+        billing_tags::parse_cost(self.tag_value(billing_tags::COST)?)
+    }
+
+    /// Returns the day of the month in the tag `billing-day:N` of a consumer.
+    pub fn billing_day(&self) -> Option<u8> {
+        billing_tags::parse_day(self.tag_value(billing_tags::BILLING_DAY)?)
+    }
+
+    /// Returns `created_at` in Unix seconds, without parsing the document.
+    pub fn created_s(&self) -> Option<i64> {
+        packed::text_of(self.kind, &self.packed, "created_at")?.split('.').next()?.parse().ok()
     }
 
     /// Returns a hash of the document. It is the same on all nodes with this version.

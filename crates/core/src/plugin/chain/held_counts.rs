@@ -8,13 +8,29 @@ use crate::plugin::{Exchange, PluginResponse, Step};
 
 /// In `Exchange::extensions` until the chain settles it. If the exchange ends before, the request counts, because a
 /// plugin may already have called a server for it.
-pub struct HeldCounts(SmallVec<[Box<CountHold>; 2]>);
+pub struct HeldCounts {
+    holds: SmallVec<[Box<CountHold>; 2]>,
+    units: Vec<Box<dyn HeldUnits>>,
+}
+
+/// What a plugin holds for a request, and counts by rules of its own. Dropping the value has to count the request.
+pub trait HeldUnits {
+    /// Called when no later plugin can refuse the request any more, or when one has.
+    fn checked(self: Box<Self>, exchange: &mut Exchange<'_>, is_refused: bool);
+}
 
 impl HeldCounts {
     pub fn add(exchange: &mut Exchange<'_>, hold: Box<CountHold>) {
         match exchange.extensions.find_mut::<HeldCounts>() {
-            Some(held) => held.0.push(hold),
-            None => exchange.extensions.insert(HeldCounts(SmallVec::from_iter([hold]))),
+            Some(held) => held.holds.push(hold),
+            None => exchange.extensions.insert(HeldCounts { holds: SmallVec::from_iter([hold]), units: Vec::new() }),
+        }
+    }
+
+    pub fn add_units(exchange: &mut Exchange<'_>, units: Box<dyn HeldUnits>) {
+        match exchange.extensions.find_mut::<HeldCounts>() {
+            Some(held) => held.units.push(units),
+            None => exchange.extensions.insert(HeldCounts { holds: SmallVec::new(), units: vec![units] }),
         }
     }
 
@@ -29,12 +45,15 @@ impl HeldCounts {
             Step::Fail(_) => true,
             Step::Continue | Step::Respond(_) | Step::Wait(_) => false,
         };
-        held.0.drain(..).filter(|_| !is_refused).for_each(|hold| hold.settle(exchange.now_ms));
+        held.holds.drain(..).filter(|_| !is_refused).for_each(|hold| hold.settle(exchange.now_ms));
+        while let Some(units) = held.units.pop() {
+            units.checked(exchange, is_refused);
+        }
     }
 }
 
 impl Drop for HeldCounts {
     fn drop(&mut self) {
-        self.0.drain(..).for_each(|hold| hold.settle(unix_ms()));
+        self.holds.drain(..).for_each(|hold| hold.settle(unix_ms()));
     }
 }

@@ -11,6 +11,7 @@
 pub mod held_counts;
 mod roles;
 pub mod scoped_instances;
+pub mod selection;
 
 use std::cmp::Reverse;
 use std::sync::Arc;

@@ -27,6 +27,11 @@ impl<K: Hash + Eq, V> ShardedMap<K, V> {
     {
         self.entries.find(self.hasher.hash_one(key), |(found, _)| found.borrow() == key).map(|(_, value)| value)
     }
+
+    /// Returns the values in no particular order.
+    pub fn values(&self) -> impl Iterator<Item = &V> {
+        self.entries.iter().map(|(_, value)| value)
+    }
 }
 
 impl<K: Hash + Eq + Clone, V: Clone> ShardedMap<K, V> {
