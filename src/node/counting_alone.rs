@@ -6,7 +6,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::entity::declare::rules::value_at;
+use tidegate_core::entity::{Doc, Entity, Kind};
 use tidegate_plugins::bundled;
 use tidegate_store::ledger::Ledger;
 
@@ -37,6 +38,11 @@ impl CountingAlone {
     /// Returns the problem with the first enabled plugin among `entities` that should share its counts.
     pub(crate) fn sentence(self, entities: &[Arc<Entity>]) -> Option<String> {
         let mut plugins = entities.iter().filter(|entity| entity.kind() == Kind::PLUGINS);
+        if self.shared_values.contains(&"cluster") && plugins.clone().any(|plugin| is_quota(plugin)) {
+            let text = "quota is enabled, but this node counts alone, so each node admits the whole limit: nodes share \
+                        counts only in a cluster; set cluster_listen, cluster_secret and cluster_seeds";
+            return Some(text.to_owned());
+        }
         let (name, field, value) = plugins.find_map(|plugin| self.sharing(plugin))?;
         Some(format!(
             "{name} has the {field} {value}, but this node counts alone, so each node admits the whole limit: nodes \
@@ -75,6 +81,12 @@ impl CountingAlone {
         let is_enabled = doc.get("enabled").is_none_or(|enabled| *enabled != false);
         (is_enabled && bundled::declared_limits(plugin).is_shared).then(|| (name.to_owned(), field, value))
     }
+}
+
+/// Whether a plugin entity is an enabled `quota`, whose limits always apply to all nodes together.
+fn is_quota(plugin: &Entity) -> bool {
+    let is_enabled = |doc: Doc| *value_at(&doc, "name") == "quota" && *value_at(&doc, "enabled") != false;
+    plugin.contains("\"quota\"") && is_enabled(plugin.doc())
 }
 
 #[cfg(test)]

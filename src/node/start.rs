@@ -223,6 +223,7 @@ impl Node {
             response_cache: response_cache.clone(),
             ..plugin_tools::of_node(node, prefix, outbound, entity_writer, supervisor.clone(), sessions.clone())
         };
+        limits::thresholds::start(&live, &counters, &tools, ledger.problems(), &supervisor);
         let acme_store = AcmeStore {
             ledger: ledger.clone(),
             live: live.clone(),

@@ -57,6 +57,7 @@ CONFIGS = {
     "post-function": {"access": ["return"]},
     "pre-function": {"access": ["return"]},
     "proxy-cache": {"strategy": "memory"},
+    "quota": {"limits": [{"limit": 5, "period": "month"}]},
     "rate-limiting": {"minute": 1, "redis_port": 6380},
     "rate-limiting-advanced": {"limit": [1], "window_size": [30]},
     "redirect": {"location": "https://example.test/"},

@@ -1,10 +1,20 @@
-//! The plugin `standard-webhooks` accepts the same messages as the reference library of the standard.
+//! The plugin `standard-webhooks` accepts the same messages as the reference library of the standard, and that library
+//! accepts those of `quota`.
 
-use serde_json::json;
+use std::io::{BufReader, Read, Write};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use serde_json::{Value, json};
 
 use crate::counterparts::python;
-use crate::harness::backend::Backend;
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::fleet::Fleet;
 use crate::harness::process::Node;
+use crate::scenario::client::Client;
+
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[test]
 fn messages_pass_if_the_reference_library_accepts_them() {
@@ -26,4 +36,75 @@ fn messages_pass_if_the_reference_library_accepts_them() {
         }
         assert_eq!(backend.request_count(), 6 * (number + 1), "{results}");
     }
+}
+
+#[test]
+fn a_threshold_that_three_regions_cross_is_delivered_after_its_sender_is_killed() {
+    a_threshold_is_delivered(None);
+}
+
+#[test]
+fn a_threshold_is_delivered_after_a_minute_without_its_receiver() {
+    a_threshold_is_delivered(Some(Duration::from_secs(60)));
+}
+
+/// The receiver fails until the first sender is killed, and then for the time of `outage`.
+fn a_threshold_is_delivered(outage: Option<Duration>) {
+    const SECRET: &str = "whsec_dGhlIHNlY3JldCBvZiBhIHRlc3QsIDMyIGJ5dGVzID8=";
+    let Some(mut verifier) = python::script("webhook_receiver.py") else { return };
+    let (is_up, (sender, attempts)) = (Arc::new(AtomicBool::new(false)), mpsc::channel());
+    let accepts = Arc::clone(&is_up);
+    let receiver = Backend::with_handler(move |mut stream| {
+        let mut reader = BufReader::new(stream.try_clone().unwrap());
+        while let Some(head) = read_head(&mut reader) {
+            let (mut body, is_accepted) = (String::new(), accepts.load(Ordering::SeqCst));
+            (&mut reader).take(head.length).read_to_string(&mut body).unwrap();
+            let _ = write!(stream, "HTTP/1.1 {} X\r\nContent-Length: 0\r\n\r\n", if is_accepted { 200 } else { 503 });
+            let lines = head.text.lines().filter_map(|line| line.split_once(": "));
+            let headers: Value = lines.map(|(name, value)| (name.to_lowercase(), value)).collect();
+            let _ = sender.send((headers, body, is_accepted));
+        }
+    });
+    let (mut fleet, backend) = (Fleet::start(3, |_| Vec::new()), Backend::responding_ok());
+    let notify = json!({"url": receiver.url(), "secret": SECRET, "at": [80]});
+    let limits = json!([{"name": "calls", "limit": 100, "period": "year"}]);
+    for (path, body) in [
+        ("/services", json!({"name": "s", "url": backend.url()})),
+        ("/services/s/routes", json!({"paths": ["/"], "tags": ["cost:30"]})),
+        ("/consumers", json!({"username": "ann"})),
+        ("/consumers/ann/key-auth", json!({"key": "ann"})),
+        ("/plugins", json!({"name": "key-auth"})),
+        ("/plugins", json!({"name": "quota", "config": {"limits": limits, "anchor": "consumer", "notify": notify}})),
+    ] {
+        let response = fleet.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=30000"), body);
+        assert_eq!(response.status, 201, "{}", response.text());
+    }
+    std::thread::scope(|scope| {
+        for proxy in fleet.nodes.iter().map(|node| node.proxy) {
+            let call = move || Client::new(proxy, false).request("GET", "/?apikey=ann", &[], b"", WAIT_MAX);
+            scope.spawn(move || assert_eq!(call().unwrap().status, 200));
+        }
+    });
+    let (first, ..) = attempts.recv_timeout(WAIT_MAX).unwrap();
+    let has_all =
+        |node: &Node| node.get(node.status, "/cluster/limits").unwrap().json().unwrap()["data"][0]["remaining"] == 10;
+    fleet.until("the nodes lack each other's counts", |fleet| fleet.nodes.iter().all(has_all));
+    let sender = || fleet.nodes.iter().position(|node| node.log().contains("cannot deliver a message about a quota"));
+    fleet.until("no node logs the failure", |_| sender().is_some());
+    let sender = sender().unwrap();
+    fleet.nodes[sender].kill();
+    if let Some(outage) = outage {
+        std::thread::sleep(outage);
+        let logs = |fleet: &Fleet| fleet.nodes.iter().any(|node| node.log().contains("quota_messages"));
+        fleet.until("the lasting failure is no problem", logs);
+    }
+    is_up.store(true, Ordering::SeqCst);
+    let mut later = std::iter::repeat_with(|| attempts.recv_timeout(2 * WAIT_MAX).unwrap())
+        .inspect(|(headers, ..)| assert_eq!(headers["webhook-id"], first["webhook-id"]));
+    let (headers, body, _) = later.find(|(.., is_accepted)| *is_accepted).unwrap();
+    let data = &python::json_output(verifier.args([SECRET, &headers.to_string(), &body]))["data"];
+    assert_eq!(
+        json!([data["consumer"]["username"], data["name"], data["threshold"], data["used"]]),
+        json!(["ann", "calls", 80, 90])
+    );
 }

@@ -4,11 +4,12 @@
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
-pub const WORKLOADS: [Workload; 29] = [
+pub const WORKLOADS: [Workload; 30] = [
     workload("plain", "plain route", WorkloadKind::Plain),
     workload("limited", "key-auth + rate-limiting", WorkloadKind::Limited),
     workload("typical", "five plugins and the access log", WorkloadKind::Typical),
     workload("sliding", "key-auth + rate-limiting-advanced", WorkloadKind::Plugins(SLIDING)),
+    workload("quota", "key-auth + quota with two limits", WorkloadKind::Plugins(QUOTA)),
     workload("h2", "TLS + HTTP/2", WorkloadKind::Http2),
     workload("upload", "POST of 4 KiB", WorkloadKind::Upload(4096)),
     workload("chunked", "POST of 64 KiB in chunks of 16 KiB", WorkloadKind::ChunkedUpload(64 * 1024)),
@@ -81,6 +82,14 @@ const SLIDING: PluginSetup = PluginSetup {
     "window_size": [60], "strategy": "cluster"}}]"#,
     headers: "apikey: bench-key\r\n",
     in_cluster: true,
+};
+
+/// As `limited`, with a quota of two limits.
+const QUOTA: PluginSetup = PluginSetup {
+    plugins: r#"[{"name": "key-auth"}, {"name": "quota", "config": {"limits": [
+    {"name": "burst", "limit": 1000000000, "period": "minute"},
+    {"name": "calls", "limit": 10000000000, "period": "month"}]}}]"#,
+    ..SLIDING
 };
 
 /// A header with a JSON Web Token, signed by HS256 with the secret in the configuration.

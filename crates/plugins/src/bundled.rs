@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidegate_core::entity::declare::rules::value_at;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::kinds::plugin::PluginInstance;
-use tidegate_core::entity::{Entity, Reference};
+use tidegate_core::entity::{Doc, Entity, Reference};
 use tidegate_core::plugin::directory::tickets::TicketKind;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_core::plugin::limits::DeclaredLimits;
@@ -28,7 +28,7 @@ use crate::serverless::{aws_lambda, azure_functions, post_function, pre_function
 #[cfg(any(test, feature = "testing"))]
 use crate::test_plugins;
 use crate::traffic::{
-    concurrency_limiting, connection_limiting, proxy_cache, rate_limiting, rate_limiting_advanced, redirect,
+    concurrency_limiting, connection_limiting, proxy_cache, quota, rate_limiting, rate_limiting_advanced, redirect,
     request_size_limiting, request_termination, response_ratelimiting,
 };
 use crate::transform::transcoding::proto_file::ProtoReview;
@@ -58,6 +58,7 @@ pub static PLUGINS: &[&PluginDefinition] = &[
     &acl::PLUGIN,
     &rate_limiting_advanced::PLUGIN,
     &rate_limiting::PLUGIN,
+    &quota::PLUGIN,
     &ai_rate_limiting_advanced::PLUGIN,
     &rate_limiting_advanced::SERVICE_PROTECTION,
     &response_ratelimiting::PLUGIN,
@@ -117,7 +118,8 @@ pub fn declared_limits(entity: &Entity) -> DeclaredLimits {
 
 /// Returns the strict limits that a plugin entity configures, even if it is disabled.
 pub fn strict_limits(entity: &Entity) -> Vec<ConfiguredLimit> {
-    let is_strict = entity.contains("strict") && value_at(&entity.doc(), "config.guarantee") == "strict";
+    let may_be_strict = |doc: Doc| value_at(&doc, "config.guarantee") == "strict" || value_at(&doc, "name") == "quota";
+    let is_strict = entity.contains("\"strict\"") && may_be_strict(entity.doc());
     let declared = is_strict.then(|| declared_limits(entity).strict).into_iter().flatten();
     let plugin = entity.id();
     declared

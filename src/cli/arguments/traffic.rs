@@ -90,7 +90,7 @@ pub(crate) struct UsageOptions {
     /// Only this period, such as month or '30s sliding'
     #[arg(long)]
     pub period: Option<String>,
-    /// Only this unit of response-ratelimiting
+    /// Only the limit of quota with this name, or this unit of response-ratelimiting
     #[arg(long)]
     pub unit: Option<String>,
     /// Print JSON

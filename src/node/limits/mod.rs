@@ -1,4 +1,5 @@
-//! The parts of limits that nodes exchange by calls, outside the exchange of counts.
+//! The parts of limits outside the exchange of counts: those that nodes exchange by calls, and messages about quotas.
 
 pub(super) mod credits;
 pub(super) mod places;
+pub(super) mod thresholds;

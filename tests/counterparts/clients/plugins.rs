@@ -39,6 +39,10 @@ const EXCEPTIONS: &[(&str, &str)] = &[
         r#"{ "policies": null, "path": "/path", "request_prompt_count_function": null, "custom_cost_count_function": null }"#,
     ),
     ("ip-restriction", r#"{ "allow": ["192.0.2.0/24"], "deny": ["2001:db8::1"] }"#),
+    (
+        "quota",
+        r#"{ "usage_path": "/path", "notify": { "url": "http://backend.test/path", "secret": "whsec_a2V5", "at": [80] } }"#,
+    ),
     ("rate-limiting", r#"{ "path": "/path", "limit_by": "path" }"#),
     // decK refuses `consumer_groups`, whatever the gateway is.
     ("rate-limiting-advanced", r#"{ "consumer_groups": null, "path": "/path" }"#),

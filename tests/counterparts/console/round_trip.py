@@ -63,6 +63,7 @@ CONFIGS: dict[str, dict[str, Any]] = {
     "post-function": {"access": [LUA, "return 1"]},
     "pre-function": {"access": [LUA, "return 1"]},
     "proxy-cache": {"strategy": "memory"},
+    "quota": {"limits": [{"name": "calls", "limit": 5, "period": "month"}]},
     "rate-limiting": {"second": 1},
     "rate-limiting-advanced": LIMITS,
     "redirect": {"location": "http://round.test"},

@@ -40,6 +40,7 @@ pub const TABLE: &[Row] = &[
     ("acl", 3, acl),
     ("rate-limiting-advanced", 1, |_, _| limit(json!({"limit": [3], "window_size": [YEAR], "identifier": "service"}))),
     ("rate-limiting", 2, |_, _| limit(json!({"year": 3, "limit_by": "service"}))),
+    ("quota", 2, quota),
     ("ai-rate-limiting-advanced", 1, ai_rate_limiting_advanced),
     ("service-protection", 1, |_, _| limit(json!({"limit": [3], "window_size": [YEAR]}))),
     ("response-ratelimiting", 1, response_ratelimiting),
@@ -294,6 +295,22 @@ fn request_termination(random: &mut Random, _: Ports) -> Instance {
 
 fn limit(config: Value) -> Instance {
     Instance::new(config).promise(Admits(3))
+}
+
+/// All routes of a node share the counter of a name, so a limit is either out of reach or used up from the start.
+fn quota(random: &mut Random, _: Ports) -> Instance {
+    let (is_closed, is_shadow, has_header) = (random.chance(0.2), random.chance(0.2), random.chance(0.5));
+    let limits = json!([
+        {"name": "calls", "limit": 1_000_000_000, "period": "month"},
+        {"name": "included", "limit": 0, "period": "week", "mode": if is_closed { "hard" } else { "soft" }},
+    ]);
+    let config = json!({
+        "limits": limits, "time_zone": "Asia/Kolkata", "anchor": "consumer", "shadow": is_shadow,
+        "cost_header": has_header.then_some("X-Secret"), "count_statuses": random.chance(0.3).then_some([200]),
+    });
+    Instance::new(config)
+        .promise_if(is_closed && !is_shadow, Admits(0))
+        .promise_if(has_header, HidesFromClient(Header, SECRET_HEADER))
 }
 
 fn response_ratelimiting(_: &mut Random, _: Ports) -> Instance {

@@ -10,6 +10,7 @@ mod limits;
 pub mod limits_cluster;
 mod limits_policy;
 mod million;
+mod quotas;
 mod repairs;
 mod served;
 mod starting;

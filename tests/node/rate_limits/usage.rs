@@ -94,7 +94,7 @@ fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
     for (request, body, status, message) in [
         ("GET /usage", Value::Null, 400, "name at least one of"),
         ("GET /usage?ip=x", Value::Null, 400, "ip: 'x' is not an IP address"),
-        ("GET /usage?ip=::1&period=week", Value::Null, 400, "period: 'week' is not one of second, minute,"),
+        ("GET /usage?ip=::1&period=decade", Value::Null, 400, "period: 'decade' is not one of second, minute,"),
         ("GET /consumers/eve/usage", Value::Null, 404, "consumer: none has the id or name 'eve'"),
         ("POST /consumers/ann/usage/reset", json!({"periods": "year"}), 400, "unknown argument 'periods'"),
         ("POST /consumers/ann/usage/reset", json!({"consumer": "bob"}), 400, "consumer: give it only once"),

@@ -90,7 +90,8 @@ pub fn plugin_secret(plugin: &str, name: &str, server: SocketAddr) -> String {
         "body" | "querystring" => format!("access_token:{text}"),
         // The length makes it base64.
         "eab_hmac_key" => format!("{text}AA"),
-        "http_endpoint" | "logs_endpoint" | "traces_endpoint" => {
+        "secret" if plugin == "quota" => format!("whsec_{MARKER}Key"),
+        "http_endpoint" | "logs_endpoint" | "traces_endpoint" | "url" => {
             format!("http://user:{text}@{server}/{text}-path?token={text}-query")
         }
         _ => text,
@@ -128,6 +129,7 @@ pub fn plugin_config(plugin: &str, server: SocketAddr) -> Option<Value> {
             "introspection_endpoint": format!("{url}/introspect"), "bearer_only": "yes",
         }),
         "openid-connect" => json!({"issuer": url, "introspection_headers_names": ["X-Token"]}),
+        "quota" => json!({"limits": [{"limit": 1, "period": "year"}]}),
         "rate-limiting" => json!({"hour": 1, "limit_by": "header", "header_name": "apikey"}),
         "rate-limiting-advanced" | "service-protection" => json!({"limit": [1], "window_size": [3600]}),
         "response-ratelimiting" => json!({"limits": {"a": {"hour": 1}}}),

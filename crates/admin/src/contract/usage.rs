@@ -73,7 +73,7 @@ const ARGUMENTS: &[JsonMember] = &[
     optional("route", Text, "Selects the limits of the route with this id or name."),
     optional("plugin", Text, "Selects the plugin entity with this id or `instance_name`, or all of this plugin."),
     optional("period", Text, "Selects the counters with this `period`, such as `month`."),
-    optional("unit", Text, "Selects one of the `limits` of `response-ratelimiting`."),
+    optional("unit", Text, "Selects one of the `limits` of `quota` or `response-ratelimiting` by its name."),
     member("amount", Integer, "The number of further requests or units."),
 ];
 const SELECTION: &[JsonMember] = ARGUMENTS.split_at(ARGUMENTS.len() - 1).0;
@@ -117,7 +117,7 @@ const GIVEN: JsonShape = Named(
         member("plugin", Nullable(&REFERENCE), "The plugin entity with the limit."),
         member("limit_by", Nullable(&Text), "What the counted requests have in common."),
         member("identifier", Nullable(&Text), "The client, as `/usage` showed it."),
-        member("unit", Nullable(&Text), "What is counted, if not requests."),
+        member("unit", Nullable(&Text), "What is counted, if not requests, or the name of a limit of `quota`."),
         member("period", Nullable(&Text), "Such as `month` or `30s sliding`."),
         member("window_end", Nullable(&Integer), "End of the window in Unix seconds."),
     ]),
@@ -140,7 +140,7 @@ const COUNTER: JsonShape = Named(
         member("service", Nullable(&REFERENCE), "The service of the plugin entity."),
         member("limit_by", Text, "What the counted requests have in common; several attributes are joined by `+`."),
         member("identifier", Text, "The values of these attributes; of a header only the first characters."),
-        member("unit", Nullable(&Text), "What `response-ratelimiting` counts."),
+        member("unit", Nullable(&Text), "What `response-ratelimiting` counts, or the name of a limit of `quota`."),
         member("policy", Word(&["local", "cluster", "strict"]), "With `local`, the numbers are of the busiest node."),
         member("shadow", Boolean, "Whether the limit is in shadow mode, and refuses nothing."),
         member("period", Nullable(&Text), "Such as `month` or `30s sliding`; null for requests in progress."),

@@ -12,7 +12,7 @@ use tidegate_core::lock::Lock;
 const PAIRS_MAX: usize = 2_048;
 
 /// Returns the names `PREFIX-limit-SUFFIX` and `PREFIX-remaining-SUFFIX`; `None` beyond `PAIRS_MAX`. Both parts consist
-/// of lower-case letters, digits and hyphens.
+/// of lower-case letters, digits, `-`, `_` and `.`.
 pub(crate) fn limit_and_remaining(prefix: &'static str, suffix: &str) -> Option<&'static [StaticHeaderName; 2]> {
     static NAMES: Mutex<BTreeMap<(&str, String), &[StaticHeaderName; 2]>> = Mutex::new(BTreeMap::new());
     let (mut names, key) = (NAMES.locked(), (prefix, suffix.to_owned()));

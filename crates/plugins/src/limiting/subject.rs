@@ -78,7 +78,7 @@ impl LimitBy {
     pub(crate) fn identifier(&self, exchange: &Exchange<'_>) -> Identifier {
         let id = |tag, id: Option<Uuid>| id.map(|id| tagged(tag, id.as_bytes()));
         let credential = || exchange.credential.map(|credential| credential.id);
-        let consumer = || id(b'i', exchange.consumer.map(|consumer| consumer.id).or_else(credential));
+        let consumer = || exchange.consumer.map(|consumer| consumer.id).or_else(credential).map(consumer_identifier);
         let found = match self {
             LimitBy::Consumer => consumer(),
             LimitBy::Username => username(exchange).map(|name| tagged(b'n', name)).or_else(consumer),
@@ -124,6 +124,11 @@ impl LimitBy {
         };
         found.unwrap_or_else(|| ("ip", exchange.client_ip.to_canonical().to_string()))
     }
+}
+
+/// Returns the identifier that `LimitBy::Consumer` gives the requests of a consumer.
+pub(crate) fn consumer_identifier(id: Uuid) -> Identifier {
+    tagged(b'i', id.as_bytes())
 }
 
 fn username<'a>(exchange: &Exchange<'a>) -> Option<&'a [u8]> {

@@ -3,6 +3,7 @@
 pub mod concurrency_limiting;
 pub mod connection_limiting;
 pub mod proxy_cache;
+pub mod quota;
 pub mod rate_limiting;
 pub mod rate_limiting_advanced;
 pub mod redirect;

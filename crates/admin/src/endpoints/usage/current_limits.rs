@@ -155,7 +155,7 @@ impl LimitSearch<'_> {
             }
         }
         // A request without the header or the path of a limit counts by its address.
-        let is_listed = !found.meter.limit_by.contains(&"ip");
+        let (is_listed, period) = (!found.meter.limit_by.contains(&"ip"), period.unshifted());
         add(self.by_number.entry((period, found.meter.limit, is_listed)).or_default());
         if !is_listed {
             let scope = self.scope(found.plugin_id);

@@ -15,8 +15,8 @@ use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::exchange::details::WithoutConnection;
-use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::counter::{AnyPeriod, Counters};
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
@@ -78,7 +78,7 @@ impl MeterSearch {
                         finished.remove(&instance.id);
                     }
                     if self.selection.owns(&meter.limit_by)
-                        && (period.is_none() || *period == meter.period)
+                        && (period.is_none() || *period == meter.period.map(AnyPeriod::unshifted))
                         && (unit.is_none() || *unit == meter.unit)
                         && seen.insert((instance.id, meter.subject, meter.period))
                     {

@@ -188,11 +188,12 @@ pub(super) fn period(text: &str) -> Result<AnyPeriod, UsageError> {
     let of_length =
         |suffix: &str, period: fn(u64) -> Option<AnyPeriod>| period(text.strip_suffix(suffix)?.parse().ok()?);
     let calendar = Period::ALL.into_iter().find(|period| period.name() == text).map(AnyPeriod::from);
+    let calendar = calendar.or((text == "week").then_some(AnyPeriod::WEEK));
     let period = calendar.or(of_length("s", AnyPeriod::fixed)).or(of_length("s sliding", AnyPeriod::sliding));
     period.ok_or_else(|| {
         let names = Period::ALL.map(Period::name).join(", ");
         UsageError::Invalid(format!(
-            "period: '{text}' is not one of {names}, or a length such as '30s' or '30s sliding'"
+            "period: '{text}' is not one of {names}, week, or a length such as '30s' or '30s sliding'"
         ))
     })
 }

@@ -35,6 +35,11 @@ impl WindowHeaders {
         }
     }
 
+    /// Returns the headers of a limit that has no IETF fields.
+    pub(crate) fn named(names: Option<&'static [StaticHeaderName; 2]>, limit: u64) -> WindowHeaders {
+        WindowHeaders { names, limit: short_value::number(limit), policy: String::new() }
+    }
+
     /// Adds the two headers of this window. With `reset_s`, also the three that describe the tightest window. Keeps
     /// the headers of an earlier plugin that has fewer requests remaining, because those are the ones that bind a client.
     #[inline]

@@ -12,7 +12,7 @@
 
 mod config;
 mod declaration;
-mod headers;
+pub(crate) mod headers;
 mod throttling;
 
 use std::borrow::Cow;

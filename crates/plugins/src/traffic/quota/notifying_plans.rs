@@ -1,0 +1,80 @@
+//! The instances of `quota` that have `notify`, for the task of the node that delivers their messages.
+//!
+//! A request passes the thresholds that it crosses to the outbox. That misses those which only the sum of several nodes
+//! crosses, and those of nodes that have ended. So each node also reviews the counts of all consumers from time to time.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use tidegate_core::plugin::chain::Instance;
+use tidegate_core::plugin::chain::selection::InstanceSelection;
+use tidegate_core::plugin::directory::Directory;
+use tidegate_core::plugin::tools::outbound::Outbound;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::counter::usage::thresholds::Crossing;
+use uuid::Uuid;
+
+use crate::traffic::quota::plan::QuotaPlan;
+
+/// The plans of one configuration.
+#[derive(Default)]
+pub struct NotifyingPlans {
+    by_id: HashMap<Uuid, Arc<QuotaPlan>>,
+    /// The different ways in which routes select one of these for a consumer.
+    selections: Vec<InstanceSelection>,
+}
+
+impl NotifyingPlans {
+    /// `selections`: those of `quota` on all routes.
+    pub fn of(selections: impl Iterator<Item = InstanceSelection>) -> Self {
+        let mut by_default = HashMap::<_, Vec<InstanceSelection>>::new();
+        for selection in selections {
+            let similar = by_default.entry(selection.select(None).map(|instance| instance.id)).or_default();
+            if !similar.contains(&selection) {
+                similar.push(selection);
+            }
+        }
+        let notifying = |instance: &Instance| {
+            let plan = instance.plugin.state()?.downcast::<QuotaPlan>().ok()?;
+            plan.receiver.is_some().then_some((instance.id, plan))
+        };
+        let mut plans = Self::default();
+        for selection in by_default.into_values().flatten() {
+            let own: HashMap<_, _> = selection.instances().filter_map(notifying).collect();
+            if !own.is_empty() {
+                plans.by_id.extend(own);
+                plans.selections.push(selection);
+            }
+        }
+        plans
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_id.is_empty()
+    }
+
+    /// Passes the thresholds that any consumer has reached to the outbox of `counters`. `now_ms` returns the Unix time;
+    /// `None` ends the review.
+    pub fn review(&self, directory: &Directory, counters: &Counters, now_ms: impl Fn() -> Option<u64>) {
+        for selection in &self.selections {
+            for consumer in directory.consumers.values() {
+                if let Some(plan) =
+                    selection.select(Some(consumer.id)).and_then(|instance| self.by_id.get(&instance.id))
+                {
+                    let Some(now_ms) = now_ms() else { return };
+                    plan.review(counters, &consumer.entity, now_ms);
+                }
+            }
+        }
+    }
+
+    /// Makes one attempt to deliver a message; `None` if its plugin has no receiver any more.
+    pub fn send(
+        &self,
+        outbound: &dyn Outbound,
+        crossing: &Crossing,
+        now_s: i64,
+    ) -> Option<impl Future<Output = Result<(), String>> + Send + use<>> {
+        Some(self.by_id.get(&crossing.plugin)?.receiver.as_ref()?.send(outbound, (&crossing.id, &crossing.body), now_s))
+    }
+}

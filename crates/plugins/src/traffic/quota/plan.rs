@@ -1,0 +1,246 @@
+//! The config of `quota` in the form that requests need, the counters of a consumer, and the thresholds that they cross.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use smallvec::SmallVec;
+use tidegate_core::entity::syntax::path;
+use tidegate_core::entity::{Doc, Entity};
+use tidegate_core::plugin::limits::DeclaredLimits;
+use tidegate_core::plugin::{Exchange, Scope};
+use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
+use tidegate_limits::counter::strict::CounterFamily;
+use tidegate_limits::counter::usage::thresholds::Threshold;
+use tidegate_limits::counter::{AnyPeriod, Consistency, CounterName, Counters, Period, Window};
+use uuid::Uuid;
+
+use crate::limiting::header_names::limit_and_remaining;
+use crate::limiting::strict::{namespace_id, wait_of};
+use crate::limiting::subject::{LimitBy, consumer_identifier};
+use crate::limiting::units::UnitRules;
+use crate::traffic::quota::calendar::{BillingCalendar, timestamp};
+use crate::traffic::quota::declaration::check_name;
+use crate::traffic::quota::webhook::{NotifyConfig, WebhookReceiver};
+use crate::traffic::rate_limiting::response_headers;
+use crate::traffic::rate_limiting_advanced::headers::WindowHeaders;
+
+/// The namespaces of the subjects of quotas and of their shadows, which run beside them. Stored counts and the ids of
+/// messages depend on them.
+const QUOTAS: Uuid = Uuid::from_u128(0x3f0c_8a52_6d17_4be9_91a4_c7e2_05db_7361);
+const SHADOWS: Uuid = Uuid::from_u128(0xb86e_14f3_a90d_4c25_8e77_52c9_d13a_0f4e);
+
+/// The limits of one payer, in the order of the config.
+pub(super) type PayerLimits = SmallVec<[QuotaLimit; 4]>;
+
+#[derive(Deserialize)]
+struct QuotaConfig {
+    limits: Vec<LimitConfig>,
+    time_zone: String,
+    anchor: String,
+    cost_header: Option<String>,
+    notify: Option<NotifyConfig>,
+    usage_path: Option<String>,
+    shadow: Option<bool>,
+    hide_client_headers: Option<bool>,
+    strict_wait_ms: Option<u64>,
+}
+
+#[derive(Deserialize)]
+struct LimitConfig {
+    name: Option<String>,
+    limit: u64,
+    period: String,
+    mode: String,
+}
+
+pub(super) struct QuotaPlan {
+    pub id: Uuid,
+    scope: Scope,
+    namespace: Uuid,
+    pub limits: Box<[PlanLimit]>,
+    calendar: BillingCalendar,
+    pub units: UnitRules,
+    pub has_cost_header: bool,
+    /// A shadow has no receiver, no path and no headers.
+    pub is_shadow: bool,
+    pub receiver: Option<WebhookReceiver>,
+    pub usage_path: Option<Box<[u8]>>,
+    pub has_client_headers: bool,
+    pub rights_wait: Duration,
+}
+
+pub(super) struct PlanLimit {
+    pub name: Box<str>,
+    /// Its period is in UTC, and its subject is the exclusive or of a payer and the subject of that payer's counter.
+    template: QuotaLimit,
+    is_shifted: bool,
+    pub headers: WindowHeaders,
+    /// The percentages of `notify.at`, each with its units.
+    thresholds: Box<[(u16, u64)]>,
+}
+
+impl QuotaPlan {
+    pub(super) fn new(id: Uuid, scope: Scope, doc: &Doc) -> Result<Self, String> {
+        let config = QuotaConfig::deserialize(doc).map_err(|error| error.to_string())?;
+        let is_shadow = config.shadow == Some(true);
+        let notify = config.notify.as_ref().filter(|_| !is_shadow);
+        let mut plan = Self {
+            id,
+            scope,
+            namespace: if is_shadow { SHADOWS } else { QUOTAS },
+            limits: Box::default(),
+            calendar: BillingCalendar::new(&config.time_zone, config.anchor == "consumer")?,
+            units: UnitRules::new(doc)?,
+            has_cost_header: config.cost_header.is_some(),
+            is_shadow,
+            receiver: notify.map(WebhookReceiver::new).transpose()?,
+            usage_path: config.usage_path.filter(|_| !is_shadow).map(|text| (*path::normalise(text.as_bytes())).into()),
+            has_client_headers: config.hide_client_headers != Some(true) && !is_shadow,
+            rights_wait: wait_of(config.strict_wait_ms),
+        };
+        let percents = notify.map_or(&[][..], |notify| &notify.at);
+        plan.limits = config.limits.iter().map(|limit| plan.limit(limit, percents)).collect::<Result<_, _>>()?;
+        Ok(plan)
+    }
+
+    fn limit(&self, config: &LimitConfig, percents: &[u16]) -> Result<PlanLimit, String> {
+        let name = config.name.as_deref().unwrap_or(&config.period);
+        check_name(name)?;
+        let calendar = |name: &str| Period::ALL.into_iter().find(|period| period.name() == name);
+        let period =
+            calendar(&config.period).map(AnyPeriod::from).or((config.period == "week").then_some(AnyPeriod::WEEK));
+        let period = period.ok_or_else(|| format!("{} is not a period", config.period))?;
+        let mode = match config.mode.as_str() {
+            "soft" => QuotaMode::Soft,
+            "strict" if !self.is_shadow => QuotaMode::Strict,
+            _ => QuotaMode::Hard,
+        };
+        let (of_name, limit, suffix) = (namespace_id(Some(name), Uuid::nil()), config.limit, name.to_ascii_lowercase());
+        let (subject, family) = (of_name.as_u64_pair().0, CounterFamily::of(self.namespace, of_name));
+        let names =
+            calendar(&suffix).map(response_headers::names).or_else(|| limit_and_remaining("x-ratelimit", &suffix));
+        Ok(PlanLimit {
+            name: name.into(),
+            template: QuotaLimit { subject, family, period, limit, mode },
+            is_shifted: self.calendar.shifts(period),
+            headers: WindowHeaders::named(names, limit),
+            thresholds: percents.iter().map(|percent| (*percent, Threshold::units(limit, *percent))).collect(),
+        })
+    }
+
+    pub(super) fn declared(&self) -> DeclaredLimits {
+        let declare = |PlanLimit { template, is_shifted, .. }: &PlanLimit| {
+            // Any shift stands for all.
+            let period = if *is_shifted { template.period.in_zone(0, |_| 1_800) } else { template.period };
+            (template.consistency(), (template.family, QuotaLimit { period, ..*template }.any()))
+        };
+        let limits = || self.limits.iter().map(declare);
+        let mut declared = DeclaredLimits::of(Consistency::Cluster, limits().map(|(_, limit)| limit));
+        declared.strict = limits().filter(|(it, _)| *it == Consistency::Strict).map(|(_, limit)| limit).collect();
+        declared
+    }
+
+    /// Returns the payer of a request, and its limits.
+    #[inline]
+    pub(super) fn limits_of(&self, exchange: &Exchange<'_>) -> (u64, PayerLimits) {
+        let payer = exchange.counters.subject(self.namespace, Uuid::nil(), &LimitBy::Consumer.identifier(exchange));
+        let consumer = exchange.consumer.map(|consumer| &consumer.entity);
+        (payer, self.limits_at(exchange.counters, (payer, consumer), exchange.now_ms))
+    }
+
+    #[inline]
+    pub(super) fn limits_at(
+        &self,
+        counters: &Counters,
+        (payer, consumer): (u64, Option<&Arc<Entity>>),
+        unix_ms: u64,
+    ) -> PayerLimits {
+        let mut limits = PayerLimits::new();
+        for PlanLimit { template, is_shifted, .. } in &self.limits {
+            let period = match is_shifted {
+                true => self.calendar.period(template.period, consumer, counters.cluster_ms(unix_ms) / 1_000),
+                false => template.period,
+            };
+            limits.push(QuotaLimit { subject: payer ^ template.subject, period, ..*template });
+        }
+        limits
+    }
+
+    /// Returns the name under which the Admin API shows the counter of the limit at this position.
+    pub(super) fn name(&self, exchange: &Exchange<'_>, at: usize) -> CounterName {
+        let (limit_by, payer) = LimitBy::Consumer.display_name(exchange);
+        let identifier = format!("{payer} ({})", self.limits[at].name);
+        CounterName { limit_by, identifier, route: self.scope.route, service: self.scope.service }
+    }
+
+    #[cold]
+    pub(super) fn name_counters(&self, exchange: &Exchange<'_>, limits: &[QuotaLimit], uses: &[QuotaUse]) {
+        for (at, limit) in limits.iter().enumerate().filter(|(at, _)| uses[*at].needs_name) {
+            exchange.counters.set_name(limit.subject, &[limit.any()], || self.name(exchange, at));
+        }
+    }
+
+    /// Passes all thresholds that the counts of a consumer have reached to the outbox.
+    pub(super) fn review(&self, counters: &Counters, consumer: &Arc<Entity>, unix_ms: u64) {
+        let payer = counters.subject(self.namespace, Uuid::nil(), &consumer_identifier(consumer.id()));
+        let limits = self.limits_at(counters, (payer, Some(consumer)), unix_ms);
+        let used = limits.iter().map(|limit| (limit, counters.quota_use(payer, limit, unix_ms).used));
+        self.notice(counters, consumer, used, None, unix_ms);
+    }
+
+    /// Passes thresholds to the outbox. `used` has the limits of a consumer, each with its used units. With `added`, only
+    /// the thresholds that these units of a request have crossed.
+    pub(super) fn notice<'l>(
+        &self,
+        counters: &Counters,
+        consumer: &Entity,
+        used: impl Iterator<Item = (&'l QuotaLimit, u64)>,
+        added: Option<u64>,
+        unix_ms: u64,
+    ) {
+        for (planned, (limit, used)) in self.limits.iter().zip(used) {
+            let before = added.map_or(0, |added| used.saturating_sub(added));
+            for &(percent, _) in planned.thresholds.iter().filter(|(_, units)| before < *units && *units <= used) {
+                let now_s = counters.cluster_ms(unix_ms) / 1_000;
+                let threshold = Threshold::new(limit.subject, Window::at(limit.period, now_s), percent);
+                counters.outbox().add((threshold, added.is_some()), unix_ms, || {
+                    let (id, body) = planned.message(consumer, (limit, used), percent, now_s);
+                    (self.id, id, body)
+                });
+            }
+        }
+    }
+}
+
+impl PlanLimit {
+    /// Returns what customers and receivers of messages learn about a limit.
+    pub(super) fn describe(&self, (limit, used): (&QuotaLimit, u64), now_s: u64) -> Value {
+        let window = Window::at(limit.period, now_s);
+        let mode = match limit.mode {
+            QuotaMode::Hard => "hard",
+            QuotaMode::Strict => "strict",
+            QuotaMode::Soft => "soft",
+        };
+        json!({
+            "name": self.name, "period": limit.period.to_string(), "mode": mode, "limit": limit.limit, "used": used,
+            "window_start": window.start_s(), "window_end": window.end_s(),
+        })
+    }
+
+    /// Returns the id and the body of the message about a threshold.
+    fn message(&self, consumer: &Entity, used: (&QuotaLimit, u64), percent: u16, now_s: u64) -> (String, String) {
+        let (mut data, period) = (self.describe(used, now_s), used.0.period);
+        let event = format!("{} {} {period} {} {percent}", consumer.id(), self.name, data["window_start"]);
+        (data["threshold"], data["consumer"]) = (percent.into(), describe_consumer(consumer));
+        let time = timestamp(now_s.cast_signed()).to_string();
+        let body = json!({"type": "quota.threshold_crossed", "timestamp": time, "data": data});
+        (format!("msg_{}", Uuid::new_v5(&QUOTAS, event.as_bytes()).simple()), body.to_string())
+    }
+}
+
+pub(super) fn describe_consumer(consumer: &Entity) -> Value {
+    let doc = consumer.doc();
+    json!({"id": consumer.id(), "username": doc.get("username"), "custom_id": doc.get("custom_id")})
+}

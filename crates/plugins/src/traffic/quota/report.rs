@@ -1,0 +1,114 @@
+//! What clients learn about their quota: the response headers, a refusal, and the response at `usage_path`.
+
+use http::header::{ALLOW, CACHE_CONTROL};
+use http::{HeaderValue, Method, StatusCode};
+use serde_json::json;
+use smallvec::SmallVec;
+use tidegate_core::plugin::values::short_value;
+use tidegate_core::plugin::{Exchange, PluginResponse, Step};
+use tidegate_limits::counter::Window;
+use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
+
+use crate::steps::refuse;
+use crate::traffic::quota::plan::{QuotaPlan, describe_consumer};
+use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
+
+/// The limits of a payer, and their states in the same order.
+type States<'a> = (&'a [QuotaLimit], &'a [QuotaUse]);
+
+/// Adds the headers of an admitted request. The tightest limit has the fewest remaining units, and of several such the
+/// longest period. A soft limit binds nobody, so it comes last.
+#[inline]
+pub(super) fn add_headers(
+    plan: &QuotaPlan,
+    exchange: &mut Exchange<'_>,
+    states @ (limits, uses): States<'_>,
+    now_ms: u64,
+) {
+    if !plan.has_client_headers {
+        return;
+    }
+    let rank = |at: usize| (limits[at].mode == QuotaMode::Soft, uses[at].remaining.min(limits[at].limit));
+    let is_longer = |at: usize, other: usize| limits[at].period.length_s() > limits[other].period.length_s();
+    let is_tighter =
+        |at: usize, other: usize| rank(at) < rank(other) || (rank(at) == rank(other) && is_longer(at, other));
+    let Some(tightest) = (0..limits.len()).reduce(|best, at| if is_tighter(at, best) { at } else { best }) else {
+        return;
+    };
+    let reset_s = reset_s(&limits[tightest], exchange.counters.cluster_ms(now_ms) / 1_000);
+    push_headers(plan, exchange, states, (tightest, reset_s));
+}
+
+/// Like `add_headers`, with the states that the limits of a payer have now.
+pub(super) fn add_current_headers(
+    plan: &QuotaPlan,
+    exchange: &mut Exchange<'_>,
+    (payer, limits): (u64, &[QuotaLimit]),
+    now_ms: u64,
+) {
+    if plan.has_client_headers {
+        let uses: SmallVec<[_; 4]> = limits.iter().map(|it| exchange.counters.quota_use(payer, it, now_ms)).collect();
+        add_headers(plan, exchange, (limits, &uses), now_ms);
+    }
+}
+
+/// Refuses a request. Its headers describe the limit that refuses it for the longest time.
+#[cold]
+pub(super) fn refusal(
+    plan: &QuotaPlan,
+    exchange: &mut Exchange<'_>,
+    states @ (limits, uses): States<'_>,
+    is_provisional: bool,
+) -> Step {
+    let now_s = exchange.counters.cluster_ms(exchange.now_ms) / 1_000;
+    let refusing = (0..limits.len()).filter(|at| uses[*at].refuses).map(|at| (at, reset_s(&limits[at], now_s)));
+    if let Some((at, reset_s)) = refusing.max_by_key(|(_, reset_s)| *reset_s).filter(|_| plan.has_client_headers) {
+        let reset_s = if is_provisional { 1 } else { reset_s };
+        push_headers(plan, exchange, states, (at, reset_s));
+        exchange.response_headers.push((&RETRY_AFTER, short_value::number(reset_s)));
+    }
+    refuse(StatusCode::TOO_MANY_REQUESTS, "API rate limit exceeded")
+}
+
+/// Responds to a request for `usage_path`.
+#[cold]
+pub(super) fn usage(plan: &QuotaPlan, exchange: &mut Exchange<'_>, payer: u64, limits: &[QuotaLimit]) -> Step {
+    if exchange.credential.is_none() {
+        return refuse(StatusCode::UNAUTHORIZED, "Unauthorized");
+    }
+    if ![Method::GET, Method::HEAD].contains(exchange.method()) {
+        let (status, headers) = (StatusCode::METHOD_NOT_ALLOWED, vec![(ALLOW, HeaderValue::from_static("GET, HEAD"))]);
+        return Step::Respond(PluginResponse::Error { status, message: "Method not allowed".into(), headers });
+    }
+    let (counters, now_ms) = (exchange.counters, exchange.now_ms);
+    let uses = Vec::from_iter(limits.iter().map(|limit| counters.quota_use(payer, limit, now_ms)));
+    let rows = plan.limits.iter().zip(limits).zip(&uses).map(|((planned, limit), state)| {
+        let mut row = planned.describe((limit, state.used), counters.cluster_ms(now_ms) / 1_000);
+        row["remaining"] = state.remaining.into();
+        row
+    });
+    let consumer = exchange.consumer.map(|consumer| describe_consumer(&consumer.entity));
+    let mut response =
+        PluginResponse::json(StatusCode::OK, &json!({"consumer": consumer, "limits": Vec::from_iter(rows)}));
+    if let PluginResponse::Exit { headers, .. } = &mut response {
+        headers.push((CACHE_CONTROL, HeaderValue::from_static("no-store")));
+    }
+    add_headers(plan, exchange, (limits, &uses), now_ms);
+    Step::Respond(response)
+}
+
+/// `tightest`: the position of the limit that `RateLimit-*` describe, and the seconds until its reset.
+#[inline]
+fn push_headers(plan: &QuotaPlan, exchange: &mut Exchange<'_>, (limits, uses): States<'_>, tightest: (usize, u64)) {
+    exchange.response_headers.reserve(2 * limits.len() + 4);
+    for (at, ((planned, limit), state)) in plan.limits.iter().zip(limits).zip(uses).enumerate() {
+        let reset_s = (at == tightest.0).then_some(tightest.1);
+        planned.headers.add(state.remaining.min(limit.limit), reset_s, exchange.response_headers);
+    }
+}
+
+/// Returns the seconds until the window ends.
+#[inline]
+fn reset_s(limit: &QuotaLimit, now_s: u64) -> u64 {
+    Window::at(limit.period, now_s).end_s().saturating_sub(now_s).max(1)
+}
