@@ -116,6 +116,7 @@ impl JsonObject {
     }
 
     pub(crate) fn remove(&mut self, name: &str) -> Option<Bytes> {
+        self.find(name)?;
         self.members.extract_if(.., |member| self.rule.is_same(&member.name, name)).last().map(|member| member.value)
     }
 
@@ -180,11 +181,15 @@ impl JsonObject {
 }
 
 impl NameRule {
+    /// Most names differ in their length, which costs no call.
+    #[inline(always)]
     fn is_same(self, own: &[u8], name: &str) -> bool {
-        match self {
-            Self::Unique => own.eq_ignore_ascii_case(name.as_bytes()),
-            Self::LastCounts => own == name.as_bytes(),
-        }
+        own.len() == name.len() && (own == name.as_bytes() || self.is_same_in_other_case(own, name))
+    }
+
+    #[inline(never)]
+    fn is_same_in_other_case(self, own: &[u8], name: &str) -> bool {
+        self == Self::Unique && own.eq_ignore_ascii_case(name.as_bytes())
     }
 }
 
@@ -287,11 +292,18 @@ impl<'t> Visitor<'t> for MemberReader<'t> {
         };
         while let Some((quoted, value)) = map.next_entry::<&RawValue, &RawValue>()? {
             let name = &quoted.get()[1..quoted.get().len() - 1];
-            let is_ambiguous = || !name.is_ascii() || name.contains('\\') || object.find(name).is_some();
+            let is_ambiguous =
+                || name.bytes().any(|byte| !byte.is_ascii() || byte == b'\\') || object.find(name).is_some();
             if self.rule == NameRule::Unique && (object.members.len() == UNIQUE_MEMBERS_MAX || is_ambiguous()) {
                 return Err(A::Error::custom("ambiguous name"));
             }
-            object.members.push(JsonMember::new(original(name), original(value.get())));
+            let (name, value) = (original(name), original(value.get()));
+            let is_decoded = self.rule == NameRule::Unique;
+            object.members.push(if is_decoded {
+                JsonMember { name, spelling: None, value }
+            } else {
+                JsonMember::new(name, value)
+            });
         }
         Ok(object)
     }

@@ -75,10 +75,13 @@ pub(crate) fn find(
     if let Some(name) = search.token_cookie.as_ref().filter(|_| searches(RequestPart::Cookie)) {
         audit.cookies(exchange, name)?;
     }
-    audit.form(RequestPart::Query, exchange.query())?;
+    if !exchange.query().is_empty() {
+        audit.form(RequestPart::Query, exchange.query())?;
+    }
     match exchange.request_edits.body.as_ref().or(exchange.body.as_ref()) {
         None if lacks_form(search, exchange) => return Err(UNREADABLE_FORM),
-        Some(body) if !body.is_empty() && is_form(exchange) => {
+        Some(body) if body.is_empty() => {}
+        Some(body) if is_form(exchange) => {
             if exchange.header_values(&CONTENT_ENCODING).any(|coding| !ContentCoding::is_identity(coding.as_bytes())) {
                 return Err(UNREADABLE_FORM);
             }
