@@ -2,14 +2,18 @@
 //! and `tidegate-cluster` drives the state machines. Only a request that waits uses the timer of its runtime.
 //!
 //! `counter` decides on the request path. `tally` shares its counts with peers, `rights` does the same for strict limits,
-//! `books` is the stored form of counts, `keeper` stores and compares them, and `places` counts requests in progress.
+//! `books` is the stored form of counts, `keeper` stores and compares them, `places` counts requests in progress, and
+//! `metering` keeps the usage for invoices that `meter` counts.
 
 pub mod books;
 mod compat;
 pub mod counter;
 pub mod keeper;
 pub mod lock;
+pub mod meter;
+pub mod metering;
 pub mod places;
+mod record;
 pub mod report;
 pub mod rights;
 pub mod tally;

@@ -45,6 +45,13 @@ pub const STORE_COUNTS: Call<Vec<u8>, BookReceipt> = Call {
     response: Format::JSON,
 };
 
+/// Offers, compares or fetches the usage that `metering` records. The messages are protocol buffers, like its files.
+pub const METERING: Call<Vec<u8>, Vec<u8>> = Call {
+    topic: Topic { concurrent_max: 1_024, ..finite("metering", 256 * MIB, 60_000, Priority::Normal) },
+    request: Format::BYTES,
+    response: Format::BYTES,
+};
+
 /// Gives the peer rights of strict limits. The response tells whether it has taken the part.
 pub const STRICT_BEQUEST: Call<BequestPart, bool> = Call {
     topic: finite("strict_bequest", KIB, 6_000, Priority::Urgent),

@@ -51,6 +51,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::COUNT_BOOK),
         check(topics::COUNT_PARTS),
         check(topics::STORE_COUNTS),
+        check(topics::METERING),
         check(topics::STRICT_BEQUEST),
         check(topics::IN_PROGRESS),
         check(topics::credits::<CreditRecord>()),

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use tidegate_proto::frame::{COUNT_MAX, NAME_LEN_MAX};
+use tidegate_proto::frame::COUNT_MAX;
 
 use crate::books::processes::{CountingProcess, FOLDED, ProcessId, ProcessTable};
 use crate::books::total::{CounterId, Total};
 use crate::books::{CountBook, HashKey};
 use crate::counter::{AnyPeriod, AnyWindow, Window};
+use crate::record;
 
 #[derive(Clone, PartialEq, Message)]
 struct BookMessage {
@@ -82,8 +83,7 @@ impl CountBook {
             groups: groups.collect(),
         }
         .encode_to_vec();
-        let len = u32::try_from(message.len()).unwrap_or(u32::MAX);
-        [&len.to_le_bytes()[..], &crc32fast::hash(&message).to_le_bytes(), &message].concat()
+        record::frame(&message)
     }
 
     /// Decodes the record at the start of `bytes`, and advances `bytes` to its end. The error names the defect.
@@ -93,21 +93,13 @@ impl CountBook {
 
     /// Like `decode`. Also returns whether that is all, because a later version may have further fields and periods.
     pub(crate) fn decode_known(bytes: &mut &[u8]) -> Result<(Self, bool), &'static str> {
-        const SHORT: &str = "the record is incomplete";
-        let (len, rest) = bytes.split_first_chunk().ok_or(SHORT)?;
-        let (checksum, rest) = rest.split_first_chunk().ok_or(SHORT)?;
-        let (message, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize).ok_or(SHORT)?;
-        *bytes = rest;
-        if crc32fast::hash(message) != u32::from_le_bytes(*checksum) {
-            return Err("the checksum is wrong");
-        }
+        let message = record::take(bytes)?;
         let known = BookMessage::decode(message).map_err(|_| "the message is malformed")?;
         let mut is_whole = known.encoded_len() >= message.len();
         let BookMessage { key, key_created_ms, processes, groups } = known;
         let (mut table, mut ids) = (ProcessTable::default(), vec![FOLDED]);
         for ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms } in processes {
-            let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
-            if !(1..=NAME_LEN_MAX).contains(&node_id.len()) || !node_id.bytes().all(is_allowed) {
+            if !record::is_name(&node_id) {
                 return Err("a node id is invalid");
             }
             ids.push(table.insert(CountingProcess { node_id, incarnation, seen_ms, ended_ms, folded_ms }));

@@ -91,6 +91,7 @@ use crate::counter::usage::NodeUsage;
 use crate::counter::usage::UsageQuery;
 use crate::counter::usage::credits::Credits;
 use crate::counter::usage::thresholds::Outbox;
+use crate::meter::UsageMeter;
 use crate::places::InProgress;
 
 #[derive(Clone, Copy, Debug)]
@@ -113,6 +114,7 @@ pub struct Counters {
     in_progress: Arc<InProgress>,
     credits: Arc<Credits>,
     reservations: Reservations,
+    meter: UsageMeter,
     outbox: Outbox,
 }
 
@@ -133,6 +135,7 @@ impl Counters {
             in_progress: Arc::default(),
             credits,
             reservations: Reservations::default(),
+            meter: UsageMeter::default(),
         }
     }
 
@@ -427,6 +430,11 @@ impl Counters {
     /// off even if the clock has just jumped.
     pub fn cluster_ms(&self, unix_ms: u64) -> u64 {
         self.estimated.parameters.cluster_ms(unix_ms)
+    }
+
+    /// Returns the usage that is recorded for invoices.
+    pub fn meter(&self) -> &UsageMeter {
+        &self.meter
     }
 
     /// Returns the requests in progress.

@@ -1,0 +1,286 @@
+//! Keeps the usage of all processes on this node's disk, and exchanges it with the peers and the database.
+//!
+//! A state machine: the results of calls and the time are inputs, and calls are outputs. Every 2 s it collects the meter
+//! and offers the increments. What an offer does not bring is found by a survey, and then fetched (`calls`). A node
+//! without metering and without parts makes no call.
+
+mod calls;
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use tidegate_proto::call::CallError;
+
+use crate::counter::Counters;
+use crate::keeper::{KeeperPeer, PeerPresence};
+use crate::meter::entry::{DAY_S, HOUR_S};
+use crate::meter::{day_of, hour_of};
+use crate::metering::copies::{UsageCopy, by_span, digest};
+use crate::metering::keeper::calls::{CallPlanner, Stock};
+pub use crate::metering::keeper::calls::{UsageCall, UsageErrand};
+use crate::metering::message::{PIECES_LEN, UsageAnswer, UsageQuestion, len_of};
+use crate::metering::own::OwnParts;
+use crate::metering::part::PartHead;
+use crate::metering::report::UsagePeriod;
+use crate::metering::shelf::{Shelf, UsageFiles};
+use crate::metering::standing::Evidence;
+use crate::rights::Now;
+
+/// Interval in ms at which the meter is collected. A crash loses the requests of this time.
+const TICK_MS: u64 = 2_000;
+/// Interval in ms at which the oldest day expires. One at a time, so that a wrong clock does not remove them all.
+const EXPIRY_INTERVAL_MS: u64 = 600_000;
+/// Maximum number of versions in the answer to a survey.
+const VERSIONS_MAX: usize = 200_000;
+
+pub struct UsageOptions {
+    pub node_id: String,
+    pub incarnation: u64,
+    pub region: String,
+    pub retention_days: u32,
+    pub has_database: bool,
+}
+
+/// The usage that one process keeps.
+pub struct UsageKeeper {
+    counters: Arc<Counters>,
+    stock: Stock,
+    calls: CallPlanner,
+    /// Whether an instance of `metering` was configured since the start.
+    is_metered: bool,
+    /// Monotonic times in ms of the next collection and the next expiry.
+    tick_ms: u64,
+    expiry_ms: u64,
+}
+
+/// A request for the news of a period.
+pub struct UsageRefresh {
+    round: u64,
+    range: Range<u64>,
+}
+
+impl UsageKeeper {
+    /// Reads the heads of all files.
+    pub fn new(options: UsageOptions, counters: Arc<Counters>, files: Arc<dyn UsageFiles>, now: Now) -> Self {
+        let UsageOptions { node_id, incarnation, region, retention_days, has_database } = options;
+        let me =
+            PartHead { node_id, incarnation, region, closed_s: hour_of(now.cluster_ms / 1_000), ..PartHead::default() };
+        Self {
+            counters,
+            stock: Stock { shelf: Shelf::load(files), own: OwnParts::new(me), retention_days },
+            calls: CallPlanner::new(has_database),
+            is_metered: false,
+            tick_ms: now.mono_ms,
+            expiry_ms: now.mono_ms + EXPIRY_INTERVAL_MS,
+        }
+    }
+
+    /// Reports that the configuration has an instance of `metering`.
+    pub fn start_metering(&mut self) {
+        self.is_metered = true;
+    }
+
+    /// Replaces the members.
+    pub fn set_peers(&mut self, peers: Vec<KeeperPeer>) {
+        self.calls.set_peers(peers);
+    }
+
+    /// Applies the result of a call. `poll` has to follow.
+    pub fn on_answer(&mut self, errand: UsageErrand, answer: Result<UsageAnswer, CallError>, now: Now) {
+        self.calls.on_answer(errand, answer, &mut self.stock, now);
+    }
+
+    /// Does everything that is due, and returns the calls to begin. `is_near`: whether the node keeps connections to
+    /// the database.
+    pub fn poll(&mut self, is_near: bool, now: Now) -> Vec<UsageCall> {
+        if !self.is_active() {
+            return Vec::new();
+        }
+        if self.tick_ms <= now.mono_ms {
+            self.tick_ms = (now.mono_ms + 1).next_multiple_of(TICK_MS);
+            self.collect(now);
+            self.maintain(now);
+            self.calls.tick(is_near, &self.stock, now);
+        }
+        self.calls.begin(&mut self.stock, now)
+    }
+
+    /// Returns the monotonic time at which `poll` has to be called at the latest.
+    pub fn wake_ms(&self, now: Now) -> u64 {
+        if self.is_active() { self.tick_ms.min(self.calls.wake_ms(now.mono_ms)) } else { u64::MAX }
+    }
+
+    /// Answers the question of a peer. `poll` has to follow.
+    pub fn answer(&mut self, peer: &str, question: UsageQuestion, now: Now) -> UsageAnswer {
+        let mut answer = UsageAnswer::default();
+        match question {
+            UsageQuestion::Offer(offer) => answer.is_behind = self.calls.on_offer(peer, &offer, &mut self.stock, now),
+            UsageQuestion::Survey(survey) => {
+                if survey.is_for_report {
+                    self.collect(now);
+                }
+                let versions = self.stock.own.versions(&self.stock.shelf, 0);
+                let differing = by_span(&survey.days, &versions)
+                    .enumerate()
+                    .filter(|(at, span)| survey.digests.get(*at) != Some(&digest(span.clone())));
+                answer.versions = differing.flat_map(|(_, span)| span).take(VERSIONS_MAX).collect();
+                answer.closed_s = self.stock.own.next.closed_s;
+            }
+            UsageQuestion::Fetch(fetch) => {
+                for theirs in &fetch.versions {
+                    if len_of(&answer.pieces) < PIECES_LEN {
+                        answer.pieces.extend(self.stock.own.excerpt(
+                            &mut self.stock.shelf,
+                            theirs.id(),
+                            theirs.version,
+                        ));
+                        answer.served += 1;
+                    }
+                }
+            }
+        }
+        answer
+    }
+
+    /// Has all copies asked for their news. An hour belongs to the period in which it begins. `poll` has to follow.
+    pub fn refresh(&mut self, period: Range<u64>, now: Now) -> UsageRefresh {
+        self.collect(now);
+        let UsageRefresh { range, .. } = self.unrefreshed(period, now);
+        UsageRefresh { round: self.calls.refresh(day_of(range.start)), range }
+    }
+
+    /// Like `refresh`, for the parts that are on the shelf. No copy is asked, so the period is final only on a lone node.
+    pub fn unrefreshed(&self, period: Range<u64>, now: Now) -> UsageRefresh {
+        let first_s = u64::from(self.stock.first_day(now)) * DAY_S;
+        let [start, end] =
+            [period.start, period.end].map(|unix_s| hour_of(unix_s.saturating_add(HOUR_S - 1)).max(first_s));
+        UsageRefresh { round: u64::MAX, range: start..end }
+    }
+
+    /// Whether all copies that can be reached have answered or failed, and their news are on the shelf.
+    pub fn is_refreshed(&self, refresh: &UsageRefresh) -> bool {
+        self.calls
+            .connected()
+            .all(|copy| copy.failed_round >= refresh.round || copy.is_older || self.closed_by(copy, refresh).is_some())
+    }
+
+    /// Returns the period with all that has arrived since `refresh`.
+    pub fn period(&self, refresh: &UsageRefresh, now: Now) -> UsagePeriod {
+        let (Stock { shelf, own, .. }, days) = (&self.stock, refresh.days());
+        let closed_s = |peer: &KeeperPeer| {
+            let copy = self.calls.copy_of(peer).filter(|_| peer.presence == PeerPresence::Connected)?;
+            if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
+        };
+        let mut pending = Vec::from_iter(self.disk_problem().filter(|_| !own.is_written()));
+        pending.extend(
+            shelf
+                .damaged
+                .iter()
+                .filter(|id| days.contains(&id.day))
+                .map(|id| format!("the file usage/{} is damaged: restore a copy of it, or delete it", id.file_name())),
+        );
+        if self.calls.database().is_some_and(|copy| self.closed_by(copy, refresh).is_none()) {
+            pending.push("the database has not answered: ask again".to_owned());
+        }
+        let parts = shelf.heads(*days.start()).take_while(|(id, _)| days.contains(&id.day));
+        UsagePeriod {
+            standing: self.evidence(closed_s, now).standing(&refresh.range, pending),
+            range: refresh.range.clone(),
+            parts: parts.map(|(id, head)| (id, head.is_folded)).collect(),
+            files: Arc::clone(&shelf.files),
+            suspects: Arc::clone(&shelf.suspects),
+        }
+    }
+
+    pub fn has_node(&self, node_id: &str) -> bool {
+        self.stock.shelf.heads(0).any(|(_, head)| head.node_id == node_id)
+    }
+
+    /// Records that the processes of a node have ended. `poll` has to follow.
+    pub fn remove_node(&mut self, node_id: &str, now: Now) {
+        if !self.stock.shelf.is_empty() && crate::record::is_name(node_id) {
+            let known = self.stock.shelf.heads(0).filter(|(_, head)| head.node_id == node_id);
+            let last_ms = known.map(|(_, head)| head.incarnation).fold(now.cluster_ms, u64::max);
+            self.stock.own.record_removal(node_id, last_ms);
+            self.is_metered = true;
+            self.collect(now);
+        }
+    }
+
+    /// Makes the last increments. The connections to the peers must still be open. `poll` has to follow.
+    pub fn stop(&mut self, now: Now) {
+        self.stock.own.next.has_ended = true;
+        self.collect(now);
+        if !self.stock.shelf.is_empty() || self.stock.own.has_parts() {
+            self.calls.stop();
+        }
+    }
+
+    /// Whether the process may end: after `stop`, each other copy has all parts of this node, or has failed.
+    pub fn is_finished(&self) -> bool {
+        self.stock.own.next.has_ended && self.calls.is_handed_over()
+    }
+
+    /// Returns a sentence while the disk fails.
+    pub fn disk_problem(&self) -> Option<String> {
+        self.stock.shelf.failure.as_ref().map(|error| {
+            format!(
+                "cannot write to the folder 'usage' under prefix: {error}: repair the disk, or reports are incomplete"
+            )
+        })
+    }
+
+    /// Whether usage waits for a database that fails.
+    pub fn is_blocked(&self) -> bool {
+        self.calls
+            .database()
+            .is_some_and(|copy| copy.offer.failures > 0 && copy.survey.failures > 0 || copy.offer.failures > 2)
+    }
+
+    fn is_active(&self) -> bool {
+        self.is_metered || !self.stock.shelf.is_empty() || self.stock.own.has_parts() || self.calls.is_asked
+    }
+
+    fn collect(&mut self, now: Now) {
+        let Stock { shelf, own, .. } = &mut self.stock;
+        let pieces = own.collect(self.counters.meter(), self.is_metered, now.cluster_ms / 1_000);
+        own.write(shelf);
+        self.calls.on_collected(pieces);
+    }
+
+    fn maintain(&mut self, now: Now) {
+        self.stock.shelf.recheck_damaged();
+        self.stock.shelf.tidy(day_of(now.cluster_ms / 1_000));
+        if self.expiry_ms <= now.mono_ms {
+            let first_day = self.stock.first_day(now);
+            self.expiry_ms = now.mono_ms + EXPIRY_INTERVAL_MS;
+            self.stock.shelf.expire(first_day);
+            self.stock.own.expire(first_day);
+            for (node_id, incarnation) in self.evidence(|_| None, now).silent() {
+                self.stock.own.record_removal(&node_id, incarnation);
+                self.is_metered = true;
+            }
+        }
+    }
+
+    fn evidence(&self, closed_s: impl Fn(&KeeperPeer) -> Option<u64>, now: Now) -> Evidence<'_> {
+        Evidence {
+            me: &self.stock.own.next,
+            heads: self.stock.shelf.heads(0).map(|(_, head)| head).collect(),
+            peers: self.calls.members.iter().map(|peer| (peer, closed_s(peer))).collect(),
+            now_s: now.cluster_ms / 1_000,
+        }
+    }
+
+    /// Returns the time up to which a copy has closed its hours, if the shelf has all that it had of the period then.
+    fn closed_by(&self, copy: &UsageCopy, refresh: &UsageRefresh) -> Option<u64> {
+        let is_merged = copy.answered_round >= refresh.round && !copy.has_more(&self.stock.shelf, &refresh.days());
+        is_merged.then_some(copy.closed_s)
+    }
+}
+
+impl UsageRefresh {
+    fn days(&self) -> std::ops::RangeInclusive<u32> {
+        day_of(self.range.start)..=day_of(self.range.end.saturating_sub(1))
+    }
+}

@@ -1,0 +1,23 @@
+//! Usage to invoice from: what each consumer has used in each hour, kept long after the windows of limits have ended.
+//!
+//! It follows the rule of the count books: only one process adds to a total, peers, disks and the database hold copies,
+//! and the greater copy replaces the smaller. The books themselves cannot keep it, because their counters are keyed
+//! hashes that expire, are evicted, and start again under another key.
+//!
+//! The totals of one process on one day are a *part* (`part`). The process numbers its states, so the greater copy is
+//! the one with the greater version, and a copy follows by *increments* that each apply to exactly one version.
+//!
+//! Requests add to `crate::meter`. The `keeper` turns that into increments, puts them on the `shelf`, and exchanges parts
+//! with peers and the database. A `report` reads the shelf, and `standing` decides whether its period is final.
+
+mod copies;
+pub mod keeper;
+pub mod message;
+mod own;
+pub mod part;
+pub mod report;
+pub mod shelf;
+pub mod standing;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

@@ -1,0 +1,277 @@
+//! The parts that this node has: one file for each, and their heads in memory.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io::{self, Cursor, Read, Seek};
+use std::sync::{Arc, Mutex};
+
+use crate::lock::Lock;
+use crate::metering::message::UsagePiece;
+use crate::metering::part::{Increment, PartHead, PartId, PartReader, PartWriter, damage, is_damage};
+
+/// Number of days after which the hours of a day are folded into their sum.
+pub const HOURLY_DAYS: u32 = 35;
+/// A part is rewritten when its increments have as many bytes as its blocks, within these bounds. Each page of a report
+/// reads all increments.
+const TAIL_LEN: (usize, usize) = (64 << 10, 1 << 20);
+/// Maximum number and bytes of the increments that stay in memory for copies that are a little behind.
+const RECENT_MAX: (usize, usize) = (2_048, 8 << 20);
+
+/// The files of the parts. Calls block.
+pub trait UsageFiles: Send + Sync {
+    fn list(&self) -> io::Result<Vec<PartId>>;
+    /// The reader continues with the old content if the file is replaced.
+    fn open(&self, id: PartId) -> io::Result<Box<dyn PartSource>>;
+    /// Adds bytes to an existing file. With `is_durable`, waits for the disk.
+    fn append(&self, id: PartId, bytes: &[u8], is_durable: bool) -> io::Result<()>;
+    /// Creates or replaces a file, atomically and durably.
+    fn replace(&self, id: PartId, bytes: &[u8]) -> io::Result<()>;
+    fn remove(&self, id: PartId) -> io::Result<()>;
+}
+
+pub trait PartSource: Read + Seek {}
+
+impl<T: Read + Seek> PartSource for T {}
+
+/// The parts that reports could not read.
+pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
+
+pub(super) struct Shelf {
+    pub files: Arc<dyn UsageFiles>,
+    parts: BTreeMap<PartId, ShelvedPart>,
+    /// Files that are no parts. They stay until a copy replaces them.
+    pub damaged: BTreeSet<PartId>,
+    pub suspects: Suspects,
+    recent: RecentIncrements,
+    /// Why the last write has failed, if it has.
+    pub failure: Option<String>,
+}
+
+struct ShelvedPart {
+    head: PartHead,
+    sorted_len: usize,
+    /// Bytes of the increments; `None` if an incomplete write follows them.
+    tail_len: Option<usize>,
+}
+
+/// An increment that is encoded.
+#[derive(Clone)]
+pub(super) struct EncodedIncrement {
+    pub id: PartId,
+    pub after: u64,
+    pub version: u64,
+    pub bytes: Vec<u8>,
+}
+
+/// The oldest first.
+#[derive(Default)]
+struct RecentIncrements {
+    increments: VecDeque<EncodedIncrement>,
+    len: usize,
+}
+
+impl Shelf {
+    pub(super) fn load(files: Arc<dyn UsageFiles>) -> Self {
+        let (listed, (parts, damaged, suspects, recent)) = (files.list(), Default::default());
+        let failure = listed.as_ref().err().map(ToString::to_string);
+        let mut shelf = Self { files, parts, damaged, suspects, recent, failure };
+        for id in listed.unwrap_or_default() {
+            let read = shelf.reader(id).and_then(|mut reader| {
+                let tail_len = reader.increments(drop)?;
+                Ok(ShelvedPart { sorted_len: reader.sorted_len() as usize, head: reader.head, tail_len })
+            });
+            match read {
+                Ok(part) => _ = shelf.parts.insert(id, part),
+                Err(error) => shelf.set_aside(id, &error),
+            }
+        }
+        shelf
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.parts.is_empty() && self.damaged.is_empty()
+    }
+
+    pub(super) fn head(&self, id: PartId) -> Option<&PartHead> {
+        self.parts.get(&id).map(|part| &part.head)
+    }
+
+    /// Returns the version of a part; 0 if there is none.
+    pub(super) fn version(&self, id: PartId) -> u64 {
+        self.head(id).map_or(0, |head| head.version)
+    }
+
+    /// Returns the heads from a day on, in the order of their ids.
+    pub(super) fn heads(&self, day: u32) -> impl DoubleEndedIterator<Item = (PartId, &PartHead)> {
+        self.parts.range(PartId { day, process: 0 }..).map(|(id, part)| (*id, &part.head))
+    }
+
+    /// Stores a piece if it is the next increment, or a greater copy. `is_durable`: whether to wait for the disk.
+    pub(super) fn take(&mut self, piece: &UsagePiece, is_durable: bool) -> io::Result<()> {
+        if piece.is_whole {
+            let reader = PartReader::new(Cursor::new(&piece.bytes))?;
+            if reader.head.version > self.version(reader.head.id()) {
+                // Not the bytes as they are, because they are not checked.
+                let (head, bytes) = reader.rewritten(None, false)?;
+                self.replace(head, &bytes)?;
+            }
+            return Ok(());
+        }
+        let mut rest = &piece.bytes[..];
+        let increment = Increment::decode(&mut rest)?;
+        let (id, after, version) = (increment.head.id(), increment.after, increment.head.version);
+        if after == self.version(id) {
+            let bytes = piece.bytes[..piece.bytes.len() - rest.len()].to_vec();
+            self.append(increment, &bytes, is_durable)?;
+            self.recent.push(EncodedIncrement { id, after, version, bytes });
+        }
+        Ok(())
+    }
+
+    /// Returns what brings a copy of a part from the version `after` to that of the shelf. Empty if that cannot be read.
+    pub(super) fn excerpt(&mut self, id: PartId, after: u64) -> Vec<UsagePiece> {
+        let (pieces, reached) = follow(&self.recent.increments, id, after);
+        if reached >= self.version(id) { pieces } else { Vec::from_iter(self.whole(id)) }
+    }
+
+    pub(super) fn whole(&mut self, id: PartId) -> Option<UsagePiece> {
+        let (_, bytes) = self.rewritten(id, None, false).ok()?;
+        Some(UsagePiece { bytes, is_whole: true })
+    }
+
+    /// Rewrites one part that is due, if there is one: to fold its hours, or because its increments have ended.
+    pub(super) fn tidy(&mut self, today: u32) {
+        for id in std::mem::take(&mut *self.suspects.clone().locked()) {
+            let _ = self.rewritten(id, None, false);
+        }
+        let is_old = |head: &PartHead| head.day.saturating_add(HOURLY_DAYS) < today;
+        let due = self.parts.iter().find(|(_, ShelvedPart { head, tail_len, .. })| {
+            let is_over = head.has_ended || head.day.saturating_add(1) < today || head.closed_s >= head.end_s();
+            is_old(head) && !head.is_folded || is_over && *tail_len != Some(0)
+        });
+        if let Some((id, is_folding)) = due.map(|(id, part)| (*id, is_old(&part.head)))
+            && let Ok((head, bytes)) = self.rewritten(id, None, is_folding)
+        {
+            let _ = self.replace(head, &bytes);
+        }
+    }
+
+    /// Removes the parts of the oldest day, if that is before `first_day`.
+    pub(super) fn expire(&mut self, first_day: u32) {
+        let ids = || self.parts.keys().chain(&self.damaged).copied();
+        let oldest = ids().map(|id| id.day).min().filter(|day| *day < first_day);
+        for id in Vec::from_iter(ids().filter(|id| Some(id.day) == oldest)) {
+            if self.files.remove(id).is_ok() {
+                self.parts.remove(&id);
+                self.damaged.remove(&id);
+            }
+        }
+    }
+
+    /// Forgets the damaged files that an operator has deleted.
+    pub(super) fn recheck_damaged(&mut self) {
+        let is_gone = |id: PartId| self.files.open(id).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
+        self.damaged = self.damaged.iter().copied().filter(|id| !is_gone(*id)).collect();
+    }
+
+    fn append(&mut self, increment: Increment, bytes: &[u8], is_durable: bool) -> io::Result<()> {
+        let id = increment.head.id();
+        let Some(part) = self.parts.get_mut(&id) else {
+            let mut writer = PartWriter::default();
+            writer.add_later(increment.entries);
+            return self.replace(increment.head.clone(), &writer.finish(increment.head));
+        };
+        let has_room = |len: &usize| *len < part.sorted_len.clamp(TAIL_LEN.0, TAIL_LEN.1) && !part.head.is_folded;
+        let Some(tail_len) = part.tail_len.filter(has_room) else {
+            let (head, bytes) = self.rewritten(id, Some(increment), false)?;
+            return self.replace(head, &bytes);
+        };
+        let written = self.files.append(id, bytes, is_durable);
+        part.tail_len = written.is_ok().then_some(tail_len + bytes.len());
+        if written.is_ok() {
+            part.head = increment.head;
+        }
+        self.note(written)
+    }
+
+    fn replace(&mut self, head: PartHead, bytes: &[u8]) -> io::Result<()> {
+        let (id, written) = (head.id(), self.files.replace(head.id(), bytes));
+        self.note(written)?;
+        self.damaged.remove(&id);
+        self.parts.insert(id, ShelvedPart { head, sorted_len: bytes.len(), tail_len: Some(0) });
+        Ok(())
+    }
+
+    fn rewritten(&mut self, id: PartId, next: Option<Increment>, is_folding: bool) -> io::Result<(PartHead, Vec<u8>)> {
+        let expected = next.as_ref().map_or(self.version(id), |next| next.head.version);
+        let read = self.reader(id).and_then(|reader| reader.rewritten(next, is_folding));
+        let read =
+            read.and_then(|read| if read.0.version < expected { Err(damage("its end is lost")) } else { Ok(read) });
+        read.inspect_err(|error| {
+            if is_damage(error) || error.kind() == io::ErrorKind::NotFound {
+                self.set_aside(id, error);
+            }
+        })
+    }
+
+    fn reader(&self, id: PartId) -> io::Result<PartReader<Box<dyn PartSource>>> {
+        let reader = PartReader::new(self.files.open(id)?)?;
+        if reader.head.id() == id { Ok(reader) } else { Err(damage("it has the name of another part")) }
+    }
+
+    /// Treats a part as absent, so that it is fetched again.
+    fn set_aside(&mut self, id: PartId, error: &io::Error) {
+        tracing::warn!("cannot read the file usage/{}: {error}: fetching it from the other copies", id.file_name());
+        self.parts.remove(&id);
+        self.damaged.insert(id);
+    }
+
+    fn note(&mut self, written: io::Result<()>) -> io::Result<()> {
+        self.failure = written.as_ref().err().map(ToString::to_string);
+        written
+    }
+}
+
+impl RecentIncrements {
+    fn push(&mut self, increment: EncodedIncrement) {
+        self.len += increment.bytes.len();
+        self.increments.push_back(increment);
+        while self.increments.len() > RECENT_MAX.0 || self.len > RECENT_MAX.1 {
+            self.len -= self.increments.pop_front().map_or(self.len, |oldest| oldest.bytes.len());
+        }
+    }
+}
+
+impl PartId {
+    /// Returns the name of the part's file, such as `2027-01-31.9f3c0d5e7a1b2c48`.
+    pub fn file_name(self) -> String {
+        let midnight = jiff::Timestamp::from_second(i64::from(self.day) * 86_400).unwrap_or(jiff::Timestamp::MAX);
+        format!("{}.{:016x}", midnight.strftime("%F"), self.process)
+    }
+
+    /// The inverse of `file_name`.
+    pub fn from_file_name(name: &str) -> Option<Self> {
+        let (date, process) = name.split_once('.')?;
+        let midnight: jiff::Timestamp = format!("{date}T00:00:00Z").parse().ok()?;
+        let (day, process) =
+            (u32::try_from(midnight.as_second() / 86_400).ok()?, u64::from_str_radix(process, 16).ok()?);
+        Some(Self { day, process }).filter(|id| id.file_name() == name)
+    }
+}
+
+/// Returns the increments of a part that follow a version without a gap, and the version that they reach.
+pub(super) fn follow(increments: &VecDeque<EncodedIncrement>, id: PartId, mut after: u64) -> (Vec<UsagePiece>, u64) {
+    let mut pieces = Vec::new();
+    for increment in increments {
+        if (increment.id, increment.after) == (id, after) {
+            pieces.push(increment.piece());
+            after = increment.version;
+        }
+    }
+    (pieces, after)
+}
+
+impl EncodedIncrement {
+    pub(super) fn piece(&self) -> UsagePiece {
+        UsagePiece { bytes: self.bytes.clone(), is_whole: false }
+    }
+}
