@@ -18,6 +18,7 @@ pub mod embedded;
 pub mod ledger;
 pub mod local_snapshot;
 pub mod postgres;
+pub mod usage;
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_core::entity::{Change, Entity, StampedChange};
+use tidegate_limits::metering::message::{UsageAnswer, UsageQuestion};
 use tidegate_proto::call::messages::KeyUse;
 use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
@@ -117,6 +119,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns where the last uses of API keys are kept for all nodes; `None` if nodes do not share the store.
     fn key_use_table(&self) -> Option<&dyn KeyUseTable> {
+        None
+    }
+
+    /// Returns where the usage of all nodes is kept; `None` if nodes do not share the store.
+    fn usage_table(&self) -> Option<&dyn UsageTable> {
         None
     }
 
@@ -223,6 +230,11 @@ pub trait CountTable: Send + Sync {
 
     /// Atomically replaces the books `ids` with their merge.
     fn replace<'a>(&'a self, ids: &'a [i64], book: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>>;
+}
+
+/// A copy of the usage that `metering` records, in a store that nodes share.
+pub trait UsageTable: Send + Sync {
+    fn ask<'a>(&'a self, question: &'a UsageQuestion) -> BoxFuture<'a, Result<UsageAnswer, StoreError>>;
 }
 
 /// A row of a `CountTable`: its id, and an encoded set of rate-limit counts (`CountBook`).

@@ -22,6 +22,7 @@ mod rows;
 mod schema;
 mod servers;
 mod tls;
+mod usage;
 mod write;
 
 pub use kong::{KongRelease, KongTables};
@@ -43,7 +44,7 @@ use crate::postgres::error::PostgresError;
 use crate::postgres::notifications::RevisionNotifications;
 use crate::postgres::pool::{Pooling, SingleConnectionPool};
 use crate::postgres::write::{BeginOutcome, PostgresTransaction};
-use crate::{CountTable, KeyUseTable, Store, StoreContents, StoreError, StoreUpdates, Transaction};
+use crate::{CountTable, KeyUseTable, Store, StoreContents, StoreError, StoreUpdates, Transaction, UsageTable};
 
 /// Stores entities in a PostgreSQL database.
 pub struct PostgresStore {
@@ -161,6 +162,10 @@ impl Store for PostgresStore {
     }
 
     fn key_use_table(&self) -> Option<&dyn KeyUseTable> {
+        Some(&self.reader)
+    }
+
+    fn usage_table(&self) -> Option<&dyn UsageTable> {
         Some(&self.reader)
     }
 

@@ -25,6 +25,7 @@ pub static MIGRATIONS: &[Migration] = &[
     Migration { number: 6, name: "writes", sql: include_str!("../../migrations/0006_writes.sql") },
     Migration { number: 7, name: "counts", sql: include_str!("../../migrations/0007_counts.sql") },
     Migration { number: 8, name: "mtls_view", sql: include_str!("../../migrations/0008_mtls_view.sql") },
+    Migration { number: 9, name: "usage", sql: include_str!("../../migrations/0009_usage.sql") },
     Migration { number: 10, name: "key_uses", sql: include_str!("../../migrations/0010_key_uses.sql") },
 ];
 
