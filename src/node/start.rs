@@ -190,7 +190,7 @@ impl Node {
         let seed_watch = SeedWatch::new(&settings, identity.as_ref(), &ledger)?;
         let (cluster, rights) = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
-        let counts = LastingCounts::start(loaded, &settings.node.prefix, &ledger, &cluster, &live, &supervisor);
+        let counts = LastingCounts::start(loaded, &settings.node, &ledger, &cluster, &live, &supervisor);
         CreditKeeper::open(&node_id, &counters, &ledger, &settings.node.prefix).start(&ledger, &cluster, &supervisor);
         let places = PlaceExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {

@@ -42,6 +42,8 @@ pub struct NodeSettings {
     /// Maximum number of rate limit counters, one per limited subject and period. Each takes about 150 bytes; strict
     /// limits take more.
     pub limit_counters_max: usize,
+    /// Number of days for which usage is kept.
+    pub(crate) usage_retention_days: u32,
     /// What Lua code in plugin configs can use.
     pub lua: Arc<LuaPolicy>,
     pub traces: TraceSettings,
@@ -123,6 +125,7 @@ impl NodeSettings {
             limit_counters_max: reader
                 .whole("limit_counters_max", 1_000..=100_000_000)
                 .map_or(1 << 20, |counters| counters as usize),
+            usage_retention_days: reader.whole("usage_retention_days", 1..=36_500).map_or(400, |days| days as u32),
             lua: Arc::new(lua_policy(reader)),
             traces: trace_settings(reader),
             secrets: reader.secrets.clone(),

@@ -42,6 +42,7 @@ pub static PROPERTIES: &[Property] = &[
     supported("drain_delay", ValueType::Number, ""),
     supported("drain_timeout", ValueType::Number, "30"),
     supported("limit_counters_max", ValueType::Number, "1048576"),
+    supported("usage_retention_days", ValueType::Number, "400"),
     supported("role", ValueType::OneOf(&["traditional"]), "traditional"),
     // Logs.
     supported("log_level", LEVELS, "notice"),

@@ -1,6 +1,6 @@
 //! The workloads of this program. The cost of a plugin is the difference to the same request without it: for `cors` to
-//! `origin`, for `jwt` to `authorization`, for `openid-connect` to `access-token`, for `acl` and `hashed-key` to
-//! `key-auth`, and for the others to `plain`.
+//! `origin`, for `jwt` to `authorization`, for `openid-connect` to `access-token`, for `acl`, `hashed-key` and
+//! `metering` to `key-auth`, and for the others to `plain`.
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
@@ -25,6 +25,7 @@ pub const WORKLOADS: [Workload; 30] = [
         r#"[{"name": "key-auth"}, {"name": "acl", "config": {"allow": ["bench"]}}]"#,
         "apikey: bench-key\r\n",
     ),
+    plugins("metering", r#"[{"name": "key-auth"}, {"name": "metering"}]"#, "apikey: bench-key\r\n"),
     plugins("jwt", r#"[{"name": "jwt"}]"#, TOKEN),
     plugins("access-token", "[]", ACCESS_TOKEN),
     plugins(

@@ -28,8 +28,8 @@ use crate::serverless::{aws_lambda, azure_functions, post_function, pre_function
 #[cfg(any(test, feature = "testing"))]
 use crate::test_plugins;
 use crate::traffic::{
-    concurrency_limiting, connection_limiting, proxy_cache, quota, rate_limiting, rate_limiting_advanced, redirect,
-    request_size_limiting, request_termination, response_ratelimiting,
+    concurrency_limiting, connection_limiting, metering, proxy_cache, quota, rate_limiting, rate_limiting_advanced,
+    redirect, request_size_limiting, request_termination, response_ratelimiting,
 };
 use crate::transform::transcoding::proto_file::ProtoReview;
 use crate::transform::{correlation_id, grpc_gateway, grpc_web, request_transformer, response_transformer};
@@ -62,6 +62,7 @@ pub static PLUGINS: &[&PluginDefinition] = &[
     &ai_rate_limiting_advanced::PLUGIN,
     &rate_limiting_advanced::SERVICE_PROTECTION,
     &response_ratelimiting::PLUGIN,
+    &metering::PLUGIN,
     &concurrency_limiting::PLUGIN,
     &connection_limiting::PLUGIN,
     &request_transformer::ADVANCED,

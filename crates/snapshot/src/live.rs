@@ -2,12 +2,13 @@
 
 use std::ops::Deref;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use arc_swap::cache::Cache;
 use tidegate_core::lock::Lock;
+use tidegate_limits::metering::report::UsageArchive;
 use tidegate_proto::Revision;
 use tokio::sync::watch;
 
@@ -27,6 +28,8 @@ pub struct LiveSnapshot {
     upstreams_changed: watch::Sender<()>,
     /// What the plugin `acme` keeps apart from the configuration.
     pub acme: AcmeLink,
+    /// The usage that the plugin `metering` has recorded.
+    pub usage: OnceLock<Weak<dyn UsageArchive>>,
 }
 
 /// Maximum time that `LiveSnapshot::wait_for` waits.

@@ -14,6 +14,8 @@ pub struct DeclaredLimits {
     pub has_shared_places: bool,
     /// Whether its config asks for limits that apply to all nodes together.
     pub is_shared: bool,
+    /// Whether it records usage. Reports then wait for this node.
+    pub is_metered: bool,
     /// The periods of its limits in windows.
     pub periods: PolicyPeriods,
     /// Its strict limits, each with the family of its counters.
@@ -24,6 +26,11 @@ impl DeclaredLimits {
     /// Returns the declaration of an instance that counts in windows.
     pub fn windows(consistency: Consistency) -> Self {
         Self { has_windows: true, is_shared: consistency != Consistency::Local, ..Self::default() }
+    }
+
+    /// Returns the declaration of an instance that records usage.
+    pub fn metered() -> Self {
+        Self { is_metered: true, ..Self::default() }
     }
 
     /// Adds places, which all nodes may share.
@@ -48,6 +55,7 @@ impl FromIterator<Self> for DeclaredLimits {
             has_windows: all.has_windows || one.has_windows,
             has_shared_places: all.has_shared_places || one.has_shared_places,
             is_shared: all.is_shared || one.is_shared,
+            is_metered: all.is_metered || one.is_metered,
             periods: all.periods.union(&one.periods),
             ..all
         })

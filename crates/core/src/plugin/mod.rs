@@ -146,6 +146,11 @@ pub trait Plugin: Send + Sync {
         self.access(exchange)
     }
 
+    /// Runs if a plugin has responded or failed in `access`, whether or not the turn of this one had come.
+    fn access_answered(&self, exchange: &mut Exchange<'_>, is_refused: bool) {
+        let _ = (exchange, is_refused);
+    }
+
     /// Runs when the upstream's whole response is in memory, if a plugin has requested
     /// `ResponseBuffering::ForResponsePhase`. May change `ResponseInPhase`, respond, or wait.
     fn response(&self, exchange: &mut Exchange<'_>) -> Step {
@@ -179,6 +184,11 @@ pub trait Plugin: Send + Sync {
     /// Runs before `measure`, for each call to a language model that a plugin has made.
     fn measure_model_call(&self, call: &ModelCall, consumer: Option<&Principal>) {
         let _ = (call, consumer);
+    }
+
+    /// Runs beside `measure_model_call`, with what the earlier phases have left.
+    fn model_call_ended(&self, call: &ModelCall, extensions: &Extensions) {
+        let _ = (call, extensions);
     }
 
     /// Runs instead of `measure` when a stream has ended. The request of `summary` stands for the bytes from the

@@ -191,6 +191,7 @@ impl PluginRun {
         let (chain, state) = (self.scope().chain, &mut *self.state.borrow_mut());
         let call = call.finish(chain.phases().log.then_some(&mut state.log_members))?;
         chain.measure_model_call(&state.run, &call, consumer);
+        chain.model_call_ended(&state.run, &call, &state.extensions);
         Some(call)
     }
 

@@ -38,13 +38,7 @@ impl HeldCounts {
     #[inline]
     pub(crate) fn settle(exchange: &mut Exchange<'_>, step: &Step) {
         let Some(mut held) = exchange.extensions.remove::<HeldCounts>() else { return };
-        let is_refused = match step {
-            Step::Respond(PluginResponse::Error { status, .. } | PluginResponse::Exit { status, .. }) => {
-                status.as_u16() >= 400
-            }
-            Step::Fail(_) => true,
-            Step::Continue | Step::Respond(_) | Step::Wait(_) => false,
-        };
+        let is_refused = is_refusal(step);
         held.holds.drain(..).filter(|_| !is_refused).for_each(|hold| hold.settle(exchange.now_ms));
         while let Some(units) = held.units.pop() {
             units.checked(exchange, is_refused);
@@ -55,5 +49,16 @@ impl HeldCounts {
 impl Drop for HeldCounts {
     fn drop(&mut self) {
         self.holds.drain(..).for_each(|hold| hold.settle(unix_ms()));
+    }
+}
+
+/// Whether a step of `access` refuses the request, instead of answering it.
+pub(super) fn is_refusal(step: &Step) -> bool {
+    match step {
+        Step::Respond(PluginResponse::Error { status, .. } | PluginResponse::Exit { status, .. }) => {
+            status.as_u16() >= 400
+        }
+        Step::Fail(_) => true,
+        Step::Continue | Step::Respond(_) | Step::Wait(_) => false,
     }
 }

@@ -21,12 +21,13 @@ use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::http1::response::ResponseHead;
-use crate::plugin::chain::held_counts::HeldCounts;
+use crate::plugin::chain::held_counts::{HeldCounts, is_refusal};
 use crate::plugin::chain::roles::{ChainRoles, TrailersOnly, Turn};
 use crate::plugin::directory::Principal;
 use crate::plugin::directory::groups::ClaimedGroups;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::body_members::{EditorsApplied, MemberEdits, MemberUse};
+use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::trace::report::TraceReport;
@@ -274,6 +275,7 @@ impl PluginChain {
         }
         run.next = self.turns();
         self.restore_order(run);
+        self.selected_instances(run).for_each(|instance| instance.plugin.access_answered(exchange, is_refusal(&step)));
         step
     }
 
@@ -361,6 +363,11 @@ impl PluginChain {
     /// Runs `measure_model_call` of the selected instances.
     pub fn measure_model_call(&self, run: &ChainRun, call: &ModelCall, consumer: Option<&Principal>) {
         self.selected_instances(run).for_each(|instance| instance.plugin.measure_model_call(call, consumer));
+    }
+
+    /// Runs `model_call_ended` of the selected instances.
+    pub fn model_call_ended(&self, run: &ChainRun, call: &ModelCall, extensions: &Extensions) {
+        self.selected_instances(run).for_each(|instance| instance.plugin.model_call_ended(call, extensions));
     }
 
     /// Runs `measure_session` of the selected instances.
