@@ -8,7 +8,7 @@ use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 
 /// The entries of the navigation, each with its label, its URL path, and the SVG path of its 16 by 16 icon.
-const NAVIGATION: [(Section, &str, &str, &str); 9] = [
+const NAVIGATION: [(Section, &str, &str, &str); 10] = [
     (
         Section::Cluster,
         "Cluster",
@@ -16,6 +16,7 @@ const NAVIGATION: [(Section, &str, &str, &str); 9] = [
         "M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2c-3.5 3-3.5 9 0 12 3.5-3 3.5-9 0-12M2 8h12",
     ),
     (Section::Limits, "Limits", "/console/limits", "M3.4 13a6 6 0 1 1 9.2 0M8 9.5l2.5-3"),
+    (Section::Usage, "Usage", "/console/usage", "M3 13.5V9M8 13.5v-11M13 13.5V6"),
     (Section::Traffic, "Traffic", "/console/traffic", "M1.5 8h3l2-5 3 10 2-5h3"),
     (Section::Models, "Models", "/console/models", "M2.5 3h11v8h-6l-3 2.5V11h-2zM5.5 7h5"),
     (

@@ -1,4 +1,4 @@
-//! What the handler of a path returns: a page, a redirect, a feed, or an answer of the Admin API that is an error.
+//! What the handler of a path returns: a page, a redirect, a feed, a file, or an answer of the Admin API that is an error.
 
 use futures_util::stream::BoxStream;
 use http::{HeaderMap, StatusCode};
@@ -6,6 +6,7 @@ use maud::{Markup, Render};
 use serde_json::{Value, json};
 
 use crate::console::parts::Tone;
+use crate::message::reply::Reply;
 use crate::message::typed::{InvalidArgument, TypedBody};
 
 /// The result of a handler. An error is shown as a page with its status and message.
@@ -16,6 +17,7 @@ pub(crate) type Outcome = Result<Page, ApiAnswer>;
 pub(crate) enum Section {
     Cluster,
     Limits,
+    Usage,
     Traffic,
     Models,
     Upstreams,
@@ -28,8 +30,13 @@ pub(crate) enum Section {
 /// The response of a handler.
 pub(crate) enum Page {
     Document(Box<PageDocument>),
-    Redirect { href: String, notice: Option<(Tone, String)> },
+    Redirect {
+        href: String,
+        notice: Option<(Tone, String)>,
+    },
     Feed(BoxStream<'static, Markup>),
+    /// A response of the Admin API that the browser saves.
+    File(Box<Reply>),
 }
 
 /// A page without the frame around it.

@@ -33,8 +33,13 @@ const NOTICE_S: u64 = 30;
 pub(super) fn of_type(status: StatusCode, media_type: &'static str, body: impl Into<Bytes>) -> Reply {
     let mut reply = Reply::new(body.into());
     *reply.status_mut() = status;
+    reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    for_own_pages(reply)
+}
+
+/// Adds these headers to another response.
+pub(super) fn for_own_pages(mut reply: Reply) -> Reply {
     let headers = [
-        (CONTENT_TYPE, media_type),
         (CONTENT_SECURITY_POLICY, POLICY),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         // Not `no-referrer`, with which browsers send `Origin: null` for forms.

@@ -1,7 +1,7 @@
 //! The paths of the console, and the handler of each.
 
 use crate::console::page::{ApiAnswer, Outcome};
-use crate::console::pages::{audit, cluster, config, explain, limits, models, requests, traffic, upstreams};
+use crate::console::pages::{audit, cluster, config, explain, limits, models, requests, traffic, upstreams, usage};
 use crate::console::visit::Visit;
 
 pub(super) async fn respond(visit: &Visit) -> Outcome {
@@ -12,6 +12,8 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         (false, ["limits"]) => limits::show(visit).await,
         (true, ["limits", action @ ("reset" | "credit")]) => limits::usage::correct(visit, action).await,
         (true, ["limits", "credits", id, "revoke"]) => limits::credits::revoke(visit, id).await,
+        (false, ["usage"]) => usage::show(visit).await,
+        (false, ["usage", "csv"]) => usage::csv(visit).await,
         (false, ["traffic"]) => traffic::list(visit).await,
         (false, ["traffic", route]) => traffic::show(visit, route).await,
         (false, ["upstreams"]) => upstreams::list(visit).await,

@@ -173,6 +173,7 @@ impl Console {
             Ok(Page::Redirect { href, notice }) => {
                 notice.into_iter().fold(response::redirect(&href), response::with_notice)
             }
+            Ok(Page::File(file)) => response::for_own_pages(*file),
             Ok(Page::Feed(items)) => stream(items, places),
             Err(answer) => document(&visit, &layout::error(&answer), head),
         }

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::api::AdminApi;
-use crate::console::page::ApiAnswer;
+use crate::console::page::{ApiAnswer, Outcome, Page};
 use crate::console::session::{Access, Session};
 use crate::console::shared_reads::{SharedAnswer, SharedRead, SharedReads};
 use crate::handles::AdminHandles;
@@ -98,6 +98,12 @@ impl Visit {
     /// Reads the path of an entity.
     pub(crate) async fn document(&self, target: &str) -> Result<Value, ApiAnswer> {
         Ok(self.call(Method::GET, target, None).await.ok()?.body)
+    }
+
+    /// Returns the response to a path of the Admin API as a file.
+    pub(crate) async fn download(&self, target: &str) -> Outcome {
+        let reply = self.send(Method::GET, target, HeaderMap::new(), None).await;
+        if reply.status().is_success() { Ok(Page::File(Box::new(reply))) } else { Err(parsed(reply)) }
     }
 
     /// Sends a request to the Admin API.

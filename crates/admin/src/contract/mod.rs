@@ -14,3 +14,4 @@ pub(crate) mod overview;
 pub(crate) mod shape;
 pub(crate) mod shared;
 pub(crate) mod usage;
+pub(crate) mod usage_report;

@@ -40,6 +40,8 @@ pub(crate) enum ResponseContent {
     Json(JsonShape),
     /// Text of one of these media types.
     Text(&'static [&'static str]),
+    /// JSON, or on request text of this media type.
+    JsonOrText(JsonShape, &'static str),
     /// Server-sent events whose data is JSON.
     Events(JsonShape),
 }

@@ -3,7 +3,9 @@
 //! Each response is built from a single `ClusterView`, so its parts are consistent.
 
 use std::collections::BTreeMap;
+use std::sync::Weak;
 
+use futures_util::future::OptionFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
@@ -168,16 +170,20 @@ fn missing_plugins(handles: &AdminHandles, view: &ClusterView) -> Option<String>
 
 /// `DELETE /cluster/nodes/{node_id}`: removes a node that has ended from the list of members, on all nodes. The id may
 /// also be the UUID that `GET /clustering/data-planes` shows.
-pub(crate) fn remove(handles: &AdminHandles, key: &str) -> Reply {
+pub(crate) async fn remove(handles: &AdminHandles, key: &str) -> Reply {
     let ids = handles.cluster.view().nodes.into_iter().map(|member| member.node_id);
     let mut ids = ids.chain(handles.cluster.removed().into_keys());
     let found = ids.find(|id| id == key || key.eq_ignore_ascii_case(&uuid_of_node(id).to_string()));
-    let Some(node_id) = found.or_else(|| is_named_by_weights(handles, key).then(|| key.to_owned())) else {
+    let usage = handles.live.usage.get().and_then(Weak::upgrade);
+    let has_usage = OptionFuture::from(usage.clone().map(|usage| usage.has_node(key.to_owned()))).await == Some(true);
+    let Some(node_id) = found.or_else(|| (has_usage || is_named_by_weights(handles, key)).then(|| key.to_owned()))
+    else {
         let text = format!("cannot remove the node '{key}': it is not a member; 'tidegate cluster status' lists them");
         return reply::message(StatusCode::NOT_FOUND, &text);
     };
     let Err(state) = handles.cluster.remove(&node_id) else {
         tracing::info!(peer = node_id, "node removed from the cluster: requested by DELETE /cluster/nodes");
+        OptionFuture::from(usage.map(|usage| usage.remove_node(node_id))).await;
         return reply::empty(StatusCode::NO_CONTENT);
     };
     let way_out = match state {

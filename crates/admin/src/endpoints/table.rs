@@ -15,6 +15,7 @@ use tidegate_plugins::bundled;
 use crate::contract::operation::{PathOperations, allowed_methods};
 use crate::contract::{
     acme as of_acme, cluster as of_cluster, configuration, node, overview as of_overview, usage as of_usage,
+    usage_report,
 };
 use crate::endpoints::config::{self, ConfigLoader};
 use crate::endpoints::info::{self, NodeInfo};
@@ -61,7 +62,9 @@ static TABLE: &[FixedEndpoint] = &[
     }),
     report("/cluster/limits/shadow", of_cluster::SHADOW, |handles, query| shadow::list(handles, query).boxed()),
     report("/cluster/models", of_cluster::MODELS, |handles, query| models::show(handles, query).boxed()),
-    direct("/cluster/nodes/{node_id}", of_cluster::REMOVE, |call| cluster::remove(call.handles, call.key())),
+    awaited("/cluster/nodes/{node_id}", of_cluster::REMOVE, |call| {
+        cluster::remove(call.handles, &call.keys[0]).boxed()
+    }),
     awaited("/cluster/strict", of_cluster::BEGIN_STRICT, |call| {
         strict::begin(call.handles, call.entities.now_s).boxed()
     }),
@@ -126,6 +129,7 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/usage/credits/{id}", of_usage::REVOKE, |call| {
         usage::credits::revoke(call.handles, &call.keys[0]).boxed()
     }),
+    report("/usage/report", usage_report::REPORT, |handles, query| usage::report::respond(handles, query).boxed()),
     awaited("/usage/reset", of_usage::RESET, |call| usage_of(call, UsageAction::Reset)),
 ];
 

@@ -1,25 +1,33 @@
 //! Responses whose body is produced while it is sent.
 
-use std::convert::Infallible;
+use std::future::ready;
+use std::io;
 use std::pin::Pin;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 
 use bytes::{Buf, Bytes};
 use futures_util::StreamExt;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
 use tidegate_core::lock::Lock;
 
 /// The parts of a body, in the extensions of a response. They replace the body of the response itself.
 #[derive(Clone)]
-pub(crate) struct ReplyStream(Arc<Mutex<Option<BoxStream<'static, Bytes>>>>);
+pub(crate) struct ReplyStream {
+    parts: Arc<Mutex<Option<BoxStream<'static, Bytes>>>>,
+    /// Whether the client must not take the parts so far for the whole body.
+    is_incomplete: Arc<AtomicBool>,
+}
 
 /// The body of a response: complete, or a stream.
 pub(crate) enum ReplyBody<B> {
     Complete(Full<B>),
-    Stream(BoxStream<'static, Bytes>),
+    /// An error aborts the response.
+    Stream(BoxStream<'static, io::Result<Bytes>>),
 }
 
 /// Data of a body.
@@ -30,30 +38,49 @@ pub(crate) enum ReplyData<B> {
 
 impl ReplyStream {
     pub(crate) fn new(parts: BoxStream<'static, Bytes>) -> Self {
-        Self(Arc::new(Mutex::new(Some(parts))))
+        Self { parts: Arc::new(Mutex::new(Some(parts))), is_incomplete: Arc::default() }
+    }
+
+    /// Returns a stream whose response is aborted if a part fails, or if the listener stops before the last one.
+    pub(crate) fn finite(parts: BoxStream<'static, Result<Bytes, String>>) -> Self {
+        let is_incomplete = Arc::new(AtomicBool::new(true));
+        let parts = stream::unfold((parts, is_incomplete.clone()), async |(mut parts, is_incomplete)| {
+            let part = parts.next().await;
+            is_incomplete.store(part.is_some(), Relaxed);
+            let part = part?.inspect_err(|error| tracing::warn!("Admin API: a response is aborted: {error}")).ok()?;
+            Some((part, (parts, is_incomplete)))
+        });
+        Self { is_incomplete, ..Self::new(parts.boxed()) }
+    }
+
+    /// Returns the stream as a body that ends with `stopped` at the latest. It can be taken once.
+    pub(crate) fn take_body<B>(&self, stopped: impl Future<Output = ()> + Send + 'static) -> Option<ReplyBody<B>> {
+        let is_incomplete = self.is_incomplete.clone();
+        let end =
+            stream::once(async move { is_incomplete.load(Relaxed).then(|| Err(io::ErrorKind::Interrupted.into())) });
+        Some(ReplyBody::Stream(self.take()?.take_until(stopped).map(Ok).chain(end.filter_map(ready)).boxed()))
     }
 
     /// Returns the stream. It can be taken once.
     pub(crate) fn take(&self) -> Option<BoxStream<'static, Bytes>> {
-        self.0.locked().take()
+        self.parts.locked().take()
     }
 }
 
 impl<B: Buf + Unpin> Body for ReplyBody<B> {
     type Data = ReplyData<B>;
-    type Error = Infallible;
+    type Error = io::Error;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<ReplyData<B>>, Infallible>>> {
+    ) -> Poll<Option<Result<Frame<ReplyData<B>>, io::Error>>> {
         match self.get_mut() {
-            Self::Complete(body) => {
-                Pin::new(body).poll_frame(context).map_ok(|frame| frame.map_data(ReplyData::Complete))
-            }
-            Self::Stream(parts) => {
-                parts.poll_next_unpin(context).map(|part| part.map(|part| Ok(Frame::data(ReplyData::Part(part)))))
-            }
+            Self::Complete(body) => Pin::new(body)
+                .poll_frame(context)
+                .map_ok(|frame| frame.map_data(ReplyData::Complete))
+                .map_err(|never| match never {}),
+            Self::Stream(parts) => parts.poll_next_unpin(context).map_ok(|part| Frame::data(ReplyData::Part(part))),
         }
     }
 

@@ -154,6 +154,11 @@ impl<'a> DescribedPaths<'a> {
         let content = match response.content {
             ResponseContent::Empty => return json!({ "description": response.text }),
             ResponseContent::Json(shape) => self.json_content(shape),
+            ResponseContent::JsonOrText(shape, media_type) => {
+                let mut content = self.json_content(shape);
+                content[media_type] = text;
+                content
+            }
             ResponseContent::Text(media_types) => media_types.iter().map(|media| (*media, text.clone())).collect(),
             // OpenAPI 3.1 has no keyword for the elements of a stream.
             ResponseContent::Events(shape) => {

@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt;
 use http::header::{CONTENT_LENGTH, HOST, HeaderValue, REFERER, RETRY_AFTER, USER_AGENT};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode, Version};
@@ -303,16 +302,14 @@ async fn exchange<S: AdminService>(
         }
     };
     line.status = reply.status().as_u16();
-    let stream = reply.extensions().get::<ReplyStream>().and_then(ReplyStream::take);
+    // Some streams have no end, so all of them end when the listener stops.
+    let stream =
+        reply.extensions().get::<ReplyStream>().and_then(|it| it.take_body(open.close.clone().cancelled_owned()));
     let stream_len = stream.as_ref().and_then(|_| reply.headers().get(CONTENT_LENGTH)?.to_str().ok());
     line.body_bytes = stream_len.and_then(|len| len.parse().ok()).unwrap_or(reply.body().len() as u64);
     context.access_log.write_with(line, user);
     Ok(reply.map(|body| match stream {
-        Some(parts) => {
-            // Some streams have no end, so all of them end when the listener stops.
-            let stopped = open.close.clone().cancelled_owned();
-            ReplyBody::Stream(parts.take_until(stopped).boxed())
-        }
+        Some(stream) => stream,
         None => ReplyBody::Complete(Full::new(context.responses.add(body, open.abort.clone()))),
     }))
 }

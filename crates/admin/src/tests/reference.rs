@@ -86,7 +86,8 @@ fn section(path: &str, operation: &ApiOperation<'_>) -> String {
     }
     for response in operation.responses {
         text += &format!("\n**{}.** {}\n", response.status, response.text);
-        if let ResponseContent::Json(shape) | ResponseContent::Events(shape) = response.content
+        if let ResponseContent::Json(shape) | ResponseContent::JsonOrText(shape, _) | ResponseContent::Events(shape) =
+            response.content
             && response.status < 400
         {
             text += &body("Member", shape);

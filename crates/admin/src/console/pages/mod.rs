@@ -10,3 +10,4 @@ mod paging;
 pub(super) mod requests;
 pub(super) mod traffic;
 pub(super) mod upstreams;
+pub(super) mod usage;

@@ -49,6 +49,28 @@ pub(crate) fn timeline(label: &str, timeline: &TimelineReport, layers: &[ChartLa
     }
 }
 
+/// Returns one column for each amount, with its name. `unit` is the word after an amount.
+pub(crate) fn amounts(label: &str, unit: &str, amounts: &[(String, u64)]) -> Markup {
+    let top = round_up(amounts.iter().map(|(_, amount)| *amount).fold(2, u64::max) as f64);
+    let (last, total) = (amounts.len().saturating_sub(1), amounts.iter().map(|(_, amount)| amount).sum());
+    html! {
+        figure.chart {
+            div.scale aria-hidden="true" { @for amount in [top, top / 2.0, 0.0] { span { (units::count(amount as u64)) } } }
+            svg viewBox={ "0 0 " (amounts.len() * 10) " 100" } preserveAspectRatio="none" role="img" aria-label=(label) {
+                @for (at, (name, amount)) in amounts.iter().enumerate().filter(|(_, (_, amount))| *amount > 0) {
+                    @let height = (*amount as f64 / top * 100.0).max(0.8);
+                    g {
+                        title { (name) ": " (units::count(*amount)) " " (unit) }
+                        rect.accent x=(at * 10 + 1) y=(format!("{:.1}", 100.0 - height)) width="8" height=(format!("{height:.1}")) {}
+                    }
+                }
+            }
+            div.times { @for (name, _) in [0, last / 2, last].into_iter().filter_map(|at| amounts.get(at)) { span { (name) } } }
+            figcaption.legend { span.accent { strong { (units::count(total)) } " " (unit) } }
+        }
+    }
+}
+
 /// Returns a bar whose pieces are parts of its whole length, from 0 to 1, each with the class of its colour. The figures
 /// must also stand beside it.
 pub(crate) fn bar<'a>(pieces: impl IntoIterator<Item = (f64, &'a str)>) -> Markup {

@@ -6,6 +6,7 @@ pub mod credits;
 pub(crate) mod current_limits;
 mod probe;
 pub(crate) mod reading;
+pub(crate) mod report;
 pub(crate) mod selection;
 mod strict_credit;
 

@@ -19,6 +19,7 @@ use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::listing::{EntityListing, heading, marks, time};
 use crate::console::pages::config::progress::{read_only_notice, with_progress};
 use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, page_below};
+use crate::console::pages::usage;
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
 use crate::message::query::link;
@@ -35,6 +36,7 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
     let stored = StoredEntities(visit.handles());
     let entity = stored.open(view, key)?;
     let referrers = referrers(visit, &entity).await?;
+    let usage = if view.kind == Kind::CONSUMERS { usage::card(visit, entity.id).await } else { Markup::default() };
     let (doc, plugins) = (&entity.doc, &visit.handles().plugins);
     let content = html! {
         (read_only_notice(visit))
@@ -47,6 +49,7 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
             }
         }
         (parts::card("Settings", settings(stored, &entity, visit.argument("secrets") == Some("shown"))))
+        (usage)
         (referrers)
     };
     let lead = html! {

@@ -1,0 +1,186 @@
+//! The page of usage: a month by day, the largest consumers, and the CSV. A consumer's page has the same for it alone.
+
+use std::time::Duration;
+
+use futures_util::future::try_join;
+use jiff::civil::Date;
+use jiff::tz::Offset;
+use jiff::{Span, ToSpan};
+use maud::{Markup, html};
+use tidegate_core::clock::unix_s;
+use tidegate_limits::meter::entry::UsageCounts;
+use uuid::Uuid;
+
+use crate::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::console::parts::units::{self, part};
+use crate::console::parts::{self, Tone, chart};
+use crate::console::visit::Visit;
+use crate::endpoints::usage::report::UsageReport;
+use crate::endpoints::usage::report::arguments::timestamp;
+use crate::endpoints::usage::report::rows::ReportRow;
+use crate::message::query::link;
+
+/// Number of rows in the table.
+const ROWS_MAX: &str = "20";
+/// Maximum time for which the page of a consumer waits for its usage.
+const CARD_WAIT: Duration = Duration::from_secs(1);
+
+/// A month, of all consumers or of one.
+struct UsageView {
+    first: Date,
+    consumer: Option<String>,
+}
+
+/// `/console/usage`, with the arguments `month` and `consumer`.
+pub(crate) async fn show(visit: &Visit) -> Outcome {
+    let view = UsageView::of(visit)?;
+    let by = if view.consumer.is_some() { "consumer,service" } else { "consumer" };
+    let [days, largest] =
+        [&[("by", "day")][..], &[("by", by), ("sort", "units"), ("size", ROWS_MAX)]].map(|it| view.report(it));
+    let (days, largest) = try_join(visit.get::<UsageReport>(&days), visit.get::<UsageReport>(&largest)).await?;
+    let total = total(&days);
+    let content = html! {
+        (notices(&days))
+        @if days.data.is_empty() {
+            (parts::empty("No usage in this month", html! { "The plugin " code { "metering" } " records it, on a service or on all." }))
+        } @else {
+            div #figures .stats {
+                (parts::stat("Units", units::count(total.units), if days.is_final { "final" } else { "so far" }))
+                (parts::stat("Requests", units::count(total.requests), "that were let through"))
+                (parts::stat("Refused", units::count(total.refused), "by a limit or another plugin"))
+            }
+            (parts::card("Units by day", view.chart(&days)))
+            (view.table(&largest.data, total.units))
+        }
+    };
+    let tab = |months: i8| {
+        let first = view.first.saturating_add(months.months());
+        (
+            first.strftime("%b %Y").to_string(),
+            UsageView { first, consumer: view.consumer.clone() }.link("/console/usage"),
+            months == 0,
+        )
+    };
+    let tabs = if view.first < this_month() { [-1, 0, 1] } else { [-2, -1, 0] }.map(tab);
+    let tabs = tabs.each_ref().map(|(name, href, is_current)| (name.as_str(), href.clone(), *is_current));
+    let actions = html! { (parts::tabs("Month", &tabs)) (view.download()) };
+    let page = match &view.consumer {
+        Some(key) => {
+            let name = largest.data.first().and_then(name).unwrap_or(key);
+            Page::new(Section::Usage, format!("Usage of {name}"), content).parent("Usage", "/console/usage")
+        }
+        None => Page::new(Section::Usage, "Usage", content),
+    };
+    Ok(page.lead(format!("{}, in UTC", view.first.strftime("%B %Y"))).actions(actions))
+}
+
+/// `/console/usage/csv`: the month by consumer, or that of one consumer by day and service.
+pub(crate) async fn csv(visit: &Visit) -> Outcome {
+    let view = UsageView::of(visit)?;
+    let by = if view.consumer.is_some() { "consumer,service,day" } else { "consumer" };
+    visit.download(&view.report(&[("by", by), ("format", "csv")])).await
+}
+
+/// Returns the current month of a consumer, if usage is recorded.
+pub(super) async fn card(visit: &Visit, consumer: Uuid) -> Markup {
+    if !visit.handles().live.load().is_some_and(|snapshot| snapshot.limits.is_metered) {
+        return Markup::default();
+    }
+    let view = UsageView { first: this_month(), consumer: Some(consumer.to_string()) };
+    let days = tokio::time::timeout(CARD_WAIT, visit.get::<UsageReport>(&view.report(&[("by", "day")]))).await;
+    let content = html! {
+        @match days {
+            Ok(Ok(days)) if days.data.is_empty() => p.muted { "No requests in this month." },
+            Ok(Ok(days)) => { (notices(&days)) (view.chart(&days)) },
+            Ok(Err(_)) | Err(_) => p.muted { "The other nodes or the database are slow to answer." },
+        }
+        div.row { a.button.small href=(view.link("/console/usage")) { "Services and earlier months" } (view.download()) }
+    };
+    parts::card(&format!("Usage in {}", view.first.strftime("%B %Y")), html! { div.stack { (content) } })
+}
+
+impl UsageView {
+    fn of(visit: &Visit) -> Result<Self, ApiAnswer> {
+        let first = visit.argument("month").map_or(Ok(this_month()), |month| format!("{month}-01").parse());
+        let first = first
+            .map_err(|_| ApiAnswer::refusal(http::StatusCode::BAD_REQUEST, "month: use a month such as 2027-01"))?;
+        Ok(Self { first, consumer: visit.argument("consumer").map(str::to_owned) })
+    }
+
+    fn link(&self, path: &str) -> String {
+        link(
+            path,
+            &[("month", Some(&self.first.strftime("%Y-%m").to_string())), ("consumer", self.consumer.as_deref())],
+        )
+    }
+
+    fn report(&self, further: &[(&str, &str)]) -> String {
+        let [from, to] = [self.first, self.first.saturating_add(1.month())].map(|date| date.to_string());
+        let period = [("from", Some(&*from)), ("to", Some(&*to)), ("consumer", self.consumer.as_deref())];
+        link(
+            "/usage/report",
+            &Vec::from_iter(period.into_iter().chain(further.iter().map(|(name, value)| (*name, Some(*value))))),
+        )
+    }
+
+    fn download(&self) -> Markup {
+        html! { a.button.small href=(self.link("/console/usage/csv")) download { "Download CSV" } }
+    }
+
+    fn chart(&self, days: &UsageReport) -> Markup {
+        let units_on = |date: Date| {
+            let row = days.data.iter().find(|row| Offset::UTC.to_datetime(timestamp(row.group.start_s)).date() == date);
+            (date.strftime("%-d %b").to_string(), row.map_or(0, |row| row.sum.counts.units))
+        };
+        let dates = self.first.series(Span::new().days(1)).take(self.first.days_in_month().unsigned_abs().into());
+        chart::amounts("Units by day", "units", &Vec::from_iter(dates.map(units_on)))
+    }
+
+    /// Returns the largest consumers, or the services of one.
+    fn table(&self, rows: &[ReportRow], all_units: u64) -> Markup {
+        let (title, first) =
+            if self.consumer.is_some() { ("By service", "Service") } else { ("Largest consumers", "Consumer") };
+        let rows = html! {
+            @for row in rows {
+                @let counts = &row.sum.counts;
+                tr {
+                    th scope="row" { (self.heading(row)) }
+                    td.wide { (chart::bar([(part(counts.units, all_units), "accent")])) }
+                    @for count in [counts.units, counts.requests, counts.refused] { td.num { (units::count(count)) } }
+                }
+            }
+        };
+        parts::card(title, parts::table(title, &[first, "Share", ">Units", ">Requests", ">Refused"], rows))
+    }
+
+    fn heading(&self, row: &ReportRow) -> Markup {
+        let (consumer, service) = (row.group.consumer.to_string(), row.group.service.to_string());
+        let view = Self { first: self.first, consumer: Some(consumer.clone()) };
+        html! {
+            @match &self.consumer {
+                Some(_) if row.group.service.is_nil() => span.muted.nowrap { "No service" },
+                Some(_) => (parts::name(row.sum.names.service.as_ref().unwrap_or(&service))),
+                None if row.group.consumer.is_nil() => span.muted.nowrap { "No consumer" },
+                None => a href=(view.link("/console/usage")) { (parts::name(name(row).unwrap_or(&consumer))) },
+            }
+        }
+    }
+}
+
+fn this_month() -> Date {
+    Offset::UTC.to_datetime(timestamp(unix_s().unsigned_abs())).date().first_of_month()
+}
+
+fn name(row: &ReportRow) -> Option<&String> {
+    row.sum.names.username.as_ref().or(row.sum.names.custom_id.as_ref())
+}
+
+fn total(report: &UsageReport) -> UsageCounts {
+    let mut total = UsageCounts::default();
+    report.data.iter().for_each(|row| total.add(&row.sum.counts));
+    total
+}
+
+fn notices(report: &UsageReport) -> Markup {
+    html! { @for sentence in report.warnings() { (parts::notice(Tone::Warn, html! { "Incomplete: " (parts::text(&sentence)) })) } }
+}
