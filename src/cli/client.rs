@@ -2,11 +2,12 @@
 //! URL for which it was given.
 
 use std::fmt::Display;
+use std::io::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST};
-use http::{HeaderValue, Method, Request, Response, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
@@ -98,13 +99,7 @@ impl NodeClient {
         arguments: &[(&str, &str)],
         mut receive: impl FnMut(&str) -> bool,
     ) -> Result<(), String> {
-        let response = self.within(self.timeout, self.send(Method::GET, &target(path, arguments), None)).await?;
-        if !response.status().is_success() {
-            return Err(self
-                .within(self.timeout, complete(format!("GET {path}"), response, self.bytes_max))
-                .await?
-                .failure());
-        }
+        let response = self.open(path, arguments).await?;
         let (mut body, mut pending) = (response.into_body(), Vec::new());
         // A node that stops may close the connection within the body.
         while let Some(Ok(frame)) = self.within(IDLE_TIMEOUT, async { Ok(body.frame().await) }).await? {
@@ -120,6 +115,36 @@ impl NodeClient {
             }
         }
         Err(format!("the node at {} has stopped or closed the connection: ask it again, or another node", self.url))
+    }
+
+    /// Writes a response of any length to `output`, and returns its headers. A response that breaks off is an error.
+    pub(crate) async fn download(
+        &self,
+        path: &str,
+        arguments: &[(&str, &str)],
+        output: &mut impl Write,
+    ) -> Result<HeaderMap, String> {
+        let (head, mut body) = self.open(path, arguments).await?.into_parts();
+        let unwritten = |error: std::io::Error| format!("cannot write the output, so it is incomplete: {error}");
+        while let Some(frame) = self.within(self.timeout, async { Ok(body.frame().await) }).await? {
+            let frame = frame.map_err(|_| {
+                format!("the node at {} has broken off, so the output is incomplete: ask again", self.url)
+            })?;
+            output.write_all(&frame.into_data().unwrap_or_default()).map_err(unwritten)?;
+        }
+        output.flush().map(|()| head.headers).map_err(unwritten)
+    }
+
+    /// Sends a GET request, and returns the head of its successful response.
+    async fn open(&self, path: &str, arguments: &[(&str, &str)]) -> Result<Response<Incoming>, String> {
+        let response = self.within(self.timeout, self.send(Method::GET, &target(path, arguments), None)).await?;
+        if !response.status().is_success() {
+            return Err(self
+                .within(self.timeout, complete(format!("GET {path}"), response, self.bytes_max))
+                .await?
+                .failure());
+        }
+        Ok(response)
     }
 
     async fn exchange(

@@ -101,6 +101,7 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::Limits { command, options } => {
             block_on(limits::run(global, command.map(|command| *command), *options))?
         }
+        ProgramCommand::Usage(options) => block_on(limits::report::run(global, &options))?,
         ProgramCommand::Tail(options) => block_on(tail::run(global, &options))?,
         ProgramCommand::Top(options) => block_on(top::run(global, &options))?,
         ProgramCommand::Demo { app: Some(region_and_address), .. } => demo::app::run(&region_and_address)?,

@@ -101,6 +101,33 @@ pub(crate) struct UsageOptions {
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct ReportOptions {
+    /// The start, as a date or a time; by default, that of the month
+    #[arg(long, value_name = "TIME")]
+    pub from: Option<String>,
+    /// The end, which is not included
+    #[arg(long, value_name = "TIME")]
+    pub to: Option<String>,
+    /// Any of consumer (default), credential, service, region, day, hour
+    #[arg(long, value_name = "A,B")]
+    pub by: Option<String>,
+    /// Only this consumer, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub consumer: Option<String>,
+    /// Only this service, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub service: Option<String>,
+    /// Print CSV
+    #[arg(long, conflicts_with = "json")]
+    pub csv: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct TailOptions {
     /// Only requests of this route, by name or id
     #[arg(long, value_name = "NAME")]

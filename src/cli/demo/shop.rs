@@ -26,6 +26,10 @@ const CONSUMERS: [&str; 4] = ["acme", "globex", "initech", "crawler"];
 const SMALL_LIMIT: &str = "name=rate-limiting-advanced&config.limit[]=4&config.window_size[]=10&config.window_type=fixed\
     &config.identifier=consumer&config.strategy=cluster&config.sync_rate=0&config.disable_penalty=true";
 
+/// The plans: consumer group, units per month, mode, and members.
+const PLANS: [(&str, u32, &str, [&str; 2]); 2] =
+    [("starter", 50_000, "hard", ["initech", "crawler"]), ("business", 1_000_000, "soft", ["acme", "globex"])];
+
 /// The clients: consumer, route, and requests per minute in each region.
 const CLIENTS: [(&str, &str, [u32; 3]); 8] = [
     ("acme", "catalog", [120, 55, 15]),
@@ -53,14 +57,25 @@ pub(super) fn entities(regions: &[RegionPorts]) -> Vec<(String, String)> {
         entities.push(at("/upstreams/shop/targets", &format!("target={app}&tags=region:{name}")));
     }
     for route in ROUTES {
-        entities.push(at("/services/shop/routes", &format!("name={route}&paths[]=/shop/{route}&strip_path=false")));
+        let cost = if route == "checkout" { "&tags=cost:5" } else { "" };
+        entities
+            .push(at("/services/shop/routes", &format!("name={route}&paths[]=/shop/{route}&strip_path=false{cost}")));
     }
     for consumer in CONSUMERS {
         entities.push(at("/consumers", &format!("username={consumer}")));
         entities.push(at(&format!("/consumers/{consumer}/key-auth"), &format!("key=key-of-{consumer}")));
     }
+    for (plan, units, mode, members) in PLANS {
+        entities.push(at("/consumer_groups", &format!("name={plan}")));
+        let limit = ["name=monthly", "period=month", &format!("limit={units}"), &format!("mode={mode}")];
+        let limit = limit.map(|field| format!("&config.limits[1].{field}")).concat();
+        entities
+            .push(at(&format!("/consumer_groups/{plan}/plugins"), &format!("name=quota&instance_name={plan}{limit}")));
+        entities.extend(members.map(|it| at(&format!("/consumers/{it}/consumer_groups"), &format!("group={plan}"))));
+    }
     entities.extend([
         at("/services/shop/plugins", "name=key-auth"),
+        at("/services/shop/plugins", "name=metering"),
         at(
             "/services/shop/plugins",
             "name=rate-limiting&instance_name=shop-plan&config.minute=300&config.policy=cluster",

@@ -1,5 +1,7 @@
 //! `tidegate limits`: shows how much of its limits a client has used, and corrects that.
 
+pub(super) mod report;
+
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
