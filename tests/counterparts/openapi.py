@@ -360,6 +360,7 @@ def check_traffic(api: Api, proxy: str) -> None:
         api.call(f"list_credits{suffix}", *keys, params={"size": 1})
         api.call("revoke_credit", given["id"])
         api.call(f"reset_usage{suffix}", *keys, body=client)
+    api.call("get_usage_report", params={"by": "credential,service,region,hour"})
     for url in ["/shop?a=b", "/s", "https://a.test/none"]:
         api.call("explain_request", params={"url": url, "header": ["A: 1", "B: 2"]})
     for health in ["unhealthy", "healthy"]:

@@ -1,4 +1,4 @@
-"""The pages Cluster, Limits, Traffic and Upstreams, with the traffic of the demo's shop."""
+"""The pages Cluster, Limits, Usage, Traffic and Upstreams, with the traffic of the demo's shop."""
 
 import re
 from datetime import datetime
@@ -97,6 +97,20 @@ def check_updates_pause_and_times_are_local(console: Console) -> None:
     expect(page.locator("#connection")).to_have_text("Paused")
     shown = datetime.fromisoformat(end.get_attribute("datetime") or "").astimezone(ZoneInfo(ZONE))
     expect(end).to_contain_text(f"{shown:%H:%M}")
+
+
+def check_usage_is_shown_and_exported(console: Console) -> None:
+    console.open("/console/usage")
+    page = console.page
+    expect(page.locator(".chart rect").first).to_be_attached()
+    console.inspect()
+    with page.expect_download() as download:
+        page.get_by_role("link", name="Download CSV").click()
+    assert ",globex," in download.value.path().read_text(encoding="utf-8-sig")
+    page.get_by_role("link", name="acme").click()
+    expect(page.get_by_role("rowheader", name="shop")).to_be_visible()
+    console.open("/console/config/consumers/acme")
+    expect(page.get_by_role("link", name="Services and earlier months")).to_be_visible()
 
 
 def check_a_target_is_marked_on_all_nodes(console: Console) -> None:

@@ -10,6 +10,7 @@ from harness import chromium, serve_assets
 # File name, path, colour scheme and height.
 PAGES = [
     ("limits", "/console/limits?consumer=acme", "light", 960),
+    ("usage", "/console/usage", "light", 760),
     ("cluster", "/console", "light", 860),
     ("traffic", "/console/traffic?window=60", "dark", 900),
     ("upstreams", "/console/upstreams", "light", 600),

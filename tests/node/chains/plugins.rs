@@ -44,6 +44,7 @@ pub const TABLE: &[Row] = &[
     ("ai-rate-limiting-advanced", 1, ai_rate_limiting_advanced),
     ("service-protection", 1, |_, _| limit(json!({"limit": [3], "window_size": [YEAR]}))),
     ("response-ratelimiting", 1, response_ratelimiting),
+    ("metering", 2, metering),
     ("concurrency-limiting", 1, |_, _| Instance::new(json!({"limit": 100}))),
     ("request-transformer-advanced", 5, request_transformer_advanced),
     ("request-transformer", 10, request_transformer),
@@ -315,6 +316,11 @@ fn quota(random: &mut Random, _: Ports) -> Instance {
 
 fn response_ratelimiting(_: &mut Random, _: Ports) -> Instance {
     Instance::new(json!({"limits": {"units": {"year": 1_000_000}}})).promise(HidesFromClient(Header, "units=1"))
+}
+
+fn metering(random: &mut Random, _: Ports) -> Instance {
+    let config = json!({"cost_header": "x-secret", "count_statuses": random.chance(0.3).then_some([200])});
+    Instance::new(config).promise(HidesFromClient(Header, SECRET_HEADER))
 }
 
 // Changes of requests and responses

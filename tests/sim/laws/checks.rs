@@ -83,6 +83,7 @@ impl LimitCluster {
         let since_ms = self.true_ms();
         self.run_ms(CALM_MS);
         self.owe_local_counts();
+        self.check_usage();
         for customer in Customer::ALL.into_iter().filter(|it| it.period().is_lasting()) {
             self.check_nothing_lost(customer, since_ms);
         }
@@ -109,6 +110,7 @@ impl LimitCluster {
             self.make(&Move { action: Action::ReplaceAll { ending: Ending::Crash }, pause_ms: 0 })?;
             self.calm();
         }
+        self.check_finality();
         self.oracle.violation.take().map_or(Ok(()), Err)
     }
 

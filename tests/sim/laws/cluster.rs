@@ -11,6 +11,8 @@ use tidegate_limits::rights::RightsInput;
 use crate::database::Database;
 use crate::laws::customers::Customer;
 use crate::laws::exchange::FrameLog;
+use crate::laws::invoices::Invoices;
+use crate::laws::metering::UsageJob;
 use crate::laws::moves::REGIONS;
 use crate::laws::oracle::Oracle;
 use crate::laws::process::{CAPACITY, LimitProcess, ProcessOptions};
@@ -30,6 +32,7 @@ pub enum Job {
     Keeper(KeeperInput),
     Write(StrictWrite),
     Rights(RightsInput),
+    Usage(UsageJob),
     Places { from: usize, connection: u64, reports: Vec<(u64, PlaceReport)> },
 }
 
@@ -61,6 +64,7 @@ pub struct LimitCluster {
     /// The true time minus the time of `world`, in ms.
     pub shift_ms: i64,
     pub oracle: Oracle,
+    pub invoices: Invoices,
     /// Virtual time in ms of the last move that changed the nodes or the faults, and until which a disk or the database
     /// failed.
     pub changed_ms: u64,
@@ -85,6 +89,7 @@ impl LimitCluster {
         let mut cluster = Self::unstarted(REGIONS * GENERATIONS, seed, seed.is_multiple_of(2), start_ms);
         cluster.regions.truncate(REGIONS);
         (cluster.used_regions, cluster.options.capacity) = ([1, 3, 3, REGIONS][random.below(4)], CAPACITY);
+        cluster.invoices = Invoices::metered(start_ms);
         cluster.start_all();
         cluster.run_ms(if cluster.used_regions == 1 { 15_000 } else { 8_000 });
         cluster
@@ -110,6 +115,7 @@ impl LimitCluster {
             secret: 1,
             shift_ms,
             oracle: Oracle::default(),
+            invoices: Invoices::default(),
             changed_ms: 0,
             failing_until_ms: 0,
             frames_sent: 0,
@@ -250,6 +256,7 @@ impl LimitCluster {
                 process.keeper.on(input, now);
             }
             Job::Write(write) => self.finish_write(node, &write),
+            Job::Usage(job) => self.perform_usage(node, job),
             Job::Rights(input) => self.tell_rights(node, input),
             Job::Places { from, connection, reports } => self.receive_places(node, from, connection, reports),
         }

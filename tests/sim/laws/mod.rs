@@ -1,5 +1,5 @@
 //! The laws of limits, under random moves. The simulated cluster of `world` gets the production code of counters,
-//! tally, rights, keeper, credits and places, with disks, a database and clocks. `oracle` states the laws.
+//! tally, rights, keeper, credits, places and metering, with disks, a database and clocks. `oracle` states the laws.
 //!
 //! `SEED=7 cargo test --test sim laws::` repeats one run; `FIRST_SEED` and `SEEDS` select a range. Even seeds have a
 //! database. A failure is shrunk to the fewest moves.
@@ -9,6 +9,8 @@ pub mod cluster;
 mod credits;
 mod customers;
 pub mod exchange;
+mod invoices;
+mod metering;
 mod moves;
 mod operator;
 mod oracle;
@@ -21,6 +23,7 @@ pub mod strict;
 mod traffic;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use crate::laws::cluster::LimitCluster;
 use crate::laws::moves::{Move, random_moves};
@@ -29,7 +32,7 @@ use crate::laws::oracle::Violation;
 /// Number of seeds, and the same with `ALL_SEEDS`.
 const SEEDS: u64 = 200;
 const ALL_SEEDS: u64 = 1_000;
-const MOVES: usize = 30;
+const MOVES: usize = 36;
 /// Number of failures of each law that are shrunk and printed, unless `SHRUNK` gives another.
 const SHRUNK_MAX: u64 = 1;
 
@@ -82,6 +85,9 @@ fn check(has_database: bool) {
         }
     }
     assert!(broken.is_empty(), "the seeds that break each law: {broken:?}");
+    let final_rows = invoices::FINAL_ROWS.load(Ordering::Relaxed);
+    println!("final reports had {final_rows} rows");
+    assert!(final_rows > 0 || count < SEEDS);
 }
 
 #[test]

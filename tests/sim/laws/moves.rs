@@ -28,6 +28,16 @@ pub enum Action {
     Flood {
         region: usize,
     },
+    /// A request without a limit, whose response takes this time.
+    Slow {
+        customer: Customer,
+        region: usize,
+        ms: u64,
+    },
+    /// A report of the usage in the hours that have ended.
+    Report {
+        region: usize,
+    },
     /// A request that stays in progress.
     Hold {
         region: usize,
@@ -140,8 +150,12 @@ pub fn random_moves(seed: u64, count: usize) -> Vec<Move> {
     let customers: Vec<Customer> = (0..random.between(1, 4)).map(|_| pick(&mut random, &Customer::ALL)).collect();
     let next = |_| {
         let (kind, customer) = (pick(&mut random, &kinds), pick(&mut random, &customers));
-        let action =
-            if random.chance(0.4) { requests(&mut random, customer) } else { other(&mut random, kind, customer) };
+        let action = match (random.below(20), random.below(REGIONS)) {
+            (0, region) => Action::Slow { customer, region, ms: pick(&mut random, &[3_000, 20_000, 60_000]) },
+            (1..=3, region) => Action::Report { region },
+            (4..=10, _) => requests(&mut random, customer),
+            _ => other(&mut random, kind, customer),
+        };
         Move { action, pause_ms: pick(&mut random, &[0, 100, 1_000, 3_000, 6_000, 16_000]) }
     };
     (0..count).map(next).collect()

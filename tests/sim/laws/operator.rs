@@ -17,6 +17,10 @@ impl LimitCluster {
                 self.request_after(at * over_ms / count, customer, region.unwrap_or(at as usize % REGIONS));
             }),
             Action::Flood { region } => self.flood(region),
+            Action::Slow { customer, region, ms } => {
+                self.serving(region).into_iter().for_each(|node| self.meter(node, customer, true, ms))
+            }
+            Action::Report { region } => self.report(region),
             Action::Hold { region } => {
                 self.oracle.has_places = true;
                 self.hold(region);
@@ -81,6 +85,10 @@ impl LimitCluster {
     fn disturb(&mut self, action: &Action) {
         self.owe_copies();
         self.changed_ms = self.now_ms();
+        self.invoices.has_late_requests |=
+            matches!(action, Action::Clock { .. } | Action::Suspend { ms: 60_000.., .. })
+                || self.now_ms() > 20 * 86_400_000;
+        self.invoices.has_backups |= !self.backups.is_empty() || self.dump.is_some();
         let all: Vec<usize> = (0..self.used_regions).collect();
         match *action {
             Action::Start { region } => self.start(region),

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_limits::counter::usage::credits::Credit;
 use tidegate_limits::counter::{AnyWindow, Consistency, Verdict};
+use tidegate_limits::meter::entry::UsageCounts;
 
 use crate::laws::customers::{Customer, Plan};
 
@@ -29,6 +30,8 @@ pub enum Law {
     ACrashCostsLittle,
     /// All nodes show the same counts, credits and places, and decide by them.
     AnswersAreTrue,
+    /// A report of a final period never gains a request.
+    FinalNeverChanges,
     /// What the others presuppose: a stop ends, and nodes without faults find each other.
     NodesStartAndStop,
 }
@@ -80,6 +83,8 @@ pub struct Correction {
 #[derive(Default)]
 pub struct Oracle {
     pub admissions: Vec<Admission>,
+    /// What `metering` has recorded. Its copies are owed like those of the admissions.
+    pub metered: Vec<(Admission, UsageCounts)>,
     pub violation: Option<Violation>,
     /// True time until which the network, or a clock, was faulty.
     pub faulty_until_ms: u64,
@@ -122,11 +127,15 @@ impl Oracle {
 
     /// Records that copies of the selected admissions are owed. Only the node itself has those of a local limit.
     pub fn copy(&mut self, is_selected: impl Fn(&Admission) -> bool, holders: &[Holder]) {
-        self.admissions.iter_mut().filter(|it| is_selected(it)).for_each(|it| it.holders.extend(holders));
+        self.all_mut().filter(|it| is_selected(it)).for_each(|it| it.holders.extend(holders));
     }
 
     pub fn destroy(&mut self, holder: Holder) {
-        self.admissions.iter_mut().for_each(|admission| _ = admission.holders.remove(&holder));
+        self.all_mut().for_each(|admission| _ = admission.holders.remove(&holder));
+    }
+
+    fn all_mut(&mut self) -> impl Iterator<Item = &mut Admission> {
+        self.admissions.iter_mut().chain(self.metered.iter_mut().map(|(admission, _)| admission))
     }
 
     /// Returns the sum of the selected corrections of a window.

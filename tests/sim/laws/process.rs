@@ -21,6 +21,7 @@ use tidegate_proto::frame::{Frame, extension};
 
 use crate::laws::cluster::LimitCluster;
 use crate::laws::customers::{Customer, Plan};
+use crate::laws::metering::Metering;
 use crate::laws::storage::{Host, StrictWrite, Volume};
 use crate::laws::strict::Stopping;
 use crate::laws::traffic::Waiting;
@@ -60,6 +61,7 @@ pub struct LimitProcess {
     pub tally: Arc<Mutex<TimedTally>>,
     pub rights: Rights,
     pub keeper: Keeper,
+    pub metering: Metering,
     pub clock: ClockSync,
     /// The plans by customer; `None` until the node has a configuration.
     pub plans: Option<Vec<Plan>>,
@@ -136,6 +138,7 @@ impl LimitCluster {
         let host = Host { volume, tally: tally.clone(), appended: None };
         self.processes[node] = Some(LimitProcess {
             id,
+            metering: Metering::new(self, node, &me, counters.clone(), now),
             keeper: Keeper::new(loaded, &me, has_database, Box::new(host), now),
             incarnation,
             counters,
@@ -297,6 +300,7 @@ impl LimitCluster {
         }
         let peers = view.keeper_peers();
         if std::mem::replace(&mut process.peers, peers.clone()) != peers {
+            process.metering.keeper.set_peers(peers.clone());
             process.keeper.on(KeeperInput::Peers(peers), now);
         }
         if process.plans.is_none() && (has_configuration || now.mono_ms >= JOIN_MS) {

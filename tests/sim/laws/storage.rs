@@ -1,20 +1,23 @@
 //! The volumes of the nodes, the table `counts`, and the tasks of the keepers.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use tidegate_limits::books::CountBook;
 use tidegate_limits::keeper::{DatabaseReach, KeeperHost, KeeperInput, KeeperTask, StoredCounts};
+use tidegate_limits::metering::part::PartId;
 use tidegate_limits::rights::{LeaseOutcome, LeaseWrite, RightsInput};
 use tidegate_proto::call::CallError;
 
 use crate::laws::cluster::{Job, LimitCluster};
+use crate::laws::metering::UsageRows;
 use crate::laws::process::TimedTally;
 
 /// Numbers of appended books from which the file and the rows are merged. Far fewer than in production.
 const APPENDED_MAX: usize = 6;
 const ROWS_MAX: usize = 20;
 /// Round trip to the database in ms.
-const DATABASE_MS: u64 = 40;
+pub const DATABASE_MS: u64 = 40;
 
 /// The files of limits on the disk of a node.
 #[derive(Clone, Default)]
@@ -22,6 +25,7 @@ pub struct Volume {
     pub counts: Vec<u8>,
     pub strict: Option<String>,
     pub leases: Vec<u8>,
+    pub usage: BTreeMap<PartId, Vec<u8>>,
     /// Tells the file of leases from its copies.
     pub stamp: u64,
     pub is_full: bool,
@@ -39,6 +43,7 @@ pub enum StrictWrite {
 pub struct CountRows {
     pub rows: Vec<(i64, Vec<u8>)>,
     pub last_id: i64,
+    pub usage: UsageRows,
 }
 
 pub struct Host {
@@ -147,6 +152,7 @@ impl LimitCluster {
         // The node with the lowest index is the nearest to the database.
         let is_near = self.world.links(node).iter().filter(|(_, peer)| *peer < node).count() < 3;
         let reach = DatabaseReach { is_unreachable: !self.is_database_up(), is_near };
+        self.poll_usage(node, is_near);
         let (process, now) = self.enter(node);
         for task in process.keeper.poll(reach, now) {
             let delay_ms = match &task {

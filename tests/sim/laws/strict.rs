@@ -100,10 +100,12 @@ impl LimitCluster {
     }
 
     pub fn begin_stop(&mut self, node: usize) {
+        self.respond(node, u64::MAX);
         let (process, now) = self.enter(node);
         process.waiting.clear();
         process.places.clear();
         process.keeper.stop(now);
+        process.metering.keeper.stop(now);
         process.stopping = Some(Stopping { step: Step::Notice, since_ms: now.mono_ms });
     }
 
@@ -112,6 +114,7 @@ impl LimitCluster {
         let (process, now) = (self.process(node), self.now(node));
         let Some(stopping) = process.stopping else { return };
         let elapsed_ms = now.mono_ms - stopping.since_ms;
+        let is_stored = process.keeper.status().is_finished && process.metering.keeper.is_finished();
         let step = match stopping.step {
             Step::Notice if !self.has_strict_limits(node) => {
                 self.enter(node).0.rights.save(now);
@@ -132,7 +135,7 @@ impl LimitCluster {
                 self.enter(node).0.rights.save(now);
                 Step::Save
             }
-            Step::Save if process.rights.is_saved() && process.keeper.status().is_finished || elapsed_ms >= STEP_MS => {
+            Step::Save if process.rights.is_saved() && is_stored || elapsed_ms >= STEP_MS => {
                 process.tell_tally(TallyInput::Drain, now);
                 self.poll_tally(node);
                 self.tell_rights(node, RightsInput::Leaving);

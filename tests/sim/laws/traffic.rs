@@ -101,6 +101,7 @@ impl LimitCluster {
         };
         let is_connected = self.running().iter().all(|node| self.is_awake(*node));
         self.oracle.decided(decision, verdict, is_connected);
+        self.meter(node, customer, verdict.admitted, 0);
     }
 
     /// Returns what a node answers when `/usage` asks for its counts.

@@ -26,6 +26,7 @@ const ADMIN_READS: &[&str] = &[
     "/cluster/traffic",
     "/clustering/data-planes",
     "/debug/match?url=http://a.test/orders/1",
+    "/usage/report?by=credential,service,region,hour",
 ];
 /// Paths of the status listener.
 const STATUS_PATHS: &[&str] = &["/status", "/status/ready", "/status/dns", "/metrics", "/cluster", "/cluster/limits"];

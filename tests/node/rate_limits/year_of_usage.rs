@@ -1,0 +1,134 @@
+//! The cost of 400 days of generated usage in 35 regions: its size on the disk and in PostgreSQL, and a month's report.
+//!
+//!     cargo test --release --test node -- --include-ignored --nocapture year_of_usage::
+//!
+//! Each consumer is active every day in four hours of its region, and every fifth also in the next region. A debug build
+//! gets a hundredth of the consumers, and its figures are not checked.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use serde_json::Value;
+use tidegate_limits::meter::entry::{DAY_S, UsageCounts, UsageEntry, UsageKey, UsageNames};
+use tidegate_limits::metering::part::{PartHead, PartWriter};
+use uuid::Uuid;
+
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, other_program, settings_of};
+use crate::random::Random;
+
+const REGIONS: usize = 35;
+const DAYS: u32 = 400;
+const MONTH_DAYS: u32 = 30;
+
+/// Writes the parts of the last `days` days. Returns their bytes, and the requests of the last month.
+fn generate(prefix: &Path, consumers: usize, today: u32, days: u32) -> (usize, u64) {
+    let (mut random, mut len, mut requests) = (Random(7), 0, 0);
+    let mut regions = vec![Vec::new(); REGIONS];
+    for number in 0..consumers {
+        let key = UsageKey { consumer: Uuid::new_v4(), credential: Uuid::new_v4(), service: Uuid::max() };
+        let username = Some(format!("customer-{number}"));
+        let names = UsageNames {
+            username,
+            custom_id: Some(format!("cus_{:08x}", random.next() as u32)),
+            service: Some("api".into()),
+        };
+        for region in number..=number + usize::from(number % 25 < 5) {
+            regions[region % REGIONS].push(UsageEntry { key, names: names.clone(), hours: Vec::new() });
+        }
+    }
+    regions.iter_mut().for_each(|entries| entries.sort_by_key(|entry| entry.key));
+    std::fs::create_dir(prefix.join("usage")).unwrap();
+    for (day, (region, entries)) in
+        (today - days..today).flat_map(|day| regions.iter().enumerate().map(move |it| (day, it)))
+    {
+        let (mut writer, is_folded) = (PartWriter::default(), day + 35 < today);
+        for mut entry in entries.iter().cloned() {
+            for quarter in 0..4 {
+                let (hour, count) = (6 * quarter + random.below(6) as u8, random.between(1, 500));
+                entry.add(
+                    if is_folded { 0 } else { hour },
+                    &UsageCounts { requests: count, units: 2 * count, ..UsageCounts::default() },
+                );
+                requests += if day + MONTH_DAYS >= today { count } else { 0 };
+            }
+            writer.push(entry);
+        }
+        let (name, closed_s) = (format!("r{region}"), u64::from(day + 1) * DAY_S);
+        let head = PartHead {
+            day,
+            node_id: name.clone(),
+            region: name,
+            version: 1,
+            closed_s,
+            has_ended: true,
+            is_folded,
+            ..PartHead::default()
+        };
+        let (path, bytes) = (prefix.join("usage").join(head.id().file_name()), writer.finish(head));
+        std::fs::write(path, &bytes).unwrap();
+        len += bytes.len();
+    }
+    (len, requests)
+}
+
+/// Returns the time of a CSV of the last month, and the sum of its requests.
+fn export(node: &Node, today: u32, by: &str) -> (Duration, u64) {
+    let [from, to] = [today - MONTH_DAYS, today].map(|day| u64::from(day) * DAY_S);
+    let (url, started) =
+        (format!("http://{}/usage/report?format=csv&from={from}&to={to}&by={by}", node.admin), Instant::now());
+    let output = Command::new("curl").args(["-sSf", &url]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let (elapsed, text) = (started.elapsed(), String::from_utf8(output.stdout).unwrap());
+    (elapsed, text.lines().skip(1).map(|line| line.rsplit(',').nth(5).unwrap().parse::<u64>().unwrap()).sum())
+}
+
+#[test]
+#[ignore = "takes minutes, and 3 GB of the disk"]
+fn a_month_of_100_000_consumers_streams_in_little_memory() {
+    let is_optimized = !cfg!(debug_assertions) || other_program().is_some();
+    let (most, today) =
+        (if is_optimized { 100_000 } else { 1_000 }, (UNIX_EPOCH.elapsed().unwrap().as_secs() / DAY_S) as u32);
+    for consumers in [most / 10, most] {
+        let node = Node::new([("database", "embedded")]);
+        let ((len, requests), node) = (generate(node.prefix(), consumers, today, DAYS), node.into_ready());
+        let before_mb = node.memory_mb("VmHWM:");
+        let [by_consumer, by_day] = ["consumer", "consumer,day"].map(|by| export(&node, today, by));
+        let growth_mb = node.memory_mb("VmHWM:") - before_mb;
+        println!(
+            "{consumers} consumers: {} MB on the disk, {} bytes per consumer and day; a month by consumer in {:.1?}, by \
+             consumer and day in {:.1?}, with {growth_mb:.0} MB more memory",
+            len / 1_000_000,
+            len / consumers / DAYS as usize,
+            by_consumer.0,
+            by_day.0
+        );
+        assert_eq!((by_consumer.1, by_day.1), (requests, requests));
+        assert!(growth_mb <= 64.0 || !is_optimized);
+    }
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn postgres_gets_the_days_of_10_000_consumers_from_a_disk() {
+    const STORED_DAYS: u32 = 70;
+    let (database, today) =
+        (Server::shared().create_database(), (UNIX_EPOCH.elapsed().unwrap().as_secs() / DAY_S) as u32);
+    let node = Node::new(settings_of(&database));
+    let ((_, requests), mut node) = (generate(node.prefix(), 10_000, today, STORED_DAYS), node.into_ready());
+    node.wait_for("the parts are not stored", Duration::from_secs(600), |_| {
+        std::thread::sleep(Duration::from_secs(1));
+        database.sql("SELECT count(*) FROM usage_parts").trim() == (REGIONS * STORED_DAYS as usize).to_string()
+    });
+    let month = format!("SELECT sum(requests) FROM usage WHERE day >= DATE '1970-01-01' + {}", today - MONTH_DAYS);
+    assert_eq!(database.sql(&month).trim(), requests.to_string());
+    let len = database.sql("SELECT pg_total_relation_size('usage_pieces') + pg_total_relation_size('usage_parts')");
+    println!("{} bytes per consumer and day in PostgreSQL", len.trim().parse::<u32>().unwrap() / 10_000 / STORED_DAYS);
+
+    let mut other = Node::started(settings_of(&database));
+    other.wait_for("the parts are not fetched", Duration::from_secs(600), |node| {
+        node.admin_ok("GET", "/usage/report?from=0&by=", &Value::Null)["pending"] == serde_json::json!([])
+    });
+    assert_eq!(export(&other, today, "consumer").1, requests);
+}
