@@ -9,13 +9,17 @@ use crate::handles::AdminHandles;
 /// The query arguments whose values are logged. Not a list of the secret ones, because searches, URLs and headers can
 /// contain a key, and a client can send one under any name.
 const PUBLIC_ARGUMENTS: &[&str] = &[
+    "by",
     "check_hash",
     "consumer",
     "custom_id",
     "dry_run",
     "flatten_errors",
+    "format",
+    "from",
     "ip",
     "method",
+    "month",
     "name",
     "offset",
     "period",
@@ -27,6 +31,7 @@ const PUBLIC_ARGUMENTS: &[&str] = &[
     "sort",
     "status",
     "tags",
+    "to",
     "wait",
 ];
 

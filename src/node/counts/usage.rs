@@ -70,14 +70,12 @@ impl UsageDriver {
     pub(super) async fn run(self: &Arc<Self>) {
         let (mut running, mut members, mut publications) =
             (JoinSet::new(), self.cluster.member_changes(), self.live.publications());
-        let (mut answers, mut known_peers) = (Vec::new(), None);
+        let mut answers = Vec::new();
         loop {
             let peers = self.cluster.view().keeper_peers();
-            let peers = (known_peers.replace(peers.clone()).as_ref() != Some(&peers)).then_some(peers);
             let (is_metered, is_near, results) =
                 (self.is_metered(), self.ledger.store().keeps_connections(), std::mem::take(&mut answers));
             let step = move |keeper: &mut UsageKeeper, now: Now| {
-                peers.into_iter().for_each(|peers| keeper.set_peers(peers));
                 results.into_iter().for_each(|(errand, answer)| keeper.on_answer(errand, answer, now));
                 if is_metered {
                     keeper.start_metering();
@@ -101,7 +99,7 @@ impl UsageDriver {
                         answers.extend([first].into_iter().chain(std::iter::from_fn(|| running.try_join_next())).flatten());
                         true
                     }
-                    () = members.next() => known_peers.as_ref() != Some(&self.cluster.view().keeper_peers()),
+                    () = members.next() => peers != self.cluster.view().keeper_peers(),
                     Ok(()) = publications.changed(), if !is_metered => self.is_metered(),
                     () = self.changed.notified() => true,
                     () = &mut pause => true,
@@ -123,13 +121,18 @@ impl UsageDriver {
         self.live.load().is_some_and(|snapshot| snapshot.limits.is_metered)
     }
 
-    /// Runs `work` on a thread that may block.
+    /// Runs `work` with the present members, on a thread that may block.
     async fn enter<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut UsageKeeper, Now) -> T + Send + 'static,
     ) -> Result<T, tokio::task::JoinError> {
         let (mut keeper, clock) = (self.keeper.clone().lock_owned().await, self.clock.clone());
-        spawn_blocking(move || work(&mut keeper, clock.now())).await
+        let peers = self.cluster.view().keeper_peers();
+        let step = move || {
+            keeper.set_peers(peers);
+            work(&mut keeper, clock.now())
+        };
+        spawn_blocking(step).await
     }
 
     /// Like `enter`, and has the keeper polled. `None` if `work` panics, or if the runtime stops.

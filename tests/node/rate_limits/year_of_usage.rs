@@ -128,7 +128,8 @@ fn postgres_gets_the_days_of_10_000_consumers_from_a_disk() {
 
     let mut other = Node::started(settings_of(&database));
     other.wait_for("the parts are not fetched", Duration::from_secs(600), |node| {
-        node.admin_ok("GET", "/usage/report?from=0&by=", &Value::Null)["pending"] == serde_json::json!([])
+        node.admin_ok("GET", &format!("/usage/report?from=0&consumer={}", Uuid::nil()), &Value::Null)["pending"]
+            == serde_json::json!([])
     });
     assert_eq!(export(&other, today, "consumer").1, requests);
 }

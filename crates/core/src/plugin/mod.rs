@@ -146,9 +146,9 @@ pub trait Plugin: Send + Sync {
         self.access(exchange)
     }
 
-    /// Runs if a plugin has responded or failed in `access`, whether or not the turn of this one had come.
-    fn access_answered(&self, exchange: &mut Exchange<'_>, is_refused: bool) {
-        let _ = (exchange, is_refused);
+    /// Runs if a plugin has refused the request or failed in `access`, whether or not the turn of this one had come.
+    fn access_refused(&self, exchange: &mut Exchange<'_>) {
+        let _ = exchange;
     }
 
     /// Runs when the upstream's whole response is in memory, if a plugin has requested

@@ -2,7 +2,8 @@
 //!
 //! A request counts once, with its response: as refused if a plugin has refused it, and otherwise as let through. It also
 //! counts if its client leaves before, because the service may have done the work. A request without a consumer counts
-//! only if it is let through, so that failed logins make no rows.
+//! only if it is let through, so that failed logins make no rows. An answer of an earlier plugin, such as that to a
+//! preflight request, is no use of the service.
 
 use serde_json::Value;
 use tidegate_core::entity::declare::RecordSchema;
@@ -15,7 +16,7 @@ use tidegate_core::traffic::models::ModelCall;
 use tidegate_limits::meter::MeteredRequest;
 use tidegate_limits::meter::entry::{COST_SCALE, UsageCounts, UsageKey};
 
-use crate::limiting::units::{COST_HEADER_FIELD, COUNT_STATUSES_FIELD, FreeRequest, UnitRules, route_units};
+use crate::limiting::units::{COST_HEADER_FIELD, COUNT_STATUSES_FIELD, UnitRules, route_units};
 
 /// The definition of `metering`.
 pub static PLUGIN: PluginDefinition =
@@ -57,17 +58,14 @@ impl Plugin for Metering {
         Step::Continue
     }
 
-    fn access_answered(&self, exchange: &mut Exchange<'_>, is_refused: bool) {
-        let has_begun = exchange.extensions.find::<MeteredRequest>().is_some();
-        if !has_begun && exchange.consumer.is_some() {
+    fn access_refused(&self, exchange: &mut Exchange<'_>) {
+        if exchange.consumer.is_some() && exchange.extensions.find::<MeteredRequest>().is_none() {
             begin(exchange);
         }
-        let is_ignored =
-            exchange.extensions.find::<FreeRequest>().is_some() || is_refused && exchange.consumer.is_none();
         match exchange.extensions.find_mut::<MeteredRequest>() {
-            Some(request) if is_ignored => request.ignore(),
-            Some(request) if is_refused => request.refuse(),
-            Some(_) | None => {}
+            Some(request) if exchange.consumer.is_some() => request.refuse(),
+            Some(request) => request.ignore(),
+            None => {}
         }
     }
 

@@ -275,7 +275,9 @@ impl PluginChain {
         }
         run.next = self.turns();
         self.restore_order(run);
-        self.selected_instances(run).for_each(|instance| instance.plugin.access_answered(exchange, is_refusal(&step)));
+        if is_refusal(&step) {
+            self.selected_instances(run).for_each(|instance| instance.plugin.access_refused(exchange));
+        }
         step
     }
 

@@ -82,7 +82,9 @@ impl UsageKeeper {
 
     /// Replaces the members.
     pub fn set_peers(&mut self, peers: Vec<KeeperPeer>) {
-        self.calls.set_peers(peers);
+        if peers != self.calls.members {
+            self.calls.set_peers(peers);
+        }
     }
 
     /// Applies the result of a call. `poll` has to follow.
