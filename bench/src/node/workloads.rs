@@ -4,7 +4,7 @@
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
-pub const WORKLOADS: [Workload; 30] = [
+pub const WORKLOADS: [Workload; 31] = [
     workload("plain", "plain route", WorkloadKind::Plain),
     workload("limited", "key-auth + rate-limiting", WorkloadKind::Limited),
     workload("typical", "five plugins and the access log", WorkloadKind::Typical),

@@ -26,9 +26,6 @@ pub(crate) struct UnitRules {
     statuses: Option<Box<[u16]>>,
 }
 
-/// In `Exchange::extensions`: the request is no use of a service, so it has no units and is not recorded.
-pub(crate) struct FreeRequest;
-
 /// In `Exchange::extensions`: the units in the service's response, whose header an earlier plugin has removed.
 struct SettledUnits(u64);
 

@@ -22,7 +22,7 @@ use tidegate_limits::counter::usage::Meter;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::limiting::subject::LimitBy;
-use crate::limiting::units::{FreeRequest, route_units};
+use crate::limiting::units::route_units;
 use crate::steps::wait_then;
 pub use crate::traffic::quota::notifying_plans::NotifyingPlans;
 use crate::traffic::quota::open_request::OpenRequest;
@@ -98,7 +98,6 @@ impl Plugin for Quota {
 fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, is_checked_later: bool, began: Option<Instant>) -> Step {
     let (payer, limits) = plan.limits_of(exchange);
     if plan.usage_path.as_deref() == Some(exchange.path) {
-        exchange.extensions.insert(FreeRequest);
         return report::usage(plan, exchange, payer, &limits);
     }
     let (cost, now_ms) = (route_units(exchange), exchange.now_ms);
