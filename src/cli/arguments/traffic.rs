@@ -105,7 +105,7 @@ pub(crate) struct ReportOptions {
     /// The start, as a date or a time; by default, that of the month
     #[arg(long, value_name = "TIME")]
     pub from: Option<String>,
-    /// The end, which is not included
+    /// The end, which is not included; by default, that of the current month
     #[arg(long, value_name = "TIME")]
     pub to: Option<String>,
     /// Any of consumer (default), credential, service, region, day, hour
@@ -117,6 +117,9 @@ pub(crate) struct ReportOptions {
     /// Only this service, by name or id
     #[arg(long, value_name = "NAME")]
     pub service: Option<String>,
+    /// Exit with 1 unless the period is final
+    #[arg(long)]
+    pub require_final: bool,
     /// Print CSV
     #[arg(long, conflicts_with = "json")]
     pub csv: bool,

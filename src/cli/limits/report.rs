@@ -1,5 +1,6 @@
 //! `tidegate usage`: prints the usage that `metering` has recorded in a period.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -37,17 +38,23 @@ pub(crate) async fn run(global: &GlobalOptions, options: &ReportOptions) -> Resu
     let mut arguments = Vec::from_iter(named.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?))));
     arguments.push(if options.csv { ("format", "csv") } else { ("size", "1000") });
     if !options.csv {
-        print(&json_or(options.json, &all_pages(&admin, &arguments).await?, format_report));
-        return Ok(());
+        let report = all_pages(&admin, &arguments).await?;
+        print(&json_or(options.json, &report, format_report));
+        return outcome(options, report["final"] == true);
     }
     let headers = admin.download("/usage/report", &arguments, &mut std::io::stdout()).await?;
     if let Some(warning) = headers.get("warning").and_then(|value| value.to_str().ok()) {
         print_error(&format!("warning: {}\n", without_controls(&warning.replace("299 tidegate ", ""))));
     }
-    if headers.get("tidegate-usage-final").is_none_or(|value| value != "true") {
+    let is_final = headers.get("tidegate-usage-final").is_some_and(|value| value == "true");
+    if !is_final {
         print_error(NOT_FINAL);
     }
-    Ok(())
+    outcome(options, is_final)
+}
+
+fn outcome(options: &ReportOptions, is_final: bool) -> Result<(), String> {
+    if options.require_final && !is_final { Err("the period is not final: ask again later".to_owned()) } else { Ok(()) }
 }
 
 /// Returns the last page with the rows of all.
@@ -73,12 +80,16 @@ fn format_report(report: &Value) -> String {
     };
     let header = COLUMNS.map(|(name, members)| if is_shown(name, members) { name } else { "" });
     let cells = rows.iter().map(|row| COLUMNS.map(|(_, members)| cell(&value(row, members).unwrap_or_default())));
-    let mut text =
-        if rows.is_empty() { "No usage: the plugin metering records it\n".to_owned() } else { table(header, 5, cells) };
+    let mut text = if rows.is_empty() {
+        "The plugin metering has recorded nothing in this period.\n".to_owned()
+    } else {
+        table(header, 5, cells)
+    };
     text += &format!("\nfrom {} to {}\n", printable(&report["from"]), printable(&report["to"]));
     text += if report["final"] == true { "final\n" } else { NOT_FINAL };
-    for process in elements(&report["missing"]) {
-        let [node, hour] = ["node", "hour"].map(|name| printable(&process[name]));
+    let missing =
+        elements(&report["missing"]).iter().map(|process| ["node", "hour"].map(|name| printable(&process[name])));
+    for [node, hour] in BTreeSet::from_iter(missing) {
         text += &format!("the last requests of the node {node} in the hour from {hour} may be missing\n");
     }
     elements(&report["pending"]).iter().fold(text, |text, sentence| text + &printable(sentence) + "\n")

@@ -171,7 +171,7 @@ fn commands(page: &str) -> Vec<String> {
             "lua" if lines[0].ends_with(".lua") => {
                 found.push(format!("cat >{} <<'END'\n{}\nEND", lines[0].trim_start_matches("-- "), lines.join("\n")));
             }
-            "lua" | "python" | "toml" | "text" | "yaml" => {}
+            "lua" | "python" | "sql" | "toml" | "text" | "yaml" => {}
             other => panic!("{page}: code block with the language {other:?}, which this test does not support"),
         }
     }

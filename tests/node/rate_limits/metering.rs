@@ -97,6 +97,7 @@ fn a_report_has_the_units_and_refusals_of_each_consumer_also_after_its_deletion(
     assert!(csv.text().contains(",\"'=1+1,\"\"x\"\"\",c1,1,0,0,0,0,0\r\n"), "{}", csv.text());
     for (query, allowed) in [
         ("from=31.1.2027", "2027-01-31"),
+        ("from=2020-01&to=2020-02", "usage_retention_days"),
         ("by=month", "region, day, hour"),
         ("consumer=ann", "deleted consumer"),
         ("form=2027-01-01", "from, to"),
@@ -219,10 +220,26 @@ fn a_killed_node_keeps_the_period_open_until_it_is_removed() {
     assert!(open["final"] == false && open["pending"].to_string().contains("cluster remove node-1"), "{open}");
 
     fleet.nodes[0].admin_ok("DELETE", "/cluster/nodes/node-1", &Value::Null);
+    let own_address = fleet.relay.address(0).to_string();
+    fleet.nodes[0].change_setting("cluster_seeds", &own_address);
     fleet.nodes[0].restart_with("cluster_join_timeout", "1");
     let closed = report(&fleet.nodes[0], &months[0]);
     assert_eq!(
         (&closed["final"], &closed["missing"][0]["node"], sum(&closed, "units")),
         (&json!(true), &json!("node-1"), 5)
     );
+}
+
+#[test]
+fn a_new_node_that_reaches_no_seed_calls_no_period_final() {
+    let mut fleet = fleet(2, &[]);
+    start_all(&mut fleet.nodes[1..]);
+    let last_month = format!("to={}", jiff::Timestamp::now().strftime("%Y-%m"));
+    fleet.nodes[1].wait_for("the seeds are no problem", START_LIMIT, |node| {
+        node.admin_ok("GET", "/cluster", &Value::Null).to_string().contains("seeds_unreachable")
+    });
+    let alone = report(&fleet.nodes[1], &last_month);
+    assert!(alone["final"] == false && alone["pending"].to_string().contains("cluster_seeds"), "{alone}");
+    start_all(&mut fleet.nodes[..1]);
+    fleet.until("the month is not final", |fleet| report(&fleet.nodes[1], &last_month)["final"] == true);
 }

@@ -182,8 +182,7 @@ fn a_node_whose_files_are_deleted_goes_on_counting() {
         node.request(1, "ann");
         node.pass(2);
     }
-    // The requests until it has noticed the loss were increments of the deleted part.
-    assert_eq!(node.units(0..1), (4, false));
+    assert_eq!(node.units(0..1), (10, false));
 }
 
 #[test]

@@ -63,7 +63,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     };
     let tabs = if view.first < this_month() { [-1, 0, 1] } else { [-2, -1, 0] }.map(tab);
     let tabs = tabs.each_ref().map(|(name, href, is_current)| (name.as_str(), href.clone(), *is_current));
-    let actions = html! { (parts::tabs("Month", &tabs)) (view.download()) };
+    let actions = html! { (parts::tabs("Month", &tabs)) (view.download("button small")) };
     let page = match &view.consumer {
         Some(key) => {
             let name = largest.data.first().and_then(name).unwrap_or(key);
@@ -94,7 +94,7 @@ pub(super) async fn card(visit: &Visit, consumer: Uuid) -> Markup {
             Ok(Ok(days)) => { (notices(&days)) (view.chart(&days)) },
             Ok(Err(_)) | Err(_) => p.muted { "The other nodes or the database are slow to answer." },
         }
-        div.row { a.button.small href=(view.link("/console/usage")) { "Services and earlier months" } (view.download()) }
+        div.row { a href=(view.link("/console/usage")) { "Services and earlier months" } (view.download("")) }
     };
     parts::card(&format!("Usage in {}", view.first.strftime("%B %Y")), html! { div.stack { (content) } })
 }
@@ -123,8 +123,8 @@ impl UsageView {
         )
     }
 
-    fn download(&self) -> Markup {
-        html! { a.button.small href=(self.link("/console/usage/csv")) download { "Download CSV" } }
+    fn download(&self, class: &str) -> Markup {
+        html! { a class=(class) href=(self.link("/console/usage/csv")) download { "Download CSV" } }
     }
 
     fn chart(&self, days: &UsageReport) -> Markup {

@@ -90,7 +90,7 @@ fn period(arguments: &QueryArguments, now_s: u64) -> Result<(Range<u64>, bool), 
     let hours = hour_of(from)..if to > hour_of(now_s) { to.next_multiple_of(HOUR_S) } else { hour_of(to) };
     if to <= from || hours.is_empty() {
         let (from, to) = (timestamp(from), timestamp(to));
-        let reason = format!("{to} must be in a later hour than from, {from}: the period ends before it");
+        let reason = format!("{to} must be in a later hour than from, {from}: usage is kept by the hour");
         return Err(InvalidArgument::new("to", &reason));
     }
     Ok((hours.clone(), hours != (from..to)))

@@ -4,6 +4,7 @@ pub(crate) mod arguments;
 pub(crate) mod rows;
 
 use std::cmp::Reverse;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -75,7 +76,20 @@ pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments) -> R
         };
     let (size, offset) = (query.size()?, query.offset::<(UsageGroup, bool)>()?);
     let Some(archive) = handles.live.usage.get().and_then(Weak::upgrade) else { return Ok(stopping()) };
-    let Some(period) = archive.period(arguments.period.clone()).await else { return Ok(stopping()) };
+    let Some(mut period) = archive.period(arguments.period.clone()).await else { return Ok(stopping()) };
+    if period.range.is_empty() {
+        let first = timestamp(period.range.start).strftime("%F");
+        return Ok(reply::bad_request(&format!(
+            "usage before {first} has expired: ask for a later period; usage_retention_days sets how long it is kept"
+        )));
+    }
+    if may_lack_peers(handles) {
+        period.standing.is_final = false;
+        period
+            .standing
+            .pending
+            .push("this node has reached none of its seeds: start them, or correct cluster_seeds".into());
+    }
     if let Some(day_s) = period.folded_day(&arguments.query) {
         return Ok(reply::bad_request(&format!(
             "only whole days in UTC are kept after {HOURLY_DAYS} days: before {}, use dates for from and to, and no by=hour",
@@ -196,7 +210,10 @@ impl RowSource {
 impl UsageReport {
     /// Returns a sentence for each reason why usage may be missing.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.pending.iter().cloned().chain(self.missing.iter().map(MissingProcess::sentence)).collect()
+        let mut warnings =
+            Vec::from_iter(self.pending.iter().cloned().chain(self.missing.iter().map(MissingProcess::sentence)));
+        warnings.dedup();
+        warnings
     }
 }
 
@@ -212,6 +229,14 @@ impl MissingProcess {
 /// Returns the group after which the next batch begins, if there may be one.
 fn continuation(rows: &[ReportRow]) -> Option<UsageGroup> {
     rows.get(BATCH_ROWS - 1).map(|last| last.group.clone())
+}
+
+/// Whether the node looks for its first peer. Without a database, it cannot know what the others have recorded.
+fn may_lack_peers(handles: &AdminHandles) -> bool {
+    let is_cut_off = || handles.ledger.problems().list().iter().any(|(code, _)| *code == "seeds_unreachable");
+    handles.ledger.store().usage_table().is_none()
+        && handles.cluster.view().nodes.len() == 1
+        && (!handles.is_proxy_open.load(Ordering::Relaxed) || is_cut_off())
 }
 
 fn stopping() -> Reply {
