@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::entity::Entity;
+use tidegate_core::entity::syntax::key_hash;
 use tidegate_core::pace;
 use tidegate_proto::Revision;
 use tidegate_store::ledger::Ledger;
@@ -17,8 +19,9 @@ const PAUSE_FACTOR: u32 = 20;
 /// lacks the latest changes.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// What a snapshot on the disk shows: the revision, the number of rollbacks, and the instances of the database.
-type WrittenState = (Revision, u64, Vec<u64>);
+/// What a snapshot on the disk shows: the revision, the number of rollbacks, the instances of the database, and
+/// `hashed_keys`.
+type WrittenState = (Revision, u64, Vec<u64>, u128);
 
 /// Writes the latest revision after each change, with a pause between two writes, and once more when `stop` is
 /// cancelled.
@@ -51,12 +54,15 @@ async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: Option<Writ
         // Read first, so that the contents are not older than the instance.
         let database = ledger.database().borrow().clone();
         let contents = ledger.contents();
-        let state = Some((contents.revision, database.rollbacks, database.instances.clone()));
+        let hashed = hashed_keys(&contents.entities);
+        let state = Some((contents.revision, database.rollbacks, database.instances.clone(), hashed));
         // An empty catalog means that nothing was loaded yet. It must not replace an existing snapshot.
         if state == on_disk || contents.revision == Revision::default() {
             return Ok(on_disk);
         }
-        local.save_with_instances(&contents, &database.instances).map(|()| state)
+        // The second write replaces the previous snapshot, which may have a converted key in clear.
+        let writes = if hashed == on_disk.map_or(0, |(.., hashed)| hashed) { 1 } else { 2 };
+        (0..writes).try_for_each(|_| local.save_with_instances(&contents, &database.instances)).map(|()| state)
     };
     match pace::run_in_background(save).await {
         Ok(Ok(state)) => state,
@@ -69,6 +75,12 @@ async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: Option<Writ
             written
         }
     }
+}
+
+/// Returns a number that changes with the set of the API keys that are stored as hashes.
+fn hashed_keys(entities: &[Arc<Entity>]) -> u128 {
+    let hashed = entities.iter().filter(|entity| entity.kind().has_hashable_key() && entity.contains(key_hash::PREFIX));
+    hashed.fold(0, |sum, entity| sum.wrapping_add(entity.id().as_u128()))
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ use crate::chains::tally::Tally;
 use crate::harness::process::Node;
 
 /// Number of chains by default. It suffices for each law on each protocol, and for each plugin.
-const CHAINS: u64 = 600;
+const CHAINS: u64 = 800;
 /// Number of chains in one configuration of a node.
 const BATCH: usize = 100;
 /// Number of nodes that run chains at the same time.
