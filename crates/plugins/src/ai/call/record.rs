@@ -8,14 +8,14 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 use tidegate_core::entity::Doc;
 use tidegate_core::plugin::exchange::model_calls::OpenModelCall;
-use tidegate_core::traffic::models::{ModelCall, TokenCounts};
+use tidegate_core::traffic::models::{ModelCall, TokenCounts, quarter_tokens};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::ai::budget::admission::BudgetHold;
 use crate::ai::chat::event::AnswerEvent;
 use crate::ai::chat::present;
-use crate::ai::chat::usage::{ReportedUsage, combine, quarter_tokens};
+use crate::ai::chat::usage::{ReportedUsage, combine};
 use crate::ai::client::openai;
 use crate::ai::client::prompt::PromptSize;
 use crate::ai::model::endpoint::Model;

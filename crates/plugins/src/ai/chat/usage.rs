@@ -186,33 +186,12 @@ pub(crate) fn combine(a: TokenCounts, b: TokenCounts, operation: fn(u64, u64) ->
     }
 }
 
-/// Estimates a text in quarters of a token. English has about four letters per token; digits, symbols and other scripts
-/// take more tokens.
-pub(crate) fn quarter_tokens(text: &[u8]) -> u64 {
-    // Without branches, and summed in bytes, so that the compiler uses vector instructions.
-    let is_light = |byte: u8| {
-        let lower = byte | 0x20;
-        let is_letter_or_bracket = (lower.wrapping_sub(b'a') <= b'{' - b'a') | (lower == b'}');
-        u8::from(is_letter_or_bracket | (byte == b' ') | (byte == b'"') | (byte == b':') | (byte == b','))
-    };
-    let light = text.chunks(128).map(|chunk| u64::from(chunk.iter().map(|byte| is_light(*byte)).sum::<u8>()));
-    2 * text.len() as u64 - light.sum::<u64>()
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::json;
 
     use super::*;
-
-    #[test]
-    fn letters_blanks_and_the_marks_of_json_are_a_quarter_of_a_token_and_other_bytes_half() {
-        for byte in 0..=u8::MAX {
-            let is_light = byte.is_ascii_alphabetic() || b" \":,{}[]".contains(&byte);
-            assert_eq!(quarter_tokens(&[byte; 300]), if is_light { 300 } else { 600 }, "{byte}");
-        }
-    }
 
     #[test]
     fn the_cache_and_reasoning_are_counted_once() {

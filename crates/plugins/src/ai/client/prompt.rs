@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
+use tidegate_core::traffic::models::quarter_tokens;
 
-use crate::ai::chat::usage::quarter_tokens;
 use crate::decode::json_object::{JsonObject, elements};
 
 /// The members of a body that contain messages.

@@ -302,8 +302,8 @@ fn has_other_token(value: &[u8], token: &[u8]) -> bool {
 }
 
 /// Returns the token in a header value of the form `Bearer TOKEN`.
-pub(super) fn bearer(value: &HeaderValue) -> Option<&[u8]> {
-    let rest = strip_scheme(value.as_bytes(), "Bearer")?;
+pub(super) fn bearer(value: &(impl AsRef<[u8]> + ?Sized)) -> Option<&[u8]> {
+    let rest = strip_scheme(value.as_ref(), "Bearer")?;
     rest.first().is_some_and(u8::is_ascii_whitespace).then(|| rest.trim_ascii())
 }
 

@@ -2,8 +2,8 @@
 
 use std::borrow::Cow;
 
+use http::HeaderName;
 use http::header::AUTHORIZATION;
-use http::{HeaderName, HeaderValue};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, decode, form_without};
 
@@ -121,7 +121,7 @@ impl CredentialSearch {
             if values.next().is_some() {
                 return Err(SEVERAL_TOKENS);
             }
-            if let Some(token) = header_token(name, value) {
+            if let Some(token) = header_token(name, value.as_bytes()) {
                 return Ok(Some((token.into(), CredentialPlace::Header(name.clone()))));
             }
         }
@@ -185,8 +185,8 @@ impl CredentialPlace {
 }
 
 /// Returns the token in a header that is searched for one. Only `Authorization` needs the scheme.
-pub(crate) fn header_token<'v>(name: &HeaderName, value: &'v HeaderValue) -> Option<&'v [u8]> {
-    bearer(value).or_else(|| (*name != AUTHORIZATION).then(|| value.as_bytes())).filter(|token| !token.is_empty())
+pub(crate) fn header_token<'v>(name: &HeaderName, value: &'v [u8]) -> Option<&'v [u8]> {
+    bearer(value).or_else(|| (*name != AUTHORIZATION).then_some(value)).filter(|token| !token.is_empty())
 }
 
 /// Returns a token as text if it can be one, so that nothing else is sent to the provider.

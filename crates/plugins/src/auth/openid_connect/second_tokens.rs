@@ -96,7 +96,7 @@ pub(crate) fn find(
 impl TokenAudit<'_> {
     fn headers(&mut self, exchange: &Exchange<'_>, names: &[HeaderName]) -> AuthResult<()> {
         for name in names {
-            for token in exchange.header_values(name).filter_map(|value| header_token(name, value)) {
+            for token in exchange.header_bytes(name).filter_map(|value| header_token(name, value)) {
                 self.token(token, CredentialPlace::Header(name.clone()))?;
             }
         }
@@ -105,7 +105,7 @@ impl TokenAudit<'_> {
         for other in received.keys().filter(|other| other.as_str().contains('_') && !names.contains(other)) {
             let dashed = other.as_str().replace('_', "-");
             let Some(name) = names.iter().find(|name| name.as_str() == dashed) else { continue };
-            for token in exchange.header_values(other).filter_map(|value| header_token(name, value)) {
+            for token in exchange.header_values(other).filter_map(|value| header_token(name, value.as_bytes())) {
                 self.token(token, CredentialPlace::Header(other.clone()))?;
             }
         }
