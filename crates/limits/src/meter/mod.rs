@@ -69,22 +69,25 @@ impl UsageMeter {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static SHARD: usize = THREADS.fetch_add(1, Relaxed) % SHARDS);
         let (mut slots, hour_s) = (self.0[SHARD.with(|shard| *shard)].locked(), hour_of(now_ms / 1_000));
-        let has_room = slots.len() < SLOTS_MAX || slots.contains_key(&(hour_s, key));
-        let (key, [username, custom_id]) = if has_room {
+        let known = slots.get(&(hour_s, key)).cloned();
+        let (key, [username, custom_id]) = if known.is_some() || slots.len() < SLOTS_MAX {
             (key, consumer)
         } else {
             (UsageKey { service: key.service, ..UsageKey::default() }, [None; 2])
         };
-        let slot = slots.entry((hour_s, key)).or_insert_with(|| {
+        let new = || {
             let names = UsageNames { service: service(), ..UsageNames::default() };
             Arc::new(Mutex::new(Slot { names, counts: UsageCounts::default(), open: 0 }))
-        });
-        let Slot { names, open, .. } = &mut *slot.locked();
+        };
+        let slot = known.unwrap_or_else(|| Arc::clone(slots.entry((hour_s, key)).or_insert_with(new)));
+        let mut state = slot.locked();
+        let Slot { names, open, .. } = &mut *state;
         if (names.username.as_deref(), names.custom_id.as_deref()) != (username, custom_id) {
             (names.username, names.custom_id) = (username.map(str::to_owned), custom_id.map(str::to_owned));
         }
         *open += 1;
-        MeteredRequest { slot: Arc::clone(slot), units: Some(units) }
+        drop(state);
+        MeteredRequest { slot, units: Some(units) }
     }
 
     /// Takes all counts, and closes the hours that are due. `closed_s` is the result of the last call.

@@ -37,7 +37,7 @@ impl EntityBatch {
         let entity = |&(kind, id, len): &(Kind, Uuid, usize)| {
             let (packed, after) = rest.split_at_checked(len)?;
             rest = after;
-            Some(Arc::new(Entity { kind, id, packed: packed.into() }))
+            Some(Arc::new(Entity::new(kind, id, packed.into())))
         };
         self.headers.iter().filter_map(entity).collect()
     }

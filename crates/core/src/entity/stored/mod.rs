@@ -21,14 +21,22 @@ pub struct Entity {
     pub(super) kind: Kind,
     pub(super) id: Uuid,
     pub(super) packed: Box<[u8]>,
+    /// From the tags of a route, because requests read it.
+    cost: Option<u32>,
 }
 
 impl Entity {
+    fn new(kind: Kind, id: Uuid, packed: Box<[u8]>) -> Self {
+        let entity = Self { kind, id, packed, cost: None };
+        let tag = (kind == Kind::ROUTES).then(|| entity.tag_value(billing_tags::COST)).flatten();
+        Self { cost: tag.and_then(billing_tags::parse_cost).and_then(|units| units.try_into().ok()), ..entity }
+    }
+
     /// Creates an entity from a document that was validated before: by `write::prepare`, or on the node that wrote it.
     /// Returns `None` when `id` is not a UUID.
     pub fn from_doc(kind: Kind, doc: &Doc) -> Option<Self> {
         let id = doc.get("id")?.as_str()?.parse().ok()?;
-        Some(Self { kind, id, packed: packed::pack(kind, doc) })
+        Some(Self::new(kind, id, packed::pack(kind, doc)))
     }
 
     /// Creates an entity from stored JSON text. Returns `None` when the text is not an object with a UUID as `id`.
@@ -84,8 +92,9 @@ impl Entity {
     }
 
     /// Returns the units in the tag `cost:N` of a route.
+    #[inline]
     pub fn cost(&self) -> Option<u64> {
-        billing_tags::parse_cost(self.tag_value(billing_tags::COST)?)
+        self.cost.map(u64::from)
     }
 
     /// Returns the day of the month in the tag `billing-day:N` of a consumer.

@@ -10,7 +10,9 @@ pub struct Extensions(Vec<Box<dyn Any>>);
 impl Extensions {
     /// Inserts a value and replaces an earlier value of the same type.
     pub fn insert<T: 'static>(&mut self, value: T) {
-        self.0.retain(|other| !other.is::<T>());
+        if !self.0.is_empty() {
+            self.0.retain(|other| !other.is::<T>());
+        }
         self.0.push(Box::new(value));
     }
 

@@ -28,13 +28,15 @@ pub(super) fn add_headers(
     if !plan.has_client_headers {
         return;
     }
-    let rank = |at: usize| (limits[at].mode == QuotaMode::Soft, uses[at].remaining.min(limits[at].limit));
-    let is_longer = |at: usize, other: usize| limits[at].period.length_s() > limits[other].period.length_s();
-    let is_tighter =
-        |at: usize, other: usize| rank(at) < rank(other) || (rank(at) == rank(other) && is_longer(at, other));
-    let Some(tightest) = (0..limits.len()).reduce(|best, at| if is_tighter(at, best) { at } else { best }) else {
-        return;
-    };
+    let (mut tightest, mut least) = (0, None);
+    for (at, (limit, state)) in limits.iter().zip(uses).enumerate() {
+        // The highest bit is free, because no limit has that many units.
+        let rank = state.remaining.min(limit.limit) | u64::from(limit.mode == QuotaMode::Soft) << 63;
+        let is_longer = || limit.period.length_s() > limits[tightest].period.length_s();
+        if least.is_none_or(|least| rank < least || rank == least && is_longer()) {
+            (tightest, least) = (at, Some(rank));
+        }
+    }
     let reset_s = reset_s(&limits[tightest], exchange.counters.cluster_ms(now_ms) / 1_000);
     push_headers(plan, exchange, states, (tightest, reset_s));
 }
