@@ -29,8 +29,9 @@ use crate::message::reply::{self, Reply, ReplyResult};
 use crate::message::reply_stream::ReplyStream;
 use crate::message::typed;
 
-/// Number of rows that are summed at a time for a CSV or a ranking: about 15 MB.
-const BATCH_ROWS: usize = 30_000;
+/// Number of rows that are summed at a time for a CSV or a ranking: about 9 MB. The allocator keeps several such
+/// batches for some seconds.
+const BATCH_ROWS: usize = 15_000;
 /// The header of a CSV that has the value of `final`.
 const FINAL: HeaderName = HeaderName::from_static("tidegate-usage-final");
 
@@ -138,7 +139,7 @@ impl RowSource {
         let (mut largest, mut after) = (Vec::new(), None);
         loop {
             let rows = self.rows(after, BATCH_ROWS).await?;
-            after = continuation(&rows);
+            after = rows.get(BATCH_ROWS - 1).map(|last| last.group.clone());
             largest.extend(rows);
             largest.order_by_key(|ReportRow { sum, .. }| Reverse((sum.counts.units, sum.counts.requests)));
             largest.truncate(size);
@@ -168,30 +169,31 @@ impl RowSource {
         Ok(reply::with_notices(reply, &report.warnings()))
     }
 
+    /// Also returns the group after which the next batch begins, if there may be one.
     async fn csv_lines(&self, after: Option<UsageGroup>) -> Result<(Bytes, Option<UsageGroup>), String> {
         self.with_rows(after, BATCH_ROWS, |rows| {
             let mut lines = String::new();
-            rows.iter().for_each(|row| row.write_csv(&mut lines));
-            (lines.into(), continuation(&rows))
+            let after = rows.inspect(|row| row.write_csv(&mut lines)).nth(BATCH_ROWS - 1).map(|last| last.group);
+            (lines.into(), after)
         })
         .await
     }
 
     async fn rows(&self, after: Option<UsageGroup>, size: usize) -> Result<Vec<ReportRow>, String> {
-        self.with_rows(after, size, |rows| rows).await
+        self.with_rows(after, size, |rows| rows.collect()).await
     }
 
     async fn with_rows<T: Send + 'static>(
         &self,
         after: Option<UsageGroup>,
         size: usize,
-        convert: fn(Vec<ReportRow>) -> T,
+        convert: fn(&mut dyn Iterator<Item = ReportRow>) -> T,
     ) -> Result<T, String> {
         let (Self { period, query }, permit) = (self.clone(), SUMMING.acquire().await);
         let sum = move || {
             let _permit = permit;
             let sums = period.page(&query, after.as_ref(), size)?;
-            Ok(convert(sums.into_iter().map(|(group, sum)| ReportRow { group, sum, query }).collect()))
+            Ok(convert(&mut sums.into_iter().map(|(group, sum)| ReportRow { group, sum, query })))
         };
         tokio::task::spawn_blocking(sum).await.map_err(|error| error.to_string())?
     }
@@ -224,11 +226,6 @@ impl MissingProcess {
             "the node {node} in {region} has crashed or is cut off since the hour from {hour}: its last requests may be missing"
         )
     }
-}
-
-/// Returns the group after which the next batch begins, if there may be one.
-fn continuation(rows: &[ReportRow]) -> Option<UsageGroup> {
-    rows.get(BATCH_ROWS - 1).map(|last| last.group.clone())
 }
 
 /// Whether the node looks for its first peer. Without a database, it cannot know what the others have recorded.
