@@ -41,7 +41,9 @@ impl Row {
     }
 
     fn entity(&self) -> Value {
-        merged([&json!({ "id": ID, "created_at": CREATED_AT.1 }), &self.both, &self.fields])
+        let is_api_key = self.table == "keyauth_credentials";
+        let own = if is_api_key { json!({ "hash_key": false, "last_used_at": null }) } else { json!({}) };
+        merged([&json!({ "id": ID, "created_at": CREATED_AT.1 }), &self.both, &self.fields, &own])
     }
 
     /// Returns the imported entity, from the Admin API if that shows the kind, else from the schema `tidegate`.
