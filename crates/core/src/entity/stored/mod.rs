@@ -21,14 +21,14 @@ pub struct Entity {
     pub(super) kind: Kind,
     pub(super) id: Uuid,
     pub(super) packed: Box<[u8]>,
-    /// From the tags of a route, because requests read it.
+    /// From the tags, because each metered request reads that of its route.
     cost: Option<u32>,
 }
 
 impl Entity {
     fn new(kind: Kind, id: Uuid, packed: Box<[u8]>) -> Self {
         let entity = Self { kind, id, packed, cost: None };
-        let tag = (kind == Kind::ROUTES).then(|| entity.tag_value(billing_tags::COST)).flatten();
+        let tag = entity.tag_value(billing_tags::COST);
         Self { cost: tag.and_then(billing_tags::parse_cost).and_then(|units| units.try_into().ok()), ..entity }
     }
 
