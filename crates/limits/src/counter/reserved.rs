@@ -1,4 +1,5 @@
-//! The reservations of a node, which `budget`, `attempt` and `quota` take and end.
+//! The amounts that requests on this node have reserved but not yet counted. The modules `budget`, `attempt` and
+//! `quota` add and release them.
 
 use std::collections::HashMap;
 use std::sync::atomic::AtomicU64;

@@ -40,7 +40,8 @@ struct Slot {
     open: u32,
 }
 
-/// A request in the meter. It keeps its hour open until it is settled; dropping the value settles it as admitted.
+/// A request that is not counted yet. Its hour waits up to `PATIENCE_S` for `admit`, `refuse` or `ignore` to *settle* it.
+/// Dropping the value counts the request as admitted.
 pub struct MeteredRequest {
     slot: Arc<Mutex<Slot>>,
     /// `None` once it is settled.

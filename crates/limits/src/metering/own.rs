@@ -18,11 +18,11 @@ const OFFERED_PARTS: usize = 3;
 const REMOVED_MAX: usize = 1_000;
 
 pub(super) struct OwnParts {
-    /// The fields that the next increments get, except for day and version.
+    /// The template for the header of the next increment. `add` sets its day and version.
     pub next: PartHead,
-    /// The latest head of each part, by day.
+    /// For each day since 1970 on which this process has a part, the header of its latest increment.
     heads: BTreeMap<u32, PartHead>,
-    /// The increments that the shelf lacks, the oldest first.
+    /// The increments that are not on the disk yet, the oldest first.
     unwritten: VecDeque<EncodedIncrement>,
 }
 
@@ -105,7 +105,8 @@ impl OwnParts {
         self.heads.retain(|day, head| *day >= first_day || head.closed_s < head.end_s());
     }
 
-    /// Makes the increments of one part. Only the last has the new head, which vouches for all entries.
+    /// Splits the new entries of a day into increments. Only the last one announces newly closed hours, so that a copy
+    /// which has only the first ones does not take these hours for complete.
     fn add(&mut self, day: u32, mut entries: Vec<UsageEntry>) {
         let closed_s = self.next.closed_s.min(u64::from(day) * DAY_S);
         let first = PartHead { day, closed_s, has_ended: false, ..self.next.clone() };

@@ -73,7 +73,7 @@ pub struct Increment {
 /// Reads an encoded part.
 pub struct PartReader<R> {
     source: R,
-    /// With the increments that were read.
+    /// The header of the part. Reading an increment replaces it with that of the increment.
     pub head: PartHead,
     /// The last consumer of each block, and the position after it.
     blocks: Vec<(Uuid, u64)>,
@@ -227,7 +227,7 @@ impl<R: Read + Seek> PartReader<R> {
 }
 
 impl PartWriter {
-    /// Adds the entries of an increment. All increments come before the first `push`, in their order.
+    /// Adds the entries of an increment. Call it for each increment, the oldest first, before any call of `push`.
     pub fn add_later(&mut self, entries: impl IntoIterator<Item = UsageEntry>) {
         entries.into_iter().for_each(|entry| self.later.entry(entry.key).or_default().merge(entry));
     }

@@ -31,7 +31,7 @@ struct UsageView {
     consumer: Option<String>,
 }
 
-/// `/console/usage`, with the arguments `month` and `consumer`.
+/// Renders `/console/usage`. The query arguments `month` and `consumer` select the usage that it shows.
 pub(crate) async fn show(visit: &Visit) -> Outcome {
     let view = UsageView::of(visit)?;
     let by = if view.consumer.is_some() { "consumer,service" } else { "consumer" };

@@ -1,8 +1,8 @@
 //! Decides which copy of the usage is asked what, and when.
 //!
-//! Peers get each collection at once, and fetch what they lack. A node surveys a peer that connects, one peer every 30 s,
-//! and for a while several after anything that may have left it behind. The database cannot fetch, so the nodes that are
-//! near it store the parts of all processes there.
+//! An *offer* pushes new usage to a peer, a *survey* asks which versions of the parts a copy has, and a *fetch* gets the
+//! newer ones. A node surveys each peer that connects, one peer every 30 s, and several for some seconds after the members
+//! have changed. The database cannot fetch, so the nodes that are near it store the parts of all processes there.
 
 use std::collections::BTreeMap;
 
@@ -142,7 +142,7 @@ impl CallPlanner {
     pub(super) fn on_offer(&mut self, peer: &str, offer: &UsageOffer, stock: &mut Stock, now: Now) -> bool {
         self.is_asked = true;
         offer.pieces.iter().for_each(|piece| _ = stock.shelf.take(piece, false));
-        // A peer that is not listed as connected is surveyed once it is.
+        // The offer can arrive before `set_peers` lists its sender. That call then plans to ask for the sender's versions.
         let Some((_, copy)) = self.copies.get_mut(&Some(peer.to_owned())) else { return true };
         copy.learn(&offer.versions, &stock.shelf, stock.first_day(now));
         if offer.invites {

@@ -2,7 +2,7 @@
 //!
 //! A state machine: the results of calls and the time are inputs, and calls are outputs. Every 2 s it collects the meter
 //! and offers the increments. What an offer does not bring is found by a survey, and then fetched (`calls`). A node
-//! without metering and without parts makes no call.
+//! that has neither the plugin `metering` nor stored usage stays silent until a peer or a report asks it.
 
 mod calls;
 

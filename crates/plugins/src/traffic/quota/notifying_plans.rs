@@ -25,7 +25,7 @@ pub struct NotifyingPlans {
 }
 
 impl NotifyingPlans {
-    /// `selections`: those of `quota` on all routes.
+    /// Finds the plans that have `notify`. `selections` has, for each route, the instances of `quota` that can apply.
     pub fn of(selections: impl Iterator<Item = InstanceSelection>) -> Self {
         let mut by_default = HashMap::<_, Vec<InstanceSelection>>::new();
         for selection in selections {

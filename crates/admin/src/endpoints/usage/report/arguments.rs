@@ -1,4 +1,4 @@
-//! The arguments of a report.
+//! Parses and checks the query string of `GET /usage/report`.
 
 use std::ops::Range;
 
@@ -72,8 +72,8 @@ impl ReportArguments {
     }
 }
 
-/// Returns the period, by default the current month, and whether it was rounded. Past times are rounded down, so that
-/// periods which follow each other share no hour.
+/// Returns the period, by default the current month, and whether it was rounded. A time in a past hour is rounded
+/// down, so that no hour is billed in two consecutive periods.
 fn period(arguments: &QueryArguments, now_s: u64) -> Result<(Range<u64>, bool), InvalidArgument> {
     const ALLOWED: &str = "a date such as 2027-01-31, a time such as 2027-01-31T23:00:00+01:00, or Unix seconds";
     let [from, to] = ["from", "to"].map(|name| {
