@@ -287,11 +287,12 @@ impl PeerTable {
         self.peers.values().filter(|peer| !peer.is_connected() && peer.left_ms.is_none()).count() as u64
     }
 
-    /// Removes peers that died or left long enough ago.
+    /// Removes peers that died or left long enough ago. A silent peer stays while its connection is open, as after a
+    /// suspension of this node: its frames would be ignored otherwise, and neither side would connect again.
     pub fn remove_expired(&mut self, now_ms: u64) {
         let over = |peer: &KnownPeer| match peer.left_ms {
             Some(left) => now_ms - left.min(now_ms) > LEFT_KEPT_MS,
-            None => peer.since_last_heard_ms(now_ms) > DEAD_KEPT_MS,
+            None => peer.connection.is_none() && peer.since_last_heard_ms(now_ms) > DEAD_KEPT_MS,
         };
         let old: Vec<String> =
             self.peers.values().filter(|peer| over(peer)).map(|peer| peer.hello.node_id.clone()).collect();
