@@ -4,7 +4,7 @@ use tidegate_limits::counter::Consistency;
 
 use crate::laws::cluster::LimitCluster;
 use crate::laws::customers::{Customer, Plan};
-use crate::laws::moves::{Action, Ending, Move};
+use crate::laws::moves::{Action, DatabaseFault, DiskFault, Ending, Move};
 
 /// `seed` selects the store, the nodes and the time. Each action is followed by a pause in ms.
 #[track_caller]
@@ -134,7 +134,7 @@ fn clocks_that_go_back_carry_no_strict_requests_into_the_previous_window() {
     breaks_no_law(
         19_348,
         [
-            (Action::Database(crate::laws::moves::DatabaseFault::Dump), 22_000),
+            (Action::Database(DatabaseFault::Dump), 22_000),
             (loyal, 16_000),
             (requests(Customer::Brief, 0, 5, 0), 0),
             clock(2),
@@ -163,4 +163,43 @@ fn one_request_shares_the_local_counts_of_a_client_while_another_limit_of_the_pe
     let totals =
         totals_after(vec![everywhere(100, 20_000), local(Customer::Local), everywhere(200, 20_000), Action::Calm]);
     assert!(totals.iter().all(|total| *total < 250), "{totals:?}");
+}
+
+#[test]
+fn a_node_with_a_full_disk_keeps_the_usage_of_a_peer_that_is_replaced() {
+    breaks_no_law(
+        819,
+        [
+            (Action::Partition { side: 11 }, 0),
+            (Action::Disk { region: 2, fault: DiskFault::Full }, 0),
+            (Action::Requests { customer: Customer::Hourly, region: None, count: 95, over_ms: 10_000 }, 1_000),
+            (Action::Replace { region: 4, ending: Ending::Stop }, 0),
+        ],
+    );
+}
+
+#[test]
+fn a_database_that_is_replaced_after_a_long_downtime_gets_the_old_usage() {
+    breaks_no_law(
+        2064,
+        [
+            (Action::Slow { customer: Customer::Sudden, region: 1, ms: 60_000 }, 0),
+            (Action::Downtime { ending: Ending::Stop, hours: 192 }, 100),
+            (Action::Database(DatabaseFault::Moved), 0),
+        ],
+    );
+}
+
+#[test]
+fn nodes_whose_connection_outlasts_a_long_suspension_hear_each_other() {
+    breaks_no_law(
+        3252,
+        [
+            (requests(Customer::Sudden, 4, 30, 0), 0),
+            (Action::End { region: 0, ending: Ending::Stop, restarts: true }, 16_000),
+            (Action::Requests { customer: Customer::Small, region: None, count: 5, over_ms: 0 }, 0),
+            (Action::Suspend { region: None, ms: 7_200_000 }, 0),
+            (requests(Customer::Small, 3, 95, 0), 0),
+        ],
+    );
 }

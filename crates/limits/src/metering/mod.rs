@@ -21,3 +21,4 @@ pub mod standing;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
+mod unsaved;

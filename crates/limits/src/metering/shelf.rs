@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex};
 use crate::lock::Lock;
 use crate::metering::message::UsagePiece;
 use crate::metering::part::{Increment, PartHead, PartId, PartReader, PartWriter, damage, is_damage};
+use crate::metering::unsaved::BufferedFiles;
 
 /// Number of days after which the hours of a day are folded into their sum.
 pub const HOURLY_DAYS: u32 = 35;
@@ -36,13 +37,13 @@ impl<T: Read + Seek> PartSource for T {}
 pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
 
 pub(super) struct Shelf {
-    pub files: Arc<dyn UsageFiles>,
+    pub files: Arc<BufferedFiles>,
     parts: BTreeMap<PartId, ShelvedPart>,
     /// Files that are no parts. They stay until a copy replaces them.
     pub damaged: BTreeSet<PartId>,
     pub suspects: Suspects,
     recent: RecentIncrements,
-    /// Why the last write has failed, if it has.
+    /// Why the last write has failed, if not even the memory has taken it.
     pub failure: Option<String>,
 }
 
@@ -73,6 +74,7 @@ impl Shelf {
     pub(super) fn load(files: Arc<dyn UsageFiles>) -> Self {
         let (listed, (parts, damaged, suspects, recent)) = (files.list(), Default::default());
         let failure = listed.as_ref().err().map(ToString::to_string);
+        let files = Arc::new(BufferedFiles::new(files));
         let mut shelf = Self { files, parts, damaged, suspects, recent, failure };
         for id in listed.unwrap_or_default() {
             let read = shelf.reader(id).and_then(|mut reader| {
@@ -181,16 +183,14 @@ impl Shelf {
             return self.replace(increment.head.clone(), &writer.finish(increment.head));
         };
         let has_room = |len: &usize| *len < part.sorted_len.clamp(TAIL_LEN.0, TAIL_LEN.1) && !part.head.is_folded;
-        let Some(tail_len) = part.tail_len.filter(has_room) else {
-            let (head, bytes) = self.rewritten(id, Some(increment), false)?;
-            return self.replace(head, &bytes);
-        };
-        let written = self.files.append(id, bytes, is_durable);
-        part.tail_len = written.is_ok().then_some(tail_len + bytes.len());
-        if written.is_ok() {
-            part.head = increment.head;
+        if let Some(tail_len) = part.tail_len.take_if(|len| has_room(len))
+            && self.files.append(id, bytes, is_durable).is_ok()
+        {
+            (part.head, part.tail_len) = (increment.head, Some(tail_len + bytes.len()));
+            return self.note(Ok(()));
         }
-        self.note(written)
+        let (head, bytes) = self.rewritten(id, Some(increment), false)?;
+        self.replace(head, &bytes)
     }
 
     fn replace(&mut self, head: PartHead, bytes: &[u8]) -> io::Result<()> {

@@ -177,7 +177,9 @@ impl CallPlanner {
         if is_near && has_parts && self.database_ms <= now.mono_ms {
             database.request_survey(0);
         } else if is_near && has_parts && database.surveyed_ms + DATABASE_INTERVAL_MS.0 <= now.mono_ms {
-            database.request_survey(today(now).saturating_sub(1));
+            // An earlier day that has parts shows whether the database was replaced, even after a long downtime.
+            let earlier = self.stored.iter().flat_map(|stored| stored.keys()).rfind(|id| id.day < today(now));
+            database.request_survey(earlier.map_or(today(now).saturating_sub(1), |id| id.day));
         }
     }
 
@@ -261,7 +263,11 @@ impl CallPlanner {
         match (purpose, &mut self.stored) {
             (Purpose::Offer { .. }, Some(stored)) if peer.is_none() => {
                 let before: Vec<_> = answer.versions.iter().map(|new| stored.insert(new.id(), *new)).collect();
-                self.is_store_due |= answer.versions.iter().zip(before).any(|(new, before)| Some(*new) != before);
+                let changes = || answer.versions.iter().zip(&before);
+                self.is_store_due |= changes().any(|(new, before)| Some(*new) != *before);
+                if changes().any(|(new, before)| before.is_some_and(|old| new.version < old.version)) {
+                    self.database_ms = 0;
+                }
             }
             (Purpose::Offer { collection, invites }, _) => {
                 (copy.offered, copy.is_behind) = (collection, answer.is_behind);

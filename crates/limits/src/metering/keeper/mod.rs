@@ -173,7 +173,8 @@ impl UsageKeeper {
             let copy = self.calls.copy_of(peer).filter(|_| peer.presence == PeerPresence::Connected)?;
             if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
         };
-        let mut pending = Vec::from_iter(self.disk_problem().filter(|_| !own.is_written()));
+        let is_unsaved = shelf.files.failure().is_some();
+        let mut pending = Vec::from_iter(self.disk_problem().filter(|_| !own.is_written() || is_unsaved));
         pending.extend(
             shelf
                 .damaged
@@ -189,7 +190,7 @@ impl UsageKeeper {
             standing: self.evidence(closed_s, now).standing(&refresh.range, pending),
             range: refresh.range.clone(),
             parts: parts.map(|(id, head)| (id, head.is_folded)).collect(),
-            files: Arc::clone(&shelf.files),
+            files: shelf.files.clone(),
             suspects: Arc::clone(&shelf.suspects),
         }
     }
@@ -225,7 +226,7 @@ impl UsageKeeper {
 
     /// Returns a sentence while the disk fails.
     pub fn disk_problem(&self) -> Option<String> {
-        self.stock.shelf.failure.as_ref().map(|error| {
+        self.stock.shelf.failure.clone().or_else(|| self.stock.shelf.files.failure()).map(|error| {
             format!(
                 "cannot write to the folder 'usage' under prefix: {error}: repair the disk, or reports are incomplete"
             )
@@ -246,6 +247,7 @@ impl UsageKeeper {
     fn collect(&mut self, now: Now) {
         let Stock { shelf, own, .. } = &mut self.stock;
         let pieces = own.collect(self.counters.meter(), self.is_metered, now.cluster_ms / 1_000);
+        shelf.files.save();
         own.write(shelf);
         self.calls.on_collected(pieces);
     }
