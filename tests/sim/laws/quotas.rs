@@ -33,6 +33,8 @@ struct QuotaRun {
     seed: u64,
     cluster: LimitCluster,
     admitted: BTreeMap<CounterId, u64>,
+    /// The part of `admitted` from a slow clock, after the time of a node had reached the next window. It may count in that one.
+    late: BTreeMap<CounterId, u64>,
     /// The units of all requests, by payer.
     offered: [u64; 2],
     is_receiver_up: bool,
@@ -62,6 +64,12 @@ fn from_last_day() -> AnyPeriod {
     AnyPeriod::from(Period::Month).beginning_on(1, 31)
 }
 
+/// Returns the ids of a counter in the previous and the next window.
+fn neighbours(limit: &QuotaLimit, (payer, at, start_s): CounterId) -> [CounterId; 2] {
+    let window = Window::at(limit.period, start_s);
+    [window.previous(), window.next()].map(|window| (payer, at, window.start_s()))
+}
+
 fn message(counter: CounterId, percent: u16) -> String {
     format!("{counter:?} {percent}")
 }
@@ -73,8 +81,8 @@ impl QuotaRun {
             ConfiguredLimit { plugin: Uuid::nil(), family: FAMILY, period: from_last_day(), limit: STRICT_LIMIT };
         cluster.options.strict_limits = Some(vec![BTreeSet::from([strict]); cluster.processes.len()]);
         cluster.running().into_iter().for_each(|node| cluster.configure_rights(node));
-        let (attempts, delivered) = (Vec::new(), Vec::new());
-        Self { seed, cluster, admitted: BTreeMap::new(), offered: [0; 2], is_receiver_up: true, attempts, delivered }
+        let (admitted, late, attempts, delivered) = Default::default();
+        Self { seed, cluster, admitted, late, offered: [0; 2], is_receiver_up: true, attempts, delivered }
     }
 
     /// Returns the subject of a payer on a node, and its limits with their counters.
@@ -129,7 +137,12 @@ impl QuotaRun {
             QuotaOutcome::Admitted(hold) => {
                 let spent = spent.unwrap_or(units);
                 hold.into_iter().for_each(|hold| hold.settle(&limits, spent, unix_ms));
-                ids.iter().for_each(|id| *self.admitted.entry(*id).or_default() += spent);
+                let reached_ms = self.cluster.oracle.reached_ms.values().copied().max().unwrap_or(0);
+                for (limit, id) in limits.iter().zip(&ids) {
+                    let is_late = neighbours(limit, *id)[1].2 * 1_000 <= reached_ms;
+                    *self.late.entry(*id).or_default() += if is_late { spent } else { 0 };
+                    *self.admitted.entry(*id).or_default() += spent;
+                }
                 let is_exceeded = burst.payer == 1 && self.admitted[&ids[0]] > STRICT_LIMIT;
                 assert!(!is_exceeded || self.cluster.oracle.is_proof_void, "SEED={}: strict is exceeded", self.seed);
                 self.notice(node, burst.payer, Some(spent));
@@ -191,11 +204,13 @@ impl QuotaRun {
     /// Checks that no node shows more than was admitted, and with `is_exact` no less.
     fn check_counts(&self, is_exact: bool) {
         for (node, payer) in self.serving().into_iter().flat_map(|node| PAYERS.map(|payer| (node, payer))) {
-            for (limit, id @ (_, at, start_s), used) in self.shown(node, payer) {
-                // A counter that a faster clock has moved on shows the next window.
-                let next = (payer, at, Window::at(limit.period, start_s).end_s());
+            for (limit, id, used) in self.shown(node, payer) {
+                let [previous, next] = neighbours(&limit, id);
                 let [admitted, later] = [id, next].map(|id| self.admitted.get(&id).copied().unwrap_or(0));
-                let holds = if is_exact { used == admitted } else { used <= admitted.max(later) };
+                let [moved_in, moved_on] = [previous, id].map(|id| self.late.get(&id).copied().unwrap_or(0));
+                // A counter that a faster clock has moved on shows the next window.
+                let holds =
+                    if is_exact { used == admitted } else { used <= (admitted + moved_in).max(later + moved_on) };
                 let is_void = self.cluster.oracle.has_outcasts;
                 assert!(holds || is_void, "SEED={}: node {node} shows {used} of {admitted} in {id:?}", self.seed);
             }
