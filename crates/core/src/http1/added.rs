@@ -83,8 +83,9 @@ impl<'a> AddedHeaders<'a> {
     /// Adds a header. Replaces the value if the name was added before.
     #[inline]
     pub fn set(&mut self, name: &'static StaticHeaderName, value: AddedValue<'a>) {
+        let is_same = |added: &StaticHeaderName| added.bloom_bit == name.bloom_bit && added.header == name.header;
         if self.bloom_filter & name.bloom_bit != 0
-            && let Some((_, old)) = self.lines.iter_mut().find(|(added, _)| added.header == name.header)
+            && let Some((_, old)) = self.lines.iter_mut().find(|(added, _)| is_same(added))
         {
             *old = value;
         } else {

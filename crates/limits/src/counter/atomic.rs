@@ -184,9 +184,20 @@ impl Counter {
     #[inline]
     pub(crate) fn hit(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
         let Some(usage) = self.hit_fast(hit) else { return self.hit_slow(hit) };
-        let was_drained = self.metadata.load(SeqCst) & DIRTY_BIT == 0 && hit.consistency != Consistency::Local;
-        let newly_dirty = was_drained && self.metadata.fetch_or(DIRTY_BIT, SeqCst) & DIRTY_BIT == 0;
+        let newly_dirty = hit.consistency != Consistency::Local && self.becomes_dirty();
         Some(HitOutcome { newly_dirty, ..HitOutcome::new(usage, None) })
+    }
+
+    /// Marks the counter as changed. Returns whether the caller has to put it into the queue of changed counters.
+    #[inline]
+    pub(crate) fn becomes_dirty(&self) -> bool {
+        self.metadata.load(SeqCst) & DIRTY_BIT == 0 && self.metadata.fetch_or(DIRTY_BIT, SeqCst) & DIRTY_BIT == 0
+    }
+
+    /// Counts one request, unless the word from `simple_usage` has changed.
+    #[inline]
+    pub(crate) fn count_simple(&self, word: u64) -> bool {
+        self.own.compare_exchange(word, word + 1, SeqCst, Relaxed).is_ok()
     }
 
     /// Counts a request in the case of `simple_usage`, and returns the usage before it. `None`: nothing was changed, and
@@ -194,7 +205,7 @@ impl Counter {
     #[inline]
     fn hit_fast(&self, hit: &CounterHit<'_>) -> Option<u64> {
         let (word, usage) = self.simple_usage(hit).filter(|_| hit.amount == 1)?;
-        self.own.compare_exchange(word, word + 1, SeqCst, Relaxed).is_ok().then_some(usage)
+        self.count_simple(word).then_some(usage)
     }
 
     /// Returns the word `own` and the usage in the most frequent case: the window has been hit before, no request was

@@ -53,6 +53,15 @@ pub(crate) struct RefusingLimit {
     pub outcome: HitOutcome,
 }
 
+/// A shared counter that admits one more request, in the state of `Counter::simple_usage`.
+#[derive(Clone, Copy)]
+pub(crate) struct ReadyCounter<'a> {
+    entry: u32,
+    counter: &'a Counter,
+    word: u64,
+    pub usage: u64,
+}
+
 /// The counters of a node for limits that are not strict.
 pub(crate) struct EstimatedCounters {
     pub table: CounterTable,
@@ -238,9 +247,24 @@ impl EstimatedCounters {
     /// Decides a hit whose amount is 0, and records its refusal.
     #[inline]
     pub(crate) fn check(&self, hit: &CounterHit<'_>) -> HitOutcome {
-        let found = self.table.find(hit.key).filter(|(_, counter)| hit.held == Some(0) && counter.is_hit());
-        let usage = found.and_then(|(_, counter)| counter.simple_usage(hit));
-        usage.map_or_else(|| hit_counter(self, hit), |(_, usage)| HitOutcome::new(usage, None))
+        let ready = (hit.held == Some(0)).then(|| self.ready(hit)).flatten();
+        ready.map_or_else(|| hit_counter(self, hit), |ready| HitOutcome::new(ready.usage, None))
+    }
+
+    #[inline(always)]
+    pub(crate) fn ready(&self, hit: &CounterHit<'_>) -> Option<ReadyCounter<'_>> {
+        let (entry, counter) = self.table.find(hit.key).filter(|(_, counter)| counter.is_hit())?;
+        counter.simple_usage(hit).map(|(word, usage)| ReadyCounter { entry, counter, word, usage })
+    }
+
+    /// Counts one request, unless the counter has changed since `ready`.
+    #[inline]
+    pub(crate) fn count_ready(&self, ReadyCounter { entry, counter, word, .. }: ReadyCounter<'_>) -> bool {
+        let is_counted = counter.count_simple(word);
+        if is_counted && counter.becomes_dirty() {
+            self.dirty.push(entry);
+        }
+        is_counted
     }
 
     /// Decides a hit, and counts it or records its refusal.

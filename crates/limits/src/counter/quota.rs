@@ -23,6 +23,9 @@ use crate::counter::limit::{AnyLimit, Limit};
 use crate::counter::period::Consistency;
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
+/// Maximum number of limits for `take_one_unit`.
+const SIMPLE_LIMITS_MAX: usize = 4;
+
 type Amounts = HashMap<u64, u64, FixedState>;
 /// The windows in which a request has reserved rights, in the order of its strict limits.
 type RightWindows = Vec<AnyWindow>;
@@ -150,6 +153,48 @@ impl Counters {
         uses: &mut [QuotaUse],
         unix_ms: u64,
     ) -> QuotaOutcome {
+        match self.take_one_unit(request, uses, unix_ms) {
+            Some(()) => QuotaOutcome::Admitted(None),
+            None => self.take_units(request, uses, unix_ms),
+        }
+    }
+
+    /// Admits and counts the most frequent request, with one search for each counter: one unit, and limits that are not
+    /// strict, hold nothing and have room. `None`: nothing was counted, and `take_units` has to decide.
+    #[inline]
+    fn take_one_unit(&self, request: &QuotaRequest<'_>, uses: &mut [QuotaUse], unix_ms: u64) -> Option<()> {
+        let (QuotaRequest { payer, limits, units, is_held, .. }, now_ms) = (*request, self.cluster_ms(unix_ms));
+        if units != 1 || is_held || limits.len() > SIMPLE_LIMITS_MAX {
+            return None;
+        }
+        let (amounts, mut counters) = (self.reservations.of(payer), [None; SIMPLE_LIMITS_MAX]);
+        for ((limit, state), counter) in limits.iter().zip(uses).zip(&mut counters) {
+            if limit.is_strict() || amounts.contains_key(&limit.subject) {
+                return None;
+            }
+            let raised = self.raised(limit, unix_ms);
+            let ready = self.estimated.ready(&self.quota_hit(limit, raised, now_ms)).filter(|it| it.usage < raised)?;
+            (*state, *counter) = (limit.state(raised, ready.usage + 1, 0), Some(ready));
+        }
+        for (limit, counter) in limits.iter().zip(&counters) {
+            if !counter.is_some_and(|ready| self.estimated.count_ready(ready)) {
+                self.spend(limit, 1, unix_ms);
+            }
+        }
+        drop(amounts);
+        self.estimated.stats.local().increment(|shard| &shard.admitted);
+        Some(())
+    }
+
+    /// Counts units in a limit that is not strict, even if that exceeds it.
+    #[inline(never)]
+    fn spend(&self, limit: &QuotaLimit, units: u64, unix_ms: u64) {
+        let hit = self.quota_hit(limit, self.raised(limit, unix_ms), self.cluster_ms(unix_ms));
+        self.estimated.count(&CounterHit { amount: units, ..hit });
+    }
+
+    #[inline(never)]
+    fn take_units(self: &Arc<Self>, request: &QuotaRequest<'_>, uses: &mut [QuotaUse], unix_ms: u64) -> QuotaOutcome {
         let (QuotaRequest { payer, limits, units, .. }, now_ms) = (*request, self.cluster_ms(unix_ms));
         let kind = match request.waited {
             _ if request.is_shadow => HitKind::ByCounts,
@@ -343,8 +388,7 @@ impl QuotaHold {
         let (counters, limits) = (&self.counters, std::mem::take(&mut self.limits));
         let mut amounts = counters.reservations.of(self.payer);
         for limit in current.iter().filter(|limit| spent > 0 && !limit.is_strict()) {
-            let hit = counters.quota_hit(limit, counters.raised(limit, unix_ms), counters.cluster_ms(unix_ms));
-            counters.estimated.count(&CounterHit { amount: spent, ..hit });
+            counters.spend(limit, spent, unix_ms);
         }
         for limit in limits.iter().filter(|limit| !limit.is_strict()) {
             subtract(&mut amounts, limit.subject, self.units);

@@ -13,7 +13,6 @@ mod webhook;
 
 use std::sync::Arc;
 
-use smallvec::{SmallVec, smallvec};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginState, Step};
@@ -116,15 +115,20 @@ fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, is_checked_later: 
         waited: began.map(|began| began.elapsed()),
         rights_wait: plan.rights_wait,
     };
-    let mut uses: SmallVec<[QuotaUse; 4]> = smallvec![QuotaUse::default(); limits.len()];
-    let outcome = exchange.counters.take_quota(&request, &mut uses, now_ms);
+    let (mut few, mut many) = ([QuotaUse::default(); 4], Vec::new());
+    let uses = few.get_mut(..limits.len()).unwrap_or_else(|| {
+        many.resize(limits.len(), QuotaUse::default());
+        &mut many
+    });
+    let outcome = exchange.counters.take_quota(&request, uses, now_ms);
+    let (limits, uses) = (&*limits, &*uses);
     if uses.iter().any(|state| state.needs_name) {
-        plan.name_counters(exchange, &limits, &uses);
+        plan.name_counters(exchange, limits, uses);
     }
     match outcome {
         QuotaOutcome::Admitted(hold) => {
             if !plan.units.needs_response() {
-                report::add_headers(plan, exchange, (&limits, &uses), now_ms);
+                report::add_headers(plan, exchange, (limits, uses), now_ms);
             }
             match (hold, exchange.consumer) {
                 (Some(hold), _) => OpenRequest::hold(plan, exchange, (payer, cost), hold, is_checked_later),
@@ -142,7 +146,7 @@ fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, is_checked_later: 
             }
             Step::Continue
         }
-        QuotaOutcome::Refused { is_provisional } => report::refusal(plan, exchange, (&limits, &uses), is_provisional),
+        QuotaOutcome::Refused { is_provisional } => report::refusal(plan, exchange, (limits, uses), is_provisional),
         QuotaOutcome::Waits(wait) => {
             let (plan, began) = (Arc::clone(plan), began.or_else(|| Some(Instant::now())));
             wait_then(pause(wait), move |exchange, ()| decide(&plan, exchange, is_checked_later, began))

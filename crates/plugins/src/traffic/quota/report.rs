@@ -102,10 +102,11 @@ pub(super) fn usage(plan: &QuotaPlan, exchange: &mut Exchange<'_>, payer: u64, l
 /// `tightest`: the position of the limit that `RateLimit-*` describe, and the seconds until its reset.
 #[inline]
 fn push_headers(plan: &QuotaPlan, exchange: &mut Exchange<'_>, (limits, uses): States<'_>, tightest: (usize, u64)) {
+    let has_rivals = !exchange.response_headers.is_empty();
     exchange.response_headers.reserve(2 * limits.len() + 4);
     for (at, ((planned, limit), state)) in plan.limits.iter().zip(limits).zip(uses).enumerate() {
         let reset_s = (at == tightest.0).then_some(tightest.1);
-        planned.headers.add(state.remaining.min(limit.limit), reset_s, exchange.response_headers);
+        planned.headers.add(state.remaining.min(limit.limit), reset_s, has_rivals, exchange.response_headers);
     }
 }
 

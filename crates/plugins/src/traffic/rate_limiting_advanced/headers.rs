@@ -42,11 +42,13 @@ impl WindowHeaders {
 
     /// Adds the two headers of this window. With `reset_s`, also the three that describe the tightest window. Keeps
     /// the headers of an earlier plugin that has fewer requests remaining, because those are the ones that bind a client.
+    /// `has_rivals`: whether `headers` may have such headers.
     #[inline]
     pub(crate) fn add(
         &self,
         remaining: u64,
         reset_s: Option<u64>,
+        has_rivals: bool,
         headers: &mut Vec<(&'static StaticHeaderName, HeaderValue)>,
     ) {
         let is_tightest = |name: &StaticHeaderName| {
@@ -55,8 +57,11 @@ impl WindowHeaders {
                 value.to_str().ok().and_then(|text| text.parse::<u64>().ok()).is_some_and(|other| other < remaining)
             })
         };
-        let names = self.names.filter(|[_, name]| is_tightest(name));
-        let reset_s = reset_s.filter(|_| is_tightest(&RATE_LIMIT_REMAINING));
+        let (mut names, mut reset_s) = (self.names, reset_s);
+        if has_rivals {
+            names = names.filter(|[_, name]| is_tightest(name));
+            reset_s = reset_s.filter(|_| is_tightest(&RATE_LIMIT_REMAINING));
+        }
         let remaining = short_value::number(remaining);
         if let Some([limit_name, remaining_name]) = names {
             headers.push((limit_name, self.limit.clone()));

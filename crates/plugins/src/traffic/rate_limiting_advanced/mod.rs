@@ -291,7 +291,7 @@ impl LimitRules {
         if self.has_client_headers {
             exchange.response_headers.reserve(2 * limits.len() + 4);
             for (at, headers) in self.headers.iter().enumerate() {
-                headers.add(remaining(at), (at == tightest).then_some(reset_s), exchange.response_headers);
+                headers.add(remaining(at), (at == tightest).then_some(reset_s), true, exchange.response_headers);
             }
             if !verdict.admitted {
                 let jitter_s = RandomState::new().hash_one(subject) % self.jitter_max_s.saturating_add(1);
