@@ -17,6 +17,7 @@ mod oracle;
 pub mod process;
 #[cfg(test)]
 mod quotas;
+#[cfg(test)]
 mod sequences;
 pub mod storage;
 pub mod strict;
