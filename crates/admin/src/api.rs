@@ -14,6 +14,7 @@ use tidegate_plugins::lua::custom::admin_calls;
 use tidegate_plugins::lua::custom::admin_route::AdminRoute;
 use tokio::sync::Semaphore;
 
+use crate::caller::Caller;
 use crate::endpoints::audit::{self, AuditSubject};
 use crate::endpoints::config::ConfigLoader;
 use crate::endpoints::info::NodeInfo;
@@ -29,7 +30,7 @@ use crate::message::body::{MediaType, ParsedBody};
 use crate::message::query::{self, QueryArguments};
 use crate::message::reply::{self, Reply};
 use crate::paths::{self, AdminEndpoint, PathKey};
-use crate::server::service::{self, AdminHeaderOptions, AdminService, ClientIp};
+use crate::server::service::{self, AdminHeaderOptions, AdminService};
 use crate::server::token::TokenAuth;
 
 /// Size in bytes above which bodies are parsed one at a time. Parsed JSON can take 30 times the memory of its text.
@@ -97,7 +98,7 @@ impl AdminService for AdminApi {
 
     async fn answer(&self, request: Request<Bytes>) -> Reply {
         let (mut head, body) = request.into_parts();
-        let client = head.extensions.get::<ClientIp>().map(|client| client.0);
+        let caller = Caller::of(&head);
         let path = head.uri.path().to_owned();
         let fixed = table::find(&path).map(|(endpoint, keys)| Target::Fixed(endpoint, keys));
         let target = fixed.or_else(|| paths::find(&path, &self.handles.plugins).map(Target::Entities));
@@ -155,28 +156,29 @@ impl AdminService for AdminApi {
         let fields = if is_audited { request.body.field_names() } else { Vec::new() };
         let subject = is_audited.then(|| AuditSubject::of(&self.handles, &path, target.entities()));
         let strict_write_s = (is_audited && strict::is_mentioned(&body)).then(tidegate_core::clock::unix_s);
+        let entities = self.entities(&caller);
         let reply = match &target {
             Target::Fixed(endpoint, keys) => {
                 let Self { node_info, handles, loader, .. } = self;
-                let (entities, headers, raw_body) = (self.entities(), &head.headers, (media, body));
+                let (headers, raw_body) = (&head.headers, (media, body));
                 endpoint
                     .respond(EndpointCall { node_info, handles, loader, entities, keys, headers, request, raw_body })
                     .await
             }
             Target::Entities(endpoint) if is_write && kind_endpoints::writes_entities(endpoint) => {
-                self.write(endpoint, request, &conditions, is_dry_run).await
+                Self::write(entities, endpoint, request, &conditions, is_dry_run).await
             }
-            Target::Entities(endpoint) => self.read(endpoint, request, &conditions),
+            Target::Entities(endpoint) => self.read(entities, endpoint, request, &conditions),
             Target::Custom(route) => {
                 // The code can wait for long, and has its own limit of memory.
                 drop(permit.take());
-                of_custom_plugins::respond(route, &head, body, request.body.into_doc(), client).await
+                of_custom_plugins::respond(route, &head, body, request.body.into_doc(), entities.caller.client).await
             }
         };
         drop(permit);
         if let Some(subject) = subject {
             let queries = &self.handles.queries;
-            let received = (queries.node_id.as_str(), client, unix_ms());
+            let received = (queries.node_id.as_str(), caller.client, unix_ms());
             if let Some(entry) = audit::entry(received, &head.method, subject, fields, &reply) {
                 queries.audit.add(entry);
             }
@@ -195,14 +197,14 @@ impl AdminService for AdminApi {
 impl AdminApi {
     /// Executes a request that writes entities, if its `If-Match` and `If-None-Match` conditions are met.
     async fn write(
-        &self,
+        entities: EntityApi<'_>,
         endpoint: &AdminEndpoint<'_>,
         request: AdminRequest<'_>,
         conditions: &RequestConditions,
         is_dry_run: bool,
     ) -> Reply {
         let method = request.method.clone();
-        let write = match kind_endpoints::plan_write(endpoint, self.entities(), request) {
+        let write = match kind_endpoints::plan_write(endpoint, entities, request) {
             Ok(write) => write,
             Err(reply) => return with_request_id(endpoint, reply),
         };
@@ -210,13 +212,19 @@ impl AdminApi {
             Some(refusal) => Ok(refusal),
             None => write(draft),
         });
-        with_request_id(endpoint, self.entities().execute(guarded, is_dry_run).await)
+        with_request_id(endpoint, entities.execute(guarded, is_dry_run).await)
     }
 
     /// Responds to a request that does not write entities. Adds the `ETag` of the shown entity or collection.
-    fn read(&self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>, conditions: &RequestConditions) -> Reply {
+    fn read(
+        &self,
+        entities: EntityApi<'_>,
+        endpoint: &AdminEndpoint<'_>,
+        request: AdminRequest<'_>,
+        conditions: &RequestConditions,
+    ) -> Reply {
         if request.method != Method::GET {
-            return self.respond(endpoint, request);
+            return self.respond(entities, endpoint, request);
         }
         // The tag is determined before the response, so it never belongs to a later state than the response shows.
         let (refusal, tag) = self.handles.ledger.read(|catalog| {
@@ -226,15 +234,14 @@ impl AdminApi {
         if let Some(refusal) = refusal {
             return refusal;
         }
-        let reply = with_request_id(endpoint, self.respond(endpoint, request));
+        let reply = with_request_id(endpoint, self.respond(entities, endpoint, request));
         match tag.filter(|_| reply.status() == StatusCode::OK) {
             Some(tag) => conditional::with_tag(reply, &tag),
             None => reply,
         }
     }
 
-    fn respond(&self, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Reply {
-        let entities = self.entities();
+    fn respond(&self, entities: EntityApi<'_>, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Reply {
         let result = match endpoint {
             AdminEndpoint::Collection(kind) => entities.collection(*kind, &request),
             AdminEndpoint::Single(kind, key) => entities.single(*kind, key),
@@ -250,11 +257,12 @@ impl AdminApi {
     }
 
     /// Returns the implementation of all endpoints for entities, with the current time.
-    fn entities(&self) -> EntityApi<'_> {
+    fn entities<'a>(&'a self, caller: &'a Caller) -> EntityApi<'a> {
         EntityApi {
             ledger: &self.handles.ledger,
             live: &self.handles.live,
             plugins: &self.handles.plugins,
+            caller,
             now_s: unix_s(),
         }
     }

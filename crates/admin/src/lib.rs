@@ -6,6 +6,7 @@
 //! a small table of fixed paths.
 
 mod api;
+mod caller;
 mod compat;
 mod console;
 mod contract;

@@ -32,6 +32,7 @@ use tidegate_core::traffic::key_uses::KEY_USES;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 
+use crate::caller::Caller;
 use crate::entities::address::{EntityAddress, addressing_list};
 use crate::entities::list::{NextPage, PageRequest};
 use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath};
@@ -48,6 +49,7 @@ pub(crate) struct EntityApi<'a> {
     /// The configuration that the proxy uses. Writes wait until it contains their changes.
     pub live: &'a LiveSnapshot,
     pub plugins: &'a Plugins,
+    pub caller: &'a Caller,
     /// Unix time in seconds at which the request arrived.
     pub now_s: i64,
 }

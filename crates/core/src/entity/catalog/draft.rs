@@ -5,7 +5,7 @@
 //!
 //! A draft does not copy the catalog, so the cost of a write does not grow with the number of entities.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
@@ -34,8 +34,19 @@ pub struct Draft<'a> {
     written: Catalog,
     /// Entities of `catalog` that this or an earlier transaction replaced or deleted.
     hidden: HashSet<(Kind, Uuid)>,
+    /// What each entity was before its first write since `take_edits`.
+    replaced: BTreeMap<(Kind, Uuid), Option<Arc<Entity>>>,
     /// Receives everything that the transaction looks up.
     lookups: Option<&'a Mutex<BTreeSet<Lookup>>>,
+}
+
+/// What a transaction has done to one entity. `None`: the entity does not exist.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EntityEdit {
+    pub kind: Kind,
+    pub id: Uuid,
+    pub before: Option<Arc<Entity>>,
+    pub after: Option<Arc<Entity>>,
 }
 
 impl<'a> Draft<'a> {
@@ -48,8 +59,9 @@ impl<'a> Draft<'a> {
     /// with this one. `into_changes` returns them too.
     pub fn following(catalog: &'a Catalog, earlier: &'a [Change], now_s: i64) -> Self {
         let (written, hidden) = (Catalog::default(), HashSet::new());
-        let mut draft = Self { catalog, earlier, now_s, written, hidden, lookups: None };
+        let mut draft = Self { catalog, earlier, now_s, written, hidden, replaced: BTreeMap::new(), lookups: None };
         draft.apply(earlier);
+        draft.replaced.clear();
         draft
     }
 
@@ -87,6 +99,13 @@ impl<'a> Draft<'a> {
                 self.written.put(entity.clone());
             }
         }
+    }
+
+    /// Returns the entities that this transaction has changed since its start or since the last call, by kind and id.
+    pub fn take_edits(&mut self) -> Vec<EntityEdit> {
+        let replaced = std::mem::take(&mut self.replaced).into_iter();
+        let edit = |((kind, id), before)| EntityEdit { kind, id, before, after: self.written.get(kind, id).cloned() };
+        replaced.map(edit).filter(|edit| edit.before != edit.after).collect()
     }
 
     /// Drops all changes of this transaction.
@@ -288,7 +307,8 @@ impl<'a> Draft<'a> {
 
     /// Removes an entity from the view of this transaction, without checking rules.
     fn remove(&mut self, kind: Kind, id: Uuid) {
-        self.record(kind, |kind| Lookup::Entity(kind, id));
+        let before = self.stored(kind, id).cloned();
+        self.replaced.entry((kind, id)).or_insert(before);
         self.written.remove(kind, id);
         if self.catalog.get(kind, id).is_some() {
             self.hidden.insert((kind, id));

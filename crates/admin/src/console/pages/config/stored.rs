@@ -13,6 +13,7 @@ use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::entity::{Entity, Kind};
 use uuid::Uuid;
 
+use crate::caller::Caller;
 use crate::console::page::{ApiAnswer, Page, Section};
 use crate::console::pages::config::certificate::CertificateFacts;
 use crate::console::pages::config::form::model::{FormField, is_secret_of};
@@ -113,7 +114,13 @@ impl StoredEntities<'_> {
     }
 
     fn api(&self) -> EntityApi<'_> {
-        EntityApi { ledger: &self.0.ledger, live: &self.0.live, plugins: &self.0.plugins, now_s: unix_s() }
+        EntityApi {
+            ledger: &self.0.ledger,
+            live: &self.0.live,
+            plugins: &self.0.plugins,
+            caller: &Caller::UNKNOWN,
+            now_s: unix_s(),
+        }
     }
 }
 
