@@ -29,8 +29,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(35);
 /// Default maximum size in bytes of a response, and maximum size of a line of an endless one.
 pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
-/// Maximum number of characters of a response in an error message.
-const MESSAGE_CHARS_MAX: usize = 300;
+/// Maximum number of characters of a node's message in an error. It is enough for one that lists counters or entities.
+const MESSAGE_CHARS_MAX: usize = 4_000;
+/// The same for a body without a message, such as the error page of a proxy.
+const BODY_CHARS_MAX: usize = 300;
 
 /// Sends requests to one listener of a node, each on a new connection. Errors are messages for the user.
 #[derive(Clone)]
@@ -217,7 +219,10 @@ impl NodeResponse {
     /// Returns the member `message` of the body, or else the beginning of the body.
     fn message(&self) -> String {
         let document: Value = serde_json::from_str(&self.body).unwrap_or_default();
-        shortened(&without_controls(document["message"].as_str().unwrap_or(self.body.trim())), MESSAGE_CHARS_MAX)
+        match document["message"].as_str() {
+            Some(message) => shortened(&without_controls(message), MESSAGE_CHARS_MAX),
+            None => shortened(&without_controls(self.body.trim()), BODY_CHARS_MAX),
+        }
     }
 
     /// Returns the error for a response whose status is not the expected one.
