@@ -223,6 +223,20 @@ fn listeners(entries: &[ListenEntry]) -> serde_json::Value {
     entries.iter().map(ListenEntry::document).collect()
 }
 
+/// Returns listeners for the log.
+pub(super) fn listed(entries: &[impl ToString]) -> String {
+    let texts: Vec<_> = entries.iter().map(ToString::to_string).collect();
+    if texts.is_empty() { "off".to_owned() } else { texts.join(", ") }
+}
+
+/// Returns where the console is, for the log.
+pub(super) fn console_places(settings: &Settings) -> String {
+    match settings.console.listen.is_empty() && !settings.admin.listen.is_empty() {
+        true => "/console of the Admin API".to_owned(),
+        false => listed(&settings.console.listen),
+    }
+}
+
 /// Returns the verifier for the certificates of clients of the Admin API. `None` if clients need no certificate.
 fn admin_clients(certificates: &ClientCertificates) -> Result<Option<Arc<dyn ClientCertVerifier>>, String> {
     let verifier = match certificates {

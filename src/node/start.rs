@@ -43,7 +43,7 @@ use crate::node::counts::{LastingCounts, load_counts};
 use crate::node::database_access::DatabaseAccess;
 use crate::node::limits::credits::CreditKeeper;
 use crate::node::limits::places::PlaceExchange;
-use crate::node::listener_resources::{ListenerResources, body_options};
+use crate::node::listener_resources::{ListenerResources, body_options, console_places, listed};
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
@@ -421,11 +421,11 @@ impl Node {
             database = self.store_description,
             %revision,
             build = split_build(build_id::version_with_build()).1,
-            proxy = listeners(&self.settings.proxy.listen),
-            stream = self.settings.streams.as_ref().map(|streams| listeners(&streams.listen)),
-            admin = listeners(&self.settings.admin.listen),
-            console = listeners(&self.settings.console.listen),
-            status = listeners(&self.settings.admin.status_listen),
+            proxy = listed(&self.settings.proxy.listen),
+            stream = self.settings.streams.as_ref().map(|streams| listed(&streams.listen)),
+            admin = listed(&self.settings.admin.listen),
+            console = console_places(&self.settings),
+            status = listed(&self.settings.admin.status_listen),
             "tidegate {} serves",
             tidegate_core::version::VERSION
         );
@@ -486,9 +486,4 @@ fn node_id(settings: &Settings) -> Result<String, String> {
     let stored = || crate::node::process::identity::node_id(prefix);
     let node_id = settings.node.id.clone().map_or_else(stored, Ok);
     node_id.map_err(|error| format!("cannot write the file 'node_id' in {}: {error}", prefix.display()))
-}
-
-fn listeners(entries: &[impl ToString]) -> String {
-    let texts: Vec<_> = entries.iter().map(ToString::to_string).collect();
-    if texts.is_empty() { "off".to_owned() } else { texts.join(", ") }
 }
