@@ -1,5 +1,5 @@
 //! A real Prometheus reads the metrics of two nodes under traffic: the queries of Kong's Grafana dashboard and of
-//! `dashboards/` must have results.
+//! `dashboards/` must have results. Its `promtool` tests the alert rules.
 
 use std::fs;
 use std::io::{BufReader, Write};
@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::fleet::{Fleet, time_limit};
 use crate::harness::process::{Node, free_address, other_program};
+use crate::harness::skip;
 use crate::harness::time_limits::in_time;
 use crate::scenario::client::Client;
 
@@ -157,6 +158,17 @@ fn configure(fleet: &Fleet, backend: &Backend) {
     ];
     for (name, config) in plugins {
         add("/services/s/plugins", json!({ "name": name, "config": config }));
+    }
+}
+
+#[test]
+fn the_alert_rules_are_valid_and_pass_their_tests() {
+    let Some(promtool) = skip::program("promtool") else { return };
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/prometheus");
+    for arguments in [["check", "rules", "alerts.yml"], ["test", "rules", "alerts_test.yml"]] {
+        let output = Command::new(&promtool).args(arguments).current_dir(&folder).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success() && !text.contains("FAILED"), "promtool {arguments:?}: {text}");
     }
 }
 

@@ -465,4 +465,7 @@ async fn cluster_metrics_have_their_values() {
     ] {
         assert!(text.lines().any(|line_on_page| line_on_page == line), "{line}\n{text}");
     }
+    *node.cluster.peers.lock().unwrap() = vec![member("stopped", MemberState::Left)];
+    let text = String::from_utf8(node.call("GET /metrics", Value::Null).await.body.to_vec()).unwrap();
+    assert!(!text.contains("tidegate_cluster_lag_revisions{"), "{text}");
 }

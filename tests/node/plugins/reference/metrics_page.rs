@@ -136,6 +136,7 @@ fn the_reference_of_metrics_is_current_and_has_every_metric_of_the_code() {
     );
     assert!(MEANINGS.iter().all(|(name, _)| named.contains(*name)), "MEANINGS has a metric that does not exist");
     metrics.iter().for_each(|(name, metric)| assert_independent_of_overwritten_labels(name, metric));
+    assert_alerts_use_served_metrics(&metrics);
     let mut page = INTRODUCTION.to_owned();
     for (prefix, title, paragraph) in SECTIONS {
         page += &format!("\n## {title}\n\n{paragraph}\n\n{}", table_head(&["metric", "type", "labels", "meaning"]));
@@ -147,6 +148,23 @@ fn the_reference_of_metrics_is_current_and_has_every_metric_of_the_code() {
         }
     }
     assert_current(PAGE, &page);
+}
+
+/// A rule on a metric or a label that no node has would never fire.
+fn assert_alerts_use_served_metrics(metrics: &BTreeMap<String, ServedMetric>) {
+    let rules = std::fs::read_to_string(in_repository("packaging/prometheus/alerts.yml")).unwrap();
+    let selectors = regex::Regex::new(r#"\b((?:tidegate|kong)_\w+)(?:\{(\w+)[=!~]+"([^"]*)")?"#).unwrap();
+    assert!(selectors.is_match(&rules));
+    for selector in selectors.captures_iter(&rules) {
+        let name = &selector[1];
+        let metric = metrics.get(name).unwrap_or_else(|| panic!("alerts.yml uses the unknown metric {name}"));
+        let Some(label) = selector.get(2).map(|label| label.as_str()) else { continue };
+        let is_served = match metric.labels.get(label) {
+            Some(values) => selector[3].split('|').all(|value| values.contains(value)),
+            None => lookup(WITHOUT_SAMPLES, name).is_some_and(|labels| labels.split(' ').any(|other| other == label)),
+        };
+        assert!(is_served, "no series matches {} of alerts.yml", &selector[0]);
+    }
 }
 
 fn assert_independent_of_overwritten_labels(name: &str, metric: &ServedMetric) {

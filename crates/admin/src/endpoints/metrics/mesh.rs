@@ -70,7 +70,8 @@ fn peers(page: &mut MetricsPage, view: &ClusterView) {
         }
     }
     page.gauge("tidegate_cluster_lag_revisions", "Number of transactions that this node has and the peer lacks.");
-    for (labels, member) in &peers {
+    // A node that has left is not expected to catch up.
+    for (labels, member) in peers.iter().filter(|(_, member)| member.state != MemberState::Left) {
         page.sample(labels, lag(mine, member.revision));
     }
     page.gauge("tidegate_cluster_last_heard_seconds", "Time since a member last received a frame from the peer.");

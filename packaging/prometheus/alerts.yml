@@ -1,0 +1,118 @@
+# Alert rules for Prometheus. List this file under `rule_files`; alerts_test.yml has its tests.
+#
+# `critical`: requests fail, or may fail with the next fault. `warning`: look at it within the working day.
+# A node that Prometheus cannot reach has no metrics: add a rule on `up` for the job that reads them.
+groups:
+  - name: tidegate-configuration
+    rules:
+      # Each write causes a short lag, so a lag above 0 at every scrape can be normal. Not so a lag that is greater than
+      # the number of recent changes. A frozen or cut-off node reports nothing itself, so its peers do.
+      - alert: TidegateNodeBehind
+        expr: |
+          max without (instance) (
+            tidegate_cluster_lag_revisions > ignoring (peer, peer_region, region) group_left ()
+            clamp_min(tidegate_cluster_revision_number - tidegate_cluster_revision_number offset 1m, 0)
+          )
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The node {{ $labels.peer }} lacks changes that are older than a minute"
+          description: "It serves an old configuration, or is frozen. Run `tidegate cluster status`."
+
+      - alert: TidegateConfigurationNotLive
+        expr: |
+          tidegate_revision_number{of="live"} < ignoring (of) tidegate_revision_number{of="known"} offset 1m
+          and tidegate_revision_number{of="live"} < ignoring (of) tidegate_revision_number{of="known"}
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not serve its latest configuration"
+          description: "The node cannot build it. Read its log."
+
+      - alert: TidegateConfigurationReplaced
+        expr: increase(tidegate_cluster_epochs_adopted_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has adopted the configuration of a restored or replaced database"
+          description: "Confirmed changes may be undone. See docs/restore.md."
+
+  - name: tidegate-cluster
+    rules:
+      - alert: TidegateMembersMissing
+        expr: max without (instance) (sum without (state) (tidegate_cluster_members{state=~"suspect|dead"})) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Members of the cluster that do not respond: {{ $value }}"
+          description: "`tidegate cluster status` names them. Start them, or remove those that are gone for good."
+
+      # The two other codes have rules of their own.
+      - alert: TidegateProblem
+        expr: tidegate_cluster_problem{code!~"nodes_dead|database_unreachable"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports the problem {{ $labels.code }}"
+          description: "`tidegate cluster status` on that node names the way out."
+
+      - alert: TidegateDatabaseUnreachable
+        expr: kong_datastore_reachable == 0 and on (job, instance) tidegate_info
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach its database"
+          description: "The node serves requests, but changes may fail. Its log has the cause."
+
+      - alert: TidegateAdminApiExposed
+        expr: tidegate_admin_exposed == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "Other machines can use the Admin API of {{ $labels.instance }} without a token"
+          description: "Set admin_token, or let admin_listen have only loopback addresses."
+
+  - name: tidegate-traffic
+    rules:
+      - alert: TidegateLimitsDegraded
+        expr: tidegate_limits_degraded == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The rate limits of {{ $labels.instance }} lack the counts of some nodes"
+          description: "They use estimates, so clients may get more or less than their limit."
+
+      - alert: TidegateCountersFull
+        expr: increase(tidegate_limits_evicted_total[10m]) > 0 or increase(tidegate_limits_sketched_total[10m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The table of counters of {{ $labels.instance }} is full"
+          description: "Increase limit_counters_max."
+
+      - alert: TidegateCertificateOrdersFail
+        expr: max without (instance) (tidegate_acme_failures) > 2
+        labels: { severity: warning }
+        annotations:
+          summary: "Orders of a certificate for {{ $labels.domain }} fail"
+          description: "GET /acme/names has the reason."
+
+      - alert: TidegateCertificateExpires
+        expr: min without (instance) (tidegate_acme_certificate_expiry_timestamp_seconds > 0) - time() < 86400
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate for {{ $labels.domain }} expires within a day"
+          description: "GET /acme/names says why it was not renewed."
+
+      - alert: TidegateLogLinesDropped
+        expr: increase(tidegate_admin_log_lines_dropped_total[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} drops lines of its logs"
+          description: "The reader of a log is too slow."
+
+      - alert: TidegatePluginEntriesDropped
+        expr: increase(tidegate_plugin_entries_total{result="dropped"}[10m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "The plugin {{ $labels.plugin }} on {{ $labels.instance }} drops entries"
+          description: "Its receiver is too slow, or does not respond."
