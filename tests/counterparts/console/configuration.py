@@ -71,6 +71,7 @@ def check_a_service_is_created_found_edited_and_deleted(console: Console) -> Non
     console.open("/console/audit?q=PATCH+port")
     expect(page.locator("tbody tr").first).to_contain_text(re.compile("changed service.*port"))
     console.inspect()
+    console.assert_on_screen(".audit .scroll")
     press(page, "Conflicts")
     expect(main).to_contain_text("No conflicts")
 

@@ -105,6 +105,13 @@ class Console:
             used = page.evaluate("document.documentElement.scrollWidth")
             assert used <= width, f"{page.url} is {used} px wide in a window of {width} px"
 
+    def assert_on_screen(self, selector: str) -> None:
+        """Asserts that these elements, which could scroll sideways, need not do so on a phone."""
+        self.page.set_viewport_size({"width": NARROW[0], "height": NARROW[1]})
+        hidden = self.page.locator(selector).evaluate_all("(all) => all.map((it) => it.scrollWidth - it.clientWidth)")
+        self.page.set_viewport_size({"width": WIDE[0], "height": WIDE[1]})
+        assert hidden and not any(hidden), f"{self.page.url}: {hidden}"
+
     @contextlib.contextmanager
     def visitor(self, token: str | None = None, **options: Any) -> Iterator[Page]:
         page = self.new_page(**options)

@@ -10,6 +10,7 @@ import access
 import configuration
 import demo
 import failure
+import forms
 import inspection
 import monitoring
 import round_trip
@@ -17,7 +18,7 @@ from harness import Console, chromium
 from playwright.sync_api import Error
 
 # `failure` kills a node, so it comes last.
-MODULES = [access, monitoring, inspection, configuration, failure]
+MODULES = [access, monitoring, inspection, configuration, forms, failure]
 
 
 def main() -> int:

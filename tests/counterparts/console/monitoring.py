@@ -67,6 +67,12 @@ def check_usage_is_credited_and_reset(console: Console) -> None:
     expect(credit).to_contain_text("revoked")
     expect(row).to_contain_text("4 of 20")
     console.inspect()
+    with page.expect_event("dialog") as asked:
+        page.once("dialog", lambda dialog: dialog.dismiss())
+        row.get_by_role("button", name="Reset").click()
+    assert "Reset the usage of bob from 4 to 0" in asked.value.message
+    assert console.admin("GET", "/usage?consumer=bob&plugin=bob-quota")["data"][0]["used"] == 4
+    page.once("dialog", lambda dialog: dialog.accept())
     row.get_by_role("button", name="Reset").click()
     expect(row).to_contain_text("0 of 20")
     assert console.admin("GET", "/audit")["data"][0]["path"] == "/usage/reset"
@@ -122,6 +128,7 @@ def check_a_target_is_marked_on_all_nodes(console: Console) -> None:
     shop = console.page.locator("section", has=console.page.get_by_role("link", name="shop"))
     expect(shop.locator("tr", has_text="syd").locator(".badge.bad")).to_have_text("Unhealthy")
     console.inspect()
+    console.assert_on_screen(".upstream .scroll")
     far = Api(console.demo.regions["syd"].admin_port)
     with console.without_scripts() as page:
         page.goto("/console/upstreams/standby")

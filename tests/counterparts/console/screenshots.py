@@ -16,6 +16,7 @@ PAGES = [
     ("upstreams", "/console/upstreams", "light", 600),
     ("requests", "/console/requests", "light", 640),
     ("explain", "/console/explain?url=localhost/shop/checkout/7", "light", 980),
+    ("publish", "/console/config/publish", "light", 900),
     ("form", "/console/config/plugins/new?plugin=rate-limiting", "dark", 780),
 ]
 

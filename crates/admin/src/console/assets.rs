@@ -20,8 +20,10 @@ pub(super) static STYLE: LazyLock<Asset> = LazyLock::new(|| {
     let text = concat!(include_str!("assets/console.css"), include_str!("assets/forms.css"));
     Asset::new("console.css", "text/css; charset=utf-8", text)
 });
-pub(super) static SCRIPT: LazyLock<Asset> =
-    LazyLock::new(|| Asset::new("console.js", "text/javascript; charset=utf-8", include_str!("assets/console.js")));
+pub(super) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
+    let text = concat!(include_str!("assets/console.js"), include_str!("assets/forms.js"));
+    Asset::new("console.js", "text/javascript; charset=utf-8", text)
+});
 pub(super) static ICON: LazyLock<Asset> =
     LazyLock::new(|| Asset::new("icon.svg", SVG, include_str!("assets/icon.svg")));
 pub(super) static WORLD: LazyLock<Asset> =

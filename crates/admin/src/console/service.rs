@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use http::header::{ACCEPT, CONTENT_LENGTH, ORIGIN, WWW_AUTHENTICATE};
+use http::header::{ACCEPT, CONTENT_LENGTH, ORIGIN, REFERER, WWW_AUTHENTICATE};
 use http::request::Parts;
-use http::{Method, StatusCode};
+use http::{Method, StatusCode, Uri};
 use maud::Markup;
 use percent_encoding::percent_decode_str;
 use tidegate_core::clock::unix_s;
@@ -27,6 +27,11 @@ use crate::server::service::{ClientIp, OwnPagesOnly};
 pub(super) const ROOT: &str = "/console";
 const SIGN_IN: &str = "/console/sign-in";
 const SIGN_OUT: &str = "/console/sign-out";
+
+/// Plain text, because the style sheet is not at its address either.
+const BELOW_PREFIX: &str = "The console does not work through a route that removes a prefix from the path, because its \
+    links begin with /console. Open /console on the port of the Admin API, or give the console a port of its own with the \
+    settings admin_gui_listen and admin_token.\n";
 
 /// Maximum size in bytes of the form for signing in, which anybody may send.
 const SIGN_IN_BYTES_MAX: usize = 16 * 1024;
@@ -65,6 +70,9 @@ impl Console {
         let (path, is_post) = (head.uri.path(), head.method == Method::POST);
         if !is_post && assets::find(path).is_some() {
             return None;
+        }
+        if is_below_prefix(head) {
+            return Some(response::of_type(StatusCode::NOT_FOUND, "text/plain; charset=utf-8", BELOW_PREFIX));
         }
         if needs_token && self.keys.is_open() {
             return Some(response::html(StatusCode::FORBIDDEN, layout::closed(), &head.headers));
@@ -204,7 +212,12 @@ fn to_sign_in(head: &Parts) -> Reply {
     if !is_own(head.uri.path()) && response::lists(&head.headers, ACCEPT, "text/html") {
         return response::redirect(ROOT);
     }
-    let target = head.uri.path_and_query().filter(|_| is_read(head)).map_or(ROOT, |target| target.as_str());
+    // After a form was posted, the browser returns to the page of that form, whose entries the script has kept.
+    let page = match is_read(head) {
+        true => Some(head.uri.clone()),
+        false => head.headers.get(REFERER).and_then(|page| Uri::try_from(page.as_bytes()).ok()),
+    };
+    let target = page.as_ref().and_then(Uri::path_and_query).map_or(ROOT, |target| target.as_str());
     if is_read(head) && head.headers.get("sec-fetch-mode").is_some_and(|mode| mode == "navigate") {
         return response::redirect(&link(SIGN_IN, &[("next", Some(target).filter(|target| *target != ROOT))]));
     }
@@ -218,6 +231,12 @@ fn unauthorized(head: &Parts, next: &str, has_failed: bool) -> Reply {
 
 fn forbidden(head: &Parts, reason: &str) -> Reply {
     response::html(StatusCode::FORBIDDEN, layout::refused(reason), &head.headers)
+}
+
+/// Whether a proxy has removed a beginning of the path that the links of the console lack.
+fn is_below_prefix(head: &Parts) -> bool {
+    let prefix = head.headers.get("x-forwarded-prefix").and_then(|prefix| prefix.to_str().ok());
+    prefix.is_some_and(|prefix| !matches!(prefix, "" | "/") && !is_own(prefix))
 }
 
 fn is_read(head: &Parts) -> bool {

@@ -5,6 +5,7 @@
 mod calls;
 mod cluster;
 mod console;
+mod console_forms;
 mod cross_site;
 mod crud;
 mod declarative;

@@ -40,9 +40,9 @@ pub(crate) async fn changes(visit: &Visit) -> Outcome {
     let content = html! {
         (tabs(CHANGES))
         (parts::missing_nodes(&answer.missing))
-        (search_form(visit, CHANGES, "Entity, field, client or node", None))
+        (search_form(visit, CHANGES, "Entity, field, client or node", &[]))
         @if !entries.is_empty() {
-            div.card {
+            div.card.audit {
                 @let columns = ["Time", "Change", "Fields", "Client", "Node", ">Revision"];
                 (parts::table("Changes, newest first", &columns, rows))
                 (paging.links(visit, CHANGES))

@@ -60,12 +60,12 @@ impl Paging {
     }
 }
 
-/// Returns the form for the argument `q`. `kept` is another argument that the search keeps.
-pub(super) fn search_form(visit: &Visit, path: &str, label: &str, kept: Option<(&str, &str)>) -> Markup {
+/// Returns the form for the argument `q`. `kept`: other arguments that the search keeps.
+pub(super) fn search_form(visit: &Visit, path: &str, label: &str, kept: &[(&str, &str)]) -> Markup {
     html! {
         form.search role="search" action=(path) {
             input type="search" name="q" value=[visit.argument("q")] placeholder=(label) aria-label=(label);
-            @if let Some((name, value)) = kept { input type="hidden" name=(name) value=(value); }
+            @for (name, value) in kept { input type="hidden" name=(name) value=(value); }
             button { "Search" }
         }
     }

@@ -82,6 +82,20 @@ pub(crate) fn text(text: &str) -> Markup {
     html! { bdi.text { (visible(text)) } }
 }
 
+/// Returns a text that is meant to be pasted elsewhere, with a button that copies it. `what` names it for screen readers.
+pub(crate) fn copyable(id: &str, what: &str, value: &str) -> Markup {
+    html! { div.copyable { pre id=(id) { (text(value)) } (copy_button(what, value)) } }
+}
+
+/// Returns a button that the script shows.
+pub(crate) fn copy_button(what: &str, value: &str) -> Markup {
+    html! {
+        button.small type="button" data-copy=(value) hidden {
+            span aria-live="polite" { "Copy" } span.visually-hidden { " " (visible(what)) }
+        }
+    }
+}
+
 /// Spells out control characters, and the invisible ones that make a text look like another.
 pub(crate) fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());

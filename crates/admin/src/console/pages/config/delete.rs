@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use http::{Method, StatusCode};
 use maud::{Markup, html};
+use serde_json::Value;
 use tidegate_core::clock::unix_s;
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
@@ -12,6 +13,7 @@ use tidegate_core::entity::validate::rejection::Rejection;
 use uuid::Uuid;
 
 use crate::console::page::{Outcome, Page};
+use crate::console::pages::config::effects;
 use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::progress::{after_write, require_writable};
 use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, if_match};
@@ -57,7 +59,8 @@ fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> 
     let back = |text: &str| html! { a.button href=(entity.path()) { (text) } };
     let body = match deleted_with(stored, entity) {
         Ok(others) => html! {
-            p { "This deletes the " (subject) " on all nodes. It cannot be undone." }
+            p { "This deletes the " (subject) " on all nodes." }
+            (effects::of_write(stored, entity.view, &entity.doc, &Value::Null))
             @if others.is_empty() {
                 p.muted { "Nothing else is deleted with it." }
             } @else {

@@ -83,7 +83,9 @@ fn settings(stored: StoredEntities<'_>, entity: &OpenedEntity, shows_secrets: bo
                     @if !leaf.field.hides(leaf.value) {
                         (value(stored, entity.view, leaf))
                     } @else if shows_secrets {
-                        (value(stored, entity.view, leaf)) " " a href=(entity.path()) { "Hide secrets" }
+                        (value(stored, entity.view, leaf)) " "
+                        @if let Some(secret) = leaf.value.as_str() { (parts::copy_button(&leaf.path, secret)) " " }
+                        a href=(entity.path()) { "Hide secrets" }
                     } @else {
                         (MASK) " " a href={ (entity.path()) "?secrets=shown" } rel="nofollow" { "Show secrets" }
                     }

@@ -8,6 +8,7 @@
 use http::{HeaderMap, Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_core::entity::Kind;
 use tidegate_core::entity::descriptions::of_kind;
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kinds::credentials::keyauth_credential::HASH_KEY;
@@ -20,14 +21,15 @@ use crate::console::page::{ApiAnswer, Outcome, Page};
 use crate::console::pages::config::form::conflicts::FormVersions;
 use crate::console::pages::config::form::controls::{ADD_ROW, FormView, REMOVE_ROW, sentence};
 use crate::console::pages::config::form::entries::FormEntries;
-use crate::console::pages::config::form::leaves::{comparison, differences};
+use crate::console::pages::config::form::leaves::{comparison, differences, joined_values};
 use crate::console::pages::config::form::model::{FormControl, FormField};
 use crate::console::pages::config::form::problems::FormProblems;
+use crate::console::pages::config::form::service_url;
 use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::listing::EntityListing;
-use crate::console::pages::config::plugin_choice;
 use crate::console::pages::config::progress::{after_write, require_writable};
-use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, if_match, page_below};
+use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, if_match, new_key, page_below};
+use crate::console::pages::config::{effects, plugin_choice};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::message::query::link;
@@ -78,7 +80,7 @@ pub(super) async fn create(visit: &Visit, view: &'static KindView) -> Outcome {
         begun[field] = visit.argument(field).and_then(|id| id.parse().ok()).map(|id| stored.key(parent, id)).into();
     }
     let (entries, focus) =
-        if visit.is_post() { submitted(visit, &form) } else { (FormEntries::of_document(&form, &begun), None) };
+        if visit.is_post() { submitted(visit, view, &form) } else { (FormEntries::of_document(&form, &begun), None) };
     Editor { visit, view, entity: None, plugin, form: &form, base, entries, is_outdated: false }.respond(focus).await
 }
 
@@ -97,7 +99,7 @@ pub(super) async fn change(visit: &Visit, view: &'static KindView, key: &str) ->
     if visit.is_post() {
         let opened = FormEntries::of_pairs(form_urlencoded::parse(visit.field(OPENED).unwrap_or_default().as_bytes()));
         let mut edited;
-        (edited, focus) = submitted(visit, form);
+        (edited, focus) = submitted(visit, view, form);
         if is_outdated {
             for list in (FormVersions { opened: &opened, edited: &edited, current: &entries }).conflicts(form, "") {
                 edited.reset(&list, &opened);
@@ -144,21 +146,23 @@ impl Editor<'_> {
             Some(id) => self.view.page_path(id),
             None => self.view.list_path(),
         };
-        if let Some(key) =
-            answer.body["key"].as_str().filter(|key| answer.body[HASH_KEY] == true && !is_stored_form(key))
+        let is_hashed = answer.body[HASH_KEY] == true;
+        let is_generated = self.view.kind.has_hashable_key() && self.entity.is_none() && body["key"].is_null();
+        if let Some(key) = answer.body["key"].as_str().filter(|key| (is_hashed || is_generated) && !is_stored_form(key))
         {
-            return Ok(self.key_page(key, &path));
+            return Ok(self.key_page(key, is_hashed, &path));
         }
         let verb = if self.entity.is_some() { "saved" } else { "created" };
         Ok(after_write(visit, &before, &path, &format!("The {} was {verb}.", self.view.singular)).await)
     }
 
-    /// Shows a new API key of which only the hash was stored. `path` is that of its entity's page.
-    fn key_page(&self, key: &str, path: &str) -> Page {
+    /// Shows a new API key that was generated, or of which only the hash was stored. `path` is that of its entity's page.
+    fn key_page(&self, key: &str, is_hashed: bool, path: &str) -> Page {
         let content = html! {
-            (parts::notice(Tone::Warn, "Copy the key now. Only its hash is stored, so no page can show it again."))
-            (parts::card("Key", html! { p.mono id="new-key" { (parts::text(key)) } }))
-            div.row { a.button.primary href=(path) { "Continue" } }
+            div.stack.question {
+                (new_key(key, is_hashed))
+                div.row { a.button.primary href=(path) { "Continue" } }
+            }
         };
         page_below(self.view, "The API key was saved".to_owned(), content)
     }
@@ -215,7 +219,8 @@ impl Editor<'_> {
 
     /// Returns the comparison with the entity as the node would store it, which is in the answer `tried`.
     fn review_page(&self, edited: &Value, tried: &ApiAnswer) -> Page {
-        let mut after = StoredEntities(self.visit.handles()).with_names(self.view, &tried.body);
+        let stored = StoredEntities(self.visit.handles());
+        let mut after = stored.with_names(self.view, &tried.body);
         for field in self.form.members() {
             if field.is_generated && edited[field.name].is_null() {
                 after[field.name] = "(generated)".into();
@@ -230,6 +235,13 @@ impl Editor<'_> {
             @for warning in reply::notices(&tried.headers) {
                 (parts::notice(Tone::Warn, parts::text(warning)))
             }
+            (effects::of_write(stored, self.view, self.entity.map_or(&Value::Null, |entity| &entity.doc), &tried.body))
+            @for (list, text) in joined_values(&differences) {
+                (parts::notice(Tone::Warn, html! {
+                    code { (parts::text(text)) } " is one value of " code { (parts::text(list)) }
+                    ". If you mean several, go back and put each on a line of its own."
+                }))
+            }
             @if let Some(warning) = self.counting_alone(&after) { (parts::notice(Tone::Warn, warning)) }
             @if is_unchanged {
                 (parts::empty("No changes", html! { "The form has the values that are stored." }))
@@ -242,12 +254,12 @@ impl Editor<'_> {
             }
             @for (name, text) in self.entries.pairs() { input type="hidden" name=(name) value=(text); }
             div.row {
-                @if !is_unchanged { button.primary name=(STEP) value="save" { "Save" } }
+                @if !is_unchanged { button.primary name=(STEP) value="save" data-saves { "Save" } }
                 button name=(STEP) value="edit" { "Back to the form" }
                 (self.cancel())
             }
         };
-        self.page(content)
+        self.page(content, "reviewed")
     }
 
     /// Returns a warning if each node of a cluster counts a limit alone. That is Kong's default, which no comparison shows.
@@ -267,7 +279,8 @@ impl Editor<'_> {
         let shown = FormView { entries: &self.entries, problems, focus };
         let (members, leading) = (self.form.members(), self.view.leading);
         let config = self.plugin.and_then(|_| members.iter().find(|field| field.name == "config"));
-        let first = leading.iter().filter_map(|name| members.iter().find(|field| field.name == *name));
+        let url = service_url::field();
+        let first = leading.iter().filter_map(|name| members.iter().chain([&url]).find(|field| field.name == *name));
         let is_other =
             |field: &&FormField| !leading.contains(&field.name) && config.is_none_or(|c| c.name != field.name);
         let others: Vec<&FormField> = members.iter().filter(is_other).collect();
@@ -299,7 +312,7 @@ impl Editor<'_> {
             (suggestions)
             div.row.buttons { button.primary name=(STEP) value="review" { "Review" } (self.cancel()) }
         };
-        Ok(self.page(content))
+        Ok(self.page(content, if self.visit.is_post() { "posted" } else { "opened" }))
     }
 
     /// Returns a `datalist` for each kind to which the form refers.
@@ -324,7 +337,8 @@ impl Editor<'_> {
         })
     }
 
-    fn page(&self, content: Markup) -> Page {
+    /// `draft`: how the page came about, for the script that keeps the entries.
+    fn page(&self, content: Markup, draft: &str) -> Page {
         let plugin = self.plugin.map(|plugin| plugin.name);
         let action = match self.entity {
             Some(entity) => format!("{}/edit", entity.path()),
@@ -332,7 +346,7 @@ impl Editor<'_> {
         };
         let content = html! {
             @if self.is_outdated { (parts::notice(Tone::Warn, CHANGED_MEANWHILE)) }
-            form.stack.editor method="post" action=(action) {
+            form.stack.editor method="post" action=(action) data-draft=(draft) {
                 (self.visit.csrf_field())
                 @if let Some(entity) = self.entity {
                     @let opened = FormEntries::of_document(self.form, &self.base);
@@ -360,9 +374,12 @@ impl Editor<'_> {
 
 /// Returns the entries of a submitted form, without its buttons and the fields that the console adds. A button that adds
 /// or removes a row is applied here, while the rows have the numbers of the page; its result is the control to focus.
-fn submitted(visit: &Visit, form: &FormField) -> (FormEntries, Option<String>) {
+fn submitted(visit: &Visit, view: &KindView, form: &FormField) -> (FormEntries, Option<String>) {
     let pairs = visit.form.pairs().iter().filter(|(name, _)| !name.starts_with('_') && name != "csrf");
     let mut entries = FormEntries::of_pairs(pairs.map(|(name, text)| (name, text)));
+    if view.kind == Kind::SERVICES {
+        service_url::expand(&mut entries);
+    }
     let focus = match (visit.field(ADD_ROW), visit.field(REMOVE_ROW)) {
         (Some(list), _) => entries.add_row(form, list),
         (None, Some(row)) => entries.remove_row(row).map(str::to_owned),

@@ -12,13 +12,15 @@ use crate::paths::enabled_kinds;
 /// Path of the overview.
 pub(crate) const CONFIG_PATH: &str = "/console/config";
 
+const CREDENTIALS: &str = "Credentials";
+
 /// The kinds that the Admin API shows, by the heading under which the overview lists them.
 pub(crate) static GROUPS: &[(&str, &[KindView])] = &[
     (
         "Routing",
         &[
             view(Kind::SERVICES, "service", "Services", &["name"], &["protocol", "host", "port", "path"])
-                .leading(&["name", "protocol", "host", "port", "path", "enabled", "tags"]),
+                .leading(&["name", "url", "protocol", "host", "port", "path", "enabled", "tags"]),
             view(
                 Kind::ROUTES,
                 "route",
@@ -56,7 +58,7 @@ pub(crate) static GROUPS: &[(&str, &[KindView])] = &[
         ],
     ),
     (
-        "Credentials",
+        CREDENTIALS,
         &[
             view(Kind::KEYAUTH_CREDENTIALS, "API key", "API keys", &[], &["consumer"]),
             view(Kind::BASICAUTH_CREDENTIALS, "password", "Passwords", &["username"], &["consumer"]),
@@ -159,6 +161,10 @@ impl KindView {
     /// The Admin API creates and deletes memberships, but neither changes them nor shows their ids.
     pub(crate) fn is_membership(&self) -> bool {
         self.kind == Kind::CONSUMER_GROUP_CONSUMERS
+    }
+
+    pub(crate) fn is_credential(&self) -> bool {
+        GROUPS.iter().any(|(heading, views)| *heading == CREDENTIALS && views.iter().any(|view| view.kind == self.kind))
     }
 
     fn all() -> impl Iterator<Item = &'static Self> {

@@ -28,13 +28,14 @@ pub(super) async fn overview(visit: &Visit) -> Outcome {
     };
     let content = html! {
         (read_only_notice(visit))
-        (search_form(visit, CONFIG_PATH, "Name, host, path, tag or id", None))
+        (search_form(visit, CONFIG_PATH, "Name, host, path, tag or id", &[]))
         (content)
     };
     let actions = html! {
         @if visit.may_configure() {
             a.button href={ (CONFIG_PATH) "/routes/new" } { "New route" }
-            a.button.primary href={ (CONFIG_PATH) "/services/new" } { "New service" }
+            a.button href={ (CONFIG_PATH) "/services/new" } { "New service" }
+            a.button.primary href={ (CONFIG_PATH) "/publish" } { "Publish a service" }
         }
     };
     Ok(Page::new(Section::Configuration, "Configuration", content).actions(actions))
@@ -60,7 +61,7 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
     let content = html! {
         (read_only_notice(visit))
         (ordered)
-        (search_form(visit, &path, &format!("Search {}", view.several()), filter))
+        (search_form(visit, &path, &format!("Search {}", view.several()), filter.as_slice()))
         @if let Some((_, parent, id, _)) = &parent {
             p {
                 "Only those of the " (parent.singular) " " (stored.link(parent.kind, *id)) ". "

@@ -6,6 +6,7 @@ use http::StatusCode;
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
 use tidegate_core::entity::stored::checked::expired;
 use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::entity::{Entity, Kind};
@@ -44,7 +45,7 @@ impl EntityListing {
         let stored = StoredEntities(visit.handles());
         let mut entities = match parent {
             Some((field, id)) => stored.read(|draft| draft.children(view.kind, field, id)),
-            None => visit.handles().ledger.read(|catalog| catalog.all(view.kind).cloned().collect()),
+            None => stored.all(view.kind),
         };
         let is_small = entities.len() <= INLINE_ENTITIES_MAX;
         let (visit, search, now_s) = (visit.clone(), search.to_lowercase(), unix_s());
@@ -94,12 +95,18 @@ impl EntityListing {
             |field: &&str| *field != omitted && rows.iter().any(|(.., doc)| !elements(&doc[*field]).is_empty());
         let columns: Vec<&str> = view.columns.iter().copied().chain(["tags"]).filter(is_used).collect();
         let headings = [view.singular].into_iter().chain(columns.iter().copied()).map(heading);
-        let headings: Vec<String> = headings.chain(["Changed".to_owned()]).collect();
+        let is_key = view.kind.has_hashable_key();
+        let expires = is_key || (view.kind.ttl && is_used(&"ttl"));
+        let last = if view.kind.field("updated_at").is_some() { "Changed" } else { "Created" };
+        let times = [is_key.then_some("Last used"), expires.then_some("Expires"), Some(last)];
+        let headings: Vec<String> = headings.chain(times.into_iter().flatten().map(str::to_owned)).collect();
         let body = html! {
             @for (title, id, doc) in &rows {
                 tr {
                     th scope="row" { a href=(view.page_path(*id)) { (parts::name(title)) } " " (marks(view, doc)) }
                     @for field in &columns { td { (cell(stored, view, field, &doc[*field])) } }
+                    @if is_key { td.nowrap { (last_use(&doc[LAST_USED_AT])) } }
+                    @if expires { td.nowrap { (expiry(&doc["ttl"])) } }
                     td.muted.nowrap { (time(doc.get("updated_at").unwrap_or(&doc["created_at"]))) }
                 }
             }
@@ -109,11 +116,12 @@ impl EntityListing {
     }
 }
 
-/// Returns the signs for a disabled entity and for a plugin that applies to all requests.
+/// Returns the signs for a disabled entity, a hashed key, and a plugin that applies to all requests.
 pub(super) fn marks(view: &KindView, doc: &Value) -> Markup {
     let is_global = view.kind == Kind::PLUGINS && view.references().all(|(field, _)| doc[field].is_null());
     html! {
         @if is_global { span.tag { "global" } " " }
+        @if doc[HASH_KEY] == true { span.tag { "hashed" } " " }
         @if doc["enabled"] == false { (parts::badge(Tone::Warn, "disabled")) }
     }
 }
@@ -133,6 +141,24 @@ pub(super) fn heading(name: &str) -> String {
     };
     let mut letters = words.chars().map(|letter| if letter == '_' { ' ' } else { letter });
     letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
+}
+
+/// Returns the time since the last use of a key, of which only the hour is known.
+fn last_use(hour_s: &Value) -> Markup {
+    html! {
+        @match hour_s.as_i64().map(|hour_s| unix_s().saturating_sub(hour_s).max(0).unsigned_abs()) {
+            None => { span.muted { "No use recorded" } }
+            Some(0..3_600) => { "This hour" }
+            Some(age_s) => { "About " (units::span(age_s / 3_600 * 3_600)) " ago" }
+        }
+    }
+}
+
+fn expiry(ttl: &Value) -> Markup {
+    match ttl.as_u64() {
+        Some(left_s) => parts::badge(Tone::Warn, &format!("in {}", units::span(left_s))),
+        None => html! { span.muted { "Never" } },
+    }
 }
 
 fn cell(stored: StoredEntities<'_>, view: &KindView, field: &str, value: &Value) -> Markup {

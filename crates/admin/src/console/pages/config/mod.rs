@@ -7,12 +7,15 @@ mod certificate;
 mod delete;
 mod detail;
 mod edit;
+mod effects;
 pub(super) mod form;
 pub(super) mod kinds;
 mod list;
 mod listing;
 mod plugin_choice;
+mod plugin_groups;
 mod progress;
+mod publish;
 pub(super) mod stored;
 
 use crate::console::page::{ApiAnswer, Outcome};
@@ -22,6 +25,9 @@ use crate::console::visit::Visit;
 /// Responds to a request whose path has these segments after `/console/config`.
 pub(crate) async fn respond(visit: &Visit, segments: &[&str]) -> Outcome {
     let Some((kind, rest)) = segments.split_first() else { return list::overview(visit).await };
+    if segments == ["publish"] {
+        return publish::respond(visit).await;
+    }
     let is_named = |view: &&KindView| view.kind.name == *kind || view.kind.path == Some(*kind);
     let view = KindView::enabled(&visit.handles().plugins).find(is_named).ok_or_else(ApiAnswer::not_found)?;
     match (visit.is_post(), rest) {

@@ -18,7 +18,7 @@ use crate::console::page::{ApiAnswer, Page, Section};
 use crate::console::pages::config::certificate::CertificateFacts;
 use crate::console::pages::config::form::model::{FormField, is_secret_of};
 use crate::console::pages::config::kinds::{CONFIG_PATH, KindView};
-use crate::console::parts;
+use crate::console::parts::{self, Tone};
 use crate::entities::EntityApi;
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional::entity_tag;
@@ -61,6 +61,10 @@ impl StoredEntities<'_> {
 
     pub(super) fn entity(self, kind: Kind, id: Uuid) -> Option<Arc<Entity>> {
         self.read(|draft| draft.get(kind, id))
+    }
+
+    pub(super) fn all(self, kind: Kind) -> Vec<Arc<Entity>> {
+        self.0.ledger.read(|catalog| catalog.all(kind).cloned().collect())
     }
 
     /// Returns the entity that has this id or name.
@@ -141,7 +145,7 @@ pub(super) fn page_below(view: &KindView, title: String, content: Markup) -> Pag
     page.parent("Configuration", CONFIG_PATH).parent(view.plural, &view.list_path())
 }
 
-/// Returns the name of an entity for people. It is never a secret.
+/// Returns the name of an entity for people. It is never a secret, and an id is marked, so that it does not look like one.
 pub(super) fn title(view: &KindView, entity: &Entity) -> String {
     let name = if view.columns.contains(&"cert") {
         entity.doc().get("cert").and_then(|cert| CertificateFacts::of_field("cert", cert)).map(|facts| facts.name)
@@ -149,7 +153,17 @@ pub(super) fn title(view: &KindView, entity: &Entity) -> String {
         let doc = entity.indexed_members();
         view.title.iter().find_map(|field| doc.get(*field)?.as_str()).map(str::to_owned)
     };
-    name.filter(|name| !name.is_empty()).unwrap_or_else(|| short(entity.id()))
+    name.filter(|name| !name.is_empty()).unwrap_or_else(|| format!("id {}", short(entity.id())))
+}
+
+/// Shows an API key that was just created.
+pub(super) fn new_key(key: &str, is_hashed: bool) -> Markup {
+    html! {
+        @if is_hashed {
+            (parts::notice(Tone::Warn, "Copy the key now. Only its hash is stored, so no page can show it again."))
+        }
+        (parts::card("Key", parts::copyable("new-key", "the key", key)))
+    }
 }
 
 /// Returns the header that lets a write succeed only while the entity has this `ETag`.

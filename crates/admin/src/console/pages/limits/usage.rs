@@ -119,11 +119,20 @@ fn corrections(visit: &Visit, client: &ClientSearch, row: &UsageRow) -> Markup {
         input.small type="number" name="amount" min="1" required aria-label="Amount of the credit" placeholder="Amount";
         button.small { "Credit" }
     };
+    let question = format!(
+        "Reset the usage of {} from {} to 0 on all nodes? The whole limit of {} per {} is then available again.",
+        row.identifier,
+        units::count(row.used),
+        units::count(row.limit),
+        row.period.as_deref().unwrap_or_default()
+    );
     html! {
         div.buttons {
             (visit.post_form("/console/limits/credit", credit))
             @if row.policy != "strict" {
-                (visit.post_form("/console/limits/reset", html! { (fields) button.small { "Reset" } }))
+                form method="post" action="/console/limits/reset" data-confirm=(parts::visible(&question)) {
+                    (visit.csrf_field()) (fields) button.small.danger { "Reset" }
+                }
             }
         }
     }

@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::console::pages::config::form::entries::{CHECKED, FormEntries, is_within, text_of};
 use crate::console::pages::config::form::model::{FormControl, FormField, ScalarType, joined};
 use crate::console::pages::config::form::problems::FormProblems;
-use crate::console::parts;
+use crate::console::parts::{self, units};
 
 /// Name of the buttons that add a row. Their value is the name of the list.
 pub(crate) const ADD_ROW: &str = "_add";
@@ -43,9 +43,23 @@ impl FormView<'_> {
         }
     }
 
-    /// Returns the labelled controls of members of the record `name`.
+    /// Returns the labelled controls of members of the record `name`. Those without effect are folded away at the end.
     pub(crate) fn members<'m>(&self, name: &str, members: impl IntoIterator<Item = &'m FormField>) -> Markup {
-        html! { @for member in members { (self.field(member, &joined(name, member.name))) } }
+        let fields = |members: &[&FormField]| {
+            html! { @for member in members { (self.field(member, &joined(name, member.name))) } }
+        };
+        let (effective, idle): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.has_effect());
+        html! {
+            (fields(&effective))
+            @if effective.is_empty() {
+                (fields(&idle))
+            } @else if !idle.is_empty() {
+                details.record.idle open[idle.iter().any(|member| self.is_open(member, &joined(name, member.name)))] {
+                    summary { (units::counted(idle.len() as u64, "field")) " without effect" }
+                    (fields(&idle))
+                }
+            }
+        }
     }
 
     /// Whether a part of the form may not be folded away: it has input, needs input, or has a problem or the focus.
@@ -111,7 +125,7 @@ impl FormView<'_> {
         let generated = field.is_generated.then_some("Generated if empty");
         html! {
             @match &field.control {
-                FormControl::Text { is_long, .. } if *is_long || text.contains('\n') => { (self.area(name, 5, None)) }
+                FormControl::Text { is_long, .. } if *is_long || text.contains('\n') => { (self.area(name, 5, None, false)) }
                 FormControl::Text { scalar, .. } => {
                     div.number[*scalar == ScalarType::Number] { (self.input(name, "text", generated, None)) }
                 }
@@ -131,7 +145,7 @@ impl FormView<'_> {
                     }
                 }
                 FormControl::Lines(_, allowed) => {
-                    (self.area(name, 2, None))
+                    (self.area(name, 2, None, false))
                     p.hint { "One on each line" @if !allowed.is_empty() { ", from: " (allowed.join(", ")) } }
                 }
                 FormControl::Rows(element) => { (self.rows(element, name, false)) }
@@ -180,7 +194,7 @@ impl FormView<'_> {
         let placeholder = if is_stored { Some("Leave empty to keep the secret") } else { generated };
         html! {
             @if is_long || text.contains('\n') {
-                (self.area(name, if is_stored { 2 } else { 5 }, placeholder))
+                (self.area(name, if is_stored { 2 } else { 5 }, placeholder, true))
             } @else {
                 (self.input(name, if field.hides(&text.into()) { "password" } else { "text" }, placeholder, None))
             }
@@ -204,21 +218,21 @@ impl FormView<'_> {
         }
     }
 
-    /// `suggestions`: id of a `datalist`.
+    /// `suggestions`: id of a `datalist`. Only secrets have `autocomplete`, with which browsers and the script keep no entry.
     fn input(&self, name: &str, input_type: &str, placeholder: Option<&str>, suggestions: Option<&str>) -> Markup {
         html! {
             input type=(input_type) id=(id(name)) name=(name) value=(self.entries.text(name)) placeholder=[placeholder]
-                list=[suggestions] autocomplete=(if input_type == "password" { "new-password" } else { "off" })
+                list=[suggestions] autocomplete=[(input_type == "password").then_some("new-password")]
                 autocapitalize="off" spellcheck="false" aria-invalid=[self.invalid(name)]
                 aria-describedby=[self.notes(name)] autofocus[self.has_focus(name)];
         }
     }
 
-    fn area(&self, name: &str, lines_min: usize, placeholder: Option<&str>) -> Markup {
+    fn area(&self, name: &str, lines_min: usize, placeholder: Option<&str>, is_secret: bool) -> Markup {
         let text = self.entries.text(name);
         html! {
             textarea id=(id(name)) name=(name) rows=((text.lines().count() + 1).clamp(lines_min, AREA_LINES_MAX))
-                placeholder=[placeholder] autocomplete="off" autocapitalize="off" spellcheck="false"
+                placeholder=[placeholder] autocomplete=[is_secret.then_some("off")] autocapitalize="off" spellcheck="false"
                 aria-invalid=[self.invalid(name)] aria-describedby=[self.notes(name)] autofocus[self.has_focus(name)] {
                 // Browsers drop a line end that follows the start tag.
                 "\n" (text)

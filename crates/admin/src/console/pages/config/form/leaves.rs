@@ -72,6 +72,23 @@ pub(crate) fn comparison(differences: &[(&Value, FormLeaf<'_>)], origin: &str) -
     parts::table("Changes", &["Field", origin, "New"], rows)
 }
 
+/// Returns the new elements of lists that look like several values on one line, each with the path of its list.
+pub(crate) fn joined_values<'a>(differences: &'a [(&'a Value, FormLeaf<'a>)]) -> Vec<(&'a str, &'a str)> {
+    // Headers with their values, and regular expressions, have commas for good reasons.
+    let is_joined = |text: &&str| {
+        (text.contains(',') || text.contains(" /"))
+            && !text.starts_with('~')
+            && (!text.contains(':') || text.contains("://"))
+    };
+    let mut found = Vec::new();
+    for (earlier, leaf) in differences.iter().filter(|(_, leaf)| matches!(leaf.field.control, FormControl::Lines(..))) {
+        let is_new = |element: &&Value| earlier.as_array().is_none_or(|earlier| !earlier.contains(element));
+        let added = leaf.value.as_array().into_iter().flatten().filter(is_new).filter_map(Value::as_str);
+        found.extend(added.filter(is_joined).map(|text| (leaf.path.as_str(), text)));
+    }
+    found
+}
+
 fn collect<'a>(field: &'a FormField, path: String, value: &'a Value, found: &mut Vec<FormLeaf<'a>>) {
     let count = found.len();
     match (&field.control, value) {

@@ -11,6 +11,7 @@ pub(crate) mod entries;
 pub(crate) mod leaves;
 pub(crate) mod model;
 pub(crate) mod problems;
+pub(crate) mod service_url;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

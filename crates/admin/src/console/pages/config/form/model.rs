@@ -163,6 +163,13 @@ impl FormField {
         }
     }
 
+    /// Whether the field changes anything. Others only exist because Kong has them, and their sentences say so.
+    pub(crate) fn has_effect(&self) -> bool {
+        !self
+            .description
+            .is_some_and(|text| text.starts_with("Has no effect") || text.starts_with("Stored without effect"))
+    }
+
     /// Whether `value` is masked. A reference to a vault only names a secret.
     pub(crate) fn hides(&self, value: &Value) -> bool {
         matches!(self.control, FormControl::Secret { .. }) && !value.is_null() && !is_vault_reference(value)
@@ -180,7 +187,7 @@ impl FormField {
         self.members().iter().filter_map(change).collect()
     }
 
-    fn plain(name: &'static str, control: FormControl) -> Self {
+    pub(crate) fn plain(name: &'static str, control: FormControl) -> Self {
         let (description, deprecation) = (None, None);
         Self { name, control, description, deprecation, default: Value::Null, is_required: false, is_generated: false }
     }

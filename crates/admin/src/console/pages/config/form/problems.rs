@@ -99,7 +99,7 @@ impl FormProblems {
     }
 
     /// Adds all texts of a tree to one control. Each begins with `prefix` and the keys that lead to it.
-    fn add_all(&mut self, name: &str, prefix: &str, errors: &Value) {
+    pub(crate) fn add_all(&mut self, name: &str, prefix: &str, errors: &Value) {
         match errors {
             Value::Null => {}
             Value::Array(list) => list.iter().for_each(|errors| self.add_all(name, prefix, errors)),

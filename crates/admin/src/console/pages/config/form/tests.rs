@@ -5,9 +5,10 @@ use tidegate_core::entity::Kind;
 use tidegate_plugins::bundled;
 
 use crate::console::pages::config::form::entries::FormEntries;
-use crate::console::pages::config::form::leaves::{comparison, differences};
+use crate::console::pages::config::form::leaves::{comparison, differences, joined_values};
 use crate::console::pages::config::form::model::{FormControl, FormField};
 use crate::console::pages::config::form::problems::FormProblems;
+use crate::console::pages::config::form::service_url;
 
 fn plugin_form(name: &str) -> FormField {
     FormField::of_entity(Kind::PLUGINS, bundled::declarations().named(name))
@@ -138,4 +139,28 @@ fn the_comparison_marks_changed_lines_and_masks_secrets() {
     let page = comparison(&differences(&form, &before, &after), "Before").0;
     assert!(page.contains("<ins><bdi class=\"text\">&lt;x&gt;") && !page.contains("hunter"), "{page}");
     assert_eq!((page.matches("<del>").count(), page.matches("<ins>").count()), (2, 2));
+}
+
+#[test]
+fn a_url_fills_in_the_fields_of_a_service() {
+    let form = FormField::of_entity(Kind::SERVICES, None);
+    let stored = json!({"protocol": "http", "host": "a.test", "port": 80, "path": "/a"});
+    for (edit, expected) in [
+        (("url", " https://b.test "), json!({"protocol": "https", "host": "b.test", "port": 443, "path": null})),
+        (("url", "a.test:81/a"), json!({"port": 81})),
+        (("host", "http://b.test/b"), json!({"host": "b.test", "path": "/b"})),
+        (("host", "b.test"), json!({"host": "b.test"})),
+    ] {
+        let mut entries = sent(&form, &stored, &[edit]);
+        service_url::expand(&mut entries);
+        assert!(!entries.has("url"));
+        assert_eq!(Value::Object(form.changes(&stored, &entries.value(&form, "", &stored))), expected);
+    }
+}
+
+#[test]
+fn new_lines_with_several_values_are_found() {
+    let form = FormField::of_entity(Kind::ROUTES, None);
+    let (before, after) = (json!({"paths": ["/a,b"]}), json!({"paths": ["/a,b", "/c, /d", "/e /f", "~/g{1,2}", "/h"]}));
+    assert_eq!(joined_values(&differences(&form, &before, &after)), [("paths", "/c, /d"), ("paths", "/e /f")]);
 }

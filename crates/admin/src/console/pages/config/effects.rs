@@ -1,0 +1,128 @@
+//! States what a write does to requests, where a comparison of values does not show that.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use maud::{Markup, html};
+use serde_json::Value;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::{Entity, Kind};
+use uuid::Uuid;
+
+use crate::console::pages::config::kinds::KindView;
+use crate::console::pages::config::plugin_groups::AUTHENTICATION;
+use crate::console::pages::config::stored::StoredEntities;
+use crate::console::parts::{self, Tone, units};
+
+/// Number of routes that a sentence names.
+const NAMED_MAX: usize = 5;
+
+const UNROUTED: &str = "go to another route that matches them, or get status 404.";
+
+/// The route and the service to which a plugin is limited.
+type RouteScope = (Option<Uuid>, Option<Uuid>);
+
+/// Returns the warnings about a write. `before` is null for a new entity, and `after` for a deleted one.
+pub(super) fn of_write(stored: StoredEntities<'_>, view: &KindView, before: &Value, after: &Value) -> Markup {
+    let is_ended = is_active(before) && !is_active(after);
+    let sentences = match view.kind {
+        kind if kind == Kind::PLUGINS => {
+            scope_change(stored, view, before, after).into_iter().chain(access_change(stored, before, after)).collect()
+        }
+        _ if !is_ended => Vec::new(),
+        kind if kind == Kind::ROUTES => vec![html! { "The requests of this route then " (UNROUTED) }],
+        kind if kind == Kind::SERVICES && !after.is_null() => {
+            vec![html! { "The requests to this service then " (UNROUTED) }]
+        }
+        kind if kind == Kind::UPSTREAMS => {
+            vec![
+                html! { "A service that has this name as its host then looks it up in DNS, and uses none of the targets." },
+            ]
+        }
+        kind if kind == Kind::CONSUMERS => {
+            vec![html! { "Clients can then no longer use any credential of this consumer." }]
+        }
+        _ if view.is_credential() => vec![html! { "Clients can then no longer use this credential." }],
+        _ => Vec::new(),
+    };
+    html! { @for sentence in sentences { (parts::notice(Tone::Warn, sentence)) } }
+}
+
+fn is_active(doc: &Value) -> bool {
+    !doc.is_null() && doc["enabled"] != false
+}
+
+/// Says where a plugin applies afterwards, unless that stays or the form has just named it.
+fn scope_change(stored: StoredEntities<'_>, view: &KindView, before: &Value, after: &Value) -> Option<Markup> {
+    let scope = |doc: &Value| {
+        let parents = view.references().filter_map(|(field, parent)| Some((parent.kind, foreign_id(&doc[field])?)));
+        is_active(doc).then(|| parents.collect::<Vec<_>>())
+    };
+    let spoken = |scope: &[(Kind, Uuid)]| {
+        html! {
+            @if scope.is_empty() { strong { "all requests" } }
+            @for (at, (kind, id)) in scope.iter().enumerate() {
+                @if at > 0 { " with " }
+                "the " (KindView::of(*kind).map_or(kind.name, |view| view.singular)) " " (stored.link(*kind, *id))
+            }
+        }
+    };
+    match (scope(before), scope(after)) {
+        (Some(old), Some(new)) if old != new => {
+            Some(html! { "The plugin then applies to " (spoken(&new)) ", instead of " (spoken(&old)) "." })
+        }
+        (Some(old), None) => Some(html! { "The plugin then stops applying to " (spoken(&old)) "." }),
+        (None, Some(new)) if new.is_empty() => Some(html! { "The plugin then applies to " (spoken(&new)) "." }),
+        _ => None,
+    }
+}
+
+/// Names the routes that lose their last authentication plugin, and those that get their first.
+fn access_change(stored: StoredEntities<'_>, before: &Value, after: &Value) -> Vec<Markup> {
+    let (old, new) = (guarded_scope(before), guarded_scope(after));
+    if old == new {
+        return Vec::new();
+    }
+    let is_other_guard = |plugin: &&Arc<Entity>| {
+        Some(plugin.id()) != foreign_id(before) && authenticates(&plugin.indexed_members().into())
+    };
+    let plugins = stored.all(Kind::PLUGINS);
+    let others: HashSet<RouteScope> =
+        plugins.iter().filter(is_other_guard).filter_map(|plugin| guarded_scope(&plugin.doc().into())).collect();
+    let (mut opened, mut closed) = (Vec::new(), Vec::new());
+    for route in stored.all(Kind::ROUTES) {
+        let (id, service) = (route.id(), route.indexed_members().get("service").and_then(foreign_id));
+        let scopes = [(None, None), (None, service), (Some(id), None), (Some(id), service)];
+        let applies = |scope: Option<RouteScope>| scope.is_some_and(|scope| scopes.contains(&scope));
+        match (applies(old), applies(new)) {
+            _ if scopes.iter().any(|scope| others.contains(scope)) => {}
+            (true, false) => opened.push(id),
+            (false, true) => closed.push(id),
+            _ => {}
+        }
+    }
+    let sentence = |(routes, effect): (Vec<Uuid>, &str)| {
+        html! {
+            strong { (units::counted(routes.len() as u64, "route")) " will " (effect) ": " }
+            @for (at, id) in routes.iter().take(NAMED_MAX).enumerate() {
+                @if at > 0 { ", " }
+                (stored.link(Kind::ROUTES, *id))
+            }
+            @if routes.len() > NAMED_MAX { " and " (units::count((routes.len() - NAMED_MAX) as u64)) " more" }
+            "."
+        }
+    };
+    let changes = [(opened, "accept requests without a credential"), (closed, "refuse requests without a credential")];
+    changes.into_iter().filter(|(routes, _)| !routes.is_empty()).map(sentence).collect()
+}
+
+fn authenticates(plugin: &Value) -> bool {
+    plugin["name"].as_str().is_some_and(|name| AUTHENTICATION.contains(&name))
+}
+
+/// Returns the scope in which a plugin refuses requests without a credential.
+fn guarded_scope(plugin: &Value) -> Option<RouteScope> {
+    let admits_anonymous = plugin["config"]["anonymous"].as_str().is_some_and(|consumer| !consumer.is_empty());
+    let is_guard = is_active(plugin) && authenticates(plugin) && !admits_anonymous;
+    is_guard.then(|| (foreign_id(&plugin["route"]), foreign_id(&plugin["service"])))
+}

@@ -1,0 +1,112 @@
+//! One form that publishes a service: with a route, a consumer's key, and a limit for the whole cluster.
+//!
+//! `plan` turns the entries into the operations of one `POST /batch`, so a mistake leaves nothing behind.
+
+mod plan;
+
+use http::{Method, StatusCode};
+use maud::{Markup, html};
+use serde_json::Value;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::validate::foreign_id;
+
+use crate::console::page::{Outcome, Page, Section};
+use crate::console::pages::config::form::controls::FormView;
+use crate::console::pages::config::form::entries::FormEntries;
+use crate::console::pages::config::form::model::FormField;
+use crate::console::pages::config::form::problems::FormProblems;
+use crate::console::pages::config::kinds::CONFIG_PATH;
+use crate::console::pages::config::progress::require_writable;
+use crate::console::pages::config::publish::plan::Publication;
+use crate::console::pages::config::stored::{StoredEntities, new_key};
+use crate::console::parts::{self, Tone};
+use crate::console::visit::Visit;
+use crate::message::reply;
+
+/// The headings of the form, each with its fields.
+const CARDS: [(&str, &[&str]); 3] = [
+    ("Service and route", &["name", "url", "path", "host"]),
+    ("Key and limit", &["consumer", "limit", "period"]),
+    ("Tags", &["tags"]),
+];
+
+/// `/console/config/publish`
+pub(super) async fn respond(visit: &Visit) -> Outcome {
+    require_writable(visit)?;
+    let form = plan::form();
+    let entries = match visit.is_post() {
+        true => FormEntries::of_pairs(visit.form.pairs().iter().map(|(name, text)| (name, text))),
+        false => FormEntries::of_document(&form, &form.initial()),
+    };
+    if visit.field("_step") != Some("publish") {
+        return Ok(form_page(visit, &form, &entries, &FormProblems::default()));
+    }
+    let publication = match Publication::of(&form, &entries) {
+        Ok(publication) => publication,
+        Err(problems) => return Ok(form_page(visit, &form, &entries, &problems).status(StatusCode::BAD_REQUEST)),
+    };
+    let stored = StoredEntities(visit.handles());
+    let routes = stored.all(Kind::ROUTES);
+    if routes.iter().any(|route| route.contains(&publication.path) && publication.repeats(&route.doc().into())) {
+        let mut problems = FormProblems::default();
+        problems.add("path", "another route has this path and host: choose another path, or another host");
+        return Ok(form_page(visit, &form, &entries, &problems).status(StatusCode::CONFLICT));
+    }
+    let consumer = stored.find(Kind::CONSUMERS, &publication.consumer).map(|consumer| consumer.id());
+    let operations = publication.operations(consumer);
+    let answer = visit.call(Method::POST, "/batch", Some(&plan::batch(&operations))).await;
+    if !answer.status.is_success() {
+        return Ok(form_page(visit, &form, &entries, &plan::problems(&operations, &answer.body)).status(answer.status));
+    }
+    let created = |kind: Kind| {
+        let position = operations.iter().rposition(|operation| operation.kind == kind);
+        position.map_or(&Value::Null, |position| &answer.body[position]["body"])
+    };
+    let link = |kind: Kind| foreign_id(created(kind)).or(consumer).map(|id| stored.link(kind, id)).unwrap_or_default();
+    let key = created(Kind::KEYAUTH_CREDENTIALS)["key"].as_str().unwrap_or_default();
+    let node = visit.document("/").await.unwrap_or_default();
+    let content = html! {
+        @for warning in reply::notices(&answer.headers) { (parts::notice(Tone::Warn, parts::text(warning))) }
+        (new_key(key, true))
+        (parts::card("Try it", html! {
+            (parts::copyable("command", "the command", &publication.curl(&node["configuration"]["proxy_listeners"], key)))
+            p.hint { "The address is that of this node's proxy, as seen from its own machine." }
+        }))
+        (parts::card("Created", html! {
+            dl.facts {
+                dt { "Service" } dd { (link(Kind::SERVICES)) }
+                dt { "Route" } dd { (link(Kind::ROUTES)) " at " code { (parts::text(&publication.path)) } }
+                dt { "Consumer" }
+                dd { (link(Kind::CONSUMERS)) @if consumer.is_some() { " existed already, and has got another key" } }
+                dt { "Limit" }
+                dd {
+                    (link(Kind::PLUGINS)) ": " (publication.limit) " per " (publication.period)
+                    " for each consumer, on all nodes together"
+                }
+            }
+        }))
+    };
+    Ok(page("The service is published", html! { div.stack.question { (content) } }))
+}
+
+fn form_page(visit: &Visit, form: &FormField, entries: &FormEntries, problems: &FormProblems) -> Page {
+    let shown = FormView { entries, problems, focus: None };
+    let content = html! {
+        form.stack.editor method="post" action={ (CONFIG_PATH) "/publish" } data-draft=(if visit.is_post() { "posted" } else { "opened" }) {
+            (visit.csrf_field())
+            (shown.summary())
+            @for (heading, names) in CARDS {
+                (parts::card(heading, shown.members("", form.members().iter().filter(|field| names.contains(&field.name)))))
+            }
+            div.row.buttons {
+                button.primary name="_step" value="publish" data-saves { "Publish" }
+                a.button.quiet href=(CONFIG_PATH) { "Cancel" }
+            }
+        }
+    };
+    page("Publish a service", content).lead("Creates a service with a route, a key and a limit in one change.")
+}
+
+fn page(title: &str, content: Markup) -> Page {
+    Page::new(Section::Configuration, title, content).parent("Configuration", CONFIG_PATH)
+}

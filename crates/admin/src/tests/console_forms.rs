@@ -1,0 +1,114 @@
+//! What the forms of the console write, and what they say before they do.
+
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use crate::tests::{AdminTestNode, request};
+
+/// Returns the status of a page and its markup. With a `form`, posts that.
+async fn page(node: &AdminTestNode, path: &str, form: Option<&str>) -> (u16, String) {
+    let send = async |line: String, body: String| {
+        let answer = node.send(request(&line).header("host", "localhost").body(Bytes::from(body)).unwrap()).await;
+        (answer.status, String::from_utf8(answer.body.to_vec()).unwrap())
+    };
+    let shown = send(format!("GET /console/config/{path}"), String::new()).await;
+    let Some(form) = form else { return shown };
+    let hidden =
+        ["csrf", "_opened", "_tag"].map(|name| (name, attribute(&shown.1, &format!(r#"name="{name}" value"#))));
+    let hidden = form_urlencoded::Serializer::new(String::new()).extend_pairs(hidden).finish();
+    send(format!("POST /console/config/{path}"), format!("{form}&{hidden}")).await
+}
+
+/// Returns the value of the attribute with which `before` ends.
+fn attribute(markup: &str, before: &str) -> String {
+    let rest = markup.split_once(&format!("{before}=\"")).unwrap_or_default().1;
+    rest.split('"').next().unwrap().replace("&quot;", "\"").replace("&amp;", "&")
+}
+
+fn without_tags(markup: &str) -> String {
+    markup.split('<').filter_map(|part| Some(part.split_once('>')?.1)).collect()
+}
+
+#[tokio::test]
+async fn a_service_is_published_whole_or_not_at_all() {
+    let node = AdminTestNode::new();
+    node.call("POST /routes", json!({ "name": "taken", "paths": ["/taken"] })).await.check(201, json!({}));
+    let usual = "name=orders&url=orders.test:81&consumer=ann&limit=5&period=hour&tags=shop&_step=publish";
+    for (mistake, status, field) in [
+        ("name=taken&path=/free", 409, "name"),
+        ("name=a+b", 400, "name"),
+        ("url=a.test:99999", 400, "url"),
+        ("path=/taken", 409, "path"),
+        ("host=a+b", 400, "host"),
+        ("tags=a,b", 400, "tags"),
+    ] {
+        let (answered, markup) = page(&node, "publish", Some(&format!("{mistake}&{usual}"))).await;
+        assert_eq!(answered, status, "{mistake}");
+        assert!(markup.contains(&format!(r#"id="field-{field}-error""#)), "{mistake}: {}", without_tags(&markup));
+        assert_eq!(attribute(&markup, r#"name="consumer" value"#), "ann");
+        assert_eq!(node.call("GET /services", Value::Null).await.json()["data"], json!([]), "{mistake}");
+    }
+
+    for name in ["orders", "invoices"] {
+        let (status, markup) = page(&node, "publish", Some(&format!("name={name}&{usual}"))).await;
+        let key = attribute(&markup, "data-copy");
+        assert!(status == 200 && markup.contains(&format!("/{name}' -H 'apikey: {key}'")), "{}", without_tags(&markup));
+        let stored = node.call(&format!("GET /consumers/ann/key-auth/{key}"), Value::Null).await;
+        stored.check(200, json!({ "hash_key": true, "tags": ["shop"] }));
+    }
+    node.call("GET /routes/orders/service", Value::Null).await.check(200, json!({ "host": "orders.test", "port": 81 }));
+    let plugins = node.call("GET /services/orders/plugins", Value::Null).await.json()["data"].take();
+    let config = |name: &str| &plugins.as_array().unwrap().iter().find(|it| it["name"] == name).unwrap()["config"];
+    assert_eq!((&config("rate-limiting")["hour"], &config("rate-limiting")["policy"]), (&json!(5), &json!("cluster")));
+    assert!(config("key-auth")["anonymous"].is_null());
+}
+
+#[tokio::test]
+async fn routes_that_open_or_close_are_named_before_the_write() {
+    let node = AdminTestNode::new();
+    let create = async |path: &str, body: Value| {
+        let answer = node.call(&format!("POST {path}"), body).await;
+        answer.check(201, json!({}));
+        answer.json()["id"].as_str().unwrap().to_owned()
+    };
+    create("/services", json!({ "name": "orders", "host": "a.test" })).await;
+    for (path, name) in [("/services/orders/routes", "list"), ("/services/orders/routes", "pay"), ("/routes", "home")] {
+        create(path, json!({ "name": name, "paths": [format!("/{name}")] })).await;
+    }
+    create("/routes/pay/plugins", json!({ "name": "jwt" })).await;
+    let id = create("/services/orders/plugins", json!({ "name": "key-auth" })).await;
+    let (delete, edit) = (format!("plugins/{id}/delete"), format!("plugins/{id}/edit"));
+    let opened = attribute(&page(&node, &edit, None).await.1, r#"name="_opened" value"#);
+    let edited = |old: &str, new: &str| Some(format!("{}&_step=review", opened.replace(old, new)));
+    let opens = "1 route will accept requests without a credential: list.";
+    for (path, form, expected) in [
+        (&delete, None, &["stops applying to the service orders.", opens][..]),
+        (&edit, edited("&enabled=on", ""), &["stops applying to the service orders.", opens]),
+        (&edit, edited("&enabled=on", "&enabled=on&config.anonymous=guest"), &[opens]),
+        (
+            &edit,
+            edited("service=orders", "service="),
+            &[
+                "to all requests, instead of the service orders.",
+                "1 route will refuse requests without a credential: home.",
+            ],
+        ),
+        (&edit, edited("&enabled=on", "&enabled=on&tags=a"), &[]),
+    ] {
+        let (status, markup) = page(&node, path, form.as_deref()).await;
+        let text = without_tags(&markup);
+        assert_eq!((status, markup.matches("notice warn").count()), (200, expected.len()), "{text}");
+        assert!(expected.iter().all(|sentence| text.contains(sentence)), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_route_that_removes_a_prefix_gets_the_way_out() {
+    let node = AdminTestNode::new();
+    for (prefix, status) in [("/admin-api", 404), ("/console", 200), ("/", 200)] {
+        let get = request("GET /console").header("host", "localhost").header("x-forwarded-prefix", prefix);
+        let answer = node.send(get.body(Bytes::new()).unwrap()).await;
+        assert_eq!(answer.status, status, "{prefix}");
+        assert_eq!(str::from_utf8(&answer.body).unwrap().contains("admin_gui_listen"), status == 404);
+    }
+}
