@@ -2,6 +2,7 @@
 //! conditions that the request does not meet. The conditions are checked by the same code as in [`Router::find`].
 
 use std::cmp::Reverse;
+use std::sync::Arc;
 
 use crate::entity::syntax::bounded_regex::SearchBudget;
 use crate::order::Order;
@@ -25,6 +26,15 @@ pub struct ExplainedRule {
 }
 
 impl Router {
+    /// Returns a router of the same flavor with only these rules, each at its position in the list.
+    pub fn with_only(&self, rules: Vec<Arc<CompiledRule>>) -> Router {
+        Router::new(self.flavor).with_changes(&Vec::from_iter(rules.into_iter().map(Some).enumerate()))
+    }
+
+    pub fn flavor(&self) -> RouterFlavor {
+        self.flavor
+    }
+
     /// Returns all rules, the one that is tried first at the beginning. If a rule has several path groups, the one counts
     /// that matches best. Takes time in proportion to the number of rules.
     pub fn explain(&self, query: &RouteQuery<'_>) -> Vec<ExplainedRule> {

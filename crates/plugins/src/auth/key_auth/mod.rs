@@ -11,6 +11,7 @@ use serde::Deserialize;
 use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::plugin::directory::{Directory, Principal};
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without, text_value};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 
@@ -266,6 +267,12 @@ fn find_credential<'a>(exchange: &Exchange<'a>, key: &[u8]) -> Result<FoundKey<'
     let now_s = i64::try_from(exchange.now_s).unwrap_or(i64::MAX);
     let valid = found.filter(|found| found.credential.expires_at_s.is_none_or(|end_s| end_s > now_s));
     valid.ok_or(AuthenticationError::Unknown)
+}
+
+/// Returns the consumer that has this key, unless the key has expired. The key does not count as used.
+pub fn consumer_with_key<'a>(directory: &'a Directory, key: &str, now_s: i64) -> Option<&'a Principal> {
+    let credential = keys::find(&directory.credentials, key)?.credential;
+    credential.expires_at_s.is_none_or(|end_s| end_s > now_s).then_some(&*credential.consumer)
 }
 
 /// Removes the parameter `name` from the headers and the query string, wherever the key was found.
