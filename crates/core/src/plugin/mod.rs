@@ -109,6 +109,11 @@ pub trait Plugin: Send + Sync {
         false
     }
 
+    /// Whether `access` may leave a `Diversion`.
+    fn diverts(&self) -> bool {
+        false
+    }
+
     /// Whether `access` may refuse a request. Earlier limits then count a request only after it has passed this plugin.
     fn may_refuse(&self) -> bool {
         matches!(self.member_use(), MemberUse::RestrictsRequest(_) | MemberUse::Code { request: true, .. })

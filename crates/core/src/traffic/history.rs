@@ -17,6 +17,7 @@ use uuid::Uuid;
 use crate::clock::unix_s;
 use crate::lock::Lock;
 use crate::traffic::durations::{self, BUCKETS, Durations};
+use crate::traffic::failures::RecentFailures;
 use crate::traffic::models::ModelHistory;
 use crate::traffic::streams::StreamTraffic;
 
@@ -31,6 +32,7 @@ pub struct TrafficHistory {
     workers: Mutex<Vec<Arc<Mutex<WorkerHistory>>>>,
     pub(super) streams: StreamTraffic,
     pub(super) models: ModelHistory,
+    pub(super) failures: RecentFailures,
 }
 
 /// Records the exchanges of one worker thread.
@@ -214,17 +216,24 @@ impl RouteTraffic {
 impl HistoryRecorder {
     /// Records an exchange that ended at `now_s`.
     pub fn record(&self, route: Option<Uuid>, status: u16, duration: Duration, now_s: u64) {
+        self.count(route, status, duration, now_s);
+    }
+
+    /// As `record`. Returns the number of exchanges with this route and status in this second.
+    pub fn count(&self, route: Option<Uuid>, status: u16, duration: Duration, now_s: u64) -> u32 {
         let mut worker = self.0.locked();
         if worker.second != now_s {
             worker.begin_second(now_s);
         }
         let cell = worker.current.entry(route.unwrap_or_default());
         let cell = cell.or_insert_with(|| CurrentCell { statuses: StatusCounts::new(), durations: [0; BUCKETS] });
-        match cell.statuses.iter_mut().find(|(counted, _)| *counted == status) {
-            Some((_, count)) => *count += 1,
-            None => cell.statuses.push((status, 1)),
-        }
         cell.durations[durations::bucket(duration.as_micros() as u64)] += 1;
+        let Some((_, count)) = cell.statuses.iter_mut().find(|(counted, _)| *counted == status) else {
+            cell.statuses.push((status, 1));
+            return 1;
+        };
+        *count += 1;
+        *count
     }
 }
 

@@ -1,7 +1,9 @@
 //! The traffic of this node, for operators: connection counts, the last minutes by route, and single requests as they
 //! end. The proxy records it, and the Admin API shows it.
 
+pub mod cause;
 pub mod durations;
+pub mod failures;
 pub mod history;
 pub mod key_uses;
 pub mod models;
@@ -11,6 +13,7 @@ pub mod streams;
 
 use std::sync::atomic::AtomicU64;
 
+use crate::traffic::failures::RecentFailures;
 use crate::traffic::history::TrafficHistory;
 use crate::traffic::models::ModelHistory;
 use crate::traffic::requests::RequestFeed;
@@ -63,5 +66,10 @@ impl Traffic {
     /// Returns the calls to language models, which are stored like the counts of streams.
     pub fn models(&self) -> &ModelHistory {
         &self.history.models
+    }
+
+    /// Returns the last failures of each route, which are stored like the counts of streams.
+    pub fn failures(&self) -> &RecentFailures {
+        &self.history.failures
     }
 }

@@ -14,6 +14,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use crate::lock::Lock;
+use crate::traffic::cause::RequestCause;
 
 /// Maximum number of requests per second that a watcher gets from this node.
 const EVENTS_PER_S: u32 = 200;
@@ -79,6 +80,28 @@ pub struct NamedId<'a> {
 /// What a watcher gets.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
+pub enum FeedEvent {
+    Request(Box<ReportedRequest>),
+    /// Number of requests that were left out since the last event.
+    LeftOut {
+        left_out: u64,
+    },
+}
+
+/// A request with the cause of its response.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ReportedRequest {
+    #[serde(flatten)]
+    pub request: ShownRequest,
+    /// `None` if a node of version 0.2.0 has reported the request.
+    #[serde(flatten)]
+    pub cause: Option<RequestCause>,
+}
+
+/// A `FeedEvent` without the cause.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
 pub enum RequestEvent {
     Request(Box<ShownRequest>),
     /// Number of requests that were left out since the last event.
@@ -108,8 +131,15 @@ pub struct ShownRequest {
 #[derive(Debug)]
 struct Watcher {
     filter: RequestFilter,
-    events: mpsc::Sender<RequestEvent>,
+    events: Outlet,
     pace: Mutex<Pace>,
+}
+
+/// The channel to a watcher.
+#[derive(Debug)]
+enum Outlet {
+    WithCauses(mpsc::Sender<FeedEvent>),
+    WithoutCauses(mpsc::Sender<RequestEvent>),
 }
 
 /// Limits the requests that a watcher gets.
@@ -125,14 +155,27 @@ struct Pace {
 }
 
 impl RequestFeed {
-    /// Whether anybody watches. `publish` has no effect otherwise.
+    /// Whether anybody watches. `report` has no effect otherwise.
     pub fn is_watched(&self) -> bool {
         self.is_watched.load(Ordering::Relaxed)
     }
 
     /// Starts to watch. Ends when the receiver is dropped.
+    pub fn follow(&self, filter: RequestFilter) -> mpsc::Receiver<FeedEvent> {
+        let (events, receiver) = mpsc::channel(WAITING_MAX);
+        self.add_watcher(filter, Outlet::WithCauses(events));
+        receiver
+    }
+
+    /// As `follow`, without causes.
+    #[doc(hidden)]
     pub fn watch(&self, filter: RequestFilter) -> mpsc::Receiver<RequestEvent> {
         let (events, receiver) = mpsc::channel(WAITING_MAX);
+        self.add_watcher(filter, Outlet::WithoutCauses(events));
+        receiver
+    }
+
+    fn add_watcher(&self, filter: RequestFilter, events: Outlet) {
         let watcher = Arc::new(Watcher { filter, events, pace: Mutex::default() });
         self.watchers.rcu(|watchers| {
             let mut living: Vec<_> = watchers.iter().filter(|other| !other.events.is_closed()).cloned().collect();
@@ -142,17 +185,22 @@ impl RequestFeed {
             living
         });
         self.is_watched.store(true, Ordering::Relaxed);
-        receiver
     }
 
-    /// Passes a request to the watchers that want it.
+    /// As `report`, without a cause.
+    #[doc(hidden)]
     pub fn publish(&self, request: &FinishedRequest<'_>) {
+        self.report(request, &|| None);
+    }
+
+    /// Passes a request to the watchers that want it. `cause` is called for each watcher that gets it.
+    pub fn report(&self, request: &FinishedRequest<'_>, cause: &dyn Fn() -> Option<RequestCause>) {
         let watchers = self.watchers.load();
         if watchers.iter().all(|watcher| watcher.events.is_closed()) {
             self.forget_watchers();
         }
         for watcher in watchers.iter().filter(|watcher| watcher.filter.selects(request)) {
-            watcher.offer(request);
+            watcher.offer(request, cause);
         }
     }
 
@@ -171,26 +219,35 @@ impl RequestFeed {
 
 impl RequestFilter {
     fn selects(&self, request: &FinishedRequest<'_>) -> bool {
+        self.selects_parts([request.route, request.service, request.consumer], request.status, request.duration)
+    }
+
+    pub(super) fn selects_parts(
+        &self,
+        [route, service, consumer]: [Option<NamedId<'_>>; 3],
+        status: u16,
+        duration: Duration,
+    ) -> bool {
         let is_entity = |wanted: &Option<String>, found: Option<NamedId<'_>>| match wanted {
             None => true,
             Some(wanted) => found
                 .is_some_and(|found| found.name == Some(wanted) || wanted.parse().is_ok_and(|id: Uuid| id == found.id)),
         };
         let has_status = |wanted: &str| match wanted.strip_suffix("xx") {
-            Some(class) => class.parse() == Ok(request.status / 100),
-            None => wanted.parse() == Ok(request.status),
+            Some(class) => class.parse() == Ok(status / 100),
+            None => wanted.parse() == Ok(status),
         };
-        is_entity(&self.route, request.route)
-            && is_entity(&self.service, request.service)
-            && is_entity(&self.consumer, request.consumer)
+        is_entity(&self.route, route)
+            && is_entity(&self.service, service)
+            && is_entity(&self.consumer, consumer)
             && self.status.as_deref().is_none_or(has_status)
-            && self.min_latency_ms.is_none_or(|least| request.duration >= Duration::from_millis(least))
+            && self.min_latency_ms.is_none_or(|least| duration >= Duration::from_millis(least))
     }
 }
 
 impl Watcher {
     /// Sends a request, unless the watcher has got too many in this second.
-    fn offer(&self, request: &FinishedRequest<'_>) {
+    fn offer(&self, request: &FinishedRequest<'_>, cause: &dyn Fn() -> Option<RequestCause>) {
         let mut pace = self.pace.locked();
         let sampled = pace.sampled + self.filter.sample.unwrap_or(1.0).clamp(0.0, 1.0);
         pace.sampled = sampled.fract();
@@ -206,17 +263,41 @@ impl Watcher {
             return;
         }
         pace.shown += 1;
-        if pace.left_out > 0 && self.events.try_send(RequestEvent::LeftOut { left_out: pace.left_out }).is_ok() {
+        if pace.left_out > 0 && self.events.send(FeedEvent::LeftOut { left_out: pace.left_out }) {
             pace.left_out = 0;
         }
-        if self.events.try_send(RequestEvent::Request(Box::new(request.shown()))).is_err() {
+        let report = ReportedRequest { request: request.shown(), cause: cause() };
+        if !self.events.send(FeedEvent::Request(Box::new(report))) {
             pace.left_out += 1;
         }
     }
 }
 
+impl Outlet {
+    fn is_closed(&self) -> bool {
+        match self {
+            Self::WithCauses(events) => events.is_closed(),
+            Self::WithoutCauses(events) => events.is_closed(),
+        }
+    }
+
+    /// Returns whether the channel had room for the event.
+    fn send(&self, event: FeedEvent) -> bool {
+        match self {
+            Self::WithCauses(events) => events.try_send(event).is_ok(),
+            Self::WithoutCauses(events) => {
+                let event = match event {
+                    FeedEvent::Request(report) => RequestEvent::Request(Box::new(report.request)),
+                    FeedEvent::LeftOut { left_out } => RequestEvent::LeftOut { left_out },
+                };
+                events.try_send(event).is_ok()
+            }
+        }
+    }
+}
+
 impl FinishedRequest<'_> {
-    fn shown(&self) -> ShownRequest {
+    pub(super) fn shown(&self) -> ShownRequest {
         let name = |entity: Option<NamedId<'_>>| {
             entity.map(|entity| entity.name.map_or_else(|| entity.id.to_string(), str::to_owned))
         };
@@ -241,16 +322,23 @@ impl FinishedRequest<'_> {
 fn masked(target: &str) -> String {
     let Some((path, query)) = target.split_once('?') else { return target.to_owned() };
     let argument = |argument: &str| match argument.split_once('=') {
-        Some((name, value)) => {
-            let lower = name.to_ascii_lowercase();
-            let is_secret = value.len() > SHOWN_VALUE_MAX || SECRET_NAMES.iter().any(|part| lower.contains(part));
-            format!("{name}={}", if is_secret { "***" } else { value })
-        }
+        Some((name, value)) => format!("{name}={}", if is_secret_argument(name, value) { "***" } else { value }),
         None if argument.len() > SHOWN_VALUE_MAX => "***".to_owned(),
         None => argument.to_owned(),
     };
     let arguments: Vec<_> = query.split('&').map(argument).collect();
     format!("{path}?{}", arguments.join("&"))
+}
+
+/// Whether the value of a query argument is masked.
+pub(crate) fn is_secret_argument(name: &str, value: &str) -> bool {
+    value.len() > SHOWN_VALUE_MAX || suggests_secret(name)
+}
+
+/// Whether the name of an argument or a header suggests a credential.
+pub(crate) fn suggests_secret(name: &str) -> bool {
+    let lower = name.to_ascii_lowercase();
+    SECRET_NAMES.iter().any(|part| lower.contains(part))
 }
 
 #[cfg(test)]
@@ -293,6 +381,28 @@ mod tests {
         drop(events);
         feed.publish(&request(503, 0));
         assert!(!feed.is_watched());
+    }
+
+    #[test]
+    fn adjacent_releases_read_the_events_of_each_other() {
+        let cause = RequestCause {
+            scheme: "http".to_owned(),
+            port: 80,
+            answered_by: crate::traffic::cause::Responder::Plugin,
+            plugin: Some("acl".to_owned()),
+            plugin_id: Some(Uuid::from_u128(1)),
+            reason: None,
+            tries: Vec::new(),
+        };
+        let feed = RequestFeed::default();
+        let (mut new, mut old) = (feed.follow(RequestFilter::default()), feed.watch(RequestFilter::default()));
+        feed.report(&request(403, 0), &|| Some(cause.clone()));
+        let (new, old) = (new.try_recv().unwrap(), old.try_recv().unwrap());
+        let (new_text, old_text) = (serde_json::to_string(&new).unwrap(), serde_json::to_string(&old).unwrap());
+        assert_eq!(serde_json::from_str::<FeedEvent>(&new_text).unwrap(), new);
+        assert_eq!(serde_json::from_str::<RequestEvent>(&new_text).unwrap(), old);
+        let without_cause = ReportedRequest { request: request(403, 0).shown(), cause: None };
+        assert_eq!(serde_json::from_str::<FeedEvent>(&old_text).unwrap(), FeedEvent::Request(Box::new(without_cause)));
     }
 
     #[test]

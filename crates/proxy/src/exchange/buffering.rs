@@ -97,6 +97,7 @@ pub(super) async fn buffer<C: ClientExchange>(
                 BUFFERED_RESPONSE_BYTES_MAX >> 20
             );
             tracing::error!(reason, request_id = record.facts.id.as_str(), "responding with status 502");
+            record.cause.gateway_answers(reason.clone());
             Err(EarlyEnd::Respond(
                 UpstreamFailure::BadResponse { reason: reason.into(), timing: response.timing }.into(),
             ))
@@ -130,9 +131,13 @@ async fn run_phase<C: ClientExchange>(
     if let Framing::Length(length) = framing {
         response.head.header_map().insert(CONTENT_LENGTH, length.into());
     }
-    match step? {
+    let (step, plugin) = (step?, || record.plugins.state().run.of_response(next));
+    if let Step::Respond(PluginResponse::Exit { .. }) = step {
+        record.cause.plugin_answers(plugin(), &step);
+    }
+    match step {
         Step::Respond(exit @ PluginResponse::Exit { .. }) => Err(replacement(exit.into(), response, record).into()),
-        step => phase_result(step, record),
+        step => phase_result(step, record, plugin),
     }
 }
 

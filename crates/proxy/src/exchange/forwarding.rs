@@ -178,7 +178,7 @@ pub(super) async fn forward<C: ClientExchange>(
         }
         let service = destination.id;
         tracing::info!(reason = failure.to_string(), request_id = facts.id.as_str(), %service, "upstream request failed");
-        EarlyEnd::Respond(failure.into())
+        EarlyEnd::Respond(record.upstream_failed(failure))
     };
     let origin = worker.origins.origin_of(destination).map_err(into_early_end)?;
     // HTTP/2 has no protocol upgrade.
@@ -207,7 +207,7 @@ pub(super) async fn forward<C: ClientExchange>(
         (&request, http2.as_deref()),
         (client, spooled),
         (output, deadline),
-        try_log,
+        (try_log, &record.cause),
     )
     .await;
     scratch.output.clear();

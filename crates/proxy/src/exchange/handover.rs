@@ -14,7 +14,9 @@ use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
 use tidegate_core::http1::header_name::{NameSet, bloom_bit};
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::traffic::cause::Responder;
 
+use crate::cause_notes::NotedReason;
 use crate::exchange::client::ClientExchange;
 use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::local_response::{LocalBody, LocalContent, LocalOrigin, LocalResponse};
@@ -63,6 +65,7 @@ pub(super) async fn check<C: ClientExchange>(
     remove_hop_by_hop(HeadFieldsMut::Mapped(&mut headers), false, false);
     remove_instructions(record, HeadFieldsMut::Mapped(&mut headers));
     let headers = headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
+    record.cause.answer(Responder::Service, None, NotedReason::None);
     let (content, origin) = (LocalContent::Bytes(body), LocalOrigin::Upstream(response.timing));
     Err(LocalResponse { status: response.head.status, headers, content, origin, grpc_status: None }.into())
 }
@@ -179,5 +182,6 @@ fn is_json_form(headers: HeadFields<'_>) -> bool {
 fn bad_response(record: &ExchangeRecord, reason: &'static str, timing: UpstreamTiming) -> LocalResponse {
     let route = record.plugins.plan().map(|plan| tracing::field::display(plan.route_id));
     tracing::warn!(reason, request_id = record.facts.id.as_str(), route, "responding with status 502");
+    record.cause.gateway_answers(reason);
     UpstreamFailure::BadResponse { reason: reason.into(), timing }.into()
 }

@@ -107,6 +107,14 @@ impl LocalResponse {
         if self.is_server_error() { ResponseSource::Error } else { ResponseSource::Exit }
     }
 
+    /// Returns the text of an error.
+    pub fn message(&self) -> Option<Cow<'static, str>> {
+        match &self.content {
+            LocalContent::Message(_, text) | LocalContent::Plain(text) => Some(text.clone()),
+            LocalContent::Bytes(_) | LocalContent::Stream(_) => None,
+        }
+    }
+
     /// Whether nginx generates this response in Kong.
     fn is_server_error(&self) -> bool {
         matches!(self.content, LocalContent::Message(ErrorSource::Server, _) | LocalContent::Plain(_))

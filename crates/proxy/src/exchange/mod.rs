@@ -67,7 +67,7 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
     let mut slot = Some(ExchangeRecord::start(connection, head, fields, snapshot));
     let Some(record) = &mut slot else { return };
     let mut outcome = match invalid {
-        Some(reason) => Err(EarlyEnd::from(reason)),
+        Some(reason) => Err(steps::refuse_invalid(record, reason)),
         None => steps::run(client, record).await,
     };
     if let Ok(response) = &mut outcome

@@ -13,7 +13,7 @@ use crate::exchange::request_view::{RequestDetails, RequestView};
 use bytes::Bytes;
 use tidegate_core::http1::added::{AddedHeaders, AddedValue};
 use tidegate_core::http1::response::ResponseHead;
-use tidegate_core::plugin::chain::{BodyFilters, ChainRun, PluginChain};
+use tidegate_core::plugin::chain::{BodyFilters, ChainRun, Instance, PluginChain, Selected};
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::details::ResponseSource;
@@ -302,6 +302,16 @@ impl PluginRun {
             state.run = scope.chain.select_without_access();
         }
         phase(state, &scope, request, |exchange, run| scope.chain.log(run, exchange, entry));
+    }
+
+    /// Returns the instance that has diverted the request.
+    pub fn diverter(&self) -> Option<Selected> {
+        self.scope().chain.diverter(&self.state.borrow().run)
+    }
+
+    /// Returns an instance of the chain that has run: the global one, unless `access` has begun.
+    pub fn instance(&self, selected: Selected) -> Option<&Instance> {
+        self.scope().chain.instance(selected)
     }
 
     /// Returns the plugins of the phases after `access`.

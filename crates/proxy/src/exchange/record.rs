@@ -20,8 +20,10 @@ use tidegate_snapshot::live::SnapshotHandle;
 use tidegate_snapshot::plan::{Destination, RoutePlan};
 use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath, stripped_prefix};
 
+use crate::cause_notes::CauseNotes;
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::facts::ExchangeFacts;
+use crate::exchange::local_response::LocalResponse;
 use crate::exchange::log_capture::{CaptureNeeds, ResponseCapture};
 use crate::exchange::phase_state::PhaseStateCell;
 use crate::exchange::plugin_run::PluginRun;
@@ -29,11 +31,12 @@ use crate::exchange::request::admission::RequestHost;
 use crate::exchange::request::fly_proxy;
 use crate::exchange::request::forwarded::ForwardedFacts;
 use crate::exchange::request_view::RequestView;
+use crate::exchange::response_body::ResponseBody;
 use crate::grpc::GrpcStatus;
-use crate::upstream::failure::UpstreamTiming;
+use crate::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
 
 /// Status that nginx logs when the client closes the connection before a response.
-const CLIENT_CLOSED_REQUEST: u16 = 499;
+pub(super) const CLIENT_CLOSED_REQUEST: u16 = 499;
 
 /// The state of one exchange.
 pub struct ExchangeRecord {
@@ -54,6 +57,7 @@ pub struct ExchangeRecord {
     /// Number of received bytes of the request's body.
     pub request_body_bytes: u64,
     pub capture: ResponseCapture,
+    pub(crate) cause: CauseNotes,
     /// Counts the request as in progress at the target of an upstream.
     pub target_lease: Option<TargetLease>,
 }
@@ -90,6 +94,7 @@ impl ExchangeRecord {
             timing: None,
             request_body_bytes: 0,
             capture: ResponseCapture::default(),
+            cause: CauseNotes::default(),
             target_lease: None,
         }
     }
@@ -153,10 +158,35 @@ impl ExchangeRecord {
             headers: phases.log || (has_details && access_log.format().needs.sent_headers),
             body_sizes: has_details && access_log.format().needs.body_sizes,
             variables,
-            tries: variables || phases.log || is_traced || worker.traffic.feed.is_watched() || access_log.needs_tries(),
+            tries: variables || phases.log || is_traced || access_log.needs_tries(),
         };
         self.capture.needs = Some(needs);
         needs
+    }
+
+    /// Notes why the service gave no usable response, and returns the response for the client.
+    #[cold]
+    pub(super) fn upstream_failed(&self, failure: UpstreamFailure) -> LocalResponse {
+        self.cause.gateway_answers(failure.to_string());
+        failure.into()
+    }
+
+    /// Logs and notes why the body that the client is receiving breaks off.
+    #[cold]
+    pub(crate) fn body_failed(&self, fault: &ResponseFault) {
+        tracing::info!(%fault, request_id = self.facts.id.as_str(), "response body is incomplete");
+        if !matches!(fault, ResponseFault::Client(_)) {
+            self.cause.breaks_off(fault);
+        }
+    }
+
+    /// Takes the status of a gRPC call from its body, whose transfer has ended.
+    #[inline]
+    pub(crate) fn end_body(&mut self, body: &ResponseBody) {
+        self.grpc_status = body.grpc_status();
+        if let Some(fault) = self.grpc_status.and_then(|_| body.call_fault()) {
+            self.cause.breaks_off(fault);
+        }
     }
 
     pub fn status(&self) -> u16 {

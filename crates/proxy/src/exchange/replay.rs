@@ -84,6 +84,7 @@ impl<C: ClientExchange> Replays<'_, C> {
                     request_id = self.record.facts.id.as_str(),
                     "responding with status 502"
                 );
+                self.record.cause.gateway_answers(message.clone());
                 let refusal = LocalResponse::error(StatusCode::BAD_GATEWAY, message);
                 LocalResponse { origin: LocalOrigin::Upstream(timing), ..refusal }
             })?;
@@ -131,6 +132,7 @@ impl<C: ClientExchange> Replays<'_, C> {
             }
             let request = self.request(replay, addresses, std::iter::once(source.clone()).chain(missed));
             let earlier = self.capture.tries.len();
+            self.record.cause.begin_again();
             let outcome = forward(self.client, self.record, Some(&request), self.body, Some(self.capture)).await;
             let Some(TryOutcome::Failure { is_timeout, was_sent: false }) =
                 try_outcome(&outcome, &self.capture.tries[earlier..])
@@ -143,6 +145,7 @@ impl<C: ClientExchange> Replays<'_, C> {
             return Err(failure);
         }
         self.has_fallen_back = true;
+        self.record.cause.begin_again();
         let failed = (&FLY_REPLAY_FAILED, replay.failure_header(instance, reason, began.elapsed()));
         let request = self.request(replay, plan.fallback, [failed].into_iter());
         forward(self.client, self.record, Some(&request), self.body, Some(self.capture)).await

@@ -8,13 +8,16 @@ use tidegate_core::http1::added::{AddedHeaders, AddedValue};
 use tidegate_core::http1::framing::{Framing, is_bodiless};
 use tidegate_core::http1::parse_decimal;
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::Step;
 use tidegate_core::plugin::chain::BodyFilters;
 use tidegate_core::plugin::entry::LogSource;
 use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ReplayedResponse, ResponseOverride};
+use tidegate_core::traffic::cause::Responder;
 use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
+use crate::cause_notes::NotedReason;
 use crate::exchange::buffering::ReceivedPart;
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::compressor::Compressor;
@@ -66,8 +69,8 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         Err(reason) => {
             tracing::info!(reason, request_id = record.facts.id.as_str(), "invalid response head from upstream");
             drop(download);
-            let failure = UpstreamFailure::BadResponse { reason: reason.into(), timing };
-            return start_local_response(client, record, failure.into());
+            let local = record.upstream_failed(UpstreamFailure::BadResponse { reason: reason.into(), timing });
+            return start_local_response(client, record, local);
         }
     };
     (record.timing, record.target_lease) = (Some(timing), target.lease);
@@ -175,6 +178,9 @@ pub(super) fn start_local_response<C: ClientExchange>(
     record: &mut ExchangeRecord,
     local: LocalResponse,
 ) -> StartedResponse {
+    if !record.cause.has_answer() {
+        record.cause.answer(Responder::Gateway, None, local.message().map_or(NotedReason::None, NotedReason::Text));
+    }
     let mut head = Box::<ResponseHead>::default();
     let replayed = record.plugins.state().extensions.find::<ReplayedResponse>().map(|replayed| replayed.0);
     let (origin, source, closes_connection) = (local.origin, replayed.unwrap_or(local.source()), local.closes());
@@ -275,6 +281,7 @@ fn is_event_stream(head: &ResponseHead) -> bool {
 
 /// Ends an exchange whose plugin has failed in `header_filter`.
 fn abort(record: &mut ExchangeRecord) -> StartedResponse {
+    record.cause.plugin_answers(None, &Step::Fail("a plugin has failed in header_filter: see the error log".into()));
     record.set_status(StatusCode::INTERNAL_SERVER_ERROR);
     StartedResponse::Aborted
 }

@@ -114,6 +114,14 @@ impl ResponseBody {
         }
     }
 
+    /// Returns why a gRPC call broke off, if the gateway has ended it with a status.
+    pub(crate) fn call_fault(&self) -> Option<&ResponseFault> {
+        match &self.source {
+            ResponseBodySource::Upstream(download) => download.call_fault(),
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
+        }
+    }
+
     /// Ends the body with the message of the first filter that can report a fault of the upstream. Returns the fault if
     /// there is no such filter. Later filters get no final chunk, so that none takes the body for complete.
     #[cold]

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderMap, HeaderValue, StatusCode, Version};
 use tidegate_core::http1::body::Slices;
+use tidegate_core::plugin::chain::Selected;
 use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
@@ -23,7 +24,7 @@ use crate::exchange::local_response::{LocalResponse, grpc_tls_required, http2_re
 use crate::exchange::log_capture::LogCapture;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::replay;
-use crate::exchange::request::admission::{RequestHost, admit};
+use crate::exchange::request::admission::{InvalidRequest, RequestHost, admit};
 use crate::exchange::request::forwarded;
 use crate::grpc;
 use crate::upstream::tries::UpstreamResponse;
@@ -33,7 +34,7 @@ pub(super) async fn run<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,
 ) -> Result<UpstreamResponse, EarlyEnd> {
-    admit(&record.head, record.facts.fields.host_count)?;
+    admit(&record.head, record.facts.fields.host_count).map_err(|reason| refuse_invalid(record, reason))?;
     check_body_length(record)?;
     if record.plugins.snapshot().unmatched.phases().rewrite {
         record.plugins.begin(ExchangePart::Phase(TracedPhase::Rewrite));
@@ -91,10 +92,11 @@ async fn divert<C: ClientExchange>(
             let resume = wait_for_plugin(client, record, wait).await?;
             step = record.plugins.call(record.request_view(), resume);
         }
-        match (phase_result(step, record), record.plugins.take()) {
+        match (phase_result(step, record, || record.plugins.diverter()), record.plugins.take()) {
             (Ok(()), Some(next)) => diversion = next,
             (ended, _) => break ended.and(outcome),
         }
+        record.cause.begin_again();
     };
     record.capture.log = is_captured.then_some(capture);
     record.plugins.drop_body();
@@ -103,12 +105,24 @@ async fn divert<C: ClientExchange>(
     Ok(response)
 }
 
+/// Returns the end of an exchange whose request is invalid. Clients get no reason, but operators do.
+#[cold]
+pub(super) fn refuse_invalid(record: &ExchangeRecord, invalid: InvalidRequest) -> EarlyEnd {
+    match invalid {
+        InvalidRequest::BadRequest(reason) => record.cause.gateway_answers(reason),
+        InvalidRequest::BadPath => record.cause.gateway_answers("the path is invalid"),
+        _ => {}
+    }
+    invalid.into()
+}
+
 /// Rejects a request whose `Content-Length` is over `client_max_body_size`. Chunked bodies are measured while they are
 /// received.
 fn check_body_length(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
     let limit = record.facts.connection.worker.options.client_max_body_size;
     let length = record.facts.fields.content_length.unwrap_or(0);
     if limit > 0 && length > limit {
+        record.cause.gateway_answers("the body is longer than client_max_body_size");
         return Err(LocalResponse::server_error(StatusCode::PAYLOAD_TOO_LARGE).into());
     }
     Ok(())
@@ -161,6 +175,7 @@ fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     if let Some(reason) = &found.plan.build_error {
         let route = found.plan.route_id;
         tracing::error!(%route, reason = &**reason, "cannot serve route: invalid configuration");
+        record.cause.gateway_answers(format!("cannot serve the route {route}: {reason}"));
         return Err(LocalResponse::unexpected().into());
     }
     if let Some(other) = snapshot.evaded_route(&query, &found) {
@@ -179,6 +194,7 @@ fn check_protocol(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
     if plan.protocols.https_only() && !https {
         let host = forwarded::host(head.fields(), facts.is_peer_trusted, RequestHost::of(head).as_str());
         let location = [b"https://", host.as_bytes(), head.target.as_bytes()].concat();
+        record.cause.gateway_answers("the route accepts only HTTPS");
         return Err(https_required(plan.https_redirect_status_code, &location).into());
     }
     if !plan.protocols.any_grpc() {
@@ -192,6 +208,7 @@ fn check_protocol(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
         return Err(http2_required().into());
     }
     if plan.protocols.grpcs && !plan.protocols.grpc && !https {
+        record.cause.gateway_answers("the route accepts only gRPC with TLS");
         return Err(grpc_tls_required().into());
     }
     Ok(())
@@ -203,7 +220,7 @@ async fn rewrite<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord)
         let (plugins, request) = record.plugins_and_request();
         match plugins.rewrite(request, &mut next, resume) {
             Step::Wait(wait) => resume = Some(wait_for_plugin(client, record, wait).await?),
-            step => return phase_result(step, record),
+            step => return phase_result(step, record, || Selected::of_rewrite(next)),
         }
     }
 }
@@ -239,7 +256,7 @@ async fn access<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) 
         let (plugins, request) = record.plugins_and_request();
         match plugins.access(request, resume) {
             Step::Wait(wait) => resume = Some(wait_for_plugin(client, record, wait).await?),
-            step => return phase_result(step, record),
+            step => return phase_result(step, record, || record.plugins.state().run.ended_by()),
         }
     }
 }
@@ -266,17 +283,30 @@ pub(super) async fn wait_for_plugin<C: ClientExchange>(
     }
 }
 
-/// Returns an error if the result of a plugin phase ends the exchange.
-pub(super) fn phase_result(step: Step, record: &ExchangeRecord) -> Result<(), EarlyEnd> {
+/// Returns an error if the result of a plugin phase ends the exchange. `plugin` returns the instance that has run last.
+#[inline]
+pub(super) fn phase_result(
+    step: Step,
+    record: &ExchangeRecord,
+    plugin: impl FnOnce() -> Option<Selected>,
+) -> Result<(), EarlyEnd> {
     match step {
         Step::Continue => Ok(()),
-        Step::Respond(response) => Err(LocalResponse::from(response).into()),
+        step => Err(plugin_response(step, record, plugin()).into()),
+    }
+}
+
+#[inline(never)]
+fn plugin_response(step: Step, record: &ExchangeRecord, plugin: Option<Selected>) -> LocalResponse {
+    record.cause.plugin_answers(plugin, &step);
+    match step {
+        Step::Respond(response) => response.into(),
         Step::Fail(reason) => {
             let request_id = record.facts.id.as_str();
             tracing::error!(reason = &*reason, request_id, "plugin failed: responding with status 500");
-            Err(LocalResponse::unexpected().into())
+            LocalResponse::unexpected()
         }
-        // Not expected: the callers handle `Wait`.
-        Step::Wait(_) => Err(LocalResponse::unexpected().into()),
+        // Not expected: the callers handle these.
+        Step::Continue | Step::Wait(_) => LocalResponse::unexpected(),
     }
 }

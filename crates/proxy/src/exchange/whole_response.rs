@@ -61,6 +61,7 @@ pub(super) async fn receive<C: ClientExchange>(
 /// Returns the end of an exchange whose response body did not arrive.
 fn incomplete(fault: ResponseFault, timing: UpstreamTiming, record: &ExchangeRecord) -> EarlyEnd {
     tracing::info!(%fault, request_id = record.facts.id.as_str(), "response body is incomplete");
+    record.cause.gateway_answers(format!("response body is incomplete: {fault}"));
     match fault {
         ResponseFault::Client(fault) => fault.into(),
         ResponseFault::Timeout => EarlyEnd::Respond(UpstreamFailure::Timeout { timing }.into()),

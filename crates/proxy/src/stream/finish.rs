@@ -9,6 +9,8 @@ use tidegate_core::listen::access_log::{AccessDetails, AccessLine, UpstreamTry};
 use tidegate_core::plugin::entry::{HttpLatencies, LogEntry, LogSource, LoggedSession, LoggedTraffic};
 use tidegate_core::plugin::exchange::summary::ExchangeSummary;
 use tidegate_core::router::stream::StreamProtocol;
+use tidegate_core::traffic::cause::Responder;
+use tidegate_core::traffic::failures::FailureClass;
 use tidegate_core::traffic::requests::{FinishedRequest, NamedId};
 
 use crate::exchange::finish::log_entry::{logged_try, milliseconds};
@@ -19,10 +21,10 @@ impl Drop for StreamRecord {
         let ended = Instant::now();
         self.note_transfer();
         self.release();
-        self.record_history();
+        let repeats = self.record_history();
         run_plugins(self, ended);
-        if self.context.worker.traffic.feed.is_watched() {
-            show_stream(self, ended);
+        if self.cause.has_answer() || self.context.worker.traffic.feed.is_watched() {
+            report(self, ended, repeats);
         }
         let access_log = &self.context.options.access_log;
         if !access_log.is_off() {
@@ -72,16 +74,24 @@ fn run_plugins(session: &mut StreamRecord, ended: Instant) {
     session.phases.finish(&session.context.worker, facts, &summary, entry);
 }
 
-/// Shows the stream as a request whose method is its protocol, and whose target is its port.
-fn show_stream(session: &StreamRecord, ended: Instant) {
+/// Shows the stream as a request whose method is its protocol, and whose target is its port. Keeps it if it has failed.
+fn report(session: &StreamRecord, ended: Instant, repeats: u32) {
+    let (traffic, status, answer) =
+        (&session.context.worker.traffic, session.status.get(), session.cause.take_answer());
+    let class = if status >= 500 { FailureClass::Error } else { FailureClass::Refusal };
+    let is_kept = answer.is_some() && status >= 400 && traffic.failures().admits(class, repeats, unix_ms() / 1_000);
+    if !is_kept && !traffic.feed.is_watched() {
+        return;
+    }
     let (facts, duration) = (&session.facts, ended.saturating_duration_since(session.clock.started));
     let (route, service) = route_and_service(session);
-    session.context.worker.traffic.feed.publish(&FinishedRequest {
+    let port = format!(":{}", facts.local.port());
+    let request = FinishedRequest {
         time_ms: unix_ms().saturating_sub(milliseconds(duration)),
         method: &facts.protocol.name().to_ascii_uppercase(),
         host: facts.server_name.as_deref().unwrap_or_default(),
-        target: format!(":{}", facts.local.port()).as_bytes(),
-        status: session.status.get(),
+        target: port.as_bytes(),
+        status,
         duration,
         client_ip: facts.client.ip(),
         route,
@@ -89,7 +99,19 @@ fn show_stream(session: &StreamRecord, ended: Instant) {
         consumer: None,
         upstream: session.tries.borrow().last().map(|tried| tried.address),
         request_id: facts.id.as_str(),
-    });
+    };
+    let cause = || {
+        let unnoted = if status == 200 { Responder::Service } else { Responder::Nobody };
+        let by = answer.as_ref().map_or(unnoted, |answer| answer.by);
+        let (plugin, reason) = (session.phases.ended_by(), answer.as_ref().and_then(|answer| answer.reason.text()));
+        session.cause.shown((facts.protocol.name(), facts.local.port()), (by, plugin), reason)
+    };
+    if is_kept {
+        traffic.failures().keep(class, &request, cause());
+    }
+    if traffic.feed.is_watched() {
+        traffic.feed.report(&request, &|| Some(cause()));
+    }
 }
 
 fn access_line(session: &StreamRecord, ended: Instant) -> AccessLine {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidegate_core::clock::unix_ms;
 use tidegate_core::entity::Entity;
 use tidegate_core::http1::request::RequestHead;
-use tidegate_core::plugin::chain::{ChainRun, PluginChain};
+use tidegate_core::plugin::chain::{ChainRun, Instance, PluginChain};
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::details::{ExchangeDetails, ResponseSource};
 use tidegate_core::plugin::exchange::summary::ExchangeSummary;
@@ -85,6 +85,11 @@ impl StreamPhases {
                 Some(resume) => chain.resume(resume, exchange, run),
             };
         self.run_to_end(worker, facts, access).await
+    }
+
+    /// Returns the instance that has ended `access` early.
+    pub(super) fn ended_by(&self) -> Option<&Instance> {
+        self.chain.instance(self.state.run.ended_by()?)
     }
 
     /// Runs `measure_session` and `log`. `entry` is called only if a plugin logs.

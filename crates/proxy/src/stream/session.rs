@@ -18,6 +18,7 @@ use tidegate_core::traffic::streams::SessionCounts;
 use tidegate_snapshot::affinity::{TargetKey, stream_key};
 use tidegate_snapshot::plan::ServiceBackend;
 
+use crate::cause_notes::CauseNotes;
 use crate::client::proxy_header::ProxiedAddresses;
 use crate::exchange::connection::open_connections::OpenConnection;
 use crate::stream::context::StreamContext;
@@ -45,6 +46,7 @@ pub(super) struct StreamRecord {
     /// The status for logs, as in Kong: 200 once the stream is forwarded, otherwise the reason why it was closed.
     pub status: Cell<u16>,
     pub tries: RefCell<Vec<TryRecord>>,
+    pub cause: CauseNotes,
     /// From the client to the service.
     pub upload: ByteCounts,
     pub download: ByteCounts,
@@ -102,6 +104,7 @@ impl StreamRecord {
             tls: None,
             status: Cell::new(499),
             tries: RefCell::default(),
+            cause: CauseNotes::default(),
             upload: ByteCounts::default(),
             download: ByteCounts::default(),
             counted_bytes: Cell::default(),
@@ -148,18 +151,20 @@ impl StreamRecord {
 
     /// Begins the tries to reach a target of the service.
     pub(super) fn begin_tries<'a>(&'a self, dispatch: &'a Dispatch) -> StreamTries<'a> {
-        StreamTries::new(&self.context.worker.connector, &dispatch.origin, dispatch.key, &self.tries)
+        StreamTries::new(&self.context.worker.connector, &dispatch.origin, dispatch.key, (&self.tries, &self.cause))
     }
 
     /// Records the stream in the traffic of the last minutes, unless it is there. Its duration is the time until its
-    /// last try ended: that of the whole stream would say nothing about the service.
-    pub(super) fn record_history(&self) {
-        if !self.is_in_history.replace(true) {
-            let ended = self.tries.borrow().last().map_or_else(Instant::now, |tried| tried.ended);
-            let route = self.facts.plan.as_ref().map(|plan| plan.route.route_id);
-            let duration = ended.saturating_duration_since(self.clock.started);
-            self.context.worker.history.record(route, self.status.get(), duration, unix_ms() / 1_000);
+    /// last try ended: that of the whole stream would say nothing about the service. Returns the number of streams
+    /// with its route and status in this second, or 1 if it was recorded before.
+    pub(super) fn record_history(&self) -> u32 {
+        if self.is_in_history.replace(true) {
+            return 1;
         }
+        let ended = self.tries.borrow().last().map_or_else(Instant::now, |tried| tried.ended);
+        let route = self.facts.plan.as_ref().map(|plan| plan.route.route_id);
+        let duration = ended.saturating_duration_since(self.clock.started);
+        self.context.worker.history.count(route, self.status.get(), duration, unix_ms() / 1_000)
     }
 
     /// Updates the node's counts after bytes were moved, and the order in which connections are closed for new ones. A
@@ -195,6 +200,7 @@ impl StreamRecord {
     /// Logs why the stream is closed. Clients can cause this at will, so the level is low.
     pub(super) fn refusal(&self, status: u16, reason: impl Display) -> Refused {
         tracing::debug!(client = %self.facts.client, port = self.facts.local.port(), status, %reason, "stream is closed");
+        self.cause.gateway_answers(reason.to_string());
         Refused(status)
     }
 
@@ -215,13 +221,14 @@ impl StreamRecord {
         let StreamFacts { protocol, client, local, server_name, .. } = &self.facts;
         let (protocol, port, server_name) = (protocol.name(), local.port(), server_name.as_deref());
         tracing::warn!(protocol, %client, port, server_name, "stream is closed: {reason}");
+        self.cause.gateway_answers(reason.to_string());
         Refused(status)
     }
 
     /// Returns an error if the result of a plugin phase ends the stream.
     fn check(&self, step: Step) -> Result<(), Refused> {
-        match step {
-            Step::Continue => Ok(()),
+        let checked = match &step {
+            Step::Continue => return Ok(()),
             Step::Respond(PluginResponse::Error { status, message, .. }) => Err(self.refusal(status.as_u16(), message)),
             Step::Respond(
                 PluginResponse::Exit { status, .. }
@@ -232,7 +239,9 @@ impl StreamRecord {
             Step::Fail(reason) => Err(self.unrouted(500, format_args!("a plugin failed: {reason}"))),
             // Not expected: `StreamPhases` waits.
             Step::Wait(_) => Err(Refused(500)),
-        }
+        };
+        self.cause.plugin_answers(None, &step);
+        checked
     }
 
     fn counts(&self) -> &SessionCounts {

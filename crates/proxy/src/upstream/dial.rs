@@ -16,6 +16,7 @@ use tidegate_core::plugin::trace::report::TryRecord;
 use tidegate_snapshot::affinity::TargetKey;
 use tokio::net::UdpSocket;
 
+use crate::cause_notes::CauseNotes;
 use crate::upstream::connect::{open, within};
 use crate::upstream::connection_count::UpstreamPermit;
 use crate::upstream::connection_key::ConnectionKey;
@@ -48,6 +49,7 @@ pub(crate) struct StreamTries<'a> {
     targets: TargetSelection<'a>,
     /// The last record is that of the current try.
     log: &'a RefCell<Vec<TryRecord>>,
+    notes: &'a CauseNotes,
     has_succeeded: bool,
     permit: Option<UpstreamPermit>,
     lease: Option<TargetLease>,
@@ -64,11 +66,11 @@ impl<'a> StreamTries<'a> {
         connector: &'a UpstreamConnector,
         origin: &'a Origin,
         key: TargetKey,
-        log: &'a RefCell<Vec<TryRecord>>,
+        (log, notes): (&'a RefCell<Vec<TryRecord>>, &'a CauseNotes),
     ) -> Self {
         origin.record_request(Instant::now());
         let targets = TargetSelection::new(origin, key);
-        Self { connector, origin, targets, log, has_succeeded: false, permit: None, lease: None }
+        Self { connector, origin, targets, log, notes, has_succeeded: false, permit: None, lease: None }
     }
 
     /// Connects to the first target that accepts a connection.
@@ -103,6 +105,9 @@ impl<'a> StreamTries<'a> {
     pub(crate) fn succeed(&mut self) {
         if !std::mem::replace(&mut self.has_succeeded, true) {
             let timing = self.end_try(200, None);
+            if let Some(tried) = self.log.borrow().last() {
+                self.notes.responded(tried.address, None, (timing.target_chosen_at, timing.responded_at));
+            }
             self.lease = self.targets.end(200, timing.target_chosen_at, timing.responded_at).lease;
         }
     }
@@ -112,6 +117,8 @@ impl<'a> StreamTries<'a> {
         let timing = self.end_try(if is_timeout { 504 } else { 502 }, Some(TryFailureKind::Connection));
         if let Some(TryRecord { host, address, .. }) = self.log.borrow().last() {
             tracing::warn!(host = &**host, %address, tries = timing.tries, reason, "stream to upstream failed");
+            self.notes.begin_again();
+            self.notes.failed(*address, &reason, (timing.target_chosen_at, timing.responded_at));
         }
         let has_retries = timing.tries <= self.origin.retries;
         let is_retried = has_retries && self.origin.allow_retry(timing.responded_at);

@@ -74,6 +74,14 @@ impl Download {
         }
     }
 
+    /// Returns why a gRPC call broke off, if the gateway has ended it with a status.
+    pub(crate) fn call_fault(&self) -> Option<&ResponseFault> {
+        match &self.0 {
+            Transfer::Http1(_) => None,
+            Transfer::Http2(download) => download.call_fault(),
+        }
+    }
+
     /// Returns the number of bytes of decoded data.
     pub fn ready(&self) -> usize {
         dispatch!(&self.0, download => download.ready())

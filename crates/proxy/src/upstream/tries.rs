@@ -15,11 +15,12 @@ use tidegate_core::plugin::entry::TryFailureKind;
 use tidegate_core::plugin::trace::report::TryRecord;
 use tokio::time::Instant;
 
+use crate::cause_notes::CauseNotes;
 use crate::io::deadline::Deadline;
 use crate::io::write_buffer::WriteBuffer;
 use crate::upstream::attempt::Attempt;
 pub use crate::upstream::attempt::{RequestBody, UpstreamRequest};
-use crate::upstream::body_source::BodySource;
+use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::connector::UpstreamConnector;
 use crate::upstream::download::Download;
 use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
@@ -62,6 +63,7 @@ where
     W: Fn(&mut Vec<u8>, &HeaderValue),
     B: BodySource,
 {
+    let log = (log, &CauseNotes::default());
     let mut response = send_from(connector, (origin, None), (request, None), (source, None), scratch, log).await?;
     response.head.header_map();
     Ok(response)
@@ -75,7 +77,7 @@ pub(crate) async fn send_from<W, B>(
     (request, http2): (&UpstreamRequest<'_, W>, Option<&Http2Request<'_>>),
     (source, spooled): (&mut B, Option<&Rc<SpooledBody>>),
     (head_buffer, deadline): (&mut WriteBuffer, &mut Deadline),
-    mut log: Option<&mut Vec<TryRecord>>,
+    (mut log, notes): (Option<&mut Vec<TryRecord>>, &CauseNotes),
 ) -> Result<UpstreamResponse, UpstreamFailure>
 where
     W: Fn(&mut Vec<u8>, &HeaderValue),
@@ -140,6 +142,7 @@ where
                 let is_failure = tries > retries && status > 499;
                 record(responded_at, status, is_failure.then_some(TryFailureKind::Response));
                 let timing = timing(responded_at);
+                notes.responded(address, Some(status), (timing.target_chosen_at, timing.responded_at));
                 let target = targets.end(status, timing.target_chosen_at, timing.responded_at);
                 return Ok(UpstreamResponse { head, download, timing, target });
             }
@@ -149,14 +152,22 @@ where
         let failed_connect = attempt.connecting.filter(|_| try_error.failed_try.progress == TryProgress::NothingSent);
         let ended = failed_connect.map_or_else(Instant::now, |(_, ended)| ended.into());
         let timing = timing(ended);
+        let note = |reason: &str| notes.failed(address, reason, (timing.target_chosen_at, timing.responded_at));
         if let Some(fault) = try_error.client_fault {
+            note(if fault == ClientFault::Disconnected {
+                "no response before the client left"
+            } else {
+                &try_error.reason
+            });
             return Err(UpstreamFailure::Client(fault));
         }
         // The client chooses the deadline of a call, so its expiry is no failure of the target.
         if http2.and_then(Http2Request::deadline).is_some_and(|deadline| ended >= deadline) {
+            note("no response before the deadline of the gRPC call");
             record(ended, 504, Some(TryFailureKind::Connection));
             return Err(UpstreamFailure::Timeout { timing });
         }
+        note(&try_error.reason);
         record(ended, if try_error.failed_try.timeout { 504 } else { 502 }, Some(TryFailureKind::Connection));
         tracing::warn!(host = &**host, %address, tries, reason = &*try_error.reason, "request to upstream failed");
         let retries_left = retries.saturating_sub(tries - 1);

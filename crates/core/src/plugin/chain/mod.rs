@@ -9,6 +9,7 @@
 //! not stored as `Arc`s, because every request would then write to reference counts that all workers share.
 
 pub mod held_counts;
+mod responders;
 mod roles;
 pub mod scoped_instances;
 pub mod selection;
@@ -77,6 +78,8 @@ pub struct ChainRun {
     selected: SmallVec<[Selected; 8]>,
     /// Number of plugins whose turn in `access` has come.
     next: usize,
+    /// The instance that has ended `access` early. `clear` leaves it, because it is read only after such an end.
+    ended_by: Option<Selected>,
 }
 
 /// The filters for the body of one response, in the order in which they are applied.
@@ -84,7 +87,7 @@ pub type BodyFilters = SmallVec<[Box<dyn BodyFilter>; 2]>;
 
 /// The position of a selected instance in a chain.
 #[derive(Clone, Copy, Debug)]
-struct Selected {
+pub struct Selected {
     /// Position of the plugin's `Candidates` in the chain.
     plugin: usize,
     scope: SelectedScope,
@@ -268,6 +271,7 @@ impl PluginChain {
         if let Step::Wait(_) = step {
             return step;
         }
+        run.ended_by = run.selected.last().copied();
         HeldCounts::settle(exchange, &step);
         exchange.trace.end();
         for (position, plugin) in (run.next..).map_while(|number| self.turn(number)) {
@@ -295,7 +299,8 @@ impl PluginChain {
     }
 
     /// Runs `header_filter` of the selected instances that implement it. Each one sees the headers that earlier plugins
-    /// have requested in `Exchange::response_headers`. Those of the last one remain there.
+    /// have requested in `Exchange::response_headers`. Those of the last one remain there. An instance that sets the
+    /// status of an error leaves its `Selected` in the extensions.
     pub fn header_filter(&self, run: &ChainRun, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         if let Some(roles) = &self.roles {
             self.prepare_filters(roles, run, exchange, head);
@@ -309,7 +314,11 @@ impl PluginChain {
                 exchange.response_map(head);
             }
             exchange.trace.begin(ExchangePart::Plugin(TracedPhase::HeaderFilter, selected.plugin));
+            let status = head.status;
             instance.plugin.header_filter(exchange, head);
+            if head.status != status && head.status.as_u16() >= 400 {
+                exchange.extensions.insert(*selected);
+            }
             exchange.trace.end();
         }
     }
@@ -396,6 +405,7 @@ impl PluginChain {
         ChainRun {
             selected: plugins.map(|(plugin, _)| Selected { plugin, scope: SelectedScope::AnyConsumer }).collect(),
             next: self.turns(),
+            ended_by: None,
         }
     }
 
@@ -409,7 +419,8 @@ impl PluginChain {
             && self.plugins.iter().zip(&other.plugins).all(|(a, b)| a.has_same_instances(b))
     }
 
-    fn instance(&self, selected: Selected) -> Option<&Instance> {
+    /// Returns the instance at a position of this chain.
+    pub fn instance(&self, selected: Selected) -> Option<&Instance> {
         let plugin = self.plugins.get(selected.plugin)?;
         match selected.scope {
             SelectedScope::AnyConsumer => plugin.any_consumer.as_deref(),

@@ -4,12 +4,17 @@
 use std::borrow::Cow;
 
 use crate::entity::Kind;
+use crate::http1::request::RequestHead;
 use crate::http1::target::RequestTarget;
 use crate::plugin::directory::api_keys::HashedKey;
 use crate::plugin::directory::{CredentialRef, Directory};
 use crate::plugin::values::header_lines::HeaderLines;
 use crate::plugin::values::parameter::decode;
 use crate::traffic::redaction::{proxy_path, proxy_query, proxy_target};
+use crate::traffic::requests::{is_secret_argument, suggests_secret};
+
+/// Minimum length in bytes of a value that is masked in a message. Shorter ones occur in ordinary words.
+const QUOTED_LEN_MIN: usize = 6;
 
 /// Removes credentials from the parts of one request.
 #[derive(Clone, Copy)]
@@ -42,6 +47,37 @@ impl RequestRedaction<'_> {
             headers.redact(|value| self.is_key(value, hashed));
         }
         headers
+    }
+
+    /// Returns the message of a plugin without the credentials of the request, which Lua code may have quoted.
+    pub fn message(&self, mut message: String, head: &RequestHead) -> String {
+        let mut mask = |value: &[u8]| {
+            if let Some(value) = str::from_utf8(value).ok().filter(|value| value.len() >= QUOTED_LEN_MIN)
+                && message.contains(value)
+            {
+                message = message.replace(value, "***");
+            }
+        };
+        let hashed = self.hashed_key();
+        for line in head.fields().lines() {
+            if line.is("cookie") {
+                let cookies = line.value.split(|byte| *byte == b';');
+                cookies.filter_map(|cookie| cookie.splitn(2, |byte| *byte == b'=').nth(1)).for_each(&mut mask);
+            } else if suggests_secret(&String::from_utf8_lossy(line.name)) || self.is_key(line.value, hashed) {
+                mask(line.value);
+                // The credential without its scheme, such as `Bearer`.
+                line.value.rsplit(|byte| *byte == b' ').take(1).for_each(&mut mask);
+            }
+        }
+        let query = String::from_utf8_lossy(head.target.query().unwrap_or_default());
+        for (name, value) in query.split('&').filter_map(|argument| argument.split_once('=')) {
+            let decoded = decode(value.as_bytes());
+            if is_secret_argument(name, value) || self.is_key(&decoded, hashed) {
+                mask(value.as_bytes());
+                mask(&decoded);
+            }
+        }
+        message
     }
 
     fn is_encoded_key(&self, value: &[u8]) -> bool {

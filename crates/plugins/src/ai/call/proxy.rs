@@ -106,6 +106,10 @@ pub(crate) fn build(build: &BuildContext<'_>, targets: Vec<TargetConfig>, balanc
 }
 
 impl Plugin for ProxyPlugin {
+    fn diverts(&self) -> bool {
+        true
+    }
+
     fn may_refuse(&self) -> bool {
         true
     }

@@ -54,7 +54,8 @@ where
     let mut transfer =
         BodyTransfer { body, record, deadline, is_first_write: true, has_last_chunk: false, state: State::Running };
     let sent = poll_fn(|cx| transfer.poll(cx, client)).await;
-    (client.deadline, transfer.record.grpc_status) = (transfer.deadline, transfer.body.grpc_status());
+    client.deadline = transfer.deadline;
+    transfer.record.end_body(&transfer.body);
     if sent.is_err() || transfer.state == State::Failed {
         client.after_response = AfterResponse::Abort;
     } else {
@@ -76,8 +77,7 @@ impl BodyTransfer<'_> {
                 match self.body.poll_data(cx, client, &mut self.deadline) {
                     Poll::Ready(Ok(())) => self.add_data(client),
                     Poll::Ready(Err(fault)) => {
-                        let request_id = self.record.facts.id.as_str();
-                        tracing::info!(%fault, request_id, "response body is incomplete");
+                        self.record.body_failed(&fault);
                         self.state = State::Failed;
                     }
                     Poll::Pending if client.output.is_empty() => {

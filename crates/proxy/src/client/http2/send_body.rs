@@ -67,7 +67,7 @@ impl ResponseTransfer {
     pub(super) async fn run(mut self: Box<Self>, mut stream: SendStream<UnsentData>) -> Option<Http2RequestBody> {
         let end = if self.is_empty() { TransferEnd::Complete } else { poll_fn(|cx| self.poll(cx, &mut stream)).await };
         self.record.is_complete = matches!(end, TransferEnd::Complete);
-        self.record.grpc_status = self.body.grpc_status();
+        self.record.end_body(&self.body);
         match end {
             TransferEnd::Complete => return Some(self.source),
             TransferEnd::ClientGone => {}
@@ -133,7 +133,7 @@ impl ResponseTransfer {
             if fault == ResponseFault::Client(ClientFault::Disconnected) {
                 return TransferEnd::ClientGone;
             }
-            tracing::info!(%fault, request_id = self.record.facts.id.as_str(), "response body is incomplete");
+            self.record.body_failed(&fault);
             TransferEnd::Incomplete
         })
     }

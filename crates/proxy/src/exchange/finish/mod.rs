@@ -6,18 +6,18 @@ pub(super) mod access_line;
 mod access_values;
 pub mod log_entry;
 mod plugin_variables;
+mod report;
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use tidegate_core::plugin::exchange::model_calls::ModelCalls;
 use tidegate_core::plugin::trace::report::TraceReport;
-use tidegate_core::traffic::requests::{FinishedRequest, NamedId};
 
 use crate::exchange::finish::access_line::write_access_line;
-use crate::exchange::finish::log_entry::{entry, milliseconds, redaction, summary};
+use crate::exchange::finish::log_entry::{entry, milliseconds, summary};
+use crate::exchange::finish::report::report;
 use crate::exchange::record::ExchangeRecord;
-use crate::exchange::request_view::host_name;
 
 impl Drop for ExchangeRecord {
     fn drop(&mut self) {
@@ -72,37 +72,16 @@ fn run_plugins(record: &mut ExchangeRecord, ended_at: Instant) {
     }
 }
 
-/// Records the exchange in the traffic of the node, and shows it to operators who watch requests.
-fn record_traffic(record: &ExchangeRecord, ended_at: Instant) {
+/// Records the exchange in the traffic of the node, and reports it if it has failed or operators watch requests.
+fn record_traffic(record: &mut ExchangeRecord, ended_at: Instant) {
+    let (has_answer, status) = (record.cause.has_answer(), record.outcome());
     let (facts, worker, plan) = (&record.facts, &record.facts.connection.worker, record.plugins.plan());
     let duration = ended_at.saturating_duration_since(facts.started);
     let now_s = (facts.now_ms + milliseconds(duration)) / 1_000;
-    worker.history.record(plan.map(|plan| plan.route_id), record.outcome(), duration, now_s);
-    if worker.traffic.feed.is_watched() {
-        show_request(record, ended_at);
+    let repeats = worker.history.count(plan.map(|plan| plan.route_id), status, duration, now_s);
+    if status >= 400 || has_answer || worker.traffic.feed.is_watched() {
+        report(record, duration, repeats, now_s);
     }
-}
-
-fn show_request(record: &ExchangeRecord, ended_at: Instant) {
-    let (facts, plan, consumer) = (&record.facts, record.plugins.plan(), record.consumer());
-    let tries = record.capture.log.iter().flat_map(|capture| &capture.tries);
-    let request = FinishedRequest {
-        time_ms: facts.now_ms,
-        method: record.head.method.as_str(),
-        host: &host_name(&record.head),
-        target: &redaction(record).target(&record.head.target),
-        status: record.outcome(),
-        duration: ended_at.saturating_duration_since(facts.started),
-        client_ip: facts.client_ip,
-        route: plan.map(|plan| NamedId { id: plan.route_id, name: plan.route_name.as_deref() }),
-        service: plan
-            .and_then(|plan| plan.service.as_ref())
-            .map(|service| NamedId { id: service.id, name: service.name.as_deref() }),
-        consumer: consumer.map(|consumer| NamedId { id: consumer.id, name: consumer.username.as_deref() }),
-        upstream: tries.last().map(|tried| tried.address),
-        request_id: facts.id.as_str(),
-    };
-    facts.connection.worker.traffic.feed.publish(&request);
 }
 
 fn report_trace(record: &ExchangeRecord, ended_at: Instant) {

@@ -52,6 +52,8 @@ pub(in crate::upstream) struct Http2Download {
     /// Whether the response is that of a gRPC server, and may end with any status.
     is_call: bool,
     status: Option<GrpcStatus>,
+    /// Why the gateway has ended the call in place of the server.
+    fault: Option<Box<ResponseFault>>,
 }
 
 impl OpenStream {
@@ -124,12 +126,19 @@ pub(super) fn status_of(error: &h2::Error) -> (GrpcStatus, &'static str) {
 impl Http2Download {
     /// `is_call`: whether the response is that of a gRPC server.
     pub(super) fn new(stream: OpenStream, inbox: Inbox, is_call: bool) -> Box<Self> {
-        Box::new(Self { open: Some((stream, inbox)), piece: Bytes::new(), trailers: None, is_call, status: None })
+        Box::new(Self {
+            open: Some((stream, inbox)),
+            piece: Bytes::new(),
+            trailers: None,
+            is_call,
+            status: None,
+            fault: None,
+        })
     }
 
     /// Returns the body of a response that ended with its head.
     pub(super) fn empty(status: Option<GrpcStatus>) -> Box<Self> {
-        Box::new(Self { open: None, piece: Bytes::new(), trailers: None, is_call: false, status })
+        Box::new(Self { open: None, piece: Bytes::new(), trailers: None, is_call: false, status, fault: None })
     }
 
     pub(in crate::upstream) fn begin(&mut self, framing: Framing) {
@@ -195,6 +204,7 @@ impl Http2Download {
         }
         tracing::info!(%fault, "gRPC call is incomplete");
         (self.status, self.trailers) = (Some(status), Some(status.fields(message)));
+        self.fault = Some(Box::new(fault));
         Ok(())
     }
 
@@ -251,6 +261,10 @@ impl Http2Download {
 
     pub(in crate::upstream) fn grpc_status(&self) -> Option<GrpcStatus> {
         self.status
+    }
+
+    pub(in crate::upstream) fn call_fault(&self) -> Option<&ResponseFault> {
+        self.fault.as_deref()
     }
 
     pub(in crate::upstream) fn idle_timeout(&self) -> Duration {

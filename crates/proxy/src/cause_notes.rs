@@ -1,0 +1,188 @@
+//! Notes, while an exchange or a stream runs, what operators need to see why it got its response.
+//!
+//! A request whose first try gets a response allocates nothing here, and neither does a refusal with a constant message.
+//! The texts are made only if the request is shown or kept.
+
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use bytes::Bytes;
+use tidegate_core::entity::syntax::excerpt::shorten;
+use tidegate_core::plugin::chain::{Instance, Selected};
+use tidegate_core::plugin::{PluginResponse, Step};
+use tidegate_core::traffic::cause::{RequestCause, Responder, ShownTry, message_in};
+
+/// Maximum number of tries that are noted before the last one. Services can have thousands of retries.
+const EARLIER_TRIES_MAX: usize = 9;
+
+/// The notes of one exchange or stream. They are cells, because the record is shared during a try.
+#[derive(Default)]
+pub(crate) struct CauseNotes {
+    /// The last try, if it got a response.
+    responded: Cell<Option<TargetResponse>>,
+    /// The other tries, in their order.
+    tries: Cell<Vec<ShownTry>>,
+    /// `None`: the client got the whole response of a service, or has left.
+    answer: Cell<Option<NotedAnswer>>,
+}
+
+/// A try that reached its target.
+#[derive(Clone, Copy)]
+struct TargetResponse {
+    address: SocketAddr,
+    /// `None` for a stream.
+    status: Option<u16>,
+    times: (Instant, Instant),
+}
+
+/// Who has answered, and why.
+pub(crate) struct NotedAnswer {
+    pub by: Responder,
+    /// The position of the plugin in the chain that has run.
+    pub plugin: Option<Selected>,
+    pub reason: NotedReason,
+}
+
+pub(crate) enum NotedReason {
+    None,
+    Text(Cow<'static, str>),
+    /// The body of a plugin's error, which may have a message.
+    Body(Bytes),
+    /// Why the body of the response is incomplete.
+    Incomplete(String),
+}
+
+impl CauseNotes {
+    /// Notes a try that got a response. `times`: its start and its end.
+    #[inline]
+    pub(crate) fn responded(&self, address: SocketAddr, status: Option<u16>, times: (Instant, Instant)) {
+        self.responded.set(Some(TargetResponse { address, status, times }));
+    }
+
+    /// Notes a try that got no response.
+    #[cold]
+    pub(crate) fn failed(&self, address: SocketAddr, reason: &str, times: (Instant, Instant)) {
+        self.add_try(ShownTry { address, status: None, outcome: shorten(reason).into(), duration_ms: span_ms(times) });
+    }
+
+    /// Prepares for sending the request again, because its response or failure is not the one for the client.
+    pub(crate) fn begin_again(&self) {
+        self.answer.set(None);
+        self.responded.take().into_iter().for_each(|response| self.add_try(response.shown()));
+    }
+
+    fn add_try(&self, tried: ShownTry) {
+        let mut tries = self.tries.take();
+        if tries.len() > EARLIER_TRIES_MAX {
+            tries.remove(0);
+        }
+        tries.push(tried);
+        self.tries.set(tries);
+    }
+
+    /// Notes who answers. Replaces an earlier note.
+    pub(crate) fn answer(&self, by: Responder, plugin: Option<Selected>, reason: NotedReason) {
+        self.answer.set(Some(NotedAnswer { by, plugin, reason }));
+    }
+
+    pub(crate) fn gateway_answers(&self, reason: impl Into<Cow<'static, str>>) {
+        self.answer(Responder::Gateway, None, NotedReason::Text(reason.into()));
+    }
+
+    /// Notes the step with which a plugin ends the exchange.
+    #[inline(never)]
+    pub(crate) fn plugin_answers(&self, plugin: Option<Selected>, step: &Step) {
+        let reason = match step {
+            Step::Fail(reason) => NotedReason::Text(reason.clone()),
+            Step::Respond(PluginResponse::Error { message, .. }) if !message.is_empty() => {
+                NotedReason::Text(message.clone())
+            }
+            Step::Respond(PluginResponse::Exit { status, body, .. }) if status.as_u16() >= 400 => {
+                NotedReason::Body(body.clone())
+            }
+            Step::Respond(PluginResponse::Stored { .. }) => NotedReason::Text("a stored response".into()),
+            Step::Respond(PluginResponse::Relayed { .. }) => NotedReason::Text("the response of the function".into()),
+            Step::Respond(_) | Step::Continue | Step::Wait(_) => NotedReason::None,
+        };
+        self.answer(Responder::Plugin, plugin, reason);
+    }
+
+    /// Notes that the body of a response broke off.
+    #[cold]
+    pub(crate) fn breaks_off(&self, fault: &dyn Display) {
+        let (by, plugin) = self.answer.take().map_or((Responder::Service, None), |answer| (answer.by, answer.plugin));
+        self.answer(by, plugin, NotedReason::Incomplete(fault.to_string()));
+    }
+
+    #[inline]
+    pub(crate) fn has_answer(&mut self) -> bool {
+        self.answer.get_mut().is_some()
+    }
+
+    pub(crate) fn take_answer(&self) -> Option<NotedAnswer> {
+        self.answer.take()
+    }
+
+    /// Returns the status that the last try got.
+    pub(crate) fn service_status(&self) -> Option<u16> {
+        self.responded.get()?.status
+    }
+
+    /// Returns the address of the last try.
+    pub(crate) fn last_address(&self) -> Option<SocketAddr> {
+        self.responded.get().map(|response| response.address).or_else(|| self.read_tries(|it| Some(it.last()?.address)))
+    }
+
+    /// Returns the cause for operators. `reason` must be free of credentials.
+    pub(crate) fn shown(
+        &self,
+        (scheme, port): (&str, u16),
+        (answered_by, plugin): (Responder, Option<&Instance>),
+        reason: Option<String>,
+    ) -> RequestCause {
+        let mut tries = self.read_tries(<[_]>::to_vec);
+        tries.extend(self.responded.get().map(TargetResponse::shown));
+        tries.drain(..tries.len().saturating_sub(EARLIER_TRIES_MAX + 1));
+        RequestCause {
+            scheme: scheme.to_owned(),
+            port,
+            answered_by,
+            plugin: plugin.map(|instance| instance.name.to_string()),
+            plugin_id: plugin.map(|instance| instance.id),
+            reason: reason.map(|reason| shorten(&reason).into_owned()),
+            tries,
+        }
+    }
+
+    fn read_tries<T>(&self, read: impl FnOnce(&[ShownTry]) -> T) -> T {
+        let tries = self.tries.take();
+        let result = read(&tries);
+        self.tries.set(tries);
+        result
+    }
+}
+
+impl TargetResponse {
+    fn shown(self) -> ShownTry {
+        let outcome = self.status.map_or_else(|| "connected".to_owned(), |status| format!("status {status}"));
+        ShownTry { address: self.address, status: self.status, outcome, duration_ms: span_ms(self.times) }
+    }
+}
+
+impl NotedReason {
+    pub(crate) fn text(&self) -> Option<String> {
+        match self {
+            Self::None => None,
+            Self::Text(text) => Some(text.to_string()),
+            Self::Body(body) => message_in(body),
+            Self::Incomplete(fault) => Some(format!("response body is incomplete: {fault}")),
+        }
+    }
+}
+
+fn span_ms((start, end): (Instant, Instant)) -> f64 {
+    end.saturating_duration_since(start).as_micros() as f64 / 1e3
+}
