@@ -26,6 +26,12 @@ fn format_explanation(document: &Value) -> String {
     for name in ["route", "service"] {
         text += &format!("{name:<10} {}\n", entity(&document[name]));
     }
+    if !document["consumer"].is_null() {
+        text += &format!("consumer   {}\n", entity(&document["consumer"]));
+    }
+    if !document["note"].is_null() {
+        text += &format!("note       {}\n", printable(&document["note"]));
+    }
     let list = |name: &str| elements(&document[name]);
     for plugin in list("plugins") {
         text += &format!("plugin     {} ({})\n", printable(&plugin["name"]), printable(&plugin["scope"]));
@@ -42,6 +48,7 @@ fn format_explanation(document: &Value) -> String {
     for candidate in list("candidates") {
         let reason = match candidate["lost"].as_str() {
             Some("priority") => "matches too, but has a lower priority".to_owned(),
+            Some("service is disabled") => "matches, but its service is disabled".to_owned(),
             _ => format!("{} do not match", printable(&candidate["lost"])),
         };
         text += &format!("other      {}: {reason}\n", entity(&candidate["route"]));
@@ -69,6 +76,7 @@ mod tests {
         let document = json!({
             "result": "forwarded, unless a plugin responds",
             "route": { "id": "1", "name": "r" }, "service": { "id": "2", "name": null },
+            "consumer": { "id": "5", "name": "ann" }, "note": "by the key",
             "plugins": [{ "name": "cors", "scope": "global" }],
             "upstream": { "uri": "/x", "selection": "in turn by weight", "targets": [{ "address": "10.0.0.1:80" }, "h:1"] },
             "candidates": [{ "route": { "id": "3" }, "lost": "priority" }, { "route": { "id": "4" }, "lost": "hosts" }],
@@ -77,6 +85,8 @@ mod tests {
 result     forwarded, unless a plugin responds
 route      r (1)
 service    2
+consumer   ann (5)
+note       by the key
 plugin     cors (global)
 sent as    /x
 selection  in turn by weight

@@ -1,4 +1,4 @@
-//! `tidegate tail`: prints the requests of all nodes as they end.
+//! `tidegate tail`: prints the requests of all nodes as they end, or the last failures, each with its cause.
 
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -8,10 +8,12 @@ use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::traffic::TailOptions;
 use crate::cli::client::NodeClient;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{self, elements, print_error, printable, shortened, try_print};
+use crate::cli::terminal::{self, elements, print_error, printable, shortened, try_print, wrapped};
 
 /// Number of characters to which a URL is cut at most, so that a line fits the terminal.
 const URL_CHARS_MIN: usize = 20;
+/// What precedes the lines with the cause of a request.
+const INDENT: &str = "    ";
 
 /// Prints requests until the node stops, the reader closes the pipe, or the user interrupts the program.
 pub(crate) async fn run(global: &GlobalOptions, options: &TailOptions) -> Result<(), String> {
@@ -24,6 +26,7 @@ pub(crate) async fn run(global: &GlobalOptions, options: &TailOptions) -> Result
         ("min_latency_ms", &options.min_latency_ms),
         ("region", &options.region),
         ("sample", &options.sample),
+        ("request_id", &options.request_id),
     ];
     let filters: Vec<_> = filters.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?))).collect();
     for (name, value) in &filters {
@@ -32,13 +35,39 @@ pub(crate) async fn run(global: &GlobalOptions, options: &TailOptions) -> Result
             print_error(&format!("Warning: there is no {name} '{value}', so no request matches until it exists\n"));
         }
     }
-    let show =
-        |line: &str| match line.strip_prefix("data: ").and_then(|event| serde_json::from_str::<Value>(event).ok()) {
-            Some(event) if options.json => try_print(&format!("{event}\n")).is_ok(),
-            Some(event) => try_print(&(format_request(&event, terminal::width()) + "\n")).is_ok(),
-            None => true,
-        };
+    let lists_failures = options.failures || options.request_id.is_some();
+    let print = |event: &Value| {
+        let text =
+            if options.json { event.to_string() } else { format_request(event, terminal::width(), lists_failures) };
+        try_print(&(text + "\n")).is_ok()
+    };
+    if lists_failures {
+        let list = node.admin()?.get("/cluster/failures", &filters).await?.json()?;
+        return print_failures(&list, options.request_id.as_deref(), print);
+    }
+    let show = |line: &str| {
+        let event = line.strip_prefix("data: ").and_then(|event| serde_json::from_str(event).ok());
+        event.is_none_or(|event| print(&event))
+    };
     node.admin()?.follow("/cluster/tail", &filters, show).await
+}
+
+/// Prints the response of `GET /cluster/failures`, the newest last. `print` returns whether anybody reads on.
+fn print_failures(list: &Value, request_id: Option<&str>, print: impl Fn(&Value) -> bool) -> Result<(), String> {
+    for node in elements(&list["missing"]) {
+        print_error(&format!("Warning: the node {} did not answer, so its failures are missing\n", printable(node)));
+    }
+    match (elements(&list["data"]), request_id) {
+        ([], Some(id)) => {
+            return Err(format!(
+                "no node keeps a failure of the request '{id}': it has not failed, or newer ones have replaced it; \
+                 see those with --failures"
+            ));
+        }
+        ([], None) => print_error("The running nodes have kept no such failure.\n"),
+        (failures, _) => _ = failures.iter().rev().all(print),
+    }
+    Ok(())
 }
 
 /// Whether a filter names an entity or a region that does not exist.
@@ -56,22 +85,53 @@ async fn is_unknown(admin: &NodeClient, filter: &str, value: &str) -> Result<boo
     })
 }
 
+/// Returns a request with its cause. On a terminal of `width`, the cause has lines of its own; elsewhere each request has
+/// one line, for `grep`. `with_date`: whether the request may be of another day.
+fn format_request(event: &Value, width: Option<usize>, with_date: bool) -> String {
+    let (line, details) = (request_line(event, width, with_date), cause_details(event));
+    let Some(width) = width else { return details.iter().fold(line, |line, detail| format!("{line} | {detail}")) };
+    let details = wrapped(&details.join("\n"), Some(width.saturating_sub(INDENT.len())));
+    details.lines().fold(line, |text, detail| format!("{text}\n{INDENT}{detail}"))
+}
+
+/// Returns the reason and the tries, unless the service has responded to the first try without an error.
+fn cause_details(event: &Value) -> Vec<String> {
+    let tries = elements(&event["tries"]);
+    if event["reason"].is_null() && tries.len() <= 1 {
+        return Vec::new();
+    }
+    let reason = event["reason"].is_string().then(|| format!("{}: {}", responder(event), printable(&event["reason"])));
+    let runs = tries.chunk_by(|one, other| ["address", "outcome"].iter().all(|name| one[name] == other[name]));
+    let runs = runs.map(|run| {
+        let count = if run.len() == 1 { "try".to_owned() } else { format!("{} tries", run.len()) };
+        let duration: f64 = run.iter().filter_map(|tried| tried["duration_ms"].as_f64()).sum();
+        format!("{count} {}: {}, {duration:.1} ms", printable(&run[0]["address"]), printable(&run[0]["outcome"]))
+    });
+    reason.into_iter().chain(runs).collect()
+}
+
+/// Returns the name of the plugin that has answered, or else who has.
+fn responder(event: &Value) -> String {
+    printable(&event[if event["plugin"].is_string() { "plugin" } else { "answered_by" }])
+}
+
 /// Returns the line of a request, or of the number of requests that were left out. To fit `width`, a line loses the
 /// request's id, then the end of the URL, and then its own end.
-fn format_request(event: &Value, width: Option<usize>) -> String {
+fn request_line(event: &Value, width: Option<usize>, with_date: bool) -> String {
     if let Some(left_out) = event["left_out"].as_u64() {
         return format!("… {left_out} requests of {} were left out", printable(&event["node"]));
     }
     let time = event["time_ms"].as_i64().and_then(|time| jiff::Timestamp::from_millisecond(time).ok());
     let time = time.map_or_else(String::new, |time| {
-        time.to_zoned(jiff::tz::TimeZone::system()).strftime("%H:%M:%S%.3f").to_string()
+        let format = if with_date { "%Y-%m-%d %H:%M:%S" } else { "%H:%M:%S%.3f" };
+        time.to_zoned(jiff::tz::TimeZone::system()).strftime(format).to_string()
     });
     let text = |name: &str| printable(&event[name]);
     let (status, latency) =
         (event["status"].as_u64().unwrap_or_default(), event["latency_ms"].as_f64().unwrap_or_default());
     let before = format!("{time} {} {status} {latency:>8.1} ms {} ", text("region"), text("method"));
     let url = text("host") + text("uri").as_str();
-    let after = format!("  route={} consumer={}", text("route"), text("consumer"));
+    let after = format!("  by={} route={} consumer={}", responder(event), text("route"), text("consumer"));
     let whole = format!("{before}{url}{after} id={}", text("request_id"));
     let Some(width) = width.filter(|width| whole.chars().count() > *width) else { return whole };
     let room = width.saturating_sub(before.chars().count() + after.chars().count());
@@ -87,16 +147,33 @@ mod tests {
     #[test]
     fn requests_have_one_line_that_fits_the_terminal() {
         let event = json!({ "time_ms": 0, "region": "fra", "status": 200, "latency_ms": 12.34, "method": "GET",
-            "host": "a.test", "uri": "/orders/1234567890/items\u{1b}", "route": "r", "request_id": "1f" });
+            "host": "a.test", "uri": "/orders/1234567890/items\u{1b}", "route": "r", "request_id": "1f",
+            "answered_by": "service", "tries": [{ "address": "10.0.0.1:80", "outcome": "status 200" }] });
         let check = |width: Option<usize>, expected: &str| {
-            let line = format_request(&event, width);
+            let line = format_request(&event, width, false);
             assert_eq!(line.split_once(" fra 200     12.3 ms GET ").unwrap().1, expected);
             assert!(width.is_none_or(|width| line.chars().count() <= width), "{line}");
         };
-        check(None, "a.test/orders/1234567890/items  route=r consumer=- id=1f");
-        check(Some(90), "a.test/orders/1234567890/items  route=r consumer=-");
-        check(Some(80), "a.test/orders/12345678…  route=r consumer=-");
-        check(Some(68), "a.test/orders/12345…  route=r …");
-        assert_eq!(format_request(&json!({ "left_out": 3, "node": "a" }), None), "… 3 requests of a were left out");
+        check(None, "a.test/orders/1234567890/items  by=service route=r consumer=- id=1f");
+        check(Some(101), "a.test/orders/1234567890/items  by=service route=r consumer=-");
+        check(Some(91), "a.test/orders/12345678…  by=service route=r consumer=-");
+        check(Some(79), "a.test/orders/12345…  by=service route=r …");
+        assert_eq!(
+            format_request(&json!({ "left_out": 3, "node": "a" }), None, false),
+            "… 3 requests of a were left out"
+        );
+    }
+
+    #[test]
+    fn a_cause_follows_its_request() {
+        let tried =
+            |address: &str, outcome: &str| json!({ "address": address, "outcome": outcome, "duration_ms": 1.5 });
+        let event = json!({ "status": 502, "answered_by": "gateway", "reason": "closed\n; tries: 3",
+            "tries": [tried("a:1", "refused"), tried("a:1", "refused"), tried("b:1", "closed")] });
+        let details = ["gateway: closed; tries: 3", "2 tries a:1: refused, 3.0 ms", "try b:1: closed, 1.5 ms"];
+        assert!(format_request(&event, None, false).ends_with(&format!(" id=- | {}", details.join(" | "))));
+        assert!(format_request(&event, Some(200), false).ends_with(&format!(" id=-\n    {}", details.join("\n    "))));
+        let refused = json!({ "answered_by": "plugin", "plugin": "acl", "reason": "no", "tries": [] });
+        assert!(format_request(&refused, None, false).ends_with("by=acl route=- consumer=- id=- | acl: no"));
     }
 }

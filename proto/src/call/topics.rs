@@ -112,6 +112,11 @@ pub const fn requests<Filter: Message, Event: Message>() -> Call<Filter, NodeEve
     Call { topic: endless("requests", None, Priority::Display), request: Format::JSON, response: Format::JSON }
 }
 
+/// Returns the last failed requests of the peer. They are JSON like the events of `requests`, so that both can gain members.
+pub const fn failures<Query: Message, Request: Message>() -> Call<Query, Vec<Request>> {
+    Call { topic: shown("failures"), request: Format::JSON, response: Format::SOME_ROWS }
+}
+
 /// Returns the traffic of the peer by route.
 pub const fn traffic<Route: Message>() -> Call<TrafficQuery, NodeTraffic<Vec<Route>>> {
     Call { topic: shown("traffic"), request: Format::JSON, response: NodeTraffic::FORMAT }

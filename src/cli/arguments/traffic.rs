@@ -153,6 +153,12 @@ pub(crate) struct TailOptions {
     /// Only this part of the requests, from 0 to 1
     #[arg(long, value_name = "PART")]
     pub sample: Option<String>,
+    /// Print the last failures that the nodes keep for each route, and end
+    #[arg(long, conflicts_with = "sample")]
+    pub failures: bool,
+    /// As --failures, for the request with this id, as in the header X-Kong-Request-Id
+    #[arg(long, value_name = "ID", conflicts_with = "sample")]
+    pub request_id: Option<String>,
     /// Print a line of JSON for each request
     #[arg(long)]
     pub json: bool,

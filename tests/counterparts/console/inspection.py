@@ -1,7 +1,8 @@
-"""The pages Live requests and Explain."""
+"""The pages Live requests, Last failures and Explain, and the causes on the page of a route."""
 
 import contextlib
 import re
+import socket
 import time
 import urllib.error
 import urllib.request
@@ -77,6 +78,55 @@ def check_live_requests_are_filtered_paused_and_explained(console: Console) -> N
             press(page, "Explain")
         expect(page.get_by_label("Consumer", exact=True)).to_have_accessible_description(re.compile("no consumer"))
         shown_as_text(page, HOSTILE_NAMES[1])
+
+
+def check_a_failure_that_nobody_watched_shows_its_cause(console: Console) -> None:
+    page = console.page
+    # A bound socket that does not listen refuses connections.
+    with socket.socket() as closed, watched_route(console):
+        closed.bind(("127.0.0.1", 0))
+        port = closed.getsockname()[1]
+        proxy = console.proxy_url.removeprefix("http://")
+        console.admin("PATCH", "/services/watched", {"host": "127.0.0.1", "port": port})
+        teapot = console.admin("GET", "/services/watched/plugins")["data"][0]["id"]
+        console.admin("DELETE", f"/plugins/{teapot}")
+        console.admin("POST", "/services/watched/plugins", {"name": "correlation-id"})
+        conditions = {"hosts": [proxy], "headers": {"accept-encoding": ["identity"]}}
+        console.admin("PATCH", "/routes/watched?wait=all", conditions)
+        send(console, "unwatched")
+        deadline = time.monotonic() + 30
+        while not console.admin("GET", "/cluster/failures?route=watched&status=502")["data"]:
+            assert time.monotonic() < deadline, "the failure is not kept"
+
+        console.open("/console/upstreams")
+        expect(page.locator("#errors tr", has_text="watched")).to_contain_text("Connection refused")
+        page.locator("#errors").get_by_role("link", name="watched").click()
+        expect(page.get_by_role("heading", level=1)).to_have_text("Last failures")
+        console.inspect()
+
+        console.open("/console/config/routes/watched")
+        plugins = page.get_by_role("group", name="Plugins in their order")
+        expect(plugins.locator("tr", has_text="correlation-id")).to_contain_text("service")
+        row = page.locator(".requests tbody tr").first
+        expect(row).to_contain_text("gateway")
+        row.locator("summary").click()
+        expect(row.locator(".facts")).to_contain_text(f"127.0.0.1:{port}: cannot connect")
+        assert "hunter2" not in page.content()
+        console.inspect()
+
+        press(page, "Explain this request")
+        expect(page.locator(".notice.warn").first).to_contain_text("That route matches on headers")
+        page.get_by_label("Headers, one on each line").fill("Accept-Encoding: identity")
+        press(page, "Explain")
+        expect(page.locator(".chain > li").nth(1).locator("p")).to_have_text("watched")
+        expect(page.get_by_text("The recorded request")).to_have_count(0)
+
+        console.admin("PATCH", "/services/watched?wait=all", {"enabled": False})
+        page.reload()
+        route_step = page.locator(".chain > li").nth(1)
+        expect(route_step).to_contain_text("Not watched: it matches, but its service is disabled")
+        console.open("/console/config/routes/watched")
+        expect(page.locator(".notice.warn")).to_contain_text("The service of this route is disabled")
 
 
 def check_requests_are_recorded_without_scripts(console: Console) -> None:

@@ -75,6 +75,7 @@ fn any_node_shows_the_traffic_and_the_changes_of_all() {
 
     tail_shows_the_requests_of_all_nodes(&fleet);
     traffic_is_added_up(&fleet);
+    failures_are_collected(&fleet);
 
     let audit = get(&fleet, 1, "/audit");
     let entries = audit["data"].as_array().unwrap();
@@ -118,8 +119,20 @@ fn tail_shows_the_requests_of_all_nodes(fleet: &Fleet) {
         println!("a request to node {node} is shown after {took:?}");
         assert_eq!(event["uri"], format!("/shop?token=***&n={node}"));
         assert_eq!((&event["node"], &event["status"]), (&json!(format!("node-{node}")), &json!(200)));
+        assert_eq!((&event["answered_by"], &event["tries"][0]["status"]), (&json!("service"), &json!(200)));
         assert!(took <= time_limit(ONE_WAY_DELAY_MS + 200), "node {node}: {took:?}");
     }
+}
+
+fn failures_are_collected(fleet: &Fleet) {
+    (0..NODES).for_each(|node| assert_eq!(send(fleet, node, "/nowhere"), 404));
+    let nodes = |query: &str| -> Vec<Value> {
+        let failures = get(fleet, 1, &format!("/cluster/failures{query}"));
+        failures["data"].as_array().unwrap().iter().map(|failure| failure["node"].clone()).collect()
+    };
+    fleet.until("the failures of a node are missing", |_| nodes("").len() == NODES);
+    assert_eq!(nodes("?region=region-2"), ["node-2"]);
+    assert_eq!((nodes("?size=2").len(), nodes("?route=shop").len()), (2, 0));
 }
 
 fn traffic_is_added_up(fleet: &Fleet) {

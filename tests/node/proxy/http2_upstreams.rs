@@ -232,7 +232,7 @@ fn a_response_that_asks_for_a_replay_is_an_error() {
 
 #[test]
 fn a_call_that_breaks_off_ends_with_a_status() {
-    let node = one_worker();
+    let mut node = one_worker();
     add_upstream(&node, ("broken", "grpc", 60_000), 9, |peer| {
         let (stream, _) = peer.next(DATA)?;
         peer.send(&[reset(stream, CANCEL)])?;
@@ -251,6 +251,10 @@ fn a_call_that_breaks_off_ends_with_a_status() {
     assert_eq!((response.status, response.header("grpc-status")), (200, Some("13")));
     check(&node, "broken", "first\r\n0\r\ngrpc-status: 13\r\n");
     check(&node, "broken", "first\r\n0\r\ngrpc-status: 14\r\n");
+    node.wait_for("the cause is not kept", WAIT_MAX, |node| {
+        let failures = node.admin_ok("GET", "/cluster/failures?status=503", &json!(null));
+        failures["data"][0]["reason"].as_str().is_some_and(|reason| reason.starts_with("response body is incomplete"))
+    });
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 mod access_log;
 mod bad_input;
+mod causes;
 mod compression;
 mod expressions;
 mod fly_apps;

@@ -123,7 +123,12 @@ impl Gateway {
         assert!(known.iter().any(|page| page.ends_with("/edit")) && known.contains("/console/audit"), "{known:?}");
         let reports =
             ["/", "/audit?size=1000", "/metrics", "/status", "/cluster", "/cluster/limits", "/cluster/models"];
-        for path in reports.into_iter().chain(["/cluster/limits/fullest", "/cluster/traffic", "/cluster/upstreams"]) {
+        for path in reports.into_iter().chain([
+            "/cluster/limits/fullest",
+            "/cluster/traffic",
+            "/cluster/upstreams",
+            "/cluster/failures?size=1000",
+        ]) {
             self.inspect(path);
         }
         for path in ["/metrics", "/status", "/status/ready", "/cluster"] {

@@ -23,6 +23,7 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         }
         (false, ["requests"]) => requests::page(visit).await,
         (false, ["requests", "events"]) => requests::events(visit).await,
+        (false, ["requests", "failures"]) => requests::failures(visit).await,
         (false, ["explain"]) => explain::page(visit).await,
         (_, ["config", below @ ..]) => config::respond(visit, below).await,
         (false, ["models"]) => models::show(visit).await,

@@ -1,8 +1,8 @@
 //! The operations that show the cluster, its limits and its traffic.
 
-use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, empty, json};
+use crate::contract::operation::{ApiOperation, PathOperations, empty, json};
 use crate::contract::shape::JsonShape::{
-    Any, Boolean, Either, Integer, List, Map, Named, Nullable, Number, Object, Page, Text, Uuid, Word,
+    Any, Boolean, Integer, List, Map, Named, Nullable, Number, Object, Page, Text, Uuid, Word,
 };
 use crate::contract::shape::{JsonMember, JsonShape, member, optional};
 use crate::contract::shared::{ERROR, MESSAGE, PAGING, REFERENCE, SIZE};
@@ -82,29 +82,6 @@ pub(crate) const BEGIN_STRICT: PathOperations = &[ApiOperation::own(
         json(409, "A node is not reachable.", MESSAGE),
     ],
 )];
-
-pub(crate) const TAIL: PathOperations = &[ApiOperation::own(
-    "GET",
-    "follow_requests",
-    "Streams the requests of all nodes as they end.",
-    &[
-        ApiResponse {
-            status: 200,
-            text: "An endless stream of server-sent events. The data of each is a request, or has `left_out`.",
-            content: ResponseContent::Events(Named("TailEvent", &Either(&[TAIL_REQUEST, TAIL_GAP]))),
-        },
-        json(503, "16 clients follow the requests already.", MESSAGE),
-    ],
-)
-.query(&[
-    optional("route", Text, "Selects the requests of the route with this id or name."),
-    optional("service", Text, "Selects the requests of the service with this id or name."),
-    optional("consumer", Text, "Selects the requests of the consumer with this id or name."),
-    optional("status", Text, "Selects a status such as `404`, or a class such as `5xx`."),
-    optional("min_latency_ms", Integer, "Selects requests that took at least this many milliseconds."),
-    optional("sample", Number, "The part of the selected requests that is sent, from 0 to 1."),
-    optional("region", Text, "Selects the nodes of this region."),
-])];
 
 pub(crate) const TRAFFIC: PathOperations = &[ApiOperation::own(
     "GET",
@@ -345,38 +322,6 @@ const MODEL_FIGURES: JsonShape = Named(
         member("cache_write_tokens", Integer, "The part of the input that the provider wrote to its cache."),
         member("reasoning_tokens", Integer, "The part of the output that was reasoning."),
         member("cost", Number, "The cost by the configured prices."),
-    ]),
-);
-
-const TAIL_NODE: JsonMember = member("node", Text, "The node that sent the event.");
-const TAIL_REGION: JsonMember = member("region", Text, "The region of this node.");
-
-const TAIL_REQUEST: JsonShape = Named(
-    "TailRequest",
-    &Object(&[
-        member("time_ms", Integer, "The start of the request in Unix milliseconds."),
-        member("method", Text, "The method of the request."),
-        member("host", Text, "The host of the request."),
-        member("uri", Text, "Path and query, with masked credentials."),
-        member("status", Integer, "The status of the response."),
-        member("latency_ms", Number, "The duration of the exchange."),
-        member("client_ip", Text, "The address of the client."),
-        member("route", Nullable(&Text), "The name of the route, or else its id."),
-        member("service", Nullable(&Text), "The name of the service, or else its id."),
-        member("consumer", Nullable(&Text), "The name of the consumer, or else its id."),
-        member("upstream", Nullable(&Text), "The address of the last try."),
-        member("request_id", Text, "The id of the request."),
-        TAIL_NODE,
-        TAIL_REGION,
-    ]),
-);
-
-const TAIL_GAP: JsonShape = Named(
-    "TailGap",
-    &Object(&[
-        member("left_out", Integer, "The number of requests that the node left out because there were too many."),
-        TAIL_NODE,
-        TAIL_REGION,
     ]),
 );
 

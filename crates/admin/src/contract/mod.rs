@@ -11,6 +11,7 @@ pub(crate) mod kinds;
 pub(crate) mod node;
 pub(crate) mod operation;
 pub(crate) mod overview;
+pub(crate) mod requests;
 pub(crate) mod shape;
 pub(crate) mod shared;
 pub(crate) mod usage;

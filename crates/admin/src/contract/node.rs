@@ -279,12 +279,18 @@ const EXPLANATION: JsonShape = Named(
         ),
         member("route", Nullable(&ID_AND_NAME), "The route that matches."),
         member("service", Nullable(&ID_AND_NAME), "The service of this route."),
+        member("consumer", Nullable(&ID_AND_NAME), "The given consumer, or else the owner of the request's API key."),
+        member("note", Nullable(&Text), "How the consumer was found, or what is missing without one."),
         member("result", Text, "Whether the request is forwarded, or else which status the client gets."),
         member(
             "candidates",
             List(&Object(&[
                 member("route", ID_AND_NAME, "The route."),
-                member("lost", Text, "`priority` if the route matches too, else the field that does not match."),
+                member(
+                    "lost",
+                    Text,
+                    "`priority` if the route matches too, `service is disabled`, or else the field that does not match.",
+                ),
             ])),
             "Up to 20 other routes that match, or would match but for one field.",
         ),

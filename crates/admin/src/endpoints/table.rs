@@ -14,7 +14,7 @@ use tidegate_plugins::bundled;
 
 use crate::contract::operation::{PathOperations, allowed_methods};
 use crate::contract::{
-    acme as of_acme, cluster as of_cluster, configuration, node, overview as of_overview, usage as of_usage,
+    acme as of_acme, cluster as of_cluster, configuration, node, overview as of_overview, requests, usage as of_usage,
     usage_report,
 };
 use crate::endpoints::config::{self, ConfigLoader};
@@ -53,6 +53,7 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/cache/{key}", node::CACHE_ENTRY, cache),
     direct("/cluster", &[of_cluster::SHOW], |call| cluster::show(call.handles)),
     awaited("/cluster/conflicts", of_cluster::CONFLICTS, |call| cluster::conflicts(call.handles).boxed()),
+    report("/cluster/failures", requests::FAILURES, |handles, query| overview::failures::list(handles, query).boxed()),
     direct("/cluster/leave", of_cluster::LEAVE, |call| {
         cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
     }),
@@ -68,7 +69,7 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/cluster/strict", of_cluster::BEGIN_STRICT, |call| {
         strict::begin(call.handles, call.entities.now_s).boxed()
     }),
-    direct("/cluster/tail", of_cluster::TAIL, |call| tail::follow(call.handles, &call.request.query)),
+    direct("/cluster/tail", requests::TAIL, |call| tail::follow(call.handles, &call.request.query)),
     report("/cluster/traffic", of_cluster::TRAFFIC, |handles, query| traffic::show(handles, query).boxed()),
     report("/cluster/traffic/timeline", of_overview::TIMELINE, |handles, query| {
         overview::timeline::show(handles, query).boxed()

@@ -57,7 +57,8 @@ pub(crate) fn follow(handles: &AdminHandles, query: &QueryArguments) -> Reply {
     reply
 }
 
-fn filter(query: &QueryArguments) -> Result<RequestFilter, InvalidArgument> {
+/// Reads the arguments that select requests on their node.
+pub(super) fn filter(query: &QueryArguments) -> Result<RequestFilter, InvalidArgument> {
     let invalid = |name, expected| InvalidArgument { name, message: format!("{name} must be {expected}") };
     let text = |name: &str| query.first(name).map(str::to_owned);
     let status = text("status");

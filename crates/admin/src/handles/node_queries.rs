@@ -9,16 +9,18 @@ use tidegate_cluster::core::calls::{CallTable, Handlers};
 use tidegate_cluster::core::view::QueryResponder;
 use tidegate_core::clock::unix_s;
 use tidegate_core::traffic::Traffic;
+use tidegate_core::traffic::failures::FailureQuery;
 use tidegate_core::traffic::history::RouteTraffic;
 use tidegate_core::traffic::models::ModelUse;
-use tidegate_core::traffic::requests::{RequestEvent, RequestFilter};
+use tidegate_core::traffic::requests::{FeedEvent, ReportedRequest, RequestFilter};
 use tidegate_proto::call::messages::{NodeEvent, NodeTraffic, TrafficQuery};
 use tidegate_proto::call::{Call, CallError, topics};
 
 use crate::handles::audit_log::{AuditEntry, AuditLog};
 
 pub(crate) const TRAFFIC: Call<TrafficQuery, NodeTraffic<Vec<RouteTraffic>>> = topics::traffic();
-pub(crate) const REQUESTS: Call<RequestFilter, NodeEvent<RequestEvent>> = topics::requests();
+pub(crate) const REQUESTS: Call<RequestFilter, NodeEvent<FeedEvent>> = topics::requests();
+pub(crate) const FAILURES: Call<FailureQuery, Vec<ReportedRequest>> = topics::failures();
 pub(crate) const AUDIT: Call<(), Vec<AuditEntry>> = topics::audit();
 pub(crate) const MODELS: Call<u64, Vec<ModelUse>> = topics::models();
 
@@ -35,6 +37,7 @@ impl NodeQueries {
     pub(crate) fn add_handlers(&self, handlers: &mut Handlers) {
         handlers.on_read(TRAFFIC, self, Self::routes);
         handlers.on_read(AUDIT, self, |node, ()| node.audit.all());
+        handlers.on_read(FAILURES, self, |node, query| node.traffic.failures().find(&query));
         handlers.on_read(MODELS, self, Self::models);
         let node = self.clone();
         handlers.on_stream(REQUESTS, move |filter| {
@@ -53,8 +56,8 @@ impl NodeQueries {
     }
 
     /// Returns requests as they end; `None` if too many watch them.
-    pub(crate) fn requests(&self, filter: RequestFilter) -> Option<BoxStream<'static, NodeEvent<RequestEvent>>> {
-        let mut events = Some(self.traffic.feed.watch(filter)).filter(|events| !events.is_closed())?;
+    pub(crate) fn requests(&self, filter: RequestFilter) -> Option<BoxStream<'static, NodeEvent<FeedEvent>>> {
+        let mut events = Some(self.traffic.feed.follow(filter)).filter(|events| !events.is_closed())?;
         let (node, region) = (self.node_id.clone(), self.region.clone());
         let with_node = move |event| NodeEvent { event, node: node.clone(), region: region.clone() };
         Some(stream::poll_fn(move |cx| events.poll_recv(cx)).map(with_node).boxed())

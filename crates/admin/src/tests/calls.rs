@@ -12,7 +12,7 @@ use tidegate_store::ledger::near_peers::WRITE;
 
 use crate::endpoints::overview::timeline::TIMELINE;
 use crate::endpoints::usage::reading::USAGE;
-use crate::handles::node_queries::{AUDIT, MODELS, REQUESTS, TRAFFIC};
+use crate::handles::node_queries::{AUDIT, FAILURES, MODELS, REQUESTS, TRAFFIC};
 use crate::tests::AdminTestNode;
 
 const SAMPLES: &str = include_str!("../../../../proto/samples/calls.txt");
@@ -62,6 +62,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::SESSIONS),
         check(topics::KEY_USES),
         check(REQUESTS),
+        check(FAILURES),
         check(TRAFFIC),
         check(TIMELINE),
         check(AUDIT),
@@ -77,7 +78,7 @@ fn every_call_has_a_sample_and_a_specification() {
 async fn a_tail_beyond_the_maximum_is_refused_until_another_ends() {
     let node = AdminTestNode::new();
     let mut others: Vec<_> =
-        (0..WATCHERS_MAX).map(|_| node.handles.queries.traffic.feed.watch(RequestFilter::default())).collect();
+        (0..WATCHERS_MAX).map(|_| node.handles.queries.traffic.feed.follow(RequestFilter::default())).collect();
     let refusal = json!({ "message": "16 clients follow the requests already, which is the maximum: end one of them" });
     node.call("GET /cluster/tail", Value::Null).await.check(503, refusal);
     others.pop();

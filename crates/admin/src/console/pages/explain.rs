@@ -4,11 +4,16 @@ use maud::{Markup, html};
 use tidegate_core::entity::Kind;
 
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::console::pages::config::route_cards::plugin_table;
 use crate::console::pages::config::stored::StoredEntities;
+use crate::console::pages::request_rows::SERVED_BY;
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::endpoints::explain::explanation::{ExplainedResult, ExplainedUpstream, Explanation, LOWER_PRIORITY};
+use crate::endpoints::explain::explanation::{
+    ExplainedResult, ExplainedUpstream, Explanation, LOWER_PRIORITY, SERVICE_DISABLED,
+};
 use crate::message::query::link;
+use crate::message::typed::NamedEntity;
 
 /// Optional arguments of `GET /debug/match` that have one line, each with its label and its default.
 const OPTIONS: [(&str, &str, &str); 3] = [
@@ -27,7 +32,7 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
     let content = html! {
         (form(visit, refusal))
         @match &explained {
-            Some(Ok(explanation)) => { (chain(StoredEntities(visit.handles()), explanation)) }
+            Some(Ok(explanation)) => { (other_route_notice(visit, explanation)) (chain(StoredEntities(visit.handles()), explanation)) }
             Some(Err(_)) => {}
             None => { (parts::empty("Enter a URL", html! { "You will see its route, plugins and targets." })) }
         }
@@ -72,6 +77,7 @@ fn form(visit: &Visit, refusal: Option<&ApiAnswer>) -> Markup {
         OPTIONS.iter().map(|(name, ..)| *name).chain(["header"]).any(|name| visit.argument(name).is_some());
     html! {
         form.card.stack.explain action="/console/explain" {
+            @if let Some(route) = visit.argument(SERVED_BY) { input type="hidden" name=(SERVED_BY) value=(route); }
             div.line {
                 (field("method", "Method", "GET"))
                 (field("url", "URL", "https://example.com/orders?page=2"))
@@ -96,8 +102,24 @@ fn form(visit: &Visit, refusal: Option<&ApiAnswer>) -> Markup {
     }
 }
 
+/// Warns if a recorded request was served by another route than the explained one.
+fn other_route_notice(visit: &Visit, explanation: &Explanation) -> Markup {
+    let is_named = |route: &NamedEntity, key: &str| route.name.as_deref() == Some(key) || route.id.to_string() == key;
+    let is_explained = |key: &str| explanation.route.as_ref().is_some_and(|route| is_named(route, key));
+    let Some(served) = visit.argument(SERVED_BY).filter(|served| !is_explained(served)) else { return html! {} };
+    let lost = explanation.candidates.iter().find(|other| is_named(&other.route, served)).map(|other| other.lost);
+    let sentence = html! {
+        "The recorded request was served by the route "
+        a href={ "/console/config/routes/" (parts::segment(served)) } { (parts::name(served)) }
+        ", unlike the one below. "
+        @if lost == Some("headers") { "That route matches on headers, which are not recorded: enter them above." }
+        @else { "Headers and masked arguments are not recorded, and the configuration may have changed since." }
+    };
+    parts::notice(Tone::Warn, sentence)
+}
+
 fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
-    let Explanation { request, route, service, result, candidates, plugins, upstream } = explanation;
+    let Explanation { request, route, service, consumer, note, result, candidates, plugins, upstream } = explanation;
     html! {
         ol.card.chain aria-label="Steps of the request" {
             li {
@@ -111,13 +133,14 @@ fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
                 h2 { "Route" }
                 p { @if let Some(route) = route { (stored.link(Kind::ROUTES, route.id)) } @else { "No route matches." } }
                 @if !candidates.is_empty() {
-                    details.passed open[route.is_none()] {
+                    details.passed open[route.is_none() || candidates.iter().any(|other| other.lost == SERVICE_DISABLED)] {
                         summary { "Why not another route?" }
                         ul {
                             @for other in candidates {
                                 li {
                                     "Not " (stored.link(Kind::ROUTES, other.route.id)) ": "
                                     @if other.lost == LOWER_PRIORITY { "it matches too, but has a lower priority" }
+                                    @else if other.lost == SERVICE_DISABLED { "it matches, but its service is disabled" }
                                     @else { "the request does not match its " code { (other.lost) } }
                                 }
                             }
@@ -127,17 +150,9 @@ fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
             }
             li {
                 h2 { "Plugins" }
-                @if plugins.is_empty() { p.muted { "None applies." } } @else {
-                    (parts::table("Plugins", &["In this order", "Scope", ">Priority"], html! {
-                        @for plugin in plugins {
-                            tr {
-                                td { (stored.link(Kind::PLUGINS, plugin.id)) }
-                                td { (plugin.scope) }
-                                td.num { (plugin.priority) }
-                            }
-                        }
-                    }))
-                }
+                @if let Some(consumer) = consumer { p { "For the consumer " (stored.link(Kind::CONSUMERS, consumer.id)) "." } }
+                (plugin_table(stored, plugins))
+                @if let Some(note) = note { p.hint { "Note: " (parts::text(note)) "." } }
             }
             @if let (Some(service), Some(upstream)) = (service, upstream) {
                 @let (ExplainedUpstream::Host { uri, .. } | ExplainedUpstream::Group { uri, .. }) = upstream;

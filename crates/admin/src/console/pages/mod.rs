@@ -7,6 +7,7 @@ pub(super) mod explain;
 pub(super) mod limits;
 pub(super) mod models;
 mod paging;
+mod request_rows;
 pub(super) mod requests;
 pub(super) mod traffic;
 pub(super) mod upstreams;

@@ -1,21 +1,25 @@
-//! The page Live requests: the requests of all nodes as they end. The nodes mask credentials before they report them.
+//! The pages Live requests and Last failures: the requests of all nodes as they end, and those that the nodes keep. The
+//! nodes mask credentials before they report them.
 
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use maud::{Markup, html};
-use tidegate_core::traffic::requests::{RequestEvent, ShownRequest};
+use tidegate_core::traffic::requests::FeedEvent;
 use tidegate_proto::call::messages::NodeEvent;
 
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::console::pages::request_rows::{self, COLUMNS, FAILURES_PATH, LIVE_PATH as PATH};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
+use crate::endpoints::overview::failures::FailureList;
 use crate::message::query::link;
 
-const PATH: &str = "/console/requests";
+/// An argument of the Admin API with its label and an example.
+type Filter = (&'static str, &'static str, &'static str);
 
-/// The arguments of `GET /cluster/tail`, each with its label and an example.
-const FILTERS: [(&str, &str, &str); 7] = [
+/// The arguments of `GET /cluster/tail`.
+const FILTERS: [Filter; 7] = [
     ("route", "Route", "any"),
     ("service", "Service", "any"),
     ("consumer", "Consumer", "any"),
@@ -24,6 +28,10 @@ const FILTERS: [(&str, &str, &str); 7] = [
     ("min_latency_ms", "At least (ms)", "0"),
     ("sample", "Sample (0 to 1)", "1"),
 ];
+
+/// The arguments of `GET /cluster/failures`.
+const FAILURE_FILTERS: [Filter; 7] =
+    [FILTERS[0], FILTERS[1], FILTERS[2], FILTERS[3], FILTERS[4], FILTERS[5], ("request_id", "Request id", "any")];
 
 /// Maximum number of requests on the page.
 const ROWS_MAX: usize = 100;
@@ -45,20 +53,7 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
     let feed = (!is_recording).then(|| filtered(visit, &format!("{PATH}/events"), None));
     let message = refusal.as_ref().map(|refusal| refusal.message());
     let content = html! {
-        form.toolbar.filters action=(PATH) {
-            @for (name, label, example) in FILTERS {
-                @let is_invalid = refusal.as_ref().and_then(ApiAnswer::invalid_argument) == Some(name);
-                div.field {
-                    label for=(name) { (label) }
-                    input type="text" id=(name) name=(name) value=[visit.argument(name)] placeholder=(example)
-                        aria-invalid=[is_invalid.then_some("true")] autocapitalize="off" spellcheck="false";
-                }
-            }
-            button.primary { "Filter" }
-            @if FILTERS.iter().any(|(name, ..)| visit.argument(name).is_some()) {
-                a.button.quiet href=(PATH) { "Clear" }
-            }
-        }
+        (filter_form(visit, PATH, &FILTERS, refusal.as_ref()))
         @if let Some(message) = message {
             (parts::notice(Tone::Bad, parts::text(message)))
         } @else {
@@ -70,8 +65,8 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
                     table {
                         thead {
                             tr {
-                                @for name in ["Time", "Status", "Request", "Duration", "Route", "Consumer", "Region"] {
-                                    th.num[name == "Duration"] scope="col" { (name) }
+                                @for name in COLUMNS {
+                                    th.num[name.starts_with('>')] scope="col" { (name.trim_start_matches('>')) }
                                 }
                             }
                         }
@@ -82,13 +77,16 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
                 }
                 @if recorded.is_empty() {
                     div data-feed-empty {
-                        (parts::empty("No requests yet", html! { "Send one to any node, or remove a filter." }))
+                        (parts::empty("No requests yet", html! {
+                            "Send one to any node, remove a filter, or see the "
+                            a href=(filtered(visit, FAILURES_PATH, None)) { "last failures" } "."
+                        }))
                     }
                 }
             }
         }
     };
-    let page = Page::new(Section::Requests, "Live requests", content);
+    let page = Page::new(Section::Requests, "Live requests", content).actions(tabs(visit, PATH));
     let page = page.lead(
         "Requests of all nodes as they end. Credentials in queries are masked; headers and bodies are not shown.",
     );
@@ -104,70 +102,77 @@ pub(crate) async fn events(visit: &Visit) -> Outcome {
     Ok(Page::feed(events.map(|event| row(&event)).boxed()))
 }
 
+/// `/console/requests/failures`
+pub(crate) async fn failures(visit: &Visit) -> Outcome {
+    let arguments = FAILURE_FILTERS.map(|(name, ..)| (name, visit.argument(name)));
+    let answer = visit.get::<FailureList>(&link("/cluster/failures", &arguments)).await;
+    let content = html! {
+        (filter_form(visit, FAILURES_PATH, &FAILURE_FILTERS, answer.as_ref().err()))
+        @match &answer {
+            Ok(list) => { (parts::missing_nodes(&list.missing)) div.card.requests { (failure_table(list)) } }
+            Err(refusal) => { (parts::notice(Tone::Bad, parts::text(refusal.message()))) }
+        }
+    };
+    let page = Page::new(Section::Requests, "Last failures", content)
+        .actions(tabs(visit, FAILURES_PATH))
+        .lead("Each node keeps the last 20 errors and 20 refusals of each route in memory. These are the newest 100.");
+    Ok(match answer {
+        Ok(_) => page,
+        Err(refusal) => page.status(refusal.status),
+    })
+}
+
+pub(super) fn failure_table(list: &FailureList) -> Markup {
+    if list.data.is_empty() {
+        return parts::empty("No failures", html! { "The running nodes have kept no such request." });
+    }
+    let rows = html! { @for it in &list.data { (request_rows::row(&it.event, &it.node, &it.region, FAILURES_PATH)) } };
+    parts::table("Failures, newest first", &COLUMNS, rows)
+}
+
+/// Returns the links between the two pages, which keep the filters. `current`: the path of this one.
+fn tabs(visit: &Visit, current: &str) -> Markup {
+    let tab = |(text, path): (&'static str, &str)| (text, filtered(visit, path, None), path == current);
+    parts::tabs("Requests", &[("Live", PATH), ("Last failures", FAILURES_PATH)].map(tab))
+}
+
+/// `refusal` is the error of the Admin API, if the filters have caused one.
+fn filter_form(visit: &Visit, path: &str, filters: &[Filter], refusal: Option<&ApiAnswer>) -> Markup {
+    html! {
+        form.toolbar.filters action=(path) {
+            @for (name, label, example) in filters {
+                @let is_invalid = refusal.and_then(ApiAnswer::invalid_argument) == Some(*name);
+                div.field {
+                    label for=(name) { (label) }
+                    input type="text" id=(name) name=(name) value=[visit.argument(name)] placeholder=(example)
+                        aria-invalid=[is_invalid.then_some("true")] autocapitalize="off" spellcheck="false";
+                }
+            }
+            button.primary { "Filter" }
+            @if filters.iter().any(|(name, ..)| visit.argument(name).is_some()) {
+                a.button.quiet href=(path) { "Clear" }
+            }
+        }
+    }
+}
+
 /// Returns `path` with the filters of the visit, and one more argument.
 fn filtered(visit: &Visit, path: &str, added: Option<(&str, &str)>) -> String {
     let filters = FILTERS.iter().map(|(name, ..)| (*name, visit.argument(name)));
     link(path, &filters.chain(added.map(|(name, value)| (name, Some(value)))).collect::<Vec<_>>())
 }
 
-fn row(event: &serde_json::Result<NodeEvent<RequestEvent>>) -> Markup {
+fn row(event: &serde_json::Result<NodeEvent<FeedEvent>>) -> Markup {
     let note = match event {
-        Ok(NodeEvent { node, region, event: RequestEvent::Request(request) }) => {
-            return request_row(request, node, region);
+        Ok(NodeEvent { node, region, event: FeedEvent::Request(request) }) => {
+            return request_rows::row(request, node, region, PATH);
         }
-        Ok(NodeEvent { node, event: RequestEvent::LeftOut { left_out }, .. }) => html! {
+        Ok(NodeEvent { node, event: FeedEvent::LeftOut { left_out }, .. }) => html! {
             (parts::name(node)) " left out " (units::counted(*left_out, "request")) ". Set a filter to see fewer."
         },
         Err(error) => {
             html! { "A node has sent an event that this version cannot read: " (parts::text(&error.to_string())) }
         }
     };
-    html! { tr { td.muted colspan="7" { (note) } } }
-}
-
-fn request_row(request: &ShownRequest, node: &str, region: &str) -> Markup {
-    let tone = match request.status {
-        500.. => Tone::Bad,
-        400.. => Tone::Warn,
-        _ => Tone::Good,
-    };
-    let filter = |name: &str, value: Option<&str>| {
-        html! {
-            @if let Some(text) = value { a href=(link(PATH, &[(name, value)])) { (parts::name(text)) } }
-            @else { span.muted { "none" } }
-        }
-    };
-    let url = format!("http://{}{}", request.host, request.uri);
-    let arguments =
-        [("method", Some(&*request.method)), ("url", Some(&*url)), ("consumer", request.consumer.as_deref())];
-    let (client, upstream) = (request.client_ip.to_string(), request.upstream.map(|address| address.to_string()));
-    let facts = [
-        ("Host", Some(request.host.as_str())),
-        ("Client", Some(client.as_str())),
-        ("Service", request.service.as_deref()),
-        ("Target", upstream.as_deref()),
-        ("Node", Some(node)),
-        ("Request id", Some(request.request_id.as_str())),
-    ];
-    html! {
-        tr {
-            td.nowrap.muted { (parts::time(request.time_ms)) }
-            td { (parts::badge(tone, &request.status.to_string())) }
-            td {
-                details {
-                    summary.mono { strong { (parts::name(&request.method)) } " " (parts::name(&request.uri)) }
-                    dl.facts {
-                        @for (name, value) in facts {
-                            @if let Some(value) = value { dt { (name) } dd { (parts::text(value)) } }
-                        }
-                    }
-                    a href=(link("/console/explain", &arguments)) { "Explain this request" }
-                }
-            }
-            td.num.nowrap { (units::millis(request.latency_ms)) }
-            td { (filter("route", request.route.as_deref())) }
-            td { (filter("consumer", request.consumer.as_deref())) }
-            td { (filter("region", Some(region))) }
-        }
-    }
+    html! { tr { td.muted colspan=(COLUMNS.len()) { (note) } } }
 }

@@ -80,7 +80,8 @@ pub(crate) async fn show(visit: &Visit, key: &str) -> Outcome {
         html! { (region_form(visit, selection)) (selection.window_tabs(&format!("{PATH}/{}", segment(key)))) };
     let links = html! {
         @if let Some(id) = entity.as_ref().and_then(|route| route["id"].as_str()) {
-            "See its " a href={ "/console/requests?route=" (id) } { "live requests" } " or its "
+            "See its " a href={ "/console/requests?route=" (id) } { "live requests" } ", its "
+            a href={ "/console/requests/failures?route=" (id) } { "last failures" } " or its "
             a href={ "/console/config/routes/" (id) } { "configuration" } "."
         } @else {
             "This route was deleted."

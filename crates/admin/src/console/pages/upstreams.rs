@@ -2,15 +2,19 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::join;
 use http::Method;
 use maud::{Markup, html};
 use tidegate_core::order::Order;
+use tidegate_core::traffic::cause::Responder;
 use tidegate_proto::call::messages::TargetProblem;
 use uuid::Uuid;
 
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::console::pages::request_rows::FAILURES_PATH;
 use crate::console::parts::{self, Tone, chart, segment, units};
 use crate::console::visit::Visit;
+use crate::endpoints::overview::failures::FailureList;
 use crate::endpoints::overview::upstreams::{ShownTarget, ShownUpstream, UpstreamReport};
 use crate::message::query::link;
 
@@ -32,7 +36,9 @@ const PROBLEMS: [(TargetProblem, &str); 4] = [
 pub(crate) async fn list(visit: &Visit) -> Outcome {
     let search = visit.argument("q");
     let path = link("/cluster/upstreams", &[("size", Some(UPSTREAMS_MAX)), ("search", search)]);
-    let answer = visit.shared::<UpstreamReport>(&path).await?;
+    let failures = visit.shared::<FailureList>("/cluster/failures?status=5xx");
+    let (answer, failures) = join(visit.shared::<UpstreamReport>(&path), failures).await;
+    let answer = answer?;
     let (upstreams, total) = (&answer.data, answer.total);
     let content = html! {
         @if total > 0 || search.is_some() {
@@ -48,6 +54,7 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
             @if total > upstreams.len() {
                 p.hint { "These are " (upstreams.len()) " of " (units::count(total as u64)) " upstreams, those with problems first. Search for the others." }
             }
+            @if let (Ok(failures), None) = (&failures, search) { (last_errors(failures)) }
         }
     };
     Ok(Page::new(Section::Upstreams, "Upstreams", content).live())
@@ -82,10 +89,36 @@ fn nothing_found(visit: &Visit, is_search: bool) -> Markup {
         return parts::empty("No upstream has such a name", html! { a href=(PATH) { "Show all upstreams" } });
     }
     let next_step = html! {
+        "Your " a href="/console/config/services" { "services" } " send requests straight to their hosts, without health "
+        "checks. If one fails, the " a href=(FAILURES_PATH) { "last failures" } " say why. "
         "An upstream spreads the requests of a service over several targets, and checks their health. "
         @if visit.may_configure() { a href="/console/config/upstreams/new" { "Create an upstream" } "." }
     };
     parts::empty("There are no upstreams", next_step)
+}
+
+/// Returns the last error of each service, whether or not it has an upstream. Errors of plugins are left out.
+fn last_errors(failures: &FailureList) -> Markup {
+    let mut seen = BTreeSet::new();
+    let errors = failures.data.iter().filter_map(|failure| {
+        let (request, cause) = (&failure.event.request, failure.event.cause.as_ref()?);
+        let service = request.service.as_deref().filter(|_| cause.answered_by != Responder::Plugin)?;
+        seen.insert(service).then_some((service, request, cause))
+    });
+    let errors: Vec<_> = errors.take(TARGETS_MAX).collect();
+    let rows = html! {
+        @for (service, request, cause) in &errors {
+            tr {
+                th scope="row" { a href=(link(FAILURES_PATH, &[("service", Some(*service))])) { (parts::name(service)) } }
+                td.nowrap.muted { (parts::time(request.time_ms)) }
+                td { (parts::badge(Tone::Bad, &request.status.to_string())) }
+                td.mono { @if let Some(address) = request.upstream { (address) } @else { (units::UNKNOWN) } }
+                td { (parts::text(cause.reason.as_deref().unwrap_or_default())) }
+            }
+        }
+    };
+    let (title, columns) = ("Last errors of services", ["Service", "Time", "Status", "Target", "Reason"]);
+    html! { @if !errors.is_empty() { section #errors .card { h2 { (title) } (parts::table(title, &columns, rows)) } } }
 }
 
 /// Returns an upstream with its targets. `nodes`: how many have reported; `is_alone`: whether the page has no others.

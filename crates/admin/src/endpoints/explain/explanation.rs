@@ -9,12 +9,17 @@ use crate::message::typed::NamedEntity;
 
 /// The value of `OtherRoute::lost` for a route that matches too.
 pub(crate) const LOWER_PRIORITY: &str = "priority";
+/// The value of `OtherRoute::lost` for a route that would match if its service were enabled.
+pub(crate) const SERVICE_DISABLED: &str = "service is disabled";
 
 #[derive(Serialize)]
 pub(crate) struct Explanation {
     pub request: RoutedRequest,
     pub route: Option<NamedEntity>,
     pub service: Option<NamedEntity>,
+    pub consumer: Option<NamedEntity>,
+    /// How the consumer was found, or what is missing without one.
+    pub note: Option<String>,
     pub result: ExplainedResult,
     pub candidates: Vec<OtherRoute>,
     pub plugins: Vec<ExplainedPlugin>,
@@ -40,7 +45,7 @@ pub(crate) enum ExplainedResult {
 #[derive(Serialize)]
 pub(crate) struct OtherRoute {
     pub route: NamedEntity,
-    /// `LOWER_PRIORITY`, or the one field that does not match.
+    /// `LOWER_PRIORITY`, `SERVICE_DISABLED`, or the one field that does not match.
     pub lost: &'static str,
 }
 

@@ -2,23 +2,27 @@
 //!
 //! The route, the plugins and the targets are determined by the code that serves requests.
 
+mod consumer;
 pub(crate) mod explanation;
 mod request;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
 use tidegate_core::balancer::pool::{Algorithm, PoolTarget};
 use tidegate_core::balancer::selector::{ChoiceInput, Selector};
 use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::validate::foreign_id;
+use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::pace;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_snapshot::affinity::{AffinityRequest, TargetKey, target_key};
 use tidegate_snapshot::compiled::{MatchedRoute, Snapshot};
 use tidegate_snapshot::plan::{Destination, RoutePlan, ServiceBackend};
+use tidegate_snapshot::unrouted;
 use tidegate_snapshot::upstream_group::{HashInput, UpstreamGroup};
 use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath};
 use tidegate_store::ledger::Ledger;
@@ -26,6 +30,7 @@ use tidegate_store::ledger::Ledger;
 use crate::endpoints::explain::explanation::ExplainedResult::{self, Forwarded, Refused};
 use crate::endpoints::explain::explanation::{
     ExplainedPlugin, ExplainedTarget, ExplainedUpstream, Explanation, LOWER_PRIORITY, OtherRoute, RoutedRequest,
+    SERVICE_DISABLED,
 };
 use crate::endpoints::explain::request::ExplainedRequest;
 use crate::handles::AdminHandles;
@@ -59,13 +64,11 @@ fn explanation(
     ledger: &Ledger,
     request: &ExplainedRequest,
 ) -> Result<Explanation, InvalidArgument> {
-    let unknown = |name| InvalidArgument::new("consumer", &format!("there is no consumer '{name}'"));
-    let consumer = request.consumer.as_ref().map(|name| snapshot.directory.consumer(name).ok_or_else(|| unknown(name)));
-    let consumer = consumer.transpose()?;
     let query = request.route_query();
     let found = snapshot.find(&query);
     let plan = found.as_ref().map(|found| &**found.plan);
     let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
+    let (consumer, note) = consumer::find(snapshot, ledger, plan, request)?;
     let service = plan.and_then(|plan| plan.service.as_ref());
     let plugins = chain.applicable(consumer.map(|consumer| consumer.id));
     let target = found.as_ref().zip(service);
@@ -85,8 +88,10 @@ fn explanation(
         },
         route: plan.map(route),
         service: service.map(|service| NamedEntity { id: service.id, name: service.name.as_deref().map(Into::into) }),
+        consumer: consumer.map(|it| NamedEntity { id: it.id, name: it.username.as_deref().map(Into::into) }),
+        note,
         result,
-        candidates: candidates(snapshot, plan, request),
+        candidates: candidates(snapshot, ledger, plan, request),
         plugins: plugins.map(|instance| plugin(instance, ledger)).collect(),
         upstream,
     })
@@ -113,8 +118,13 @@ fn result(plan: Option<&RoutePlan>, request: &ExplainedRequest) -> ExplainedResu
     }
 }
 
-/// Returns the other routes that match, or would match but for one field.
-fn candidates(snapshot: &Snapshot, matched: Option<&RoutePlan>, request: &ExplainedRequest) -> Vec<OtherRoute> {
+/// Returns the other routes that match, or would match but for one field or for their disabled service.
+fn candidates(
+    snapshot: &Snapshot,
+    ledger: &Ledger,
+    matched: Option<&RoutePlan>,
+    request: &ExplainedRequest,
+) -> Vec<OtherRoute> {
     let explained = snapshot.explain(&request.route_query()).into_iter();
     let others = explained.filter(|(plan, mismatches)| {
         mismatches.len() <= 1 && matched.is_none_or(|matched| matched.route_id != plan.route_id)
@@ -123,11 +133,30 @@ fn candidates(snapshot: &Snapshot, matched: Option<&RoutePlan>, request: &Explai
         route: route(plan),
         lost: mismatches.first().copied().unwrap_or(LOWER_PRIORITY),
     };
-    others.take(CANDIDATES_MAX).map(shown).collect()
+    let disabled = unrouted::matching(snapshot, &of_disabled_services(snapshot, ledger), &request.route_query());
+    let disabled = disabled.iter().map(|plan| OtherRoute { route: route(plan), lost: SERVICE_DISABLED });
+    disabled.chain(others.map(shown)).take(CANDIDATES_MAX).collect()
+}
+
+/// Returns the routes that the snapshot lacks because their service is disabled.
+fn of_disabled_services(snapshot: &Snapshot, ledger: &Ledger) -> Vec<Arc<Entity>> {
+    let routed: BTreeSet<_> = snapshot.plans().map(|plan| plan.route_id).collect();
+    let mut routes: Vec<_> = ledger.read(|catalog| catalog.all(Kind::ROUTES).cloned().collect());
+    routes.retain(|route| {
+        pace::yield_point();
+        !routed.contains(&route.id()) && has_disabled_service(route, ledger)
+    });
+    routes
+}
+
+pub(crate) fn has_disabled_service(route: &Entity, ledger: &Ledger) -> bool {
+    let id = route.doc().get("service").and_then(foreign_id);
+    let service = id.and_then(|id| ledger.read(|catalog| catalog.get(Kind::SERVICES, id).cloned()));
+    service.is_some_and(|service| service.doc().get("enabled").is_some_and(|enabled| enabled == false))
 }
 
 /// Returns a plugin instance with its scope, such as `route and consumer`.
-fn plugin(instance: &Instance, ledger: &Ledger) -> ExplainedPlugin {
+pub(crate) fn plugin(instance: &Instance, ledger: &Ledger) -> ExplainedPlugin {
     let entity = ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::PLUGINS, instance.id));
     let doc = entity.map(|entity| entity.doc()).unwrap_or_default();
     let is_set = |field: &&str| doc.get(*field).is_some_and(|reference| !reference.is_null());

@@ -18,6 +18,7 @@ use crate::console::pages::config::form::model::FormControl;
 use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::listing::{EntityListing, heading, marks, time};
 use crate::console::pages::config::progress::{read_only_notice, with_progress};
+use crate::console::pages::config::route_cards;
 use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, page_below};
 use crate::console::pages::usage;
 use crate::console::parts::{self, Tone, units};
@@ -37,9 +38,12 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
     let entity = stored.open(view, key)?;
     let referrers = referrers(visit, &entity).await?;
     let usage = if view.kind == Kind::CONSUMERS { usage::card(visit, entity.id).await } else { Markup::default() };
+    let is_route = view.kind == Kind::ROUTES;
+    let of_route = if is_route { route_cards::cards(visit, entity.id).await } else { Markup::default() };
     let (doc, plugins) = (&entity.doc, &visit.handles().plugins);
     let content = html! {
         (read_only_notice(visit))
+        @if is_route { (route_cards::notice(visit, entity.id)) }
         @for warning in doc.as_object().map(|doc| warnings(view.kind, doc, plugins)).unwrap_or_default() {
             (parts::notice(Tone::Warn, parts::text(&warning)))
         }
@@ -50,6 +54,7 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
         }
         (parts::card("Settings", settings(stored, &entity, visit.argument("secrets") == Some("shown"))))
         (usage)
+        (of_route)
         (referrers)
     };
     let lead = html! {
@@ -176,7 +181,7 @@ fn other_pages(entity: &OpenedEntity) -> Vec<(&'static str, String)> {
     let requests = |filter: &str| ("Live requests", format!("/console/requests?{filter}={id}"));
     match entity.view.kind.name {
         "routes" => vec![("Traffic", format!("/console/traffic/{id}")), requests("route")],
-        "services" => vec![requests("service")],
+        "services" => vec![requests("service"), ("Last failures", format!("/console/requests/failures?service={id}"))],
         "consumers" => vec![("Usage of limits", format!("/console/limits?consumer={id}")), requests("consumer")],
         "upstreams" => vec![("Health", format!("/console/upstreams/{id}"))],
         _ => Vec::new(),

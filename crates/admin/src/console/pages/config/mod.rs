@@ -16,6 +16,7 @@ mod plugin_choice;
 mod plugin_groups;
 mod progress;
 mod publish;
+pub(super) mod route_cards;
 pub(super) mod stored;
 
 use crate::console::page::{ApiAnswer, Outcome};

@@ -1,0 +1,71 @@
+//! What the page of a route shows besides its settings: whether it is served, its last failures, and all its plugins.
+
+use maud::{Markup, html};
+use tidegate_core::entity::Kind;
+use uuid::Uuid;
+
+use crate::console::pages::config::stored::StoredEntities;
+use crate::console::pages::request_rows::FAILURES_PATH;
+use crate::console::pages::requests::failure_table;
+use crate::console::parts::{self, Tone};
+use crate::console::visit::Visit;
+use crate::endpoints::explain::explanation::ExplainedPlugin;
+use crate::endpoints::explain::{has_disabled_service, plugin};
+use crate::endpoints::overview::failures::FailureList;
+
+/// Number of failures on the page.
+const FAILURES_SHOWN: usize = 5;
+
+/// Returns a warning if the service of a route is disabled.
+pub(super) fn notice(visit: &Visit, route: Uuid) -> Markup {
+    let ledger = &visit.handles().ledger;
+    let entity = ledger.read(|catalog| catalog.get(Kind::ROUTES, route).cloned());
+    let sentence = "The service of this route is disabled. Its requests go to another route, or get status 404.";
+    html! { @if entity.is_some_and(|it| has_disabled_service(&it, ledger)) { (parts::notice(Tone::Warn, sentence)) } }
+}
+
+pub(super) async fn cards(visit: &Visit, route: Uuid) -> Markup {
+    let failures = visit.get::<FailureList>(&format!("/cluster/failures?route={route}&size={FAILURES_SHOWN}")).await;
+    html! {
+        @if let Ok(list) = failures {
+            section.card.requests {
+                div.row.apart {
+                    h2 { "Last failures" }
+                    @if !list.data.is_empty() { a href={ (FAILURES_PATH) "?route=" (route) } { "Show all" } }
+                }
+                (parts::missing_nodes(&list.missing))
+                @if list.data.is_empty() { p.muted { "The running nodes have kept none." } }
+                @else { (failure_table(&list)) }
+            }
+        }
+        (plugins(visit, route).unwrap_or_default())
+    }
+}
+
+/// Returns a table of plugins in the order in which they run.
+pub(crate) fn plugin_table(stored: StoredEntities<'_>, plugins: &[ExplainedPlugin]) -> Markup {
+    let rows = html! {
+        @for plugin in plugins {
+            tr { td { (stored.link(Kind::PLUGINS, plugin.id)) } td { (plugin.scope) } td.num { (plugin.priority) } }
+        }
+    };
+    html! {
+        @if plugins.is_empty() { p.muted { "None applies." } }
+        @else { (parts::table("Plugins in their order", &["In this order", "Scope", ">Priority"], rows)) }
+    }
+}
+
+/// Returns the plugins that run for a route; `None` if it is not served.
+fn plugins(visit: &Visit, route: Uuid) -> Option<Markup> {
+    let handles = visit.handles();
+    let snapshot = handles.live.load()?;
+    let chain = &snapshot.plans().find(|plan| plan.route_id == route)?.chain;
+    let plugins: Vec<_> = chain.applicable(None).map(|instance| plugin(instance, &handles.ledger)).collect();
+    let content = html! {
+        (plugin_table(StoredEntities(handles), &plugins))
+        @if chain.depends_on_consumer() {
+            p.hint { "Some consumers or groups have other plugins here. " a href="/console/explain" { "Explain" } " shows them." }
+        }
+    };
+    Some(parts::card("Plugins that run, with those of the service and global ones", content))
+}

@@ -1,0 +1,38 @@
+//! `GET /cluster/failures`: the last failed requests that the nodes keep for each route, with their causes.
+
+use std::cmp::Reverse;
+
+use tidegate_core::order::Order;
+use tidegate_core::traffic::failures::FailureQuery;
+use tidegate_core::traffic::requests::{ReportedRequest, RequestFilter};
+use tidegate_proto::call::messages::NodeEvent;
+
+use crate::endpoints::tail;
+use crate::handles::AdminHandles;
+use crate::handles::node_answers::{self, NodeAnswer};
+use crate::handles::node_queries::FAILURES;
+use crate::message::query::QueryArguments;
+use crate::message::reply::ReplyResult;
+use crate::message::typed::{self, ClusterRows};
+
+pub(crate) type FailureList = ClusterRows<NodeEvent<ReportedRequest>>;
+
+/// Responds with the newest `size` failures. Takes `request_id`, and the filters of `GET /cluster/tail` except `sample`.
+pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
+    let filter = match tail::filter(query) {
+        Ok(filter) => RequestFilter { sample: None, ..filter },
+        Err(invalid) => return Ok(invalid.reply()),
+    };
+    let (size, wanted_region) = (query.size()?, query.first("region"));
+    let query = FailureQuery { filter, request_id: query.first("request_id").map(str::to_owned), size };
+    let own = handles.queries.traffic.failures().find(&query);
+    let (answers, missing) = node_answers::collect(handles, FAILURES, query, own).await;
+    let answers = answers.into_iter().filter(|answer| wanted_region.is_none_or(|region| region == answer.region));
+    let with_node = |NodeAnswer { node, region, response }: NodeAnswer<Vec<ReportedRequest>>| {
+        response.into_iter().map(move |event| NodeEvent { event, node: node.clone(), region: region.clone() })
+    };
+    let mut data: Vec<_> = answers.flat_map(with_node).collect();
+    data.order_by_key(|failure| Reverse(failure.event.request.time_ms));
+    data.truncate(size);
+    Ok(typed::ok(FailureList { data, missing }))
+}
