@@ -38,14 +38,14 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     let [days, largest] =
         [&[("by", "day")][..], &[("by", by), ("sort", "units"), ("size", ROWS_MAX)]].map(|it| view.report(it));
     let (days, largest) = try_join(visit.get::<UsageReport>(&days), visit.get::<UsageReport>(&largest)).await?;
-    let total = total(&days);
+    let (total, state) = (total(&days), if days.is_final { "final" } else { "so far" });
     let content = html! {
         (notices(&days))
         @if days.data.is_empty() {
             (parts::empty("No usage in this month", html! { "The plugin " code { "metering" } " records it, on a service or on all." }))
         } @else {
             div #figures .stats {
-                (parts::stat("Units", units::count(total.units), if days.is_final { "final" } else { "so far" }))
+                (parts::stat("Units", units::count(total.units), format!("requests by their cost, {state}")))
                 (parts::stat("Requests", units::count(total.requests), "that were let through"))
                 (parts::stat("Refused", units::count(total.refused), "by a limit or another plugin"))
             }
@@ -150,7 +150,8 @@ impl UsageView {
                 }
             }
         };
-        parts::card(title, parts::table(title, &[first, "Share", ">Units", ">Requests", ">Refused"], rows))
+        let table = parts::table(title, &[first, "Share", ">Units", ">Requests", ">Refused"], rows);
+        html! { section.card.shares { h2 { (title) } (table) } }
     }
 
     fn heading(&self, row: &ReportRow) -> Markup {
