@@ -17,7 +17,6 @@ mod import_kong;
 mod limits;
 mod listeners;
 mod load;
-mod manual;
 mod migrations;
 mod plugin;
 mod ports;
@@ -32,8 +31,8 @@ mod traffic_table;
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::cli::arguments::{GlobalOptions, Invocation, ProgramCommand};
-use crate::cli::command_line::EarlyExit;
+use crate::cli::arguments::{GlobalOptions, Invocation, ProgramCommand, manual};
+use crate::cli::command_line::{EarlyExit, commands};
 use crate::cli::database::block_on;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::{load, load_from};
@@ -108,8 +107,8 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::Demo { node: Some(folder), .. } => run_demo_node(&folder)?,
         ProgramCommand::Demo { .. } => demo::run()?,
         ProgramCommand::Version { all } => print_version(all),
-        ProgramCommand::Completion { shell } => print(&manual::completion(shell)),
-        ProgramCommand::Man => print(&manual::man_page().map_err(|error| error.to_string())?),
+        ProgramCommand::Completion { shell } => print(&manual::completion(commands(), shell)),
+        ProgramCommand::Man => print(&manual::man_page(commands()).map_err(|error| error.to_string())?),
     }
     Ok(())
 }

@@ -9,11 +9,10 @@ use clap_mangen::roff::{Roff, roman};
 use tidegate_core::order::Order;
 
 use crate::cli::arguments::CompletedShell;
-use crate::cli::command_line::commands;
 use crate::settings::raw::DEFAULT_FILES;
 
 /// Returns the script that completes commands and options in a shell.
-pub(crate) fn completion(shell: CompletedShell) -> String {
+pub(crate) fn completion(mut program: Command, shell: CompletedShell) -> String {
     let shell = match shell {
         CompletedShell::Bash => Shell::Bash,
         CompletedShell::Zsh => Shell::Zsh,
@@ -21,13 +20,13 @@ pub(crate) fn completion(shell: CompletedShell) -> String {
     };
     // The generator panics if a write fails, so it must not write to a pipe.
     let mut script = Vec::new();
-    clap_complete::generate(shell, &mut commands(), "tidegate", &mut script);
+    clap_complete::generate(shell, &mut program, "tidegate", &mut script);
     String::from_utf8_lossy(&script).into_owned()
 }
 
 /// Returns the man page in roff, with a section for each command.
-pub(crate) fn man_page() -> io::Result<String> {
-    let mut program = commands().disable_help_subcommand(true);
+pub(crate) fn man_page(program: Command) -> io::Result<String> {
+    let mut program = program.disable_help_subcommand(true);
     program.build();
     let (mut page, man) = (Vec::new(), Man::new(program.clone()).title("TIDEGATE"));
     man.render_title(&mut page)?;
@@ -75,10 +74,11 @@ fn write_subcommands(program: &Command, parent: &Command, page: &mut Vec<u8>) ->
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::cli::command_line::commands;
 
     #[test]
     fn the_man_page_covers_commands_subcommands_and_their_options() {
-        let page = man_page().unwrap();
+        let page = man_page(commands()).unwrap();
         for command in commands().get_subcommands() {
             assert!(page.contains(&format!(".SH \"TIDEGATE {}\"", command.get_name().to_uppercase())), "{command}");
         }
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn completions_have_subcommands_and_options() {
         for shell in [CompletedShell::Bash, CompletedShell::Zsh, CompletedShell::Fish] {
-            let script = completion(shell);
+            let script = completion(commands(), shell);
             assert!(script.contains("db_export") && script.contains("min-latency-ms"), "{shell:?}");
         }
     }
