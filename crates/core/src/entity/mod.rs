@@ -9,6 +9,7 @@ pub mod declarative;
 pub mod declare;
 pub mod descriptions;
 pub mod doc;
+pub mod history;
 pub mod kind;
 pub mod kinds;
 pub mod schema;

@@ -11,10 +11,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tidegate_core::entity::Change;
 use tidegate_core::entity::catalog::Catalog;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_core::entity::{Change, history};
 use tidegate_proto::Revision;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;
@@ -158,7 +158,8 @@ impl Ledger {
             let mut draft = Draft::following(catalog, earlier, 0);
             let holds = proposal.holds_in(&draft);
             if holds && !changes.is_empty() {
-                draft.apply(&changes);
+                let placed: Vec<_> = changes.iter().map(|change| history::placed(&draft, change)).collect();
+                draft.apply(&placed);
                 transaction.record(id);
             }
             Ok((holds, draft.into_changes()))

@@ -390,12 +390,11 @@ fn history_unstable() -> StoreError {
     unavailable("the history of the database keeps changing")
 }
 
-/// Returns the changes that turn the catalog's entities into `entities`. Entities of kinds that only newer program
-/// versions support are kept.
+/// Returns the changes that turn the catalog's entities into `entities`. Entities that are no configuration are kept.
 fn difference(catalog: &Catalog, entities: &[Arc<Entity>]) -> Vec<Change> {
     let wanted: HashMap<(Kind, uuid::Uuid), &Arc<Entity>> =
         entities.iter().inspect(|_| pace::yield_point()).map(|entity| ((entity.kind(), entity.id()), entity)).collect();
-    let known = catalog.everything().filter(|entity| !entity.kind().is_unknown());
+    let known = catalog.everything().filter(|entity| entity.kind().is_configuration());
     let deleted = known.filter(|entity| !wanted.contains_key(&(entity.kind(), entity.id())));
     let deleted = deleted.map(|entity| Change { kind: entity.kind(), id: entity.id(), entity: None });
     let changed = wanted

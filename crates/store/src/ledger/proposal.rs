@@ -98,7 +98,7 @@ impl Proposal {
     /// Returns the changes. `None` if this version does not know a kind, or if a document is not valid for `plugins`.
     pub fn changes(&self, plugins: Option<&Plugins>) -> Option<Vec<Change>> {
         let decode = |(name, id, text): &(String, Uuid, Option<String>)| {
-            let kind = Kind::named(name)?;
+            let kind = Kind::named_or_record(name)?;
             let Some(text) = text else { return Some(Change { kind, id: *id, entity: None }) };
             let change = spans::decode_entity(name, *id, text)?;
             let entity = change.entity.as_ref()?;

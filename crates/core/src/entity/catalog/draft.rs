@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
+use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::entity::catalog::lookup::Lookup;
@@ -103,9 +104,39 @@ impl<'a> Draft<'a> {
 
     /// Returns the entities that this transaction has changed since its start or since the last call, by kind and id.
     pub fn take_edits(&mut self) -> Vec<EntityEdit> {
-        let replaced = std::mem::take(&mut self.replaced).into_iter();
-        let edit = |((kind, id), before)| EntityEdit { kind, id, before, after: self.written.get(kind, id).cloned() };
-        replaced.map(edit).filter(|edit| edit.before != edit.after).collect()
+        let edits = self.edits();
+        self.replaced.clear();
+        edits
+    }
+
+    /// Returns what `take_edits` would return now.
+    pub fn edits(&self) -> Vec<EntityEdit> {
+        let edit = |(&(kind, id), before): (&(Kind, Uuid), &Option<Arc<Entity>>)| EntityEdit {
+            kind,
+            id,
+            before: before.clone(),
+            after: self.written.get(kind, id).cloned(),
+        };
+        self.replaced.iter().map(edit).filter(|edit| edit.before != edit.after).collect()
+    }
+
+    /// Returns the revision of the catalog, and the time of the transaction in Unix seconds.
+    pub(in crate::entity) fn beginning(&self) -> (Revision, i64) {
+        (self.catalog.revision(), self.now_s)
+    }
+
+    /// Returns all entities of a kind: first the unchanged ones and then the written ones, each in order of id. This is no
+    /// lookup, so a forwarded write does not conflict with other writes of the kind.
+    pub(in crate::entity) fn peek_all(&self, kind: Kind) -> impl DoubleEndedIterator<Item = &Arc<Entity>> {
+        let unchanged = self.catalog.all(kind).filter(move |entity| !self.hidden.contains(&(kind, entity.id())));
+        unchanged.chain(self.written.all(kind))
+    }
+
+    /// Returns the sum of `Entity::size` for a kind. This is no lookup.
+    pub(in crate::entity) fn size(&self, kind: Kind) -> usize {
+        let of = |catalog: &Catalog| catalog.table(kind).map_or(0, |table| table.size);
+        let hidden = self.hidden.iter().filter(|(of, _)| *of == kind).filter_map(|(_, id)| self.catalog.get(kind, *id));
+        of(self.catalog) - hidden.map(|entity| entity.size()).sum::<usize>() + of(&self.written)
     }
 
     /// Drops all changes of this transaction.
@@ -232,8 +263,7 @@ impl<'a> Draft<'a> {
     /// Returns all entities of a kind, also expired ones.
     fn visible(&self, kind: Kind) -> impl Iterator<Item = &Arc<Entity>> {
         self.record(kind, Lookup::All);
-        let unchanged = self.catalog.all(kind).filter(move |entity| !self.hidden.contains(&(kind, entity.id())));
-        unchanged.chain(self.written.all(kind))
+        self.peek_all(kind)
     }
 
     /// Returns the entity that owns a unique key, even when it has expired.
@@ -383,7 +413,7 @@ impl EntityLookup for Draft<'_> {
 }
 
 /// Returns a sort key by which referenced kinds come before the kinds that refer to them. Unknown kinds come last.
-fn rank(kind: Kind) -> (usize, Kind) {
+pub(in crate::entity) fn rank(kind: Kind) -> (usize, Kind) {
     (Kind::all().iter().position(|known| *known == kind).unwrap_or(usize::MAX), kind)
 }
 

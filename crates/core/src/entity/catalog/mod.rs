@@ -60,6 +60,8 @@ struct KindTable {
     children: BTreeSet<(&'static str, Uuid, Uuid)>,
     /// Sum of the hashes of all entities (`Entity::digest`).
     digest: u128,
+    /// Sum of `Entity::size`.
+    size: usize,
 }
 
 /// One page of a list of entities, in ascending order of id.
@@ -121,7 +123,7 @@ impl Catalog {
     }
 
     /// Returns all entities of a kind, in ascending order of id.
-    pub fn all(&self, kind: Kind) -> impl Iterator<Item = &Arc<Entity>> + '_ {
+    pub fn all(&self, kind: Kind) -> impl DoubleEndedIterator<Item = &Arc<Entity>> + '_ {
         self.table(kind).into_iter().flat_map(|table| table.entities.values())
     }
 
@@ -242,6 +244,7 @@ impl Catalog {
         }
         table.children.extend(foreign_keys(kind, &doc).map(|key| (key.field, key.id, id)));
         table.digest = table.digest.wrapping_add(entity.digest());
+        table.size += entity.size();
         table.entities.insert(id, entity);
         for tag in tags(kind, &doc) {
             self.tags.entry(tag.into()).or_default().insert((kind, id));
@@ -253,6 +256,7 @@ impl Catalog {
         let Some(table) = self.tables.get_mut(kind.name) else { return };
         let Some(entity) = table.entities.remove(&id) else { return };
         table.digest = table.digest.wrapping_sub(entity.digest());
+        table.size -= entity.size();
         table.stamps.remove(id);
         self.journal.record(kind, id);
         let doc = entity.indexed_members();
@@ -321,6 +325,7 @@ impl KindTable {
             contested: BTreeMap::new(),
             children: BTreeSet::new(),
             digest: 0,
+            size: 0,
         }
     }
 

@@ -1,5 +1,6 @@
 //! The list of all kinds of entities, and `Kind`, a handle to the declaration of one kind.
 
+mod history_kinds;
 pub mod plugin_declaration;
 pub mod unknown_kind;
 
@@ -22,7 +23,7 @@ use crate::entity::kinds::{
 #[derive(Clone, Copy)]
 pub struct Kind(pub(super) &'static Declaration);
 
-/// All kinds. A kind comes after the kinds that it refers to.
+/// All kinds of the configuration. A kind comes after the kinds that it refers to.
 static KINDS: &[Kind] = &[
     Kind(&certificate::DECLARATION),
     Kind(&ca_certificate::DECLARATION),
@@ -54,6 +55,23 @@ static KINDS: &[Kind] = &[
     Kind(&automatic_weights::DECLARATION),
     Kind(&cache_purge::DECLARATION),
     Kind(&limit_credit::DECLARATION),
+];
+
+/// The kinds that are stored and replicated like the configuration, but are no part of it. `Kind::all` and `Kind::named`
+/// lack them, so that no file, export, schema or plugin has them.
+static RECORD_KINDS: &[Kind] = &[Kind::HISTORY_ENTRIES, Kind::HISTORY_PARTS];
+
+/// The kinds whose entities give access. Going back in the history does not bring them back unless it is asked to.
+static CREDENTIAL_KINDS: &[Kind] = &[
+    Kind::BASICAUTH_CREDENTIALS,
+    Kind::HMACAUTH_CREDENTIALS,
+    Kind::JWT_SECRETS,
+    Kind::KEYAUTH_CREDENTIALS,
+    Kind::MTLS_AUTH_CREDENTIALS,
+    Kind::OAUTH2_CREDENTIALS,
+    Kind::OAUTH2_AUTHORIZATION_CODES,
+    Kind::OAUTH2_TOKENS,
+    Kind::SESSIONS,
 ];
 
 impl Kind {
@@ -89,8 +107,10 @@ impl Kind {
     pub const AUTOMATIC_WEIGHTS: Kind = Kind(&automatic_weights::DECLARATION);
     pub const CACHE_PURGES: Kind = Kind(&cache_purge::DECLARATION);
     pub const LIMIT_CREDITS: Kind = Kind(&limit_credit::DECLARATION);
+    pub const HISTORY_ENTRIES: Kind = Kind(&history_kinds::ENTRIES);
+    pub const HISTORY_PARTS: Kind = Kind(&history_kinds::PARTS);
 
-    /// Returns all declared kinds. A kind comes after the kinds that it refers to.
+    /// Returns all kinds of the configuration. A kind comes after the kinds that it refers to.
     pub fn all() -> &'static [Kind] {
         KINDS
     }
@@ -107,6 +127,25 @@ impl Kind {
     /// Returns the declared kind with this internal plural name, such as `services` or `keyauth_credentials`.
     pub fn named(name: &str) -> Option<Kind> {
         KINDS.iter().copied().find(|kind| kind.name == name)
+    }
+
+    /// As `named`, but also finds the declared kinds that are no configuration.
+    pub fn named_or_record(name: &str) -> Option<Kind> {
+        KINDS.iter().chain(RECORD_KINDS).copied().find(|kind| kind.name == name)
+    }
+
+    /// Whether an import, a restore or `POST /config` may write and delete the entities. False for unknown kinds.
+    pub fn is_configuration(self) -> bool {
+        !self.is_unknown() && !RECORD_KINDS.contains(&self)
+    }
+
+    /// Whether the history is stored in entities of this kind.
+    pub fn is_history(self) -> bool {
+        self == Self::HISTORY_ENTRIES || self == Self::HISTORY_PARTS
+    }
+
+    pub fn is_credential(self) -> bool {
+        CREDENTIAL_KINDS.contains(&self)
     }
 }
 

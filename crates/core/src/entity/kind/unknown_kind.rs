@@ -29,7 +29,7 @@ impl Kind {
     /// Returns the kind with this internal plural name. An undeclared name is registered as an unknown kind. Returns
     /// `None` when the name is not valid for a kind, or when there are too many unknown kinds.
     pub fn named_or_unknown(name: &str) -> Option<Kind> {
-        Kind::named(name).or_else(|| registered(name)).or_else(|| register(name))
+        Kind::named_or_record(name).or_else(|| registered(name)).or_else(|| register(name))
     }
 
     /// Whether this version of tidegate does not declare the kind.

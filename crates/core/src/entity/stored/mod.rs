@@ -15,6 +15,10 @@ use crate::entity::doc::Doc;
 use crate::entity::kind::Kind;
 use crate::entity::kinds::billing_tags;
 
+/// Memory in bytes that an entity takes besides its document: the `Arc`, and its places in the catalog, among the stamps
+/// and in the registers of the embedded store.
+const OVERHEAD_BYTES: usize = 256;
+
 /// An immutable entity. The document is kept in a packed encoding, since a JSON tree takes 50 times the memory.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Entity {
@@ -110,6 +114,20 @@ impl Entity {
     /// Returns a hash of the document. It is the same on all nodes with this version.
     pub fn digest(&self) -> u128 {
         packed::digest(self.kind, &self.packed)
+    }
+
+    /// Returns about the number of bytes that the entity takes in the memory of a node.
+    pub(in crate::entity) fn size(&self) -> usize {
+        self.packed.len() + OVERHEAD_BYTES
+    }
+
+    /// Whether both documents have the same text, apart from the `ignored` fields. Parses neither.
+    pub(in crate::entity) fn has_text_of(&self, other: &Self, ignored: &[&str]) -> bool {
+        packed::members_except(self.kind, &self.packed, ignored).eq(packed::members_except(
+            other.kind,
+            &other.packed,
+            ignored,
+        ))
     }
 
     /// Returns the document as a JSON tree. A document that cannot be parsed is logged, and returned as an empty one.

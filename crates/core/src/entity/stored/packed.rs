@@ -122,6 +122,21 @@ pub(in crate::entity) fn text_of<'p>(kind: Kind, mut packed: &'p [u8], name: &st
     }
 }
 
+/// Returns the encoding of each member that is not one of the `ignored` fields.
+pub(in crate::entity) fn members_except<'p>(
+    kind: Kind,
+    packed: &'p [u8],
+    ignored: &'p [&'p str],
+) -> impl Iterator<Item = &'p [u8]> {
+    let mut rest = Members { kind, packed };
+    let next = move || {
+        let start = rest.packed;
+        let is_ignored = matches!(rest.next()?, Member::Declared(field, _) if ignored.contains(&field.name));
+        Some((!is_ignored).then(|| &start[..start.len() - rest.packed.len()]))
+    };
+    std::iter::from_fn(next).flatten()
+}
+
 /// Returns a hash of a document. It does not depend on the order of members, which PostgreSQL changes.
 pub(in crate::entity) fn digest(kind: Kind, packed: &[u8]) -> u128 {
     let mut rest = Members { kind, packed };

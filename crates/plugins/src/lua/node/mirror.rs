@@ -102,5 +102,5 @@ impl EntityChange {
 }
 
 fn is_shown(kind: Kind) -> bool {
-    !kind.is_unknown() && !HIDDEN.contains(&kind)
+    kind.is_configuration() && !HIDDEN.contains(&kind)
 }
