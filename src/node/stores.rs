@@ -39,6 +39,7 @@ pub struct OpenedStore {
 /// Opens the store and loads the configuration that is on this machine. Does not wait for PostgreSQL.
 pub async fn open(settings: &Settings, plugins: &Plugins) -> Result<OpenedStore, String> {
     let prefix = &settings.node.prefix;
+    settings.node.history.install();
     match &settings.database {
         Database::Embedded => open_embedded(prefix, settings.node.id.clone()),
         Database::Postgres(postgres) => open_postgres(prefix, postgres, postgres_access(settings, postgres)?),

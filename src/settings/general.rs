@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::entity::Kind;
+use tidegate_core::entity::history::retention::HistoryLimits;
 use tidegate_core::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use tidegate_core::entity::secrets::Secrets;
 use tidegate_core::listen::access_log::variable::DeclaredVariables;
@@ -16,7 +17,7 @@ use tidegate_core::router::flavor::RouterFlavor;
 use tidegate_plugins::installed;
 
 use crate::settings::log_target;
-use crate::settings::reader::SettingsReader;
+use crate::settings::reader::{SettingsReader, size};
 use crate::settings::stream_ports::StreamPorts;
 use crate::settings::tracing::{TraceReview, trace_settings};
 
@@ -44,6 +45,7 @@ pub struct NodeSettings {
     pub limit_counters_max: usize,
     /// Number of days for which usage is kept.
     pub(crate) usage_retention_days: u32,
+    pub(crate) history: HistoryLimits,
     /// What Lua code in plugin configs can use.
     pub lua: Arc<LuaPolicy>,
     pub traces: TraceSettings,
@@ -126,6 +128,7 @@ impl NodeSettings {
                 .whole("limit_counters_max", 1_000..=100_000_000)
                 .map_or(1 << 20, |counters| counters as usize),
             usage_retention_days: reader.whole("usage_retention_days", 1..=36_500).map_or(400, |days| days as u32),
+            history: history_limits(reader),
             lua: Arc::new(lua_policy(reader)),
             traces: trace_settings(reader),
             secrets: reader.secrets.clone(),
@@ -210,4 +213,13 @@ fn workers(text: &str) -> Option<usize> {
 fn valid_name(text: &str) -> Option<String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
     ((1..=64).contains(&text.len()) && text.chars().all(allowed)).then(|| text.to_owned())
+}
+
+fn history_limits(reader: &mut SettingsReader) -> HistoryLimits {
+    // A node transfers at most 1 GB of entities to a peer.
+    let in_range =
+        |text: &str| usize::try_from(size(text)?).ok().filter(|bytes| (64 << 10..=512 << 20).contains(bytes));
+    let (days, default) = (reader.whole("history_retention_days", 1..=36_500), HistoryLimits::DEFAULT);
+    let bytes = reader.parsed("history_max_size", "a size from 64k to 512m", in_range);
+    HistoryLimits { days: days.map_or(default.days, |days| days as u32), bytes: bytes.unwrap_or(default.bytes) }
 }

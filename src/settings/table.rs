@@ -43,6 +43,8 @@ pub static PROPERTIES: &[Property] = &[
     supported("drain_timeout", ValueType::Number, "30"),
     supported("limit_counters_max", ValueType::Number, "1048576"),
     supported("usage_retention_days", ValueType::Number, "400"),
+    supported("history_retention_days", ValueType::Number, "90"),
+    supported("history_max_size", ValueType::Text, "16m"),
     supported("role", ValueType::OneOf(&["traditional"]), "traditional"),
     // Logs.
     supported("log_level", LEVELS, "notice"),

@@ -383,6 +383,19 @@ def check_acme(api: Api) -> None:
     api.uncalled.discard("order_acme_certificate")
 
 
+def check_history(api: Api) -> None:
+    api.call("create_service", body={"name": "undone", "host": "a"})
+    api.call("update_service", "undone", body={"port": 81})
+    changed, created = (entry["id"] for entry in api.call("list_history", params={"entity": "undone"})["data"])
+    api.call("list_history", params={"size": 50})
+    api.call("get_history_entry", changed)
+    api.call("get_history_entry", "none", status=404)
+    api.call("revert_history_entry", created, status=409)
+    api.call("revert_history_entry", changed, status=200)
+    api.call("restore_history_entry", changed, params={"credentials": "true"}, status=200)
+    api.call("restore_history_time", params={"to": "0s", "dry_run": "true"}, status=200)
+
+
 def check_errors(api: Api, guarded: str) -> None:
     api.call("create_service", body={"port": -1}, status=400)
     api.call("create_service", body={"name": "shop", "host": "a"}, status=409)
@@ -445,6 +458,7 @@ def main() -> None:
     check_groups(api)
     check_traffic(api, proxy)
     check_acme(api)
+    check_history(api)
     check_errors(api, declarative)
     check_declarative(api, declarative, token)
     check_others(api)

@@ -13,11 +13,13 @@ mod contract;
 pub mod endpoints;
 mod entities;
 pub mod handles;
+mod history;
 mod message;
 mod openapi;
 mod paths;
 pub mod readiness;
 mod redaction;
+mod secret_fields;
 mod server;
 pub mod status;
 

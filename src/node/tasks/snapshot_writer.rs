@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::entity::Entity;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::history::retention;
 use tidegate_core::entity::syntax::key_hash;
 use tidegate_core::pace;
 use tidegate_proto::Revision;
@@ -19,6 +21,10 @@ const PAUSE_FACTOR: u32 = 20;
 /// lacks the latest changes.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
+/// A pause lasts at least a millisecond for each this many bytes of history. The history grows even if the configuration is small, and
+/// writing it again after each change would cost more than the change.
+const HISTORY_BYTES_PER_MS: usize = 1_024;
+
 /// What a snapshot on the disk shows: the revision, the number of rollbacks, the instances of the database, and
 /// `hashed_keys`.
 type WrittenState = (Revision, u64, Vec<u64>, u128);
@@ -31,7 +37,9 @@ pub async fn run(ledger: &Arc<Ledger>, local: &LocalSnapshot, stop: &Cancellatio
     loop {
         let begun = Instant::now();
         written = write(ledger, local, written).await;
-        let pause_end = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX);
+        let history_bytes = ledger.read(|catalog| retention::size(&Draft::new(catalog, 0)));
+        let for_history = Duration::from_millis((history_bytes / HISTORY_BYTES_PER_MS) as u64);
+        let pause_end = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).max(for_history).min(PAUSE_MAX);
         tokio::select! {
             () = stop.cancelled() => break,
             changed = revisions.changed() => if changed.is_err() { break },

@@ -1,10 +1,13 @@
-//! Deletes entities whose `ttl` has expired. Expired entities already have no effect; this only frees their space.
+//! Deletes entities whose `ttl` has expired, and old entries of the history. Expired entities already have no effect;
+//! this only frees their space.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_core::clock::unix_s;
 use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::history::retention;
 use tidegate_core::entity::stored::checked::expired;
 use tidegate_core::pace;
 use tidegate_store::ledger::{Ledger, WriteError};
@@ -25,7 +28,20 @@ pub async fn run(ledger: &Arc<Ledger>) {
             // The store is unavailable or busy. The next run tries again.
             Err(error) => tracing::debug!(?error, "cannot delete expired entities"),
         }
+        if let Err(error) = trim_history(ledger, unix_s()).await {
+            tracing::debug!(?error, "cannot delete old entries of the history");
+        }
     }
+}
+
+/// Deletes the entries that have expired or exceed the bound, in several transactions.
+async fn trim_history(ledger: &Ledger, now_s: i64) -> Result<(), WriteError> {
+    while ledger.read(|catalog| retention::trim(&mut Draft::new(catalog, now_s))) > 0 {
+        if ledger.write_from_anywhere(now_s, |draft| Ok(retention::trim(draft))).await?.0 == 0 {
+            break;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes expired entities and returns their number. They are searched in the background, before the transaction
@@ -53,7 +69,8 @@ fn find_expired(ledger: &Ledger, now_s: i64) -> Vec<(Kind, Uuid)> {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_core::entity::Entity;
+    use tidegate_core::entity::catalog::draft::EntityEdit;
+    use tidegate_core::entity::{Entity, history};
     use tidegate_store::Store;
     use tidegate_store::embedded::EmbeddedStore;
 
@@ -78,5 +95,16 @@ mod tests {
         assert_eq!(sweep(&ledger, NOW_S).await.unwrap(), 0);
         let (left, _) = ledger.entities();
         assert_eq!(left.iter().map(|entity| entity.id().as_u128()).collect::<Vec<_>>(), [2]);
+
+        let (kind, id, after) = (Kind::KEYAUTH_CREDENTIALS, left[0].id(), Some(left[0].clone()));
+        let recorded = ledger.write(unix_s(), |draft| {
+            history::record(draft, "ann", vec![EntityEdit { kind, id, before: None, after }]);
+            Ok(())
+        });
+        recorded.await.unwrap();
+        for (days, entries) in [(89, 1), (91, 0)] {
+            trim_history(&ledger, unix_s() + days * 86_400).await.unwrap();
+            assert_eq!(ledger.read(|catalog| catalog.count(Kind::HISTORY_ENTRIES)), entries);
+        }
     }
 }

@@ -69,7 +69,8 @@ async fn report(prefix: PathBuf, replacement: Arc<Replacement>) {
 }
 
 fn save_and_log(prefix: &Path, Replacement { before, after }: &Replacement) {
-    let undone = differences(&before.entities, &after.entities);
+    let mut undone = differences(&before.entities, &after.entities);
+    undone.retain(|(_, entity)| !entity.kind().is_history());
     if undone.is_empty() {
         return;
     }

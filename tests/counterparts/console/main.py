@@ -11,6 +11,7 @@ import configuration
 import demo
 import failure
 import forms
+import history
 import inspection
 import monitoring
 import round_trip
@@ -18,7 +19,7 @@ from harness import Console, chromium
 from playwright.sync_api import Error
 
 # `failure` kills a node, so it comes last.
-MODULES = [access, monitoring, inspection, configuration, forms, failure]
+MODULES = [access, monitoring, inspection, configuration, forms, history, failure]
 
 
 def main() -> int:

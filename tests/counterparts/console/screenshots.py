@@ -19,6 +19,7 @@ PAGES = [
     ("requests", "/console/requests", "light", 760),
     ("route", "/console/config/routes/invoices", "light", 1100),
     ("explain", "/console/explain?url=localhost/shop/checkout/7", "light", 980),
+    ("history", "/console/history", "light", 760),
     ("publish", "/console/config/publish", "light", 900),
     ("form", "/console/config/plugins/new?plugin=rate-limiting", "dark", 780),
 ]

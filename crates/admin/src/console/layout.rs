@@ -8,7 +8,7 @@ use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 
 /// The entries of the navigation, each with its label, its URL path, and the SVG path of its 16 by 16 icon.
-const NAVIGATION: [(Section, &str, &str, &str); 10] = [
+const NAVIGATION: [(Section, &str, &str, &str); 11] = [
     (
         Section::Cluster,
         "Cluster",
@@ -28,6 +28,7 @@ const NAVIGATION: [(Section, &str, &str, &str); 10] = [
     (Section::Requests, "Live requests", "/console/requests", "M2 5h11l-2.5-2.5M14 11H3l2.5 2.5"),
     (Section::Explain, "Explain", "/console/explain", "M7 2.5a4.5 4.5 0 1 0 0 9 4.5 4.5 0 0 0 0-9M10.5 10.5 14 14"),
     (Section::Configuration, "Configuration", "/console/config", "M2 4h12M2 8h12M2 12h12M10.5 2.5v3M5 6.5v3M9 10.5v3"),
+    (Section::History, "History", "/console/history", "M5.5 3 2.5 6l3 3M2.5 6h7.25a3.75 3.75 0 0 1 0 7.5H6"),
     (Section::Audit, "Audit", "/console/audit", "M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2M8 5v3.2l2.2 1.3"),
 ];
 

@@ -24,6 +24,7 @@ pub(crate) enum Section {
     Requests,
     Explain,
     Configuration,
+    History,
     Audit,
 }
 

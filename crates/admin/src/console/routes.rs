@@ -1,7 +1,9 @@
 //! The paths of the console, and the handler of each.
 
 use crate::console::page::{ApiAnswer, Outcome};
-use crate::console::pages::{audit, cluster, config, explain, limits, models, requests, traffic, upstreams, usage};
+use crate::console::pages::{
+    audit, cluster, config, explain, history, limits, models, requests, traffic, upstreams, usage,
+};
 use crate::console::visit::Visit;
 
 pub(super) async fn respond(visit: &Visit) -> Outcome {
@@ -27,6 +29,9 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         (false, ["explain"]) => explain::page(visit).await,
         (_, ["config", below @ ..]) => config::respond(visit, below).await,
         (false, ["models"]) => models::show(visit).await,
+        (false, ["history"]) => history::list(visit).await,
+        (false, ["history", id]) => history::show(visit, id).await,
+        (true, ["history", id, way @ ("revert" | "restore")]) => history::go_back(visit, id, way).await,
         (false, ["audit"]) => audit::changes(visit).await,
         (false, ["audit", "conflicts"]) => audit::conflicts(visit).await,
         _ => Err(ApiAnswer::not_found()),

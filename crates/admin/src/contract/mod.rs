@@ -7,6 +7,7 @@
 pub(crate) mod acme;
 pub(crate) mod cluster;
 pub(crate) mod configuration;
+pub(crate) mod history;
 pub(crate) mod kinds;
 pub(crate) mod node;
 pub(crate) mod operation;

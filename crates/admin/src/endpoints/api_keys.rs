@@ -44,7 +44,8 @@ pub(super) async fn hash_all(handles: &AdminHandles, entities: EntityApi<'_>, is
             tokio::task::yield_now().await;
             Ok((ledger.read(|catalog| hash(entities, ids, &mut Draft::new(catalog, now_s))), revision))
         } else {
-            ledger.write_from_anywhere(now_s, |draft| Ok(hash(entities, ids, draft))).await
+            let recorded = |draft: &mut Draft<'_>| Ok(hash(entities, ids, draft)).inspect(|_| entities.record(draft));
+            ledger.write_from_anywhere(now_s, recorded).await
         };
         match outcome {
             Ok(((count, rejected), committed)) => {

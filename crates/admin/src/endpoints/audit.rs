@@ -24,7 +24,7 @@ use crate::handles::audit_log::AuditEntry;
 use crate::handles::node_answers;
 use crate::handles::node_queries::AUDIT;
 use crate::message::query::QueryArguments;
-use crate::message::reply::{REVISION, Reply, ReplyResult};
+use crate::message::reply::{DRY_RUN, REVISION, Reply, ReplyResult};
 use crate::message::typed::{self, ClusterRows};
 use crate::paths::AdminEndpoint;
 use crate::redaction::exists;
@@ -65,7 +65,7 @@ pub(crate) fn entry(
     struct WithId {
         id: Option<String>,
     }
-    if !reply.status().is_success() {
+    if !reply.status().is_success() || reply.headers().contains_key(DRY_RUN) {
         return None;
     }
     let shown = kind.and_then(|_| serde_json::from_slice::<WithId>(reply.body()).ok()?.id);

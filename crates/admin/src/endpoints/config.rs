@@ -12,8 +12,11 @@ use http::header::{HeaderMap, HeaderValue, RETRY_AFTER};
 use http::{Method, Response, StatusCode};
 use serde_json::{Value, json};
 use tidegate_core::clock::unix_s;
+use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::declarative::{self, JsonProblem, LoadedConfig, Outline};
-use tidegate_core::entity::{Doc, Entity};
+use tidegate_core::entity::history::format::HistoryAuthor;
+use tidegate_core::entity::{Doc, Entity, Kind, history};
 use tidegate_core::hex::hex;
 use tidegate_core::lock::Lock;
 use tidegate_core::pace;
@@ -65,6 +68,7 @@ struct Arguments {
 pub(super) async fn respond(
     loader: &Arc<ConfigLoader>,
     handles: &AdminHandles,
+    author: HistoryAuthor,
     headers: &HeaderMap,
     request: AdminRequest<'_>,
     (media, body): (MediaType, Bytes),
@@ -81,7 +85,7 @@ pub(super) async fn respond(
         return loader.export(handles, Vec::new());
     }
     let (loader, handles, headers, query) = (loader.clone(), handles.clone(), headers.clone(), request.query);
-    let load = async move { loader.load(&handles, media, &headers, &query, body, unix_s()).await };
+    let load = async move { loader.load(&handles, &author, &headers, &query, (media, body), unix_s()).await };
     pace::run_async_in_background(load).await.unwrap_or_else(|panic| reply::unexpected(&panic))
 }
 
@@ -94,7 +98,8 @@ impl ConfigLoader {
         if let Some((_, hash)) = cached_hash.as_ref().filter(|(cached_revision, _)| *cached_revision == revision) {
             return hash.clone();
         }
-        let (entities, revision) = ledger.entities();
+        let (mut entities, revision) = ledger.entities();
+        entities.retain(|entity| !entity.kind().is_history());
         let hash = match entities.is_empty() {
             true => EMPTY_HASH.to_owned(),
             false => hash_of_parts(entities.iter().map(|entity| entity.text())),
@@ -105,7 +110,7 @@ impl ConfigLoader {
 
     /// Whether the current configuration has no entities.
     pub(crate) fn is_empty(&self, ledger: &Ledger) -> bool {
-        ledger.read(|catalog| catalog.everything().next().is_none())
+        ledger.read(|catalog| Kind::all().iter().all(|kind| catalog.count(*kind) == 0))
     }
 
     /// `GET /config`: the current configuration and `more` as declarative YAML.
@@ -120,10 +125,10 @@ impl ConfigLoader {
     pub(crate) async fn load(
         &self,
         handles: &AdminHandles,
-        media: MediaType,
+        author: &HistoryAuthor,
         headers: &HeaderMap,
         query: &QueryArguments,
-        body: Bytes,
+        (media, body): (MediaType, Bytes),
         now_s: i64,
     ) -> Reply {
         let Ok(load_lock) = self.load_lock.try_lock() else { return busy() };
@@ -151,7 +156,7 @@ impl ConfigLoader {
                     let reply = config_reply::created(loaded.entities(), &handles.plugins);
                     return reply::with_notices(reply::with_dry_run(reply), &warnings);
                 }
-                let replaced = self.replace(handles, &loaded, hash).await;
+                let replaced = self.replace(handles, author, &loaded, hash).await;
                 pace::drop_all(loaded.checked);
                 let (reply, revision) = match replaced {
                     Ok(replaced) => replaced,
@@ -172,16 +177,30 @@ impl ConfigLoader {
     async fn replace(
         &self,
         handles: &AdminHandles,
+        author: &HistoryAuthor,
         loaded: &LoadedConfig,
         hash: String,
     ) -> Result<(Reply, Revision), StoreError> {
         let hash = if loaded.checked.is_empty() { EMPTY_HASH.to_owned() } else { hash };
-        let revision = handles.ledger.replace_all(loaded.entities()).await?;
+        let entities = handles.ledger.read(|catalog| with_history(catalog, loaded.entities(), author));
+        let revision = handles.ledger.replace_all(entities).await?;
         *self.cached_hash.locked() = Some((revision, hash));
         // The response is prepared while another thread builds the snapshot.
         let response = config_reply::created(loaded.entities(), &handles.plugins);
         Ok((response, revision))
     }
+}
+
+/// Returns the `entities` of a new configuration with the history, which gets an entry for them.
+fn with_history(catalog: &Catalog, mut entities: Vec<Arc<Entity>>, author: &HistoryAuthor) -> Vec<Arc<Entity>> {
+    let changes = history::of_replacement(catalog, &entities, author, unix_s());
+    let mut draft = Draft::new(catalog, 0);
+    draft.apply(&changes);
+    for kind in [Kind::HISTORY_ENTRIES, Kind::HISTORY_PARTS] {
+        entities.extend(catalog.all(kind).filter_map(|entity| draft.get(kind, entity.id())));
+    }
+    entities.extend(changes.into_iter().filter_map(|change| change.entity));
+    entities
 }
 
 /// Extracts the configuration from a request. As in Kong, it is the body itself if that is a declarative document, else

@@ -14,8 +14,8 @@ use tidegate_plugins::bundled;
 
 use crate::contract::operation::{PathOperations, allowed_methods};
 use crate::contract::{
-    acme as of_acme, cluster as of_cluster, configuration, node, overview as of_overview, requests, usage as of_usage,
-    usage_report,
+    acme as of_acme, cluster as of_cluster, configuration, history as of_history, node, overview as of_overview,
+    requests, usage as of_usage, usage_report,
 };
 use crate::endpoints::config::{self, ConfigLoader};
 use crate::endpoints::info::{self, NodeInfo};
@@ -26,6 +26,8 @@ use crate::endpoints::{
 };
 use crate::entities::{AdminRequest, EntityApi};
 use crate::handles::AdminHandles;
+use crate::history::going_back::{self, WayBack};
+use crate::history::list as history;
 use crate::message::body::MediaType;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply, ReplyResult};
@@ -102,6 +104,26 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/default/kong", node::ROOT_OF_WORKSPACE, root),
     direct("/default/workspaces/default", node::WORKSPACE, |_| reply::ok(&json!({ "name": "default" }))),
     direct("/endpoints", node::ENDPOINTS, endpoints),
+    awaited("/history", of_history::LIST, |call| {
+        async move { history::entries(call.entities, &call.request.query).await.unwrap_or_else(reply::rejected) }
+            .boxed()
+    }),
+    awaited("/history/restore", of_history::RESTORE_TIME, |call| {
+        going_back::respond(call.entities, WayBack::RestoreTime, call.request).boxed()
+    })
+    .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
+    awaited("/history/{id}", of_history::SHOW, |call| {
+        let (entities, id, query) = (call.entities, &call.keys[0], call.request.query);
+        async move { history::entry(entities, id, &query).await.unwrap_or_else(reply::rejected) }.boxed()
+    }),
+    awaited("/history/{id}/restore", of_history::RESTORE, |call| {
+        going_back::respond(call.entities, WayBack::Restore(&call.keys[0]), call.request).boxed()
+    })
+    .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
+    awaited("/history/{id}/revert", of_history::REVERT, |call| {
+        going_back::respond(call.entities, WayBack::Revert(&call.keys[0]), call.request).boxed()
+    })
+    .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
     direct("/metrics", &[node::METRICS], |call| metrics::reply(call.node_info, call.handles, call.headers)),
     direct("/openapi.json", node::OPENAPI, description),
     direct("/robots.txt", node::ROBOTS, |_| reply::text("User-agent: *\nDisallow: /")),
@@ -128,7 +150,7 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/usage/credit", of_usage::CREDIT, |call| usage_of(call, UsageAction::Credit)),
     awaited("/usage/credits", of_usage::CREDITS, credits),
     awaited("/usage/credits/{id}", of_usage::REVOKE, |call| {
-        usage::credits::revoke(call.handles, &call.keys[0]).boxed()
+        usage::credits::revoke(call.handles, call.entities.caller, &call.keys[0]).boxed()
     }),
     report("/usage/report", usage_report::REPORT, |handles, query| usage::report::respond(handles, query).boxed()),
     awaited("/usage/reset", of_usage::RESET, |call| usage_of(call, UsageAction::Reset)),
@@ -303,11 +325,13 @@ fn set_log_level(call: EndpointCall<'_>) -> Reply {
 }
 
 fn declarative(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
-    config::respond(call.loader, call.handles, call.headers, call.request, call.raw_body).boxed()
+    config::respond(call.loader, call.handles, call.entities.caller.author(), call.headers, call.request, call.raw_body)
+        .boxed()
 }
 
 fn usage_of(call: EndpointCall<'_>, action: UsageAction) -> BoxFuture<'_, Reply> {
-    usage::respond(call.handles, action, call.keys.first().map(|key| &**key), call.headers, call.request).boxed()
+    let consumer = call.keys.first().map(|key| &**key);
+    usage::respond(call.handles, call.entities.caller, action, consumer, call.headers, call.request).boxed()
 }
 
 fn credits(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {

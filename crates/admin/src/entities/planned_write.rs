@@ -8,7 +8,7 @@ use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::declare::Nesting;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{link_warning, may_have_warnings, warnings};
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_core::entity::{Doc, Kind, history};
 
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional;
@@ -137,7 +137,8 @@ impl<'a> EntityApi<'a> {
         if !self.ledger.store().writable() {
             return self.try_out(write);
         }
-        match self.ledger.write_from_anywhere(self.now_s, write).await {
+        let recorded = |draft: &mut Draft<'_>| write(draft).inspect(|_| self.record(draft));
+        match self.ledger.write_from_anywhere(self.now_s, recorded).await {
             // After an error response, nothing was written.
             Ok((reply, _)) if !reply.status().is_success() => reply,
             Ok((reply, revision)) => {
@@ -147,6 +148,12 @@ impl<'a> EntityApi<'a> {
             }
             Err(error) => reply::write_failed(error),
         }
+    }
+
+    /// Adds the entry of the history for what has been written to a draft.
+    pub(crate) fn record(&self, draft: &mut Draft<'_>) {
+        let edits = draft.take_edits();
+        history::record_as(draft, &self.caller.author(), edits);
     }
 
     /// Executes a write on a draft that is not committed.

@@ -27,7 +27,7 @@ pub(crate) const REVISION: HeaderName = HeaderName::from_static("x-tidegate-revi
 const WARNING_BYTES_MAX: usize = 3_000;
 
 /// Response header of a write with `?dry_run=1`, which changed nothing.
-const DRY_RUN: HeaderName = HeaderName::from_static("x-tidegate-dry-run");
+pub(crate) const DRY_RUN: HeaderName = HeaderName::from_static("x-tidegate-dry-run");
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
 

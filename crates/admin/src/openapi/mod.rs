@@ -59,7 +59,7 @@ pub(super) fn document(
 fn tag(path: &str) -> &'static str {
     match path.split('/').nth(1).unwrap_or_default() {
         "cluster" | "clustering" | "usage" => "cluster",
-        "api-keys" | "audit" | "batch" | "config" | "tags" => "configuration",
+        "api-keys" | "audit" | "batch" | "config" | "history" | "tags" => "configuration",
         "schemas" => "schemas",
         first => Kind::all().iter().find(|kind| kind.path == Some(first)).map_or("node", |kind| kind.name),
     }

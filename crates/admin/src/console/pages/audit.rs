@@ -8,7 +8,6 @@ use uuid::Uuid;
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::pages::config::form::entries::text_of;
 use crate::console::pages::config::form::leaves::MASK;
-use crate::console::pages::config::form::model::is_secret_of;
 use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::stored::StoredEntities;
 use crate::console::pages::paging::{Paging, search_form};
@@ -17,6 +16,7 @@ use crate::console::visit::Visit;
 use crate::endpoints::cluster::{ConflictReport, ShownConflict, ShownReference};
 use crate::handles::audit_log::AuditEntry;
 use crate::message::typed::ClusterRows;
+use crate::secret_fields::is_secret_of;
 
 const CHANGES: &str = "/console/audit";
 const CONFLICTS: &str = "/console/audit/conflicts";

@@ -4,6 +4,7 @@ pub(super) mod audit;
 pub(super) mod cluster;
 pub(super) mod config;
 pub(super) mod explain;
+pub(super) mod history;
 pub(super) mod limits;
 pub(super) mod models;
 mod paging;

@@ -10,11 +10,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::clock::{unix_ms, unix_s};
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::history::format::HistoryAuthor;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::stored::checked::Checked;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{Intent, prepare_standalone};
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::entity::{Entity, Kind, history};
 use tidegate_core::order::Order;
 use tidegate_limits::counter::usage::credits::{Credit, CreditRecord};
 use tidegate_limits::counter::{AnyWindow, Counters};
@@ -23,6 +25,7 @@ use tidegate_proto::call::topics::CREDIT;
 use tidegate_store::ledger::{Ledger, WriteError};
 use uuid::Uuid;
 
+use crate::caller::Caller;
 use crate::endpoints::usage::probe::FoundMeter;
 use crate::endpoints::usage::selection::{UsageArguments, UsageError};
 use crate::handles::AdminHandles;
@@ -73,6 +76,12 @@ pub(crate) struct CreditedCounter {
     pub window_end: Option<u64>,
 }
 
+/// Who corrects which counter, for the history.
+pub(super) struct CreditAuthor {
+    pub author: HistoryAuthor,
+    pub counter: CreditedCounter,
+}
+
 impl IdempotencyKey {
     pub(super) fn of(headers: &HeaderMap, arguments: &UsageArguments) -> Result<Option<Self>, UsageError> {
         let id = match Vec::from_iter(headers.get_all(IDEMPOTENCY_KEY))[..] {
@@ -94,16 +103,43 @@ impl IdempotencyKey {
     }
 }
 
-impl CreditNote {
-    pub(super) fn new(found: &FoundMeter, window: AnyWindow, counters: &Counters) -> Self {
-        let counter = CreditedCounter {
+impl CreditedCounter {
+    pub(super) fn new(found: &FoundMeter, window: AnyWindow) -> Self {
+        Self {
             plugin: Some(EntityId { id: found.plugin_id }),
             limit_by: Some(found.meter.limit_by.join("+")),
             identifier: Some(found.meter.identifier.clone()),
             unit: found.meter.unit.clone(),
             period: Some(window.period.to_string()),
             window_end: Some(window.end_s()),
-        };
+        }
+    }
+}
+
+impl CreditAuthor {
+    pub(super) fn of_record(caller: &Caller, record: &CreditRecord) -> Self {
+        Self { author: caller.author(), counter: CreditNote::of(record).unwrap_or_default().counter }
+    }
+
+    /// Adds the entry of the history, whose records name their counter in place of the note. A reset of several
+    /// counters has the client, but not the other members of each.
+    fn record(&self, draft: &mut Draft<'_>) {
+        let mut edits = draft.take_edits();
+        let Value::Object(mut counter) = json!(self.counter) else { return };
+        counter.retain(|name, _| edits.len() == 1 || ["limit_by", "identifier"].contains(&name.as_str()));
+        for after in edits.iter_mut().filter_map(|edit| edit.after.as_mut()) {
+            let mut doc = after.doc();
+            doc.insert("note".to_owned(), Value::Null);
+            doc.extend(counter.clone());
+            *after = Entity::from_doc(after.kind(), &doc).map_or_else(|| after.clone(), Arc::new);
+        }
+        history::record_as(draft, &self.author, edits);
+    }
+}
+
+impl CreditNote {
+    pub(super) fn new(found: &FoundMeter, window: AnyWindow, counters: &Counters) -> Self {
+        let counter = CreditedCounter::new(found, window);
         Self { counter, hashing: Some(hashing(counters)), attempt: Some(Uuid::new_v4()), ..Self::default() }
     }
 
@@ -148,12 +184,13 @@ pub(crate) fn answer(counters: &Counters, id: Uuid) -> Option<String> {
 /// `answer`, the request is a repetition and gets the answer in that record.
 pub(super) async fn commit(
     handles: &AdminHandles,
+    author: &CreditAuthor,
     records: Vec<Arc<CreditRecord>>,
     key: Option<IdempotencyKey>,
     answer: Option<Value>,
 ) -> Result<Reply, UsageError> {
     let first = records.first().cloned();
-    let (earlier, revision) = apply(handles, records).await?;
+    let (earlier, revision) = apply(handles, author, records).await?;
     let answer = match (answer.filter(|_| earlier.is_none()), earlier.or(first)) {
         (None, Some(record)) => {
             let note = CreditNote::of(&record).unwrap_or_default();
@@ -169,13 +206,15 @@ pub(super) async fn commit(
 }
 
 /// `DELETE /usage/credits/{id}`
-pub(crate) async fn revoke(handles: &AdminHandles, id: &str) -> Reply {
+pub(crate) async fn revoke(handles: &AdminHandles, caller: &Caller, id: &str) -> Reply {
     let record = if let Ok(id) = id.parse() { find(handles, id).await } else { None };
     let Some(record) = record.filter(|record| is_listed(&record.credit)) else {
         let text = format!("no credit has the id '{id}': GET /usage/credits lists those of current windows");
         return reply::message(StatusCode::NOT_FOUND, &text);
     };
-    match apply(handles, vec![record.credit.revocation().into()]).await {
+    let mut author = CreditAuthor::of_record(caller, &record);
+    author.author.action = Some(format!("revoke {}", record.credit.id));
+    match apply(handles, &author, vec![record.credit.revocation().into()]).await {
         Ok((_, revision)) => revision.into_iter().fold(reply::empty(StatusCode::NO_CONTENT), reply::with_revision),
         Err(error) => error.reply(),
     }
@@ -190,10 +229,15 @@ pub(super) fn is_listed(credit: &Credit) -> bool {
 type Stored = (Option<Arc<CreditRecord>>, Option<Revision>);
 
 /// Stores records, and applies them on this node at once.
-async fn apply(handles: &AdminHandles, records: Vec<Arc<CreditRecord>>) -> Result<Stored, UsageError> {
+async fn apply(
+    handles: &AdminHandles,
+    author: &CreditAuthor,
+    records: Vec<Arc<CreditRecord>>,
+) -> Result<Stored, UsageError> {
     let counters = handles.cluster.counters().ok_or_else(UsageError::without_configuration)?;
     let (credits, now_s) = (counters.credits(), counters.cluster_ms(unix_ms()) / 1000);
-    let (mut earlier, revision) = store(&handles.ledger, &records, unix_s()).await.map_err(reply::write_failed)?;
+    let stored = store_by(&handles.ledger, Some(author), &records, unix_s()).await;
+    let (mut earlier, revision) = stored.map_err(reply::write_failed)?;
     if revision.is_none() {
         earlier = records.first().and_then(|first| credits.record(first.credit.id)).filter(|it| it.note.is_some());
     }
@@ -204,12 +248,24 @@ async fn apply(handles: &AdminHandles, records: Vec<Arc<CreditRecord>>) -> Resul
 /// Writes records as entities, unless the first one exists. Without a store, `node::limits::credits` saves records and
 /// passes them on.
 pub async fn store(ledger: &Ledger, records: &[Arc<CreditRecord>], now_s: i64) -> Result<Stored, WriteError> {
+    store_by(ledger, None, records, now_s).await
+}
+
+/// As `store`. The history gets an entry if there is an `author`.
+async fn store_by(
+    ledger: &Ledger,
+    author: Option<&CreditAuthor>,
+    records: &[Arc<CreditRecord>],
+    now_s: i64,
+) -> Result<Stored, WriteError> {
     let Some(first) = records.first().filter(|_| ledger.store().writable()) else { return Ok((None, None)) };
     let written = ledger.write_from_anywhere(now_s, |draft| {
         if let Some(earlier) = draft.get(Kind::LIMIT_CREDITS, first.credit.id) {
             return Ok(earlier.read().ok().map(Arc::new));
         }
-        records.iter().try_for_each(|record| draft.insert(entity(record, now_s)?).map(drop)).map(|()| None)
+        records.iter().try_for_each(|record| draft.insert(entity(record, now_s)?).map(drop))?;
+        author.inspect(|author| author.record(draft));
+        Ok(None)
     });
     written.await.map(|(earlier, revision)| (earlier, Some(revision)))
 }

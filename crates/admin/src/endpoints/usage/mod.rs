@@ -20,7 +20,8 @@ use tidegate_core::entity::Kind;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit, CreditRecord, Credits};
 
-use crate::endpoints::usage::credits::{CreditNote, IdempotencyKey};
+use crate::caller::Caller;
+use crate::endpoints::usage::credits::{CreditAuthor, CreditNote, CreditedCounter, IdempotencyKey};
 use crate::endpoints::usage::probe::FoundMeter;
 use crate::endpoints::usage::reading::UsageReading;
 use crate::endpoints::usage::selection::{UsageArguments, UsageError};
@@ -47,16 +48,18 @@ pub(crate) enum UsageAction {
 /// Responds with the selected counters, after the correction if there is one. `consumer` is from the path.
 pub(crate) async fn respond(
     handles: &AdminHandles,
+    caller: &Caller,
     action: UsageAction,
     consumer: Option<&str>,
     headers: &HeaderMap,
     request: AdminRequest<'_>,
 ) -> Reply {
-    execute(handles, action, consumer, headers, request).await.unwrap_or_else(UsageError::reply)
+    execute(handles, caller, action, consumer, headers, request).await.unwrap_or_else(UsageError::reply)
 }
 
 async fn execute(
     handles: &AdminHandles,
+    caller: &Caller,
     action: UsageAction,
     consumer: Option<&str>,
     headers: &HeaderMap,
@@ -69,7 +72,8 @@ async fn execute(
     if let Some(key) = key
         && let Some(first) = credits::find(handles, key.id).await
     {
-        return credits::commit(handles, vec![first], Some(key), None).await;
+        let author = CreditAuthor::of_record(caller, &first);
+        return credits::commit(handles, &author, vec![first], Some(key), None).await;
     }
     let mut meters = probe::search(handles, &arguments).await?;
     if action != UsageAction::Show {
@@ -113,7 +117,8 @@ async fn execute(
     }
     let rights = rights.transpose()?.zip(records.first().cloned());
     let added = rights.map(|(rights, record)| strict_credit::add_once_stored(handles, counters, rights, record));
-    let reply = credits::commit(handles, records, key, Some(answer)).await?;
+    let author = CreditAuthor { author: caller.author(), counter: CreditedCounter::new(found, window) };
+    let reply = credits::commit(handles, &author, records, key, Some(answer)).await?;
     if let Some(added) = added {
         added.await;
     }

@@ -16,13 +16,14 @@ use uuid::Uuid;
 use crate::caller::Caller;
 use crate::console::page::{ApiAnswer, Page, Section};
 use crate::console::pages::config::certificate::CertificateFacts;
-use crate::console::pages::config::form::model::{FormField, is_secret_of};
+use crate::console::pages::config::form::model::FormField;
 use crate::console::pages::config::kinds::{CONFIG_PATH, KindView};
 use crate::console::parts::{self, Tone};
 use crate::entities::EntityApi;
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional::entity_tag;
 use crate::handles::AdminHandles;
+use crate::secret_fields::is_secret_of;
 
 /// Number of characters of an id that name an entity without a name.
 const SHORT_ID_LEN: usize = 8;

@@ -9,35 +9,7 @@ use tidegate_core::entity::kinds::credentials::keyauth_credential::HASH_KEY;
 use tidegate_core::entity::{Doc, Kind};
 use tidegate_plugins::descriptions::of_plugin;
 
-/// Names of lists whose elements are no secrets, although they accept references to a vault.
-const PUBLIC_LISTS: &[&str] =
-    &["extra_jwks_uris", "issuers_allowed", "login_redirect_uri", "logout_redirect_uri", "scopes"];
-/// Names of fields that hold a secret wherever they occur, although their declarations do not mark them as encrypted.
-const SECRET_NAMES: &[&str] = &[
-    "access_token",
-    "client_secret",
-    "gcp_service_account_json",
-    "http_proxy_authorization",
-    "https_proxy_authorization",
-    "jwk",
-    "key_alt",
-    "logs_endpoint",
-    "password",
-    "private_key",
-    "refresh_token",
-    "secret",
-    "session_id",
-    "token",
-    "traces_endpoint",
-];
-
-/// Fields that hold a secret in one kind only.
-const SECRETS_OF_KINDS: &[(Kind, &str)] = &[
-    (Kind::ACME_STORAGE, "value"),
-    (Kind::CERTIFICATES, "key"),
-    (Kind::KEYAUTH_CREDENTIALS, "key"),
-    (Kind::SESSIONS, "data"),
-];
+use crate::secret_fields::is_secret;
 
 /// Names of fields whose texts usually have several lines: keys, code and prompts.
 const LONG_NAMES: &[&str] = &[
@@ -236,11 +208,6 @@ impl FormField {
     }
 }
 
-/// Whether a field of an entity holds a secret.
-pub(crate) fn is_secret_of(kind: Kind, name: &str) -> bool {
-    SECRET_NAMES.contains(&name) || SECRETS_OF_KINDS.contains(&(kind, name))
-}
-
 /// Joins two dotted paths, the first of which can be empty.
 pub(crate) fn joined(outer: &str, inner: &str) -> String {
     if outer.is_empty() { inner.to_owned() } else { format!("{outer}.{inner}") }
@@ -284,20 +251,14 @@ fn record(fields: &[Field], owner: Owner, path: &str) -> FormControl {
 fn text_control(field: &Field, owner: Owner, path: &str) -> FormControl {
     let name = path.rsplit('.').next().unwrap_or_default();
     let is_element = field.name.is_empty();
-    let (is_secret, is_code_or_key) = match owner {
-        Owner::Kind(kind) => (is_secret_of(kind, name), kind == Kind::CERTIFICATES),
-        // Elements that accept a reference to a vault are values of headers, such as `Authorization`.
-        Owner::Plugin(plugin) => (
-            SECRET_NAMES.contains(&name)
-                || field.auto == Some(Auto::Secret)
-                || (is_element && field.referenceable && !PUBLIC_LISTS.contains(&name)),
-            CODE_PLUGINS.contains(&plugin),
-        ),
+    let (kind, is_code_or_key) = match owner {
+        Owner::Kind(kind) => (Some(kind), kind == Kind::CERTIFICATES),
+        Owner::Plugin(plugin) => (None, CODE_PLUGINS.contains(&plugin)),
     };
     // The lists named `body` have the names of arguments.
     let is_long = (is_code_or_key && name != "tags") || (LONG_NAMES.contains(&name) && !(is_element && name == "body"));
     match allowed(field) {
-        _ if is_secret || field.encrypted => FormControl::Secret { is_long },
+        _ if is_secret(kind, field, name) => FormControl::Secret { is_long },
         values if values.is_empty() => FormControl::Text { scalar: ScalarType::String, is_long },
         values => FormControl::Choice(ScalarType::String, values),
     }

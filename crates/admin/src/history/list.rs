@@ -1,0 +1,197 @@
+//! `GET /history` and `GET /history/{id}`. Entries are read in the background, because a search may read all of them.
+
+use std::cell::Cell;
+
+use http::StatusCode;
+use serde::Serialize;
+use tidegate_core::clock::unix_ms;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::history::format::{HistoryEntry, StoredHistory};
+use tidegate_core::entity::history::lines::ChangeLine;
+use tidegate_core::entity::history::retention::HistoryLimits;
+use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_core::pace;
+use uuid::Uuid;
+
+use crate::entities::EntityApi;
+use crate::history::shown::{ShownChange, ShownEntry};
+use crate::history::time;
+use crate::message::query::{QueryArguments, encode_offset, link};
+use crate::message::reply::{self, Reply, ReplyResult};
+use crate::message::typed::{self, InvalidArgument};
+
+/// Maximum number of changes that a list shows of one entry.
+const LISTED_CHANGES_MAX: usize = 100;
+/// Number of changes that `GET /history/{id}` shows without `size`.
+const CHANGES_DEFAULT: usize = 1_000;
+/// Stored bytes of changes after which a response ends. As JSON they take about five times as much.
+const RESPONSE_BYTES: usize = 2 << 20;
+const FILTERS: [&str; 4] = ["kind", "entity", "actor", "since"];
+
+#[derive(Serialize)]
+pub(crate) struct HistoryPage {
+    pub data: Vec<ShownEntry>,
+    pub next: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offset: Option<String>,
+    /// What the whole history takes, and its bound.
+    pub bytes: usize,
+    pub bytes_max: usize,
+}
+
+/// An entry with one page of its changes.
+#[derive(Serialize)]
+pub(crate) struct EntryPage {
+    #[serde(flatten)]
+    pub entry: ShownEntry,
+    pub next: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub offset: Option<String>,
+}
+
+#[derive(Default)]
+struct HistoryFilter {
+    kind: Option<Kind>,
+    /// An id or a name.
+    entity: Option<String>,
+    actor: Option<String>,
+    since_ms: u64,
+}
+
+/// Converts changes for one response.
+struct ChangeReader {
+    history: StoredHistory,
+    plugins: Plugins,
+    filter: HistoryFilter,
+    /// Stored bytes of the changes that were converted.
+    bytes: Cell<usize>,
+}
+
+/// `GET /history`
+pub(crate) async fn entries(entities: EntityApi<'_>, query: &QueryArguments) -> ReplyResult {
+    let (size, end) = (query.size()?, query.offset::<Uuid>()?);
+    let reader = match HistoryFilter::parse(query) {
+        Ok(filter) => ChangeReader::new(entities, filter),
+        Err(invalid) => return Ok(invalid.reply()),
+    };
+    let query = query.clone();
+    let respond = move || {
+        let (data, has_more) = reader.entries(end, size);
+        let offset = data.last().filter(|_| has_more).map(|last| encode_offset(&last.id));
+        let (bytes, bytes_max) = (reader.history.size(), HistoryLimits::of_process().bytes);
+        typed::ok(HistoryPage { data, next: next("/history", &query, offset.as_deref()), offset, bytes, bytes_max })
+    };
+    Ok(pace::run_in_background(respond).await.unwrap_or_else(|panic| reply::unexpected(&panic)))
+}
+
+/// `GET /history/{id}`
+pub(crate) async fn entry(entities: EntityApi<'_>, id: &str, query: &QueryArguments) -> ReplyResult {
+    let size = if query.first("size").is_some() { query.size()? } else { CHANGES_DEFAULT };
+    let first = query.offset::<usize>()?.unwrap_or(0);
+    let (reader, query) = (ChangeReader::new(entities, HistoryFilter::default()), query.clone());
+    let Some(entry) = id.parse().ok().and_then(|id| reader.history.entry(id)) else { return Ok(no_entry(id)) };
+    let respond = move || {
+        let (changes, has_more) = reader.changes(&entry, first, size);
+        let offset = has_more.then(|| encode_offset(&(first + changes.len())));
+        let next = next(&format!("/history/{}", entry.id), &query, offset.as_deref());
+        typed::ok(EntryPage { entry: ShownEntry::new(entry, changes), next, offset })
+    };
+    Ok(pace::run_in_background(respond).await.unwrap_or_else(|panic| reply::unexpected(&panic)))
+}
+
+pub(super) fn no_entry(id: &str) -> Reply {
+    let text = format!("the history has no entry '{id}': it may have been trimmed; GET /history lists the ids");
+    reply::message(StatusCode::NOT_FOUND, &text)
+}
+
+fn next(path: &str, query: &QueryArguments, offset: Option<&str>) -> Option<String> {
+    let kept = FILTERS.into_iter().chain(["size"]).map(|name| (name, query.first(name)));
+    offset.map(|offset| link(path, &kept.chain([("offset", Some(offset))]).collect::<Vec<_>>()))
+}
+
+impl HistoryFilter {
+    fn parse(query: &QueryArguments) -> Result<Self, InvalidArgument> {
+        let [kind, entity, actor, since] = FILTERS.map(|name| query.first(name).filter(|text| !text.is_empty()));
+        let kind = kind.map(|name| {
+            let by_path = || Kind::all().iter().copied().find(|kind| kind.path == Some(name));
+            let reason = format!("'{name}' is no kind of entity: use a plural such as services, plugins or key-auths");
+            Kind::named_or_record(name).or_else(by_path).ok_or_else(|| InvalidArgument::new("kind", &reason))
+        });
+        let since_ms = since.map_or(Ok(0), |text| time::parse("since", text, unix_ms()))?;
+        Ok(Self {
+            kind: kind.transpose()?,
+            entity: entity.map(str::to_owned),
+            actor: actor.map(str::to_owned),
+            since_ms,
+        })
+    }
+
+    fn admits(&self, entry: &HistoryEntry) -> bool {
+        let is_author = self.actor.is_none() || [&entry.actor, &entry.consumer, &entry.client].contains(&&self.actor);
+        is_author && entry.at_ms >= self.since_ms
+    }
+
+    /// Whether a change is of the kind, and of the entity or of one that belongs to it. `text` is its line.
+    fn admits_change(&self, line: &ChangeLine<'_>, text: &str) -> bool {
+        let is_named = |wanted: &str| {
+            let names = line.names();
+            let all = [names.name, names.former, names.parent.map(|(_, name)| name)];
+            all.iter().flatten().any(|name| name == wanted) || (Uuid::try_parse(wanted).is_ok() && refers(text, wanted))
+        };
+        // Only quotation marks, backslashes and control characters are escaped in a line.
+        let may_be_named = |wanted: &str| text.contains(wanted) || wanted.contains(['"', '\\']);
+        self.kind.is_none_or(|kind| kind.name == line.kind)
+            && self.entity.as_deref().is_none_or(|wanted| may_be_named(wanted) && is_named(wanted))
+    }
+}
+
+/// Whether a line has an id as its own or in a foreign key. Not anywhere in the line, where it may be a secret.
+fn refers(line: &str, id: &str) -> bool {
+    line.contains(&format!("\t{id}\t")) || line.contains(&format!("{{\"id\":\"{id}\"}}"))
+}
+
+impl ChangeReader {
+    fn new(entities: EntityApi<'_>, filter: HistoryFilter) -> Self {
+        let history = entities.ledger.read(|catalog| StoredHistory::of(&Draft::new(catalog, entities.now_s)));
+        Self { history, plugins: entities.plugins.clone(), filter, bytes: Cell::new(0) }
+    }
+
+    /// Returns the entries before `end` that the filter admits, and whether there are more.
+    fn entries(&self, end: Option<Uuid>, size: usize) -> (Vec<ShownEntry>, bool) {
+        let (mut found, is_search) = (Vec::new(), self.filter.kind.is_some() || self.filter.entity.is_some());
+        for entry in self.history.newest_first(end).filter(|entry| self.filter.admits(entry)) {
+            let is_full = found.len() == size || self.bytes.get() > RESPONSE_BYTES;
+            let (changes, _) = self.changes(&entry, 0, LISTED_CHANGES_MAX);
+            match (is_search && changes.is_empty(), is_full) {
+                (true, _) => {}
+                (false, true) => return (found, true),
+                (false, false) => found.push(ShownEntry::new(entry, changes)),
+            }
+        }
+        (found, false)
+    }
+
+    /// Returns up to `size` of the admitted changes of an entry from the position `first` on, and whether there are more.
+    fn changes(&self, entry: &HistoryEntry, mut first: usize, size: usize) -> (Vec<ShownChange>, bool) {
+        let mut changes = Vec::new();
+        for chunk in self.history.chunks(entry).flatten() {
+            for text in chunk.lines() {
+                pace::yield_point();
+                let line = ChangeLine::parse(text).filter(|line| self.filter.admits_change(line, text));
+                match line {
+                    None => {}
+                    Some(_) if first > 0 => first -= 1,
+                    Some(_) if changes.len() == size || (self.bytes.get() > RESPONSE_BYTES && !changes.is_empty()) => {
+                        return (changes, true);
+                    }
+                    Some(line) => {
+                        self.bytes.set(self.bytes.get() + text.len());
+                        changes.push(ShownChange::of(&line, &self.plugins));
+                    }
+                }
+            }
+        }
+        (changes, false)
+    }
+}

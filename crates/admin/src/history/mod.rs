@@ -1,0 +1,6 @@
+//! `/history`: who changed what, and going back. `tidegate_core::entity::history` has the rules.
+
+pub(crate) mod going_back;
+pub(crate) mod list;
+pub(crate) mod shown;
+mod time;
