@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use tidegate_core::clock::unix_s;
-use tidegate_core::entity::declarative;
+use tidegate_core::entity::{declarative, history};
 use tidegate_plugins::bundled;
 use tidegate_store::embedded::STORE_FILE;
 use tidegate_store::ledger::WriteError;
@@ -76,6 +76,8 @@ fn db_import(file: &str, settings: &Settings) -> Result<(), CommandFailure> {
         progress.step("comparing the entities with the database".to_owned());
         let imported = ledger.write(unix_s(), |draft| {
             count = loaded.import(draft)?;
+            let edits = draft.take_edits();
+            history::record_import(draft, &database::author("db_import"), edits);
             progress.step(format!("writing {count} entities"));
             Ok(())
         });
@@ -122,7 +124,8 @@ fn export_from_store(settings: &Settings) -> Result<(String, String), CommandFai
     }
     let (progress, mut text) = (StepProgress::new(false), String::new());
     database::with_ledger(settings, &progress, async |ledger| {
-        let (entities, _) = ledger.entities();
+        let (mut entities, _) = ledger.entities();
+        entities.retain(|entity| entity.kind().is_configuration());
         progress.step(format!("exporting {} entities", entities.len()));
         text = declarative::export(&entities, &bundled::declarations());
         Ok(())

@@ -1,10 +1,12 @@
 //! Access to the store for commands that run without a node.
 
 use futures_util::FutureExt;
+use tidegate_core::entity::history::format::HistoryAuthor;
 use tidegate_store::ledger::Ledger;
 
 use crate::cli::failure::CommandFailure;
 use crate::cli::progress::StepProgress;
+use crate::node::process::identity::hostname;
 use crate::node::process::ownership;
 use crate::node::stores;
 use crate::settings::Settings;
@@ -27,6 +29,14 @@ pub fn with_ledger(
         work(&opened.ledger).await
     })
     .map_err(|failure| CommandFailure { message: ownership::explain(prefix, failure.message), ..failure })
+}
+
+/// Returns the author of the entry for a command that writes to the store itself. It has no token, so the actor is the
+/// user of this machine.
+pub(crate) fn author(command: &str) -> HistoryAuthor {
+    let user = ["SUDO_USER", "USER"].into_iter().find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));
+    let actor = format!("{}@{}", user.as_deref().unwrap_or("command"), hostname());
+    HistoryAuthor { actor, action: Some(command.to_owned()), ..HistoryAuthor::default() }
 }
 
 /// Runs a future to completion on a new single-threaded runtime.

@@ -12,7 +12,7 @@ use tidegate_core::clock::unix_s;
 use tidegate_core::entity::catalog::Catalog;
 use tidegate_core::entity::declarative::kong_import::{KongImport, SkippedRows};
 use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_core::entity::{Change, Entity, Kind};
+use tidegate_core::entity::{Change, Entity, Kind, history};
 use tidegate_plugins::installed;
 use tidegate_proto::Revision;
 use tidegate_store::postgres::{self, KongTables, PostgresAccess, PostgresStore};
@@ -138,8 +138,9 @@ async fn write(
     progress: &StepProgress,
 ) -> Result<(), String> {
     let schema = target.options.schema.clone().unwrap_or_else(|| "public".to_owned());
-    let check_existing = |existing: usize| match existing {
-        1.. if !flags.replace => {
+    let is_configuration = |entity: &&Arc<Entity>| entity.kind().is_configuration();
+    let check_existing = |stored: &[Arc<Entity>]| match stored.iter().filter(is_configuration).count() {
+        existing @ 1.. if !flags.replace => {
             Err(format!("the schema '{schema}' already has {existing} entities: replace all of them with --replace"))
         }
         _ => Ok(()),
@@ -154,7 +155,7 @@ async fn write(
         // A dry run does not update the schema, so it can only read one that is up to date.
         if status.problem().is_none() {
             let contents = PostgresStore::new(target).map_err(text)?.load().await.map_err(text)?;
-            check_existing(contents.entities.len())?;
+            check_existing(&contents.entities)?;
         }
         progress.print(&format!("Dry run: would import {count} entities into the schema '{schema}'\n"));
         return Ok(());
@@ -166,9 +167,12 @@ async fn write(
     let StoreUpdates::Full(contents) = transaction.updates() else {
         return Err(format!("the schema '{schema}' has no revision: run `tidegate migrations status`"));
     };
-    check_existing(contents.entities.len())?;
+    check_existing(&contents.entities)?;
     progress.print(&format!("Importing {count} entities into the schema '{schema}'...\n"));
-    let changes = difference(contents.entities, entities);
+    let catalog = Catalog::of(contents.entities.iter().cloned(), contents.revision);
+    let entry = history::of_replacement(&catalog, &entities, &database::author("import-kong"), unix_s());
+    let mut changes = difference(contents.entities, entities);
+    changes.extend(entry);
     if !changes.is_empty() {
         with_progress(transaction.commit(changes), progress).await.map_err(text)?;
     }
@@ -176,10 +180,9 @@ async fn write(
     Ok(())
 }
 
-/// Returns the changes that turn `existing` into `entities`. Entities of kinds that only newer program versions support
-/// are kept.
+/// Returns the changes that turn `existing` into `entities`. Entities that are no configuration are kept.
 fn difference(existing: Vec<Arc<Entity>>, entities: Vec<Arc<Entity>>) -> Vec<Change> {
-    let known = existing.into_iter().filter(|entity| !entity.kind().is_unknown());
+    let known = existing.into_iter().filter(|entity| entity.kind().is_configuration());
     let mut existing: HashMap<_, _> = known.map(|entity| ((entity.kind(), entity.id()), entity)).collect();
     let mut changed = Vec::new();
     for entity in entities {

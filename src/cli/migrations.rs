@@ -48,6 +48,7 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
         MigrationCommand::Status => print_status(access),
         MigrationCommand::ImportKong => {
             settings.load_plugins().map_err(|problems| problems.join("\n"))?;
+            settings.node.history.install();
             import_kong::run(options, access, settings.node.unsupported_plugins)
         }
     }

@@ -2,6 +2,7 @@
 
 mod admin_url;
 mod arguments;
+mod changes;
 mod check;
 mod client;
 mod client_tls;
@@ -96,6 +97,9 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::Plugin(command) => plugin::run(global, command)?,
         ProgramCommand::Migrations(options) => migrations::run(&options, &load(global)?)?,
         ProgramCommand::Cluster { command, timeout } => cluster::run(global, command, timeout)?,
+        ProgramCommand::History { command, options } => {
+            block_on(changes::history::run(global, command.map(|command| *command), &options))?
+        }
         ProgramCommand::Explain(options) => block_on(explain::run(global, &options))?,
         ProgramCommand::Limits { command, options } => {
             block_on(limits::run(global, command.map(|command| *command), *options))?

@@ -126,6 +126,7 @@ impl Gateway {
         for path in reports.into_iter().chain([
             "/cluster/limits/fullest",
             "/cluster/traffic",
+            "/history?size=1000",
             "/cluster/upstreams",
             "/cluster/failures?size=1000",
         ]) {

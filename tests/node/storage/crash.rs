@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, OnDrop, settings_of};
 use crate::scenario::client::Client;
+use crate::storage::going_back::entries;
 
 /// Number of acknowledged writes after which a test ends.
 const WRITES: usize = 2_000;
@@ -27,7 +28,9 @@ fn acknowledged_writes_survive_kill_9_on_the_embedded_store() {
 #[test]
 fn acknowledged_writes_survive_kill_9_on_postgres() {
     let database = Server::shared().create_database();
-    kill_repeatedly(Node::started(settings_of(&database)));
+    let (node, expected) = kill_repeatedly(Node::started(settings_of(&database)));
+    drop(node);
+    check_history(&Node::started(settings_of(&database)), &expected);
 }
 
 /// The expected content of the store, recorded by the writers.
@@ -42,7 +45,7 @@ struct ExpectedState {
 }
 
 /// Kills and restarts the node again and again during writes, and checks the store after each restart.
-fn kill_repeatedly(mut node: Node) {
+fn kill_repeatedly(mut node: Node) -> (Node, ExpectedState) {
     let expected = Mutex::new(ExpectedState::default());
     let writes = AtomicUsize::new(0);
     let seed = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").subsec_nanos() as u64;
@@ -74,6 +77,29 @@ fn kill_repeatedly(mut node: Node) {
         "kill -9: {} writes, {kills} kills, seed {seed}: no write lost, none stored partially",
         writes.into_inner()
     );
+    let expected = expected.into_inner().expect("no writer panicked");
+    check_history(&node, &expected);
+    (node, expected)
+}
+
+/// Checks that each acknowledged write has exactly one entry, and that no entry lacks its change.
+fn check_history(node: &Node, expected: &ExpectedState) {
+    let mut by_consumer: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for change in entries(node, "").iter().rev().map(|entry| &entry["changes"][0]) {
+        let name = change["name"].as_str().or(change["parent"]["name"].as_str()).unwrap();
+        by_consumer.entry(name.to_owned()).or_default().push(change["operation"].as_str().unwrap().to_owned());
+    }
+    let (consumers, keys) = (entities_by(node, "/consumers", "username"), entities_by(node, "/key-auths", "key"));
+    for name in expected.present.iter().chain(&expected.absent).chain(&expected.uncertain) {
+        let recorded = by_consumer.remove(name).unwrap_or_default();
+        let count = match (consumers.contains_key(name), keys.contains_key(&format!("k-{name}"))) {
+            (true, has_key) => 1 + usize::from(has_key),
+            (false, _) if recorded.is_empty() && expected.uncertain.contains(name) => 0,
+            (false, _) => 3,
+        };
+        assert_eq!(recorded, ["created", "created", "deleted"][..count], "{name}");
+    }
+    assert!(by_consumer.is_empty(), "{by_consumer:?}");
 }
 
 /// Creates consumers with one key each and deletes every third of them, until the node is killed.

@@ -12,6 +12,7 @@ use crate::harness::process::{Node, START_LIMIT, settings_of};
 use crate::harness::relay::Link;
 use crate::harness::time_limits::in_time;
 use crate::scenario::client::Client;
+use crate::storage::going_back::entries;
 
 const SYDNEY: Duration = Duration::from_millis(280);
 const FORWARDED: &str = "tidegate_database_forwarded_writes_total";
@@ -81,6 +82,8 @@ fn a_far_node_writes_through_a_near_one() {
     assert_eq!(token.status, 200, "{}", token.text());
     assert_eq!(database.sql("SELECT count(*) FROM entities WHERE kind = 'oauth2_tokens'"), "1");
     assert_eq!(fleet.metric(FAR, FORWARDED) - before, 8.0);
+    // What a plugin writes has no entry.
+    assert_eq!(entries(far, "")[0]["changes"][0]["after"]["retries"], 1);
 
     // The far node does not have these changes when it decides on its own write.
     database.sql("UPDATE entities SET doc = doc || '{\"port\": 81}' WHERE doc ->> 'name' = 's'");
@@ -188,6 +191,7 @@ fn kill_the_forwarding_peer(rounds: u32) {
         let id = response.json().unwrap()["id"].as_str().unwrap().to_owned();
         assert_eq!(database.sql(&format!("SELECT id FROM services WHERE host = '{host}'")), id);
         assert_eq!(fleet.admin(FAR, "GET", &format!("/services/{id}"), Value::Null).status, 200);
+        assert_eq!(entries(&fleet.nodes[FAR], &format!("entity={id}")).len(), 1);
         stored_by_peer += fleet.metric(FAR, FORWARDED) - before;
     }
     assert_eq!(database.sql("SELECT count(*) FROM services WHERE host LIKE 'round-%'"), rounds.to_string());

@@ -5,6 +5,7 @@ mod connections;
 mod crash;
 mod databases;
 mod far;
+mod going_back;
 mod history;
 mod outage;
 mod poolers;

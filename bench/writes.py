@@ -1,0 +1,86 @@
+"""Compares the CPU time of a write of the Admin API between two programs, such as one without the history and one with it.
+
+Each program gets a node of its own. The node first gets enough writes to fill the history, and then the measured ones at
+a fixed rate. The exit code is 1 if the second program needs more than 1.3 times the CPU time of the first.
+"""
+
+import argparse
+import http.client
+import json
+import os
+import subprocess
+import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+RATIO_MAX, WRITERS, START_S = 1.3, 10, 60
+
+
+def cpu_s(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
+def write(port: int, service: int, count: int, rate: float | None = None) -> None:
+    connection, start = http.client.HTTPConnection("127.0.0.1", port, timeout=60), time.monotonic()
+    for number in range(count):
+        if rate:
+            time.sleep(max(0, start + number / rate - time.monotonic()))
+        body = json.dumps({"host": "a.test", "port": number % 65_535 + 1})
+        connection.request("PUT", f"/services/s{service}", body, {"Content-Type": "application/json"})
+        response = connection.getresponse()
+        text = response.read()
+        if response.status != 200:
+            raise ConnectionError(f"status {response.status}: {text!r}")
+
+
+def wait_until_writable(port: int) -> None:
+    deadline = time.monotonic() + START_S
+    while True:
+        try:
+            return write(port, 0, 1)
+        except ConnectionError:
+            if time.monotonic() > deadline:
+                raise
+            time.sleep(0.1)
+
+
+def measure(program: str, database_url: str | None, options: argparse.Namespace) -> float:
+    """Returns the CPU time of the node for one write, in milliseconds."""
+    with TemporaryDirectory() as prefix:
+        settings = {"prefix": prefix, "admin_listen": f"127.0.0.1:{options.port}", "drain_delay": "0"}
+        settings |= {"proxy_listen": f"127.0.0.1:{options.port + 1}", "status_listen": "off"}
+        settings |= {"database": "postgres", "database_url": database_url} if database_url else {}
+        environment = {f"TIDEGATE_{name.upper()}": value for name, value in settings.items()}
+        quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        with subprocess.Popen([program, "start", "--run-migrations"], env=environment, **quiet) as node:
+            try:
+                wait_until_writable(options.port)
+                with ThreadPoolExecutor(WRITERS) as pool:
+                    list(pool.map(lambda one: write(options.port, one, options.fill // WRITERS), range(WRITERS)))
+                before = cpu_s(node.pid)
+                write(options.port, 0, options.writes, options.rate)
+                return (cpu_s(node.pid) - before) * 1000 / options.writes
+            finally:
+                node.terminate()
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("programs", nargs=2, metavar="PROGRAM", help="path of tidegate")
+    parser.add_argument("--postgres", nargs=2, metavar="URL", help="an empty database for each, for their stores")
+    parser.add_argument("--fill", type=int, default=30_000, help="number of writes before the measured ones")
+    parser.add_argument("--writes", type=int, default=1_500, help="number of measured writes")
+    parser.add_argument("--rate", type=float, default=50, help="measured writes in a second")
+    parser.add_argument("--port", type=int, default=18_700, help="the first of two ports")
+    options = parser.parse_args()
+    urls = options.postgres or [None, None]
+    first, second = (measure(program, url, options) for program, url in zip(options.programs, urls, strict=True))
+    print(f"CPU time of a write: {first:.3f} ms and {second:.3f} ms, which is {second / first:.2f} times as much")
+    return int(second > RATIO_MAX * first)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

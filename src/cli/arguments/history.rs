@@ -1,0 +1,86 @@
+//! The options of `tidegate history`.
+
+use clap::{Args, Subcommand};
+use uuid::Uuid;
+
+use crate::cli::arguments::remote::RemoteOptions;
+
+#[derive(Debug, Args)]
+pub(crate) struct HistoryOptions {
+    /// Only changes of this entity and of those that belong to it; it may be deleted
+    #[arg(long, value_name = "NAME|ID")]
+    pub entity: Option<String>,
+    /// Only changes of this kind, such as services or plugins
+    #[arg(long, value_name = "KIND")]
+    pub kind: Option<String>,
+    /// Only changes by this token, consumer or address
+    #[arg(long, value_name = "NAME")]
+    pub actor: Option<String>,
+    /// Only changes from this time on, such as 2h or 2027-01-31T12:00:00Z
+    #[arg(long, value_name = "TIME")]
+    pub since: Option<String>,
+    /// The number of entries, up to 1000
+    #[arg(long, value_name = "NUMBER", default_value_t = 20)]
+    pub size: u32,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum HistoryCommand {
+    /// Print the values before and after a change
+    #[command(after_help = examples!("tidegate history show 01a6f3c2-8e10-7000-9e37-6a1d2f8b4c70"))]
+    Show {
+        /// The id of the entry
+        id: Uuid,
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        remote: RemoteOptions,
+    },
+    /// Undo one change, on all nodes
+    #[command(after_help = examples!("tidegate history revert 01a6f3c2-8e10-7000-9e37-6a1d2f8b4c70"))]
+    Revert {
+        /// The id of the entry
+        id: Uuid,
+        #[command(flatten)]
+        options: GoingBackOptions,
+    },
+    /// Undo all changes after an entry or a time, on all nodes
+    #[command(after_help = examples!(
+        "tidegate history restore --to 10m",
+        "tidegate history restore 01a6f3c2-8e10-7000-9e37-6a1d2f8b4c70 --yes"
+    ))]
+    Restore {
+        /// The id of the last entry that stays in effect
+        #[arg(required_unless_present = "to")]
+        id: Option<Uuid>,
+        /// Return to this time, such as 10m or 2027-01-31T12:00:00Z
+        #[arg(long, value_name = "TIME", conflicts_with = "id")]
+        to: Option<String>,
+        #[command(flatten)]
+        options: GoingBackOptions,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct GoingBackOptions {
+    /// Also bring back deleted and replaced credentials
+    #[arg(long)]
+    pub credentials: bool,
+    /// Print the difference, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Do not ask
+    #[arg(short, long)]
+    pub yes: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
