@@ -158,6 +158,12 @@ fn going_back_keeps_later_changes_and_revoked_keys() {
     assert_eq!(go_back(&node, &with_key, "restore?credentials=true").1["left_out"], json!([]));
     assert!(works(&node, "revoked"));
 
+    // The credentials can follow on a revert that has left them out.
+    let deletion = write(&node, "DELETE", "/consumers/ann", Value::Null);
+    for (way, is_back) in [("revert", false), ("revert?credentials=true", true)] {
+        assert_eq!((go_back(&node, &deletion, way).1["count"].as_u64(), works(&node, "revoked")), (Some(1), is_back));
+    }
+
     // A shorter life revokes a key, too.
     let expiry = write(&node, "PATCH", "/key-auths/revoked", json!({"ttl": 1_000}));
     assert_eq!(go_back(&node, &expiry, "revert").1["left_out_count"], 1);

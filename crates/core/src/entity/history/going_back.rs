@@ -111,7 +111,8 @@ impl GoingBack<'_> {
                 // A lookup, so that a forwarded write is decided again if this node lacks the entry.
                 draft.get(Kind::HISTORY_ENTRIES, id);
                 outcome.entries = 1;
-                before_entry(&history, &history.entry(id).ok_or(HistoryRefusal::NoEntry(id))?, draft)?
+                let entry = history.entry(id).ok_or(HistoryRefusal::NoEntry(id))?;
+                before_entry(&history, &entry, self.with_credentials, draft)?
             }
             HistoryTarget::Restore(_) | HistoryTarget::RestoreTime(_) => {
                 // A lookup, so that a forwarded write is decided again after any new entry.
@@ -237,22 +238,24 @@ impl GoingBack<'_> {
     }
 }
 
-/// Returns the states before one entry, unless its entities have changed since.
+/// Returns the states before one entry, unless its entities have changed since. `may_be_undone`: an entity may have its
+/// earlier state already, as after a revert that has left the credentials out.
 fn before_entry(
     history: &StoredHistory,
     entry: &HistoryEntry,
+    may_be_undone: bool,
     draft: &Draft<'_>,
 ) -> Result<EarlierStates, HistoryRefusal> {
     let (mut states, mut changed, (_, now_s)) = (EarlierStates::new(), Vec::new(), draft.beginning());
     for_each_change(history, entry, |line| {
         let (kind, before, after) = line.states()?;
-        let is_unchanged = match (after.filter(|doc| !expired(kind, doc, now_s)), draft.get(kind, line.id)) {
-            (Some(after), Some(current)) => {
-                kind == Kind::LIMIT_CREDITS || is_same(&after, &state_of(&current), TIMESTAMPS)
-            }
-            (after, current) => after.is_none() && current.is_none(),
+        let current = draft.get(kind, line.id).as_deref().map(state_of);
+        let is_current = |state: Option<&Doc>| match (state.filter(|doc| !expired(kind, doc, now_s)), &current) {
+            (Some(state), Some(current)) => kind == Kind::LIMIT_CREDITS || is_same(state, current, TIMESTAMPS),
+            (state, current) => state.is_none() && current.is_none(),
         };
-        if !is_unchanged {
+        let is_as_expected = is_current(after.as_ref()) || (may_be_undone && is_current(before.as_ref()));
+        if !is_as_expected {
             changed.push(NamedChange { kind, id: line.id, names: line.names() });
         }
         states.insert((kind, line.id), EarlierState { entity: packed(kind, before), names: line.names() });
