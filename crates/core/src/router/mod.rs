@@ -33,6 +33,7 @@ mod order;
 mod path_index;
 mod prefix_hash;
 mod priority;
+pub mod ranked_paths;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod reference;

@@ -10,7 +10,7 @@ use std::ops::Deref;
 
 use crate::entity::declare::Declaration;
 use crate::entity::kinds::credentials::{
-    acl, basicauth_credential, hmacauth_credential, jwt_secret, keyauth_credential, mtls_auth_credential,
+    acl, admin_token, basicauth_credential, hmacauth_credential, jwt_secret, keyauth_credential, mtls_auth_credential,
     oauth2_authorization_code, oauth2_credential, oauth2_token, session,
 };
 use crate::entity::kinds::{
@@ -59,10 +59,11 @@ static KINDS: &[Kind] = &[
 
 /// The kinds that are stored and replicated like the configuration, but are no part of it. `Kind::all` and `Kind::named`
 /// lack them, so that no file, export, schema or plugin has them.
-static RECORD_KINDS: &[Kind] = &[Kind::HISTORY_ENTRIES, Kind::HISTORY_PARTS];
+static RECORD_KINDS: &[Kind] = &[Kind::HISTORY_ENTRIES, Kind::HISTORY_PARTS, Kind::ADMIN_TOKENS];
 
 /// The kinds whose entities give access. Going back in the history does not bring them back unless it is asked to.
 static CREDENTIAL_KINDS: &[Kind] = &[
+    Kind::ADMIN_TOKENS,
     Kind::BASICAUTH_CREDENTIALS,
     Kind::HMACAUTH_CREDENTIALS,
     Kind::JWT_SECRETS,
@@ -107,6 +108,7 @@ impl Kind {
     pub const AUTOMATIC_WEIGHTS: Kind = Kind(&automatic_weights::DECLARATION);
     pub const CACHE_PURGES: Kind = Kind(&cache_purge::DECLARATION);
     pub const LIMIT_CREDITS: Kind = Kind(&limit_credit::DECLARATION);
+    pub const ADMIN_TOKENS: Kind = Kind(&admin_token::DECLARATION);
     pub const HISTORY_ENTRIES: Kind = Kind(&history_kinds::ENTRIES);
     pub const HISTORY_PARTS: Kind = Kind(&history_kinds::PARTS);
 

@@ -26,6 +26,7 @@ use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use uuid::Uuid;
 
+use crate::fields::split_pair;
 use crate::lua;
 use crate::lua::call::{LuaCall, LuaPhase};
 use crate::steps::refuse;
@@ -63,6 +64,11 @@ struct RequestTransformer {
     /// Id of this instance.
     id: Uuid,
     node: Arc<NodeIdentity>,
+}
+
+/// Whether a text of a config would run Lua code: as a template, or as a pair whose value is one.
+pub fn runs_lua(text: &str) -> bool {
+    [text, split_pair(text).1].into_iter().any(template::needs_lua)
 }
 
 fn build(name: &'static str, build: BuildContext<'_>) -> BuildResult {

@@ -125,6 +125,13 @@ fn parent_segments(path: &[u8]) -> usize {
         .count()
 }
 
+/// Whether an expression of a template is more than a field of the request.
+pub(super) fn needs_lua(template: &str) -> bool {
+    expressions(template)
+        .into_iter()
+        .any(|(start, end)| FieldExpression::parse(&template[start + "$(".len()..end]).is_none())
+}
+
 /// Returns the first syntax error in the expressions of a template, in LuaJIT's words.
 pub(super) fn syntax_error(template: &str) -> Option<String> {
     let needs_lua =

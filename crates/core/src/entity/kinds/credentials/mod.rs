@@ -1,6 +1,7 @@
 //! The kinds with which consumers authenticate, and those that plugins issue to them.
 
 pub mod acl;
+pub mod admin_token;
 pub mod basicauth_credential;
 pub mod hmacauth_credential;
 pub mod jwt_secret;
