@@ -96,7 +96,7 @@ pub(super) fn admin_attempt(name: &str, is_shared: bool) -> Option<&'static str>
         return None;
     }
     if matches!(name, "enforce_rbac" | "rbac" | "admin_gui_auth") || is_typo_of(name, "enforce_rbac") {
-        return Some("tidegate has neither roles nor logins, only admin_token and admin_token_readonly");
+        return Some("tidegate has no users or logins: set admin_token, and create named tokens with roles");
     }
     // Clients of other services keep their secrets in variables such as `KONG_API_KEY`.
     let is_bare =

@@ -14,6 +14,8 @@ use tidegate_plugins::lua::custom::admin_calls;
 use tidegate_plugins::lua::custom::admin_route::AdminRoute;
 use tokio::sync::Semaphore;
 
+use crate::access::identity::Identity;
+use crate::access::right::Right;
 use crate::caller::Caller;
 use crate::endpoints::audit::{self, AuditSubject};
 use crate::endpoints::config::ConfigLoader;
@@ -63,6 +65,15 @@ impl Target<'_> {
         }
     }
 
+    fn right(&self) -> Right {
+        match self {
+            Self::Fixed(endpoint, _) => endpoint.right,
+            Self::Entities(endpoint) => kind_endpoints::right_of(endpoint),
+            // Its code can read and write all entities.
+            Self::Custom(_) => Right::ADMIN,
+        }
+    }
+
     fn body(&self) -> BodyUse {
         match self {
             Self::Fixed(endpoint, _) => endpoint.body,
@@ -98,7 +109,6 @@ impl AdminService for AdminApi {
 
     async fn answer(&self, request: Request<Bytes>) -> Reply {
         let (mut head, body) = request.into_parts();
-        let caller = Caller::of(&head);
         let path = head.uri.path().to_owned();
         let fixed = table::find(&path).map(|(endpoint, keys)| Target::Fixed(endpoint, keys));
         let target = fixed.or_else(|| paths::find(&path, &self.handles.plugins).map(Target::Entities));
@@ -122,6 +132,10 @@ impl AdminService for AdminApi {
             head.method = Method::GET;
         }
         let is_write = head.method != Method::GET;
+        let caller = match self.authorize(&head, target.right(), is_write) {
+            Ok(caller) => caller,
+            Err(refusal) => return refusal,
+        };
         if head.method == Method::PUT && !query::is_utf8(&path) {
             return reply::bad_request(&format!("the path {path} is not UTF-8: percent-encode the name as UTF-8"));
         }
@@ -160,9 +174,19 @@ impl AdminService for AdminApi {
         let reply = match &target {
             Target::Fixed(endpoint, keys) => {
                 let Self { node_info, handles, loader, .. } = self;
-                let (headers, raw_body) = (&head.headers, (media, body));
+                let (headers, raw_body, is_open) = (&head.headers, (media, body), self.auth.is_open());
                 endpoint
-                    .respond(EndpointCall { node_info, handles, loader, entities, keys, headers, request, raw_body })
+                    .respond(EndpointCall {
+                        node_info,
+                        handles,
+                        loader,
+                        entities,
+                        keys,
+                        headers,
+                        request,
+                        raw_body,
+                        is_open,
+                    })
                     .await
             }
             Target::Entities(endpoint) if is_write && kind_endpoints::writes_entities(endpoint) => {
@@ -176,6 +200,7 @@ impl AdminService for AdminApi {
             }
         };
         drop(permit);
+        self.auth.named.limit_stream(&caller.identity, &reply);
         if let Some(subject) = subject {
             let queries = &self.handles.queries;
             let received = (queries.node_id.as_str(), caller.client, unix_ms());
@@ -195,6 +220,14 @@ impl AdminService for AdminApi {
 }
 
 impl AdminApi {
+    /// Checks the token again, because it may have been deleted while the body arrived.
+    fn authorize(&self, head: &Parts, right: Right, is_write: bool) -> Result<Caller, Reply> {
+        let of_console = head.extensions.get::<Identity>().cloned();
+        let identity = of_console.map_or_else(|| self.auth.identify(&head.headers), Ok)?;
+        identity.require(right, is_write)?;
+        Ok(Caller::of(head, identity))
+    }
+
     /// Executes a request that writes entities, if its `If-Match` and `If-None-Match` conditions are met.
     async fn write(
         entities: EntityApi<'_>,
@@ -208,9 +241,9 @@ impl AdminApi {
             Ok(write) => write,
             Err(reply) => return with_request_id(endpoint, reply),
         };
-        let guarded: PlannedWrite<'_> = Box::new(move |draft| match conditions.check(&method, endpoint, draft) {
-            Some(refusal) => Ok(refusal),
-            None => write(draft),
+        let guarded: PlannedWrite<'_> = Box::new(move |draft| {
+            let refusal = kind_endpoints::check_path(entities.caller, &method, endpoint, draft).err();
+            refusal.or_else(|| conditions.check(&method, endpoint, draft)).map_or_else(|| write(draft), Ok)
         });
         with_request_id(endpoint, entities.execute(guarded, is_dry_run).await)
     }
@@ -223,8 +256,14 @@ impl AdminApi {
         request: AdminRequest<'_>,
         conditions: &RequestConditions,
     ) -> Reply {
-        if request.method != Method::GET {
-            return self.respond(entities, endpoint, request);
+        let allowed = entities.ledger.read(|catalog| {
+            kind_endpoints::check_path(entities.caller, &request.method, endpoint, &Draft::new(catalog, unix_s()))
+        });
+        if let Err(refusal) = allowed {
+            return refusal;
+        }
+        if request.method != Method::GET || !conditional::is_offered(entities.caller, endpoint) {
+            return with_request_id(endpoint, self.respond(entities, endpoint, request));
         }
         // The tag is determined before the response, so it never belongs to a later state than the response shows.
         let (refusal, tag) = self.handles.ledger.read(|catalog| {

@@ -1,16 +1,26 @@
-//! Who sends a request to the Admin API.
+//! Who sends a request to the Admin API, and what that caller may see and change.
 
 use std::net::IpAddr;
 
-use http::HeaderMap;
 use http::request::Parts;
+use http::{HeaderMap, StatusCode};
+use tidegate_core::entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_core::entity::history::format::HistoryAuthor;
+use tidegate_core::entity::{Entity, Kind};
 
+use crate::access::identity::Identity;
+use crate::access::right::Right;
+use crate::access::scope::ScopeView;
+use crate::access::token::Role;
+use crate::access::{edits, secrets};
+use crate::message::reply::{self, Reply};
+use crate::secret_fields::{self, Masking};
 use crate::server::service::ClientIp;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub client: Option<IpAddr>,
+    pub identity: Identity,
     pub origin: WriteOrigin,
 }
 
@@ -24,23 +34,58 @@ pub(crate) struct WriteOrigin {
 }
 
 impl Caller {
-    pub(crate) const UNKNOWN: Self = Self { client: None, origin: WriteOrigin::NONE };
-
-    pub(crate) fn of(head: &Parts) -> Self {
+    pub(crate) fn of(head: &Parts, identity: Identity) -> Self {
         let client = head.extensions.get::<ClientIp>().map(|client| client.0);
-        Self { client, origin: WriteOrigin::of(client, &head.headers) }
+        Self { client, identity, origin: WriteOrigin::of(client, &head.headers) }
     }
 
     /// Returns the author of the caller's entries in the history.
     pub(crate) fn author(&self) -> HistoryAuthor {
         let WriteOrigin { forwarded_for, consumer, action } = self.origin.clone();
-        HistoryAuthor { client: forwarded_for.or(self.client), consumer, action, ..HistoryAuthor::default() }
+        HistoryAuthor { actor: self.actor(), client: forwarded_for.or(self.client), consumer, action }
+    }
+
+    /// Returns the name of the token, or of the setting that has it.
+    pub(crate) fn actor(&self) -> String {
+        self.identity.name().to_owned()
+    }
+
+    /// Whether the role may read the kind, and the entity is in the scope.
+    pub(crate) fn sees(&self, entity: &Entity, draft: &Draft<'_>) -> bool {
+        self.identity.has(Right::of_kind(entity.kind()), false)
+            && self.identity.scope().is_none_or(|scope| ScopeView { scope, draft, states: None }.contains(entity))
+    }
+
+    /// Returns the function that masks secrets in the changes that the caller is shown.
+    pub(crate) fn masking(&self) -> Masking {
+        if self.identity.role() == Role::Read { secrets::masked } else { secret_fields::masked }
+    }
+
+    /// Whether the entities of a kind that the caller sees are shown with their secrets.
+    pub(crate) fn sees_secrets(&self, kind: Kind) -> bool {
+        let role = self.identity.role();
+        role != Role::Read && Right::of_kind(kind).admits(role, true)
+    }
+
+    /// Refuses a transaction unless the caller may make all its edits. `draft` has them already.
+    pub(crate) fn check_edits(&self, edits: &[EntityEdit], draft: &Draft<'_>) -> Result<(), Reply> {
+        let Some(token) = self.identity.token() else { return Ok(()) };
+        // The transaction may have brought a deletion that this node lacked when it accepted the token.
+        let deletes_itself = || edits.iter().any(|edit| (edit.kind, edit.id) == (Kind::ADMIN_TOKENS, token.id));
+        if draft.get(Kind::ADMIN_TOKENS, token.id).is_none() && !deletes_itself() {
+            return Err(reply::unauthorized("the token is not valid"));
+        }
+        edits::check(token, edits, draft).map_err(forbidden)
+    }
+
+    /// The part of `check_edits` that precedes the response about one entity. A batch could otherwise write what it may
+    /// not, read the response, and take the write back.
+    pub(crate) fn check_written(&self, entity: &Entity, draft: &Draft<'_>) -> Result<(), Reply> {
+        self.identity.token().map_or(Ok(()), |token| edits::check_written(token, entity, draft).map_err(forbidden))
     }
 }
 
 impl WriteOrigin {
-    const NONE: Self = Self { forwarded_for: None, consumer: None, action: None };
-
     /// Reads the headers that a route of this gateway adds. Only a client on this machine is believed.
     fn of(client: Option<IpAddr>, headers: &HeaderMap) -> Self {
         let is_local = client.is_some_and(|client| client.to_canonical().is_loopback());
@@ -49,4 +94,8 @@ impl WriteOrigin {
         let forwarded_for = text("x-real-ip").and_then(|address| address.parse().ok());
         Self { forwarded_for, consumer: consumer.map(str::to_owned), action: None }
     }
+}
+
+fn forbidden(text: String) -> Reply {
+    reply::message(StatusCode::FORBIDDEN, &text)
 }

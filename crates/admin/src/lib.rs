@@ -5,6 +5,7 @@
 //! `server` uses sockets, so tests call the other layers directly. A web framework would add a second server stack for
 //! a small table of fixed paths.
 
+mod access;
 mod api;
 mod caller;
 mod compat;
@@ -22,6 +23,7 @@ mod redaction;
 mod secret_fields;
 mod server;
 pub mod status;
+mod tokens;
 
 // Paths of earlier releases.
 #[doc(hidden)]
@@ -42,6 +44,7 @@ use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::listen::tls::Certificates;
 use tokio::sync::Semaphore;
 
+use crate::access::identity::NamedTokens;
 use crate::api::AdminApi;
 use crate::console::listeners::{ApiListener, ConsoleListener};
 use crate::console::service::Console;
@@ -185,20 +188,20 @@ fn services(options: &AdminOptions, handles: AdminHandles) -> (Arc<Console>, Sta
     let api = AdminApi {
         node_info: node_info.clone(),
         handles: handles.clone(),
-        auth: auth(options),
+        auth: auth(options, &handles),
         header_options: header_options(options, true),
         loader: loader.clone(),
         large_bodies: Semaphore::new(1),
     };
     let console = Arc::new(Console::new(api, options.token.as_deref(), options.token_readonly.as_deref()));
     let status = StatusApi {
+        admin_auth: auth(options, &handles),
         readiness: Arc::default(),
         node_info,
         handles,
         loader,
         header_options: header_options(options, false),
         console: console.clone(),
-        admin_auth: auth(options),
         is_private: options.status_listen.iter().all(|address| address.socket.ip().to_canonical().is_loopback()),
     };
     (console, status)
@@ -216,8 +219,10 @@ fn server<S>(service: S, access_log: &AccessLog, max_body_size: usize) -> Arc<Se
     })
 }
 
-fn auth(options: &AdminOptions) -> TokenAuth {
-    TokenAuth::new(options.token.as_deref(), options.token_readonly.as_deref())
+fn auth(options: &AdminOptions, handles: &AdminHandles) -> TokenAuth {
+    let is_read_only = options.token.is_none() && options.token_readonly.is_some();
+    let named = NamedTokens { ledger: handles.ledger.clone(), live: handles.live.clone(), is_read_only };
+    TokenAuth::new(options.token.as_deref(), options.token_readonly.as_deref(), named)
 }
 
 fn header_options(options: &AdminOptions, credentials: bool) -> AdminHeaderOptions {

@@ -7,7 +7,7 @@ use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::{Doc, Kind};
 
 /// Stands for a secret in JSON, as in the settings of `GET /`.
-const MASKED: &str = "******";
+pub(crate) const MASKED: &str = "******";
 
 /// Names of lists whose elements are no secrets, although they accept references to a vault.
 const PUBLIC_LISTS: &[&str] =
@@ -34,10 +34,15 @@ const SECRET_NAMES: &[&str] = &[
 /// Fields that hold a secret in one kind only.
 const SECRETS_OF_KINDS: &[(Kind, &str)] = &[
     (Kind::ACME_STORAGE, "value"),
+    (Kind::ADMIN_TOKENS, "hash"),
+    (Kind::ADMIN_TOKENS, "public_key"),
     (Kind::CERTIFICATES, "key"),
     (Kind::KEYAUTH_CREDENTIALS, "key"),
     (Kind::SESSIONS, "data"),
 ];
+
+/// A function such as `masked`.
+pub(crate) type Masking = fn(Kind, Doc, &Plugins) -> Doc;
 
 /// Whether a field of an entity holds a secret.
 pub(crate) fn is_secret_of(kind: Kind, name: &str) -> bool {

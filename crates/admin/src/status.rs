@@ -16,6 +16,7 @@ use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode};
 use tidegate_core::lock::Lock;
 
+use crate::access::right::Right;
 use crate::console::service::Console;
 use crate::contract;
 use crate::contract::operation::{ApiOperation, allowed_methods};
@@ -40,7 +41,7 @@ pub(super) static TABLE: &[StatusRow] = &[
     StatusRow {
         path: "/status/ready",
         operation: contract::node::DRAIN,
-        handler: StatusHandler::Write(|api, headers, body| api.set_draining(headers, body).boxed()),
+        handler: StatusHandler::Write(Right::ADMIN, |api, headers, body| api.set_draining(headers, body).boxed()),
     },
     read("/status/dns", contract::node::DNS_STATUS, |_, _, _| info::status_dns()),
     read("/metrics", contract::node::METRICS, |api, _, headers| metrics::reply(&api.node_info, &api.handles, headers)),
@@ -57,7 +58,7 @@ pub(super) struct StatusRow {
 
 enum StatusHandler {
     Read(ReadHandler),
-    Write(for<'a> fn(&'a StatusApi, &'a HeaderMap, Bytes) -> BoxFuture<'a, Reply>),
+    Write(Right, for<'a> fn(&'a StatusApi, &'a HeaderMap, Bytes) -> BoxFuture<'a, Reply>),
 }
 
 type ReadHandler = fn(&StatusApi, &QueryArguments, &HeaderMap) -> Reply;
@@ -115,7 +116,12 @@ impl AdminService for StatusApi {
                 Ok(query) => show(self, &query, &head.headers),
                 Err(_) => reply::bad_request("Too many arguments"),
             },
-            StatusHandler::Write(change) => change(self, &head.headers, body).await,
+            StatusHandler::Write(right, change) => {
+                match self.admin_auth.identify(&head.headers).and_then(|identity| identity.require(right, true)) {
+                    Ok(()) => change(self, &head.headers, body).await,
+                    Err(refusal) => refusal,
+                }
+            }
         }
     }
 }
@@ -123,7 +129,7 @@ impl AdminService for StatusApi {
 impl StatusApi {
     /// Clients on other machines see the consumers and addresses of counters only if they send a token.
     fn limits(&self, query: &QueryArguments, headers: &HeaderMap) -> Reply {
-        limits::list(&self.handles, query, self.is_private || self.admin_auth.accepts_token(headers))
+        limits::list(&self.handles, query, self.is_private || self.admin_auth.accepts_token(headers, Right::USAGE))
     }
 
     fn readiness(&self) -> Reply {
@@ -156,9 +162,6 @@ impl StatusApi {
     /// `POST /status/ready` with `{"status":"draining"}`: the node reports that it is not ready, so that load balancers
     /// stop sending requests. It continues to serve. `{"status":"ready"}` ends that, unless the node stops.
     async fn set_draining(&self, headers: &HeaderMap, body: Bytes) -> Reply {
-        if let Some(refusal) = self.admin_auth.rejection(&Method::POST, headers) {
-            return refusal;
-        }
         let Some(media) = MediaType::of(headers, &body) else { return reply::unsupported_media_type() };
         let requested = match ParsedBody::read(media, headers, body).await {
             Ok(input) => input.into_doc(),

@@ -5,10 +5,11 @@ use maud::{DOCTYPE, Markup, html};
 use crate::console::assets::{ICON, SCRIPT, STYLE};
 use crate::console::page::{ApiAnswer, PageDocument, Section};
 use crate::console::parts::{self, Tone};
+use crate::console::routes;
 use crate::console::visit::Visit;
 
 /// The entries of the navigation, each with its label, its URL path, and the SVG path of its 16 by 16 icon.
-const NAVIGATION: [(Section, &str, &str, &str); 11] = [
+const NAVIGATION: &[(Section, &str, &str, &str)] = &[
     (
         Section::Cluster,
         "Cluster",
@@ -30,6 +31,12 @@ const NAVIGATION: [(Section, &str, &str, &str); 11] = [
     (Section::Configuration, "Configuration", "/console/config", "M2 4h12M2 8h12M2 12h12M10.5 2.5v3M5 6.5v3M9 10.5v3"),
     (Section::History, "History", "/console/history", "M5.5 3 2.5 6l3 3M2.5 6h7.25a3.75 3.75 0 0 1 0 7.5H6"),
     (Section::Audit, "Audit", "/console/audit", "M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2M8 5v3.2l2.2 1.3"),
+    (
+        Section::Tokens,
+        "Tokens",
+        "/console/tokens",
+        "M5 8a2.75 2.75 0 1 0 0 5.5A2.75 2.75 0 0 0 5 8M7 8.8l6-6.3M11 4.6l2 2",
+    ),
 ];
 
 /// Returns a page in the frame. `notice`: the result of the form that led here.
@@ -78,7 +85,7 @@ pub(super) fn sign_in(next: &str, has_failed: bool) -> Markup {
                     p #token-hint .error { "The token is not valid. Check it, and try again." }
                 } @else {
                     p #token-hint .hint {
-                        "The value of " code { "admin_token" } ", or of " code { "admin_token_readonly" } " to only look."
+                        "A named token, the value of " code { "admin_token" } ", or that of " code { "admin_token_readonly" } " to only look."
                     }
                 }
             }
@@ -133,12 +140,15 @@ fn brand() -> Markup {
 
 fn side(visit: &Visit, current: Option<Section>) -> Markup {
     let node = &visit.handles().queries;
+    let is_readable = |(_, _, href, _): &(Section, &str, &str, &str)| {
+        visit.may_read(routes::right_of(href.split('/').nth(2).unwrap_or_default()))
+    };
     html! {
         header.side {
             a.skip href="#content" { "Skip to the content" }
             (brand())
             nav aria-label="Console" {
-                @for (section, name, href, symbol) in NAVIGATION {
+                @for (section, name, href, symbol) in NAVIGATION.iter().copied().filter(is_readable) {
                     a href=(href) aria-current=[(current == Some(section)).then_some("page")] {
                         svg viewBox="0 0 16 16" aria-hidden="true" { path d=(symbol) {} }
                         (name)
@@ -147,6 +157,9 @@ fn side(visit: &Visit, current: Option<Section>) -> Markup {
             }
             div.whoami {
                 p.origin { "Node " (parts::name(&node.node_id)) br; "tidegate " (env!("CARGO_PKG_VERSION")) }
+                @if let Some(token) = visit.caller.identity.token() {
+                    p.origin { "Token " (parts::name(&token.name)) br; "Role " (token.role.name()) @if token.scope.is_some() { ", with a scope" } }
+                }
                 @if !visit.may_write() { span.tag { "Read-only" } }
                 @if visit.session.has_cookie {
                     form method="post" action="/console/sign-out" { (visit.csrf_field()) button.small { "Sign out" } }

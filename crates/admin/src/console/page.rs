@@ -26,6 +26,7 @@ pub(crate) enum Section {
     Configuration,
     History,
     Audit,
+    Tokens,
 }
 
 /// The response of a handler.

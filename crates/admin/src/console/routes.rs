@@ -1,13 +1,21 @@
 //! The paths of the console, and the handler of each.
 
-use crate::console::page::{ApiAnswer, Outcome};
+use http::StatusCode;
+
+use crate::access::right::Right;
+use crate::console::page::{ApiAnswer, Outcome, Page};
 use crate::console::pages::{
-    audit, cluster, config, explain, history, limits, models, requests, traffic, upstreams, usage,
+    audit, cluster, config, explain, history, limits, models, requests, tokens, traffic, upstreams, usage,
 };
 use crate::console::visit::Visit;
 
 pub(super) async fn respond(visit: &Visit) -> Outcome {
     let segments: Vec<&str> = visit.segments.iter().map(String::as_str).collect();
+    match visit.caller.identity.lack(right_of(segments.first().copied().unwrap_or_default()), false) {
+        Some(_) if segments.is_empty() => return Ok(Page::redirect("/console/config")),
+        Some(lack) => return Err(ApiAnswer::refusal(StatusCode::FORBIDDEN, &lack)),
+        None => {}
+    }
     match (visit.is_post(), segments.as_slice()) {
         (false, []) => cluster::show(visit).await,
         (true, ["nodes", node, "remove"]) => cluster::remove(visit, node).await,
@@ -34,6 +42,19 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         (true, ["history", id, way @ ("revert" | "restore")]) => history::go_back(visit, id, way).await,
         (false, ["audit"]) => audit::changes(visit).await,
         (false, ["audit", "conflicts"]) => audit::conflicts(visit).await,
+        (_, ["tokens"]) => tokens::page(visit).await,
+        (true, ["tokens", id, "delete"]) => tokens::delete(visit, id).await,
         _ => Err(ApiAnswer::not_found()),
+    }
+}
+
+/// Returns the right to read the pages whose path continues with this segment after `/console`. They may read the catalog
+/// for names, so the checks of the Admin API do not suffice.
+pub(super) fn right_of(segment: &str) -> Right {
+    match segment {
+        "config" | "history" => Right::ANY,
+        "limits" | "usage" => Right::USAGE,
+        "tokens" => Right::ADMIN,
+        _ => Right::CLUSTER,
     }
 }

@@ -13,7 +13,9 @@ use percent_encoding::percent_decode_str;
 use tidegate_core::clock::unix_s;
 use tokio::sync::Semaphore;
 
+use crate::access::token::TokenSecret;
 use crate::api::AdminApi;
+use crate::caller::Caller;
 use crate::console::page::{Page, PageDocument};
 use crate::console::session::{Access, SESSION_COOKIE, SESSION_S, Session, SessionKeys};
 use crate::console::shared_reads::SharedReads;
@@ -52,8 +54,8 @@ pub(crate) struct Console {
 impl Console {
     pub(crate) fn new(api: AdminApi, token: Option<&str>, token_readonly: Option<&str>) -> Self {
         Self {
+            keys: SessionKeys::new(token, token_readonly, api.auth.named.clone()),
             api: Arc::new(api),
-            keys: SessionKeys::new(token, token_readonly),
             reads: Arc::default(),
             streams: Arc::new(Semaphore::new(STREAMS_MAX)),
             status_streams: Arc::new(Semaphore::new(STATUS_STREAMS_MAX)),
@@ -85,7 +87,7 @@ impl Console {
         match self.session(head) {
             None => Some(to_sign_in(head)),
             Some(session) if is_post && session.access != Access::Write && path != SIGN_OUT => {
-                Some(forbidden(head, "Your token may only read. Sign in with admin_token to make changes."))
+                Some(forbidden(head, "Your token may only read. Sign in with another one to make changes."))
             }
             Some(_) => None,
         }
@@ -143,8 +145,8 @@ impl Console {
             form: QueryArguments::default(),
             segments: Vec::new(),
             is_post: false,
+            caller: Caller::of(head, session.identity.clone()),
             session,
-            client: head.extensions.get::<ClientIp>().copied(),
             api: self.api.clone(),
             reads: self.reads.clone(),
         }
@@ -154,14 +156,15 @@ impl Console {
     fn sign_in(&self, head: &Parts, fields: &QueryArguments) -> Reply {
         let next = fields.first("next").filter(|next| is_own(next.split('?').next().unwrap_or_default()));
         let next = next.unwrap_or(ROOT);
-        if self.keys.is_open() {
+        let token = fields.first("token").unwrap_or_default().trim();
+        let is_named = head.method == Method::POST && TokenSecret::parse(token.as_bytes()).is_some();
+        if self.keys.is_open() && !is_named {
             return response::redirect(next);
         }
         if head.method != Method::POST {
             return response::html(StatusCode::OK, layout::sign_in(next, false), &head.headers);
         }
         let client = head.extensions.get::<ClientIp>().map(|client| tracing::field::display(client.0));
-        let token = fields.first("token").unwrap_or_default().trim();
         let Some(cookie) = self.keys.sign_in(token, unix_s().unsigned_abs()) else {
             tracing::info!(client, "console: sign-in with a wrong token");
             return unauthorized(head, next, true);
@@ -173,7 +176,8 @@ impl Console {
     async fn show(&self, visit: Visit, head: &Parts) -> Reply {
         let wants_events = !visit.is_post && response::lists(&head.headers, ACCEPT, live::EVENT_STREAM);
         let places = if visit.is_anonymous() { &self.status_streams } else { &self.streams };
-        match routes::respond(&visit).await {
+        let identity = visit.caller.identity.clone();
+        let reply = match routes::respond(&visit).await {
             Ok(Page::Document(page)) if page.is_live && wants_events => {
                 stream(live::updates(visit, page.content), places)
             }
@@ -184,7 +188,9 @@ impl Console {
             Ok(Page::File(file)) => response::for_own_pages(*file),
             Ok(Page::Feed(items)) => stream(items, places),
             Err(answer) => document(&visit, &layout::error(&answer), head),
-        }
+        };
+        self.api.auth.named.limit_stream(&identity, &reply);
+        reply
     }
 }
 

@@ -13,7 +13,10 @@ use maud::{Markup, html};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::access::right::Right;
+use crate::access::token::Role;
 use crate::api::AdminApi;
+use crate::caller::Caller;
 use crate::console::page::{ApiAnswer, Outcome, Page};
 use crate::console::session::{Access, Session};
 use crate::console::shared_reads::{SharedAnswer, SharedRead, SharedReads};
@@ -39,7 +42,7 @@ pub(crate) struct Visit {
     pub(super) segments: Vec<String>,
     pub(super) is_post: bool,
     pub(super) session: Session,
-    pub(super) client: Option<ClientIp>,
+    pub caller: Caller,
     pub(super) api: Arc<AdminApi>,
     pub(super) reads: Arc<SharedReads>,
 }
@@ -63,6 +66,16 @@ impl Visit {
         self.session.access == Access::Write
     }
 
+    /// Whether the visitor may read what needs this right.
+    pub(crate) fn may_read(&self, right: Right) -> bool {
+        self.caller.identity.has(right, false)
+    }
+
+    /// Whether the node requires no token.
+    pub(crate) fn is_open(&self) -> bool {
+        self.api.auth.is_open()
+    }
+
     /// Whether the visitor may write, and the store accepts writes of single entities.
     pub(crate) fn may_configure(&self) -> bool {
         self.may_write() && self.handles().ledger.store().writable()
@@ -73,7 +86,7 @@ impl Visit {
         self.session.access == Access::Status
     }
 
-    /// Returns the parts of the node, for reading. Writes go through `call`, which checks and records them.
+    /// Returns the parts of the node, for reading; `StoredEntities` has the entities that the visitor sees. Writes go through `call`, which checks and records them.
     pub(crate) fn handles(&self) -> &AdminHandles {
         &self.api.handles
     }
@@ -158,7 +171,11 @@ impl Visit {
             let answer = visit.read(&owned).await;
             (answer, visit.handles().cluster.view().nodes.len())
         };
-        self.reads.read(target, fetch.boxed())
+        // Answers, also refusals, are shared only between visitors with the same rights.
+        let identity = &self.caller.identity;
+        let rights =
+            identity.token().filter(|token| token.role != Role::Admin).map(|token| token.id).unwrap_or_default();
+        self.reads.read(&format!("{rights} {target}"), fetch.boxed())
     }
 
     async fn send(&self, method: Method, target: &str, mut headers: HeaderMap, body: Option<&Value>) -> Reply {
@@ -172,9 +189,10 @@ impl Visit {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
         (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, uri, headers);
-        if let Some(client) = self.client {
-            request.extensions_mut().insert(client);
+        if let Some(client) = self.caller.client {
+            request.extensions_mut().insert(ClientIp(client));
         }
+        request.extensions_mut().insert(self.caller.identity.clone());
         // Boxed, because the future of every page would otherwise contain that of the whole API.
         let reply = self.api.answer(request).boxed().await;
         if is_write {

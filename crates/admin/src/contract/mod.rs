@@ -15,5 +15,6 @@ pub(crate) mod overview;
 pub(crate) mod requests;
 pub(crate) mod shape;
 pub(crate) mod shared;
+pub(crate) mod tokens;
 pub(crate) mod usage;
 pub(crate) mod usage_report;

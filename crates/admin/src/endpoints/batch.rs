@@ -100,6 +100,12 @@ impl Operation {
         let Some(endpoint) = endpoint.filter(kind_endpoints::writes_entities) else {
             return reply::bad_request("only writes of entities can be part of a batch");
         };
+        let allowed = entities.caller.identity.require(kind_endpoints::right_of(&endpoint), true);
+        if let Err(refusal) =
+            allowed.and_then(|()| kind_endpoints::check_path(entities.caller, &method, &endpoint, draft))
+        {
+            return refusal;
+        }
         let conditions = self.if_match.as_deref().map(RequestConditions::if_match).unwrap_or_default();
         if let Some(refusal) = conditions.check(&method, &endpoint, draft) {
             return refusal;

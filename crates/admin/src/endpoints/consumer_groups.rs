@@ -68,7 +68,7 @@ impl MembershipSide {
             let draft = Draft::new(catalog, entities.now_s);
             let filter =
                 ListFilter { parent: Some((self.owner_field, owner.find(self.owner, &draft)?.id())), tags: None };
-            let page = catalog.page(MEMBERSHIPS, &filter, after.map(|[id]| id), size);
+            let page = entities.page(catalog, MEMBERSHIPS, &filter, after.map(|[id]| id), size);
             let members = page.entities.iter().filter_map(|membership| self.member_of(&draft, membership));
             Some((members.collect::<Vec<_>>(), page.next))
         });
@@ -117,6 +117,7 @@ impl MembershipSide {
         draft: &mut Draft<'_>,
     ) -> ReplyResult {
         let found = owner.find(self.owner, draft).zip(member.find(self.member, draft));
+        let found = found.filter(|(_, member)| entities.caller.sees(member, draft));
         let Some((owner, member)) = found else { return Ok(reply::not_found()) };
         let keys = [(self.owner_field, owner.id()), (self.member_field, member.id())];
         let membership = keys.map(|(name, id)| (name.to_owned(), foreign_key(id))).into_iter().collect();
@@ -175,7 +176,8 @@ pub(crate) fn single(entities: &EntityApi<'_>, group: &str, request: &AdminReque
     let found = entities.ledger.read(|catalog| {
         let draft = Draft::new(catalog, entities.now_s);
         let group = address.find(Kind::CONSUMER_GROUPS, &draft)?;
-        let consumers = if with_consumers { linked_entities(group.kind(), group.id(), &draft) } else { Vec::new() };
+        let mut consumers = if with_consumers { linked_entities(group.kind(), group.id(), &draft) } else { Vec::new() };
+        consumers.retain(|consumer| entities.caller.sees(consumer, &draft));
         Some((group, consumers))
     });
     let Some((group, consumers)) = found else { return Ok(reply::not_found()) };

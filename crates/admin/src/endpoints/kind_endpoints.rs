@@ -2,11 +2,16 @@
 //! `/upstreams/{upstream}/health`: one row for each, with its operations and handlers. A test compares the rows with
 //! the declarations. `plan_write` is the entry point for all requests that write entities.
 
+use http::Method;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::declare::KindEndpoint;
 use uuid::Uuid;
 
+use crate::access::right::Right;
+use crate::access::token::Role;
+use crate::caller::Caller;
 use crate::contract::kinds;
 use crate::contract::operation::PathOperations;
 use crate::endpoints::consumer_groups::{self, MembershipSide};
@@ -14,7 +19,7 @@ use crate::endpoints::info;
 use crate::endpoints::schemas;
 use crate::endpoints::upstream_health;
 use crate::entities::planned_write::PlanResult;
-use crate::entities::{AdminRequest, EntityApi};
+use crate::entities::{AdminRequest, EntityApi, visibility};
 use crate::message::reply::{self, Reply, ReplyResult};
 use crate::paths::{AdminEndpoint, PathKey};
 
@@ -22,6 +27,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "plugins-enabled",
         path: "/plugins/enabled",
+        right: Right::ANY,
         operations: kinds::ENABLED_PLUGINS,
         respond: |call, _| Ok(reply::ok(&info::plugins_enabled(call.entities.plugins))),
         plan: None,
@@ -29,6 +35,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "plugin-config-schema",
         path: "/plugins/schema/{name}",
+        right: Right::ANY,
         operations: kinds::CONFIG_SCHEMA,
         respond: |call, _| Ok(schemas::of_config(call.key(0), call.entities.plugins)),
         plan: None,
@@ -36,6 +43,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "upstream-health",
         path: "/upstreams/{upstreams}/health",
+        right: Right::ROUTING,
         operations: kinds::UPSTREAM_HEALTH,
         respond: |call, context| upstream_health::show(&call.entities, call.key(0), context.node_id, &call.request),
         plan: None,
@@ -43,6 +51,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "all-targets",
         path: "/upstreams/{upstreams}/targets/all",
+        right: Right::ROUTING,
         operations: kinds::ALL_TARGETS,
         respond: |call, _| call.entities.children_by_id(&upstream_health::targets_of(call.key(0)), &call.request),
         plan: None,
@@ -50,6 +59,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "target-healthy",
         path: "/upstreams/{upstreams}/targets/{targets}/healthy",
+        right: Right::ROUTING,
         operations: kinds::TARGET_HEALTHY,
         respond: |call, context| set_health(call, context, true),
         plan: None,
@@ -57,6 +67,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "target-unhealthy",
         path: "/upstreams/{upstreams}/targets/{targets}/unhealthy",
+        right: Right::ROUTING,
         operations: kinds::TARGET_UNHEALTHY,
         respond: |call, context| set_health(call, context, false),
         plan: None,
@@ -64,6 +75,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "target-healthy",
         path: "/upstreams/{upstreams}/targets/{targets}/{address}/healthy",
+        right: Right::ROUTING,
         operations: kinds::ADDRESS_HEALTHY,
         respond: |call, context| set_health(call, context, true),
         plan: None,
@@ -71,6 +83,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "target-unhealthy",
         path: "/upstreams/{upstreams}/targets/{targets}/{address}/unhealthy",
+        right: Right::ROUTING,
         operations: kinds::ADDRESS_UNHEALTHY,
         respond: |call, context| set_health(call, context, false),
         plan: None,
@@ -78,6 +91,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "consumer-group",
         path: "/consumer_groups/{consumer_groups}",
+        right: Right::ANY,
         operations: kinds::GROUP,
         respond: |call, _| consumer_groups::single(&call.entities, call.key(0), &call.request),
         plan: Some(|call| call.entities.plan_single(Kind::CONSUMER_GROUPS, call.key(0), call.request)),
@@ -85,6 +99,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "group-members",
         path: "/consumer_groups/{consumer_groups}/consumers",
+        right: Right::ANY,
         operations: kinds::MEMBERS,
         respond: |call, _| MembershipSide::GROUP.collection(&call.entities, call.key(0), &call.request),
         plan: Some(|call| MembershipSide::GROUP.plan(call.entities, call.key(0), None, call.request)),
@@ -92,6 +107,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "group-member",
         path: "/consumer_groups/{consumer_groups}/consumers/{consumers}",
+        right: Right::ANY,
         operations: kinds::MEMBER,
         respond: |call, _| MembershipSide::GROUP.single(&call.entities, call.key(0), call.key(1)),
         plan: Some(|call| MembershipSide::GROUP.plan(call.entities, call.key(0), Some(call.key(1)), call.request)),
@@ -99,6 +115,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "groups-of-consumer",
         path: "/consumers/{consumers}/consumer_groups",
+        right: Right::ANY,
         operations: kinds::GROUPS_OF_CONSUMER,
         respond: |call, _| MembershipSide::CONSUMER.collection(&call.entities, call.key(0), &call.request),
         plan: Some(|call| MembershipSide::CONSUMER.plan(call.entities, call.key(0), None, call.request)),
@@ -106,6 +123,7 @@ static TABLE: &[KindRow] = &[
     KindRow {
         name: "group-of-consumer",
         path: "/consumers/{consumers}/consumer_groups/{consumer_groups}",
+        right: Right::ANY,
         operations: kinds::GROUP_OF_CONSUMER,
         respond: |call, _| MembershipSide::CONSUMER.single(&call.entities, call.key(0), call.key(1)),
         plan: Some(|call| MembershipSide::CONSUMER.plan(call.entities, call.key(0), Some(call.key(1)), call.request)),
@@ -124,6 +142,8 @@ struct KindRow {
     name: &'static str,
     /// The path as `GET /endpoints` lists it.
     path: &'static str,
+    /// `check_path` checks the entities that the path names.
+    right: Right,
     operations: PathOperations,
     /// Handles the requests that `plan` does not handle.
     respond: fn(&KindCall<'_, '_>, &EndpointContext<'_>) -> ReplyResult,
@@ -145,9 +165,43 @@ impl<'r> KindCall<'_, 'r> {
     }
 }
 
-/// Returns the path and the operations of each endpoint.
-pub(crate) fn declared() -> impl Iterator<Item = (&'static str, PathOperations)> {
-    TABLE.iter().map(|row| (row.path, row.operations))
+/// Returns the path, the right and the operations of each endpoint.
+pub(crate) fn declared() -> impl Iterator<Item = (&'static str, Right, PathOperations)> {
+    TABLE.iter().map(|row| (row.path, row.right, row.operations))
+}
+
+/// Returns the right that an endpoint needs: that of the kind which it shows or writes.
+pub(crate) fn right_of(endpoint: &AdminEndpoint<'_>) -> Right {
+    match endpoint {
+        AdminEndpoint::Collection(kind) | AdminEndpoint::Single(kind, _) => Right::of_kind(*kind),
+        AdminEndpoint::Children(nested) | AdminEndpoint::Child(nested, _) => Right::of_kind(nested.child),
+        AdminEndpoint::Parent { parent, .. } => Right::of_kind(*parent),
+        AdminEndpoint::Extra(declared, _) => row_of(declared).map_or(Right::ADMIN, |row| row.right),
+    }
+}
+
+/// Refuses a request whose path names an entity that the caller does not see.
+pub(crate) fn check_path(
+    caller: &Caller,
+    method: &Method,
+    endpoint: &AdminEndpoint<'_>,
+    draft: &Draft<'_>,
+) -> Result<(), Reply> {
+    if caller.identity.role() == Role::Admin {
+        return Ok(());
+    }
+    let AdminEndpoint::Extra(declared, keys) = endpoint else {
+        return visibility::check_path(caller, method, endpoint, draft);
+    };
+    let words = row_of(declared).into_iter().flat_map(|row| row.path.split('/'));
+    let names = words.filter_map(|word| word.strip_prefix('{')?.strip_suffix('}'));
+    names.zip(keys).filter_map(|(name, key)| Some((Kind::named(name)?, key.clone()))).try_for_each(|(kind, key)| {
+        let named = match keys.first().filter(|_| kind == Kind::TARGETS) {
+            Some(upstream) => AdminEndpoint::Child(upstream_health::targets_of(upstream), key),
+            None => AdminEndpoint::Single(kind, key),
+        };
+        visibility::check_path(caller, method, &named, draft)
+    })
 }
 
 /// Responds to a request that does not write entities. `keys` are the keys in its path.

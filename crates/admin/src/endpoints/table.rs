@@ -1,4 +1,4 @@
-//! The endpoints with fixed paths: one row for each, with its path, operations and handler. The dispatch, the header
+//! The endpoints with fixed paths: one row for each, with its path, right, operations and handler. The dispatch, the header
 //! `Allow`, `GET /endpoints` and the OpenAPI description all follow from this table. The paths of entities follow from
 //! their kinds (`paths`).
 
@@ -12,10 +12,12 @@ use serde_json::json;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_plugins::bundled;
 
+use crate::access::reach;
+use crate::access::right::Right;
 use crate::contract::operation::{PathOperations, allowed_methods};
 use crate::contract::{
     acme as of_acme, cluster as of_cluster, configuration, history as of_history, node, overview as of_overview,
-    requests, usage as of_usage, usage_report,
+    requests, tokens as of_tokens, usage as of_usage, usage_report,
 };
 use crate::endpoints::config::{self, ConfigLoader};
 use crate::endpoints::info::{self, NodeInfo};
@@ -33,137 +35,176 @@ use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply, ReplyResult};
 use crate::openapi;
 use crate::paths::{self, PathKey};
+use crate::tokens;
 
 /// If the paths of several rows match, the first one counts.
 static TABLE: &[FixedEndpoint] = &[
-    direct("/", node::ROOT, root),
-    awaited("/acme", of_acme::ACT, |call| acme::act(call.handles, call.request).boxed()),
-    awaited("/acme/certificates", of_acme::CERTIFICATES, |call| {
+    direct("/", Right::ANY, node::ROOT, root),
+    awaited("/acme", Right::CLUSTER, of_acme::ACT, |call| acme::act(call.handles, call.request).boxed()),
+    awaited("/acme/certificates", Right::CLUSTER, of_acme::CERTIFICATES, |call| {
         async move { acme::certificates(call.handles, &call.request.query, call.entities.now_s).await }.boxed()
     }),
-    awaited("/acme/certificates/{certificates}", of_acme::CERTIFICATE, |call| {
+    awaited("/acme/certificates/{certificates}", Right::CLUSTER, of_acme::CERTIFICATE, |call| {
         async move { acme::certificate(call.handles, &call.keys[0], call.entities.now_s).await }.boxed()
     }),
-    awaited("/acme/names", of_acme::NAMES, |call| acme::names(call.handles).boxed()),
-    awaited("/api-keys/hash", configuration::HASH_KEYS, |call| {
+    awaited("/acme/names", Right::CLUSTER, of_acme::NAMES, |call| acme::names(call.handles).boxed()),
+    awaited("/admin_tokens", Right::ADMIN, of_tokens::TOKENS, |call| {
+        tokens::collection(call.entities, call.request, call.is_open).boxed()
+    })
+    .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
+    awaited("/admin_tokens/{token}", Right::ADMIN, of_tokens::SINGLE, |call| {
+        tokens::single(call.entities, &call.keys[0], call.request, call.is_open).boxed()
+    })
+    .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
+    awaited("/api-keys/hash", Right::USAGE, configuration::HASH_KEYS, |call| {
         api_keys::hash_all(call.handles, call.entities, call.request.query.is_on("dry_run")).boxed()
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
-    report("/audit", configuration::AUDIT, |handles, query| audit::show(handles, query).boxed()),
-    awaited("/batch", configuration::BATCH, write_batch).with(BodyUse::Raw, WriteEffect::ChangesUnlessDryRun),
-    direct("/cache", node::CACHE, cache),
-    direct("/cache/{key}", node::CACHE_ENTRY, cache),
-    direct("/cluster", &[of_cluster::SHOW], |call| cluster::show(call.handles)),
-    awaited("/cluster/conflicts", of_cluster::CONFLICTS, |call| cluster::conflicts(call.handles).boxed()),
-    report("/cluster/failures", requests::FAILURES, |handles, query| overview::failures::list(handles, query).boxed()),
-    direct("/cluster/leave", of_cluster::LEAVE, |call| {
+    report("/audit", Right::CLUSTER, configuration::AUDIT, |handles, query| audit::show(handles, query).boxed()),
+    awaited("/batch", Right::ANY, configuration::BATCH, write_batch)
+        .with(BodyUse::Raw, WriteEffect::ChangesUnlessDryRun),
+    direct("/cache", Right::CLUSTER, node::CACHE, cache),
+    direct("/cache/{key}", Right::CLUSTER, node::CACHE_ENTRY, cache),
+    direct("/cluster", Right::CLUSTER, &[of_cluster::SHOW], |call| cluster::show(call.handles)),
+    awaited("/cluster/conflicts", Right::CLUSTER, of_cluster::CONFLICTS, |call| {
+        cluster::conflicts(call.handles).boxed()
+    }),
+    report("/cluster/failures", Right::CLUSTER, requests::FAILURES, |handles, query| {
+        overview::failures::list(handles, query).boxed()
+    }),
+    direct("/cluster/leave", Right::CLUSTER, of_cluster::LEAVE, |call| {
         cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
     }),
-    direct("/cluster/limits", &[of_cluster::LIMITS], |call| limits::list(call.handles, &call.request.query, true)),
-    report("/cluster/limits/fullest", of_overview::FULLEST, |handles, query| {
+    direct("/cluster/limits", Right::USAGE, &[of_cluster::LIMITS], |call| {
+        limits::list(call.handles, &call.request.query, true)
+    }),
+    report("/cluster/limits/fullest", Right::USAGE, of_overview::FULLEST, |handles, query| {
         overview::counters::list(handles, query).boxed()
     }),
-    report("/cluster/limits/shadow", of_cluster::SHADOW, |handles, query| shadow::list(handles, query).boxed()),
-    report("/cluster/models", of_cluster::MODELS, |handles, query| models::show(handles, query).boxed()),
-    awaited("/cluster/nodes/{node_id}", of_cluster::REMOVE, |call| {
+    report("/cluster/limits/shadow", Right::USAGE, of_cluster::SHADOW, |handles, query| {
+        shadow::list(handles, query).boxed()
+    }),
+    report("/cluster/models", Right::CLUSTER, of_cluster::MODELS, |handles, query| {
+        models::show(handles, query).boxed()
+    }),
+    awaited("/cluster/nodes/{node_id}", Right::CLUSTER, of_cluster::REMOVE, |call| {
         cluster::remove(call.handles, &call.keys[0]).boxed()
     }),
-    awaited("/cluster/strict", of_cluster::BEGIN_STRICT, |call| {
+    awaited("/cluster/strict", Right::CLUSTER, of_cluster::BEGIN_STRICT, |call| {
         strict::begin(call.handles, call.entities.now_s).boxed()
     }),
-    direct("/cluster/tail", requests::TAIL, |call| tail::follow(call.handles, &call.request.query)),
-    report("/cluster/traffic", of_cluster::TRAFFIC, |handles, query| traffic::show(handles, query).boxed()),
-    report("/cluster/traffic/timeline", of_overview::TIMELINE, |handles, query| {
+    direct("/cluster/tail", Right::CLUSTER, requests::TAIL, |call| tail::follow(call.handles, &call.request.query)),
+    report("/cluster/traffic", Right::CLUSTER, of_cluster::TRAFFIC, |handles, query| {
+        traffic::show(handles, query).boxed()
+    }),
+    report("/cluster/traffic/timeline", Right::CLUSTER, of_overview::TIMELINE, |handles, query| {
         overview::timeline::show(handles, query).boxed()
     }),
-    report("/cluster/upstreams", of_overview::UPSTREAMS, |handles, query| {
+    report("/cluster/upstreams", Right::CLUSTER, of_overview::UPSTREAMS, |handles, query| {
         overview::upstreams::list(handles, query).boxed()
     }),
-    direct("/clustering/data-planes", of_cluster::DATA_PLANES, |call| {
+    direct("/clustering/data-planes", Right::CLUSTER, of_cluster::DATA_PLANES, |call| {
         cluster::data_planes(call.handles, &call.request, call.entities.now_s)
     }),
-    direct("/clustering/status", of_cluster::DATA_PLANES_BY_ID, |call| {
+    direct("/clustering/status", Right::CLUSTER, of_cluster::DATA_PLANES_BY_ID, |call| {
         cluster::status(call.handles, call.entities.now_s)
     }),
-    awaited("/config", configuration::CONFIG, declarative)
+    awaited("/config", Right::ADMIN, configuration::CONFIG, declarative)
         .with(BodyUse::Configuration, WriteEffect::ChangesUnlessDryRun),
-    awaited("/consumers/{consumers}/usage", of_usage::SHOW_OF_CONSUMER, |call| usage_of(call, UsageAction::Show)),
-    awaited("/consumers/{consumers}/usage/credit", of_usage::CREDIT_OF_CONSUMER, |call| {
+    awaited("/consumers/{consumers}/usage", Right::USAGE, of_usage::SHOW_OF_CONSUMER, |call| {
+        usage_of(call, UsageAction::Show)
+    }),
+    awaited("/consumers/{consumers}/usage/credit", Right::USAGE, of_usage::CREDIT_OF_CONSUMER, |call| {
         usage_of(call, UsageAction::Credit)
     }),
-    awaited("/consumers/{consumers}/usage/credits", of_usage::CREDITS_OF_CONSUMER, credits),
-    awaited("/consumers/{consumers}/usage/reset", of_usage::RESET_OF_CONSUMER, |call| {
+    awaited("/consumers/{consumers}/usage/credits", Right::USAGE, of_usage::CREDITS_OF_CONSUMER, credits),
+    awaited("/consumers/{consumers}/usage/reset", Right::USAGE, of_usage::RESET_OF_CONSUMER, |call| {
         usage_of(call, UsageAction::Reset)
     }),
-    direct("/debug/cluster/log-level/{log_level}", node::SET_CLUSTER_LOG_LEVEL, set_log_level),
-    awaited("/debug/match", node::EXPLAIN, |call| {
-        async move { explain::explain(call.handles, &call.request.query).await }.boxed()
+    direct("/debug/cluster/log-level/{log_level}", Right::CLUSTER, node::SET_CLUSTER_LOG_LEVEL, set_log_level),
+    awaited("/debug/match", Right::CLUSTER, node::EXPLAIN, |call| {
+        async move { explain::explain(call.handles, call.entities.caller, &call.request.query).await }.boxed()
     }),
-    direct("/debug/node/log-level", node::LOG_LEVEL, |call| log_level::show(call.handles)),
-    direct("/debug/node/log-level/{log_level}", node::SET_LOG_LEVEL, set_log_level),
-    direct("/default/kong", node::ROOT_OF_WORKSPACE, root),
-    direct("/default/workspaces/default", node::WORKSPACE, |_| reply::ok(&json!({ "name": "default" }))),
-    direct("/endpoints", node::ENDPOINTS, endpoints),
-    awaited("/history", of_history::LIST, |call| {
-        async move { history::entries(call.entities, &call.request.query).await.unwrap_or_else(reply::rejected) }
-            .boxed()
+    direct("/debug/node/log-level", Right::CLUSTER, node::LOG_LEVEL, |call| log_level::show(call.handles)),
+    direct("/debug/node/log-level/{log_level}", Right::CLUSTER, node::SET_LOG_LEVEL, set_log_level),
+    direct("/default/kong", Right::ANY, node::ROOT_OF_WORKSPACE, root),
+    direct("/default/workspaces/default", Right::ANY, node::WORKSPACE, |_| reply::ok(&json!({ "name": "default" }))),
+    direct("/endpoints", Right::ANY, node::ENDPOINTS, endpoints),
+    awaited("/history", Right::ANY, of_history::LIST, |call| {
+        async move {
+            history::entries(&call.handles.ledger, call.entities, &call.request.query)
+                .await
+                .unwrap_or_else(reply::rejected)
+        }
+        .boxed()
     }),
-    awaited("/history/restore", of_history::RESTORE_TIME, |call| {
+    awaited("/history/restore", Right::WHOLE, of_history::RESTORE_TIME, |call| {
         going_back::respond(call.entities, WayBack::RestoreTime, call.request).boxed()
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
-    awaited("/history/{id}", of_history::SHOW, |call| {
+    awaited("/history/{id}", Right::ANY, of_history::SHOW, |call| {
         let (entities, id, query) = (call.entities, &call.keys[0], call.request.query);
-        async move { history::entry(entities, id, &query).await.unwrap_or_else(reply::rejected) }.boxed()
+        async move { history::entry(&call.handles.ledger, entities, id, &query).await.unwrap_or_else(reply::rejected) }
+            .boxed()
     }),
-    awaited("/history/{id}/restore", of_history::RESTORE, |call| {
+    awaited("/history/{id}/restore", Right::WHOLE, of_history::RESTORE, |call| {
         going_back::respond(call.entities, WayBack::Restore(&call.keys[0]), call.request).boxed()
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
-    awaited("/history/{id}/revert", of_history::REVERT, |call| {
+    awaited("/history/{id}/revert", Right::ANY, of_history::REVERT, |call| {
         going_back::respond(call.entities, WayBack::Revert(&call.keys[0]), call.request).boxed()
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
-    direct("/metrics", &[node::METRICS], |call| metrics::reply(call.node_info, call.handles, call.headers)),
-    direct("/openapi.json", node::OPENAPI, description),
-    direct("/robots.txt", node::ROBOTS, |_| reply::text("User-agent: *\nDisallow: /")),
-    direct("/schemas/{name}", configuration::KIND_SCHEMA, |call| schemas::of_kind(call.key(), &call.handles.plugins)),
-    direct("/schemas/plugins/validate", configuration::VALIDATE_PLUGIN, validate)
+    direct("/metrics", Right::CLUSTER, &[node::METRICS], |call| {
+        metrics::reply(call.node_info, call.handles, call.headers)
+    }),
+    direct("/openapi.json", Right::ANY, node::OPENAPI, description),
+    direct("/robots.txt", Right::ANY, node::ROBOTS, |_| reply::text("User-agent: *\nDisallow: /")),
+    direct("/schemas/{name}", Right::ANY, configuration::KIND_SCHEMA, |call| {
+        schemas::of_kind(call.key(), &call.handles.plugins)
+    }),
+    direct("/schemas/plugins/validate", Right::ANY, configuration::VALIDATE_PLUGIN, validate)
         .with(BodyUse::Parsed, WriteEffect::ChangesNothing),
-    direct("/schemas/{db_entity_name}/validate", configuration::VALIDATE, validate)
+    direct("/schemas/{db_entity_name}/validate", Right::ANY, configuration::VALIDATE, validate)
         .with(BodyUse::Parsed, WriteEffect::ChangesNothing),
-    direct("/schemas/filters/{name}", configuration::FILTER_SCHEMA, |call| {
+    direct("/schemas/filters/{name}", Right::ANY, configuration::FILTER_SCHEMA, |call| {
         reply::message(StatusCode::NOT_FOUND, &format!("Filter '{}' not found", call.key()))
     }),
-    direct("/schemas/plugins/{name}", configuration::PLUGIN_SCHEMA, |call| {
+    direct("/schemas/plugins/{name}", Right::ANY, configuration::PLUGIN_SCHEMA, |call| {
         schemas::of_plugin(call.key(), &call.handles.plugins)
     }),
-    direct("/schemas/vaults/{name}", configuration::VAULT_SCHEMA, |call| schemas::of_vault(call.key())),
-    direct("/status", &[node::STATUS], |call| info::status(call.handles, call.loader, &call.request.query)),
-    direct("/status/dns", &[node::DNS_STATUS], |_| info::status_dns()),
-    direct("/tags", configuration::TAGS, all_tags),
-    direct("/tags/{tags}", configuration::TAG, |call| {
+    direct("/schemas/vaults/{name}", Right::ANY, configuration::VAULT_SCHEMA, |call| schemas::of_vault(call.key())),
+    direct("/status", Right::ANY, &[node::STATUS], |call| info::status(call.handles, call.loader, &call.request.query)),
+    direct("/status/dns", Right::ANY, &[node::DNS_STATUS], |_| info::status_dns()),
+    direct("/tags", Right::CLUSTER, configuration::TAGS, all_tags),
+    direct("/tags/{tags}", Right::CLUSTER, configuration::TAG, |call| {
         tags::list(&call.handles.ledger, Some(call.key()), &call.request)
     }),
-    direct("/timers", node::TIMERS, |_| reply::ok(&info::timers())),
-    awaited("/usage", of_usage::SHOW, |call| usage_of(call, UsageAction::Show)),
-    awaited("/usage/credit", of_usage::CREDIT, |call| usage_of(call, UsageAction::Credit)),
-    awaited("/usage/credits", of_usage::CREDITS, credits),
-    awaited("/usage/credits/{id}", of_usage::REVOKE, |call| {
+    direct("/timers", Right::ANY, node::TIMERS, |_| reply::ok(&info::timers())),
+    awaited("/usage", Right::USAGE, of_usage::SHOW, |call| usage_of(call, UsageAction::Show)),
+    awaited("/usage/credit", Right::USAGE, of_usage::CREDIT, |call| usage_of(call, UsageAction::Credit)),
+    awaited("/usage/credits", Right::USAGE, of_usage::CREDITS, credits),
+    awaited("/usage/credits/{id}", Right::USAGE, of_usage::REVOKE, |call| {
         usage::credits::revoke(call.handles, call.entities.caller, &call.keys[0]).boxed()
     }),
-    report("/usage/report", usage_report::REPORT, |handles, query| usage::report::respond(handles, query).boxed()),
-    awaited("/usage/reset", of_usage::RESET, |call| usage_of(call, UsageAction::Reset)),
+    report("/usage/report", Right::USAGE, usage_report::REPORT, |handles, query| {
+        usage::report::respond(handles, query).boxed()
+    }),
+    awaited("/usage/reset", Right::USAGE, of_usage::RESET, |call| usage_of(call, UsageAction::Reset)),
 ];
 
 static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> = LazyLock::new(|| {
-    bundled::ENDPOINTS.iter().map(|&endpoint| row(endpoint.path, &[], Handler::Plugin(endpoint))).collect()
+    let right = |path: &str| if path.starts_with("/proxy-cache") { Right::WHOLE } else { Right::ADMIN };
+    let of =
+        |&endpoint: &&'static PluginEndpoint| row(endpoint.path, right(endpoint.path), &[], Handler::Plugin(endpoint));
+    bundled::ENDPOINTS.iter().map(of).collect()
 });
 
 /// An endpoint with a fixed path.
 pub(crate) struct FixedEndpoint {
     /// A segment in braces matches any key.
     path: &'static str,
+    pub right: Right,
     /// Empty for the endpoint of a plugin, which declares its methods itself.
     operations: PathOperations,
     handler: Handler,
@@ -203,6 +244,8 @@ pub(crate) struct EndpointCall<'a> {
     /// Its body is empty unless the endpoint has `BodyUse::Parsed`.
     pub request: AdminRequest<'a>,
     pub raw_body: (MediaType, Bytes),
+    /// Whether the node requires no token.
+    pub is_open: bool,
 }
 
 enum Handler {
@@ -257,9 +300,9 @@ fn all() -> impl Iterator<Item = &'static FixedEndpoint> {
     TABLE.iter().chain(&*OF_PLUGINS)
 }
 
-/// Returns the path and the operations of each endpoint that does not follow from the fields of a kind.
-pub(crate) fn declared() -> impl Iterator<Item = (&'static str, PathOperations)> {
-    all().map(|endpoint| (endpoint.path, endpoint.operations)).chain(kind_endpoints::declared())
+/// Returns the path, the right and the operations of each endpoint that does not follow from the fields of a kind.
+pub(crate) fn declared() -> impl Iterator<Item = (&'static str, Right, PathOperations)> {
+    all().map(|endpoint| (endpoint.path, endpoint.right, endpoint.operations)).chain(kind_endpoints::declared())
 }
 
 /// Returns the endpoint of a request's path, and the keys in the path.
@@ -273,20 +316,25 @@ pub(crate) fn find(path: &str) -> Option<(&'static FixedEndpoint, Vec<PathKey<'_
     matching(paths::segments(path)?).or_else(|| matching(paths::segments_in_workspace(path)?))
 }
 
-const fn row(path: &'static str, operations: PathOperations, handler: Handler) -> FixedEndpoint {
-    FixedEndpoint { path, operations, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
+const fn row(path: &'static str, right: Right, operations: PathOperations, handler: Handler) -> FixedEndpoint {
+    FixedEndpoint { path, right, operations, handler, body: BodyUse::Parsed, effect: WriteEffect::Changes }
 }
 
-const fn direct(path: &'static str, operations: PathOperations, handler: DirectHandler) -> FixedEndpoint {
-    row(path, operations, Handler::Direct(handler))
+const fn direct(path: &'static str, right: Right, operations: PathOperations, handler: DirectHandler) -> FixedEndpoint {
+    row(path, right, operations, Handler::Direct(handler))
 }
 
-const fn awaited(path: &'static str, operations: PathOperations, handler: AwaitedHandler) -> FixedEndpoint {
-    row(path, operations, Handler::Awaited(handler))
+const fn awaited(
+    path: &'static str,
+    right: Right,
+    operations: PathOperations,
+    handler: AwaitedHandler,
+) -> FixedEndpoint {
+    row(path, right, operations, Handler::Awaited(handler))
 }
 
-const fn report(path: &'static str, operations: PathOperations, handler: ReportHandler) -> FixedEndpoint {
-    row(path, operations, Handler::Report(handler))
+const fn report(path: &'static str, right: Right, operations: PathOperations, handler: ReportHandler) -> FixedEndpoint {
+    row(path, right, operations, Handler::Report(handler))
 }
 
 fn root(call: EndpointCall<'_>) -> Reply {
@@ -294,7 +342,7 @@ fn root(call: EndpointCall<'_>) -> Reply {
 }
 
 fn endpoints(call: EndpointCall<'_>) -> Reply {
-    let paths = declared().map(|(path, _)| path).filter(|path| !path.starts_with(paths::WORKSPACE));
+    let paths = declared().map(|(path, ..)| path).filter(|path| !path.starts_with(paths::WORKSPACE));
     reply::ok(&info::endpoints(paths, &call.handles.plugins))
 }
 
@@ -305,7 +353,12 @@ fn description(call: EndpointCall<'_>) -> Reply {
 
 fn validate(call: EndpointCall<'_>) -> Reply {
     let kind = call.keys.first().map_or("plugins", |kind| kind);
-    schemas::validate(kind, call.request.body.into_doc(), &call.handles.plugins, call.entities.now_s)
+    let (doc, identity) = (call.request.body.into_doc(), &call.entities.caller.identity);
+    // The validation of such a plugin reads files and runs code, too.
+    if let Some(reach) = reach::of_plugin(&doc).filter(|_| kind == "plugins" && !identity.has(Right::ADMIN, true)) {
+        return reply::message(StatusCode::FORBIDDEN, &format!("the plugin {reach}, which needs the role admin"));
+    }
+    schemas::validate(kind, doc, &call.handles.plugins, call.entities.now_s)
 }
 
 fn all_tags(call: EndpointCall<'_>) -> Reply {

@@ -14,6 +14,8 @@ use http::{Method, StatusCode};
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::{Entity, Kind};
 
+use crate::access::token::Role;
+use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
 use crate::entities::linked::linked_entities;
 use crate::entities::writer::{ChildInPath, ParentInPath};
@@ -93,6 +95,13 @@ impl TagList {
             Self::Tags(tags) => tags.iter().any(is_equal),
         }
     }
+}
+
+/// Whether reads have a tag. It is a fast hash, so it would help to guess a weak secret, and that of a collection would show
+/// changes outside a scope.
+pub(crate) fn is_offered(caller: &Caller, endpoint: &AdminEndpoint<'_>) -> bool {
+    let is_list = matches!(endpoint, AdminEndpoint::Collection(_) | AdminEndpoint::Children(_));
+    caller.identity.role() != Role::Read && !(is_list && caller.identity.scope().is_some())
 }
 
 /// Returns the tag of the entity or collection that an endpoint shows, in the state of `draft`. `None` if the entity

@@ -10,6 +10,7 @@ pub(crate) mod conditional;
 pub(crate) mod linked;
 pub(crate) mod list;
 pub(crate) mod planned_write;
+pub(crate) mod visibility;
 pub(crate) mod writer;
 
 use std::cmp::Ordering;
@@ -17,8 +18,8 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use serde_json::Value;
-use tidegate_core::entity::catalog::ListFilter;
 use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::catalog::{Catalog, CatalogPage, ListFilter};
 use tidegate_core::entity::declare::Nesting;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT, is_hashed};
@@ -31,7 +32,9 @@ use tidegate_core::order::Order;
 use tidegate_core::traffic::key_uses::KEY_USES;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
+use uuid::Uuid;
 
+use crate::access::secrets;
 use crate::caller::Caller;
 use crate::entities::address::{EntityAddress, addressing_list};
 use crate::entities::list::{NextPage, PageRequest};
@@ -121,7 +124,27 @@ impl<'a> EntityApi<'a> {
     }
 
     pub(crate) fn find(&self, kind: Kind, address: &EntityAddress) -> Option<Arc<Entity>> {
-        self.ledger.read(|catalog| address.find(kind, &Draft::new(catalog, self.now_s)))
+        self.seen(|draft| address.find(kind, draft))
+    }
+
+    /// Returns the entity that `find` returns, if the caller sees it.
+    fn seen(&self, find: impl FnOnce(&Draft<'_>) -> Option<Arc<Entity>>) -> Option<Arc<Entity>> {
+        self.ledger.read(|catalog| {
+            let draft = Draft::new(catalog, self.now_s);
+            find(&draft).filter(|entity| self.caller.sees(entity, &draft))
+        })
+    }
+
+    /// Returns a page of the entities that the caller sees.
+    pub(crate) fn page(
+        &self,
+        catalog: &Catalog,
+        kind: Kind,
+        filter: &ListFilter,
+        after: Option<Uuid>,
+        size: usize,
+    ) -> CatalogPage {
+        visibility::page((self.caller, self.now_s), catalog, kind, filter, after, size)
     }
 
     pub(crate) fn writer(&self, kind: Kind) -> DraftWriter<'a> {
@@ -130,14 +153,13 @@ impl<'a> EntityApi<'a> {
 
     /// Responds with the entity that `find` returns, or with status 404.
     pub(crate) fn show_found(&self, find: impl FnOnce(&Draft<'_>) -> Option<Arc<Entity>>) -> Reply {
-        let found = self.ledger.read(|catalog| find(&Draft::new(catalog, self.now_s)));
-        found.map_or_else(reply::not_found, |entity| reply::ok(&self.show(&entity)))
+        self.seen(find).map_or_else(reply::not_found, |entity| reply::ok(&self.show(&entity)))
     }
 
     fn list(&self, kind: Kind, request: &AdminRequest<'_>) -> ReplyResult {
         let page_request = PageRequest::parse(kind, &request.query)?;
         let filter = ListFilter { parent: None, tags: page_request.tags.clone() };
-        let page = self.ledger.read(|catalog| catalog.page(kind, &filter, page_request.after, page_request.size));
+        let page = self.ledger.read(|catalog| self.page(catalog, kind, &filter, page_request.after, page_request.size));
         Ok(reply::page(self.show_all(&page.entities), page_request.next(request.path, page.next)))
     }
 
@@ -147,7 +169,7 @@ impl<'a> EntityApi<'a> {
         let found = self.ledger.read(|catalog| {
             let parent = parent_in_path.find(&Draft::new(catalog, self.now_s))?;
             let filter = ListFilter { parent: Some((parent_in_path.field, parent)), tags: None };
-            Some(catalog.page(kind, &filter, page_request.after, page_request.size))
+            Some(self.page(catalog, kind, &filter, page_request.after, page_request.size))
         });
         let Some(page) = found else { return Ok(reply::not_found()) };
         Ok(reply::page(self.show_all(&page.entities), list::next_of_children(request.path, page.next)))
@@ -164,7 +186,9 @@ impl<'a> EntityApi<'a> {
         let (size, first) = list::numbered_page(kind, &request.query)?;
         let children = self.ledger.read(|catalog| {
             let draft = Draft::new(catalog, self.now_s);
-            Some(Draft::children(&draft, kind, parent_in_path.field, parent_in_path.find(&draft)?))
+            let mut children = Draft::children(&draft, kind, parent_in_path.field, parent_in_path.find(&draft)?);
+            children.retain(|child| self.caller.sees(child, &draft));
+            Some(children)
         });
         let Some(children) = children else { return Ok(None) };
         let created_at = |entity: &Arc<Entity>| entity.doc().get("created_at").and_then(Value::as_f64);
@@ -177,7 +201,7 @@ impl<'a> EntityApi<'a> {
 
     /// Responds with a page that has the entity with this unique key, or no entity.
     fn list_by_key(&self, kind: Kind, field: &str, value: &str) -> Reply {
-        let found = self.ledger.read(|catalog| Draft::new(catalog, self.now_s).by_key(kind, field, value));
+        let found = self.seen(|draft| draft.by_key(kind, field, value));
         reply::page(found.iter().map(|entity| self.show(entity)).collect(), None)
     }
 
@@ -207,6 +231,9 @@ impl<'a> EntityApi<'a> {
         if entity.kind().has_hashable_key() {
             doc.insert(HASH_KEY.to_owned(), is_hashed(&doc).into());
             doc.insert(LAST_USED_AT.to_owned(), KEY_USES.last_use_s(entity.id()).into());
+        }
+        if !self.caller.sees_secrets(entity.kind()) {
+            doc = secrets::masked(entity.kind(), doc, self.plugins);
         }
         doc.into()
     }

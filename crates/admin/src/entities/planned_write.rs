@@ -137,7 +137,7 @@ impl<'a> EntityApi<'a> {
         if !self.ledger.store().writable() {
             return self.try_out(write);
         }
-        let recorded = |draft: &mut Draft<'_>| write(draft).inspect(|_| self.record(draft));
+        let recorded = |draft: &mut Draft<'_>| self.checked(&write, draft).inspect(|_| self.record(draft));
         match self.ledger.write_from_anywhere(self.now_s, recorded).await {
             // After an error response, nothing was written.
             Ok((reply, _)) if !reply.status().is_success() => reply,
@@ -150,6 +150,13 @@ impl<'a> EntityApi<'a> {
         }
     }
 
+    /// Executes a write, and takes it back unless the caller may make its edits.
+    fn checked(&self, write: &PlannedWrite<'_>, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
+        let reply = write(draft)?;
+        let refusal = self.caller.check_edits(&draft.edits(), draft).err();
+        Ok(refusal.inspect(|_| draft.reset()).unwrap_or(reply))
+    }
+
     /// Adds the entry of the history for what has been written to a draft.
     pub(crate) fn record(&self, draft: &mut Draft<'_>) {
         let edits = draft.take_edits();
@@ -158,7 +165,7 @@ impl<'a> EntityApi<'a> {
 
     /// Executes a write on a draft that is not committed.
     pub(crate) fn try_out(&self, write: PlannedWrite<'_>) -> Reply {
-        let tried = self.ledger.read(|catalog| write(&mut Draft::new(catalog, self.now_s)));
+        let tried = self.ledger.read(|catalog| self.checked(&write, &mut Draft::new(catalog, self.now_s)));
         tried.unwrap_or_else(reply::rejected)
     }
 
@@ -171,7 +178,12 @@ impl<'a> EntityApi<'a> {
         decide: impl Fn(&mut Draft<'_>) -> Result<WriteOutcome, Rejection> + Send + Sync + 'a,
     ) -> PlannedWrite<'a> {
         Box::new(move |draft| {
-            decide(draft).map(|outcome| self.write_response(kind, &outcome, None, draft, of_body.clone()))
+            let outcome = decide(draft)?;
+            if let Some(Err(refusal)) = outcome.entity().map(|entity| self.caller.check_written(entity, draft)) {
+                draft.reset();
+                return Ok(refusal);
+            }
+            Ok(self.write_response(kind, &outcome, None, draft, of_body.clone()))
         })
     }
 

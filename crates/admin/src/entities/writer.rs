@@ -68,6 +68,15 @@ pub(crate) struct ChildInPath {
 type WriteResult = Result<WriteOutcome, Rejection>;
 
 impl WriteOutcome {
+    /// Returns the entity that was written.
+    pub(crate) fn entity(&self) -> Option<&Entity> {
+        match self {
+            Self::Created(entity) | Self::Stored(entity) => Some(entity),
+            Self::Hashed(outcome, _) => outcome.entity(),
+            Self::Deleted | Self::Missing | Self::Unlisted(_) | Self::NotAllowed => None,
+        }
+    }
+
     fn with_key(self, key: Option<Box<str>>) -> Self {
         match key {
             Some(key) => Self::Hashed(Box::new(self), key),

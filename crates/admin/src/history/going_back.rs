@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use tidegate_core::clock::unix_ms;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::catalog::draft::{Draft, EntityEdit};
+use tidegate_core::entity::history::format::StoredHistory;
 use tidegate_core::entity::history::going_back::{
     GoingBack, HistoryRefusal, HistoryTarget, LeftOutReason, NamedChange, WentBack,
 };
@@ -13,15 +14,20 @@ use tidegate_core::entity::history::lines::{self, ChangeLine};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{may_have_warnings, warnings};
+use uuid::Uuid;
 
+use crate::access::right::Right;
+use crate::access::token::Role;
 use crate::entities::planned_write::PlannedWrite;
 use crate::entities::{AdminRequest, EntityApi};
 use crate::history::list::no_entry;
 use crate::history::shown::{ChangedEntity, ShownChange};
 use crate::history::time;
+use crate::history::visible::ChangeSieve;
 use crate::message::query::is_on;
 use crate::message::reply::{self, Reply};
 use crate::message::typed::{self, InvalidArgument};
+use crate::secret_fields::masked;
 
 /// Maximum number of entities in each list of a response.
 const LISTED_MAX: usize = 1_000;
@@ -79,6 +85,11 @@ pub(crate) async fn respond(entities: EntityApi<'_>, way: WayBack<'_>, request: 
         Ok(arguments) => arguments,
         Err(reply) => return reply,
     };
+    if let HistoryTarget::Revert(id) = arguments.target
+        && let Err(refusal) = check_entry(&entities, id)
+    {
+        return refusal;
+    }
     let mut caller = entities.caller.clone();
     caller.origin.action = Some(arguments.action());
     let ReturnArguments { target, with_credentials, is_dry_run, expected } = arguments;
@@ -88,12 +99,35 @@ pub(crate) async fn respond(entities: EntityApi<'_>, way: WayBack<'_>, request: 
         let reply = match outcome.map(|outcome| HistoryReturn::new(target, outcome, draft, plugins)) {
             Ok(done) if expected.as_ref().is_none_or(|digest| *digest == done.digest) => return Ok(typed::ok(done)),
             Ok(_) => conflict("the configuration has changed since the dry run: look at the difference again"),
+            Err(HistoryRefusal::Changed(_))
+                if entities.caller.identity.scope().is_some()
+                    || !entities.caller.identity.has(Right::ROUTING, false) =>
+            {
+                conflict("later changes affect entities of the entry: revert those first")
+            }
             Err(refusal) => refused(refusal),
         };
         draft.reset();
         Ok(reply)
     });
     EntityApi { caller: &caller, ..entities }.execute(write, is_dry_run).await
+}
+
+/// Refuses to revert an entry unless the caller sees all its changes, which the response may name.
+fn check_entry(entities: &EntityApi<'_>, id: Uuid) -> Result<(), Reply> {
+    if entities.caller.identity.role() == Role::Admin {
+        return Ok(());
+    }
+    let history = entities.ledger.read(|catalog| StoredHistory::of(&Draft::new(catalog, entities.now_s)));
+    let entry = history.entry(id).ok_or_else(|| no_entry(&id.to_string()))?;
+    match ChangeSieve::new(entities.caller, entities.ledger).count(&history, &entry) {
+        0 => Err(no_entry(&id.to_string())),
+        count if count < entry.count => {
+            let text = "the entry also has changes that this token does not see: ask an operator to revert it";
+            Err(reply::message(StatusCode::FORBIDDEN, text))
+        }
+        _ => Ok(()),
+    }
 }
 
 impl ReturnArguments {
@@ -152,7 +186,8 @@ impl HistoryReturn {
         warnings.dedup();
         let (count, digest) = (edits.len(), digest(&edits));
         let listed = lines::of_edits(draft, &mut edits).take(LISTED_MAX);
-        let changes = listed.filter_map(|line| Some(ShownChange::of(&ChangeLine::parse(&line)?, plugins))).collect();
+        let changes =
+            listed.filter_map(|line| Some(ShownChange::of(&ChangeLine::parse(&line)?, plugins, masked))).collect();
         let left_out_count = outcome.left_out.len();
         let left_out = outcome.left_out.into_iter().take(LISTED_MAX).map(|(change, reason)| LeftOutEntity {
             entity: named(change),

@@ -1,6 +1,7 @@
 //! `GET /history` and `GET /history/{id}`. Entries are read in the background, because a search may read all of them.
 
 use std::cell::Cell;
+use std::sync::Arc;
 
 use http::StatusCode;
 use serde::Serialize;
@@ -12,11 +13,15 @@ use tidegate_core::entity::history::lines::ChangeLine;
 use tidegate_core::entity::history::retention::HistoryLimits;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::pace;
+use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
+use crate::access::token::Role;
+use crate::caller::Caller;
 use crate::entities::EntityApi;
 use crate::history::shown::{ShownChange, ShownEntry};
 use crate::history::time;
+use crate::history::visible::ChangeSieve;
 use crate::message::query::{QueryArguments, encode_offset, link};
 use crate::message::reply::{self, Reply, ReplyResult};
 use crate::message::typed::{self, InvalidArgument};
@@ -62,6 +67,8 @@ struct HistoryFilter {
 /// Converts changes for one response.
 struct ChangeReader {
     history: StoredHistory,
+    ledger: Arc<Ledger>,
+    caller: Caller,
     plugins: Plugins,
     filter: HistoryFilter,
     /// Stored bytes of the changes that were converted.
@@ -69,10 +76,10 @@ struct ChangeReader {
 }
 
 /// `GET /history`
-pub(crate) async fn entries(entities: EntityApi<'_>, query: &QueryArguments) -> ReplyResult {
+pub(crate) async fn entries(ledger: &Arc<Ledger>, entities: EntityApi<'_>, query: &QueryArguments) -> ReplyResult {
     let (size, end) = (query.size()?, query.offset::<Uuid>()?);
     let reader = match HistoryFilter::parse(query) {
-        Ok(filter) => ChangeReader::new(entities, filter),
+        Ok(filter) => ChangeReader::new(ledger, entities, filter),
         Err(invalid) => return Ok(invalid.reply()),
     };
     let query = query.clone();
@@ -86,12 +93,19 @@ pub(crate) async fn entries(entities: EntityApi<'_>, query: &QueryArguments) -> 
 }
 
 /// `GET /history/{id}`
-pub(crate) async fn entry(entities: EntityApi<'_>, id: &str, query: &QueryArguments) -> ReplyResult {
+pub(crate) async fn entry(
+    ledger: &Arc<Ledger>,
+    entities: EntityApi<'_>,
+    id: &str,
+    query: &QueryArguments,
+) -> ReplyResult {
     let size = if query.first("size").is_some() { query.size()? } else { CHANGES_DEFAULT };
     let first = query.offset::<usize>()?.unwrap_or(0);
-    let (reader, query) = (ChangeReader::new(entities, HistoryFilter::default()), query.clone());
+    let (reader, query) = (ChangeReader::new(ledger, entities, HistoryFilter::default()), query.clone());
     let Some(entry) = id.parse().ok().and_then(|id| reader.history.entry(id)) else { return Ok(no_entry(id)) };
+    let id = id.to_owned();
     let respond = move || {
+        let Some(entry) = reader.seen(entry) else { return no_entry(&id) };
         let (changes, has_more) = reader.changes(&entry, first, size);
         let offset = has_more.then(|| encode_offset(&(first + changes.len())));
         let next = next(&format!("/history/{}", entry.id), &query, offset.as_deref());
@@ -152,15 +166,30 @@ fn refers(line: &str, id: &str) -> bool {
 }
 
 impl ChangeReader {
-    fn new(entities: EntityApi<'_>, filter: HistoryFilter) -> Self {
+    fn new(ledger: &Arc<Ledger>, entities: EntityApi<'_>, filter: HistoryFilter) -> Self {
         let history = entities.ledger.read(|catalog| StoredHistory::of(&Draft::new(catalog, entities.now_s)));
-        Self { history, plugins: entities.plugins.clone(), filter, bytes: Cell::new(0) }
+        let (ledger, caller) = (ledger.clone(), entities.caller.clone());
+        Self { history, ledger, caller, plugins: entities.plugins.clone(), filter, bytes: Cell::new(0) }
+    }
+
+    /// Returns an entry with the number of the changes that the caller sees; `None` if there are none.
+    fn seen(&self, mut entry: HistoryEntry) -> Option<HistoryEntry> {
+        if self.caller.identity.role() == Role::Admin {
+            return Some(entry);
+        }
+        entry.count = ChangeSieve::new(&self.caller, &self.ledger).count(&self.history, &entry);
+        (entry.count > 0).then_some(entry)
     }
 
     /// Returns the entries before `end` that the filter admits, and whether there are more.
     fn entries(&self, end: Option<Uuid>, size: usize) -> (Vec<ShownEntry>, bool) {
         let (mut found, is_search) = (Vec::new(), self.filter.kind.is_some() || self.filter.entity.is_some());
-        for entry in self.history.newest_first(end).filter(|entry| self.filter.admits(entry)) {
+        for entry in self
+            .history
+            .newest_first(end)
+            .filter(|entry| self.filter.admits(entry))
+            .filter_map(|entry| self.seen(entry))
+        {
             let is_full = found.len() == size || self.bytes.get() > RESPONSE_BYTES;
             let (changes, _) = self.changes(&entry, 0, LISTED_CHANGES_MAX);
             match (is_search && changes.is_empty(), is_full) {
@@ -174,11 +203,12 @@ impl ChangeReader {
 
     /// Returns up to `size` of the admitted changes of an entry from the position `first` on, and whether there are more.
     fn changes(&self, entry: &HistoryEntry, mut first: usize, size: usize) -> (Vec<ShownChange>, bool) {
-        let mut changes = Vec::new();
+        let (mut changes, mut sieve) = (Vec::new(), ChangeSieve::new(&self.caller, &self.ledger));
         for chunk in self.history.chunks(entry).flatten() {
             for text in chunk.lines() {
                 pace::yield_point();
-                let line = ChangeLine::parse(text).filter(|line| self.filter.admits_change(line, text));
+                let line =
+                    ChangeLine::parse(text).filter(|line| sieve.admits(line) && self.filter.admits_change(line, text));
                 match line {
                     None => {}
                     Some(_) if first > 0 => first -= 1,
@@ -187,7 +217,7 @@ impl ChangeReader {
                     }
                     Some(line) => {
                         self.bytes.set(self.bytes.get() + text.len());
-                        changes.push(ShownChange::of(&line, &self.plugins));
+                        changes.push(ShownChange::of(&line, &self.plugins, self.caller.masking()));
                     }
                 }
             }

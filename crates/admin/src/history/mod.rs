@@ -4,3 +4,4 @@ pub(crate) mod going_back;
 pub(crate) mod list;
 pub(crate) mod shown;
 mod time;
+mod visible;

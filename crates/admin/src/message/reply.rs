@@ -4,7 +4,7 @@
 //! failures to status codes; the layers below do not know HTTP.
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WARNING};
+use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WARNING, WWW_AUTHENTICATE};
 use http::{Response, StatusCode};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -67,6 +67,12 @@ pub(crate) fn message(status: StatusCode, text: &str) -> Reply {
 
 pub(crate) fn bad_request(text: &str) -> Reply {
     message(StatusCode::BAD_REQUEST, text)
+}
+
+pub(crate) fn unauthorized(text: &str) -> Reply {
+    let mut reply = message(StatusCode::UNAUTHORIZED, text);
+    reply.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+    reply
 }
 
 pub(crate) fn not_found() -> Reply {

@@ -61,6 +61,12 @@ impl ReplyStream {
         Some(ReplyBody::Stream(self.take()?.take_until(stopped).map(Ok).chain(end.filter_map(ready)).boxed()))
     }
 
+    /// Makes the stream end with `end` at the latest.
+    pub(crate) fn end_with(&self, end: impl Future<Output = ()> + Send + 'static) {
+        let mut parts = self.parts.locked();
+        *parts = parts.take().map(|parts| parts.take_until(end).boxed());
+    }
+
     /// Returns the stream. It can be taken once.
     pub(crate) fn take(&self) -> Option<BoxStream<'static, Bytes>> {
         self.parts.locked().take()

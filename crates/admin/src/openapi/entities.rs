@@ -4,6 +4,7 @@ use tidegate_core::entity::Kind;
 use tidegate_core::entity::declare::Nesting;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 
+use crate::access::right::Right;
 use crate::contract::operation::{ApiOperation, empty, json};
 use crate::contract::shape::{EntityForm, JsonMember, JsonShape, optional};
 use crate::contract::shared::{PAGING, TAGS, WRITING};
@@ -85,7 +86,7 @@ impl Subject<'_> {
         let query = if is_read { begun.query } else { WRITING };
         let operation =
             ApiOperation { id: &id, summary: &summary, query, is_own: self.kind == Kind::STRICT_WEIGHTS, ..begun };
-        paths.add(path, self.kind.name, &operation.conditional());
+        paths.add(path, self.kind.name, Right::of_kind(self.kind), &operation.conditional());
     }
 
     /// Returns the query arguments of the list. Nested lists have no filters.

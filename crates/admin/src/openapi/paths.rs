@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::{Doc, Kind};
 
+use crate::access::right::Right;
 use crate::contract::operation::{ApiOperation, ApiResponse, ResponseContent};
 use crate::contract::shape::{JsonMember, JsonShape};
 use crate::contract::shared::{DRY_RUN, ERROR, OFFSET, SIZE, TAGS, TIMEOUT_MS, WAIT};
@@ -26,7 +27,7 @@ const ERRORS: [(&str, &str, &str); 7] = [
     (
         "default",
         "OtherError",
-        "Another error, such as 403 (read-only token), 405 (no database), 413 (body too large), 415 (unknown media \
+        "Another error, such as 403 (the token lacks the right), 405 (no database), 413 (body too large), 415 (unknown media \
          type, with an HTML body) or 503 (database unavailable).",
     ),
 ];
@@ -43,7 +44,7 @@ impl<'a> DescribedPaths<'a> {
     }
 
     /// Adds an operation, or replaces the one with the same path and method. `pattern` is a path as in `GET /endpoints`.
-    pub(super) fn add(&mut self, pattern: &str, tag: &str, operation: &ApiOperation<'_>) {
+    pub(super) fn add(&mut self, pattern: &str, tag: &str, right: Right, operation: &ApiOperation<'_>) {
         let (path, keys) = path_and_keys(pattern);
         let mut parameters: Vec<Value> = operation.query.iter().map(|argument| self.shared_or_own(argument)).collect();
         if operation.is_conditional {
@@ -55,6 +56,7 @@ impl<'a> DescribedPaths<'a> {
             "summary": operation.summary,
             "tags": [tag],
             "x-origin": if operation.is_own { "tidegate" } else { "kong" },
+            "x-right": { "roles": right.roles(operation.method != "GET"), "scoped": right.admits_scopes },
         });
         if !parameters.is_empty() {
             shown["parameters"] = parameters.into();

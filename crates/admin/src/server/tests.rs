@@ -14,6 +14,7 @@ use super::*;
 use crate::server::cross_site::SitePolicy;
 use crate::server::service::AdminHeaderOptions;
 use crate::server::token::TokenAuth;
+use crate::tests::token_auth;
 
 /// Memory budget in bytes for all requests of a test server, and for its unread responses.
 const MEMORY_BYTES: usize = 8_000;
@@ -126,7 +127,7 @@ fn quick() -> ConnectionLimits {
 
 #[tokio::test]
 async fn response_headers_have_kongs_spelling() {
-    let node = run(TokenAuth::default(), ConnectionLimits::default());
+    let node = run(token_auth(None, None), ConnectionLimits::default());
     let answer =
         node.send("POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 3\r\n\r\nabc").await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with("\r\n\r\n3"), "{answer}");
@@ -136,7 +137,7 @@ async fn response_headers_have_kongs_spelling() {
 
 #[tokio::test]
 async fn ambiguous_and_oversized_heads_are_rejected() {
-    let node = run(TokenAuth::default(), ConnectionLimits::default());
+    let node = run(token_auth(None, None), ConnectionLimits::default());
     let close = "Connection: close\r\n";
     node.check(&format!("GET / HTTP/1.1\r\n{close}\r\n"), "400").await;
     node.check(&format!("GET / HTTP/1.1\r\nHost: localhost\r\nHost: localhost\r\n{close}\r\n"), "400").await;
@@ -151,7 +152,7 @@ async fn ambiguous_and_oversized_heads_are_rejected() {
 
 #[tokio::test]
 async fn body_size_is_limited_with_and_without_content_length() {
-    let node = run(TokenAuth::default(), ConnectionLimits::default());
+    let node = run(token_auth(None, None), ConnectionLimits::default());
     let head = "POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n";
     node.check(&format!("{head}Content-Length: 1001\r\n\r\n"), "413").await;
     let chunk = "x".repeat(1001);
@@ -164,7 +165,7 @@ async fn body_size_is_limited_with_and_without_content_length() {
 
 #[tokio::test]
 async fn stalled_uploads_end_when_all_requests_together_take_too_much_memory() {
-    let node = run(TokenAuth::default(), ConnectionLimits::default());
+    let node = run(token_auth(None, None), ConnectionLimits::default());
     let head = "POST / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: 1000\r\n\r\n";
     let mut stalled = Vec::new();
     for _ in 0..20 {
@@ -192,7 +193,7 @@ async fn stalled_uploads_end_when_all_requests_together_take_too_much_memory() {
 
 #[tokio::test]
 async fn connections_with_unread_responses_are_closed_for_new_ones() {
-    let node = run(TokenAuth::default(), ConnectionLimits::default());
+    let node = run(token_auth(None, None), ConnectionLimits::default());
     let mut clients = Vec::new();
     for _ in 0..3 {
         let mut stream = node.connect().await;
@@ -212,7 +213,7 @@ async fn connections_with_unread_responses_are_closed_for_new_ones() {
 
 #[tokio::test]
 async fn chunked_body_is_reassembled() {
-    let node = run(TokenAuth::default(), ConnectionLimits::default());
+    let node = run(token_auth(None, None), ConnectionLimits::default());
     let head = "POST /echo HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nTransfer-Encoding: chunked\r\n\r\n";
     for (chunks, body) in [("0\r\n\r\n", ""), ("1\r\na\r\n2\r\nbc\r\n3\r\ndef\r\n0\r\nT: 1\r\n\r\n", "abcdef")] {
         let answer = node.send(&format!("{head}{chunks}")).await;
@@ -223,14 +224,14 @@ async fn chunked_body_is_reassembled() {
 
 #[tokio::test]
 async fn body_of_an_unauthorized_request_is_not_read() {
-    let node = run(TokenAuth::new(Some("secret"), None), ConnectionLimits::default());
+    let node = run(token_auth(Some("secret"), None), ConnectionLimits::default());
     node.check("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n\r\n", "401").await;
     node.end().await;
 }
 
 #[tokio::test]
 async fn slow_clients_are_disconnected() {
-    let node = run(TokenAuth::default(), quick());
+    let node = run(token_auth(None, None), quick());
     assert_eq!(node.send("").await, "");
     assert_eq!(node.send("GET / HT").await, "");
     node.check("POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 9\r\n\r\nabc", "408").await;
@@ -245,7 +246,7 @@ async fn slow_clients_are_disconnected() {
 #[tokio::test]
 async fn silent_connection_is_closed_before_the_head_timeout() {
     let limits = ConnectionLimits { connections_max: 1, head_timeout: Duration::from_secs(600), ..quick() };
-    let node = run(TokenAuth::default(), limits);
+    let node = run(token_auth(None, None), limits);
     let silent = node.connect().await;
     let answered = node.check("GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n", "200");
     tokio::time::timeout(Duration::from_secs(60), answered).await.unwrap();
@@ -255,7 +256,7 @@ async fn silent_connection_is_closed_before_the_head_timeout() {
 
 #[tokio::test]
 async fn client_that_stops_reading_is_disconnected() {
-    let node = run(TokenAuth::default(), quick());
+    let node = run(token_auth(None, None), quick());
     let mut stream = node.connect().await;
     stream.write_all(b"GET /big HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
     node.end().await;
@@ -264,7 +265,7 @@ async fn client_that_stops_reading_is_disconnected() {
 
 #[tokio::test]
 async fn connections_above_the_maximum_wait_for_requests_in_progress() {
-    let node = run(TokenAuth::default(), ConnectionLimits { connections_max: 1, ..ConnectionLimits::default() });
+    let node = run(token_auth(None, None), ConnectionLimits { connections_max: 1, ..ConnectionLimits::default() });
     let mut first = node.connect().await;
     first.write_all(b"GET /wait HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
     while node.received.load(Ordering::SeqCst) == 0 {
@@ -286,7 +287,7 @@ async fn connections_above_the_maximum_wait_for_requests_in_progress() {
 
 #[tokio::test]
 async fn the_longest_idle_connection_is_closed_for_a_new_one() {
-    let node = run(TokenAuth::default(), ConnectionLimits { connections_max: 3, ..ConnectionLimits::default() });
+    let node = run(token_auth(None, None), ConnectionLimits { connections_max: 3, ..ConnectionLimits::default() });
     let request = async |stream: &mut TcpStream| {
         stream.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
         stream.read(&mut [0; 4096]).await.unwrap()
@@ -306,7 +307,7 @@ async fn the_longest_idle_connection_is_closed_for_a_new_one() {
 
 #[tokio::test]
 async fn requests_in_progress_complete_before_shutdown() {
-    let node = run(TokenAuth::default(), ConnectionLimits::default());
+    let node = run(token_auth(None, None), ConnectionLimits::default());
     let mut stream = node.connect().await;
     stream.write_all(b"GET /wait HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
     while node.stop.tasks.len() < 2 {

@@ -2,32 +2,38 @@
 //!
 //! Only SHA-256 digests of the tokens are kept, and they are compared in constant time. Without any token, every
 //! request is allowed, as in Kong. With only a read-only token, all writes are rejected.
+//!
+//! Only the settings decide whether a token is required: otherwise the expiry of the last named token would open the API.
+//! A request that does send a named token has only the rights of that token, on any node.
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
-use http::header::{
-    ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, HeaderMap, HeaderName, HeaderValue, ORIGIN, WWW_AUTHENTICATE,
-};
+use http::header::{ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, HeaderMap, HeaderName, ORIGIN};
 use http::{Method, StatusCode};
 
+use crate::access::identity::{Identity, NamedTokens};
+use crate::access::right::Right;
+use crate::access::token::TokenSecret;
 use crate::message::reply::{self, Reply};
 
 const TOKEN: HeaderName = HeaderName::from_static("kong-admin-token");
 
-/// The tokens that authorize requests to the Admin API. Without any token, all requests are allowed.
-#[derive(Default)]
+const WAITING: &str = "this node has no configuration yet, and so no named tokens: retry, or ask another node";
+
+/// The tokens that authorize requests to the Admin API.
 pub(crate) struct TokenAuth {
     /// Digest of the token that permits all requests.
     full: Option<Digest>,
     /// Digest of the token that permits only GET, HEAD and OPTIONS.
     readonly: Option<Digest>,
+    pub named: NamedTokens,
 }
 
 type Digest = [u8; 32];
 
 impl TokenAuth {
-    pub(crate) fn new(full: Option<&str>, readonly: Option<&str>) -> Self {
-        Self { full: full.map(digest_of), readonly: readonly.map(digest_of) }
+    pub(crate) fn new(full: Option<&str>, readonly: Option<&str>, named: NamedTokens) -> Self {
+        Self { full: full.map(digest_of), readonly: readonly.map(digest_of), named }
     }
 
     /// Whether no token is required.
@@ -35,30 +41,37 @@ impl TokenAuth {
         self.full.is_none() && self.readonly.is_none()
     }
 
-    /// Whether a request has a valid token that permits reading. `false` if no token is configured.
-    pub(crate) fn accepts_token(&self, headers: &HeaderMap) -> bool {
-        let presented = presented(headers).map(digest_of);
-        presented.is_some_and(|presented| matches(&self.full, &presented) || matches(&self.readonly, &presented))
+    /// Whether a request has a valid token with which it may read what needs `right`.
+    pub(crate) fn accepts_token(&self, headers: &HeaderMap, right: Right) -> bool {
+        self.identify(headers).is_ok_and(|it| !matches!(it, Identity::Anonymous) && it.has(right, false))
     }
 
-    /// Returns the response to an unauthorized request, or `None` if the request is authorized.
-    pub(crate) fn rejection(&self, method: &Method, headers: &HeaderMap) -> Option<Reply> {
-        if self.is_open() || is_preflight(method, headers) {
-            return None;
-        }
-        let Some(presented) = presented(headers).map(digest_of) else {
-            return Some(unauthorized("this Admin API wants a token in Kong-Admin-Token or Authorization: Bearer"));
+    /// Returns who sends a request, or the response if it lacks a valid token.
+    pub(crate) fn identify(&self, headers: &HeaderMap) -> Result<Identity, Reply> {
+        let Some(text) = presented(headers) else {
+            let wanted = "this Admin API wants a token in Kong-Admin-Token or Authorization: Bearer";
+            return if self.is_open() { Ok(Identity::Anonymous) } else { Err(reply::unauthorized(wanted)) };
         };
-        if matches(&self.full, &presented) {
+        let digest = digest_of(text);
+        match TokenSecret::parse(text) {
+            _ if matches(&self.full, &digest) => Ok(Identity::AdminToken),
+            _ if matches(&self.readonly, &digest) => Ok(Identity::ReadonlyToken),
+            Some(secret) => self.named.by_secret(secret).ok_or_else(|| match self.named.is_waiting() {
+                true => reply::message(StatusCode::SERVICE_UNAVAILABLE, WAITING),
+                false => reply::unauthorized("the token is not valid: it may have expired, or have been deleted"),
+            }),
+            None if self.is_open() => Ok(Identity::Anonymous),
+            None => Err(reply::unauthorized("the token is not valid")),
+        }
+    }
+
+    /// Returns the response to a request that its token allows for no path, or else `None`.
+    pub(crate) fn rejection(&self, method: &Method, headers: &HeaderMap) -> Option<Reply> {
+        if is_preflight(method, headers) {
             return None;
         }
-        if !matches(&self.readonly, &presented) {
-            return Some(unauthorized("the token is not valid"));
-        }
-        if matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS) {
-            return None;
-        }
-        Some(reply::message(StatusCode::FORBIDDEN, "the token may only read"))
+        let is_write = !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS);
+        self.identify(headers).and_then(|identity| identity.require(Right::ANY, is_write)).err()
     }
 }
 
@@ -87,15 +100,12 @@ fn matches(expected: &Option<Digest>, presented: &Digest) -> bool {
     expected.as_ref().is_some_and(|expected| verify_slices_are_equal(expected, presented).is_ok())
 }
 
-fn unauthorized(text: &str) -> Reply {
-    let mut reply = reply::message(StatusCode::UNAUTHORIZED, text);
-    reply.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
-    reply
-}
-
 #[cfg(test)]
 mod tests {
+    use http::HeaderValue;
+
     use super::*;
+    use crate::tests::token_auth as auth;
 
     fn check(auth: &TokenAuth, method: Method, headers: &[(&'static str, &'static str)], expected: Option<u16>) {
         let headers: HeaderMap = headers
@@ -108,48 +118,48 @@ mod tests {
 
     #[test]
     fn every_request_is_allowed_without_tokens() {
-        check(&TokenAuth::default(), Method::DELETE, &[], None);
+        check(&auth(None, None), Method::DELETE, &[], None);
     }
 
     #[test]
     fn token_is_accepted_in_either_header() {
-        let auth = TokenAuth::new(Some("secret"), None);
-        check(&auth, Method::POST, &[], Some(401));
-        check(&auth, Method::POST, &[("kong-admin-token", "secret")], None);
-        check(&auth, Method::POST, &[("authorization", "Bearer secret")], None);
-        check(&auth, Method::POST, &[("authorization", "bearer  secret")], None);
+        let tokens = auth(Some("secret"), None);
+        check(&tokens, Method::POST, &[], Some(401));
+        check(&tokens, Method::POST, &[("kong-admin-token", "secret")], None);
+        check(&tokens, Method::POST, &[("authorization", "Bearer secret")], None);
+        check(&tokens, Method::POST, &[("authorization", "bearer  secret")], None);
         for wrong in ["secre", "secrets", "", "SECRET"] {
-            check(&auth, Method::GET, &[("kong-admin-token", wrong)], Some(401));
+            check(&tokens, Method::GET, &[("kong-admin-token", wrong)], Some(401));
         }
-        check(&auth, Method::GET, &[("authorization", "Basic secret")], Some(401));
-        check(&auth, Method::GET, &[("authorization", "Bearer")], Some(401));
+        check(&tokens, Method::GET, &[("authorization", "Basic secret")], Some(401));
+        check(&tokens, Method::GET, &[("authorization", "Bearer")], Some(401));
     }
 
     #[test]
     fn readonly_token_permits_reads_only() {
-        let auth = TokenAuth::new(Some("secret"), Some("look"));
+        let tokens = auth(Some("secret"), Some("look"));
         for method in [Method::GET, Method::HEAD, Method::OPTIONS] {
-            check(&auth, method, &[("kong-admin-token", "look")], None);
+            check(&tokens, method, &[("kong-admin-token", "look")], None);
         }
         for method in [Method::POST, Method::PUT, Method::PATCH, Method::DELETE] {
-            check(&auth, method, &[("kong-admin-token", "look")], Some(403));
+            check(&tokens, method, &[("kong-admin-token", "look")], Some(403));
         }
     }
 
     #[test]
     fn writes_are_rejected_with_only_a_readonly_token() {
-        let auth = TokenAuth::new(None, Some("look"));
-        check(&auth, Method::POST, &[], Some(401));
-        check(&auth, Method::POST, &[("kong-admin-token", "look")], Some(403));
-        check(&auth, Method::GET, &[], Some(401));
+        let tokens = auth(None, Some("look"));
+        check(&tokens, Method::POST, &[], Some(401));
+        check(&tokens, Method::POST, &[("kong-admin-token", "look")], Some(403));
+        check(&tokens, Method::GET, &[], Some(401));
     }
 
     #[test]
     fn preflight_requires_no_token() {
-        let auth = TokenAuth::new(Some("secret"), None);
+        let tokens = auth(Some("secret"), None);
         let preflight = [("origin", "http://a.test"), ("access-control-request-method", "POST")];
-        check(&auth, Method::OPTIONS, &preflight, None);
-        check(&auth, Method::OPTIONS, &[("origin", "http://a.test")], Some(401));
-        check(&auth, Method::GET, &preflight, Some(401));
+        check(&tokens, Method::OPTIONS, &preflight, None);
+        check(&tokens, Method::OPTIONS, &[("origin", "http://a.test")], Some(401));
+        check(&tokens, Method::GET, &preflight, Some(401));
     }
 }

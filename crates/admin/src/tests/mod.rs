@@ -43,6 +43,7 @@ use tokio_util::sync::CancellationToken;
 use crate::console::listeners::ApiListener;
 use crate::handles::node_queries::NodeQueries;
 use crate::server::service::{self, AdminService};
+use crate::server::token::TokenAuth;
 use crate::status::StatusApi;
 use crate::tests::cluster::FakeCluster;
 use crate::{AdminHandles, AdminOptions, LogLevel, services};
@@ -232,6 +233,11 @@ impl AdminTestNode {
     pub(super) fn disconnect_store(&self) {
         self.store.is_unavailable.store(true, Ordering::Relaxed);
     }
+}
+
+/// Returns the tokens of a node that has no named ones.
+pub(super) fn token_auth(full: Option<&str>, readonly: Option<&str>) -> TokenAuth {
+    TokenAuth::new(full, readonly, AdminTestNode::new().status.admin_auth.named)
 }
 
 async fn send_to(service: &impl AdminService, request: Request<Bytes>) -> AdminTestResponse {

@@ -41,8 +41,8 @@ const STATUS_LISTENER: &str = "
 ## Status listener
 
 The setting `status_listen` opens a listener for health checks and metrics. Reading needs no token. If the Admin API has
-a token, `POST /status/ready` needs it. If other machines can connect to the listener, `identifier` in `/cluster/limits`
-is null unless the request has a token of the Admin API.
+a token, `POST /status/ready` needs one with the role `admin`. If other machines can connect to the listener, `identifier` in `/cluster/limits`
+is null unless the request has a token of the Admin API without a scope.
 ";
 
 #[test]
@@ -57,7 +57,7 @@ fn the_reference_page_is_current() {
 }
 
 fn page() -> String {
-    let declared = table::declared().flat_map(|(path, operations)| operations.iter().map(move |one| (path, one)));
+    let declared = table::declared().flat_map(|(path, _, operations)| operations.iter().map(move |one| (path, one)));
     let own: Vec<_> = declared.filter(|(_, operation)| operation.is_own).collect();
     let of_status: Vec<_> = status::TABLE.iter().map(|row| (row.path, &row.operation)).collect();
     let is_described = |operation: &ApiOperation<'_>| own.iter().any(|(_, other)| other.id == operation.id);

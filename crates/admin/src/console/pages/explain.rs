@@ -32,7 +32,7 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
     let content = html! {
         (form(visit, refusal))
         @match &explained {
-            Some(Ok(explanation)) => { (other_route_notice(visit, explanation)) (chain(StoredEntities(visit.handles()), explanation)) }
+            Some(Ok(explanation)) => { (other_route_notice(visit, explanation)) (chain(StoredEntities(visit), explanation)) }
             Some(Err(_)) => {}
             None => { (parts::empty("Enter a URL", html! { "You will see its route, plugins and targets." })) }
         }

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_core::entity::Kind;
 
+use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::stored::StoredEntities;
@@ -79,7 +80,9 @@ pub(crate) async fn show(visit: &Visit, id: &str) -> Outcome {
     };
     let actions = html! {
         @if visit.may_configure() {
-            (visit.post_form(&format!("{path}/restore"), html! { button { "Restore to this point" } }))
+            @if visit.may_read(Right::WHOLE) {
+                (visit.post_form(&format!("{path}/restore"), html! { button { "Restore to this point" } }))
+            }
             @if entry.complete { (visit.post_form(&format!("{path}/revert"), html! { button.primary { "Revert" } })) }
         }
     };
@@ -223,7 +226,7 @@ fn row(entry: &ShownEntry) -> Markup {
 }
 
 fn change_card(visit: &Visit, change: &ShownChange, before: &str, after: &str) -> Markup {
-    let (entity, stored) = (&change.entity, StoredEntities(visit.handles()));
+    let (entity, stored) = (&change.entity, StoredEntities(visit));
     let view =
         Kind::named(&entity.kind).and_then(KindView::of).filter(|view| stored.title(view.kind, entity.id).is_some());
     let rows = html! { @for it in &change.differences { (difference(it)) } };

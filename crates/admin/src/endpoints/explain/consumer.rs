@@ -14,18 +14,20 @@ use crate::endpoints::explain::request::ExplainedRequest;
 use crate::message::typed::InvalidArgument;
 
 /// Returns the consumer, and a sentence about it if the caller has not named it. `plan`: the route that matches.
+/// `looks_up_keys`: whether the caller may learn that a key is valid.
 pub(super) fn find<'a>(
     snapshot: &'a Snapshot,
     ledger: &Ledger,
     plan: Option<&RoutePlan>,
     request: &ExplainedRequest,
+    looks_up_keys: bool,
 ) -> Result<(Option<&'a Principal>, Option<String>), InvalidArgument> {
     let (directory, chain) = (&*snapshot.directory, plan.map_or(&snapshot.unmatched, |plan| &plan.chain));
     if let Some(name) = &request.consumer {
         let unknown = || InvalidArgument::new("consumer", &format!("there is no consumer '{name}'"));
         return Ok((Some(directory.consumer(name).ok_or_else(unknown)?), None));
     }
-    let key_auth = chain.applicable(None).find(|instance| &*instance.name == "key-auth");
+    let key_auth = chain.applicable(None).find(|instance| looks_up_keys && &*instance.name == "key-auth");
     let entity = key_auth.and_then(|it| ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::PLUGINS, it.id)));
     let Some((place, key)) = entity.and_then(|entity| sent_key(entity.doc().get("config")?, request)) else {
         let note =

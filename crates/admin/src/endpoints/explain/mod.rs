@@ -27,6 +27,7 @@ use tidegate_snapshot::upstream_group::{HashInput, UpstreamGroup};
 use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath};
 use tidegate_store::ledger::Ledger;
 
+use crate::caller::Caller;
 use crate::endpoints::explain::explanation::ExplainedResult::{self, Forwarded, Refused};
 use crate::endpoints::explain::explanation::{
     ExplainedPlugin, ExplainedTarget, ExplainedUpstream, Explanation, LOWER_PRIORITY, OtherRoute, RoutedRequest,
@@ -44,7 +45,7 @@ const CANDIDATES_MAX: usize = 20;
 const TARGETS_MAX: usize = 10;
 
 /// Responds to a request with these query arguments; see [`ExplainedRequest::parse`].
-pub(crate) async fn explain(handles: &AdminHandles, arguments: &QueryArguments) -> Reply {
+pub(crate) async fn explain(handles: &AdminHandles, caller: &Caller, arguments: &QueryArguments) -> Reply {
     let request = match ExplainedRequest::parse(arguments) {
         Ok(request) => request,
         Err(invalid) => return invalid.reply(),
@@ -52,8 +53,8 @@ pub(crate) async fn explain(handles: &AdminHandles, arguments: &QueryArguments) 
     let Some(snapshot) = handles.live.load() else {
         return reply::message(http::StatusCode::SERVICE_UNAVAILABLE, "the node has no configuration yet");
     };
-    let ledger = Arc::clone(&handles.ledger);
-    match pace::run_in_background(move || explanation(&snapshot, &ledger, &request)).await {
+    let (ledger, looks_up_keys) = (Arc::clone(&handles.ledger), caller.sees_secrets(Kind::KEYAUTH_CREDENTIALS));
+    match pace::run_in_background(move || explanation(&snapshot, &ledger, &request, looks_up_keys)).await {
         Ok(explained) => explained.map_or_else(InvalidArgument::reply, typed::ok),
         Err(panic) => reply::unexpected(&panic),
     }
@@ -63,12 +64,13 @@ fn explanation(
     snapshot: &Snapshot,
     ledger: &Ledger,
     request: &ExplainedRequest,
+    looks_up_keys: bool,
 ) -> Result<Explanation, InvalidArgument> {
     let query = request.route_query();
     let found = snapshot.find(&query);
     let plan = found.as_ref().map(|found| &**found.plan);
     let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
-    let (consumer, note) = consumer::find(snapshot, ledger, plan, request)?;
+    let (consumer, note) = consumer::find(snapshot, ledger, plan, request, looks_up_keys)?;
     let service = plan.and_then(|plan| plan.service.as_ref());
     let plugins = chain.applicable(consumer.map(|consumer| consumer.id));
     let target = found.as_ref().zip(service);

@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use tidegate_core::order::Order;
 use tidegate_snapshot::acme::NameState;
 
+use crate::access::right::Right;
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::endpoints::acme::AcmeNames;
@@ -13,6 +14,9 @@ const NAMES_MAX: usize = 100;
 
 /// Returns a table of the names, the failing ones first; nothing if there are none.
 pub(super) async fn names(visit: &Visit) -> Markup {
+    if !visit.may_read(Right::CLUSTER) {
+        return Markup::default();
+    }
     let answer = match visit.get::<AcmeNames>("/acme/names").await {
         Ok(answer) => answer,
         Err(error) => return parts::notice(Tone::Bad, parts::text(error.message())),

@@ -29,13 +29,13 @@ const TAG: &str = "_tag";
 /// GET of `/console/config/{kind}/{id}/delete`.
 pub(super) fn confirm(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
     require_writable(visit)?;
-    Ok(confirmation(visit, &StoredEntities(visit.handles()).open(view, key)?, None))
+    Ok(confirmation(visit, &StoredEntities(visit).open(view, key)?, None))
 }
 
 /// POST of `/console/config/{kind}/{id}/delete`. Leads to the owner, such as the consumer of a key, or to the list.
 pub(super) async fn execute(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
     require_writable(visit)?;
-    let entity = StoredEntities(visit.handles()).open(view, key)?;
+    let entity = StoredEntities(visit).open(view, key)?;
     let before = visit.handles().ledger.vector();
     let condition = if view.is_membership() { "*" } else { visit.field(TAG).unwrap_or_default() };
     let answer = visit.call_with(Method::DELETE, &view.api_entity(&entity.doc), if_match(condition), None).await;
@@ -47,14 +47,14 @@ pub(super) async fn execute(visit: &Visit, view: &'static KindView, key: &str) -
     let is_required = |field: &str| view.kind.field(field).is_some_and(|field| field.required);
     let owner = view.references().filter(|(field, _)| is_required(field)).find_map(|(field, owner)| {
         let id = foreign_id(&entity.doc[field])?;
-        StoredEntities(visit.handles()).entity(owner.kind, id).map(|_| owner.page_path(id))
+        StoredEntities(visit).entity(owner.kind, id).map(|_| owner.page_path(id))
     });
     let path = owner.unwrap_or_else(|| view.list_path());
     Ok(after_write(visit, &before, &path, &format!("The {} was deleted.", view.singular)).await)
 }
 
 fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> Page {
-    let (stored, singular) = (StoredEntities(visit.handles()), entity.view.singular);
+    let (stored, singular) = (StoredEntities(visit), entity.view.singular);
     let subject = html! { (singular) " " strong { (parts::name(&entity.title)) } };
     let back = |text: &str| html! { a.button href=(entity.path()) { (text) } };
     let body = match deleted_with(stored, entity) {
@@ -96,7 +96,7 @@ fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> 
 
 /// Returns the other entities that a deletion would remove now, or the reason for which it would be rejected.
 fn deleted_with(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Result<BTreeMap<Kind, Vec<Uuid>>, Rejection> {
-    let changes = stored.0.ledger.read(|catalog| {
+    let changes = stored.0.handles().ledger.read(|catalog| {
         let mut draft = Draft::new(catalog, unix_s());
         draft.delete(entity.view.kind, entity.id).map(|_| draft.into_changes())
     })?;

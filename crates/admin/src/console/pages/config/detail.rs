@@ -9,6 +9,7 @@ use tidegate_core::entity::write::warnings;
 use tidegate_core::order::Order;
 use tidegate_plugins::descriptions::of_plugin;
 
+use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Outcome};
 use crate::console::pages::config::certificate::CertificateFacts;
 use crate::console::pages::config::form::controls::sentence;
@@ -34,10 +35,14 @@ const NAMED_BY_SERVICES: [(&str, Kind, &str); 2] =
 
 /// `/console/config/{kind}/{id}`. With `?secrets=shown`, secrets are not masked.
 pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
-    let stored = StoredEntities(visit.handles());
+    let stored = StoredEntities(visit);
     let entity = stored.open(view, key)?;
     let referrers = referrers(visit, &entity).await?;
-    let usage = if view.kind == Kind::CONSUMERS { usage::card(visit, entity.id).await } else { Markup::default() };
+    let usage = if view.kind == Kind::CONSUMERS && visit.may_read(Right::USAGE) {
+        usage::card(visit, entity.id).await
+    } else {
+        Markup::default()
+    };
     let is_route = view.kind == Kind::ROUTES;
     let of_route = if is_route { route_cards::cards(visit, entity.id).await } else { Markup::default() };
     let (doc, plugins) = (&entity.doc, &visit.handles().plugins);
@@ -60,7 +65,7 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
     let lead = html! {
         (heading(view.singular)) " " (marks(view, doc))
         @if let Some(about) = entity.plugin.and_then(|plugin| of_plugin(plugin.name, "")) { " · " (sentence(about)) }
-        @for (text, href) in other_pages(&entity) { " · " a href=(href) { (text) } }
+        @for (text, href) in other_pages(&entity).into_iter().filter(|_| visit.may_read(Right::CLUSTER)) { " · " a href=(href) { (text) } }
     };
     let is_editable = !view.is_membership() && (view.kind != Kind::PLUGINS || entity.plugin.is_some());
     let actions = html! {
@@ -87,6 +92,8 @@ fn settings(stored: StoredEntities<'_>, entity: &OpenedEntity, shows_secrets: bo
                 dd {
                     @if !leaf.field.hides(leaf.value) {
                         (value(stored, entity.view, leaf))
+                    } @else if !stored.0.caller.sees_secrets(entity.view.kind) {
+                        (MASK)
                     } @else if shows_secrets {
                         (value(stored, entity.view, leaf)) " "
                         @if let Some(secret) = leaf.value.as_str() { (parts::copy_button(&leaf.path, secret)) " " }
@@ -136,7 +143,7 @@ fn value(stored: StoredEntities<'_>, view: &KindView, leaf: &FormLeaf<'_>) -> Ma
 
 /// Renders the entities that refer to `entity`, grouped by kind, with buttons to create further ones.
 async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAnswer> {
-    let (stored, id) = (StoredEntities(visit.handles()), entity.id.to_string());
+    let (stored, id) = (StoredEntities(visit), entity.id.to_string());
     let views = KindView::enabled(&visit.handles().plugins);
     let field_of = |view: &KindView| Some(view.references().find(|(_, parent)| parent.kind == entity.view.kind)?.0);
     let children: Vec<(&'static KindView, &'static str)> =
@@ -168,10 +175,9 @@ async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAn
 fn services_naming(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Option<(EntityListing, &'static str, String)> {
     let (field, _, key) = NAMED_BY_SERVICES.into_iter().find(|(_, kind, _)| *kind == entity.view.kind)?;
     let (view, name) = (KindView::of(Kind::SERVICES)?, entity.doc[key].as_str()?);
-    let mut services: Vec<_> =
-        stored.0.ledger.read(|catalog| catalog.all(view.kind).filter(|other| other.contains(name)).cloned().collect());
+    let mut services = stored.all(view.kind);
     let names = |value: &Value| value == name || value.as_array().is_some_and(|ids| ids.iter().any(|id| id == name));
-    services.retain(|service| service.doc().get(field).is_some_and(names));
+    services.retain(|service| service.contains(name) && service.doc().get(field).is_some_and(names));
     Some((EntityListing::of(view, services), field, link(&view.list_path(), &[("q", Some(name))])))
 }
 

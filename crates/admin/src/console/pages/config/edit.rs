@@ -68,7 +68,7 @@ struct Editor<'a> {
 /// `/console/config/{kind}/new`. Arguments with the names of foreign keys fill these in.
 pub(super) async fn create(visit: &Visit, view: &'static KindView) -> Outcome {
     require_writable(visit)?;
-    let (stored, plugins) = (StoredEntities(visit.handles()), &visit.handles().plugins);
+    let (stored, plugins) = (StoredEntities(visit), &visit.handles().plugins);
     let plugin = view.kind.plugin_fields().and_then(|_| plugins.named(visit.argument("plugin")?));
     if view.kind.plugin_fields().is_some() && plugin.is_none() {
         return Ok(plugin_choice::page(visit, view));
@@ -76,6 +76,7 @@ pub(super) async fn create(visit: &Visit, view: &'static KindView) -> Outcome {
     let form = FormField::of_entity(plugins.declared(view.kind), plugin);
     let base = form.initial();
     let mut begun = base.clone();
+    begun["tags"] = stored.needed_tags();
     for (field, parent) in view.references() {
         begun[field] = visit.argument(field).and_then(|id| id.parse().ok()).map(|id| stored.key(parent, id)).into();
     }
@@ -90,7 +91,7 @@ pub(super) async fn change(visit: &Visit, view: &'static KindView, key: &str) ->
     if view.is_membership() {
         return Err(ApiAnswer::not_found());
     }
-    let stored = StoredEntities(visit.handles());
+    let stored = StoredEntities(visit);
     let entity = stored.open(view, key)?;
     let (form, base) = (&entity.form, stored.with_names(view, &entity.doc));
     let mut entries = FormEntries::of_document(form, &base);
@@ -188,7 +189,7 @@ impl Editor<'_> {
         for (field, parent) in self.view.references() {
             let Some(value) = body.get_mut(field) else { continue };
             let is_required = members.iter().any(|member| member.name == field && member.is_required);
-            match value.as_str().map(|key| StoredEntities(self.visit.handles()).find(parent.kind, key)) {
+            match value.as_str().map(|key| StoredEntities(self.visit).find(parent.kind, key)) {
                 Some(Some(found)) => *value = foreign_key(found.id()),
                 Some(None) => problems.add(field, &format!("no {} has this name or id", parent.singular)),
                 None if is_required => problems.add(field, "required field missing"),
@@ -219,7 +220,7 @@ impl Editor<'_> {
 
     /// Returns the comparison with the entity as the node would store it, which is in the answer `tried`.
     fn review_page(&self, edited: &Value, tried: &ApiAnswer) -> Page {
-        let stored = StoredEntities(self.visit.handles());
+        let stored = StoredEntities(self.visit);
         let mut after = stored.with_names(self.view, &tried.body);
         for field in self.form.members() {
             if field.is_generated && edited[field.name].is_null() {
@@ -324,7 +325,7 @@ impl Editor<'_> {
                 listings.push(EntityListing::search(self.visit, view, None, "").await?);
             }
         }
-        let key = |view: &KindView, id: Uuid| StoredEntities(self.visit.handles()).key(view, id);
+        let key = |view: &KindView, id: Uuid| StoredEntities(self.visit).key(view, id);
         Ok(html! {
             @for EntityListing { view, found } in &listings {
                 datalist id=(view.kind.name) {

@@ -80,7 +80,8 @@ fn scope_change(stored: StoredEntities<'_>, view: &KindView, before: &Value, aft
 /// Names the routes that lose their last authentication plugin, and those that get their first.
 fn access_change(stored: StoredEntities<'_>, before: &Value, after: &Value) -> Vec<Markup> {
     let (old, new) = (guarded_scope(before), guarded_scope(after));
-    if old == new {
+    // A token with a scope does not see all plugins that guard a route.
+    if old == new || stored.0.caller.identity.scope().is_some() {
         return Vec::new();
     }
     let is_other_guard = |plugin: &&Arc<Entity>| {

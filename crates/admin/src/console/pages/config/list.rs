@@ -5,6 +5,7 @@ use tidegate_core::entity::Kind;
 use tidegate_core::entity::descriptions::of_kind as description;
 use uuid::Uuid;
 
+use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::config::acme;
 use crate::console::pages::config::form::controls::sentence;
@@ -43,7 +44,7 @@ pub(super) async fn overview(visit: &Visit) -> Outcome {
 
 /// `/console/config/{kind}`. An argument with the name of a foreign key selects the entities that refer to its id.
 pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
-    let (stored, path, search) = (StoredEntities(visit.handles()), view.list_path(), visit.argument("q"));
+    let (stored, path, search) = (StoredEntities(visit), view.list_path(), visit.argument("q"));
     let parent = view.references().find_map(|(field, parent)| {
         visit.argument(field)?.parse::<Uuid>().ok().map(|id| (field, parent, id, id.to_string()))
     });
@@ -87,14 +88,15 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
 }
 
 fn kinds(visit: &Visit) -> Markup {
-    let handles = visit.handles();
+    let is_shown =
+        |view: &&KindView| view.is_enabled(&visit.handles().plugins) && visit.may_read(Right::of_kind(view.kind));
     html! {
-        @for (heading, views) in GROUPS {
+        @for (heading, views) in GROUPS.iter().filter(|(_, views)| views.iter().any(|view| is_shown(&view))) {
             section.kinds {
                 h2 { (heading) }
                 ul.tiles {
-                    @for view in views.iter().filter(|view| view.is_enabled(&handles.plugins)) {
-                        @let count = handles.ledger.read(|catalog| catalog.count(view.kind));
+                    @for view in views.iter().filter(is_shown) {
+                        @let count = StoredEntities(visit).count(view.kind);
                         li.tile {
                             div.head {
                                 a href=(view.list_path()) { (view.plural) }
@@ -119,7 +121,7 @@ async fn found_in_all_kinds(visit: &Visit, search: &str) -> Result<Markup, ApiAn
     Ok(html! {
         @for listing in &listings {
             @let all = link(&listing.view.list_path(), &[("q", Some(search))]);
-            @let table = listing.excerpt(StoredEntities(visit.handles()), FOUND_PER_KIND, "", &all);
+            @let table = listing.excerpt(StoredEntities(visit), FOUND_PER_KIND, "", &all);
             (parts::card(listing.view.plural, table))
         }
         @if listings.is_empty() {

@@ -42,9 +42,9 @@ impl EntityListing {
         parent: Option<(&'static str, Uuid)>,
         search: &str,
     ) -> Result<Self, ApiAnswer> {
-        let stored = StoredEntities(visit.handles());
+        let stored = StoredEntities(visit);
         let mut entities = match parent {
-            Some((field, id)) => stored.read(|draft| draft.children(view.kind, field, id)),
+            Some((field, id)) => stored.children(view.kind, field, id),
             None => stored.all(view.kind),
         };
         let is_small = entities.len() <= INLINE_ENTITIES_MAX;
@@ -54,7 +54,7 @@ impl EntityListing {
             if !search.is_empty() {
                 entities.retain(|entity| {
                     pace::yield_point();
-                    let text = searched_text(StoredEntities(visit.handles()), view, entity);
+                    let text = searched_text(StoredEntities(&visit), view, entity);
                     search.split_whitespace().all(|word| text.contains(word))
                 });
             }

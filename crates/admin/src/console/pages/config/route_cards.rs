@@ -60,10 +60,15 @@ fn plugins(visit: &Visit, route: Uuid) -> Option<Markup> {
     let handles = visit.handles();
     let snapshot = handles.live.load()?;
     let chain = &snapshot.plans().find(|plan| plan.route_id == route)?.chain;
-    let plugins: Vec<_> = chain.applicable(None).map(|instance| plugin(instance, &handles.ledger)).collect();
+    let is_seen =
+        |id| visit.caller.identity.scope().is_none() || StoredEntities(visit).entity(Kind::PLUGINS, id).is_some();
+    let seen = chain.applicable(None).filter(|instance| is_seen(instance.id));
+    let plugins: Vec<_> = seen.map(|instance| plugin(instance, &handles.ledger)).collect();
     let content = html! {
-        (plugin_table(StoredEntities(handles), &plugins))
-        @if chain.depends_on_consumer() {
+        (plugin_table(StoredEntities(visit), &plugins))
+        @if visit.caller.identity.scope().is_some() {
+            p.hint { "Plugins outside the scope of your token may run, too." }
+        } @else if chain.depends_on_consumer() {
             p.hint { "Some consumers or groups have other plugins here. " a href="/console/explain" { "Explain" } " shows them." }
         }
     };

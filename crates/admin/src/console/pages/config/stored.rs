@@ -13,24 +13,25 @@ use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::entity::{Entity, Kind};
 use uuid::Uuid;
 
-use crate::caller::Caller;
+use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Page, Section};
 use crate::console::pages::config::certificate::CertificateFacts;
 use crate::console::pages::config::form::model::FormField;
 use crate::console::pages::config::kinds::{CONFIG_PATH, KindView};
 use crate::console::parts::{self, Tone};
+use crate::console::visit::Visit;
 use crate::entities::EntityApi;
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional::entity_tag;
-use crate::handles::AdminHandles;
+use crate::entities::visibility::is_guess;
 use crate::secret_fields::is_secret_of;
 
 /// Number of characters of an id that name an entity without a name.
 const SHORT_ID_LEN: usize = 8;
 
-/// The entities of the node.
+/// The entities of the node that a visitor sees.
 #[derive(Clone, Copy)]
-pub(crate) struct StoredEntities<'a>(pub &'a AdminHandles);
+pub(crate) struct StoredEntities<'a>(pub &'a Visit);
 
 /// An entity as the Admin API shows it.
 pub(super) struct OpenedEntity {
@@ -51,6 +52,9 @@ impl StoredEntities<'_> {
         html! {
             @match KindView::of(kind).zip(self.title(kind, id)) {
                 Some((view, title)) => { a href=(view.page_path(id)) { (parts::name(&title)) } }
+                None if self.0.caller.identity.scope().is_some() || !self.0.may_read(Right::of_kind(kind)) => {
+                    span.muted { "not visible to this token" }
+                }
                 None => { span.muted { span.mono title=(id) { (short(id)) } " (deleted)" } }
             }
         }
@@ -61,29 +65,57 @@ impl StoredEntities<'_> {
     }
 
     pub(super) fn entity(self, kind: Kind, id: Uuid) -> Option<Arc<Entity>> {
-        self.read(|draft| draft.get(kind, id))
+        self.read(|draft| draft.get(kind, id).filter(|entity| self.0.caller.sees(entity, draft)))
     }
 
     pub(super) fn all(self, kind: Kind) -> Vec<Arc<Entity>> {
-        self.0.ledger.read(|catalog| catalog.all(kind).cloned().collect())
+        self.seen(self.0.handles().ledger.read(|catalog| catalog.all(kind).cloned().collect()))
+    }
+
+    pub(super) fn count(self, kind: Kind) -> usize {
+        match self.0.caller.identity.scope() {
+            Some(_) => self.all(kind).len(),
+            None => self.0.handles().ledger.read(|catalog| catalog.count(kind)),
+        }
+    }
+
+    /// Returns the entities of a kind whose foreign key `field` refers to `parent`.
+    pub(super) fn children(self, kind: Kind, field: &str, parent: Uuid) -> Vec<Arc<Entity>> {
+        self.seen(self.read(|draft| draft.children(kind, field, parent)))
+    }
+
+    /// Returns the tags that the visitor's new entities need.
+    pub(super) fn needed_tags(self) -> Value {
+        self.0.caller.identity.scope().filter(|scope| !scope.tags.is_empty()).map(|scope| scope.tags.clone()).into()
+    }
+
+    /// Takes the lock of the catalog for one entity at a time, so that writes need not wait for all.
+    fn seen(self, mut entities: Vec<Arc<Entity>>) -> Vec<Arc<Entity>> {
+        if self.0.caller.identity.token().is_some() {
+            entities.retain(|entity| self.read(|draft| self.0.caller.sees(entity, draft)));
+        }
+        entities
     }
 
     /// Returns the entity that has this id or name.
     pub(super) fn find(self, kind: Kind, key: &str) -> Option<Arc<Entity>> {
-        let address = EntityAddress::parse(kind, key).ok()?;
-        self.read(|draft| address.find(kind, draft))
+        self.api().find(kind, &self.address(kind, key)?)
+    }
+
+    fn address(self, kind: Kind, key: &str) -> Option<EntityAddress> {
+        EntityAddress::parse(kind, key).ok().filter(|address| !is_guess(&self.0.caller, kind, address))
     }
 
     pub(super) fn open(self, view: &'static KindView, key: &str) -> Result<OpenedEntity, ApiAnswer> {
-        let opened = EntityAddress::parse(view.kind, key).ok().and_then(|address| {
+        let opened = self.address(view.kind, key).and_then(|address| {
             self.read(|draft| {
-                let entity = address.find(view.kind, draft)?;
+                let entity = address.find(view.kind, draft).filter(|entity| self.0.caller.sees(entity, draft))?;
                 Some((self.api().show_in(&entity, draft), entity_tag(&entity, draft), entity))
             })
         });
         let gone = format!("there is no such {}: it may have been deleted", view.singular);
         let (doc, tag, entity) = opened.ok_or_else(|| ApiAnswer::refusal(StatusCode::NOT_FOUND, &gone))?;
-        let plugins = &self.0.plugins;
+        let plugins = &self.0.handles().plugins;
         let plugin = view.kind.plugin_fields().and_then(|fields| plugins.named(doc[fields.name].as_str()?));
         let form = FormField::of_entity(plugins.declared(view.kind), plugin);
         Ok(OpenedEntity { view, id: entity.id(), title: title(view, &entity), doc, tag, plugin, form })
@@ -114,16 +146,16 @@ impl StoredEntities<'_> {
         name.filter(can_be_typed).filter(is_found).unwrap_or_else(|| id.to_string())
     }
 
-    pub(super) fn read<T>(self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
-        self.0.ledger.read(|catalog| read(&Draft::new(catalog, unix_s())))
+    fn read<T>(self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
+        self.0.handles().ledger.read(|catalog| read(&Draft::new(catalog, unix_s())))
     }
 
     fn api(&self) -> EntityApi<'_> {
         EntityApi {
-            ledger: &self.0.ledger,
-            live: &self.0.live,
-            plugins: &self.0.plugins,
-            caller: &Caller::UNKNOWN,
+            ledger: &self.0.handles().ledger,
+            live: &self.0.handles().live,
+            plugins: &self.0.handles().plugins,
+            caller: &self.0.caller,
             now_s: unix_s(),
         }
     }

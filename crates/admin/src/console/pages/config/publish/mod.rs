@@ -36,7 +36,11 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
     let form = plan::form();
     let entries = match visit.is_post() {
         true => FormEntries::of_pairs(visit.form.pairs().iter().map(|(name, text)| (name, text))),
-        false => FormEntries::of_document(&form, &form.initial()),
+        false => {
+            let mut begun = form.initial();
+            begun["tags"] = StoredEntities(visit).needed_tags();
+            FormEntries::of_document(&form, &begun)
+        }
     };
     if visit.field("_step") != Some("publish") {
         return Ok(form_page(visit, &form, &entries, &FormProblems::default()));
@@ -45,7 +49,7 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         Ok(publication) => publication,
         Err(problems) => return Ok(form_page(visit, &form, &entries, &problems).status(StatusCode::BAD_REQUEST)),
     };
-    let stored = StoredEntities(visit.handles());
+    let stored = StoredEntities(visit);
     let routes = stored.all(Kind::ROUTES);
     if routes.iter().any(|route| route.contains(&publication.path) && publication.repeats(&route.doc().into())) {
         let mut problems = FormProblems::default();
