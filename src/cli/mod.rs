@@ -100,6 +100,7 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::History { command, options } => {
             block_on(changes::history::run(global, command.map(|command| *command), &options))?
         }
+        ProgramCommand::Token { command } => block_on(changes::token::run(global, *command))?,
         ProgramCommand::Explain(options) => block_on(explain::run(global, &options))?,
         ProgramCommand::Limits { command, options } => {
             block_on(limits::run(global, command.map(|command| *command), *options))?

@@ -1,4 +1,5 @@
-//! The commands that show changes of the configuration, and take them back.
+//! The commands that show changes of the configuration, take them back, and say who may make them.
 
 mod difference;
 pub(super) mod history;
+pub(super) mod token;

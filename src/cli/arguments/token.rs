@@ -1,0 +1,67 @@
+//! The options of `tidegate token`.
+
+use clap::{Args, Subcommand};
+use tidegate_core::entity::kinds::credentials::admin_token::ROLES;
+
+use crate::cli::arguments::remote::RemoteOptions;
+
+const UNITS_S: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum TokenCommand {
+    /// Create a token, and print it once
+    #[command(after_help = examples!(
+        "tidegate token create ann --role admin",
+        "tidegate token create orders-ci --role write --ttl 90d --tag team-orders --path /orders"
+    ))]
+    Create(NewTokenOptions),
+    /// List the tokens with their roles and scopes
+    #[command(after_help = examples!("tidegate token list"))]
+    List {
+        /// Print JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        remote: RemoteOptions,
+    },
+    /// Delete a token, and wait until all nodes refuse it
+    #[command(after_help = examples!("tidegate token delete orders-ci"))]
+    Delete {
+        /// The name or id of the token
+        name: String,
+        #[command(flatten)]
+        remote: RemoteOptions,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct NewTokenOptions {
+    /// The name, which the history shows as the actor
+    pub name: String,
+    /// What the token may do
+    #[arg(long, value_name = "ROLE", value_parser = clap::builder::PossibleValuesParser::new(ROLES.iter().copied()))]
+    pub role: String,
+    /// Let it expire after this time, such as 12h or 90d
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    pub ttl: Option<u64>,
+    /// Limit it to entities with this tag; can be repeated
+    #[arg(long, value_name = "TAG")]
+    pub tag: Vec<String>,
+    /// Limit its routes to this host; can be repeated
+    #[arg(long, value_name = "HOST")]
+    pub host: Vec<String>,
+    /// Limit its routes to this path prefix; can be repeated
+    #[arg(long, value_name = "PATH")]
+    pub path: Vec<String>,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}
+
+fn seconds(text: &str) -> Result<u64, &'static str> {
+    let with_unit = UNITS_S.iter().find_map(|(unit, s)| text.strip_suffix(*unit)?.parse::<u64>().ok()?.checked_mul(*s));
+    let seconds = with_unit.or_else(|| text.parse().ok()).filter(|seconds| *seconds > 0);
+    seconds.ok_or("expected a time above 0, such as 90s, 10m, 12h or 90d")
+}
