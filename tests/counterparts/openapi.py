@@ -396,6 +396,13 @@ def check_history(api: Api) -> None:
     api.call("restore_history_time", params={"to": "0s", "dry_run": "true"}, status=200)
 
 
+def check_tokens(api: Api) -> None:
+    api.call("issue_admin_token", body={"name": "ci", "role": "write", "ttl": 1000, "scope": {"tags": ["a"]}})
+    api.call("list_admin_tokens", params={"size": 1})
+    api.call("get_admin_token", "ci")
+    api.call("revoke_admin_token", "ci")
+
+
 def check_errors(api: Api, guarded: str) -> None:
     api.call("create_service", body={"port": -1}, status=400)
     api.call("create_service", body={"name": "shop", "host": "a"}, status=409)
@@ -459,6 +466,7 @@ def main() -> None:
     check_traffic(api, proxy)
     check_acme(api)
     check_history(api)
+    check_tokens(api)
     check_errors(api, declarative)
     check_declarative(api, declarative, token)
     check_others(api)

@@ -47,14 +47,13 @@ impl Deck {
     /// Builds the program. Skips the running test if this machine cannot build it.
     pub fn built() -> Option<Self> {
         let program = built("deck")?;
-        let (authority, _) = self_signed("authority.test", IsCa::Ca(BasicConstraints::Unconstrained));
         let [(certificate, key), (client, client_key)] = ["gateway.test", "client.test"].map(certificate);
         let public_key = KeyPair::from_pem(&key).unwrap().public_key_pem();
         Some(Self {
             program,
             folder: tempfile::tempdir().unwrap(),
             certificates: vec![
-                ("DECK_AUTHORITY", authority),
+                ("DECK_AUTHORITY", authority("authority.test")),
                 ("DECK_CERTIFICATE", certificate),
                 ("DECK_KEY", key),
                 ("DECK_PUBLIC_KEY", public_key),
@@ -154,6 +153,11 @@ pub fn module() -> PathBuf {
 /// Returns a certificate that is not an authority, and its key, as PEM.
 pub fn certificate(name: &str) -> (String, String) {
     self_signed(name, IsCa::ExplicitNoCa)
+}
+
+/// Returns the certificate of a new authority in PEM.
+pub fn authority(name: &str) -> String {
+    self_signed(name, IsCa::Ca(BasicConstraints::Unconstrained)).0
 }
 
 fn self_signed(name: &str, is_ca: IsCa) -> (String, String) {

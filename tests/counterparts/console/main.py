@@ -15,11 +15,12 @@ import history
 import inspection
 import monitoring
 import round_trip
+import tokens
 from harness import Console, chromium
 from playwright.sync_api import Error
 
 # `failure` kills a node, so it comes last.
-MODULES = [access, monitoring, inspection, configuration, forms, history, failure]
+MODULES = [access, monitoring, inspection, configuration, forms, history, tokens, failure]
 
 
 def main() -> int:

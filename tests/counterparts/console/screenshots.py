@@ -21,7 +21,13 @@ PAGES = [
     ("explain", "/console/explain?url=localhost/shop/checkout/7", "light", 980),
     ("history", "/console/history", "light", 760),
     ("publish", "/console/config/publish", "light", 900),
+    ("tokens", "/console/tokens", "light", 760),
     ("form", "/console/config/plugins/new?plugin=rate-limiting", "dark", 780),
+]
+TOKENS = [
+    {"name": "ann", "role": "admin"},
+    {"name": "orders-ci", "role": "write", "ttl": 7776000, "scope": {"tags": ["team-orders"], "paths": ["/orders"]}},
+    {"name": "support", "role": "consumers"},
 ]
 
 
@@ -58,6 +64,8 @@ def main() -> None:
         context = browser.new_context(base_url=running.console_url, locale="en-GB", device_scale_factor=1.5)
         if options.assets:
             serve_assets(context, options.assets)
+        for token in TOKENS:
+            context.request.post("/admin_tokens", data=token)
         page = context.new_page()
         # The charts need a minute of traffic, and the limits are fullest at the end of a minute of the clock.
         time.sleep(60 + (45 - time.time()) % 60)

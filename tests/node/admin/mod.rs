@@ -6,4 +6,5 @@ mod explain;
 mod forms;
 mod memory;
 mod observe;
+mod tokens;
 mod unsupported_plugins;

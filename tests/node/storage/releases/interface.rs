@@ -143,6 +143,9 @@ impl Interface {
         let mut weights = node.admin_ok("POST", "/strict_weights?dry_run=1", &weights);
         weights["weights"].take();
         self.add_members("admin POST /strict_weights", &weights);
+        let token = json!({ "name": "ci", "role": "write", "scope": { "tags": ["a"] } });
+        self.add_members("admin POST /admin_tokens", &node.admin_ok("POST", "/admin_tokens", &token));
+        self.add_members("admin GET /admin_tokens", &node.admin_ok("GET", "/admin_tokens", &Value::Null));
     }
 
     /// Sends requests to the proxy until `/cluster/tail` reports one.
