@@ -15,6 +15,7 @@ pub mod frame;
 mod frame_error;
 pub mod kind;
 mod revision;
+pub mod rollout;
 mod sizes;
 mod snapshot;
 mod stamp;

@@ -7,7 +7,7 @@ use crate::random::some_seeds;
 use crate::replication::connected_cluster;
 use crate::world::World;
 
-fn apply_random_fault(world: &mut World, with_lost_disks: bool) {
+pub fn apply_random_fault(world: &mut World, with_lost_disks: bool) {
     let count = world.nodes.len();
     let node = world.network.random.below(count);
     match world.network.random.below(13) {
@@ -84,7 +84,7 @@ fn run(seed: u64, postgres: bool, with_lost_disks: bool) {
     );
 }
 
-fn end_faults(world: &mut World) {
+pub fn end_faults(world: &mut World) {
     world.heal();
     if let Some(database) = &mut world.database {
         database.up = true;

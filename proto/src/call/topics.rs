@@ -14,6 +14,7 @@ use crate::call::messages::{
     UpstreamFinding,
 };
 use crate::call::{Call, Extent, Priority, Topic};
+use crate::rollout::{RolloutQuery, RolloutReport};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -99,6 +100,10 @@ pub const SESSIONS: Call<SessionQuery, SessionAnswer> = Call {
     request: Format::BINCODE,
     response: Format::BINCODE,
 };
+
+/// Returns the part of the peer in a rollout. May also announce an abort, or ask for a hold.
+pub const ROLLOUT: Call<RolloutQuery, RolloutReport> =
+    Call { topic: finite("rollout", 64 * KIB, 1_000, Priority::Urgent), request: Format::JSON, response: Format::JSON };
 
 /// Shares the hours in which API keys were last used.
 pub const KEY_USES: Call<KeyUseQuery, Vec<KeyUse>> = Call {

@@ -18,6 +18,7 @@ pub mod registers;
 pub mod replica;
 pub mod replica_storage;
 pub mod retired_origins;
+pub mod rollout;
 pub mod single_node;
 pub mod view;
 pub mod weights_entity;
