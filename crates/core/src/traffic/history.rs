@@ -12,6 +12,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
+use tidegate_proto::rollout::OutcomeCounts;
 use uuid::Uuid;
 
 use crate::clock::unix_s;
@@ -131,6 +132,16 @@ impl TrafficHistory {
             cell.add_durations(&mut sum.durations);
         });
         routes.into_values().collect()
+    }
+
+    /// Returns the same traffic as `routes`, with the statuses that the guard of a rollout compares.
+    pub fn outcomes(&self, now_s: u64, window_s: u64) -> Vec<(Option<Uuid>, OutcomeCounts)> {
+        let mut routes = BTreeMap::<Option<Uuid>, OutcomeCounts>::new();
+        self.read(now_s, window_s, None, |_, cell| {
+            let sum = routes.entry(Some(cell.route).filter(|id| !id.is_nil())).or_default();
+            cell.statuses.iter().for_each(|(status, count)| sum.count(*status, u64::from(*count)));
+        });
+        routes.into_iter().collect()
     }
 
     /// Returns the course of the same traffic as `routes`, in steps of `step_s` seconds.

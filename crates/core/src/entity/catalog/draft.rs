@@ -27,14 +27,14 @@ use crate::lock::Lock;
 /// and changes nothing, except that it may remove expired entities.
 #[derive(Debug)]
 pub struct Draft<'a> {
-    catalog: &'a Catalog,
+    pub(super) catalog: &'a Catalog,
     /// Changes of earlier transactions that the catalog does not contain yet.
     earlier: &'a [Change],
     now_s: i64,
     /// Entities that this or an earlier transaction created or changed.
-    written: Catalog,
+    pub(super) written: Catalog,
     /// Entities of `catalog` that this or an earlier transaction replaced or deleted.
-    hidden: HashSet<(Kind, Uuid)>,
+    pub(super) hidden: HashSet<(Kind, Uuid)>,
     /// What each entity was before its first write since `take_edits`.
     replaced: BTreeMap<(Kind, Uuid), Option<Arc<Entity>>>,
     /// Receives everything that the transaction looks up.
@@ -256,6 +256,11 @@ impl<'a> Draft<'a> {
     /// Returns an entity, even when it has expired.
     fn stored(&self, kind: Kind, id: Uuid) -> Option<&Arc<Entity>> {
         self.record(kind, |kind| Lookup::Entity(kind, id));
+        self.peek(kind, id)
+    }
+
+    /// As `stored`, but this is no lookup.
+    pub(in crate::entity) fn peek(&self, kind: Kind, id: Uuid) -> Option<&Arc<Entity>> {
         let unchanged = || self.catalog.get(kind, id).filter(|_| !self.hidden.contains(&(kind, id)));
         self.written.get(kind, id).or_else(unchanged)
     }

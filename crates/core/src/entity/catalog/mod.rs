@@ -13,6 +13,7 @@ pub mod draft;
 pub mod journal;
 pub mod lookup;
 mod merge;
+mod pages;
 mod stamps;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};

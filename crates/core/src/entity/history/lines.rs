@@ -77,7 +77,7 @@ pub fn of_edits<'a>(draft: &'a Draft<'_>, edits: &'a mut [EntityEdit]) -> impl I
     by_kind.into_iter().flatten().filter_map(move |edit| line(draft, edits, edit))
 }
 
-pub(super) fn name_of(doc: &Doc) -> Option<&str> {
+pub(in crate::entity) fn name_of(doc: &Doc) -> Option<&str> {
     NAMING.iter().find_map(|name| doc.get(*name)?.as_str())
 }
 

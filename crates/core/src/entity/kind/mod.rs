@@ -2,6 +2,7 @@
 
 mod history_kinds;
 pub mod plugin_declaration;
+mod rollout_kinds;
 pub mod unknown_kind;
 
 use std::fmt;
@@ -59,7 +60,14 @@ static KINDS: &[Kind] = &[
 
 /// The kinds that are stored and replicated like the configuration, but are no part of it. `Kind::all` and `Kind::named`
 /// lack them, so that no file, export, schema or plugin has them.
-static RECORD_KINDS: &[Kind] = &[Kind::HISTORY_ENTRIES, Kind::HISTORY_PARTS, Kind::ADMIN_TOKENS];
+static RECORD_KINDS: &[Kind] = &[
+    Kind::HISTORY_ENTRIES,
+    Kind::HISTORY_PARTS,
+    Kind::ADMIN_TOKENS,
+    Kind::ROLLOUTS,
+    Kind::ROLLOUT_CHANGES,
+    Kind::ROLLOUT_EVENTS,
+];
 
 /// The kinds whose entities give access. Going back in the history does not bring them back unless it is asked to.
 static CREDENTIAL_KINDS: &[Kind] = &[
@@ -111,6 +119,9 @@ impl Kind {
     pub const ADMIN_TOKENS: Kind = Kind(&admin_token::DECLARATION);
     pub const HISTORY_ENTRIES: Kind = Kind(&history_kinds::ENTRIES);
     pub const HISTORY_PARTS: Kind = Kind(&history_kinds::PARTS);
+    pub const ROLLOUTS: Kind = Kind(&rollout_kinds::ROLLOUTS);
+    pub const ROLLOUT_CHANGES: Kind = Kind(&rollout_kinds::CHANGES);
+    pub const ROLLOUT_EVENTS: Kind = Kind(&rollout_kinds::EVENTS);
 
     /// Returns all kinds of the configuration. A kind comes after the kinds that it refers to.
     pub fn all() -> &'static [Kind] {

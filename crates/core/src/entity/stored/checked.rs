@@ -26,6 +26,11 @@ impl Checked {
         Self(Arc::new(entity), None)
     }
 
+    /// For an entity that was validated when it was written to a rollout.
+    pub(in crate::entity) fn of_stored(entity: Arc<Entity>) -> Self {
+        Self(entity, None)
+    }
+
     pub(in crate::entity) fn with_clear_key(self, key: Option<Box<str>>) -> Self {
         Self(self.0, key)
     }

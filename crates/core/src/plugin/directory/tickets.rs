@@ -16,6 +16,7 @@ pub struct TicketKind {
 }
 
 /// The data of a ticket.
+#[derive(Clone)]
 pub struct TicketData {
     /// The texts by which the ticket is found. Unique within the kind.
     pub keys: Vec<Arc<str>>,
