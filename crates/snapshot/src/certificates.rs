@@ -25,6 +25,7 @@ use crate::compile_cache::{CompileCache, CompileOutput};
 use crate::secrets;
 
 /// The compiled form of an SNI.
+#[derive(Clone)]
 pub(crate) struct CompiledSni {
     name: Box<str>,
     certificate: Uuid,

@@ -37,6 +37,7 @@ use crate::upstream_tls::ServiceTls;
 use crate::{notices, secrets};
 
 /// The compiled form of a route.
+#[derive(Clone)]
 pub(crate) struct CompiledRoute {
     pub(crate) rule: RouteConditions,
     /// Id of the route's service.
@@ -48,6 +49,7 @@ pub(crate) struct CompiledRoute {
 }
 
 /// The conditions that requests or streams have to match.
+#[derive(Clone)]
 pub(crate) enum RouteConditions {
     Http(Arc<CompiledRule>),
     Stream {
@@ -58,6 +60,7 @@ pub(crate) enum RouteConditions {
 }
 
 /// The compiled form of a service.
+#[derive(Clone)]
 pub(crate) struct CompiledService {
     pub(crate) enabled: bool,
     /// Host and port of the service. `destination` has the targets of an upstream instead if the host is its name.
@@ -78,6 +81,7 @@ pub struct StreamService {
 }
 
 /// The compiled form of an enabled plugin entity.
+#[derive(Clone)]
 pub(crate) enum CompiledPlugin {
     Running(RunningPlugin),
     /// This version cannot run the plugin with this name, and its entities have no effect.
@@ -85,6 +89,7 @@ pub(crate) enum CompiledPlugin {
 }
 
 /// A plugin instance with the requests that it runs for.
+#[derive(Clone)]
 pub(crate) struct RunningPlugin {
     pub(crate) scope: Scope,
     /// The consumer group whose members the instance runs for; `None`: for all consumers that `scope` allows.
@@ -118,6 +123,7 @@ impl CompiledPlugin {
 }
 
 /// The compiled form of a credential of any kind.
+#[derive(Clone)]
 pub(crate) struct CompiledCredential {
     pub(crate) id: Uuid,
     pub(crate) data: CredentialData,

@@ -24,7 +24,7 @@ pub fn compile_output<T>(result: Result<T, Box<str>>) -> CompileOutput<T> {
 }
 
 /// The entities of one kind with their compiled forms, in ascending order of id.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct CompileCache<T> {
     items: BTreeMap<Uuid, CachedEntity<T>>,
     /// The errors of entities that could not be compiled.
@@ -34,7 +34,7 @@ pub struct CompileCache<T> {
 }
 
 /// One entity with its compiled form.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct CachedEntity<T> {
     pub entity: Arc<Entity>,
     /// `None` if the entity was skipped or could not be compiled.
@@ -42,7 +42,7 @@ pub struct CachedEntity<T> {
 }
 
 /// An entity that a refresh compiled or dropped.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Recompiled<T> {
     pub id: Uuid,
     /// The compiled form before the refresh. The cache has the new one.
@@ -148,6 +148,11 @@ impl<T> CompileCache<T> {
     pub fn invalidate(&mut self, is_outdated: impl Fn(&Entity) -> bool) {
         let entities = self.items.iter().inspect(|_| pace::yield_point());
         self.outdated.extend(entities.filter(|(_, item)| is_outdated(&item.entity)).map(|(id, _)| *id));
+    }
+
+    /// Whether the next refresh has work even without changes.
+    pub(crate) fn has_outdated(&self) -> bool {
+        !self.outdated.is_empty()
     }
 
     pub fn get(&self, id: Uuid) -> Option<&CachedEntity<T>> {

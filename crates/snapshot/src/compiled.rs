@@ -1,6 +1,7 @@
 //! The snapshot: all data that requests need, and the errors of a build.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use tidegate_core::entity::{Entity, Kind};
@@ -19,8 +20,10 @@ use crate::client_authentication::ClientAuthentication;
 use crate::plan::RoutePlan;
 use crate::stream_routes::StreamRoutes;
 use crate::target_groups::TargetGroups;
+use crate::trial::Trial;
 
 /// A compiled configuration. Each request uses one snapshot from start to end.
+#[derive(Clone)]
 pub struct Snapshot {
     pub revision: Revision,
     /// The consumers and their credentials.
@@ -32,6 +35,10 @@ pub struct Snapshot {
     pub unmatched: Arc<PluginChain>,
     /// Whether a plugin instance, of any scope, reports traces.
     pub is_traced: bool,
+    /// Whether `is_traced` or `is_in_trial`. Requests test only this, so rollouts cost nothing while none runs.
+    pub is_observed: bool,
+    /// `None`: the node serves no rollout.
+    pub(super) role: Option<TrialRole>,
     /// Names of the plugins whose enabled entities have no effect, because this version cannot run them.
     pub plugins_without_effect: Arc<BTreeSet<&'static str>>,
     /// Names of the plugins that have enabled instances, whether or not they can run.
@@ -48,6 +55,15 @@ pub struct Snapshot {
     pub(super) plans: ChunkedVec<Arc<RoutePlan>>,
     pub streams: Arc<StreamRoutes>,
     pub client_authentication: Arc<ClientAuthentication>,
+}
+
+/// Which of the two snapshots of a rollout one is.
+#[derive(Clone)]
+pub(super) enum TrialRole {
+    /// The live configuration. `percent` of the clients get `new`.
+    Old { trial: Arc<Trial>, percent: u8, new: Arc<Snapshot> },
+    /// The configuration with the changes.
+    New { trial: Arc<Trial>, old: Arc<Snapshot> },
 }
 
 /// The route that a request matched.
@@ -97,5 +113,69 @@ impl Snapshot {
     /// [`Router::captures`].
     pub fn captures<'a>(&'a self, found: &RouteMatch, path: &'a [u8]) -> Option<PathCaptures<'a>> {
         self.router.captures(found, path)
+    }
+}
+
+/// The two snapshots of a rollout. Only the old one is published, and it contains the new one.
+impl Snapshot {
+    /// Returns this snapshot with `new` for `percent` of the clients.
+    #[must_use]
+    pub fn with_trial(self, new: Self, trial: Arc<Trial>, percent: u8) -> Self {
+        // The tasks of the node read these of the published snapshot.
+        let limits = [self.limits.clone(), new.limits.clone()].into_iter().collect();
+        let has_grpc_services = self.has_grpc_services || new.has_grpc_services;
+        let role = Some(TrialRole::New { trial: Arc::clone(&trial), old: Arc::new(self.clone()) });
+        let new = Arc::new(Self { role, is_observed: true, ..new });
+        let role = Some(TrialRole::Old { trial, percent, new });
+        let old = Self { role, is_observed: true, limits, has_grpc_services, ..self };
+        old.share_manual_health();
+        old
+    }
+
+    pub fn is_in_trial(&self) -> bool {
+        self.role.is_some()
+    }
+
+    /// Returns the share of the clients that get the changes of a rollout now.
+    pub fn trial_percent(&self) -> u8 {
+        match &self.role {
+            Some(TrialRole::Old { trial, percent, .. }) if trial.is_open() => *percent,
+            Some(TrialRole::Old { .. } | TrialRole::New { .. }) | None => 0,
+        }
+    }
+
+    /// Returns the upstreams that only the new snapshot has in their form. They need checks of their own.
+    pub fn trial_upstreams(&self) -> TargetGroups {
+        self.candidate().map(|new| new.upstreams.apart_from(&self.upstreams)).unwrap_or_default()
+    }
+
+    /// Applies to these upstreams what operators have set as the health of the live ones.
+    pub fn share_manual_health(&self) {
+        for own in self.trial_upstreams().iter() {
+            let changes = self.upstreams.get(own.id).map(|live| live.pool.manual_changes()).unwrap_or_default();
+            changes.into_iter().for_each(|change| own.set_health(change));
+        }
+    }
+
+    /// Counts a finished request for the guard. `query`: `None` if the request has ended before routing.
+    pub fn count_in_trial(&self, query: Option<&RouteQuery<'_>>, status: u16) {
+        let (trial, old, is_new) = match &self.role {
+            Some(TrialRole::Old { trial, .. }) => (trial, self, false),
+            Some(TrialRole::New { trial, old }) => (trial, &**old, true),
+            None => return,
+        };
+        trial.count(query.and_then(|query| old.find(query)).map(|found| found.plan.route_id), is_new, status);
+    }
+
+    pub(super) fn candidate(&self) -> Option<&Arc<Self>> {
+        match &self.role {
+            Some(TrialRole::Old { new, .. }) => Some(new),
+            Some(TrialRole::New { .. }) | None => None,
+        }
+    }
+
+    /// Whether a client gets `candidate`.
+    pub(super) fn selects(&self, client: IpAddr) -> bool {
+        matches!(&self.role, Some(TrialRole::Old { trial, percent, .. }) if trial.selects(client, *percent))
     }
 }

@@ -12,19 +12,22 @@ use crate::compile_cache::{CompileCache, CompileOutput, Recompiled};
 use crate::compiled::{BuildError, EntityList};
 
 /// All entities of one kind, each compiled independently. `build` links the compiled forms of different kinds
-/// afterwards.
+/// afterwards. Clones share the compiled forms until one of them changes any.
+#[derive(Clone)]
 pub(crate) struct CompiledKind<T> {
     kind: Kind,
-    compile: Box<Compile<T>>,
+    compile: Arc<Compile<T>>,
+    /// Whether `compile` gets the previous versions of entities.
+    inherits: bool,
     /// The compiled forms of the last build.
-    cache: CompileCache<T>,
+    cache: Arc<CompileCache<T>>,
     /// The entities that the last `refresh` compiled or dropped.
     recompiled: Vec<Recompiled<T>>,
 }
 
 /// Compiles an entity. The second argument is the compiled form of the entity's previous version. May run on any
 /// thread.
-type Compile<T> = dyn Fn(&Arc<Entity>, Option<&T>, &Tools) -> CompileOutput<T> + Send;
+type Compile<T> = dyn Fn(&Arc<Entity>, Option<&T>, &Tools) -> CompileOutput<T> + Send + Sync;
 
 /// A `CompiledKind` with any type of compiled form.
 pub(crate) trait AnyCompiledKind {
@@ -41,9 +44,9 @@ pub(crate) trait AnyCompiledKind {
 impl<T> CompiledKind<T> {
     pub(crate) fn new(
         kind: Kind,
-        compile: impl Fn(&Arc<Entity>, Option<&T>, &Tools) -> CompileOutput<T> + Send + 'static,
+        compile: impl Fn(&Arc<Entity>, Option<&T>, &Tools) -> CompileOutput<T> + Send + Sync + 'static,
     ) -> Self {
-        Self { kind, compile: Box::new(compile), cache: CompileCache::default(), recompiled: Vec::new() }
+        Self { kind, compile: Arc::new(compile), inherits: true, cache: Arc::default(), recompiled: Vec::new() }
     }
 
     pub(crate) fn kind(&self) -> Kind {
@@ -75,26 +78,38 @@ impl<T> CompiledKind<T> {
         &self.cache
     }
 
-    /// Makes the next `refresh` compile the entities for which `is_outdated` returns true.
-    pub(crate) fn invalidate(&mut self, is_outdated: impl Fn(&Entity) -> bool) {
-        self.cache.invalidate(is_outdated);
-    }
-
     pub(crate) fn compiled(&self) -> impl Iterator<Item = &T> {
         self.cache.compiled()
     }
 
-    pub(crate) fn compiled_mut(&mut self) -> impl Iterator<Item = &mut T> {
-        self.cache.compiled_mut()
+    /// Makes later versions of entities inherit nothing from the previous ones.
+    pub(crate) fn ignore_previous_versions(&mut self) {
+        self.inherits = false;
     }
 }
 
-impl<T> AnyCompiledKind for CompiledKind<T> {
+impl<T: Clone> CompiledKind<T> {
+    /// Makes the next `refresh` compile the entities for which `is_outdated` returns true.
+    pub(crate) fn invalidate(&mut self, is_outdated: impl Fn(&Entity) -> bool) {
+        Arc::make_mut(&mut self.cache).invalidate(is_outdated);
+    }
+
+    pub(crate) fn compiled_mut(&mut self) -> impl Iterator<Item = &mut T> {
+        Arc::make_mut(&mut self.cache).compiled_mut()
+    }
+}
+
+impl<T: Clone> AnyCompiledKind for CompiledKind<T> {
     fn refresh(&mut self, updates: &mut UpdatesByKind, tools: &Tools) {
-        let compile = |entity: &Arc<Entity>, previous: Option<&T>| (self.compile)(entity, previous, tools);
+        let compile = |entity: &Arc<Entity>, previous: Option<&T>| {
+            (self.compile)(entity, previous.filter(|_| self.inherits), tools)
+        };
         self.recompiled = match updates {
-            UpdatesByKind::All(lists) => self.cache.refresh_all(take(lists, self.kind), compile),
-            UpdatesByKind::Changes(lists) => self.cache.refresh_changed(take(lists, self.kind), compile),
+            UpdatesByKind::All(lists) => Arc::make_mut(&mut self.cache).refresh_all(take(lists, self.kind), compile),
+            UpdatesByKind::Changes(lists) => match take(lists, self.kind) {
+                changes if changes.is_empty() && !self.cache.has_outdated() => Vec::new(),
+                changes => Arc::make_mut(&mut self.cache).refresh_changed(changes, compile),
+            },
         };
     }
 

@@ -19,6 +19,7 @@ use crate::compiled_kind::CompiledKind;
 use crate::directory_links::ByConsumer;
 
 /// The entities from which the groups of consumers are collected.
+#[derive(Clone)]
 pub(crate) struct GroupLinks {
     pub(crate) groups: CompiledKind<ConsumerGroup>,
     pub(crate) memberships: CompiledKind<GroupMembership>,

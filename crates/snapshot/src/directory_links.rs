@@ -13,8 +13,8 @@ use crate::compile::CompiledCredential;
 use crate::compiled_kind::CompiledKind;
 
 /// Entities of one kind by their consumer: pairs of the consumer's id and the entity's id.
-#[derive(Default)]
-pub(crate) struct ByConsumer(BTreeSet<(Uuid, Uuid)>);
+#[derive(Clone, Default)]
+pub(crate) struct ByConsumer(Arc<BTreeSet<(Uuid, Uuid)>>);
 
 impl ByConsumer {
     /// Updates the pairs after a refresh of the kind. Calls `affected` with the consumers of all changed entities.
@@ -28,11 +28,11 @@ impl ByConsumer {
             pace::yield_point();
             if let Some(previous) = &item.previous {
                 affected(consumer(previous));
-                self.0.remove(&(consumer(previous), item.id));
+                Arc::make_mut(&mut self.0).remove(&(consumer(previous), item.id));
             }
             if let Some(compiled) = kind.get(item.id) {
                 affected(consumer(compiled));
-                self.0.insert((consumer(compiled), item.id));
+                Arc::make_mut(&mut self.0).insert((consumer(compiled), item.id));
             }
         }
     }

@@ -28,6 +28,7 @@ mod secrets;
 mod service_needs;
 pub mod stream_routes;
 pub mod target_groups;
+pub mod trial;
 pub mod unrouted;
 pub mod upstream_group;
 pub mod upstream_path;

@@ -1,5 +1,6 @@
 //! The snapshot that requests currently use. One task publishes snapshots, and workers read them.
 
+use std::net::IpAddr;
 use std::ops::Deref;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -7,13 +8,15 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use arc_swap::cache::Cache;
+use tidegate_core::entity::Change;
 use tidegate_core::lock::Lock;
 use tidegate_limits::metering::report::UsageArchive;
 use tidegate_proto::Revision;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::acme::AcmeLink;
 use crate::compiled::Snapshot;
+use crate::trial::RolloutMember;
 
 /// Holds the current snapshot; empty until the first configuration was built.
 #[derive(Default)]
@@ -30,7 +33,14 @@ pub struct LiveSnapshot {
     pub acme: AcmeLink,
     /// The usage that the plugin `metering` has recorded.
     pub usage: OnceLock<Weak<dyn UsageArchive>>,
+    /// The part of this node in rollouts.
+    pub rollouts: OnceLock<Weak<dyn RolloutMember>>,
+    /// Sends requests to the task that publishes snapshots.
+    pub previews: OnceLock<mpsc::Sender<PreviewRequest>>,
 }
+
+/// Asks for the current snapshot as it would be with these changes. It serves no requests.
+pub type PreviewRequest = (Vec<Change>, oneshot::Sender<Snapshot>);
 
 /// Maximum time that `LiveSnapshot::wait_for` waits.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(5);
@@ -41,8 +51,15 @@ pub(super) const AWAITED_BUILD_MAX: Duration = Duration::from_millis(100);
 /// Requests do not clone an `Arc`, because all workers would then write to the same cache line.
 pub struct SnapshotReader {
     cache: Cache<Arc<ArcSwapOption<Snapshot>>, Option<Arc<Snapshot>>>,
-    /// The handle returned last.
+    handles: WorkerHandles,
+}
+
+#[derive(Default)]
+struct WorkerHandles {
+    /// The handle returned last. `None` during a rollout, so that the test for a new snapshot also finds a rollout.
     current: Option<SnapshotHandle>,
+    /// The old and the new snapshot of a rollout.
+    of_trial: Option<[SnapshotHandle; 2]>,
 }
 
 /// A reference to a snapshot, for use within one worker.
@@ -61,13 +78,16 @@ impl LiveSnapshot {
     /// Makes `snapshot` the current one, and drops previous ones that no request uses any more. `build_cpu_time` is the
     /// CPU time that building it took.
     pub fn publish(&self, snapshot: Arc<Snapshot>, build_cpu_time: Duration) {
-        let (revision, upstreams) = (snapshot.revision, Arc::clone(&snapshot.upstreams));
+        let upstreams_of =
+            |it: &Snapshot| (Arc::as_ptr(&it.upstreams), it.candidate().map(|new| Arc::as_ptr(&new.upstreams)));
+        let (revision, upstreams) = (snapshot.revision, upstreams_of(&snapshot));
         let replaced = self.current_snapshot.swap(Some(snapshot));
-        if !replaced.as_ref().is_some_and(|replaced| Arc::ptr_eq(&replaced.upstreams, &upstreams)) {
+        if replaced.as_deref().map(upstreams_of) != Some(upstreams) {
             self.upstreams_changed.send_replace(());
         }
         let mut previous = self.previous.locked();
-        previous.retain(|old| Arc::strong_count(old) > 1);
+        previous
+            .retain(|old| Arc::strong_count(old) > 1 || old.candidate().is_some_and(|new| Arc::strong_count(new) > 1));
         previous.extend(replaced);
         drop(previous);
         self.published.send_replace((revision, build_cpu_time));
@@ -96,19 +116,43 @@ impl LiveSnapshot {
 
     /// Returns a reader for one worker.
     pub fn reader(&self) -> SnapshotReader {
-        SnapshotReader { cache: Cache::new(Arc::clone(&self.current_snapshot)), current: None }
+        SnapshotReader { cache: Cache::new(Arc::clone(&self.current_snapshot)), handles: WorkerHandles::default() }
     }
 }
 
 impl SnapshotReader {
     /// Returns the current snapshot. A request keeps the handle until it ends.
     pub fn load(&mut self) -> Option<SnapshotHandle> {
+        self.load_for(|| None)
+    }
+
+    /// Like `load`, for a request of a client. `client` returns its address, and is rarely called unless a rollout runs.
+    #[inline]
+    pub fn load_for(&mut self, client: impl FnOnce() -> Option<IpAddr>) -> Option<SnapshotHandle> {
         let newest = self.cache.load().as_ref()?;
-        match &self.current {
-            Some(SnapshotHandle(shared)) if Arc::ptr_eq(&shared.0, newest) => {}
-            _ => self.current = Some(SnapshotHandle(Rc::new(SharedSnapshot(Arc::clone(newest))))),
+        match &self.handles.current {
+            Some(current) if current.is_of(newest) => Some(current.clone()),
+            _ => Some(self.handles.select(newest, client())),
         }
-        self.current.clone()
+    }
+}
+
+impl WorkerHandles {
+    #[cold]
+    fn select(&mut self, newest: &Arc<Snapshot>, client: Option<IpAddr>) -> SnapshotHandle {
+        let handle = |snapshot: &Arc<Snapshot>| SnapshotHandle(Rc::new(SharedSnapshot(Arc::clone(snapshot))));
+        self.of_trial.take_if(|[old, _]| !old.is_of(newest));
+        self.current = None;
+        let Some(candidate) = newest.candidate() else { return self.current.insert(handle(newest)).clone() };
+        let [old, new] = self.of_trial.get_or_insert_with(|| [handle(newest), handle(candidate)]);
+        if client.is_some_and(|client| newest.selects(client)) { new.clone() } else { old.clone() }
+    }
+}
+
+impl SnapshotHandle {
+    #[inline]
+    fn is_of(&self, snapshot: &Arc<Snapshot>) -> bool {
+        Arc::ptr_eq(&self.0.0, snapshot)
     }
 }
 

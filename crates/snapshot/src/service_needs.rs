@@ -25,7 +25,7 @@ const CHECK_TIME: Duration = Duration::from_secs(1);
 const CHECKS_AT_ONCE: usize = 64;
 
 /// The needs of all services.
-#[derive(Default, PartialEq)]
+#[derive(Clone, Default, PartialEq)]
 pub(crate) struct ServiceNeeds {
     /// Region of this node.
     pub own_region: Arc<str>,
@@ -36,7 +36,7 @@ pub(crate) struct ServiceNeeds {
 }
 
 /// A service for which the regions of its addresses matter.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 pub(crate) struct RegionalService {
     pub host: Box<str>,
     port: u16,

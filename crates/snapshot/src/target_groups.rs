@@ -26,6 +26,7 @@ use crate::upstream_group::{UpstreamGroup, UpstreamSettings};
 use crate::upstream_tls::UpstreamTls;
 
 /// The compiled form of a target.
+#[derive(Clone)]
 pub(crate) struct CompiledTarget {
     upstream: Uuid,
     /// Unix time in seconds. Targets are sorted by it.
@@ -67,9 +68,9 @@ impl CompiledUpstream {
 
 impl TargetGroups {
     /// Returns the upstreams after a change. Unchanged ones are shared with `previous`, and all keep the health of
-    /// their addresses.
+    /// their addresses. `live`: the upstreams of the live configuration, if these are for a rollout.
     pub(crate) fn new<'a>(
-        previous: &Self,
+        (previous, live): (&Self, Option<&Self>),
         upstreams: impl Iterator<Item = &'a CompiledUpstream>,
         targets: impl Iterator<Item = &'a CompiledTarget>,
         certificates: &CompileCache<Arc<StoredCertificate>>,
@@ -86,7 +87,8 @@ impl TargetGroups {
             let targets: Arc<[PoolTarget]> = targets.into_iter().map(|target| target.target.clone()).collect();
             let for_streams = needs.stream_hosts.contains(&upstream.name).then(|| upstream.for_streams());
             let upstream = for_streams.as_ref().unwrap_or(upstream);
-            group(previous.get(upstream.id), upstream, targets, probe_tls(upstream, certificates), now)
+            let earlier = (previous.get(upstream.id), live.and_then(|live| live.get(upstream.id)));
+            group(earlier, upstream, targets, probe_tls(upstream, certificates), now)
         };
         let groups: Vec<Arc<UpstreamGroup>> = upstreams.map(group).collect();
         let mut all = Self {
@@ -97,19 +99,20 @@ impl TargetGroups {
             by_id: groups.into_iter().map(|group| (group.id, group)).collect(),
             ..Self::default()
         };
-        all.add_regional_services(previous, needs, now);
+        all.add_regional_services((previous, live), needs, now);
         all
     }
 
     /// Gives each service for an app on Fly.io its upstream, and records who follows replays.
-    fn add_regional_services(&mut self, previous: &Self, needs: &ServiceNeeds, now: Instant) {
+    fn add_regional_services(&mut self, (previous, live): (&Self, Option<&Self>), needs: &ServiceNeeds, now: Instant) {
         for (service_id, service) in &needs.regional {
             let named = self.backends.get(&service.host).cloned();
             let of_app = || {
                 let (name, settings, target) = service.upstream(&needs.own_region)?;
                 let upstream =
                     CompiledUpstream { id: target.id, name: name.into(), settings, client_certificate: None };
-                let new = || group(previous.of_apps.get(&upstream.id), &upstream, [target].into(), None, now);
+                let earlier = (previous.of_apps.get(&upstream.id), live.and_then(|it| it.of_apps.get(&upstream.id)));
+                let new = || group(earlier, &upstream, [target].into(), None, now);
                 let backend = ServiceBackend::Group(Arc::clone(self.of_apps.entry(upstream.id).or_insert_with(new)));
                 self.app_backends.insert(*service_id, backend.clone());
                 Some(backend)
@@ -127,6 +130,17 @@ impl TargetGroups {
     /// Returns the upstreams of entities and those of services for apps on Fly.io.
     pub fn all(&self) -> impl Iterator<Item = &Arc<UpstreamGroup>> {
         self.iter().chain(self.of_apps.values())
+    }
+
+    /// Returns the upstreams that these do not share with `live`. They serve as no backends.
+    pub(crate) fn apart_from(&self, live: &Self) -> Self {
+        type ById = HashMap<Uuid, Arc<UpstreamGroup>, RandomState>;
+        let own = |groups: &ById, live: &ById| -> ById {
+            let own = groups.iter().filter(|(id, group)| live.get(*id).is_none_or(|live| !Arc::ptr_eq(live, group)));
+            own.map(|(id, group)| (*id, Arc::clone(group))).collect()
+        };
+        let (by_id, of_apps) = (own(&self.by_id, &live.by_id), own(&self.of_apps, &live.of_apps));
+        Self { by_id, of_apps, followed: self.followed.clone(), ..Self::default() }
     }
 
     /// Whether `all` has an upstream with this id.
@@ -173,23 +187,24 @@ impl TargetGroups {
     }
 }
 
-/// Returns the new version of an upstream, or `previous` if nothing has changed.
+/// Returns the new version of an upstream, or an earlier one if nothing has changed. The pool of `live` stays as it is.
 fn group(
-    previous: Option<&Arc<UpstreamGroup>>,
+    (previous, live): (Option<&Arc<UpstreamGroup>>, Option<&Arc<UpstreamGroup>>),
     upstream: &CompiledUpstream,
     targets: Arc<[PoolTarget]>,
     probe_tls: Option<Arc<UpstreamTls>>,
     now: Instant,
 ) -> Arc<UpstreamGroup> {
-    let has_same_pool =
-        previous.is_some_and(|group| group.targets == targets && group.settings.pool == upstream.settings.pool);
-    if let Some(group) = previous.filter(|_| has_same_pool)
-        && group.name == upstream.name
-        && group.settings == upstream.settings
-        && group.probe_tls == probe_tls
-    {
+    let previous = previous.filter(|previous| live.is_none_or(|live| !Arc::ptr_eq(&live.pool, &previous.pool)));
+    let is_unchanged = |group: &&Arc<UpstreamGroup>| {
+        (&group.targets, &group.name, &group.settings, &group.probe_tls)
+            == (&targets, &upstream.name, &upstream.settings, &probe_tls)
+    };
+    if let Some(group) = live.into_iter().chain(previous).find(is_unchanged) {
         return Arc::clone(group);
     }
+    let has_same_pool =
+        previous.is_some_and(|group| group.targets == targets && group.settings.pool == upstream.settings.pool);
     let pool = previous.map_or_else(Arc::<SharedPool>::default, |group| Arc::clone(&group.pool));
     if !has_same_pool {
         pool.configure(upstream.settings.pool.clone(), Arc::clone(&targets), now);

@@ -71,6 +71,7 @@ impl UpstreamTls {
 }
 
 /// The TLS fields of a service, before they are linked to certificates and authorities.
+#[derive(Clone)]
 pub(crate) struct ServiceTls {
     verify: Option<bool>,
     verify_depth: Option<u32>,

@@ -121,7 +121,7 @@ async fn serve_tls(
     let limits = worker.options.client_timeouts;
     let accepted = {
         let _count = SetupCount::new(&worker.traffic);
-        Box::pin(timeout(limits.handshake, accept_tls(&worker, stream, acceptor, handshakes, &open))).await
+        Box::pin(timeout(limits.handshake, accept_tls(&worker, (stream, &from), acceptor, handshakes, &open))).await
     };
     let (stream, has_asked) = match accepted {
         Ok(Ok(TlsPortStream::Tls { stream, has_asked })) => (stream, has_asked),
@@ -186,7 +186,7 @@ impl Drop for SetupCount<'_> {
 
 async fn accept_tls(
     worker: &WorkerContext,
-    stream: TcpStream,
+    (stream, from): (TcpStream, &ClientAddress),
     acceptor: TlsAcceptor,
     handshakes: HandshakePermits,
     open: &OpenConnection,
@@ -197,7 +197,8 @@ async fn accept_tls(
     if first[0] != TLS_HANDSHAKE && first[0].is_ascii_alphabetic() {
         return Ok(TlsPortStream::PlainHttp(stream));
     }
-    let (socket, snapshot) = (TlsSocket::new(stream), worker.snapshot());
+    let client = || worker.real_ip.of_connection(from.peer_ip, from.proxied_ip);
+    let (socket, snapshot) = (TlsSocket::new(stream), worker.snapshot_for(client));
     let clients =
         snapshot.as_ref().map(|snapshot| &snapshot.client_authentication).filter(|clients| clients.is_used()).cloned();
     drop(snapshot);

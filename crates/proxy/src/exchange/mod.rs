@@ -33,6 +33,7 @@ mod spooling;
 mod steps;
 mod whole_response;
 
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use tidegate_core::http1::fields::RequestFields;
@@ -55,7 +56,7 @@ pub struct ReceivedRequest {
 
 /// Runs the exchange for one request.
 pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConnection>, request: ReceivedRequest) {
-    let Some(snapshot) = connection.worker.snapshot() else {
+    let Some(snapshot) = connection.worker.snapshot_for(|| client_ip(connection, &request.head)) else {
         // Not expected: listeners open after the first snapshot is published.
         return tracing::error!("cannot serve request: no configuration snapshot is published");
     };
@@ -102,4 +103,11 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
     if let Some(record) = &mut slot {
         record.request_body_bytes = client.received_bytes();
     }
+}
+
+/// Returns the address that the record of the exchange will have. Not inlined, because most requests never call it.
+#[cold]
+#[inline(never)]
+fn client_ip(connection: &ClientConnection, head: &RequestHead) -> IpAddr {
+    connection.worker.real_ip.resolve(connection.peer_ip, connection.proxied_ip, head.fields())
 }

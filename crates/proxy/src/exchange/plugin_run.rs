@@ -81,6 +81,11 @@ impl PluginRun {
         self.snapshot.is_traced && self.state.borrow().trace.is_recording()
     }
 
+    /// Whether the exchange is traced, or counts for the guard of a rollout.
+    pub(super) fn is_observed(&self) -> bool {
+        self.snapshot.is_observed && (self.snapshot.is_in_trial() || self.is_traced())
+    }
+
     /// Returns the length in bytes of the part of the normalised path that the route's path matched.
     pub fn matched_len(&self) -> usize {
         self.matched.map_or(0, |matched| matched.matched_len)

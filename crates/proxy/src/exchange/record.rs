@@ -148,17 +148,17 @@ impl ExchangeRecord {
     }
 
     fn determine_needs(&mut self) -> CaptureNeeds {
-        let (phases, is_traced) = (self.plugins.phases(), self.plugins.is_traced());
+        let (phases, is_observed) = (self.plugins.phases(), self.plugins.is_observed());
         let worker = &self.facts.connection.worker;
         let access_log = &worker.options.access_log;
         let has_details = access_log.needs_details();
         let variables = self.plugins.reads_response_variables();
         let needs = CaptureNeeds {
-            head: variables || phases.measure || phases.log || is_traced || has_details,
+            head: variables || phases.measure || phases.log || is_observed || has_details,
             headers: phases.log || (has_details && access_log.format().needs.sent_headers),
             body_sizes: has_details && access_log.format().needs.body_sizes,
             variables,
-            tries: variables || phases.log || is_traced || access_log.needs_tries(),
+            tries: variables || phases.log || is_observed || access_log.needs_tries(),
         };
         self.capture.needs = Some(needs);
         needs

@@ -154,20 +154,26 @@ impl RequestOrigin for ExchangeRecord {
     }
 }
 
-/// Finds the route that matches the request.
-fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
+/// Returns the request as the router takes it.
+#[inline(always)]
+pub(super) fn route_query(record: &ExchangeRecord) -> RouteQuery<'_> {
     // The router asks `origin` for the headers.
     static NO_HEADERS: LazyLock<HeaderMap> = LazyLock::new(HeaderMap::new);
     let connection = &record.facts.connection;
-    let query = RouteQuery {
+    RouteQuery {
         method: record.head.method.as_str(),
         host: RequestHost::of(&record.head).as_str(),
         path: record.path(),
         headers: &NO_HEADERS,
         sni: connection.tls_session.as_ref().map(|session| &*session.server_name),
         port: connection.listener.port,
-        origin: Some(&*record),
-    };
+        origin: Some(record),
+    }
+}
+
+/// Finds the route that matches the request.
+fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
+    let query = route_query(record);
     let snapshot = record.plugins.snapshot().clone();
     let found = snapshot.find(&query);
     let found =

@@ -9,6 +9,7 @@
 //! The cost of a build after a change of consumers, credentials or tickets depends on the number of these changes only.
 //! A change of routes, services or plugins also costs an iteration over all routes.
 
+pub mod candidate;
 mod routes;
 
 use std::collections::BTreeSet;
@@ -38,9 +39,7 @@ use tidegate_proto::Revision;
 
 use crate::certificates::{self, CompiledAuthority, CompiledSni};
 use crate::client_authentication::ClientAuthentication;
-use crate::compile::{
-    self, CompiledCredential, CompiledPlugin, CompiledRoute, CompiledService, RunningPlugin,
-};
+use crate::compile::{self, CompiledCredential, CompiledPlugin, CompiledRoute, CompiledService, RunningPlugin};
 use crate::compile_cache::compile_output;
 use crate::compiled::{BuildError, Snapshot};
 use crate::compiled_kind::{AnyCompiledKind, CompiledKind, UpdatesByKind};
@@ -55,7 +54,8 @@ use crate::stream_routes::StreamRoutes;
 use crate::target_groups::{self, CompiledTarget, CompiledUpstream, TargetGroups};
 use crate::upstream_tls::UpstreamTlsLinks;
 
-/// Builds snapshots and keeps the results of the last build for the next one.
+/// Builds snapshots and keeps the results of the last build for the next one. A clone shares these results.
+#[derive(Clone)]
 pub struct SnapshotBuilder {
     tools: Tools,
     routes: CompiledKind<CompiledRoute>,
@@ -76,13 +76,15 @@ pub struct SnapshotBuilder {
     vaults: CompiledKind<Vault>,
     /// The upstreams with their targets.
     target_groups: Arc<TargetGroups>,
+    /// Those of the live configuration, if this builder is for a rollout.
+    live_groups: Option<Arc<TargetGroups>>,
     certificates_by_name: Arc<CertificatesByName>,
     tickets: Vec<CompiledKind<TicketData>>,
     directory: Arc<Directory>,
     /// The plugin instances for requests by scope.
-    instances: ScopedInstances,
+    instances: Arc<ScopedInstances>,
     /// The same for streams.
-    stream_instances: ScopedInstances,
+    stream_instances: Arc<ScopedInstances>,
     streams: Arc<StreamRoutes>,
     /// The hosts of the services for streams.
     service_needs: ServiceNeeds,
@@ -150,11 +152,12 @@ impl SnapshotBuilder {
             client_authentication: Arc::default(),
             vaults: CompiledKind::new(Kind::VAULTS, secrets::vault),
             target_groups: Arc::default(),
+            live_groups: None,
             certificates_by_name: Arc::default(),
             tickets: tickets.collect(),
             directory: Arc::default(),
-            instances: ScopedInstances::default(),
-            stream_instances: ScopedInstances::default(),
+            instances: Arc::default(),
+            stream_instances: Arc::default(),
             streams: Arc::default(),
             service_needs: ServiceNeeds::default(),
             unmatched: Arc::default(),
@@ -214,7 +217,9 @@ impl SnapshotBuilder {
         let tools = self.tools.clone();
         self.kinds().for_each(|kind| kind.refresh(&mut updates, &tools));
         self.update_directory();
-        deletions::report(&self.routes, &self.consumers, &tools.exchange_metrics);
+        if self.live_groups.is_none() {
+            deletions::report(&self.routes, &self.consumers, &tools.exchange_metrics);
+        }
         let plugins_changed = self.plugins.changed() || self.group_members_changed();
         if plugins_changed {
             self.update_instances();
@@ -245,6 +250,8 @@ impl SnapshotBuilder {
             certificates: Arc::clone(&self.certificates_by_name),
             unmatched: Arc::clone(&self.unmatched),
             is_traced: self.instances.is_traced,
+            is_observed: self.instances.is_traced,
+            role: None,
             plugins_without_effect: Arc::clone(&self.plugins_without_effect),
             plugin_names: Arc::clone(&self.plugin_names),
             limits: self.limits.clone(),
@@ -303,7 +310,7 @@ impl SnapshotBuilder {
         if groups_changed {
             let (upstreams, targets) = (self.upstreams.compiled(), self.targets.compiled());
             let groups = TargetGroups::new(
-                &self.target_groups,
+                (&self.target_groups, self.live_groups.as_deref()),
                 upstreams,
                 targets,
                 self.certificates.cache(),
@@ -376,15 +383,16 @@ impl SnapshotBuilder {
         }
         // A stream has no consumer, so instances for consumer groups never apply to it.
         let of_streams = running().filter(|plugin| plugin.runs_for.streams && plugin.consumer_group.is_none());
-        self.stream_instances = ScopedInstances::new(of_streams.map(|it| (it.scope, Arc::clone(&it.instance))));
+        self.stream_instances =
+            Arc::new(ScopedInstances::new(of_streams.map(|it| (it.scope, Arc::clone(&it.instance)))));
         let plugins: Vec<&RunningPlugin> = running().filter(|plugin| plugin.runs_for.requests).collect();
         let routes = &self.routes;
-        self.instances = ScopedInstances::new(group_scopes::instances(
+        self.instances = Arc::new(ScopedInstances::new(group_scopes::instances(
             &plugins,
             self.group_links.groups.compiled(),
             self.group_links.memberships.compiled(),
             |route| routes.cache().get(route)?.compiled.as_ref()?.service,
-        ));
+        )));
         self.update_plugins_without_effect();
         let unmatched = self.instances.unmatched();
         if !unmatched.has_same_instances(&self.unmatched) {

@@ -193,6 +193,12 @@ impl WorkerContext {
         self.reader.borrow_mut().load()
     }
 
+    /// Like `snapshot`, for the client whose address `client` returns. During a rollout, some clients get another one.
+    #[inline]
+    pub(crate) fn snapshot_for(&self, client: impl FnOnce() -> IpAddr) -> Option<SnapshotHandle> {
+        self.reader.borrow_mut().load_for(|| Some(client()))
+    }
+
     /// Whether the configuration has a gRPC service.
     pub fn serves_grpc(&self) -> bool {
         self.snapshot().is_some_and(|snapshot| snapshot.has_grpc_services)

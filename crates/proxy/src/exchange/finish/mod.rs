@@ -18,6 +18,7 @@ use crate::exchange::finish::access_line::write_access_line;
 use crate::exchange::finish::log_entry::{entry, milliseconds, summary};
 use crate::exchange::finish::report::report;
 use crate::exchange::record::ExchangeRecord;
+use crate::exchange::steps::route_query;
 
 impl Drop for ExchangeRecord {
     fn drop(&mut self) {
@@ -26,7 +27,7 @@ impl Drop for ExchangeRecord {
         if let Some(calls) = self.plugins.take() {
             finish_model_calls(self, calls, ended_at);
         }
-        // `head` is captured whenever a plugin has one of the phases `trace`, `measure` and `log`.
+        // `head` is captured whenever a plugin has one of the phases `trace`, `measure` and `log`, and in a rollout.
         if self.capture_needs().head {
             run_plugins(self, ended_at);
         }
@@ -55,8 +56,8 @@ fn finish_model_calls(record: &ExchangeRecord, ModelCalls(calls): ModelCalls, en
 
 fn run_plugins(record: &mut ExchangeRecord, ended_at: Instant) {
     let phases = record.plugins.phases();
-    if record.plugins.is_traced() {
-        report_trace(record, ended_at);
+    if record.plugins.is_observed() {
+        report_observation(record, ended_at);
     }
     if phases.measure {
         record.plugins.measure(&summary(record, ended_at));
@@ -81,6 +82,19 @@ fn record_traffic(record: &mut ExchangeRecord, ended_at: Instant) {
     let repeats = worker.history.count(plan.map(|plan| plan.route_id), status, duration, now_s);
     if status >= 400 || has_answer || worker.traffic.feed.is_watched() {
         report(record, duration, repeats, now_s);
+    }
+}
+
+/// Reports the trace of the exchange, and its status to the guard of a rollout.
+fn report_observation(record: &ExchangeRecord, ended_at: Instant) {
+    let (snapshot, status) = (record.plugins.snapshot(), record.outcome());
+    if snapshot.is_in_trial() {
+        // Routing fails with these statuses.
+        let was_routed = record.plugins.matched().is_some() || matches!(status, 404 | 500);
+        snapshot.count_in_trial(was_routed.then(|| route_query(record)).as_ref(), status);
+    }
+    if record.plugins.is_traced() {
+        report_trace(record, ended_at);
     }
 }
 

@@ -30,6 +30,11 @@ impl RealIp {
         self.trusted.iter().any(|net| net.contains(&peer))
     }
 
+    /// Returns the client's address as far as it is known before a request.
+    pub(crate) fn of_connection(&self, peer: IpAddr, proxied: Option<IpAddr>) -> IpAddr {
+        proxied.filter(|_| self.from_proxy_protocol && self.trusts(peer)).unwrap_or(peer)
+    }
+
     /// Returns the client's address. `peer`: the canonical address of the TCP peer; `proxied`: the address from the
     /// PROXY protocol header.
     pub fn resolve(&self, peer: IpAddr, proxied: Option<IpAddr>, headers: HeadFields<'_>) -> IpAddr {

@@ -22,6 +22,7 @@ use tidegate_core::balancer::region::region_of;
 use tidegate_core::balancer::resolved_hosts::{HostAddress, HostResult};
 use tidegate_core::entity::syntax::fly_names::app_of;
 use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
+use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_snapshot::target_groups::TargetGroups;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
@@ -51,9 +52,13 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
 
 type LocatedHosts = HashMap<Box<str>, LocatedHost, foldhash::fast::RandomState>;
 
-/// State of the thread.
+type UpstreamSelection = fn(&Snapshot) -> Arc<TargetGroups>;
+
+/// The state for one set of upstreams. Those that a rollout has changed are a second set, because their ids are the same.
 struct TargetMonitor {
     live: Arc<LiveSnapshot>,
+    /// Returns the upstreams of this monitor.
+    select: UpstreamSelection,
     /// Distributes the probes among the nodes of a region, for upstreams that are configured so.
     sharing: Arc<ProbeSharing>,
     names: Rc<NameResolver>,
@@ -90,21 +95,27 @@ pub fn start(
                 Ok(tls) => Rc::new(tls),
                 Err(error) => return tracing::error!(%error, "cannot check the targets of upstreams"),
             };
-            let monitor = Rc::new(TargetMonitor {
-                live,
-                sharing,
-                names: NameResolver::new(&options.dns, names),
-                tls,
-                schedules: RefCell::default(),
-                resolving: RefCell::default(),
-                located: RefCell::default(),
-                running_probes: Cell::new(0),
-                probe_finished: Notify::new(),
-                random: Cell::new(RandomState::new().hash_one(0)),
-            });
+            let names = NameResolver::new(&options.dns, names);
+            let monitor = |select: UpstreamSelection, sharing| {
+                Rc::new(TargetMonitor {
+                    live: Arc::clone(&live),
+                    select,
+                    sharing,
+                    names: Rc::clone(&names),
+                    tls: Rc::clone(&tls),
+                    schedules: RefCell::default(),
+                    resolving: RefCell::default(),
+                    located: RefCell::default(),
+                    running_probes: Cell::new(0),
+                    probe_finished: Notify::new(),
+                    random: Cell::new(RandomState::new().hash_one(0)),
+                })
+            };
             tokio::select! {
                 _ = shutdown.wait_for(Option::is_some) => {}
-                () = monitor.run() => {}
+                () = monitor(|snapshot| Arc::clone(&snapshot.upstreams), sharing).run() => {}
+                // Peers cannot share these checks.
+                () = monitor(|snapshot| Arc::new(snapshot.trial_upstreams()), Arc::default()).run() => {}
             }
         });
     })
@@ -117,7 +128,7 @@ impl TargetMonitor {
         let (mut updates_due, mut has_updates) = (Instant::now(), false);
         loop {
             let now = Instant::now();
-            let upstreams = self.live.load().map(|snapshot| Arc::clone(&snapshot.upstreams)).unwrap_or_default();
+            let upstreams = self.live.load().map(|snapshot| (self.select)(&snapshot)).unwrap_or_default();
             if now >= updates_due {
                 updates_due = now + UPDATE_INTERVAL;
                 self.located.borrow_mut().retain(|id, _| upstreams.contains(*id));
