@@ -9,7 +9,6 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use tidegate_core::clock::{unix_ms, unix_s};
-use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_plugins::lua::custom::admin_calls;
 use tidegate_plugins::lua::custom::admin_route::AdminRoute;
 use tokio::sync::Semaphore;
@@ -32,6 +31,7 @@ use crate::message::body::{MediaType, ParsedBody};
 use crate::message::query::{self, QueryArguments};
 use crate::message::reply::{self, Reply};
 use crate::paths::{self, AdminEndpoint, PathKey};
+use crate::rollouts::header::{self, RolloutUse};
 use crate::server::service::{self, AdminHeaderOptions, AdminService};
 use crate::server::token::TokenAuth;
 
@@ -89,6 +89,14 @@ impl Target<'_> {
         }
     }
 
+    fn rollout_use(&self) -> RolloutUse {
+        match self {
+            Self::Fixed(endpoint, _) => endpoint.rollout_use(),
+            Self::Entities(endpoint) if kind_endpoints::fits_rollouts(endpoint) => RolloutUse::Honoured,
+            Self::Entities(_) | Self::Custom(_) => RolloutUse::Refused,
+        }
+    }
+
     fn entities(&self) -> Option<&AdminEndpoint<'_>> {
         match self {
             Self::Fixed(..) | Self::Custom(_) => None,
@@ -132,7 +140,7 @@ impl AdminService for AdminApi {
             head.method = Method::GET;
         }
         let is_write = head.method != Method::GET;
-        let caller = match self.authorize(&head, target.right(), is_write) {
+        let caller = match self.authorize(&head, &target, is_write) {
             Ok(caller) => caller,
             Err(refusal) => return refusal,
         };
@@ -156,7 +164,8 @@ impl AdminService for AdminApi {
             return reply::bad_request("dry_run is not available for this path: nothing was done");
         }
         let conditions = RequestConditions::parse(&head.headers);
-        let is_audited = is_write && !is_dry_run && target.effect() != WriteEffect::ChangesNothing;
+        let is_live = !is_dry_run && caller.rollout.is_none();
+        let is_audited = is_write && is_live && target.effect() != WriteEffect::ChangesNothing;
         let is_large = body.len() > LARGE_BODY_BYTES && body_use != BodyUse::Configuration;
         let mut permit = if is_large { self.large_bodies.acquire().await.ok() } else { None };
         let parsed = match body_use {
@@ -200,6 +209,7 @@ impl AdminService for AdminApi {
             }
         };
         drop(permit);
+        let reply = header::confirm(reply, caller.rollout.as_deref());
         self.auth.named.limit_stream(&caller.identity, &reply);
         if let Some(subject) = subject {
             let queries = &self.handles.queries;
@@ -220,12 +230,13 @@ impl AdminService for AdminApi {
 }
 
 impl AdminApi {
-    /// Checks the token again, because it may have been deleted while the body arrived.
-    fn authorize(&self, head: &Parts, right: Right, is_write: bool) -> Result<Caller, Reply> {
+    /// Checks the token again, because it may have been deleted while the body arrived. Opens the caller's rollout.
+    fn authorize(&self, head: &Parts, target: &Target<'_>, is_write: bool) -> Result<Caller, Reply> {
         let of_console = head.extensions.get::<Identity>().cloned();
         let identity = of_console.map_or_else(|| self.auth.identify(&head.headers), Ok)?;
-        identity.require(right, is_write)?;
-        Ok(Caller::of(head, identity))
+        identity.require(target.right(), is_write)?;
+        let rollout = header::open(&self.handles, &head.headers, target.rollout_use(), !is_write)?;
+        Ok(Caller { rollout, ..Caller::of(head, identity) })
     }
 
     /// Executes a request that writes entities, if its `If-Match` and `If-None-Match` conditions are met.
@@ -256,9 +267,8 @@ impl AdminApi {
         request: AdminRequest<'_>,
         conditions: &RequestConditions,
     ) -> Reply {
-        let allowed = entities.ledger.read(|catalog| {
-            kind_endpoints::check_path(entities.caller, &request.method, endpoint, &Draft::new(catalog, unix_s()))
-        });
+        let allowed =
+            entities.read(|draft| kind_endpoints::check_path(entities.caller, &request.method, endpoint, draft));
         if let Err(refusal) = allowed {
             return refusal;
         }
@@ -266,10 +276,8 @@ impl AdminApi {
             return with_request_id(endpoint, self.respond(entities, endpoint, request));
         }
         // The tag is determined before the response, so it never belongs to a later state than the response shows.
-        let (refusal, tag) = self.handles.ledger.read(|catalog| {
-            let draft = Draft::new(catalog, unix_s());
-            (conditions.check(&Method::GET, endpoint, &draft), conditional::current_tag(endpoint, &draft))
-        });
+        let (refusal, tag) = entities
+            .read(|draft| (conditions.check(&Method::GET, endpoint, draft), conditional::current_tag(endpoint, draft)));
         if let Some(refusal) = refusal {
             return refusal;
         }

@@ -1,12 +1,14 @@
 //! Who sends a request to the Admin API, and what that caller may see and change.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use tidegate_core::entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_core::entity::history::format::HistoryAuthor;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_core::entity::{Change, Entity, Kind};
+use uuid::Uuid;
 
 use crate::access::identity::Identity;
 use crate::access::right::Right;
@@ -22,6 +24,17 @@ pub(crate) struct Caller {
     pub client: Option<IpAddr>,
     pub identity: Identity,
     pub origin: WriteOrigin,
+    /// The rollout that the request reads and writes; `None` for the live configuration.
+    pub rollout: Option<Arc<OpenRollout>>,
+}
+
+/// The rollout in the header `Tidegate-Rollout`.
+#[derive(Debug)]
+pub(crate) struct OpenRollout {
+    pub id: Uuid,
+    pub name: String,
+    /// Its changes when the request arrived. Empty for a write, which reads them within its transaction.
+    pub states: Vec<Change>,
 }
 
 /// What the history records about a request besides its token. It gives no rights.
@@ -36,7 +49,7 @@ pub(crate) struct WriteOrigin {
 impl Caller {
     pub(crate) fn of(head: &Parts, identity: Identity) -> Self {
         let client = head.extensions.get::<ClientIp>().map(|client| client.0);
-        Self { client, identity, origin: WriteOrigin::of(client, &head.headers) }
+        Self { client, identity, origin: WriteOrigin::of(client, &head.headers), rollout: None }
     }
 
     /// Returns the author of the caller's entries in the history.

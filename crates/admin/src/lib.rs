@@ -20,6 +20,7 @@ mod openapi;
 mod paths;
 pub mod readiness;
 mod redaction;
+pub mod rollouts;
 mod secret_fields;
 mod server;
 pub mod status;

@@ -133,7 +133,7 @@ const LEFT_OUT: JsonShape = Named(
     ]),
 );
 
-const CHANGE: JsonShape = Named(
+pub(super) const CHANGE: JsonShape = Named(
     "HistoryChange",
     &Object(&[
         KIND,

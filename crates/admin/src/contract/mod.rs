@@ -13,6 +13,7 @@ pub(crate) mod node;
 pub(crate) mod operation;
 pub(crate) mod overview;
 pub(crate) mod requests;
+pub(crate) mod rollouts;
 pub(crate) mod shape;
 pub(crate) mod shared;
 pub(crate) mod tokens;

@@ -64,12 +64,11 @@ impl MembershipSide {
         let owner = EntityAddress::parse(self.owner, owner)?;
         let size = if request.query.first("size").is_some() { request.query.size()? } else { PAGE_SIZE };
         let after = request.query.offset::<[Uuid; 1]>()?;
-        let found = entities.ledger.read(|catalog| {
-            let draft = Draft::new(catalog, entities.now_s);
+        let found = entities.read(|draft| {
             let filter =
-                ListFilter { parent: Some((self.owner_field, owner.find(self.owner, &draft)?.id())), tags: None };
-            let page = entities.page(catalog, MEMBERSHIPS, &filter, after.map(|[id]| id), size);
-            let members = page.entities.iter().filter_map(|membership| self.member_of(&draft, membership));
+                ListFilter { parent: Some((self.owner_field, owner.find(self.owner, draft)?.id())), tags: None };
+            let page = entities.page(draft, MEMBERSHIPS, &filter, after.map(|[id]| id), size);
+            let members = page.entities.iter().filter_map(|membership| self.member_of(draft, membership));
             Some((members.collect::<Vec<_>>(), page.next))
         });
         let Some((members, next)) = found else { return Ok(reply::not_found()) };
@@ -173,11 +172,10 @@ impl MembershipSide {
 pub(crate) fn single(entities: &EntityApi<'_>, group: &str, request: &AdminRequest<'_>) -> ReplyResult {
     let address = EntityAddress::parse(Kind::CONSUMER_GROUPS, group)?;
     let with_consumers = request.query.first("list_consumers") != Some("false");
-    let found = entities.ledger.read(|catalog| {
-        let draft = Draft::new(catalog, entities.now_s);
-        let group = address.find(Kind::CONSUMER_GROUPS, &draft)?;
-        let mut consumers = if with_consumers { linked_entities(group.kind(), group.id(), &draft) } else { Vec::new() };
-        consumers.retain(|consumer| entities.caller.sees(consumer, &draft));
+    let found = entities.read(|draft| {
+        let group = address.find(Kind::CONSUMER_GROUPS, draft)?;
+        let mut consumers = if with_consumers { linked_entities(group.kind(), group.id(), draft) } else { Vec::new() };
+        consumers.retain(|consumer| entities.caller.sees(consumer, draft));
         Some((group, consumers))
     });
     let Some((group, consumers)) = found else { return Ok(reply::not_found()) };

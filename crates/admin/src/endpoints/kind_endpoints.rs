@@ -230,6 +230,13 @@ pub(crate) fn writes_entities(endpoint: &AdminEndpoint<'_>) -> bool {
     }
 }
 
+/// Whether an endpoint reads and writes only entities, so that it can be part of a rollout.
+pub(crate) fn fits_rollouts(endpoint: &AdminEndpoint<'_>) -> bool {
+    let readers = ["plugins-enabled", "plugin-config-schema", "all-targets"];
+    writes_entities(endpoint)
+        || matches!(endpoint, AdminEndpoint::Extra(declared, _) if readers.contains(&declared.name))
+}
+
 /// Returns the write of a request, or the error response if the request is invalid. Call this only if `writes_entities`
 /// is true for the endpoint.
 pub(crate) fn plan_write<'a>(

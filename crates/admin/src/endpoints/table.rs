@@ -17,7 +17,7 @@ use crate::access::right::Right;
 use crate::contract::operation::{PathOperations, allowed_methods};
 use crate::contract::{
     acme as of_acme, cluster as of_cluster, configuration, history as of_history, node, overview as of_overview,
-    requests, tokens as of_tokens, usage as of_usage, usage_report,
+    requests, rollouts as of_rollouts, tokens as of_tokens, usage as of_usage, usage_report,
 };
 use crate::endpoints::config::{self, ConfigLoader};
 use crate::endpoints::info::{self, NodeInfo};
@@ -35,6 +35,8 @@ use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply, ReplyResult};
 use crate::openapi;
 use crate::paths::{self, PathKey};
+use crate::rollouts::header::RolloutUse;
+use crate::rollouts::operations::{self as rollouts, RolloutPath};
 use crate::tokens;
 
 /// If the paths of several rows match, the first one counts.
@@ -160,6 +162,11 @@ static TABLE: &[FixedEndpoint] = &[
     }),
     direct("/openapi.json", Right::ANY, node::OPENAPI, description),
     direct("/robots.txt", Right::ANY, node::ROBOTS, |_| reply::text("User-agent: *\nDisallow: /")),
+    awaited("/rollouts", Right::ANY, of_rollouts::COLLECTION, |call| rollout(call, RolloutPath::Collection)),
+    awaited("/rollouts/{name}", Right::ANY, of_rollouts::SINGLE, |call| rollout(call, RolloutPath::Single)),
+    awaited("/rollouts/{name}/abort", Right::ANY, of_rollouts::ABORT, |call| rollout(call, RolloutPath::Abort)),
+    awaited("/rollouts/{name}/commit", Right::ANY, of_rollouts::COMMIT, |call| rollout(call, RolloutPath::Commit)),
+    awaited("/rollouts/{name}/start", Right::ANY, of_rollouts::START, |call| rollout(call, RolloutPath::Start)),
     direct("/schemas/{name}", Right::ANY, configuration::KIND_SCHEMA, |call| {
         schemas::of_kind(call.key(), &call.handles.plugins)
     }),
@@ -178,7 +185,7 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/status/dns", Right::ANY, &[node::DNS_STATUS], |_| info::status_dns()),
     direct("/tags", Right::CLUSTER, configuration::TAGS, all_tags),
     direct("/tags/{tags}", Right::CLUSTER, configuration::TAG, |call| {
-        tags::list(&call.handles.ledger, Some(call.key()), &call.request)
+        tags::list(&call.entities, Some(call.key()), &call.request)
     }),
     direct("/timers", Right::ANY, node::TIMERS, |_| reply::ok(&info::timers())),
     awaited("/usage", Right::USAGE, of_usage::SHOW, |call| usage_of(call, UsageAction::Show)),
@@ -282,6 +289,18 @@ impl FixedEndpoint {
         }
     }
 
+    /// Returns what the header `Tidegate-Rollout` means here. A new endpoint refuses it.
+    pub(crate) fn rollout_use(&self) -> RolloutUse {
+        match self.path.split('/').nth(1).unwrap_or_default() {
+            "rollouts" => RolloutUse::Ignored,
+            "" | "batch" | "default" | "endpoints" | "openapi.json" | "schemas" | "status" | "tags" => {
+                RolloutUse::Honoured
+            }
+            _ if self.path == "/debug/match" => RolloutUse::Honoured,
+            _ => RolloutUse::Refused,
+        }
+    }
+
     const fn with(mut self, body: BodyUse, effect: WriteEffect) -> Self {
         (self.body, self.effect) = (body, effect);
         self
@@ -364,7 +383,7 @@ fn validate(call: EndpointCall<'_>) -> Reply {
 fn all_tags(call: EndpointCall<'_>) -> Reply {
     match call.request.method {
         Method::POST => tags::refuse_write(),
-        _ => tags::list(&call.handles.ledger, None, &call.request),
+        _ => tags::list(&call.entities, None, &call.request),
     }
 }
 
@@ -385,6 +404,11 @@ fn declarative(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
 fn usage_of(call: EndpointCall<'_>, action: UsageAction) -> BoxFuture<'_, Reply> {
     let consumer = call.keys.first().map(|key| &**key);
     usage::respond(call.handles, call.entities.caller, action, consumer, call.headers, call.request).boxed()
+}
+
+fn rollout(call: EndpointCall<'_>, path: RolloutPath) -> BoxFuture<'_, Reply> {
+    let name = call.keys.first().map_or("", |key| &**key);
+    rollouts::respond(call.handles, call.entities.caller, (path, name), call.request).boxed()
 }
 
 fn credits(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {

@@ -5,10 +5,9 @@ use tidegate_core::entity::Kind;
 use tidegate_core::entity::declare::check;
 use tidegate_core::entity::declare::violations::Violations;
 use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
-use crate::entities::{AdminRequest, list};
+use crate::entities::{AdminRequest, EntityApi, list};
 use crate::message::query::{encode_offset, is_utf8, link};
 use crate::message::reply::{self, Reply};
 
@@ -16,13 +15,13 @@ use crate::message::reply::{self, Reply};
 type Row = (String, Kind, Uuid);
 
 /// Lists all pairs of a tag and an entity that has it, or only those with the tag `tag`.
-pub(crate) fn list(ledger: &Ledger, tag: Option<&str>, request: &AdminRequest<'_>) -> Reply {
+pub(crate) fn list(entities: &EntityApi<'_>, tag: Option<&str>, request: &AdminRequest<'_>) -> Reply {
     let (size, after) = match position_and_size(tag, request) {
         Ok(page) => page,
         Err(rejection) => return reply::rejected(rejection),
     };
     let position = after.as_ref().map(|(tag, kind, id)| (tag.as_str(), *kind, *id));
-    let mut rows = ledger.read(|catalog| catalog.tagged(tag, position, size + 1));
+    let mut rows = entities.read(|draft| draft.tagged(tag, position, size + 1));
     let more = rows.len() > size;
     rows.truncate(size);
     let next = rows.last().filter(|_| more).map(|last| {

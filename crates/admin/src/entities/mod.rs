@@ -19,7 +19,7 @@ use std::sync::Arc;
 use http::{Method, StatusCode};
 use serde_json::Value;
 use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::catalog::{Catalog, CatalogPage, ListFilter};
+use tidegate_core::entity::catalog::{CatalogPage, ListFilter};
 use tidegate_core::entity::declare::Nesting;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT, is_hashed};
@@ -129,22 +129,25 @@ impl<'a> EntityApi<'a> {
 
     /// Returns the entity that `find` returns, if the caller sees it.
     fn seen(&self, find: impl FnOnce(&Draft<'_>) -> Option<Arc<Entity>>) -> Option<Arc<Entity>> {
-        self.ledger.read(|catalog| {
-            let draft = Draft::new(catalog, self.now_s);
-            find(&draft).filter(|entity| self.caller.sees(entity, &draft))
-        })
+        self.read(|draft| find(draft).filter(|entity| self.caller.sees(entity, draft)))
+    }
+
+    /// Calls `read` with the catalog, as it would be with the caller's rollout.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
+        let states = self.caller.rollout.as_ref().map_or(&[][..], |rollout| &rollout.states);
+        self.ledger.read(|catalog| read(&Draft::following(catalog, states, self.now_s)))
     }
 
     /// Returns a page of the entities that the caller sees.
     pub(crate) fn page(
         &self,
-        catalog: &Catalog,
+        draft: &Draft<'_>,
         kind: Kind,
         filter: &ListFilter,
         after: Option<Uuid>,
         size: usize,
     ) -> CatalogPage {
-        visibility::page((self.caller, self.now_s), catalog, kind, filter, after, size)
+        visibility::page(self.caller, draft, kind, filter, after, size)
     }
 
     pub(crate) fn writer(&self, kind: Kind) -> DraftWriter<'a> {
@@ -159,17 +162,17 @@ impl<'a> EntityApi<'a> {
     fn list(&self, kind: Kind, request: &AdminRequest<'_>) -> ReplyResult {
         let page_request = PageRequest::parse(kind, &request.query)?;
         let filter = ListFilter { parent: None, tags: page_request.tags.clone() };
-        let page = self.ledger.read(|catalog| self.page(catalog, kind, &filter, page_request.after, page_request.size));
+        let page = self.read(|draft| self.page(draft, kind, &filter, page_request.after, page_request.size));
         Ok(reply::page(self.show_all(&page.entities), page_request.next(request.path, page.next)))
     }
 
     /// Responds with the entities below a parent. As in Kong, the tag filter is validated but not applied.
     fn list_children(&self, kind: Kind, parent_in_path: &ParentInPath, request: &AdminRequest<'_>) -> ReplyResult {
         let page_request = PageRequest::parse(kind, &request.query)?;
-        let found = self.ledger.read(|catalog| {
-            let parent = parent_in_path.find(&Draft::new(catalog, self.now_s))?;
+        let found = self.read(|draft| {
+            let parent = parent_in_path.find(draft)?;
             let filter = ListFilter { parent: Some((parent_in_path.field, parent)), tags: None };
-            Some(self.page(catalog, kind, &filter, page_request.after, page_request.size))
+            Some(self.page(draft, kind, &filter, page_request.after, page_request.size))
         });
         let Some(page) = found else { return Ok(reply::not_found()) };
         Ok(reply::page(self.show_all(&page.entities), list::next_of_children(request.path, page.next)))
@@ -184,10 +187,9 @@ impl<'a> EntityApi<'a> {
         request: &AdminRequest<'_>,
     ) -> Result<Option<EntityPage>, Rejection> {
         let (size, first) = list::numbered_page(kind, &request.query)?;
-        let children = self.ledger.read(|catalog| {
-            let draft = Draft::new(catalog, self.now_s);
-            let mut children = Draft::children(&draft, kind, parent_in_path.field, parent_in_path.find(&draft)?);
-            children.retain(|child| self.caller.sees(child, &draft));
+        let children = self.read(|draft| {
+            let mut children = Draft::children(draft, kind, parent_in_path.field, parent_in_path.find(draft)?);
+            children.retain(|child| self.caller.sees(child, draft));
             Some(children)
         });
         let Some(children) = children else { return Ok(None) };
@@ -208,14 +210,18 @@ impl<'a> EntityApi<'a> {
     /// Converts a page to JSON. Expired entities are left out, so a page may be shorter than requested.
     fn show_all(&self, entities: &[Arc<Entity>]) -> Vec<Value> {
         let is_valid = |entity: &&Arc<Entity>| !entity.kind().ttl || !expired(entity.kind(), &entity.doc(), self.now_s);
-        entities.iter().filter(is_valid).map(|entity| self.show(entity)).collect()
+        let valid = entities.iter().filter(is_valid);
+        if entities.first().is_some_and(|first| !first.kind().child_lists.is_empty()) {
+            return self.read(|draft| valid.map(|entity| self.show_in(entity, draft)).collect());
+        }
+        valid.map(|entity| self.show(entity)).collect()
     }
 
     /// Converts an entity to JSON, with its current child entities.
     pub(crate) fn show(&self, entity: &Entity) -> Value {
         match entity.kind().declaration().child_lists {
             [] => self.present(entity, entity.doc()),
-            _ => self.ledger.read(|catalog| self.show_in(entity, &Draft::new(catalog, self.now_s))),
+            _ => self.read(|draft| self.show_in(entity, draft)),
         }
     }
 

@@ -4,12 +4,16 @@
 //! write, tries it out (`?dry_run=1`), and combines several writes (`POST /batch`).
 
 use http::{Method, StatusCode};
+use tidegate_core::clock::unix_ms;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::declare::Nesting;
+use tidegate_core::entity::rollout::{self, StoredRollout, changes};
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{link_warning, may_have_warnings, warnings};
 use tidegate_core::entity::{Doc, Kind, history};
+use tidegate_proto::rollout::RolloutState;
 
+use crate::caller::OpenRollout;
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional;
 use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath, WriteOutcome};
@@ -150,17 +154,30 @@ impl<'a> EntityApi<'a> {
         }
     }
 
-    /// Executes a write, and takes it back unless the caller may make its edits.
+    /// Executes a write, and takes it back unless the caller may make its edits. With a rollout, the write runs on top of
+    /// its changes, and the draft then has only the rollout's new records.
     fn checked(&self, write: &PlannedWrite<'_>, draft: &mut Draft<'_>) -> Result<Reply, Rejection> {
+        let rollout = self.caller.rollout.as_deref();
+        if let Some(Err(text)) = rollout.map(|rollout| enter(rollout, draft)) {
+            return Ok(reply::message(StatusCode::CONFLICT, &text));
+        }
         let reply = write(draft)?;
-        let refusal = self.caller.check_edits(&draft.edits(), draft).err();
-        Ok(refusal.inspect(|_| draft.reset()).unwrap_or(reply))
+        let edits = draft.edits();
+        let stored = self.caller.check_edits(&edits, draft).and_then(|()| match rollout {
+            Some(rollout) => changes::store(draft, rollout.id, edits).map_err(|text| reply::bad_request(&text)),
+            None => Ok(()),
+        });
+        Ok(stored.inspect_err(|_| draft.reset()).err().unwrap_or(reply))
     }
 
-    /// Adds the entry of the history for what has been written to a draft.
+    /// Adds the entry of the history for what has been written to the configuration in a draft, and aborts the running
+    /// rollout that changes the same entities.
     pub(crate) fn record(&self, draft: &mut Draft<'_>) {
-        let edits = draft.take_edits();
-        history::record_as(draft, &self.caller.author(), edits);
+        if self.caller.rollout.is_none() {
+            let (edits, author) = (draft.take_edits(), self.caller.author());
+            rollout::abort_concerned(draft, &author.actor, &edits, unix_ms());
+            history::record_as(draft, &author, edits);
+        }
     }
 
     /// Executes a write on a draft that is not committed.
@@ -217,6 +234,19 @@ impl<'a> EntityApi<'a> {
         let reply = reply::with_notices(reply::json(status, &shown), &notices);
         conditional::with_tag(reply, &conditional::entity_tag(entity, draft))
     }
+}
+
+/// Makes the changes of a rollout in a draft, without edits. The error says why the rollout takes no writes.
+fn enter(rollout: &OpenRollout, draft: &mut Draft<'_>) -> Result<(), String> {
+    let state = StoredRollout::by_id(draft, rollout.id).map(|stored| stored.course.state());
+    if state != Some(RolloutState::Draft) {
+        let (name, state) = (&rollout.name, state.map_or("deleted", RolloutState::name));
+        return Err(format!("the rollout '{name}' is {state}, and takes no further changes: create another one"));
+    }
+    let states = changes::states(changes::edits(draft, rollout.id)?);
+    draft.apply(&states);
+    draft.take_edits();
+    Ok(())
 }
 
 /// Returns the body of a PATCH as a document. `None` if the name of the plugin is unknown, because the body has none

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::catalog::{Catalog, CatalogPage, ListFilter, TagFilter};
+use tidegate_core::entity::catalog::{CatalogPage, ListFilter, TagFilter};
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::traffic::redaction::ADDRESSED_BY_SECRET;
 use uuid::Uuid;
@@ -64,22 +64,22 @@ pub(crate) fn is_guess(caller: &Caller, kind: Kind, address: &EntityAddress) -> 
     ADDRESSED_BY_SECRET.contains(&kind) && !matches!(address, EntityAddress::Id(_)) && !caller.sees_secrets(kind)
 }
 
-/// As `Catalog::page`, with only the entities that the caller sees. The position of the next page is one of these, too.
+/// As `Draft::page`, with only the entities that the caller sees. The position of the next page is one of these, too.
 pub(crate) fn page(
-    (caller, now_s): (&Caller, i64),
-    catalog: &Catalog,
+    caller: &Caller,
+    draft: &Draft<'_>,
     kind: Kind,
     filter: &ListFilter,
     mut after: Option<Uuid>,
     size: usize,
 ) -> CatalogPage {
-    let Some(scope) = caller.identity.scope() else { return catalog.page(kind, filter, after, size) };
+    let Some(scope) = caller.identity.scope() else { return draft.page(kind, filter, after, size) };
     let needed = (!scope.tags.is_empty() && !is_part(kind)).then(|| TagFilter::All(scope.tags.clone()));
     let filter = ListFilter { parent: filter.parent, tags: filter.tags.clone().or(needed) };
-    let (draft, mut entities) = (Draft::new(catalog, now_s), Vec::new());
+    let mut entities = Vec::new();
     loop {
-        let scanned = catalog.page(kind, &filter, after, SCAN_LEN);
-        let seen = scanned.entities.into_iter().filter(|entity| caller.sees(entity, &draft));
+        let scanned = draft.page(kind, &filter, after, SCAN_LEN);
+        let seen = scanned.entities.into_iter().filter(|entity| caller.sees(entity, draft));
         entities.extend(seen.take(size + 1 - entities.len()));
         after = scanned.next;
         if entities.len() > size || after.is_none() {

@@ -74,7 +74,7 @@ impl ShownEntry {
 
 impl ShownChange {
     /// A change of a kind that only a newer version has is shown without values, because its secrets are not known.
-    pub(super) fn of(line: &ChangeLine<'_>, plugins: &Plugins, masked: Masking) -> Self {
+    pub(crate) fn of(line: &ChangeLine<'_>, plugins: &Plugins, masked: Masking) -> Self {
         let entity = ChangedEntity::new(line.kind, line.id, line.names());
         let Some((kind, before, after)) = line.states() else {
             return Self { entity, operation: "changed", before: Value::Null, after: Value::Null, differences: vec![] };

@@ -38,6 +38,7 @@ use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::typed::{self, InvalidArgument, NamedEntity};
+use crate::rollouts::header;
 
 /// Maximum number of other routes in the response.
 const CANDIDATES_MAX: usize = 20;
@@ -50,10 +51,14 @@ pub(crate) async fn explain(handles: &AdminHandles, caller: &Caller, arguments: 
         Ok(request) => request,
         Err(invalid) => return invalid.reply(),
     };
-    let Some(snapshot) = handles.live.load() else {
+    let configuration = match caller.rollout.clone() {
+        Some(rollout) => header::preview(handles, rollout).await,
+        None => handles.live.load().map(|snapshot| (snapshot, Arc::clone(&handles.ledger))),
+    };
+    let Some((snapshot, ledger)) = configuration else {
         return reply::message(http::StatusCode::SERVICE_UNAVAILABLE, "the node has no configuration yet");
     };
-    let (ledger, looks_up_keys) = (Arc::clone(&handles.ledger), caller.sees_secrets(Kind::KEYAUTH_CREDENTIALS));
+    let looks_up_keys = caller.sees_secrets(Kind::KEYAUTH_CREDENTIALS);
     match pace::run_in_background(move || explanation(&snapshot, &ledger, &request, looks_up_keys)).await {
         Ok(explained) => explained.map_or_else(InvalidArgument::reply, typed::ok),
         Err(panic) => reply::unexpected(&panic),

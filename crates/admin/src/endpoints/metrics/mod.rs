@@ -10,6 +10,7 @@ mod limits;
 mod mesh;
 mod page;
 mod process;
+mod rollouts;
 mod streams;
 mod targets;
 mod upstreams;
@@ -96,6 +97,7 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     }
     mesh::render(page, handles.cluster.as_ref(), handles.ledger.epochs_adopted());
     mesh::problems(page, handles);
+    rollouts::render(page, handles);
     acme::render(page, &handles.live.acme.orders().and_then(|orders| orders.latest_report()).unwrap_or_default());
     page.gauge("tidegate_admin_exposed", "Whether the Admin API is open beyond loopback without a token.")
         .value(u64::from(node_info.exposed));

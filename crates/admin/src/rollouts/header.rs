@@ -1,0 +1,87 @@
+//! The header `Tidegate-Rollout`, with which a call reads and writes the configuration as it would be with a rollout.
+
+use std::sync::Arc;
+
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use tidegate_core::clock::unix_s;
+use tidegate_core::entity::Kind;
+use tidegate_core::entity::catalog::ListFilter;
+use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::rollout::changes;
+use tidegate_core::pace;
+use tidegate_snapshot::compiled::Snapshot;
+use tidegate_store::StoreContents;
+use tidegate_store::ledger::Ledger;
+use tokio::sync::oneshot;
+
+use crate::caller::OpenRollout;
+use crate::handles::AdminHandles;
+use crate::message::reply::{self, Reply};
+use crate::rollouts::ending::RolloutFailure;
+use crate::rollouts::show;
+
+/// A response has it too, so that a client can tell that the node has honoured it.
+const ROLLOUT: HeaderName = HeaderName::from_static("tidegate-rollout");
+
+/// What the header means for an endpoint.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RolloutUse {
+    /// The endpoint would act on the live configuration, or show it.
+    Refused,
+    /// It uses `Caller::rollout`, or depends on no entity.
+    Honoured,
+    /// It is about rollouts themselves. Clients send the header with all their requests.
+    Ignored,
+}
+
+/// Returns the rollout that a request names.
+pub(crate) fn open(
+    handles: &AdminHandles,
+    headers: &HeaderMap,
+    rollout_use: RolloutUse,
+    is_read: bool,
+) -> Result<Option<Arc<OpenRollout>>, Reply> {
+    let mut values = headers.get_all(ROLLOUT).iter();
+    let Some(value) = values.next().filter(|_| rollout_use != RolloutUse::Ignored) else { return Ok(None) };
+    if rollout_use == RolloutUse::Refused {
+        let text =
+            "this call cannot be part of a rollout, and nothing was done: send it without the header Tidegate-Rollout";
+        return Err(reply::bad_request(text));
+    }
+    if values.any(|other| other != value) {
+        return Err(reply::bad_request("the header Tidegate-Rollout names several rollouts: send it once"));
+    }
+    let rollout = show::find(handles, &String::from_utf8_lossy(value.as_bytes()))?;
+    if rollout.course.state().has_ended() {
+        return Err(RolloutFailure::of_state(&rollout).reply());
+    }
+    let read = || handles.ledger.read(|catalog| changes::edits(&Draft::new(catalog, unix_s()), rollout.id));
+    let edits = if is_read { read().map_err(|text| reply::message(StatusCode::CONFLICT, &text))? } else { Vec::new() };
+    Ok(Some(Arc::new(OpenRollout { id: rollout.id, name: rollout.name, states: changes::states(edits) })))
+}
+
+/// Adds the header to the response of a request that has it.
+pub(crate) fn confirm(mut reply: Reply, rollout: Option<&OpenRollout>) -> Reply {
+    if let Some(name) = rollout.and_then(|rollout| HeaderValue::try_from(&rollout.name).ok()) {
+        reply.headers_mut().insert(ROLLOUT, name);
+    }
+    reply
+}
+
+/// Returns a snapshot with the changes, and a ledger with the entities that explain its routes. Neither is for writing.
+pub(crate) async fn preview(handles: &AdminHandles, rollout: Arc<OpenRollout>) -> Option<(Arc<Snapshot>, Arc<Ledger>)> {
+    let (sender, snapshot) = oneshot::channel();
+    // Nothing answers before the first snapshot.
+    handles.live.load()?;
+    handles.live.previews.get()?.send((rollout.states.clone(), sender)).await.ok()?;
+    let ledger = Arc::clone(&handles.ledger);
+    let copy = pace::run_in_background(move || {
+        let entities = ledger.read(|catalog| {
+            let draft = Draft::following(catalog, &rollout.states, unix_s());
+            let all = |kind| draft.page(kind, &ListFilter::default(), None, catalog.count(kind) + rollout.states.len());
+            [Kind::SERVICES, Kind::ROUTES, Kind::PLUGINS].into_iter().flat_map(|kind| all(kind).entities).collect()
+        });
+        Ledger::new(Arc::clone(ledger.store()), StoreContents { entities, ..StoreContents::default() })
+    });
+    Some((Arc::new(snapshot.await.ok()?), Arc::new(copy.await.ok()?)))
+}

@@ -1,0 +1,10 @@
+//! `/rollouts` and the header `Tidegate-Rollout`. `tidegate_core::entity::rollout` has the stored form, and
+//! `tidegate_cluster::core::rollout` the decisions.
+
+pub mod ending;
+pub(crate) mod header;
+pub(crate) mod operations;
+pub(crate) mod show;
+mod stages;
+mod survey;
+pub(crate) mod view;
