@@ -6,7 +6,7 @@ use std::io::Write;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, HOST};
+use http::header::{CONTENT_TYPE, HOST, WARNING};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -53,6 +53,8 @@ pub(crate) struct NodeResponse {
     request: String,
     pub status: StatusCode,
     pub body: String,
+    /// The texts in the header `Warning`.
+    pub warnings: Vec<String>,
 }
 
 impl NodeClient {
@@ -250,8 +252,11 @@ async fn send_on(
 
 async fn complete(request: String, response: Response<Incoming>, bytes_max: usize) -> Result<NodeResponse, String> {
     let status = response.status();
+    let line = response.headers().get(WARNING).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let warnings =
+        line.split("299 tidegate \"").skip(1).map(|text| text.trim_end_matches([',', ' ', '"']).to_owned()).collect();
     let body = Limited::new(response.into_body(), bytes_max).collect().await.map_err(text)?.to_bytes();
-    Ok(NodeResponse { request, status, body: String::from_utf8_lossy(&body).into_owned() })
+    Ok(NodeResponse { request, status, warnings, body: String::from_utf8_lossy(&body).into_owned() })
 }
 
 fn target(path: &str, arguments: &[(&str, &str)]) -> String {

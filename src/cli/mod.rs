@@ -101,6 +101,9 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
             block_on(changes::history::run(global, command.map(|command| *command), &options))?
         }
         ProgramCommand::Token { command } => block_on(changes::token::run(global, *command))?,
+        ProgramCommand::Rollout { command } => {
+            block_on(async { Ok(changes::rollout::run(global, *command).await) })??;
+        }
         ProgramCommand::Explain(options) => block_on(explain::run(global, &options))?,
         ProgramCommand::Limits { command, options } => {
             block_on(limits::run(global, command.map(|command| *command), *options))?

@@ -13,6 +13,7 @@ mod outbound;
 mod peer_plugins;
 mod plugin_tools;
 pub(crate) mod process;
+mod rollouts;
 mod seed_watch;
 pub(crate) mod start;
 pub(crate) mod stores;

@@ -59,7 +59,7 @@ use crate::node::tasks::{
     cache_purges, key_uses, resumption, retire, session_tickets, sessions, snapshot_writer, sweep, undone_changes,
 };
 use crate::node::telemetry::{self, Telemetry};
-use crate::node::{cluster, limits, lua, peer_plugins, plugin_tools};
+use crate::node::{cluster, limits, lua, peer_plugins, plugin_tools, rollouts};
 use crate::settings::Settings;
 use crate::settings::database::Database;
 
@@ -253,6 +253,7 @@ impl Node {
             log_level: Arc::new(telemetry.level.clone()),
         };
         tidegate_admin::endpoints::calls::add_handlers(&handles, &mut handlers);
+        let candidates = rollouts::start(&handles, &settings.node.prefix, &mut handlers, &supervisor);
         let console = listener_resources.console_options(&settings)?;
         let admin = Admin::start_with(listener_resources.admin_options(&settings, &node_id)?, console, handles)
             .map_err(|error| error.to_string())?;
@@ -262,7 +263,8 @@ impl Node {
         }
         let (unsupported, flavor) = (settings.node.unsupported_plugins, settings.node.router_flavor);
         let region = settings.node.region.as_str().into();
-        let publisher = Publisher::new(ledger.clone(), live.clone(), tools, unsupported, flavor, region).with_lua(lua);
+        let publisher = Publisher::new(ledger.clone(), live.clone(), tools, unsupported, flavor, region);
+        let publisher = publisher.with_lua(lua).with_candidates(candidates);
         let mut node = Self {
             listener_resources,
             node_id,

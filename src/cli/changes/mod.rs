@@ -1,5 +1,6 @@
-//! The commands that show changes of the configuration, take them back, and say who may make them.
+//! The commands that show changes of the configuration, try them, take them back, and say who may make them.
 
 mod difference;
 pub(super) mod history;
+pub(super) mod rollout;
 pub(super) mod token;

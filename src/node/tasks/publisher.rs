@@ -20,10 +20,13 @@ use tidegate_core::router::flavor::RouterFlavor;
 use tidegate_plugins::lua::node::LuaNode;
 use tidegate_proto::Revision;
 use tidegate_snapshot::build::SnapshotBuilder;
+use tidegate_snapshot::build::candidate::CandidateBuilder;
 use tidegate_snapshot::compiled::{BuildError, Snapshot};
-use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_snapshot::live::{LiveSnapshot, PreviewRequest};
 use tidegate_store::ledger::Ledger;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
+
+use crate::node::rollouts::candidate::Candidates;
 
 /// Maximum number of problems per build that are logged individually.
 const LOGGED_MAX: usize = 20;
@@ -43,6 +46,9 @@ pub struct Publisher {
     region: Arc<str>,
     /// Gets the changes of entities before their snapshot is published.
     lua: Option<Arc<LuaNode>>,
+    /// Adds the second snapshot of a rollout.
+    candidates: Option<Arc<Candidates>>,
+    previews: mpsc::Receiver<PreviewRequest>,
     /// Problems of the previous build, which are not logged again.
     logged: HashSet<String>,
     /// Revision of the current snapshot; `None` before the first.
@@ -62,13 +68,19 @@ struct FinishedBuild {
 impl FinishedBuild {
     fn build(
         ledger: &Ledger,
-        lua: Option<&LuaNode>,
+        (lua, candidates): (Option<&LuaNode>, Option<&Candidates>),
         mut builder: SnapshotBuilder,
         position: Option<JournalPosition>,
     ) -> Self {
         let before = pace::thread_cpu_time();
-        let (entities, position, revision) = ledger.in_force_since(position.as_ref());
-        let (snapshot, problems) = builder.update(entities, revision);
+        let (plan, entities, position, revision) = ledger.read(|catalog| {
+            let (entities, position) = catalog.in_force_since(position.as_ref());
+            (candidates.and_then(|it| it.plan(catalog, &entities)), entities, position, catalog.revision())
+        });
+        let (mut snapshot, problems) = builder.update(entities, revision);
+        if let Some(candidates) = candidates {
+            snapshot = candidates.add(plan, &builder, snapshot);
+        }
         if let Some(lua) = lua {
             lua.follow_entities();
         }
@@ -89,6 +101,8 @@ impl Publisher {
         let builder = SnapshotBuilder::new(tools.clone(), unsupported)
             .with_router_flavor(router_flavor)
             .with_region(region.clone());
+        let (requests, previews) = mpsc::channel(1);
+        let _ = live.previews.set(requests);
         Self {
             ledger,
             live,
@@ -99,6 +113,8 @@ impl Publisher {
             router_flavor,
             region,
             lua: None,
+            candidates: None,
+            previews,
             logged,
             published,
         }
@@ -106,6 +122,10 @@ impl Publisher {
 
     pub(in crate::node) fn with_lua(self, lua: Arc<LuaNode>) -> Self {
         Self { lua: Some(lua), ..self }
+    }
+
+    pub(in crate::node) fn with_candidates(self, candidates: Candidates) -> Self {
+        Self { candidates: Some(Arc::new(candidates)), ..self }
     }
 
     /// Returns a channel with the revision of the current snapshot; `None` before the first.
@@ -136,15 +156,26 @@ impl Publisher {
                 published_rollbacks = rollbacks;
                 self.publish().await;
             }
-            if revisions.changed().await.is_err() {
-                return;
+            tokio::select! {
+                changed = revisions.changed() => if changed.is_err() { return },
+                Some(request) = self.previews.recv() => self.preview(request).await,
             }
+        }
+    }
+
+    /// Answers with a snapshot that is never published. After a panic of its build there is no answer.
+    async fn preview(&mut self, (changes, answer): PreviewRequest) {
+        let (live, revision) = (self.builder.clone(), self.published.borrow().unwrap_or_default());
+        let build = move || CandidateBuilder::new(&live, changes).update(&live, Vec::new(), revision).0;
+        if let Ok(snapshot) = pace::run_in_background(build).await {
+            drop(answer.send(snapshot));
         }
     }
 
     fn publish_blocking(&mut self) {
         let (ledger, builder, position) = self.take_builder();
-        match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, self.lua.as_deref(), builder, position))) {
+        let followers = (self.lua.as_deref(), self.candidates.as_deref());
+        match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, followers, builder, position))) {
             Ok(built) => self.publish_built(built),
             Err(_) => tracing::error!("cannot build the configuration: the build panicked"),
         }
@@ -152,8 +183,9 @@ impl Publisher {
 
     async fn publish(&mut self) {
         let (ledger, builder, position) = self.take_builder();
-        let lua = self.lua.clone();
-        match pace::run_in_background(move || FinishedBuild::build(&ledger, lua.as_deref(), builder, position)).await {
+        let (lua, candidates) = (self.lua.clone(), self.candidates.clone());
+        let build = move || FinishedBuild::build(&ledger, (lua.as_deref(), candidates.as_deref()), builder, position);
+        match pace::run_in_background(build).await {
             Ok(built) => self.publish_built(built),
             Err(error) => tracing::error!(%error, "cannot build the configuration, keeping the previous one"),
         }

@@ -1,14 +1,14 @@
-//! Deletes entities whose `ttl` has expired, and old entries of the history. Expired entities already have no effect;
-//! this only frees their space.
+//! Deletes entities whose `ttl` has expired, old entries of the history, and old rollouts. Expired entities already
+//! have no effect; this only frees their space.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
+use tidegate_core::clock::{unix_ms, unix_s};
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::history::retention;
 use tidegate_core::entity::stored::checked::expired;
+use tidegate_core::entity::{Kind, rollout};
 use tidegate_core::pace;
 use tidegate_store::ledger::{Ledger, WriteError};
 use uuid::Uuid;
@@ -30,6 +30,12 @@ pub async fn run(ledger: &Arc<Ledger>) {
         }
         if let Err(error) = trim_history(ledger, unix_s()).await {
             tracing::debug!(?error, "cannot delete old entries of the history");
+        }
+        let trim = |draft: &mut Draft<'_>| rollout::trim(draft, unix_ms());
+        if ledger.read(|catalog| trim(&mut Draft::new(catalog, unix_s())))
+            && let Err(error) = ledger.write_from_anywhere(unix_s(), |draft| Ok(trim(draft))).await
+        {
+            tracing::debug!(?error, "cannot delete old rollouts");
         }
     }
 }
