@@ -403,6 +403,19 @@ def check_tokens(api: Api) -> None:
     api.call("revoke_admin_token", "ci")
 
 
+def check_rollouts(api: Api) -> None:
+    for name in ("tried", "made"):
+        api.call("create_rollout", body={"name": name})
+        api.session.post(f"http://{api.address}/consumers", json={"username": name}, headers={"Tidegate-Rollout": name})
+    api.call("start_rollout", "tried", body={"stages": [{"percent": 50, "seconds": 600}]})
+    api.call("get_rollout", "tried")
+    api.call("list_rollouts")
+    api.call("delete_rollout", "tried", status=409)
+    api.call("abort_rollout", "tried")
+    api.call("commit_rollout", "made")
+    api.call("delete_rollout", "made")
+
+
 def check_errors(api: Api, guarded: str) -> None:
     api.call("create_service", body={"port": -1}, status=400)
     api.call("create_service", body={"name": "shop", "host": "a"}, status=409)
@@ -466,6 +479,7 @@ def main() -> None:
     check_traffic(api, proxy)
     check_acme(api)
     check_history(api)
+    check_rollouts(api)
     check_tokens(api)
     check_errors(api, declarative)
     check_declarative(api, declarative, token)

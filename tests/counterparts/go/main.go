@@ -47,6 +47,7 @@ func main() {
 	flag.BoolVar(&run.reading.SkipConsumers, "skip-consumers", false, "ignore consumers and what belongs to them")
 	flag.BoolVar(&run.reading.SkipCACerts, "skip-ca-certificates", false, "ignore CA certificates")
 	token := flag.String("token", "", "token for the header Kong-Admin-Token")
+	header := flag.String("headers", "", "a further header of all requests, as NAME:VALUE")
 	tags := flag.String("select-tag", "", "manage only entities with all of these tags, separated by commas")
 	reportChanges := flag.Bool("non-zero-exit-code", false, "diff: exit with status 2 if there are changes")
 	flag.Parse()
@@ -55,6 +56,9 @@ func main() {
 	}
 	if *token != "" {
 		gateway.Headers = []string{"Kong-Admin-Token:" + *token}
+	}
+	if *header != "" {
+		gateway.Headers = append(gateway.Headers, *header)
 	}
 
 	client, err := utils.GetKongClient(gateway)

@@ -1,0 +1,162 @@
+//! Harmless changes: who gets them in each stage, ordinary writes meanwhile, restarts, and the commit.
+
+use std::collections::BTreeSet;
+use std::process::Stdio;
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::Backend;
+use crate::harness::fleet::Fleet;
+use crate::harness::process::{Node, START_LIMIT};
+use crate::harness::skip;
+use crate::rollouts::{TIMEOUT, assert_error, fill, marking, publish, show, start, within};
+use crate::scenario::client::Client;
+
+/// Sends a request of each of these clients on one connection. Returns the clients that got the changes.
+fn chosen(node: &Node, clients: std::ops::Range<u8>) -> BTreeSet<u8> {
+    let mut connection = Client::new(node.proxy, false);
+    let is_new = |client: &u8| {
+        let headers = [("X-Real-IP".to_owned(), format!("192.0.2.{client}"))];
+        let response = connection.request("GET", "/shop", &headers, b"", TIMEOUT).unwrap();
+        assert_eq!(response.status, 200);
+        response.header("x-new").is_some()
+    };
+    clients.filter(is_new).collect()
+}
+
+#[test]
+fn a_rollout_passes_its_stages_and_commits() {
+    let backend = Backend::responding_ok();
+    let mut fleet = Fleet::start(2, |_| vec![("trusted_ips".to_owned(), "127.0.0.0/8".to_owned())]);
+    let node = &fleet.nodes[0];
+    publish(node, &backend);
+    node.admin_ok("POST", "/routes/orders/plugins", &json!({"name": "key-auth"}));
+    node.admin_ok("POST", "/consumers", &json!({"username": "ann"}));
+    node.admin_ok("POST", "/consumers/ann/key-auth", &json!({"key": "ann-key"}));
+    // A new upstream with a host name needs a resolution of its own.
+    let target = json!({"target": format!("localhost:{}", backend.address.port())});
+    let upstream = [("POST /upstreams", json!({"name": "pool"})), ("POST /upstreams/pool/targets", target)];
+    fill(
+        node,
+        "next",
+        &[marking(), upstream[0].clone(), upstream[1].clone(), ("PATCH /services/shop", json!({"host": "pool"}))],
+    );
+    let unknown = fleet.admin(0, "POST", "/rollouts/next/start", json!({"stages": [{"regions": ["moon"]}]}));
+    assert_error(&unknown, 400, "'moon': the regions are region-0, region-1");
+    let stages =
+        json!([{"regions": ["region-1"], "percent": 50, "seconds": 0}, {"regions": ["region-0"], "seconds": 0}]);
+    start(node, "next", stages);
+    assert_error(&within(node, "next", "DELETE /routes/shop", Value::Null), 409, "is running");
+    assert!(show(node, "next")["reason"].to_string().contains("not enough requests: 0 of 50"));
+    let half = chosen(&fleet.nodes[1], 0..40);
+    assert!((5..=35).contains(&half.len()) && chosen(node, 0..5).is_empty(), "{half:?}");
+
+    let staged = &mut fleet.nodes[1];
+    assert_eq!(staged.stop(TIMEOUT), Some(0));
+    staged.start();
+    staged.wait_ready(START_LIMIT);
+    assert_eq!(chosen(staged, 0..40), half);
+    fleet.until("the second stage does not begin", |fleet| {
+        chosen(&fleet.nodes[1], 0..20);
+        fleet.metric(0, "tidegate_rollout_percent") == 100.0 && fleet.metric(1, "tidegate_rollout_percent") == 0.0
+    });
+    let node = &fleet.nodes[0];
+    assert_eq!([chosen(node, 0..5).len(), chosen(&fleet.nodes[1], 0..40).len()], [5, 0]);
+    let with_key = || node.get(node.proxy, "/orders?apikey=ann-key").unwrap().status;
+    assert_eq!(with_key(), 200);
+    node.admin_ok("DELETE", "/key-auths/ann-key", &Value::Null);
+    assert_eq!(with_key(), 401);
+
+    fleet.until("the rollout does not commit", |fleet| {
+        chosen(node, 0..20).len() == 20 && chosen(&fleet.nodes[1], 0..1).len() == 1
+    });
+    let (ended, history) = (show(node, "next"), node.admin_ok("GET", "/history", &Value::Null));
+    assert_eq!([&ended["state"], &history["data"][0]["action"]], ["committed", "rollout next"]);
+    assert_eq!(history["data"][0]["count"], 4);
+
+    fill(node, "crash", &[("PATCH /services/orders", json!({"retries": 1}))]);
+    start(node, "crash", json!([{"regions": ["region-1"]}]));
+    fleet.nodes[1].kill();
+    fleet.nodes[1].start();
+    fleet.until("a crash aborts nothing", |fleet| {
+        show(&fleet.nodes[0], "crash")["reason"].to_string().contains("region-1 died")
+    });
+}
+
+#[test]
+fn the_watching_command_tells_the_end_by_its_status() {
+    let (backend, node) = (Backend::responding_ok(), Node::started([("region", "fra")]));
+    publish(&node, &backend);
+    let watch = |name: &str, meanwhile: &dyn Fn()| {
+        assert!(node.command(&format!("rollout create {name}")).output().unwrap().status.success());
+        within(&node, name, "PATCH /services/shop", json!({"tags": [name]}));
+        let mut command = node.command(&format!("rollout start {name} --stage fra:100%:0s --watch"));
+        let watching = command.stdout(Stdio::piped()).spawn().unwrap();
+        let begun = std::time::Instant::now();
+        while let Some(state @ ("draft" | "running")) = show(&node, name)["state"].as_str() {
+            assert!(begun.elapsed() < 3 * TIMEOUT, "{}", show(&node, name));
+            if state == "running" {
+                meanwhile();
+            }
+        }
+        let output = watching.wait_with_output().unwrap();
+        (output.status.code(), String::from_utf8(output.stdout).unwrap())
+    };
+    let (status, text) = watch("good", &|| drop(chosen(&node, 0..10)));
+    assert!(
+        status == Some(0) && text.contains("100% of the clients in fra") && text.contains("is committed"),
+        "{text}"
+    );
+    let (status, text) = watch("crossed", &|| drop(node.admin_ok("PATCH", "/services/shop", &json!({"retries": 2}))));
+    assert!(status == Some(2) && text.contains("services 'shop' was written outside of the rollout"), "{text}");
+}
+
+#[test]
+#[ignore = "needs the program of the previous release in RELEASED_PROGRAM"]
+fn a_rollout_starts_only_outside_the_regions_of_older_nodes() {
+    let Some(released) = std::env::var_os("RELEASED_PROGRAM") else {
+        return skip::without_outside_data("RELEASED_PROGRAM is not set");
+    };
+    let (backend, mut fleet) = (Backend::responding_ok(), Fleet::new(2, |_| Vec::new()));
+    fleet.nodes[1].program = Some(released);
+    let fleet = fleet.started();
+    publish(&fleet.nodes[0], &backend);
+    fill(&fleet.nodes[0], "next", &[marking()]);
+    assert_error(&fleet.admin(0, "POST", "/rollouts/next/start", json!({"stages": [{}]})), 409, "region-1 is too old");
+    start(&fleet.nodes[0], "next", json!([{"regions": ["region-0"], "seconds": 0}]));
+    fleet.until("the older node does not get the commit", |fleet| {
+        chosen(&fleet.nodes[0], 0..20);
+        chosen(&fleet.nodes[1], 0..1).len() == 1
+    });
+}
+
+#[test]
+#[ignore = "measures memory, which is larger in a debug build"]
+fn a_rollout_takes_at_most_a_tenth_more_memory_with_10_000_routes() {
+    let (backend, node) = (Backend::responding_ok(), Node::new([("region", "fra")]));
+    let service = |number| {
+        let routes =
+            (0..10).map(|at| json!({"name": format!("r{number}-{at}"), "paths": [format!("/s{number}/r{at}")]}));
+        json!({"name": format!("s{number}"), "url": backend.url(), "routes": Vec::from_iter(routes)})
+    };
+    let file = node.prefix().join("routes.json");
+    let services: Vec<_> = (0..1_000).map(service).collect();
+    std::fs::write(&file, json!({"_format_version": "3.0", "services": services}).to_string()).unwrap();
+    assert!(node.command(&format!("config db_import {}", file.display())).status().unwrap().success());
+    let node = node.into_ready();
+    let measure = || {
+        (0..200).for_each(|number| assert_eq!(node.get(node.proxy, &format!("/s{number}/r1")).unwrap().status, 200));
+        node.memory_mb("RssAnon:")
+    };
+    // An ordinary write of each kind has then taken its memory.
+    node.admin_ok("PATCH", "/services/s1", &json!({"retries": 2}));
+    let before = measure();
+    for (name, write) in [("one-service", ("PATCH /services/s1", json!({"retries": 1}))), ("all-routes", marking())] {
+        fill(&node, name, &[write]);
+        start(&node, name, json!([{"seconds": 600}]));
+        let after = measure();
+        println!("{name}: {before:.1} MB without the rollout, {after:.1} MB with it");
+        assert!(after <= before * 1.1);
+        node.admin_ok("POST", &format!("/rollouts/{name}/abort"), &json!({}));
+    }
+}
