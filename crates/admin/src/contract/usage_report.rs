@@ -17,7 +17,7 @@ const ARGUMENTS: &[JsonMember] = &[
         Text,
         "What rows differ in, joined by commas: `consumer` (default), `credential`, `service`, `region`, `day`, `hour`.",
     ),
-    optional("consumer", Text, "Selects the usage of the consumer with this id or username."),
+    optional("consumer", Text, "Selects the usage of the consumer with this id, username or `custom_id`."),
     optional("service", Text, "Selects the usage of the service with this id or name."),
     optional("sort", Word(&["id", "units"]), "With `units`, the only page has the rows with the most units."),
     optional("format", Word(&["json", "csv"]), "A CSV has all rows, and `final` in the header `Tidegate-Usage-Final`."),

@@ -17,6 +17,7 @@ use http::HeaderMap;
 use serde_json::{Value, json};
 use tidegate_core::clock::unix_ms;
 use tidegate_core::entity::Kind;
+use tidegate_core::entity::syntax::excerpt::shorten;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit, CreditRecord, Credits};
 
@@ -77,7 +78,7 @@ async fn execute(
     }
     let mut meters = probe::search(handles, &arguments).await?;
     if action != UsageAction::Show {
-        meters = correctable(meters, arguments.first("plugin").is_some())?;
+        meters = correctable(meters, &arguments)?;
     }
     let (counters, now_ms) = (handles.cluster.counters().ok_or_else(UsageError::without_configuration)?, unix_ms());
     let (mut readings, missing) = reading::read(&*handles.cluster, counters, meters, now_ms).await;
@@ -127,18 +128,23 @@ async fn execute(
 
 /// Returns the counters that a correction applies to. The counter of a consumer group is shared with other consumers,
 /// so it is included only if the request names its plugin.
-fn correctable(mut meters: Vec<FoundMeter>, names_plugin: bool) -> Result<Vec<FoundMeter>, UsageError> {
+fn correctable(mut meters: Vec<FoundMeter>, arguments: &UsageArguments) -> Result<Vec<FoundMeter>, UsageError> {
+    let names_plugin = arguments.first("plugin").is_some();
     meters.retain(|found| found.meter.period.is_some());
     let of_group = meters.extract_if(.., |found| !names_plugin && found.meter.limit_by == [GROUP]).last();
     if !meters.is_empty() {
         return Ok(meters);
     }
-    Err(UsageError::Missing(match of_group {
-        Some(FoundMeter { plugin_id, .. }) => format!(
+    Err(UsageError::Missing(match (of_group, arguments.first("unit")) {
+        (Some(FoundMeter { plugin_id, .. }), _) => format!(
             "only a consumer group counts such requests: to correct the counter of all its members, add \
              plugin={plugin_id}, or in a command --plugin {plugin_id}"
         ),
-        None => "no rate limit counts such requests: GET /usage lists the counters of a client".to_owned(),
+        (None, Some(unit)) => format!(
+            "no rate limit counts such requests in the unit '{}': GET /usage lists the counters of a client with their units",
+            shorten(unit)
+        ),
+        (None, None) => "no rate limit counts such requests: GET /usage lists the counters of a client".to_owned(),
     }))
 }
 

@@ -20,6 +20,17 @@ pub(super) fn cost_notice(route: &Doc) -> Option<&'static str> {
         .then_some("the tag cost must occur once, with a whole number from 0 to 1000000000 such as cost:5")
 }
 
+/// Returns a warning for each tag of a route such as `cost=5` or `Cost:5`. Other words are not taken for misspellings,
+/// because `host` and `post` are as near.
+pub(super) fn misspelt_costs(route: &Doc) -> Vec<String> {
+    let warning = |tag: &str| {
+        let (name, value) = tag.split_once([':', '=']).filter(|_| !tag.starts_with(COST))?;
+        let is_meant = name.eq_ignore_ascii_case("cost") && parse_cost(value).is_some();
+        is_meant.then(|| format!("the tag '{tag}' has no effect: did you mean '{COST}{value}'?"))
+    };
+    tags(route).filter_map(warning).collect()
+}
+
 /// Returns the warning about a tag `billing-day` of a consumer that has no effect.
 pub(super) fn billing_day_notice(consumer: &Doc) -> Option<&'static str> {
     is_invalid(consumer, BILLING_DAY, parse_day)
@@ -33,4 +44,19 @@ pub(in crate::entity) fn parse_day(text: &str) -> Option<u8> {
 fn is_invalid<T>(doc: &Doc, prefix: &str, parse: fn(&str) -> Option<T>) -> bool {
     let mut values = tags(doc).filter_map(|tag| tag.strip_prefix(prefix));
     values.next().is_some_and(|first| parse(first).is_none()) || values.next().is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tags_that_are_almost_a_cost_are_named() {
+        let tags = serde_json::json!(["cost:1", "cost=40", "Cost:2", "host:1", "cost=centre"]);
+        let expected = [
+            "the tag 'cost=40' has no effect: did you mean 'cost:40'?",
+            "the tag 'Cost:2' has no effect: did you mean 'cost:2'?",
+        ];
+        assert_eq!(misspelt_costs(&Doc::from_iter([("tags".to_owned(), tags)])), expected);
+    }
 }

@@ -74,6 +74,7 @@ const ORDINARY: Declaration = Declaration {
     variants: Variants::BySet { field: "protocols", variants: &[HTTP, STREAM, GRPC] },
     from_older_format: Some(convert_paths),
     notices: Some(notices),
+    tag_warnings: Some(billing_tags::misspelt_costs),
     rewrite: Some(refuse_headers_without_values),
     ..Declaration::EMPTY
 };

@@ -127,6 +127,7 @@ fn entity(
 ) -> Result<Option<Uuid>, InvalidArgument> {
     let find = |key: &str| {
         let found = EntityAddress::parse(kind, key).ok().and_then(|address| address.find(kind, draft));
+        let found = found.or_else(|| kind.lookup.iter().find_map(|field| draft.by_key(kind, field, key)));
         let allowed = format!("the name of a {name}: use an existing name, or an id, also that of a deleted {name}");
         found.map(|entity| entity.id()).or(key.parse().ok()).ok_or_else(|| invalid(name, key, &allowed))
     };
