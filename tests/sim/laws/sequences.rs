@@ -203,3 +203,18 @@ fn nodes_whose_connection_outlasts_a_long_suspension_hear_each_other() {
         ],
     );
 }
+
+#[test]
+fn peers_that_were_suspended_for_a_week_do_not_count_as_ended() {
+    let everywhere = |customer, over_ms| Action::Requests { customer, region: None, count: 5, over_ms };
+    breaks_no_law(
+        1198,
+        [
+            (everywhere(Customer::Loyal, 10_000), 16_000),
+            (everywhere(Customer::Paced, 0), 0),
+            (Action::Suspend { region: None, ms: 8 * 86_400_000 }, 0),
+            (Action::Idle, 0),
+            (requests(Customer::Loyal, 2, 10, 0), 0),
+        ],
+    );
+}

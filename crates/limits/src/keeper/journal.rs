@@ -315,7 +315,8 @@ impl Journal {
         self.recent.extend(Some(received).filter(|received| !received.is_empty()));
     }
 
-    /// Records the peers that have left, and with each sign of life those that run.
+    /// Records the peers that have left, and with each sign of life those that run. A peer that was out of reach at the
+    /// last ones, as after a suspension, is recorded at once, because it could be folded before the next.
     fn observe(&mut self, peers: &[KeeperPeer], is_sign_due: bool, now: Now) {
         let has_counts = || !self.book.is_empty() || self.recent.iter().any(|book| !book.is_empty());
         if !(is_sign_due || now.mono_ms >= self.observed_ms + OBSERVE_INTERVAL_MS) || !has_counts() {
@@ -324,9 +325,12 @@ impl Journal {
         let mut processes = ProcessTable::default();
         for peer in peers {
             let process = CountingProcess::new(&peer.node_id, peer.incarnation, 0);
+            let known = self.book.processes.find(process.id());
+            let is_overdue =
+                known.is_some_and(|known| now.cluster_ms.saturating_sub(known.seen_ms) >= 2 * SIGN_OF_LIFE_MS);
             match peer.presence {
                 PeerPresence::Left => processes.insert(CountingProcess { ended_ms: now.cluster_ms, ..process }),
-                PeerPresence::Connected | PeerPresence::Indirect if is_sign_due => {
+                PeerPresence::Connected | PeerPresence::Indirect if is_sign_due || is_overdue => {
                     processes.insert(CountingProcess { seen_ms: now.cluster_ms, ..process })
                 }
                 _ => continue,
