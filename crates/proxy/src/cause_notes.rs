@@ -21,21 +21,14 @@ const EARLIER_TRIES_MAX: usize = 9;
 /// The notes of one exchange or stream. They are cells, because the record is shared during a try.
 #[derive(Default)]
 pub(crate) struct CauseNotes {
-    /// The last try, if it got a response.
-    responded: Cell<Option<TargetResponse>>,
+    /// Address and start of the last try, unless it has failed.
+    current: Cell<Option<(SocketAddr, Instant)>>,
+    /// When `current` reached its target, and the status that it got. A stream gets none.
+    response: Cell<Option<(Instant, Option<u16>)>>,
     /// The other tries, in their order.
     tries: Cell<Vec<ShownTry>>,
     /// `None`: the client got the whole response of a service, or has left.
     answer: Cell<Option<NotedAnswer>>,
-}
-
-/// A try that reached its target.
-#[derive(Clone, Copy)]
-struct TargetResponse {
-    address: SocketAddr,
-    /// `None` for a stream.
-    status: Option<u16>,
-    times: (Instant, Instant),
 }
 
 /// Who has answered, and why.
@@ -56,22 +49,44 @@ pub(crate) enum NotedReason {
 }
 
 impl CauseNotes {
-    /// Notes a try that got a response. `times`: its start and its end.
+    /// Notes the start of a try. Its end may never be noted, because an HTTP/2 client that leaves drops the exchange.
     #[inline]
-    pub(crate) fn responded(&self, address: SocketAddr, status: Option<u16>, times: (Instant, Instant)) {
-        self.responded.set(Some(TargetResponse { address, status, times }));
+    pub(crate) fn begin_try(&self, address: SocketAddr, now: Instant) {
+        self.current.set(Some((address, now)));
     }
 
-    /// Notes a try that got no response.
+    /// Notes that the current try has reached its target.
+    #[inline]
+    pub(crate) fn responded(&self, status: Option<u16>, now: Instant) {
+        self.response.set(Some((now, status)));
+    }
+
+    /// Notes that the current try has failed.
     #[cold]
-    pub(crate) fn failed(&self, address: SocketAddr, reason: &str, times: (Instant, Instant)) {
-        self.add_try(ShownTry { address, status: None, outcome: shorten(reason).into(), duration_ms: span_ms(times) });
+    pub(crate) fn failed(&self, reason: &str, now: Instant) {
+        self.response.set(None);
+        if let Some((address, began)) = self.current.take() {
+            let (outcome, duration_ms) = (shorten(reason).into(), span_ms(began, now));
+            self.add_try(ShownTry { address, status: None, outcome, duration_ms });
+        }
     }
 
     /// Prepares for sending the request again, because its response or failure is not the one for the client.
     pub(crate) fn begin_again(&self) {
+        self.current_try().into_iter().for_each(|tried| self.add_try(tried));
+        self.current.set(None);
+        self.response.set(None);
         self.answer.set(None);
-        self.responded.take().into_iter().for_each(|response| self.add_try(response.shown()));
+    }
+
+    fn current_try(&self) -> Option<ShownTry> {
+        let (address, began) = self.current.get()?;
+        let (ended, status, outcome) = match self.response.get() {
+            Some((ended, Some(status))) => (ended, Some(status), format!("status {status}")),
+            Some((ended, None)) => (ended, None, "connected".to_owned()),
+            None => (Instant::now(), None, "no response before the client left".to_owned()),
+        };
+        Some(ShownTry { address, status, outcome, duration_ms: span_ms(began, ended) })
     }
 
     fn add_try(&self, tried: ShownTry) {
@@ -128,12 +143,12 @@ impl CauseNotes {
 
     /// Returns the status that the last try got.
     pub(crate) fn service_status(&self) -> Option<u16> {
-        self.responded.get()?.status
+        self.response.get()?.1
     }
 
     /// Returns the address of the last try.
     pub(crate) fn last_address(&self) -> Option<SocketAddr> {
-        self.responded.get().map(|response| response.address).or_else(|| self.read_tries(|it| Some(it.last()?.address)))
+        self.current.get().map(|(address, _)| address).or_else(|| self.read_tries(|it| Some(it.last()?.address)))
     }
 
     /// Returns the cause for operators. `reason` must be free of credentials.
@@ -144,7 +159,7 @@ impl CauseNotes {
         reason: Option<String>,
     ) -> RequestCause {
         let mut tries = self.read_tries(<[_]>::to_vec);
-        tries.extend(self.responded.get().map(TargetResponse::shown));
+        tries.extend(self.current_try());
         tries.drain(..tries.len().saturating_sub(EARLIER_TRIES_MAX + 1));
         RequestCause {
             scheme: scheme.to_owned(),
@@ -165,13 +180,6 @@ impl CauseNotes {
     }
 }
 
-impl TargetResponse {
-    fn shown(self) -> ShownTry {
-        let outcome = self.status.map_or_else(|| "connected".to_owned(), |status| format!("status {status}"));
-        ShownTry { address: self.address, status: self.status, outcome, duration_ms: span_ms(self.times) }
-    }
-}
-
 impl NotedReason {
     pub(crate) fn text(&self) -> Option<String> {
         match self {
@@ -183,6 +191,6 @@ impl NotedReason {
     }
 }
 
-fn span_ms((start, end): (Instant, Instant)) -> f64 {
+fn span_ms(start: Instant, end: Instant) -> f64 {
     end.saturating_duration_since(start).as_micros() as f64 / 1e3
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, read_head};
+use crate::harness::http2_frames::{END_HEADERS, END_STREAM, FrameClient, HEADERS, frame, request};
 use crate::harness::name_server::NameServer;
 use crate::harness::process::{Node, free_address};
 use crate::scenario::client::Client;
@@ -32,7 +33,7 @@ fn add(node: &Node, name: &str, service: Value) {
 fn kept(node: &mut Node, query: &str) -> Value {
     let mut failure = Value::Null;
     node.wait_for(&format!("no failure has {query}"), WAIT_MAX, |node| {
-        failure = node.admin_ok("GET", &format!("/cluster/failures?{query}"), &Value::Null)["data"][0].take();
+        failure = node.admin_ok("GET", &format!("/cluster/failures?{query}"), &Value::Null)["data"][0].clone();
         !failure.is_null()
     });
     failure
@@ -101,13 +102,20 @@ fn failures_of_services_look_different_for_each_kind_of_client() {
         let _ = stream.read_to_end(&mut Vec::new());
     });
     add(&node, "left", json!({ "url": holding.url() }));
-    let mut client = TcpStream::connect(node.proxy).unwrap();
-    client.write_all(b"GET /left HTTP/1.1\r\nHost: a.test:81\r\n\r\n").unwrap();
+    let mut http1 = TcpStream::connect(node.proxy).unwrap();
+    http1.write_all(b"GET /left HTTP/1.1\r\nHost: a.test:81\r\n\r\n").unwrap();
     received.recv_timeout(WAIT_MAX).unwrap();
-    drop(client);
+    drop(http1);
     let left = kept(&mut node, "route=left");
     check(&left, (499, "nobody", "before the response"), &["before the client left"]);
     assert_eq!((&left["scheme"], &left["host"], &left["port"]), (&json!("http"), &json!("a.test"), &json!(81)));
+
+    add(&node, "cancelled", json!({ "url": holding.url() }));
+    let mut http2 = FrameClient::connect(http2_address, &[]).unwrap();
+    http2.send(&frame(HEADERS, END_HEADERS | END_STREAM, 1, &request("GET", "/cancelled"))).unwrap();
+    received.recv_timeout(WAIT_MAX).unwrap();
+    drop(http2);
+    check(&kept(&mut node, "route=cancelled"), (499, "nobody", "before the response"), &["before the client left"]);
 
     let id = kept(&mut node, "route=closed")["request_id"].take();
     let output = node.command(&format!("tail --request-id {}", id.as_str().unwrap())).output().unwrap();

@@ -105,9 +105,7 @@ impl<'a> StreamTries<'a> {
     pub(crate) fn succeed(&mut self) {
         if !std::mem::replace(&mut self.has_succeeded, true) {
             let timing = self.end_try(200, None);
-            if let Some(tried) = self.log.borrow().last() {
-                self.notes.responded(tried.address, None, (timing.target_chosen_at, timing.responded_at));
-            }
+            self.notes.responded(None, timing.responded_at);
             self.lease = self.targets.end(200, timing.target_chosen_at, timing.responded_at).lease;
         }
     }
@@ -117,9 +115,8 @@ impl<'a> StreamTries<'a> {
         let timing = self.end_try(if is_timeout { 504 } else { 502 }, Some(TryFailureKind::Connection));
         if let Some(TryRecord { host, address, .. }) = self.log.borrow().last() {
             tracing::warn!(host = &**host, %address, tries = timing.tries, reason, "stream to upstream failed");
-            self.notes.begin_again();
-            self.notes.failed(*address, &reason, (timing.target_chosen_at, timing.responded_at));
         }
+        self.notes.failed(&reason, timing.responded_at);
         let has_retries = timing.tries <= self.origin.retries;
         let is_retried = has_retries && self.origin.allow_retry(timing.responded_at);
         let traffic = &self.connector.traffic;
@@ -150,6 +147,7 @@ impl<'a> StreamTries<'a> {
         let record =
             TryRecord { address, host, began, selected, connecting: None, ended: selected, status: 200, failure: None };
         self.log.borrow_mut().push(record);
+        self.notes.begin_try(address, selected);
         Ok(target)
     }
 

@@ -90,6 +90,7 @@ where
         let began = log.is_some().then(Instant::now);
         let selected = targets.next(&connector.names).await?;
         let target_chosen_at = Instant::now();
+        notes.begin_try(selected.address, target_chosen_at.into_std());
         tries += 1;
         if tries == 1 {
             origin.record_request(target_chosen_at.into_std());
@@ -142,7 +143,7 @@ where
                 let is_failure = tries > retries && status > 499;
                 record(responded_at, status, is_failure.then_some(TryFailureKind::Response));
                 let timing = timing(responded_at);
-                notes.responded(address, Some(status), (timing.target_chosen_at, timing.responded_at));
+                notes.responded(Some(status), timing.responded_at);
                 let target = targets.end(status, timing.target_chosen_at, timing.responded_at);
                 return Ok(UpstreamResponse { head, download, timing, target });
             }
@@ -152,13 +153,11 @@ where
         let failed_connect = attempt.connecting.filter(|_| try_error.failed_try.progress == TryProgress::NothingSent);
         let ended = failed_connect.map_or_else(Instant::now, |(_, ended)| ended.into());
         let timing = timing(ended);
-        let note = |reason: &str| notes.failed(address, reason, (timing.target_chosen_at, timing.responded_at));
+        let note = |reason: &str| notes.failed(reason, timing.responded_at);
         if let Some(fault) = try_error.client_fault {
-            note(if fault == ClientFault::Disconnected {
-                "no response before the client left"
-            } else {
-                &try_error.reason
-            });
+            if fault != ClientFault::Disconnected {
+                note(&try_error.reason);
+            }
             return Err(UpstreamFailure::Client(fault));
         }
         // The client chooses the deadline of a call, so its expiry is no failure of the target.
