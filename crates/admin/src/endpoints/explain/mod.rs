@@ -142,7 +142,9 @@ fn candidates(
     };
     let disabled = unrouted::matching(snapshot, &of_disabled_services(snapshot, ledger), &request.route_query());
     let disabled = disabled.iter().map(|plan| OtherRoute { route: route(plan), lost: SERVICE_DISABLED });
-    disabled.chain(others.map(shown)).take(CANDIDATES_MAX).collect()
+    // Nearly all routes of a large configuration differ only in their paths, and would displace the close ones.
+    let (distant, close): (Vec<_>, Vec<_>) = others.partition(|(_, mismatches)| mismatches[..] == ["paths"]);
+    disabled.chain(close.into_iter().chain(distant).map(shown)).take(CANDIDATES_MAX).collect()
 }
 
 /// Returns the routes that the snapshot lacks because their service is disabled.
