@@ -17,7 +17,7 @@ PAGES = [
     ("traffic", "/console/traffic?window=60", "dark", 900),
     ("upstreams", "/console/upstreams", "light", 600),
     ("requests", "/console/requests", "light", 760),
-    ("route", "/console/config/routes/invoices", "light", 1100),
+    ("route", "/console/config/routes/invoices", "light", 1420),
     ("explain", "/console/explain?url=localhost/shop/checkout/7", "light", 980),
     ("history", "/console/history", "light", 760),
     ("publish", "/console/config/publish", "light", 900),
@@ -30,14 +30,18 @@ TOKENS = [
     {"name": "support", "role": "consumers"},
 ]
 
+# Pauses Live requests as soon as the failure is its first row.
+PAUSE_AT_FAILURE = """() => new MutationObserver(() => {
+  if (requests.firstElementChild.textContent.includes("/invoices/")) document.querySelector("[data-pause]").click();
+}).observe(requests, { childList: true })"""
+
 
 def open_failure(running: demo.Demo, page: Page, is_live: bool) -> None:
     """Sends a request to the service that is down, and opens its row."""
     row = page.locator(".requests tbody tr", has_text="/invoices/").first
     if is_live:
+        page.evaluate(PAUSE_AT_FAILURE)
         demo.Api(running.regions["fra"].proxy_port).send("GET", "/invoices/1042")
-        row.wait_for()
-        page.get_by_role("button", name="Pause").click()
     row.locator("summary").click()
     row.locator("summary").blur()
 

@@ -185,9 +185,10 @@ fn services_naming(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Option<
 fn other_pages(entity: &OpenedEntity) -> Vec<(&'static str, String)> {
     let id = entity.id;
     let requests = |filter: &str| ("Live requests", format!("/console/requests?{filter}={id}"));
+    let failures = |filter: &str| ("Last failures", format!("/console/requests/failures?{filter}={id}"));
     match entity.view.kind.name {
-        "routes" => vec![("Traffic", format!("/console/traffic/{id}")), requests("route")],
-        "services" => vec![requests("service"), ("Last failures", format!("/console/requests/failures?service={id}"))],
+        "routes" => vec![("Traffic", format!("/console/traffic/{id}")), requests("route"), failures("route")],
+        "services" => vec![requests("service"), failures("service")],
         "consumers" => vec![("Usage of limits", format!("/console/limits?consumer={id}")), requests("consumer")],
         "upstreams" => vec![("Health", format!("/console/upstreams/{id}"))],
         _ => Vec::new(),
