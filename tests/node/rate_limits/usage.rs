@@ -114,7 +114,7 @@ fn a_lookup_shows_the_limits_that_apply_and_uses_none_of_them() {
     };
     let ambiguous = node.command("limits credit 10 --consumer ann").output().unwrap().stderr;
     let ambiguous = String::from_utf8(ambiguous).unwrap();
-    assert!(ambiguous.matches("consumer ann, plugin ").count() == 4 && !ambiguous.contains('…'), "{ambiguous}");
+    assert!(ambiguous.matches("; period ").count() == 3 && !ambiguous.contains('…'), "{ambiguous}");
     let credited = run("limits credit 10 --consumer ann --period month --json");
     assert_eq!(lines(&serde_json::from_str(&credited).unwrap(), &["counted", "credit", "remaining"]), ["3 10 57"]);
     assert_eq!(run("limits reset --consumer ann").lines().count(), 5);
