@@ -29,6 +29,13 @@ groups:
           summary: "{{ $labels.instance }} does not serve its latest configuration"
           description: "The node cannot build it. Read its log."
 
+      - alert: TidegateRolloutAborted
+        expr: time() - max without (instance) (tidegate_rollout_last_abort_timestamp_seconds > 0) < 900
+        labels: { severity: warning }
+        annotations:
+          summary: "A rollout was aborted in the last 15 minutes"
+          description: "All clients get the old configuration. `tidegate rollout show NAME` has the reason."
+
       - alert: TidegateConfigurationReplaced
         expr: increase(tidegate_cluster_epochs_adopted_total[15m]) > 0
         labels: { severity: warning }

@@ -38,6 +38,18 @@ tests:
           - { labels: '{alertname="TidegateNodeBehind",peer="frozen"}', value: 1 }
           - { labels: '{alertname="TidegateConfigurationNotLive",instance="stuck"}', value: 1 }
 
+  - name: an aborted rollout has one alert for a while
+    interval: 1m
+    input_series:
+      - { series: 'tidegate_rollout_last_abort_timestamp_seconds{instance="a"}', values: 0 0 100x20 }
+      - { series: 'tidegate_rollout_last_abort_timestamp_seconds{instance="b"}', values: 0 0 100x20 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 1m, exp_samples: [] }
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{alertname="TidegateRolloutAborted"}', value: 1 }]
+      - { expr: ALERTS, eval_time: 20m, exp_samples: [] }
+
   - name: a restart, a node that has left, and Kong beside the cluster cause no alert
     interval: 1m
     input_series:
