@@ -44,6 +44,8 @@ pub(crate) struct NodeClient {
     bytes_max: usize,
     token: Option<HeaderValue>,
     pub idempotency_key: Option<HeaderValue>,
+    /// The rollout in which the requests read and write.
+    pub rollout: Option<HeaderValue>,
     tls: ClientTls,
 }
 
@@ -66,6 +68,7 @@ impl NodeClient {
             bytes_max: RESPONSE_BYTES_MAX,
             token: None,
             idempotency_key: None,
+            rollout: None,
             tls: ClientTls::default(),
         }
     }
@@ -182,6 +185,9 @@ impl NodeClient {
         }
         if let Some(key) = &self.idempotency_key {
             request = request.header("idempotency-key", key);
+        }
+        if let Some(name) = &self.rollout {
+            request = request.header("tidegate-rollout", name);
         }
         if let Some((content_type, _)) = &body {
             request = request.header(CONTENT_TYPE, *content_type);

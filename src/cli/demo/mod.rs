@@ -9,6 +9,7 @@ pub mod app;
 pub mod region;
 pub mod region_node;
 
+mod mistake;
 mod ports;
 mod shop;
 mod text;
@@ -91,7 +92,17 @@ impl Demo {
         self.create_entities().await?;
         let _clients = shop::start_clients(&self.ports());
         print(&text::guide(&self.regions, &std::env::current_exe().unwrap_or_else(|_| "tidegate".into())));
-        self.report_exits().await
+        let ports = self.ports();
+        let mistake = async {
+            if let Err(error) = mistake::show(&client(ports[0].admin), &ports).await {
+                print(&format!("\nThe rollout of the demo cannot be shown: {error}\n"));
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            ended = self.report_exits() => ended,
+            never = mistake => never,
+        }
     }
 
     fn ports(&self) -> Vec<RegionPorts> {
@@ -146,6 +157,9 @@ impl Demo {
             self.check_all_running()?;
             written?.json()?;
         }
+        let prepared = mistake::prepare(&client(admin)).await;
+        self.check_all_running()?;
+        prepared?;
         print(
             "  created services, routes, the consumer Ann with her key, and three rate limits; active in all regions\n",
         );

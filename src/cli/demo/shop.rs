@@ -74,7 +74,7 @@ pub(super) fn entities(regions: &[RegionPorts]) -> Vec<(String, String)> {
         entities.extend(members.map(|it| at(&format!("/consumers/{it}/consumer_groups"), &format!("group={plan}"))));
     }
     entities.extend([
-        at("/services/shop/plugins", "name=key-auth"),
+        at("/services/shop/plugins", "name=key-auth&instance_name=shop-keys"),
         at("/services/shop/plugins", "name=metering"),
         at(
             "/services/shop/plugins",

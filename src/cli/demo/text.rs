@@ -6,6 +6,9 @@ use std::path::Path;
 use crate::cli::demo::ports::RegionPorts;
 use crate::cli::demo::region::DemoRegion;
 
+/// The name of the rollout that the user starts.
+pub(super) const DRAFT: &str = "rename-header";
+
 /// The upstream `hello`. Nodes prefer the target in their own region, and check all targets every second.
 const UPSTREAM: &str = "name=hello&tags=locality:nearest\
     &healthchecks.active.healthy.interval=1&healthchecks.active.healthy.successes=1\
@@ -35,6 +38,7 @@ pub fn entities(regions: &[DemoRegion]) -> Vec<(&'static str, String)> {
         ("/routes/search/plugins", SLIDING_LIMIT),
         ("/services/open/routes", "name=login&paths[]=/login"),
         ("/routes/login/plugins", STRICT_LIMIT),
+        ("/services/open/routes", "name=news&paths[]=/news"),
         ("/cluster/strict", ""),
         ("/consumers", "username=ann"),
         ("/consumers/ann/key-auth", "key=key-of-ann"),
@@ -112,18 +116,24 @@ Ann may send 10 requests per minute to all regions together. Run these commands 
     {program} explain http://{proxy}/ --admin http://{admin}
     {program} top --window 300 --admin http://{admin}
 
-8. Each gateway forwards requests to the app in its region. Kill the app in {first_name}: the gateway in {first_name} now
+8. The rollout {draft} renames the header for the keys of the shop, and no client knows. Start it in {first_name}.
+   The guard sees the 401s and takes it back before it reaches another region. Watch {console}/rollouts/{draft}
+
+    {program} rollout start {draft} --stage {first_name}:10m --stage all --watch --admin http://{admin}
+
+9. Each gateway forwards requests to the app in its region. Kill the app in {first_name}: the gateway in {first_name} now
    uses the app in another region, and no request fails.
 
     curl -s http://{proxy}/ {key}; kill -9 {first_app}; curl -s http://{proxy}/ {key}
 
-9. Kill the gateway in {lost}. The other regions continue to work and report that it is gone.
+10. Kill the gateway in {lost}. The other regions continue to work and report that it is gone.
 
     kill -9 {lost_pid}; sleep 10; {program} cluster status --admin http://{admin}
 
 Ctrl-C ends all of it and leaves nothing behind.
 ",
         console = console_url(&first.ports),
+        draft = DRAFT,
         first_name = first.ports.name,
         last_name = last.ports.name,
     );
@@ -150,7 +160,7 @@ mod tests {
         let beginnings: Vec<&str> = lines.iter().filter_map(|line| line.split(' ').next()).collect();
         assert_eq!(
             beginnings,
-            ["for", "curl", "curl", "/t", "/t", "curl", "for", "for", "/t", "/t", "curl", "kill"],
+            ["for", "curl", "curl", "/t", "/t", "curl", "for", "for", "/t", "/t", "/t", "curl", "kill"],
             "{text}"
         );
         assert_eq!(shell_word("/Ann's files/t"), r"'/Ann'\''s files/t'");

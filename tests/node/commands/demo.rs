@@ -220,6 +220,7 @@ fn the_printed_commands_work() {
         strict,
         explain,
         top,
+        bad_rollout,
         lose_app,
         lose_region,
     ] = &shell_commands[..]
@@ -227,8 +228,16 @@ fn the_printed_commands_work() {
         panic!("{shell_commands:?}")
     };
 
+    demo.read_until("Failed requests: ");
+    let mistake = demo.output[demo.output.len() - 2..].concat();
+    assert!(mistake.contains("it is aborted: on the node fra") && mistake.contains("got 401"), "{mistake}");
+    assert!(mistake.contains(" in fra, 0 in iad, 0 in syd.") && !mistake.contains(": 0 in fra"), "{mistake}");
+
     demo.clock.reserve(3 * MINUTE, HOUR);
     demo.clock.next_window(MINUTE);
+    // It concerns only the shop, so the other commands run meanwhile.
+    let bad_rollout = format!("{bad_rollout}; echo status $?");
+    let watching = std::thread::spawn(move || run_shell(&bad_rollout));
     assert_eq!(use_up_the_limit(&demo, load), (10, 5));
     let refused = run_shell(limited_request);
     assert!(refused.starts_with("HTTP/1.1 429 "), "{refused}");
@@ -268,6 +277,9 @@ fn the_printed_commands_work() {
     while !run_shell(top).contains("hello") {
         assert!(in_time(start.elapsed(), WAIT_MAX), "top does not show the route");
     }
+
+    let watched = watching.join().unwrap();
+    assert!(watched.contains("is aborted: on the node fra") && watched.ends_with("status 2\n"), "{watched}");
 
     let answers = run_shell(lose_app);
     let apps: Vec<Value> = answers.lines().map(|line| serde_json::from_str(line).unwrap_or_default()).collect();
