@@ -1,4 +1,4 @@
-"""The pages Configuration and Audit, as a person uses them."""
+"""The page Configuration and the audit log, as a person uses them."""
 
 import json
 import re

@@ -43,7 +43,7 @@ def check_a_service_is_published_and_its_command_works(console: Console) -> None
         console.admin("DELETE", path)
 
 
-def check_entries_outlast_the_button_back_and_the_session(console: Console) -> None:
+def slow_check_entries_outlast_the_button_back_and_the_session(console: Console) -> None:
     with console.visitor(TOKEN) as page:
         restored = page.get_by_text("Your entries are restored")
         page.goto("/console/config/routes/new")

@@ -14,13 +14,14 @@ import forms
 import history
 import inspection
 import monitoring
+import rollouts
 import round_trip
 import tokens
 from harness import Console, chromium
 from playwright.sync_api import Error
 
 # `failure` kills a node, so it comes last.
-MODULES = [access, monitoring, inspection, configuration, forms, history, tokens, failure]
+MODULES = [access, monitoring, inspection, configuration, forms, rollouts, history, tokens, failure]
 
 
 def main() -> int:
@@ -28,12 +29,13 @@ def main() -> int:
     parser.add_argument("program", help="path of tidegate")
     parser.add_argument("axe", type=Path, help="path of axe.min.js")
     parser.add_argument("--assets", type=Path, help="folder with a style sheet and a script to use instead")
-    parser.add_argument("--round-trips", action="store_true", help="instead, save and reopen every form")
+    parser.add_argument("--round-trips", action="store_true", help="instead, run `slow_check_*`, and save every form")
     parser.add_argument("filters", nargs="*", help="run only the checks whose names contain one of these")
     options = parser.parse_intermixed_args()
-    modules = [round_trip] if options.round_trips else MODULES
+    modules = [*MODULES, round_trip] if options.round_trips else MODULES
+    marks = [".slow_check_", "round_trip.check_"] if options.round_trips else [".check_"]
     checks = [(f"{module.__name__}.{name}", check) for module in modules for name, check in vars(module).items()]
-    checks = [(name, check) for name, check in checks if ".check_" in name]
+    checks = [(name, check) for name, check in checks if any(mark in name for mark in marks)]
     failures = 0
     with demo.running(options.program) as running, chromium() as browser:
         print("the demo runs", flush=True)

@@ -19,8 +19,9 @@ PAGES = [
     ("requests", "/console/requests", "light", 760),
     ("route", "/console/config/routes/invoices", "light", 1420),
     ("explain", "/console/explain?url=localhost/shop/checkout/7", "light", 980),
+    ("rollout", "/console/rollouts/login-for-all", "light", 1090),
     ("history", "/console/history", "light", 760),
-    ("publish", "/console/config/publish", "light", 900),
+    ("publish", "/console/config/publish", "light", 1060),
     ("tokens", "/console/tokens", "light", 760),
     ("form", "/console/config/plugins/new?plugin=rate-limiting", "dark", 780),
 ]

@@ -29,8 +29,8 @@ const NAVIGATION: &[(Section, &str, &str, &str)] = &[
     (Section::Requests, "Live requests", "/console/requests", "M2 5h11l-2.5-2.5M14 11H3l2.5 2.5"),
     (Section::Explain, "Explain", "/console/explain", "M7 2.5a4.5 4.5 0 1 0 0 9 4.5 4.5 0 0 0 0-9M10.5 10.5 14 14"),
     (Section::Configuration, "Configuration", "/console/config", "M2 4h12M2 8h12M2 12h12M10.5 2.5v3M5 6.5v3M9 10.5v3"),
+    (Section::Rollouts, "Rollouts", "/console/rollouts", "M2 13.5h4V10h4V6.5h4v-4"),
     (Section::History, "History", "/console/history", "M5.5 3 2.5 6l3 3M2.5 6h7.25a3.75 3.75 0 0 1 0 7.5H6"),
-    (Section::Audit, "Audit", "/console/audit", "M8 2a6 6 0 1 0 0 12A6 6 0 0 0 8 2M8 5v3.2l2.2 1.3"),
     (
         Section::Tokens,
         "Tokens",

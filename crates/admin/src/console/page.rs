@@ -24,8 +24,8 @@ pub(crate) enum Section {
     Requests,
     Explain,
     Configuration,
+    Rollouts,
     History,
-    Audit,
     Tokens,
 }
 

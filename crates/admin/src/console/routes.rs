@@ -5,7 +5,7 @@ use http::StatusCode;
 use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Outcome, Page};
 use crate::console::pages::{
-    audit, cluster, config, explain, history, limits, models, requests, tokens, traffic, upstreams, usage,
+    audit, cluster, config, explain, history, limits, models, requests, rollouts, tokens, traffic, upstreams, usage,
 };
 use crate::console::visit::Visit;
 
@@ -37,6 +37,8 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         (false, ["explain"]) => explain::page(visit).await,
         (_, ["config", below @ ..]) => config::respond(visit, below).await,
         (false, ["models"]) => models::show(visit).await,
+        (false, ["rollouts"]) => rollouts::list(visit).await,
+        (_, ["rollouts", name]) => rollouts::respond(visit, name).await,
         (false, ["history"]) => history::list(visit).await,
         (false, ["history", id]) => history::show(visit, id).await,
         (true, ["history", id, way @ ("revert" | "restore")]) => history::go_back(visit, id, way).await,
@@ -52,7 +54,7 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
 /// for names, so the checks of the Admin API do not suffice.
 pub(super) fn right_of(segment: &str) -> Right {
     match segment {
-        "config" | "history" => Right::ANY,
+        "config" | "history" | "rollouts" => Right::ANY,
         "limits" | "usage" => Right::USAGE,
         "tokens" => Right::ADMIN,
         _ => Right::CLUSTER,

@@ -1,10 +1,11 @@
-//! The page Audit: the last changes through any node, and the writes that contradict each other.
+//! The pages beside the history: the last calls that have written through any node, and writes that contradict each other.
 
 use maud::{Markup, html};
 use tidegate_core::entity::Kind;
 use tidegate_core::entity::validate::foreign_id;
 use uuid::Uuid;
 
+use crate::access::right::Right;
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::pages::config::form::entries::text_of;
 use crate::console::pages::config::form::leaves::MASK;
@@ -38,23 +39,23 @@ pub(crate) async fn changes(visit: &Visit) -> Outcome {
     let paging = Paging::of(visit, entries.len());
     let rows = html! { @for entry in paging.rows(&entries) { (change(stored, entry)) } };
     let content = html! {
-        (tabs(CHANGES))
+        (tabs(visit, CHANGES))
         (parts::missing_nodes(&answer.missing))
         (search_form(visit, CHANGES, "Entity, field, client or node", &[]))
         @if !entries.is_empty() {
-            div.card.audit {
-                @let columns = ["Time", "Change", "Fields", "Client", "Node", ">Revision"];
-                (parts::table("Changes, newest first", &columns, rows))
+            div.card.audit.wrapping {
+                @let columns = ["Time", "Call", "Fields", "Client", "Node", ">Revision"];
+                (parts::table("Calls, newest first", &columns, rows))
                 (paging.links(visit, CHANGES))
             }
         } @else if search.is_empty() {
-            (parts::empty("No changes yet", html! { "Each write through the console or the Admin API appears here." }))
+            (parts::empty("No calls yet", html! { "Each write through the console or the Admin API appears here." }))
         } @else {
-            (parts::empty("Nothing found", html! { "Try fewer words. Older changes are in the logs of the nodes." }))
+            (parts::empty("Nothing found", html! { "Try fewer words. Older calls are in the logs of the nodes." }))
         }
     };
-    let lead = "The last 1,000 changes through the running nodes. The nodes' logs have all changes.";
-    Ok(Page::new(Section::Audit, "Audit", content).lead(lead))
+    let lead = "The last 1,000 calls that wrote through the running nodes, also those that changed no configuration.";
+    Ok(Page::new(Section::History, "Audit log", content).lead(lead))
 }
 
 /// `/console/audit/conflicts`
@@ -64,7 +65,7 @@ pub(crate) async fn conflicts(visit: &Visit) -> Outcome {
     let (keys, dangling) = (&answer.conflicts, &answer.dangling);
     let paging = Paging::of(visit, keys.len().max(dangling.len()));
     let content = html! {
-        (tabs(CONFLICTS))
+        (tabs(visit, CONFLICTS))
         @if keys.len() > paging.first() {
             (parts::card("Several entities have the same unique key", html! {
                 p.hint { "The one that was written last has the key. Rename or delete the others." }
@@ -85,12 +86,14 @@ pub(crate) async fn conflicts(visit: &Visit) -> Outcome {
         }
     };
     let lead = "With the embedded store, nodes accept writes independently, and such writes can contradict each other.";
-    Ok(Page::new(Section::Audit, "Conflicts", content).lead(lead))
+    Ok(Page::new(Section::History, "Conflicts", content).lead(lead))
 }
 
-fn tabs(current: &str) -> Markup {
+/// Returns the links between the history and these pages, if the visitor may open them.
+pub(super) fn tabs(visit: &Visit, current: &str) -> Markup {
     let tab = |(text, href): (&'static str, &str)| (text, href.to_owned(), href == current);
-    parts::tabs("Audit", &[("Changes", CHANGES), ("Conflicts", CONFLICTS)].map(tab))
+    let tabs = [("Changes", "/console/history"), ("Audit log", CHANGES), ("Conflicts", CONFLICTS)].map(tab);
+    html! { @if visit.may_read(Right::CLUSTER) { (parts::tabs("History", &tabs)) } }
 }
 
 fn kind_of(entry: &AuditEntry) -> Option<Kind> {

@@ -7,6 +7,7 @@ use tidegate_core::entity::Kind;
 
 use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::console::pages::audit;
 use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::stored::StoredEntities;
 use crate::console::parts::{self, Tone, units};
@@ -33,6 +34,7 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
     let page = visit.get::<HistoryPage>(&target).await?;
     let rows = html! { @for entry in &page.data { (row(entry)) } };
     let content = html! {
+        (audit::tabs(visit, PATH))
         (filter_form(visit))
         @if !page.data.is_empty() {
             div.card.history {
@@ -225,7 +227,8 @@ fn row(entry: &ShownEntry) -> Markup {
     }
 }
 
-fn change_card(visit: &Visit, change: &ShownChange, before: &str, after: &str) -> Markup {
+/// Returns the differences of one entity. `before` and `after` are the headings of its two states.
+pub(super) fn change_card(visit: &Visit, change: &ShownChange, before: &str, after: &str) -> Markup {
     let (entity, stored) = (&change.entity, StoredEntities(visit));
     let view =
         Kind::named(&entity.kind).and_then(KindView::of).filter(|view| stored.title(view.kind, entity.id).is_some());

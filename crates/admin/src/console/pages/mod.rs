@@ -10,6 +10,7 @@ pub(super) mod models;
 mod paging;
 mod request_rows;
 pub(super) mod requests;
+pub(super) mod rollouts;
 pub(super) mod tokens;
 pub(super) mod traffic;
 pub(super) mod upstreams;

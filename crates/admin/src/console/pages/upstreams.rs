@@ -118,7 +118,7 @@ fn last_errors(failures: &FailureList) -> Markup {
         }
     };
     let (title, columns) = ("Last errors of services", ["Service", "Time", "Status", "Target", "Reason"]);
-    html! { @if !errors.is_empty() { section #errors .card { h2 { (title) } (parts::table(title, &columns, rows)) } } }
+    html! { @if !errors.is_empty() { section #errors .card.wrapping { h2 { (title) } (parts::table(title, &columns, rows)) } } }
 }
 
 /// Returns an upstream with its targets. `nodes`: how many have reported; `is_alone`: whether the page has no others.
@@ -146,7 +146,7 @@ fn card(visit: &Visit, upstream: &ShownUpstream, nodes: usize, is_alone: bool) -
         }
     };
     html! {
-        section.card.upstream id={ "upstream-" (id) } {
+        section.card.upstream.wrapping id={ "upstream-" (id) } {
             div.row.apart {
                 div.row {
                     h2 { @if is_alone { "Targets" } @else { a href={ (PATH) "/" (id) } { (parts::name(&upstream.name)) } } }

@@ -96,6 +96,12 @@ pub(crate) fn copy_button(what: &str, value: &str) -> Markup {
     }
 }
 
+/// Turns a message of the Admin API into a sentence.
+pub(crate) fn sentence(message: &str) -> String {
+    let mut characters = message.trim_end_matches('.').chars();
+    characters.next().into_iter().flat_map(char::to_uppercase).chain(characters).chain(['.']).collect()
+}
+
 /// Spells out control characters, and the invisible ones that make a text look like another.
 pub(crate) fn visible(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());

@@ -30,6 +30,8 @@ pub(super) struct RegionSummary<'a> {
     pub rtt_ms: Option<f64>,
     /// Whether this node is in the region.
     pub is_own: bool,
+    /// What the map shows in place of these figures, unless the region is unreachable.
+    pub label: Option<(Tone, String)>,
 }
 
 /// A region at its position on the map.
@@ -44,8 +46,8 @@ struct Mark<'a> {
 /// Left, top, right and bottom.
 type Area = [f64; 4];
 
-/// Returns the map, and below it the regions whose place is unknown.
-pub(super) fn render(regions: &[RegionSummary<'_>]) -> Markup {
+/// Returns the map, and below it the regions whose place is unknown. `caption` explains a map with several marks.
+pub(super) fn render(regions: &[RegionSummary<'_>], caption: &str) -> Markup {
     let found = regions.iter().map(|region| (region, places::find(region.name)));
     let placed: Vec<_> = found.clone().filter_map(|(region, place)| Some((region, place?))).collect();
     let unknown: Vec<_> = found.filter_map(|(region, place)| place.is_none().then_some(region)).collect();
@@ -53,7 +55,7 @@ pub(super) fn render(regions: &[RegionSummary<'_>]) -> Markup {
     let marks = marks(&placed, [left, top, scale], is_detailed);
     let own = marks.iter().find(|mark| mark.region.is_own);
     let description =
-        format!("Map of {}. The table of nodes has the same figures.", units::counted(placed.len() as u64, "region"));
+        format!("Map of {}. The tables below have its figures.", units::counted(placed.len() as u64, "region"));
     html! {
         figure.map.crowded[!is_detailed].blank[marks.is_empty()] {
             svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } role="img" aria-label=(description) {
@@ -66,7 +68,7 @@ pub(super) fn render(regions: &[RegionSummary<'_>]) -> Markup {
             }
             @if !unknown.is_empty() { (elsewhere(&unknown, marks.is_empty())) }
             figcaption {
-                span { @if marks.len() > 1 { "Marks grow with the traffic. Lines are round trips from this node." } }
+                span { @if marks.len() > 1 { (caption) } }
                 span { "Outlines: Natural Earth" }
             }
         }
@@ -75,15 +77,19 @@ pub(super) fn render(regions: &[RegionSummary<'_>]) -> Markup {
 
 impl RegionSummary<'_> {
     fn tone(&self) -> Tone {
-        match self.alive {
-            0 => Tone::Bad,
-            alive if alive < self.nodes => Tone::Warn,
+        match (self.alive, &self.label) {
+            (0, _) => Tone::Bad,
+            (_, Some((tone, _))) => *tone,
+            (alive, None) if alive < self.nodes => Tone::Warn,
             _ => Tone::Good,
         }
     }
 
     /// Returns the figures of the region in a few words.
     fn figures(&self) -> String {
+        if let Some((_, text)) = self.label.as_ref().filter(|_| self.alive > 0) {
+            return text.clone();
+        }
         let state = match self.tone() {
             Tone::Bad => return "unreachable".to_owned(),
             Tone::Warn => Some(format!("{} of {} alive", self.alive, self.nodes)),
@@ -225,7 +231,7 @@ mod tests {
     use super::*;
 
     fn region(name: &str) -> RegionSummary<'_> {
-        RegionSummary { name, nodes: 1, alive: 1, rate: Some(1.0), rtt_ms: None, is_own: false }
+        RegionSummary { name, nodes: 1, alive: 1, rate: Some(1.0), rtt_ms: None, is_own: false, label: None }
     }
 
     #[test]

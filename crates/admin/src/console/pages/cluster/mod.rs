@@ -14,10 +14,10 @@ use tidegate_cluster::core::view::{MemberState, Reachability};
 use tidegate_core::order::Order;
 use tidegate_proto::Revision;
 
-use crate::console::page::{Outcome, Page, Section};
+use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::cluster::map::RegionSummary;
 use crate::console::parts::units::{self, UNKNOWN, or_unknown, part};
-use crate::console::parts::{self, Tone, segment};
+use crate::console::parts::{self, Tone, segment, sentence};
 use crate::console::visit::Visit;
 use crate::endpoints::cluster::{ClusterReport, ShownMember};
 use crate::endpoints::limits::LimitMode;
@@ -34,7 +34,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
         div #cluster .stack data-live {
             @for (tone, sentence) in problems(&cluster, &nodes) { (parts::notice(tone, parts::text(&sentence))) }
             (stats(&cluster, regions.len(), traffic))
-            section #map .card.flush aria-label="Map" { (map::render(&regions)) }
+            section #map .card.flush aria-label="Map" { (map::render(&regions, "Marks grow with the traffic. Lines are round trips from this node.")) }
             section #nodes .card {
                 h2 { "Nodes" }
                 (table(visit, &nodes, &cluster.me, traffic))
@@ -50,6 +50,20 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     Ok(Page::new(Section::Cluster, "Cluster", content).live())
 }
 
+/// Returns the map for another page: without lines, and with a label of that page for each region.
+pub(super) async fn labelled_map(
+    visit: &Visit,
+    caption: &str,
+    label_of: impl Fn(&str) -> (Tone, String),
+) -> Result<Markup, ApiAnswer> {
+    let cluster = visit.get::<ClusterReport>("/cluster").await?;
+    let mut regions = regions(&Vec::from_iter(&cluster.nodes), &cluster.me, None);
+    for region in &mut regions {
+        (region.is_own, region.label) = (false, Some(label_of(region.name)));
+    }
+    Ok(map::render(&regions, caption))
+}
+
 /// Removes a node that has ended from the list of members.
 pub(crate) async fn remove(visit: &Visit, node: &str) -> Outcome {
     visit.call(Method::DELETE, &format!("/cluster/nodes/{}", segment(node)), None).await.ok()?;
@@ -59,7 +73,15 @@ pub(crate) async fn remove(visit: &Visit, node: &str) -> Outcome {
 fn regions<'a>(nodes: &[&'a ShownMember], me: &str, traffic: Option<&TimelineReport>) -> Vec<RegionSummary<'a>> {
     let mut regions = BTreeMap::new();
     for &node in nodes.iter().filter(|node| node.state != MemberState::Left) {
-        let new = RegionSummary { name: &node.region, nodes: 0, alive: 0, rate: None, rtt_ms: None, is_own: false };
+        let new = RegionSummary {
+            name: &node.region,
+            nodes: 0,
+            alive: 0,
+            rate: None,
+            rtt_ms: None,
+            is_own: false,
+            label: None,
+        };
         let region = regions.entry(&node.region).or_insert(new);
         region.nodes += 1;
         region.alive += u64::from(is_alive(node));
@@ -87,12 +109,6 @@ fn problems(cluster: &ClusterReport, nodes: &[&ShownMember]) -> Vec<(Tone, Strin
         LimitMode::Solo | LimitMode::Whole => None,
     };
     reported.chain([silent, indirect, degraded].into_iter().flatten().map(|text| (Tone::Warn, text))).collect()
-}
-
-/// Turns a message of the Admin API into a sentence.
-fn sentence(message: &str) -> String {
-    let mut characters = message.trim_end_matches('.').chars();
-    characters.next().into_iter().flat_map(char::to_uppercase).chain(characters).chain(['.']).collect()
 }
 
 fn stats(cluster: &ClusterReport, regions: usize, traffic: Option<&TimelineReport>) -> Markup {

@@ -1,0 +1,56 @@
+//! The form that starts a rollout. The Admin API checks its entries.
+
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use crate::console::visit::Visit;
+
+/// The fields of a stage, each with its label.
+const FIELDS: [(&str, &str); 3] = [("regions", "Regions"), ("percent", "Percent"), ("seconds", "Seconds")];
+/// Number of stages in the form. Commands can have more.
+const STAGES: usize = 3;
+/// The entry that stands for every region.
+const ALL: &str = "all";
+
+/// Returns the form, with the posted entries if there are any. It suggests this node's region, and then all.
+pub(super) fn form(visit: &Visit, action: &str) -> Markup {
+    let cluster = visit.handles().cluster.view();
+    let own = cluster.nodes.iter().find(|node| node.node_id == cluster.me).map_or(ALL, |node| node.region.as_str());
+    let suggested: [[&str; 3]; STAGES] = [[own, "100", "60"], [ALL, "100", "60"], ["", "100", "60"]];
+    let is_posted = visit.field("action") == Some("start");
+    html! {
+        form #start .card.question method="post" action=(action) {
+            (visit.csrf_field())
+            h2 { "Start" }
+            p.hint {
+                "Each stage serves the changes to a percentage of the clients, chosen by address. Separate regions by commas, or enter "
+                code { (ALL) } ". A stage without regions is left out. After the last stage, the rollout commits."
+            }
+            @for (number, texts) in (1_usize..).zip(suggested) {
+                div.stage role="group" aria-label={ "Stage " (number) } {
+                    @for ((field, label), text) in FIELDS.into_iter().zip(texts) {
+                        @let name = format!("{field}-{number}");
+                        div.field {
+                            label for=(name) { @if field == "regions" { "Stage " (number) ": regions" } @else { (label) } }
+                            input id=(name) name=(name) inputmode=[(field != "regions").then_some("numeric")] autocapitalize="off"
+                                spellcheck="false" value=(if is_posted { visit.field(&name).unwrap_or_default() } else { text });
+                        }
+                    }
+                }
+            }
+            div.row { button.primary name="action" value="start" { "Start" } }
+        }
+    }
+}
+
+/// Returns the body of `POST /rollouts/{name}/start`.
+pub(super) fn body(visit: &Visit) -> Value {
+    let stage = |number: usize| {
+        let [regions, percent, seconds] = FIELDS.map(|(field, _)| visit.field(&format!("{field}-{number}")));
+        let regions: Vec<&str> = regions?.split(',').map(str::trim).filter(|region| !region.is_empty()).collect();
+        let regions = Some(regions).filter(|regions| regions[..] != [ALL]);
+        // An empty share is an error, because the default would be all clients.
+        Some(json!({ "regions": regions, "percent": percent.unwrap_or_default(), "seconds": seconds }))
+    };
+    json!({ "stages": Vec::from_iter((1..=STAGES).filter_map(stage)) })
+}
