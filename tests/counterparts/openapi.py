@@ -208,7 +208,7 @@ class Entities:
     def check_all(self) -> None:
         paths = self.api.document["paths"]
         for path, item in paths.items():
-            if item.get("post", {}).get("operationId", "").startswith("create_") and path != "/tags":
+            if item.get("post", {}).get("operationId", "").startswith("create_") and path not in ("/tags", "/rollouts"):
                 self.check_collection(path, item, [other for other in paths if other.startswith(path + "/{")])
 
     def check_collection(self, path: str, item: dict, below: list[str]) -> None:

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -131,6 +132,18 @@ fn a_rollout_starts_only_outside_the_regions_of_older_nodes() {
 }
 
 #[test]
+fn a_new_strict_limit_is_committed_without_stages() {
+    let node = Node::new([("region", "fra")]).into_ready();
+    let config = json!({"year": 15, "policy": "cluster", "guarantee": "strict"});
+    fill(&node, "strict", &[("POST /plugins", json!({"name": "rate-limiting", "config": config}))]);
+    let refused = within(&node, "strict", "POST /rollouts/strict/start", json!({"stages": [{}]}));
+    assert_error(&refused, 400, "commit the rollout without stages");
+    let headers = [("Content-Type".to_owned(), "application/json".to_owned())];
+    let answer = Client::new(node.admin, false).request("POST", "/rollouts/strict/commit", &headers, b"", TIMEOUT);
+    assert_eq!(answer.unwrap().status, 200, "a commit needs no body");
+}
+
+#[test]
 #[ignore = "measures memory, which is larger in a debug build"]
 fn a_rollout_takes_at_most_a_tenth_more_memory_with_10_000_routes() {
     let (backend, node) = (Backend::responding_ok(), Node::new([("region", "fra")]));
@@ -146,10 +159,14 @@ fn a_rollout_takes_at_most_a_tenth_more_memory_with_10_000_routes() {
     let node = node.into_ready();
     let measure = || {
         (0..200).for_each(|number| assert_eq!(node.get(node.proxy, &format!("/s{number}/r1")).unwrap().status, 200));
+        // The allocator returns what a compilation has freed within 10 seconds.
+        std::thread::sleep(Duration::from_secs(12));
         node.memory_mb("RssAnon:")
     };
     // An ordinary write of each kind has then taken its memory.
     node.admin_ok("PATCH", "/services/s1", &json!({"retries": 2}));
+    let plugin = node.admin_ok("POST", "/plugins", &marking().1);
+    node.admin_ok("DELETE", &format!("/plugins/{}", plugin["id"].as_str().unwrap()), &Value::Null);
     let before = measure();
     for (name, write) in [("one-service", ("PATCH /services/s1", json!({"retries": 1}))), ("all-routes", marking())] {
         fill(&node, name, &[write]);

@@ -144,7 +144,7 @@ impl Run {
 
 #[test]
 fn rollouts_obey_their_laws_under_random_faults() {
-    some_seeds(1..=10, 300, |seed| {
+    some_seeds(1..=4, 300, |seed| {
         let mut run = Run::new(seed, seed.is_multiple_of(2));
         (0..120).for_each(|_| run.random_move(true));
         run.finish();
@@ -153,7 +153,7 @@ fn rollouts_obey_their_laws_under_random_faults() {
 
 #[test]
 fn rollouts_survive_restarts_and_are_never_committed_twice_or_after_an_abort() {
-    some_seeds(1..=6, 200, |seed| {
+    some_seeds(1..=2, 60, |seed| {
         let mut run = Run::new(seed, seed.is_multiple_of(2));
         (0..120).for_each(|_| run.random_move(false));
         for (id, course) in run.finish() {

@@ -164,8 +164,10 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/robots.txt", Right::ANY, node::ROBOTS, |_| reply::text("User-agent: *\nDisallow: /")),
     awaited("/rollouts", Right::ANY, of_rollouts::COLLECTION, |call| rollout(call, RolloutPath::Collection)),
     awaited("/rollouts/{name}", Right::ANY, of_rollouts::SINGLE, |call| rollout(call, RolloutPath::Single)),
-    awaited("/rollouts/{name}/abort", Right::ANY, of_rollouts::ABORT, |call| rollout(call, RolloutPath::Abort)),
-    awaited("/rollouts/{name}/commit", Right::ANY, of_rollouts::COMMIT, |call| rollout(call, RolloutPath::Commit)),
+    awaited("/rollouts/{name}/abort", Right::ANY, of_rollouts::ABORT, |call| rollout(call, RolloutPath::Abort))
+        .with(BodyUse::Raw, WriteEffect::Changes),
+    awaited("/rollouts/{name}/commit", Right::ANY, of_rollouts::COMMIT, |call| rollout(call, RolloutPath::Commit))
+        .with(BodyUse::Raw, WriteEffect::Changes),
     awaited("/rollouts/{name}/start", Right::ANY, of_rollouts::START, |call| rollout(call, RolloutPath::Start)),
     direct("/schemas/{name}", Right::ANY, configuration::KIND_SCHEMA, |call| {
         schemas::of_kind(call.key(), &call.handles.plugins)
