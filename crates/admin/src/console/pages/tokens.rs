@@ -89,10 +89,10 @@ fn table(visit: &Visit, listed: &Value) -> Markup {
         return parts::empty("No named tokens", way);
     }
     tokens.order_by_key(|token| text(&token["name"]).to_lowercase());
-    let mut columns = vec!["Name", "Role", "Scope", "Expires", "Created"];
+    let mut columns = vec!["Name", "Role", "Scope", "Lifetime", "Created"];
     columns.extend(visit.may_write().then_some(">Revoke"));
     html! {
-        div.card {
+        div.card.tokens {
             (parts::table("Tokens", &columns, html! { @for token in &tokens { (row(visit, token)) } }))
             @if let Some(offset) = listed["offset"].as_str() {
                 nav.paging aria-label="Pages" { a href=(link(PATH, &[("offset", Some(offset))])) { "More tokens" } }
@@ -109,7 +109,7 @@ fn row(visit: &Visit, token: &Value) -> Markup {
             th scope="row" { (parts::name(name)) }
             td { (text(&token["role"])) }
             td {
-                @if token["scope"].is_null() { span.muted { "Everything" } }
+                @if token["scope"].is_null() { span.muted { "Not limited" } }
                 @for (list, label, _) in SCOPE {
                     @if let Some(values) = token["scope"][list].as_array().filter(|values| !values.is_empty()) {
                         div.values.granted {
@@ -121,13 +121,13 @@ fn row(visit: &Visit, token: &Value) -> Markup {
             }
             td.nowrap {
                 @match token["ttl"].as_u64() {
-                    Some(left_s) => { "In " (units::span(left_s)) }
-                    None => { span.muted { "Never" } }
+                    Some(left_s) => { "Expires in " (units::span(left_s)) }
+                    None => { span.muted { "Never expires" } }
                 }
             }
-            td.muted.nowrap { (parts::time(token["created_at"].as_u64().unwrap_or_default().saturating_mul(1_000))) }
+            td.minor.muted.nowrap { (parts::time(token["created_at"].as_u64().unwrap_or_default().saturating_mul(1_000))) }
             @if visit.may_write() {
-                td.controls {
+                td.num {
                     form method="post" action={ (PATH) "/" (text(&token["id"])) "/delete" } data-confirm=(question) {
                         (visit.csrf_field())
                         button.small.danger { "Delete" span.visually-hidden { " " (parts::visible(name)) } }

@@ -29,11 +29,20 @@ pub(super) async fn overview(visit: &Visit) -> Outcome {
     };
     let content = html! {
         (read_only_notice(visit))
+        @if let Some(scope) = visit.caller.identity.scope() {
+            p.hint {
+                "Your token is limited to"
+                @for (label, values) in [("tags", &scope.tags), ("hosts", &scope.hosts), ("paths", &scope.paths)] {
+                    @if !values.is_empty() { " " (label) " " code { (parts::text(&values.join(", "))) } }
+                }
+                "."
+            }
+        }
         (search_form(visit, CONFIG_PATH, "Name, host, path, tag or id", &[]))
         (content)
     };
     let actions = html! {
-        @if visit.may_configure() {
+        @if visit.may_configure() && visit.may_read(Right::ROUTING) {
             a.button href={ (CONFIG_PATH) "/routes/new" } { "New route" }
             a.button href={ (CONFIG_PATH) "/services/new" } { "New service" }
             a.button.primary href={ (CONFIG_PATH) "/publish" } { "Publish a service" }
