@@ -235,8 +235,9 @@ impl AdminApi {
         let of_console = head.extensions.get::<Identity>().cloned();
         let identity = of_console.map_or_else(|| self.auth.identify(&head.headers), Ok)?;
         identity.require(target.right(), is_write)?;
-        let rollout = header::open(&self.handles, &head.headers, target.rollout_use(), !is_write)?;
-        Ok(Caller { rollout, ..Caller::of(head, identity) })
+        let caller = Caller::of(head, identity);
+        let rollout = header::open(&self.handles, &caller, &head.headers, target.rollout_use(), !is_write)?;
+        Ok(Caller { rollout, ..caller })
     }
 
     /// Executes a request that writes entities, if its `If-Match` and `If-None-Match` conditions are met.

@@ -27,6 +27,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("for crate in ", "`tests/packages/install.sh` tests it"),
     ("packaging/deb/build.sh ", "`tests/packages/install.sh` tests it"),
     ("sudo ", "changes the system"),
+    ("deck ", "needs decK; `tests/node/admin/tokens` runs its engine"),
     ("helm ", "needs Kubernetes"),
     ("kubectl ", "needs Kubernetes"),
     ("fly ", "needs an account at Fly.io"),

@@ -42,6 +42,12 @@ pub(crate) fn check(token: &NamedToken, edits: &[EntityEdit], draft: &Draft<'_>)
     Ok(())
 }
 
+/// As `check`, for edits that `actor` was allowed to make earlier. That stands if the token has ended since.
+pub(crate) fn check_again(actor: &str, edits: &[EntityEdit], draft: &Draft<'_>) -> Result<(), String> {
+    let token = draft.by_key(Kind::ADMIN_TOKENS, "name", actor).and_then(|entity| NamedToken::of(&entity).ok());
+    token.map_or(Ok(()), |token| check(&token, edits, draft))
+}
+
 /// Checks the new state of one entity, as far as that needs no search.
 pub(crate) fn check_written(token: &NamedToken, entity: &Entity, draft: &Draft<'_>) -> Result<(), String> {
     if token.role == Role::Admin {
@@ -78,7 +84,7 @@ fn check_replaced(
 fn lack_of_role(token: &NamedToken, entity: &Entity, reach: fn(&Entity) -> Option<String>) -> Option<String> {
     let right = Right::of_kind(entity.kind());
     if !right.admits(token.role, true) {
-        return Some(format!("that needs the role {}", right.roles(true).join(" or ")));
+        return Some(format!("that needs the role {}", right.spoken_roles(true)));
     }
     reach(entity).map(|reach| format!("it {reach}, which needs the role admin"))
 }

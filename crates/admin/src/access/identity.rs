@@ -97,7 +97,7 @@ impl Identity {
             _ if !right.admits(role, is_write) => format!(
                 "the token '{name}' has the role {}, but this needs the role {}",
                 role.name(),
-                right.roles(is_write).join(" or ")
+                right.spoken_roles(is_write)
             ),
             _ => format!("the token '{name}' has a scope, but this is about all entities: use a token without a scope"),
         })

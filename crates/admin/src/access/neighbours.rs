@@ -46,6 +46,10 @@ pub(super) fn misuse(view: &ScopeView<'_>, entity: &Entity) -> Option<String> {
         "plugins" if *value_at(&doc, "name") == "mtls-auth" && view.scope.hosts.is_empty() => {
             refusal("it changes TLS handshakes, so it needs a scope with hosts")
         }
+        "plugins" if *value_at(&doc, "config.global_credentials") == true => {
+            refusal("its tokens would be valid for services outside the scope: turn global_credentials off")
+        }
+        "oauth2_tokens" if !is_set("service") => refusal("it would be valid outside the scope: give it a service"),
         "plugins" => outside(NAMED_BY_PLUGINS.into_iter().find(|(path, kind)| names_foreign(path, *kind))?.0),
         "snis" if view.scope.hosts.is_empty() => refusal("a server name needs a scope with hosts"),
         "certificates"

@@ -79,6 +79,12 @@ impl Right {
     pub(crate) fn roles(self, is_write: bool) -> Vec<&'static str> {
         Role::ALL.into_iter().filter(|role| self.admits(*role, is_write)).map(Role::name).collect()
     }
+
+    /// As `roles`, for a sentence: `admin, write or read`.
+    pub(super) fn spoken_roles(self, is_write: bool) -> String {
+        let list = self.roles(is_write).join(", ");
+        list.rsplit_once(", ").map_or(list.clone(), |(others, last)| format!("{others} or {last}"))
+    }
 }
 
 #[test]

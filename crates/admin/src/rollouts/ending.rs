@@ -16,6 +16,7 @@ use tidegate_store::ledger::WriteError;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use crate::access::edits;
 use crate::caller::Caller;
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
@@ -183,7 +184,11 @@ fn write_commit(
         return Err(reply::message(StatusCode::SERVICE_UNAVAILABLE, text).into());
     }
     let edits = rollout.apply(draft, &handles.plugins).map_err(RolloutFailure::Conflict)?;
-    caller.map(|caller| caller.check_edits(&edits, draft)).transpose()?;
+    match caller {
+        Some(caller) => caller.check_edits(&edits, draft)?,
+        // Entities outside a scope may have changed since the start.
+        None => edits::check_again(&author(&rollout, None).actor, &edits, draft).map_err(RolloutFailure::Conflict)?,
+    }
     let author = HistoryAuthor { action: Some(format!("rollout {}", rollout.name)), ..author(&rollout, caller) };
     rollout.record(draft, RolloutEvent::Committed { at_ms: unix_ms(), figures: holds.figures() });
     rollout::abort_concerned(draft, &author.actor, &edits, unix_ms());

@@ -14,7 +14,7 @@ use tidegate_store::StoreContents;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::oneshot;
 
-use crate::caller::OpenRollout;
+use crate::caller::{Caller, OpenRollout};
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
 use crate::rollouts::ending::RolloutFailure;
@@ -37,6 +37,7 @@ pub(crate) enum RolloutUse {
 /// Returns the rollout that a request names.
 pub(crate) fn open(
     handles: &AdminHandles,
+    caller: &Caller,
     headers: &HeaderMap,
     rollout_use: RolloutUse,
     is_read: bool,
@@ -51,7 +52,7 @@ pub(crate) fn open(
     if values.any(|other| other != value) {
         return Err(reply::bad_request("the header Tidegate-Rollout names several rollouts: send it once"));
     }
-    let rollout = show::find(handles, &String::from_utf8_lossy(value.as_bytes()))?;
+    let rollout = show::find(handles, caller, &String::from_utf8_lossy(value.as_bytes()))?;
     if rollout.course.state().has_ended() {
         return Err(RolloutFailure::of_state(&rollout).reply());
     }

@@ -14,7 +14,6 @@ use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutEvent, RolloutQ
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::access::right::Right;
 use crate::caller::Caller;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
@@ -111,14 +110,7 @@ fn is_name(text: &str) -> bool {
 impl RolloutCall<'_> {
     /// Returns the rollout if the caller may decide about it, and it is in one of these states.
     fn rollout(&self, states: &[RolloutState]) -> RolloutResult<StoredRollout> {
-        let (rollout, identity) = (show::find(self.handles, self.name)?, &self.caller.identity);
-        if rollout.actor != self.caller.actor() && !(identity.has(Right::ROUTING, true) && identity.scope().is_none()) {
-            let text = format!(
-                "the rollout '{}' belongs to '{}': use that token, or one with the role write and no scope",
-                self.name, rollout.actor
-            );
-            return Err(reply::message(StatusCode::FORBIDDEN, &text).into());
-        }
+        let rollout = show::find(self.handles, self.caller, self.name)?;
         if states.contains(&rollout.course.state()) { Ok(rollout) } else { Err(RolloutFailure::of_state(&rollout)) }
     }
 
@@ -172,10 +164,10 @@ impl RolloutCall<'_> {
             }
             let is_running = |it: &StoredRollout| it.course.state() == RolloutState::Running && !ended.contains(&it.id);
             if let Some(other) = StoredRollout::all(draft).into_iter().find(is_running) {
-                return Err(refused(&format!(
-                    "the rollout '{}' is running: wait for its end, or abort it",
-                    other.name
-                )));
+                return Err(refused(&match show::is_seen(self.caller, &other) {
+                    true => format!("the rollout '{}' is running: wait for its end, or abort it", other.name),
+                    false => "the rollout of another token is running: wait for its end".to_owned(),
+                }));
             }
             if agreed.is_some_and(|agreed| agreed != changes) {
                 return Err(refused("it got further changes meanwhile: start it again"));

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use tidegate_cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
 use tidegate_core::clock::{unix_ms, unix_s};
+use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::Catalog;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::history::lines::{self, ChangeLine};
@@ -11,15 +12,13 @@ use tidegate_proto::rollout::{RolloutEvent, RolloutReport, RolloutState};
 
 use crate::access::right::Right;
 use crate::caller::Caller;
+use crate::entities::address::EntityAddress;
 use crate::handles::AdminHandles;
 use crate::history::shown::ShownChange;
 use crate::message::reply::{self, Reply};
 use crate::message::typed;
 use crate::rollouts::survey::{about, own_report, survey};
 use crate::rollouts::view::{RolloutList, RolloutNodeView, RolloutSummary, RolloutView};
-
-/// The reason for a caller that may not see the entities which it could name.
-const HIDDEN_REASON: &str = "only the creator of the rollout and tokens without a scope see the reason";
 
 /// Returns all rollouts, the newest first, as `find` does.
 pub(crate) fn all(handles: &AdminHandles) -> Vec<StoredRollout> {
@@ -28,12 +27,18 @@ pub(crate) fn all(handles: &AdminHandles) -> Vec<StoredRollout> {
 }
 
 /// Returns a rollout, with the abort that this node has even if the store lacks it.
-pub(super) fn find(handles: &AdminHandles, name: &str) -> Result<StoredRollout, Reply> {
+pub(super) fn find(handles: &AdminHandles, caller: &Caller, name: &str) -> Result<StoredRollout, Reply> {
     let found = handles.ledger.read(|catalog| StoredRollout::named(&Draft::new(catalog, unix_s()), name));
-    found.map(|rollout| with_own_abort(handles, rollout)).ok_or_else(|| {
+    found.filter(|rollout| is_seen(caller, rollout)).map(|rollout| with_own_abort(handles, rollout)).ok_or_else(|| {
         let text = format!("there is no rollout '{name}': create it with 'tidegate rollout create' or POST /rollouts");
         reply::message(StatusCode::NOT_FOUND, &text)
     })
+}
+
+/// A token with a scope or the role `consumers` sees only the rollouts that were created under its name. So whoever sees
+/// a rollout and may write also may fill, start and end it.
+pub(super) fn is_seen(caller: &Caller, rollout: &StoredRollout) -> bool {
+    caller.identity.has(Right::CLUSTER, false) || rollout.actor == caller.identity.name()
 }
 
 /// Returns the part of this node in a rollout.
@@ -42,7 +47,7 @@ pub(crate) fn own_part(handles: &AdminHandles, rollout: &StoredRollout) -> Optio
 }
 
 pub(crate) fn list(handles: &AdminHandles, caller: &Caller) -> Reply {
-    let data = all(handles).iter().map(|rollout| summary(handles, caller, rollout)).collect();
+    let data = all(handles).iter().filter(|it| is_seen(caller, it)).map(|it| summary(handles, caller, it)).collect();
     typed::ok(RolloutList { data, next: None })
 }
 
@@ -52,11 +57,11 @@ pub(crate) async fn single(
     name: &str,
     with_changes: bool,
 ) -> Result<Reply, Reply> {
-    let mut rollout = find(handles, name)?;
+    let mut rollout = find(handles, caller, name)?;
     let mut answers = None;
     if rollout.course.state() == RolloutState::Running {
         let survey = survey(handles, about(rollout.id)).await;
-        rollout = find(handles, name)?;
+        rollout = find(handles, caller, name)?;
         answers = Some(survey).filter(|_| rollout.course.state() == RolloutState::Running);
     }
     let course = &rollout.course;
@@ -71,7 +76,7 @@ pub(crate) async fn single(
         changes: if with_changes { handles.ledger.read(shown) } else { Vec::new() },
     };
     if let Some(survey) = answers {
-        add_survey(&mut view, caller, &rollout, &survey);
+        add_survey(&mut view, (handles, caller), &rollout, &survey);
     }
     Ok(typed::ok(view))
 }
@@ -99,7 +104,7 @@ fn summary(handles: &AdminHandles, caller: &Caller, rollout: &StoredRollout) -> 
         id: rollout.id,
         name: rollout.name.clone(),
         state: course.state(),
-        reason: reason.map(|reason| visible(reason, caller, rollout)),
+        reason: reason.map(|reason| visible(handles, caller, reason)),
         actor: rollout.actor.clone(),
         created_at: rollout.created_ms / 1_000,
         ended_at: course.ended_ms().map(|ms| ms / 1_000),
@@ -110,15 +115,31 @@ fn summary(handles: &AdminHandles, caller: &Caller, rollout: &StoredRollout) -> 
     }
 }
 
-fn visible(reason: String, caller: &Caller, rollout: &StoredRollout) -> String {
-    let is_visible = caller.identity.has(Right::CLUSTER, false) || rollout.actor == caller.actor();
-    if is_visible { reason } else { HIDDEN_REASON.to_owned() }
+/// Returns a reason without the name of a route that the caller does not see: the guard watches all routes.
+fn visible(handles: &AdminHandles, caller: &Caller, reason: String) -> String {
+    let Some((before, rest)) = reason.split_once("of the route ") else { return reason };
+    let (key, after) = rest.split_once(' ').unwrap_or((rest, ""));
+    let is_seen = handles.ledger.read(|catalog| {
+        let (draft, address) =
+            (Draft::new(catalog, unix_s()), EntityAddress::parse(Kind::ROUTES, key.trim_matches('\'')));
+        address.ok().and_then(|it| it.find(Kind::ROUTES, &draft)).is_some_and(|route| caller.sees(&route, &draft))
+    });
+    if is_seen || caller.identity.has(Right::CLUSTER, false) {
+        reason
+    } else {
+        format!("{before}of another route {after}")
+    }
 }
 
-fn add_survey(view: &mut RolloutView, caller: &Caller, rollout: &StoredRollout, survey: &RolloutSurvey) {
+fn add_survey(
+    view: &mut RolloutView,
+    (handles, caller): (&AdminHandles, &Caller),
+    rollout: &StoredRollout,
+    survey: &RolloutSurvey,
+) {
     if let StageProgress::Waits(lack) = survey.progress(&rollout.course, unix_ms()) {
         (view.waiting, view.summary.reason) =
-            (true, Some(visible(format!("the stage waits: {lack}"), caller, rollout)));
+            (true, Some(visible(handles, caller, format!("the stage waits: {lack}"))));
     }
     view.guard = survey.figures();
     if !caller.identity.has(Right::CLUSTER, false) {

@@ -21,6 +21,7 @@ pub struct TokenClient {
 }
 
 /// An entity of a team.
+#[derive(Clone)]
 pub struct Planted {
     /// The name of its placeholder in the paths of the OpenAPI description.
     pub placeholder: &'static str,
@@ -81,7 +82,9 @@ impl TokenClient {
     #[track_caller]
     pub fn plant(&self, entities: &[Planted]) {
         let put = |it: &Planted| json!({"method": "PUT", "path": it.path(), "body": it.doc});
-        let (targets, others): (Vec<_>, Vec<_>) = entities.iter().partition(|it| it.placeholder == "target");
+        // No rollout can have OAuth 2 tokens.
+        let entities = entities.iter().filter(|it| self.rollout.is_none() || it.placeholder != "oauth2_token");
+        let (targets, others): (Vec<_>, Vec<_>) = entities.partition(|it| it.placeholder == "target");
         self.expect(200, "POST /batch", &others.into_iter().map(put).collect());
         for target in targets {
             let status = self.call(&format!("POST {}", target.collection), &target.doc).status;

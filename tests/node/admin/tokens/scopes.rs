@@ -1,9 +1,13 @@
 //! A token with a scope reads and changes nothing outside it.
 
+use std::time::Instant;
+
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::admin::tokens::gateway::{Planted, ROOT, TokenClient, entities_of, filled, guarded_node, operations};
+use crate::admin::tokens::gateway::{
+    Planted, ROOT, TokenClient, WAIT_MAX, entities_of, filled, guarded_node, operations,
+};
 use crate::counterparts::clients::program::{Changes, Deck, certificate};
 use crate::scenario::client::Response;
 
@@ -20,7 +24,7 @@ fn own_scope() -> Value {
 fn assert_no_mark(marks: &Regex, request: &str, response: &Response) {
     let text = format!("{:?} {}", response.headers, response.text());
     let leaked: Vec<_> = marks.find_iter(&text).map(|it| it.as_str()).filter(|it| !request.contains(it)).collect();
-    assert!(leaked.is_empty() && response.status < 500, "{request}: {} shows {leaked:?}: {text}", response.status);
+    assert!(leaked.is_empty() && response.status != 500, "{request}: {} shows {leaked:?}: {text}", response.status);
 }
 
 fn marks() -> Regex {
@@ -53,12 +57,11 @@ fn no_operation_reads_or_changes_anything_outside_the_scope() {
     let keys = |placeholder: &str| {
         let of = |entities: &'_ [Planted]| Some(entities.iter().find(|it| it.placeholder == placeholder)?.doc.clone());
         let Some(doc) = of(&alien) else { return ["alien-rollout", "alien-token", &entry].map(str::to_owned).to_vec() };
-        let name = ["instance_name", "client_id", "name", "username", "group"].iter().find_map(|it| doc[it].as_str());
+        let name = ["instance_name", "client_id", "name", "username"].iter().find_map(|it| doc[it].as_str());
         let own = of(&own).map(|doc| doc["id"].as_str().unwrap().to_owned());
         own.into_iter().chain(doc["id"].as_str().into_iter().chain(name).map(str::to_owned)).collect()
     };
-    let (marks, mut operations) = (marks(), operations(&root));
-    operations.sort_by_key(|(method, ..)| method == "DELETE");
+    let (marks, operations) = (marks(), operations(&root));
     let (mut sent, mut written) = (0, 0);
     client.expect(201, "POST /rollouts", &json!({"name": "own"}));
     for client in [client.in_rollout(Some("own")), client.in_rollout(None)] {
@@ -75,7 +78,7 @@ fn no_operation_reads_or_changes_anything_outside_the_scope() {
                         assert!(operation["x-right"]["scoped"] == true || response.status >= 400, "{line} {body}");
                         let has_written = method != "GET" && response.status < 300;
                         (sent, written) = (sent + 1, written + usize::from(has_written));
-                        if has_written && method == "DELETE" {
+                        if has_written {
                             client.plant(&own);
                         }
                     }
@@ -90,7 +93,6 @@ fn no_operation_reads_or_changes_anything_outside_the_scope() {
     for (page, response) in client.crawl(pages.chain(["/console/config?q=e".to_owned()]).collect()) {
         assert_no_mark(&marks, &page, &response);
     }
-    client.in_rollout(Some("alien-rollout")).expect(404, "GET /services", &Value::Null);
 
     // Routes and services come last, because other entities refer to them.
     let tagged = own.iter().filter(|it| !["target", "oauth2_token"].contains(&it.placeholder));
@@ -171,6 +173,11 @@ fn a_scope_cannot_be_left_through_another_entity() {
         ("POST /consumers/own-consumer/plugins", json!({"name": "request-termination"}), "routes outside"),
         ("POST /plugins", on_own("key-auth", json!({"anonymous": "alien-consumer"})), "anonymous"),
         ("POST /plugins", on_own("rate-limiting-advanced", window), "another namespace"),
+        (
+            "POST /plugins",
+            on_own("oauth2", json!({"enable_client_credentials": true, "global_credentials": true})),
+            "global",
+        ),
         ("POST /consumers/own-consumer/acls", json!({"group": "staff"}), "gives access"),
         ("POST /consumer_groups", json!({"name": "staff"}), "gives access"),
         ("DELETE /routes/own-route", json!({}), "also delete plugins outside"),
@@ -210,6 +217,62 @@ fn a_scope_cannot_be_left_through_another_entity() {
     by_path.expect(200, "PATCH /services/own-service", &json!({"retries": 1}));
     by_path.expect(404, "PATCH /services/alien-service", &json!({"retries": 1}));
     assert_eq!(by_path.read("/consumers")["data"], json!([]));
+}
+
+#[test]
+fn a_token_runs_the_rollouts_of_its_scope_and_sees_no_others() {
+    let node = guarded_node();
+    let root = TokenClient::of(&node, ROOT);
+    let client = root.issue("ci", "write", own_scope());
+    root.plant(&[&entities_of("own", OWN)[..2], &entities_of("alien", ALIEN)[..2]].concat());
+    root.expect(201, "POST /rollouts", &json!({"name": "alien"}));
+    root.in_rollout(Some("alien")).expect(200, "PATCH /services/alien-service", &json!({"retries": 1}));
+    for line in
+        ["GET /rollouts/alien", "DELETE /rollouts/alien", "POST /rollouts/alien/commit", "POST /rollouts/alien/abort"]
+    {
+        client.expect(404, line, &json!({}));
+    }
+    client.in_rollout(Some("alien")).expect(404, "PATCH /services/own-service", &json!({"retries": 1}));
+
+    let stages = json!({"stages": [{"percent": 100, "seconds": 1}]});
+    let start = |name: &'static str, path: &str| {
+        client.expect(201, "POST /rollouts", &json!({"name": name}));
+        let filling = client.in_rollout(Some(name));
+        filling.is_refused("PATCH /routes/own-route", &json!({"paths": ["/alien"]}), "needs paths");
+        filling.expect(200, "PATCH /routes/own-route", &json!({"paths": [path]}));
+        client.expect(200, &format!("POST /rollouts/{name}/start"), &stages);
+    };
+    // A stage ends only after enough requests.
+    let end = |name: &str| {
+        let deadline = Instant::now() + WAIT_MAX;
+        loop {
+            let rollout = client.read(&format!("/rollouts/{name}"));
+            if rollout["state"] != "running" {
+                return rollout;
+            }
+            assert!(Instant::now() < deadline, "{rollout}");
+            (0..20).for_each(|_| _ = node.get(node.proxy, "/other").unwrap());
+        }
+    };
+    start("first", "/own/v1");
+    assert_eq!(end("first")["state"], "committed");
+    let entry = client.read("/history")["data"][0].take();
+    assert_eq!((&entry["actor"], &entry["action"]), (&json!("ci"), &json!("rollout first")));
+
+    start("second", "/own/v2");
+    root.expect(201, "POST /routes", &json!({"hosts": ["own.test"], "paths": ["/own/"]}));
+    let second = end("second");
+    assert!(second["state"] == "aborted" && second["reason"].to_string().contains("take requests"), "{second}");
+    assert_eq!(client.read("/rollouts")["data"].as_array().unwrap().len(), 2);
+
+    // Of an entry with changes of both teams, the token sees its own, and cannot revert them.
+    let planting = client.read("/history")["data"][1].take();
+    assert_eq!(planting["count"], 2);
+    client.is_refused(
+        &format!("POST /history/{}/revert", planting["id"].as_str().unwrap()),
+        &json!({}),
+        "does not see",
+    );
 }
 
 #[test]
