@@ -51,6 +51,7 @@ pub(crate) enum HistoryCommand {
         options: GoingBackOptions,
     },
     /// Undo all changes after an entry or a time, on all nodes
+    #[command(override_usage = "tidegate history restore [OPTIONS] <ID|--to TIME>")]
     #[command(after_help = examples!(
         "tidegate history restore --to 10m",
         "tidegate history restore 01a6f3c2-8e10-7000-9e37-6a1d2f8b4c70 --yes"

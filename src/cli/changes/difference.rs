@@ -1,6 +1,7 @@
 //! The changes in a response of `/history` as text.
 
 use serde_json::Value;
+use uuid::Uuid;
 
 use crate::cli::terminal::{elements, printable, shortened, without_controls};
 
@@ -22,11 +23,13 @@ pub(super) fn of_changes(response: &Value) -> String {
 /// Returns the first change of an entry in one line.
 pub(super) fn summary(entry: &Value) -> String {
     let first = &entry["changes"][0];
-    let differences = elements(&first["differences"]).iter().filter(|_| first["operation"] == "changed");
+    let is_shown = |difference: &&Value| first["operation"] == "changed" || difference["field"] == "amount";
+    let differences = elements(&first["differences"]).iter().filter(is_shown);
     let fields: Vec<_> = differences.map(|difference| of_field(first, difference)).collect();
     let fields = if fields.is_empty() { String::new() } else { format!(" ({})", shortened(&fields.join(", "), 60)) };
-    let action = entry["action"].as_str().and_then(|action| action.split(' ').next());
-    let action = action.map(|action| format!("{}: ", without_controls(action))).unwrap_or_default();
+    let words = entry["action"].as_str().unwrap_or_default().split_whitespace();
+    let words: Vec<_> = words.filter(|word| Uuid::try_parse(word).is_err()).map(without_controls).collect();
+    let action = if words.is_empty() { String::new() } else { format!("{}: ", words.join(" ")) };
     format!("{action}{}{fields} {}", headline(first), more(&entry["count"], 1, ""))
 }
 

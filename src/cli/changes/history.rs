@@ -103,6 +103,9 @@ fn confirm(question: &str) -> Result<(), String> {
     let mut answer = String::new();
     let is_yes = std::io::stdin().read_line(&mut answer).is_ok()
         && ["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str());
+    if !answer.ends_with('\n') {
+        print_error("\n");
+    }
     if is_yes { Ok(()) } else { Err("nothing was changed: answer y, or pass --yes".to_owned()) }
 }
 
@@ -120,7 +123,7 @@ fn format_entry(entry: &Value) -> String {
 fn format_outcome(outcome: &Value) -> String {
     let (mut text, left_out) = (difference::of_changes(outcome), elements(&outcome["left_out"]));
     for entity in left_out {
-        let why = if entity["reason"] == "credential" { "comes back with --credentials" } else { "never goes back" };
+        let why = if entity["reason"] == "credential" { "comes back with --credentials" } else { "stays as it is" };
         text += &format!("left out {}: {why}\n", difference::subject(entity));
     }
     text += &difference::more(&outcome["left_out_count"], left_out.len(), " left out\n");

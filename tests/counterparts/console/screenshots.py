@@ -20,10 +20,10 @@ PAGES = [
     ("route", "/console/config/routes/invoices", "light", 1420),
     ("explain", "/console/explain?url=localhost/shop/checkout/7", "light", 980),
     ("rollout", "/console/rollouts/login-for-all", "light", 1090),
-    ("history", "/console/history", "light", 760),
     ("publish", "/console/config/publish", "light", 1060),
     ("tokens", "/console/tokens", "light", 760),
     ("form", "/console/config/plugins/new?plugin=rate-limiting", "dark", 780),
+    ("history", "/console/history", "light", 760),
 ]
 TOKENS = [
     {"name": "ann", "role": "admin"},
@@ -45,6 +45,15 @@ def open_failure(running: demo.Demo, page: Page, is_live: bool) -> None:
         demo.Api(running.regions["fra"].proxy_port).send("GET", "/invoices/1042")
     row.locator("summary").click()
     row.locator("summary").blur()
+
+
+def make_and_revert_a_mistake(running: demo.Demo) -> None:
+    port = running.regions["fra"].admin_port
+    admin = demo.Api(port)
+    job = demo.Api(port, admin("POST", "/admin_tokens", {"name": "billing-ci", "role": "write"})["token"])
+    job("PATCH", "/services/billing", {"host": "billing.internal", "read_timeout": 500})
+    job("DELETE", "/routes/invoices")
+    admin("POST", f"/history/{admin('GET', '/history')['data'][0]['id']}/revert", {})
 
 
 def add_service_that_is_down(running: demo.Demo, port: int) -> None:
@@ -79,6 +88,8 @@ def main() -> None:
                 add_service_that_is_down(running, closed.getsockname()[1])
             if options.only and name not in options.only:
                 continue
+            if name == "history":
+                make_and_revert_a_mistake(running)
             page.emulate_media(color_scheme=scheme)
             page.set_viewport_size({"width": 1280, "height": height})
             page.goto(path)

@@ -295,8 +295,10 @@ fn one_row_of_each_kind_is_imported_from_kong() {
     for row in &rows {
         assert_eq!(row.imported(&node, &database), row.entity(), "{}", row.table);
     }
-    let count = database.sql("SELECT count(*) FROM tidegate.entities");
+    let count = database.sql("SELECT count(*) FROM tidegate.entities WHERE kind <> 'history_entries'");
     assert_eq!(count, rows.len().to_string());
+    let entries = node.admin_ok("GET", "/history", &Value::Null)["data"].take();
+    assert_eq!((entries[1]["action"].as_str(), entries[1]["count"].to_string()), (Some("import-kong"), count));
     // With tidegate's schema in the settings, Kong's tables are found in `public`.
     check(&node, "migrations import-kong --dry-run --replace", 0, &dry_run, "");
 }
@@ -322,7 +324,10 @@ fn nothing_is_imported_from_kong_while_rows_are_refused() {
     }
     assert_eq!(database.sql("SELECT to_regnamespace('tidegate') IS NULL"), "t");
     check(&node, "migrations import-kong --partial", 0, "Importing 1 entities into the schema 'tidegate'", "");
-    assert_eq!(database.sql("SELECT kind, doc ->> 'username' FROM tidegate.entities"), "consumers|bob");
+    assert_eq!(
+        database.sql("SELECT kind, doc ->> 'username' FROM tidegate.entities ORDER BY kind"),
+        "consumers|bob\nhistory_entries|"
+    );
 }
 
 #[test]

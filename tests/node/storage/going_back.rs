@@ -56,8 +56,9 @@ fn protect(node: &Node, backend: &Backend) {
     write(node, "POST", "/services/guarded/plugins", json!({"name": "key-auth"}));
 }
 
+/// Whether a key authenticates. Its consumer may be over a limit.
 fn works(node: &Node, key: &str) -> bool {
-    node.get(node.proxy, &format!("/guarded?apikey={key}")).unwrap().status == 200
+    node.get(node.proxy, &format!("/guarded?apikey={key}")).unwrap().status != 401
 }
 
 /// Runs a command with this input. Returns whether it succeeded, and what it printed.
@@ -208,14 +209,14 @@ fn the_commands_print_the_difference_and_ask() {
 
 #[test]
 fn a_node_without_a_database_lists_its_changes_but_does_not_go_back() {
-    let node = Node::started([("database", "off")]);
     let file = |port: u16| json!({"_format_version": "3.0", "services": [{"name": "a", "host": "a", "port": port}]});
+    let node = Node::started([("database", "off"), ("declarative_config_string", &file(79).to_string())]);
     for port in [80, 80, 81] {
         node.admin_ok("POST", "/config", &file(port));
     }
     let listed = entries(&node, "");
     assert_eq!((listed.len(), &listed[0]["changes"][0]["before"]["port"]), (2, &json!(80)));
-    assert_eq!((&listed[0]["revision"], go_back(&node, &listed[0], "revert").0), (&json!("1.3"), 405));
+    assert_eq!((&listed[0]["revision"], go_back(&node, &listed[0], "revert").0), (&json!("1.4"), 405));
 }
 
 #[test]

@@ -4,6 +4,7 @@ use http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_core::entity::Kind;
+use uuid::Uuid;
 
 use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
@@ -139,7 +140,10 @@ fn confirmation(
         }
         @if !planned.left_out.is_empty() {
             (parts::card(&format!("Left out: {}", entities(planned.left_out_count)), html! {
-                p.hint { "Deleted or replaced credentials stay revoked. Credits and strict weights never go back." }
+                p.hint {
+                    "Deleted or replaced credentials stay revoked. Credits and strict weights never go back, and a "
+                    "restore leaves tokens as they are."
+                }
                 @for left in planned.left_out.iter().take(PAGE_SIZE) { div { (subject(&left.entity)) } }
                 @if planned.left_out.iter().any(|left| left.reason == "credential") {
                     (visit.post_form(&action, html! {
@@ -176,7 +180,7 @@ fn filter_form(visit: &Visit) -> Markup {
     };
     html! {
         form.toolbar role="search" action=(PATH) {
-            @for (name, label, hint) in [("entity", "Entity", "Name or id"), ("actor", "Who", "Token, consumer or address")] {
+            @for (name, label, hint) in [("entity", "Entity", "Name or id"), ("actor", "Who", "Token, consumer or IP")] {
                 div.field {
                     label for=(name) { (label) }
                     input id=(name) name=(name) value=[visit.argument(name)] placeholder=(hint);
@@ -210,9 +214,12 @@ fn row(entry: &ShownEntry) -> Markup {
                 }
             }
             td {
-                @if let Some(action) = &entry.action { span.tag { (parts::name(action.split(' ').next().unwrap_or_default())) } }
+                @if let Some(action) = &entry.action { div { span.tag { (parts::name(&without_ids(action))) } } }
                 @for change in entry.changes.iter().take(ROW_LINES_MAX) {
                     div.subject { (operation(change)) " " (subject(&change.entity)) }
+                    @if change.entity.kind == Kind::LIMIT_CREDITS.name {
+                        div.mono.muted { "amount: " (text_of(&change.after["amount"])) }
+                    }
                     @for it in change.differences.iter().take(ROW_LINES_MAX).filter(|_| change.operation == "changed") {
                         div.mono.muted {
                             (parts::name(&it.field)) ": " (parts::name(&text_of(&it.before))) " → "
@@ -285,6 +292,10 @@ fn subject(entity: &ChangedEntity) -> Markup {
 fn singular(kind: &str) -> String {
     let view = Kind::named(kind).and_then(KindView::of);
     view.map_or_else(|| kind.trim_end_matches('s').replace('_', " "), |view| view.singular.to_owned())
+}
+
+fn without_ids(action: &str) -> String {
+    action.split(' ').filter(|word| Uuid::try_parse(word).is_err()).collect::<Vec<_>>().join(" ")
 }
 
 fn entities(count: usize) -> String {
