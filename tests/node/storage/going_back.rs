@@ -275,6 +275,7 @@ fn restore_after_random_writes(writes: usize, restores: usize) {
     }
 }
 
+/// Returns the export with the lines of each entity sorted, because PostgreSQL does not keep the order of members.
 fn export_without_keys(node: &Node) -> String {
     let export = get(node, "/config?export=true")["config"].take();
     let mut is_kept = true;
@@ -284,7 +285,12 @@ fn export_without_keys(node: &Node) -> String {
         }
         is_kept
     });
-    lines.collect::<Vec<_>>().join("\n")
+    let mut lines: Vec<&str> = lines.collect();
+    for entity in lines.chunk_by_mut(|_, next| next.starts_with(' ')) {
+        entity.iter_mut().for_each(|line| *line = line.trim_start_matches(['-', ' ']));
+        entity.sort_unstable();
+    }
+    lines.join("\n")
 }
 
 struct Random(u64);

@@ -135,8 +135,7 @@ struct Listing {
 impl Release {
     fn all() -> Vec<Self> {
         let entries = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases")).unwrap();
-        let folders =
-            entries.map(|entry| entry.unwrap().path()).filter(|path| path.is_dir() && !path.ends_with("usage-1"));
+        let folders = entries.map(|entry| entry.unwrap().path()).filter(|path| path.join("export.yml").is_file());
         let releases: Vec<Self> = folders.map(|folder| Self { folder }).collect();
         assert!(releases.len() >= 2, "samples are missing");
         releases
