@@ -5,8 +5,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use tidegate_core::durable_file;
+use tidegate_limits::metering::files::{PartSource, UsageFiles};
 use tidegate_limits::metering::part::PartId;
-use tidegate_limits::metering::shelf::{PartSource, UsageFiles};
 
 /// The folder `usage`. It is created with the first part.
 pub struct UsageFolder(PathBuf);

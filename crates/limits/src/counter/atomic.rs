@@ -21,26 +21,16 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release, SeqCst};
 use std::sync::atomic::fence;
 
-use zerocopy::FromBytes;
-use zerocopy::IntoBytes;
-use zerocopy::KnownLayout;
+use zerocopy::{FromBytes, IntoBytes, KnownLayout};
 
 use crate::counter::admission::check::{CONNECTING_MS, RefusalReason};
 use crate::counter::admission::hit::{CounterHit, HitKind, HitOutcome};
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::calendar::AnyWindow;
-use crate::counter::calendar::Window;
-use crate::counter::packed::CounterHistory;
-use crate::counter::packed::CounterMetadata;
-use crate::counter::packed::DIRTY_BIT;
-use crate::counter::packed::ONE_REFUSAL;
-use crate::counter::packed::PackedRate;
-use crate::counter::packed::TaggedCount;
-use crate::counter::packed::WindowTag;
-use crate::counter::packed::mode_in;
-use crate::counter::packed::pack_mode;
-use crate::counter::period::Consistency;
-use crate::counter::period::Period;
+use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::packed::{
+    CounterHistory, CounterMetadata, DIRTY_BIT, ONE_REFUSAL, PackedRate, TaggedCount, WindowTag, mode_in, pack_mode,
+};
+use crate::counter::period::{Consistency, Period};
 use crate::counter::sliding::WindowCounts;
 use crate::counter::state::CounterState;
 use crate::counter::view::AdmissionMode;

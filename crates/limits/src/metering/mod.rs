@@ -11,6 +11,7 @@
 //! with peers and the database. A `report` reads the shelf, and `standing` decides whether its period is final.
 
 mod copies;
+pub mod files;
 pub mod keeper;
 pub mod message;
 mod own;
@@ -21,4 +22,3 @@ pub mod standing;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
-mod unsaved;

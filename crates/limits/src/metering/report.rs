@@ -15,8 +15,9 @@ use uuid::Uuid;
 use crate::lock::Lock;
 use crate::meter::day_of;
 use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageEntry, UsageNames};
+use crate::metering::files::UsageFiles;
 use crate::metering::part::{PartId, PartReader};
-use crate::metering::shelf::{Suspects, UsageFiles};
+use crate::metering::shelf::Suspects;
 use crate::metering::standing::UsageStanding;
 
 /// The usage of the cluster, as the Admin API reaches it.

@@ -1,13 +1,13 @@
 //! The parts that this node has: one file for each, and their heads in memory.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::io::{self, Cursor, Read, Seek};
+use std::io::{self, Cursor};
 use std::sync::{Arc, Mutex};
 
 use crate::lock::Lock;
+use crate::metering::files::{BufferedFiles, PartSource, UsageFiles};
 use crate::metering::message::UsagePiece;
 use crate::metering::part::{Increment, PartHead, PartId, PartReader, PartWriter, damage, is_damage};
-use crate::metering::unsaved::BufferedFiles;
 
 /// Number of days after which the hours of a day are folded into their sum.
 pub const HOURLY_DAYS: u32 = 35;
@@ -16,22 +16,6 @@ pub const HOURLY_DAYS: u32 = 35;
 const TAIL_LEN: (usize, usize) = (64 << 10, 1 << 20);
 /// Maximum number and bytes of the increments that stay in memory for copies that are a little behind.
 const RECENT_MAX: (usize, usize) = (2_048, 8 << 20);
-
-/// The files of the parts. Calls block.
-pub trait UsageFiles: Send + Sync {
-    fn list(&self) -> io::Result<Vec<PartId>>;
-    /// The reader continues with the old content if the file is replaced.
-    fn open(&self, id: PartId) -> io::Result<Box<dyn PartSource>>;
-    /// Adds bytes to an existing file. With `is_durable`, waits for the disk.
-    fn append(&self, id: PartId, bytes: &[u8], is_durable: bool) -> io::Result<()>;
-    /// Creates or replaces a file, atomically and durably.
-    fn replace(&self, id: PartId, bytes: &[u8]) -> io::Result<()>;
-    fn remove(&self, id: PartId) -> io::Result<()>;
-}
-
-pub trait PartSource: Read + Seek {}
-
-impl<T: Read + Seek> PartSource for T {}
 
 /// The parts that reports could not read.
 pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;

@@ -11,10 +11,10 @@ use uuid::Uuid;
 use crate::counter::{CounterOptions, Counters};
 use crate::meter::MeteredRequest;
 use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageKey};
+use crate::metering::files::{PartSource, UsageFiles};
 use crate::metering::keeper::{UsageKeeper, UsageOptions};
 use crate::metering::part::PartId;
 use crate::metering::report::{ReportQuery, UsagePeriod};
-use crate::metering::shelf::{PartSource, UsageFiles};
 use crate::rights::Now;
 
 /// 2027-01-01.

@@ -16,13 +16,14 @@ use crate::keeper::{KeeperPeer, PeerPresence};
 use crate::meter::entry::{DAY_S, HOUR_S};
 use crate::meter::{day_of, hour_of};
 use crate::metering::copies::{UsageCopy, by_span, digest};
+use crate::metering::files::UsageFiles;
 use crate::metering::keeper::calls::{CallPlanner, Stock};
 pub use crate::metering::keeper::calls::{UsageCall, UsageErrand};
 use crate::metering::message::{PIECES_LEN, UsageAnswer, UsageQuestion, len_of};
 use crate::metering::own::OwnParts;
 use crate::metering::part::PartHead;
 use crate::metering::report::UsagePeriod;
-use crate::metering::shelf::{Shelf, UsageFiles};
+use crate::metering::shelf::Shelf;
 use crate::metering::standing::Evidence;
 use crate::rights::Now;
 

@@ -1,17 +1,32 @@
-//! Keeps the files that a failing disk refuses in memory, until it takes them.
+//! The files of the parts. Those that a failing disk refuses stay in memory, until it takes them.
 //!
 //! So a node with a full disk is still a copy: it has the usage of a peer that stops or loses its disk, and passes it on.
 
 use std::collections::BTreeMap;
-use std::io::{self, Cursor};
+use std::io::{self, Cursor, Read, Seek};
 use std::sync::{Arc, Mutex};
 
 use crate::lock::Lock;
 use crate::metering::part::PartId;
-use crate::metering::shelf::{PartSource, UsageFiles};
 
 /// Maximum number of bytes in memory. Beyond it, writes fail.
 const UNSAVED_LEN_MAX: usize = 32 << 20;
+
+/// The disk. Calls block.
+pub trait UsageFiles: Send + Sync {
+    fn list(&self) -> io::Result<Vec<PartId>>;
+    /// The reader continues with the old content if the file is replaced.
+    fn open(&self, id: PartId) -> io::Result<Box<dyn PartSource>>;
+    /// Adds bytes to an existing file. With `is_durable`, waits for the disk.
+    fn append(&self, id: PartId, bytes: &[u8], is_durable: bool) -> io::Result<()>;
+    /// Creates or replaces a file, atomically and durably.
+    fn replace(&self, id: PartId, bytes: &[u8]) -> io::Result<()>;
+    fn remove(&self, id: PartId) -> io::Result<()>;
+}
+
+pub trait PartSource: Read + Seek {}
+
+impl<T: Read + Seek> PartSource for T {}
 
 /// One thread writes, and any may read. The lock is not held while the disk works.
 pub(super) struct BufferedFiles {
