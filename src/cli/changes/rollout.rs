@@ -47,6 +47,10 @@ pub(crate) async fn run(global: &GlobalOptions, command: RolloutCommand) -> Resu
         }
         RolloutCommand::Start { rollout: NamedRollout { name, options }, stages, watch: is_watched, timeout } => {
             let admin = client(&options)?;
+            if admin.get(&path(&name, ""), &[("changes", "false")]).await?.json()?["change_count"] == 0 {
+                let way_out = format!("fill it by calls with the header 'Tidegate-Rollout: {name}'");
+                return Err(format!("the rollout {name} has no changes: {way_out}").into());
+            }
             let started = admin.post(&path(&name, "/start"), JSON, json!({ "stages": stages }).to_string()).await?;
             let rollout = started.json()?;
             started.warnings.iter().for_each(|warning| print_error(&format!("Warning: {warning}\n")));

@@ -9,7 +9,7 @@ use tidegate_core::entity::Change;
 use tidegate_core::entity::catalog::Catalog;
 use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
 use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::rollout::changes;
+use tidegate_core::entity::rollout::{changes, concerned};
 use tidegate_core::lock::Lock;
 use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::build::candidate::CandidateBuilder;
@@ -46,7 +46,7 @@ impl Candidates {
             EntitiesInForce::All(_) => None,
             EntitiesInForce::Changes(changes) => Some(changes.clone()),
         };
-        Some(CandidatePlan { stage, changes: checked_changes(catalog, stage), ordinary })
+        Some(CandidatePlan { stage, changes: self.checked_changes(catalog, stage), ordinary })
     }
 
     /// Returns the snapshot to publish in place of `old`, which `live` has just built. May wait for the disk.
@@ -74,14 +74,16 @@ impl Candidates {
             _ => old,
         }
     }
-}
 
-fn checked_changes(catalog: &Catalog, stage: ServedStage) -> Result<Vec<Change>, String> {
-    let mut draft = Draft::new(catalog, unix_s());
-    if changes::digest(&draft, stage.rollout) != stage.changes {
-        return Err("it has other changes than the rollout was started with".to_owned());
+    /// Returns the changes of a stage, and tells the runner which routes they concern.
+    fn checked_changes(&self, catalog: &Catalog, stage: ServedStage) -> Result<Vec<Change>, String> {
+        let mut draft = Draft::new(catalog, unix_s());
+        if changes::digest(&draft, stage.rollout) != stage.changes {
+            return Err("it has other changes than the rollout was started with".to_owned());
+        }
+        let edits = changes::edits(&draft, stage.rollout)?;
+        self.runner.set_concerned(concerned::routes(&draft, &edits));
+        changes::apply(&mut draft, &edits)?;
+        Ok(changes::states(edits))
     }
-    let edits = changes::edits(&draft, stage.rollout)?;
-    changes::apply(&mut draft, &edits)?;
-    Ok(changes::states(edits))
 }

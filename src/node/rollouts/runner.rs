@@ -2,6 +2,7 @@
 //!
 //! The state is locked while the catalog is read, never the other way round.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
@@ -66,6 +67,10 @@ impl RolloutRunner {
     /// Returns the stage that the snapshot of `catalog` has to serve.
     pub(super) fn wanted(&self, catalog: &Catalog) -> Option<ServedStage> {
         self.follow(catalog).node.wanted()
+    }
+
+    pub(super) fn set_concerned(&self, routes: BTreeSet<Uuid>) {
+        self.state.locked().node.set_concerned(routes);
     }
 
     /// Records the next snapshot, as `RolloutNode::publish` does. Returns its trial if it has the changes.

@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::rollouts::{assert_error, fill, publish, show, within};
+use crate::rollouts::{TIMEOUT, assert_error, fill, publish, show, within};
+use crate::scenario::client::Client;
 
 #[test]
 fn calls_with_the_header_see_and_change_only_the_rollout() {
@@ -82,5 +83,15 @@ fn calls_with_the_header_see_and_change_only_the_rollout() {
         assert_error(&node.admin("POST", "/rollouts/conflict/start", &json!({"stages": [{}]})).unwrap(), 409, expected);
         assert_error(&node.admin("POST", "/rollouts/conflict/commit", &json!({})).unwrap(), 409, expected);
         node.admin_ok("DELETE", "/rollouts/conflict", &Value::Null);
+    }
+}
+
+#[test]
+fn a_write_with_a_misspelt_header_is_refused() {
+    let node = Node::started([("database", "embedded")]);
+    for name in ["Tidegate-Rolout", "X-Tidegate-Rollout", "Tidegate_Rollout"] {
+        let headers = [(name.to_owned(), "next".to_owned())];
+        let put = Client::new(node.admin, false).request("PUT", "/consumers/ann", &headers, b"", TIMEOUT);
+        assert_error(&put.unwrap(), 400, "is called Tidegate-Rollout");
     }
 }

@@ -26,6 +26,26 @@ fn chosen(node: &Node, clients: std::ops::Range<u8>) -> BTreeSet<u8> {
 }
 
 #[test]
+fn a_stage_waits_for_the_changed_routes_and_ends_with_its_token() {
+    let (fleet, backend) = (Fleet::start(1, |_| Vec::new()), Backend::responding_ok());
+    let node = &fleet.nodes[0];
+    publish(node, &backend);
+    fill(node, "next", &[("PATCH /services/orders", json!({"path": "/v2"}))]);
+    let token = node.admin_ok("POST", "/admin_tokens", &json!({"name": "ci", "role": "admin"}))["token"].take();
+    let headers = [("Kong-Admin-Token", token.as_str().unwrap()), ("Content-Type", "application/json")];
+    let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let stages = br#"{"stages": [{"seconds": 0}]}"#;
+    let started = Client::new(node.admin, false).request("POST", "/rollouts/next/start", &headers, stages, TIMEOUT);
+    assert!(started.unwrap().status < 300);
+    for path in [["/shop"; 60].as_slice(), &["/orders"; 3]].concat() {
+        assert_eq!(node.get(node.proxy, path).unwrap().status, 200);
+    }
+    fleet.until("the stage counts other requests", |_| show(node, "next")["reason"].to_string().contains(" 3 of 50"));
+    node.admin_ok("DELETE", "/admin_tokens/ci", &Value::Null);
+    assert!(show(node, "next")["reason"].to_string().contains("the token 'ci', which has started it, was deleted"));
+}
+
+#[test]
 fn a_rollout_passes_its_stages_and_commits() {
     let backend = Backend::responding_ok();
     let mut fleet = Fleet::start(2, |_| vec![("trusted_ips".to_owned(), "127.0.0.0/8".to_owned())]);

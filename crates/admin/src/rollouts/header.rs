@@ -8,6 +8,7 @@ use tidegate_core::entity::Kind;
 use tidegate_core::entity::catalog::ListFilter;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::rollout::changes;
+use tidegate_core::entity::syntax::misspelling;
 use tidegate_core::pace;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_store::StoreContents;
@@ -42,6 +43,9 @@ pub(crate) fn open(
     rollout_use: RolloutUse,
     is_read: bool,
 ) -> Result<Option<Arc<OpenRollout>>, Reply> {
+    if let Some(name) = headers.keys().find(|name| !is_read && is_misspelt(name)) {
+        return Err(reply::bad_request(&format!("nothing was done: the header {name} is called Tidegate-Rollout")));
+    }
     let mut values = headers.get_all(ROLLOUT).iter();
     let Some(value) = values.next().filter(|_| rollout_use != RolloutUse::Ignored) else { return Ok(None) };
     if rollout_use == RolloutUse::Refused {
@@ -59,6 +63,11 @@ pub(crate) fn open(
     let read = || handles.ledger.read(|catalog| changes::edits(&Draft::new(catalog, unix_s()), rollout.id));
     let edits = if is_read { read().map_err(|text| reply::message(StatusCode::CONFLICT, &text))? } else { Vec::new() };
     Ok(Some(Arc::new(OpenRollout { id: rollout.id, name: rollout.name, states: changes::states(edits) })))
+}
+
+/// Whether a header is almost that of rollouts. Its write would reach all regions at once.
+fn is_misspelt(name: &HeaderName) -> bool {
+    *name != ROLLOUT && misspelling::distance(name.as_str(), ROLLOUT.as_str()) <= 2
 }
 
 /// Adds the header to the response of a request that has it.

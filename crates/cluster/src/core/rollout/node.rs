@@ -63,6 +63,8 @@ pub struct RolloutNode {
     /// The stage of the current snapshot.
     served: Option<ServedStage>,
     trial: Option<GuardedRollout>,
+    /// The routes whose requests count for a stage; empty for all requests.
+    concerned: BTreeSet<Uuid>,
     /// Why the wanted rollout cannot be served, and since when.
     obstacle: Option<(Uuid, String, u64)>,
     /// Id and end of the hold on each rollout.
@@ -95,6 +97,7 @@ impl RolloutNode {
             courses: BTreeMap::new(),
             served: None,
             trial: None,
+            concerned: BTreeSet::new(),
             obstacle: None,
             holds: BTreeMap::new(),
             due_ms: BTreeMap::new(),
@@ -164,6 +167,11 @@ impl RolloutNode {
         }
     }
 
+    /// Sets the routes that the changes concern, if they name any. Requests of other routes then end no stage.
+    pub fn set_concerned(&mut self, routes: BTreeSet<Uuid>) {
+        self.concerned = routes;
+    }
+
     /// Passes requests to the guard, and aborts after a rise. `name_of` returns the name of a route.
     pub fn observe(
         &mut self,
@@ -173,7 +181,10 @@ impl RolloutNode {
     ) {
         let Some(trial) = &mut self.trial else { return };
         trial.guard.observe(requests, time.now_ms);
-        trial.stage.1 += requests.iter().map(|(_, figures)| figures.new.requests).sum::<u64>();
+        let counts =
+            |route: Option<Uuid>| self.concerned.is_empty() || route.is_some_and(|id| self.concerned.contains(&id));
+        trial.stage.1 +=
+            requests.iter().filter(|(route, _)| counts(*route)).map(|(_, it)| it.new.requests).sum::<u64>();
         trial.finding = trial.guard.finding().map(|finding| (finding.verdict, finding.describe(name_of)));
         if let (rollout, Some((GuardVerdict::Rise, finding))) = (trial.rollout, trial.finding.clone())
             && self.may_abort(rollout, time)

@@ -124,7 +124,7 @@ impl RolloutSurvey {
         let requests = reports().map(|(_, report)| report.stage_requests).fold(0, u64::saturating_add);
         if requests < STAGE_REQUESTS_MIN {
             return Some(format!(
-                "not enough requests: {requests} of {STAGE_REQUESTS_MIN} were served with the changes; send more, or commit"
+                "not enough requests: {requests} of {STAGE_REQUESTS_MIN} have reached the changes; send more, or commit"
             ));
         }
         let sum = reports().fold(GuardFigures::default(), |sum, (_, report)| sum.plus(report.figures));

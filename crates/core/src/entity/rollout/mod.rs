@@ -5,6 +5,7 @@
 //! `tidegate_cluster::core::rollout` decides when the events happen.
 
 pub mod changes;
+pub mod concerned;
 mod records;
 
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,7 @@ use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutCourse, Rollout
 use uuid::Uuid;
 
 use crate::entity::catalog::draft::{Draft, EntityEdit};
+use crate::entity::declare::rules::value_at;
 use crate::entity::kind::Kind;
 use crate::entity::kind::plugin_declaration::Plugins;
 use crate::entity::rollout::records::{PARENT, RolloutReference, part_id, remove, write};
@@ -125,7 +127,8 @@ impl StoredRollout {
     }
 }
 
-/// Aborts the running rollouts that change an entity of the `edits`, which `actor` has made in the configuration.
+/// Aborts the running rollouts that change an entity of the `edits`, which `actor` has made in the configuration, and those
+/// that a token has started which the `edits` delete.
 pub fn abort_concerned(draft: &mut Draft<'_>, actor: &str, edits: &[EntityEdit], at_ms: u64) {
     // No lookups, so that writes conflict with no events. A node that serves a rollout notices a write that is missed here.
     let has = |id: Uuid, slot: &str| draft.peek(Kind::ROLLOUT_EVENTS, part_id(id, slot)).is_some();
@@ -134,10 +137,19 @@ pub fn abort_concerned(draft: &mut Draft<'_>, actor: &str, edits: &[EntityEdit],
     let concerned = draft.peek_all(Kind::ROLLOUTS).map(|entity| entity.id()).filter(is_running).filter_map(|id| {
         let is_changed =
             |it: &&EntityEdit| draft.peek(Kind::ROLLOUT_CHANGES, changes::record_id(id, it.kind, it.id)).is_some();
-        Some((StoredRollout::by_id(draft, id)?, edits.iter().find(is_changed)?))
+        if let Some(edit) = edits.iter().find(is_changed) {
+            let reason = format!("{} was written outside of the rollout, by {actor}", changes::label(edit));
+            return Some((StoredRollout::by_id(draft, id)?, reason));
+        }
+        let deleted = edits.iter().filter(|edit| edit.kind == Kind::ADMIN_TOKENS && edit.after.is_none());
+        deleted.filter_map(|edit| edit.before.as_ref()).find_map(|token| {
+            let rollout = StoredRollout::by_id(draft, id)?;
+            let starter = rollout.course.start.as_ref()?.actor.clone();
+            (*value_at(&token.doc(), "name") == starter)
+                .then(|| (rollout, format!("the token '{starter}', which has started it, was deleted by {actor}")))
+        })
     });
-    for (mut rollout, edit) in concerned.collect::<Vec<_>>() {
-        let reason = format!("{} was written outside of the rollout, by {actor}", changes::label(edit));
+    for (mut rollout, reason) in concerned.collect::<Vec<_>>() {
         let abort = RolloutAbort { at_ms, reason, overrides_commit: true, figures: GuardFigures::default() };
         rollout.record(draft, RolloutEvent::Aborted(abort));
     }
