@@ -35,6 +35,7 @@ pub(crate) enum HistoryCommand {
     #[command(after_help = examples!("tidegate history show 01a6f3c2-8e10-7000-9e37-6a1d2f8b4c70"))]
     Show {
         /// The id of the entry
+        #[arg(value_parser = entry_id)]
         id: Uuid,
         /// Print JSON
         #[arg(long)]
@@ -46,6 +47,7 @@ pub(crate) enum HistoryCommand {
     #[command(after_help = examples!("tidegate history revert 01a6f3c2-8e10-7000-9e37-6a1d2f8b4c70"))]
     Revert {
         /// The id of the entry
+        #[arg(value_parser = entry_id)]
         id: Uuid,
         #[command(flatten)]
         options: GoingBackOptions,
@@ -58,7 +60,7 @@ pub(crate) enum HistoryCommand {
     ))]
     Restore {
         /// The id of the last entry that stays in effect
-        #[arg(required_unless_present = "to")]
+        #[arg(required_unless_present = "to", value_parser = entry_id)]
         id: Option<Uuid>,
         /// Return to this time, such as 10m or 2027-01-31T12:00:00Z
         #[arg(long, value_name = "TIME", conflicts_with = "id")]
@@ -84,4 +86,8 @@ pub(crate) struct GoingBackOptions {
     pub json: bool,
     #[command(flatten)]
     pub remote: RemoteOptions,
+}
+
+fn entry_id(text: &str) -> Result<Uuid, &'static str> {
+    text.parse().map_err(|_| "give the whole id, as 'tidegate history' lists it; 'restore' takes a time with --to")
 }

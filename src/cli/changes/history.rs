@@ -123,7 +123,11 @@ fn format_entry(entry: &Value) -> String {
 fn format_outcome(outcome: &Value) -> String {
     let (mut text, left_out) = (difference::of_changes(outcome), elements(&outcome["left_out"]));
     for entity in left_out {
-        let why = if entity["reason"] == "credential" { "comes back with --credentials" } else { "stays as it is" };
+        let why = match entity["reason"].as_str() {
+            Some("credential") => "comes back with --credentials, as do all other revoked ones",
+            Some("successor") => "stays, because it has replaced a credential that does not come back",
+            _ => "stays as it is",
+        };
         text += &format!("left out {}: {why}\n", difference::subject(entity));
     }
     text += &difference::more(&outcome["left_out_count"], left_out.len(), " left out\n");

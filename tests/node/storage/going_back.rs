@@ -165,6 +165,16 @@ fn going_back_keeps_later_changes_and_revoked_keys() {
         assert_eq!((go_back(&node, &deletion, way).1["count"].as_u64(), works(&node, "revoked")), (Some(1), is_back));
     }
 
+    // A rotation stays, so that the consumer has a key.
+    let before = write(&node, "POST", "/consumers", json!({"username": "bob"}));
+    write(&node, "POST", "/consumers/ann/key-auth", json!({"key": "rotated"}));
+    write(&node, "POST", "/consumers/bob/key-auth", json!({"key": "added"}));
+    write(&node, "DELETE", "/key-auths/revoked", Value::Null);
+    for (way, valid) in [("restore", [false, true, false]), ("restore?credentials=true", [true, false, false])] {
+        assert_eq!(go_back(&node, &before, way).0, 200);
+        assert_eq!(["revoked", "rotated", "added"].map(|key| works(&node, key)), valid, "{way}");
+    }
+
     // A shorter life revokes a key, too.
     let expiry = write(&node, "PATCH", "/key-auths/revoked", json!({"ttl": 1_000}));
     assert_eq!(go_back(&node, &expiry, "revert").1["left_out_count"], 1);

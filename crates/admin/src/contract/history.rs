@@ -129,7 +129,11 @@ const LEFT_OUT: JsonShape = Named(
         ID,
         NAME,
         PARENT,
-        member("reason", Word(&["credential", "not_restorable"]), "A `credential` goes back with `credentials=true`."),
+        member(
+            "reason",
+            Word(&["credential", "successor", "not_restorable"]),
+            "A `credential` goes back with `credentials=true`, and its `successor` is then deleted.",
+        ),
     ]),
 );
 

@@ -193,6 +193,7 @@ impl HistoryReturn {
             entity: named(change),
             reason: match reason {
                 LeftOutReason::Credential => "credential",
+                LeftOutReason::Successor => "successor",
                 LeftOutReason::NotRestorable => "not_restorable",
             },
         });

@@ -141,8 +141,8 @@ fn confirmation(
         @if !planned.left_out.is_empty() {
             (parts::card(&format!("Left out: {}", entities(planned.left_out_count)), html! {
                 p.hint {
-                    "Deleted or replaced credentials stay revoked. Credits and strict weights never go back, and a "
-                    "restore leaves tokens as they are."
+                    "Deleted or replaced credentials stay revoked, and their successors stay valid. Credits and strict "
+                    "weights never go back, and a restore leaves tokens as they are."
                 }
                 @for left in planned.left_out.iter().take(PAGE_SIZE) { div { (subject(&left.entity)) } }
                 @if planned.left_out.iter().any(|left| left.reason == "credential") {

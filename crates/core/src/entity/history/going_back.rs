@@ -3,14 +3,15 @@
 //! The earlier state of an entity is the `before` of the first entry that is undone. It is validated like an entity of
 //! an import, and written with its old timestamps. Entities that no undone entry names stay as they are.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde_json::json;
 use uuid::Uuid;
 
 use crate::entity::catalog::draft::{Draft, rank};
+use crate::entity::catalog::references;
 use crate::entity::declare::FieldType;
 use crate::entity::doc::Doc;
 use crate::entity::history::format::{HistoryEntry, StoredHistory, time_of};
@@ -76,6 +77,8 @@ pub struct NamedChange {
 pub enum LeftOutReason {
     /// It was deleted or replaced, and would give access again.
     Credential,
+    /// It is newer, and its consumer would lose it without getting back the credential that it has replaced.
+    Successor,
     /// Credits and strict weights only move forward, and a restore changes nothing but the configuration.
     NotRestorable,
 }
@@ -179,6 +182,8 @@ impl GoingBack<'_> {
     /// Returns the states that differ from the current ones and may be written. Adds the others to `left_out`.
     fn select(&self, states: EarlierStates, draft: &Draft<'_>, outcome: &mut WentBack) -> EarlierStates {
         let (mut writes, (_, now_s)) = (EarlierStates::new(), draft.beginning());
+        // The kind and the consumer of each deleted credential that is left out.
+        let mut replaced = BTreeSet::new();
         for ((kind, id), EarlierState { entity, names }) in states {
             let (current, earlier) = (draft.get(kind, id), entity.map(|entity| entity.doc()));
             let earlier = earlier.filter(|doc| !expired(kind, doc, now_s));
@@ -198,9 +203,19 @@ impl GoingBack<'_> {
             if !is_restorable || (gives_access && !self.with_credentials) {
                 let reason = if is_restorable { LeftOutReason::Credential } else { LeftOutReason::NotRestorable };
                 outcome.left_out.push((NamedChange { kind, id, names }, reason));
+                let deleted = earlier.filter(|_| is_restorable && current.is_none());
+                replaced.extend(deleted.and_then(|doc| holder(kind, &doc)));
             } else {
                 writes.insert((kind, id), EarlierState { entity: packed(kind, earlier), names });
             }
+        }
+        replaced.retain(|(_, id)| writes.get(&(Kind::CONSUMERS, *id)).is_none_or(|state| state.entity.is_some()));
+        let is_successor = |&(kind, id): &(Kind, Uuid), state: &mut EarlierState| {
+            let deleted = draft.get(kind, id).filter(|_| state.entity.is_none() && kind.is_credential());
+            deleted.and_then(|it| holder(kind, &it.doc())).is_some_and(|holder| replaced.contains(&holder))
+        };
+        for ((kind, id), EarlierState { names, .. }) in writes.extract_if(.., is_successor) {
+            outcome.left_out.push((NamedChange { kind, id, names }, LeftOutReason::Successor));
         }
         writes
     }
@@ -314,6 +329,11 @@ fn children(draft: &Draft<'_>, parent: Kind, id: Uuid) -> impl Iterator<Item = A
     fields
         .filter(move |(_, field)| matches!(field.field_type, FieldType::Foreign { kind, .. } if kind == parent.name))
         .flat_map(move |(kind, field)| draft.children(kind, field.name, id))
+}
+
+/// Returns the kind of a credential with its consumer.
+fn holder(kind: Kind, credential: &Doc) -> Option<(Kind, Uuid)> {
+    references(kind, credential).into_iter().find(|(_, of, _)| *of == Kind::CONSUMERS).map(|(.., id)| (kind, id))
 }
 
 /// Gives the state of an API key its stored form. An entry has only the hash, so the key is clear only if it is so now.
