@@ -52,6 +52,9 @@ async fn list(admin: &NodeClient, options: &HistoryOptions) -> Result<(), String
     print(&json_or(*json, &page, |page| {
         table(["ID", "TIME", "WHO", "WHAT"], 4, elements(&page["data"]).iter().map(row))
     }));
+    if !json && elements(&page["data"]).is_empty() && [entity, actor].iter().any(|name| name.is_some()) {
+        print_error("No entry has this name: check its spelling, or list all entries without --entity and --actor\n");
+    }
     if !json && page["next"].is_string() {
         print_error("There are older entries: raise --size, or select with --entity, --kind or --actor\n");
     }
