@@ -121,17 +121,18 @@ impl RolloutSurvey {
         if let Some((member, _)) = reports().find(|(_, report)| report.stage != Some(index)) {
             return Some(format!("{} does not serve the stage yet", name(member)));
         }
-        let requests = reports().map(|(_, report)| report.stage_requests).fold(0, u64::saturating_add);
-        if requests < STAGE_REQUESTS_MIN {
-            return Some(format!(
-                "not enough requests: {requests} of {STAGE_REQUESTS_MIN} have reached the changes; send more, or commit"
-            ));
-        }
         let sum = reports().fold(GuardFigures::default(), |sum, (_, report)| sum.plus(report.figures));
         let of_node =
             reports().find_map(|(member, report)| Some(format!("on {}, {}", name(member), report.doubt.as_ref()?)));
-        let doubt = of_node.or_else(|| Some(GuardFinding::of_sum(sum)?.describe(|id| id.to_string())))?;
-        Some(format!("not enough requests to rule out a rise: {doubt}"))
+        if let Some(doubt) = of_node.or_else(|| Some(GuardFinding::of_sum(sum)?.describe(|id| id.to_string()))) {
+            return Some(format!("not enough requests to rule out a rise: {doubt}"));
+        }
+        let requests = reports().map(|(_, report)| report.stage_requests).fold(0, u64::saturating_add);
+        (requests < STAGE_REQUESTS_MIN).then(|| {
+            format!(
+                "not enough requests: {requests} of {STAGE_REQUESTS_MIN} have reached the changes; send more, or commit"
+            )
+        })
     }
 
     /// Returns the error about a connected node that could abort, and has not answered.
