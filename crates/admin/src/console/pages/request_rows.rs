@@ -76,10 +76,11 @@ pub(super) fn row(
     }
 }
 
+/// A plugin links to its history, because it may have been changed or deleted since the request.
 fn responder(cause: &RequestCause) -> Markup {
     html! {
         @match (cause.answered_by, cause.plugin.as_deref().zip(cause.plugin_id)) {
-            (Responder::Plugin, Some((name, id))) => { a href={ "/console/config/plugins/" (id) } { (parts::name(name)) } }
+            (Responder::Plugin, Some((name, id))) => { a href={ "/console/history?entity=" (id) } { (parts::name(name)) } }
             (Responder::Plugin, None) => { "a plugin" }
             (Responder::Service, _) => { "service" }
             (Responder::Gateway, _) => { "gateway" }
