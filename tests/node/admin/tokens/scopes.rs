@@ -9,7 +9,7 @@ use crate::admin::tokens::gateway::{
     Planted, ROOT, TokenClient, WAIT_MAX, entities_of, filled, guarded_node, operations,
 };
 use crate::counterparts::clients::program::{Changes, Deck, certificate};
-use crate::scenario::client::Response;
+use crate::scenario::client::{Client, Response};
 
 /// The beginnings of the ids of the two teams.
 const OWN: &str = "aaaaaaaa";
@@ -239,10 +239,12 @@ fn a_token_runs_the_rollouts_of_its_scope_and_sees_no_others() {
         client.expect(201, "POST /rollouts", &json!({"name": name}));
         let filling = client.in_rollout(Some(name));
         filling.is_refused("PATCH /routes/own-route", &json!({"paths": ["/alien"]}), "needs paths");
-        filling.expect(200, "PATCH /routes/own-route", &json!({"paths": [path]}));
+        filling.expect(200, "PATCH /routes/own-route", &json!({"paths": ["/own/old", path]}));
         client.expect(200, &format!("POST /rollouts/{name}/start"), &stages);
     };
-    // A stage ends only after enough requests.
+    // A stage ends only after enough requests of the changed route.
+    root.expect(201, "POST /plugins", &json!({"name": "request-termination", "config": {"status_code": 200}}));
+    let host = [("Host".to_owned(), "own.test".to_owned())];
     let end = |name: &str| {
         let deadline = Instant::now() + WAIT_MAX;
         loop {
@@ -251,7 +253,9 @@ fn a_token_runs_the_rollouts_of_its_scope_and_sees_no_others() {
                 return rollout;
             }
             assert!(Instant::now() < deadline, "{rollout}");
-            (0..20).for_each(|_| _ = node.get(node.proxy, "/other").unwrap());
+            (0..20).for_each(|_| {
+                _ = Client::new(node.proxy, false).request("GET", "/own/old", &host, b"", WAIT_MAX).unwrap()
+            });
         }
     };
     start("first", "/own/v1");
