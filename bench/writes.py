@@ -54,15 +54,15 @@ def measure(program: str, database_url: str | None, options: argparse.Namespace)
         settings |= {"proxy_listen": f"127.0.0.1:{options.port + 1}", "status_listen": "off"}
         settings |= {"database": "postgres", "database_url": database_url} if database_url else {}
         environment = {f"TIDEGATE_{name.upper()}": value for name, value in settings.items()}
-        quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
-        with subprocess.Popen([program, "start", "--run-migrations"], env=environment, **quiet) as node:
+        command, quiet = [program, "start", "--run-migrations"], subprocess.DEVNULL
+        with subprocess.Popen(command, env=environment, stdout=quiet, stderr=quiet) as node:
             try:
                 wait_until_writable(options.port)
                 with ThreadPoolExecutor(WRITERS) as pool:
                     list(pool.map(lambda one: write(options.port, one, options.fill // WRITERS), range(WRITERS)))
                 before = cpu_s(node.pid)
                 write(options.port, 0, options.writes, options.rate)
-                return (cpu_s(node.pid) - before) * 1000 / options.writes
+                return (cpu_s(node.pid) - before) * 1000 / int(options.writes)
             finally:
                 node.terminate()
 
