@@ -39,7 +39,7 @@ pub struct LiveSnapshot {
     pub previews: OnceLock<mpsc::Sender<PreviewRequest>>,
 }
 
-/// Asks for the current snapshot as it would be with these changes. It serves no requests.
+/// Changes, and the channel that receives the current snapshot with them applied. That snapshot is never published.
 pub type PreviewRequest = (Vec<Change>, oneshot::Sender<Snapshot>);
 
 /// Maximum time that `LiveSnapshot::wait_for` waits.
@@ -58,7 +58,7 @@ pub struct SnapshotReader {
 struct WorkerHandles {
     /// The handle returned last. `None` during a rollout, so that the test for a new snapshot also finds a rollout.
     current: Option<SnapshotHandle>,
-    /// The old and the new snapshot of a rollout.
+    /// While this node serves a rollout: the snapshot without its changes, and the one with them.
     of_trial: Option<[SnapshotHandle; 2]>,
 }
 

@@ -63,8 +63,8 @@ impl RouteArea {
 
     /// Whether this route of the scope can win a request that `other`, which is outside the scope, would get without it.
     ///
-    /// The hosts and paths of a scope are granted to it, so routes that are wider than these, such as one for `/`, do not
-    /// count. Those within them do, and so does one for `/orders-admin`, whose requests the path `/orders` matches.
+    /// A scope with the path `/orders` may take requests from a wider route, such as one for `/`. It may not take them from
+    /// a route for `/orders/old`, nor from one for `/orders-admin`, which the prefix `/orders` also matches.
     pub(super) fn takes_from(&self, other: &Self, scope: &TokenScope) -> bool {
         let overlap = |own: &[String], others: &[String], is_shared: fn(&str, &str) -> bool| {
             own.is_empty() || others.is_empty() || own.iter().any(|a| others.iter().any(|b| is_shared(a, b)))

@@ -159,7 +159,7 @@ pub(super) async fn commit(
         if !may_repeat {
             return result;
         }
-        // A random pause, because two callers may each have got a part of the holds.
+        // Two concurrent commits may each have got the holds of only some nodes. A random pause lets one of them get all.
         sleep(Duration::from_millis(50 + u64::from(hold.as_bytes()[0]))).await;
     }
 }

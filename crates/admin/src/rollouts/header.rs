@@ -78,7 +78,8 @@ pub(crate) fn confirm(mut reply: Reply, rollout: Option<&OpenRollout>) -> Reply 
     reply
 }
 
-/// Returns a snapshot with the changes, and a ledger with the entities that explain its routes. Neither is for writing.
+/// Returns what `explain` needs to answer as if the rollout were committed: a snapshot, and a temporary ledger with its
+/// services, routes and plugins. Do not write to that ledger, because it shares the real store.
 pub(crate) async fn preview(handles: &AdminHandles, rollout: Arc<OpenRollout>) -> Option<(Arc<Snapshot>, Arc<Ledger>)> {
     let (sender, snapshot) = oneshot::channel();
     // Nothing answers before the first snapshot.

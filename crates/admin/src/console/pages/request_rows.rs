@@ -105,7 +105,7 @@ fn tries(cause: &RequestCause) -> Markup {
     }
 }
 
-/// Returns the page that explains a request; `None` for a stream.
+/// Returns the link to the page Explain for this request; `None` for a TCP, TLS or UDP stream.
 fn explain_link(request: &ShownRequest, cause: Option<&RequestCause>) -> Option<String> {
     let url = match cause {
         Some(RequestCause { scheme, port, .. }) => format!("{scheme}://{}:{port}{}", request.host, request.uri),

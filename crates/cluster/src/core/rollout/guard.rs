@@ -148,7 +148,7 @@ impl RolloutGuard {
 
 impl GuardFinding {
     /// Returns the doubt about the sum over several nodes, each of which may have too few requests for one.
-    pub fn of_sum(figures: GuardFigures) -> Option<Self> {
+    pub(super) fn of_sum(figures: GuardFigures) -> Option<Self> {
         gravest(Cohort::All, figures, |old, new| verdict(old, new, f64::INFINITY))
     }
 

@@ -13,7 +13,8 @@ use uuid::Uuid;
 use crate::core::rollout::guard::{ByRoute, GuardVerdict, RolloutGuard};
 use crate::core::view::{ClusterView, Member, MemberState};
 
-/// Duration of a hold in ms.
+/// Duration in ms of a *hold*: a node's promise to one caller that it neither aborts the rollout nor lets another caller
+/// end it.
 pub const HOLD_MS: u64 = 5_000;
 /// Time in ms after asking for holds within which the caller has to decide on its commit. The rest of `HOLD_MS` is for
 /// writing and replicating it.
@@ -49,8 +50,9 @@ pub struct ServedStage {
 pub enum RolloutDuty {
     /// Send the abort to all peers, and then store it.
     Announce(RolloutAbort),
-    /// Survey all nodes, and advance or commit if `RolloutSurvey::progress` says so.
+    /// Ask all nodes for their figures. If the stage has passed, begin the next one, or commit after the last.
     Review,
+    /// Undo a commit, because a node had aborted the rollout at the same time.
     TakeBack,
 }
 

@@ -11,7 +11,7 @@ use crate::core::view::{ClusterView, Member, MemberState, Reachability};
 
 /// Number of requests that the nodes of a stage have to serve with the changes. If all of them fail, a guard has more
 /// than the failures that it needs.
-pub const STAGE_REQUESTS_MIN: u64 = 50;
+const STAGE_REQUESTS_MIN: u64 = 50;
 
 /// The answers to one `RolloutQuery`.
 pub struct RolloutSurvey {

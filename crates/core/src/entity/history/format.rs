@@ -47,7 +47,7 @@ pub struct HistoryAuthor {
     pub client: Option<IpAddr>,
     /// The consumer that a route of this gateway has authenticated.
     pub consumer: Option<String>,
-    /// What was done, if it is no plain write: `revert ID`.
+    /// The operation that made the changes, such as `revert ID` or `db_import`; `None` for an ordinary write.
     pub action: Option<String>,
 }
 

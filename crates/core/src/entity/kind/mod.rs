@@ -120,7 +120,7 @@ impl Kind {
     pub const HISTORY_ENTRIES: Kind = Kind(&history_kinds::ENTRIES);
     pub const HISTORY_PARTS: Kind = Kind(&history_kinds::PARTS);
     pub const ROLLOUTS: Kind = Kind(&rollout_kinds::ROLLOUTS);
-    pub const ROLLOUT_CHANGES: Kind = Kind(&rollout_kinds::CHANGES);
+    pub(crate) const ROLLOUT_CHANGES: Kind = Kind(&rollout_kinds::CHANGES);
     pub const ROLLOUT_EVENTS: Kind = Kind(&rollout_kinds::EVENTS);
 
     /// Returns all kinds of the configuration. A kind comes after the kinds that it refers to.

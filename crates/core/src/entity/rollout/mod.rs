@@ -127,10 +127,11 @@ impl StoredRollout {
     }
 }
 
-/// Aborts the running rollouts that change an entity of the `edits`, which `actor` has made in the configuration, and those
-/// that a token has started which the `edits` delete.
+/// Aborts a running rollout if the `edits` of an ordinary write by `actor` change one of its entities, or delete the token
+/// that has started it.
 pub fn abort_concerned(draft: &mut Draft<'_>, actor: &str, edits: &[EntityEdit], at_ms: u64) {
-    // No lookups, so that writes conflict with no events. A node that serves a rollout notices a write that is missed here.
+    // `peek` records no lookup, so a new event of a rollout does not invalidate a forwarded write. If that lets a write
+    // pass unnoticed, the nodes of the stage abort when they cannot apply the changes any more.
     let has = |id: Uuid, slot: &str| draft.peek(Kind::ROLLOUT_EVENTS, part_id(id, slot)).is_some();
     let is_running =
         |id: &Uuid| !RolloutEvent::END_SLOTS.iter().any(|slot| has(*id, slot)) && has(*id, RolloutEvent::START_SLOT);
