@@ -94,6 +94,29 @@ impl EstimatedCounters {
         refusing: &mut RefusingLimits,
     ) -> Verdict {
         let now_ms = self.parameters.cluster_ms(unix_ms);
+        // The most frequent case: one limit, whose counter exists and has room.
+        if let ([limit], 1, None) = (limits, request.charge.amount, held)
+            && let Some(ready) = self.ready(&self.one_hit(request.subject, request.consistency, &limit.any(), now_ms))
+            && if request.consistency == Consistency::Local {
+                ready.counter.count_simple(ready.word)
+            } else {
+                self.count_ready(ready)
+            }
+        {
+            self.stats.local().increment(|shard| &shard.admitted);
+            return Verdict::admitted(ready.usage, now_ms);
+        }
+        self.hit_each((request, kind, held), limits, now_ms, refusing)
+    }
+
+    #[inline(never)]
+    fn hit_each<P: Copy + Into<AnyPeriod>>(
+        &self,
+        (request, kind, held): (&LimitHit, HitKind, Option<u64>),
+        limits: &[Limit<P>],
+        now_ms: u64,
+        refusing: &mut RefusingLimits,
+    ) -> Verdict {
         let Charge { amount, has_penalty, is_shadow } = request.charge;
         // A limit in shadow mode delays nothing. With a real one, the request would wait for the counts.
         let kind = if is_shadow { HitKind::ByCounts } else { kind };

@@ -56,6 +56,14 @@ pub struct Verdict {
     pub needs_name: bool,
 }
 
+impl Verdict {
+    /// Returns the verdict on a request that its only limit admits.
+    #[inline]
+    pub(crate) fn admitted(usage: u64, at_ms: u64) -> Self {
+        Self { admitted: true, usage: SmallVec::from_buf_and_len([usage, 0, 0, 0, 0, 0], 1), at_ms, needs_name: false }
+    }
+}
+
 /// Limits that are raised or lowered for one subject, each by an amount.
 pub(crate) struct AdjustedLimits {
     pub limits: SmallVec<[AnyLimit; 2]>,
@@ -102,6 +110,8 @@ impl<P: Copy + Into<AnyPeriod>> Limit<P> {
     /// Returns how many requests are admitted per window: the limit rounded up. Kong admits while `limit - usage` is
     /// above zero, so a limit of 0.5 admits one request and 1.5 two.
     pub fn max_requests(&self) -> u64 {
-        (self.limit.ceil() as u64).min(COUNT_MAX)
+        // Not `ceil`, which is a call into the C library on x86-64.
+        let whole = (self.limit as u64).min(COUNT_MAX);
+        (whole + u64::from((whole as f64) < self.limit)).min(COUNT_MAX)
     }
 }

@@ -215,9 +215,18 @@ impl Counters {
         limits: &[Limit<P>],
         unix_ms: u64,
     ) -> Option<AdjustedLimits> {
-        if !self.credits.exist() && !self.strict.carryover.is_on() {
-            return None;
-        }
+        let may_differ = self.credits.exist() || self.strict.carryover.is_on();
+        may_differ.then(|| self.adjusted(subject, consistency, limits, unix_ms)).flatten()
+    }
+
+    #[inline(never)]
+    fn adjusted<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        limits: &[Limit<P>],
+        unix_ms: u64,
+    ) -> Option<AdjustedLimits> {
         let at_ms = self.cluster_ms(unix_ms);
         AdjustedLimits::new(limits, |period| {
             let credits =

@@ -54,6 +54,7 @@ impl Carryover {
 
     /// Returns the number of requests in the current `window` that limits have admitted which are not strict, less the
     /// credits; and the part of the credits that exceeds them.
+    #[inline]
     pub(super) fn ordinary_count(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> (u64, u64) {
         let count = self.counts(subject, Consistency::Cluster, window.period, unix_ms).map_or(0, |it| it.current);
         let credit = self.credit.as_ref().map_or(0, |credit| credit(subject, window));
@@ -61,6 +62,7 @@ impl Carryover {
     }
 
     /// Returns the number of requests in the current window that strict limits have admitted.
+    #[inline]
     pub(crate) fn strict_count(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> u64 {
         let counts = |subject| self.counts(subject, consistency, period, unix_ms);
         let twin = counts(subject ^ TWIN_MASK).filter(|twin| twin.current > 0);
@@ -80,6 +82,7 @@ impl Carryover {
         estimated.add(subject ^ TWIN_MASK, Consistency::Cluster, &long[..], charge, unix_ms);
     }
 
+    #[inline(always)]
     fn counts(&self, subject: u64, consistency: Consistency, period: AnyPeriod, unix_ms: u64) -> Option<WindowCounts> {
         let estimated = self.estimated.as_ref().filter(|_| self.is_on() && is_long(period));
         estimated.map(|estimated| estimated.counts(subject, consistency, period, unix_ms))

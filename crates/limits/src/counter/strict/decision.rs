@@ -7,9 +7,9 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::keys;
 use crate::counter::limit::Verdict;
-use crate::counter::strict::account::RightProspect;
-use crate::counter::strict::family::StrictSubject;
-use crate::counter::strict::shard::{OpenError, StrictShard};
+use crate::counter::strict::account::{RightProspect, WindowRights};
+use crate::counter::strict::family::{CounterFamily, StrictSubject};
+use crate::counter::strict::shard::{OpenError, StrictCounter, StrictShard};
 
 /// Number of admitted requests at which a counter without a display name requests one. It also requests one at each
 /// request from a tenth of its limit on.
@@ -64,6 +64,29 @@ impl WindowLimit {
     pub fn rights(&self) -> u64 {
         self.configured.saturating_sub(self.carried)
     }
+
+    /// Returns the usage by the counts and by this node's rights.
+    fn used(&self, rights: &WindowRights<AnyPeriod>) -> u64 {
+        (self.carried + self.counted.max(rights.admitted + rights.given)).saturating_sub(self.credit)
+    }
+}
+
+impl StrictCounter {
+    /// Counts a request in a window as admitted or refused, as the verdict says. Returns whether a record is due.
+    #[inline]
+    fn count(&mut self, at: usize, verdict: &mut Verdict) -> bool {
+        let rights = &mut self.windows[at];
+        if verdict.admitted {
+            rights.admitted += 1;
+            let counted = rights.admitted;
+            verdict.needs_name |= self.name.is_none() && (counted == NAMING_THRESHOLD || counted * 10 >= rights.limit);
+        } else {
+            rights.refused += 1;
+            verdict.needs_name |= self.name.is_none() && rights.refused == 1;
+        }
+        self.lease.claim = 1;
+        self.is_record_due(at)
+    }
 }
 
 impl StrictHitOutcome {
@@ -95,6 +118,38 @@ impl StrictShard {
         self.stats.admitted += u64::from(verdict.admitted);
         self.stats.refused += u64::from(!verdict.admitted);
         verdict
+    }
+
+    /// Does what `hit` does in the most frequent case, with one look at the counter: the only limit is unchanged, has a
+    /// right, and has refused nothing in its window. `None`: nothing was changed, and `hit` has to decide.
+    #[inline]
+    pub(super) fn hit_usual(&mut self, limit: &WindowLimit, now_ms: u64) -> Option<Verdict> {
+        let (WindowLimit { subject, window, .. }, key) = (*limit, limit.key());
+        let is_open = !self.suspended
+            && self.lowerings.is_empty()
+            && keys::subject_of(key, window.period) == subject.hash
+            && self.is_recorded(key, window, 1);
+        let counter = self.counters.get_mut(&key).filter(|_| is_open)?;
+        let at = counter.windows.iter().position(|rights| (rights.window, rights.limit) == (window, limit.rights()))?;
+        let rights = &counter.windows[at];
+        let is_usual = counter.is_listed
+            && (counter.family != CounterFamily::UNKNOWN
+                || (subject.family == counter.family && self.families.contains(subject.family, window.period)))
+            && counter.settlement_in(window).is_none()
+            && counter.refused_in.is_none_or(|refused_in| refused_in < window.number)
+            && (counter.credit, limit.credit) == (0, 0)
+            && rights.admitted.max(limit.counted) < rights.limit
+            && rights.spare() > 0;
+        if !is_usual {
+            return None;
+        }
+        let mut verdict = Verdict::admitted(limit.used(rights), now_ms);
+        let is_record_due = counter.count(at, &mut verdict);
+        if is_record_due {
+            self.request_record(key, window.period);
+        }
+        self.stats.admitted += 1;
+        Some(verdict)
     }
 
     /// Returns a channel for each limit that has no right now but may get one soon. Empty if the request can be decided:
@@ -181,8 +236,7 @@ impl StrictShard {
         if matches!(room, Room::NoRight | Room::UsedUp) {
             counter.refused_in = counter.refused_in.max(Some(limit.window.number));
         }
-        let rights = &counter.windows[at];
-        let used = (limit.carried + limit.counted.max(rights.admitted + rights.given)).saturating_sub(limit.credit);
+        let used = limit.used(&counter.windows[at]);
         let is_closed = room != Room::Right || counter.refused_in == Some(limit.window.number);
         if is_closed { used.max(limit.configured) } else { used }
     }
@@ -216,19 +270,8 @@ impl StrictShard {
     /// Counts the request as admitted or refused, as the verdict says.
     fn record(&mut self, limit: &WindowLimit, verdict: &mut Verdict, outcome: &mut StrictHitOutcome) {
         let Some((counter, at)) = self.window_mut(limit.key(), limit.window) else { return };
-        let rights = &mut counter.windows[at];
-        if verdict.admitted {
-            rights.admitted += 1;
-            let counted = rights.admitted;
-            verdict.needs_name |=
-                counter.name.is_none() && (counted == NAMING_THRESHOLD || counted * 10 >= rights.limit);
-        } else {
-            rights.refused += 1;
-            verdict.needs_name |= counter.name.is_none() && rights.refused == 1;
-        }
-        counter.lease.claim = 1;
         let is_listed = counter.is_listed;
-        if counter.is_record_due(at) {
+        if counter.count(at, verdict) {
             self.request_record(limit.key(), limit.window.period);
         }
         if !is_listed {

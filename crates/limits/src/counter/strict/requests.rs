@@ -21,9 +21,28 @@ use crate::lock::Lock;
 impl StrictCounters {
     /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit_any`].
     pub fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: StrictSubject, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
-        self.decide(subject, limits, false, unix_ms)
+        self.hit_usual(subject, limits, false, unix_ms).unwrap_or_else(|| self.decide(subject, limits, false, unix_ms))
     }
 
+    /// See `StrictShard::hit_usual`.
+    #[inline]
+    fn hit_usual<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        is_held: bool,
+        unix_ms: u64,
+    ) -> Option<Verdict> {
+        let [limit] = limits else { return None };
+        let window = self.window_limit(subject, limit.period.into(), limit.max_requests(), unix_ms);
+        let verdict = self.shard_of(subject.hash).hit_usual(&window, self.cluster_ms(unix_ms))?;
+        if !is_held {
+            self.carryover.add(subject.hash, limits, 1, unix_ms);
+        }
+        Some(verdict)
+    }
+
+    #[inline(never)]
     fn decide<P: Copy + Into<AnyPeriod>>(
         &self,
         subject: StrictSubject,
@@ -70,6 +89,9 @@ impl StrictCounters {
         (awaits_rights, is_held): (bool, bool),
         unix_ms: u64,
     ) -> Result<Verdict, Box<RightWait>> {
+        if let Some(verdict) = self.hit_usual(subject, limits, is_held, unix_ms) {
+            return Ok(verdict);
+        }
         let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
         let mut shard = self.shard_of(subject.hash);
         let changes = shard.changes_to_await(&windows, awaits_rights, &mut outcome);
@@ -148,6 +170,7 @@ impl StrictCounters {
         self.carryover.estimated.as_ref().map_or(unix_ms, |estimated| estimated.parameters.past_cluster_ms(unix_ms))
     }
 
+    #[inline]
     pub(super) fn window_limit(
         &self,
         subject: StrictSubject,
