@@ -24,16 +24,17 @@ const SMALL_LOADS: usize = 3;
 /// Maximum time from the response to `POST /config` until the proxy uses the configuration.
 const PUBLISHED_MAX: Duration = Duration::from_secs(120);
 
-/// Loads a number of consumers in one way.
+/// Loads a number of consumers, or of routes, in one way.
 type Loader = fn(&Path, usize) -> BenchResult<ProcessCost>;
 
 /// Measures and prints all ways. Returns whether all are within the limits.
 pub fn measure(program: &Path, consumers: usize, with_postgres: bool) -> BenchResult<bool> {
-    let ways: [(&str, Loader); 4] = [
+    let ways: [(&str, Loader); 5] = [
         ("config db_import, embedded store", |program, consumers| db_import(program, consumers, "embedded")),
         ("start with the embedded store", |program, consumers| start(program, consumers, NodeStore::Embedded)),
         ("start with a declarative file", |program, consumers| start(program, consumers, NodeStore::Off)),
         ("POST /config", post_config),
+        ("start with a file of routes", start_with_routes),
     ];
     let postgres: Loader = |program, consumers| db_import(program, consumers, "postgres");
     let mut are_within_limits = true;
@@ -45,7 +46,7 @@ pub fn measure(program: &Path, consumers: usize, with_postgres: bool) -> BenchRe
         let ratio = large.cpu_us / ((before_us + after_us) / (2 * SMALL_LOADS) as f64);
         let is_within_limits = ratio <= CPU_RATIO_MAX && mb(large.peak_kb) <= PEAK_MAX_MB;
         println!(
-            "{label:<34} {consumers} consumers: {:.2} s CPU, {ratio:.1} times that of a tenth, at most {CPU_RATIO_MAX}; \
+            "{label:<34} {consumers}: {:.2} s CPU, {ratio:.1} times that of a tenth, at most {CPU_RATIO_MAX}; \
              peak {:.0} MB, at most {PEAK_MAX_MB} MB: {}",
             large.cpu_us / 1e6,
             mb(large.peak_kb),
@@ -71,6 +72,13 @@ fn db_import(program: &Path, consumers: usize, database: &str) -> BenchResult<Pr
 
 fn start(program: &Path, consumers: usize, store: NodeStore) -> BenchResult<ProcessCost> {
     let (node, _) = MeasuredNode::start(program, store, false, &configuration(consumers, "a")?)?;
+    Ok(ProcessCost::of(node.gateway.pid()))
+}
+
+fn start_with_routes(program: &Path, routes: usize) -> BenchResult<ProcessCost> {
+    let size = ConfigurationSize { routes, ..ConfigurationSize::default() };
+    let configuration = node::configuration(size, free_address()?, "a");
+    let (node, _) = MeasuredNode::start(program, NodeStore::Off, false, &configuration)?;
     Ok(ProcessCost::of(node.gateway.pid()))
 }
 

@@ -106,7 +106,7 @@ impl Catalog {
     /// Creates a catalog of `entities`. When two have the same id, the later one replaces the earlier one.
     pub fn of(entities: impl IntoIterator<Item = Arc<Entity>>, revision: Revision) -> Self {
         let mut catalog = Self::empty(revision);
-        entities.into_iter().for_each(|entity| catalog.put(entity));
+        in_id_order(entities.into_iter(), |entity| entity.id()).for_each(|entity| catalog.put(entity));
         catalog
     }
 
@@ -429,6 +429,25 @@ fn index_text(kind: Kind, text: String) -> String {
         Some((field, value)) => key_text(field, &stored_form(value)),
         None => text,
     }
+}
+
+/// Returns the items by ascending id, and those with the same id in their order. The indexes of a large catalog exceed
+/// the processor's cache, so that insertions at random places would get slower as they grow.
+pub(in crate::entity) fn in_id_order<T>(
+    items: impl Iterator<Item = T>,
+    id: impl Fn(&T) -> Uuid,
+) -> impl Iterator<Item = T> {
+    // A bucket for each first byte, because sorting all items in one step would delay requests.
+    let mut buckets: Vec<Vec<(Uuid, T)>> = std::iter::repeat_with(Vec::new).take(256).collect();
+    for item in items {
+        pace::yield_point();
+        let id = id(&item);
+        buckets[usize::from(id.as_bytes()[0])].push((id, item));
+    }
+    buckets.into_iter().flat_map(|mut bucket| {
+        bucket.order_by_key(|(id, _)| *id);
+        bucket.into_iter().map(|(_, item)| item)
+    })
 }
 
 /// Returns the lower bound of a range that begins after the id `after`, or with the first id if `after` is `None`.

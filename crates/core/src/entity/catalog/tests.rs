@@ -469,3 +469,13 @@ fn the_stamp_of_a_deleted_entity_is_removed() {
     catalog.apply(&[Change { entity: None, ..put }], Revision::new(1, 2));
     assert_eq!(stamps(&catalog), 0);
 }
+
+proptest! {
+    #[test]
+    fn the_order_by_id_is_stable(items: Vec<(u8, u16)>) {
+        let id = |(first, _): &(u8, u16)| Uuid::from_u128(u128::from(first % 8) << 120 | u128::from(first / 64));
+        let mut expected = items.clone();
+        expected.sort_by_key(id);
+        prop_assert_eq!(in_id_order(items.into_iter(), id).collect::<Vec<_>>(), expected);
+    }
+}

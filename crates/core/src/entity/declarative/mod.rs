@@ -33,8 +33,8 @@ use serde_json::{Value, json};
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
-use crate::entity::catalog::Catalog;
 use crate::entity::catalog::draft::Draft;
+use crate::entity::catalog::{Catalog, in_id_order};
 use crate::entity::declarative::config_entity::ConfigEntity;
 use crate::entity::declarative::errors::EntityError;
 use crate::entity::declarative::split::SplitDocument;
@@ -160,6 +160,10 @@ fn check_each(
 /// Checks unique keys and references between all entities by inserting them into an empty catalog.
 fn check_together(entities: &[ConfigEntity], checked: &[Option<Checked>], now_s: i64, errors: &mut ConfigErrors) {
     let catalog = Catalog::empty(Revision::default());
+    if is_consistent(&catalog, checked, now_s) {
+        return;
+    }
+    // In the order of the document, so that the later one of two entities gets the error.
     let mut draft = Draft::new(&catalog, now_s);
     for (at, checked) in checked.iter().enumerate() {
         pace::yield_point();
@@ -169,6 +173,16 @@ fn check_together(entities: &[ConfigEntity], checked: &[Option<Checked>], now_s:
         }
     }
     draft.release();
+}
+
+/// Whether the entities can be inserted into the empty catalog, in the order in which that is fastest.
+fn is_consistent(catalog: &Catalog, checked: &[Option<Checked>], now_s: i64) -> bool {
+    let mut draft = Draft::new(catalog, now_s);
+    let kinds = checked.chunk_by(|one, other| one.as_ref().map(Checked::kind) == other.as_ref().map(Checked::kind));
+    let mut all = kinds.flat_map(|of_kind| in_id_order(of_kind.iter().flatten(), |checked| checked.id()));
+    let is_consistent = all.all(|checked| draft.insert(checked.clone()).is_ok());
+    draft.release();
+    is_consistent
 }
 
 /// Index of all entities in the document by id and by endpoint key, for resolving references.
