@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 
 use tidegate_cluster::core::hybrid_clock::HybridClock;
 use tidegate_cluster::core::registers::{AdoptionPlan, Presence, Registers, TOMBSTONES_MAX};
@@ -20,6 +22,9 @@ use crate::{MergeCommit, ReplicatedContents};
 const PURGE_INTERVAL_MS: u64 = 3_600_000;
 /// Time in ms until the next purge when there are too many tombstones. Meanwhile, peers receive the latest deletions.
 const EARLY_PURGE_MS: u64 = 60_000;
+
+/// Maximum number of tombstones of each ledger in this process.
+pub(super) static TOMBSTONE_LIMIT: AtomicUsize = AtomicUsize::new(TOMBSTONES_MAX);
 
 /// The state of conflict resolution, in addition to the catalog.
 pub struct MergeState {
@@ -199,11 +204,12 @@ impl MergeState {
         self.clock = clock.clone();
         self.apply_writer(step);
         self.purged.clear();
+        let tombstones_max = TOMBSTONE_LIMIT.load(Relaxed);
         if *unix_ms >= self.purge_at_ms {
             self.purge_at_ms = unix_ms + PURGE_INTERVAL_MS;
-            self.purged = self.registers.purge_tombstones(*unix_ms);
+            self.purged = self.registers.purge_tombstones_beyond(tombstones_max, *unix_ms);
         }
-        if self.registers.tombstones() > TOMBSTONES_MAX {
+        if self.registers.tombstones() > tombstones_max {
             self.purge_at_ms = self.purge_at_ms.min(unix_ms + EARLY_PURGE_MS);
         }
     }

@@ -125,6 +125,11 @@ impl Ledger {
         }
     }
 
+    /// Sets the maximum number of tombstones of each ledger in this process. Only multi-leader replication has any.
+    pub fn limit_tombstones(max: usize) {
+        merge::TOMBSTONE_LIMIT.store(max, Ordering::Relaxed);
+    }
+
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.store
     }

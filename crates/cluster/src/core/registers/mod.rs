@@ -26,7 +26,7 @@ use crate::core::hybrid_clock::{timestamp_at, unix_ms_of};
 
 /// Time in ms after which a tombstone expires: 7 days.
 pub const TOMBSTONE_AGE_MS: u64 = 7 * 24 * 3_600_000;
-/// Maximum number of tombstones; beyond it, the oldest expire early.
+/// Default for the maximum number of tombstones; beyond it, the oldest expire early.
 pub const TOMBSTONES_MAX: usize = 200_000;
 
 /// Whether the last write to an entity stored or deleted it.
@@ -202,14 +202,19 @@ impl Registers {
 
     /// Removes expired tombstones, and returns their entities so that the caller can remove them from the disk.
     pub fn purge_tombstones(&mut self, unix_ms: u64) -> Vec<(String, [u8; 16])> {
+        self.purge_tombstones_beyond(TOMBSTONES_MAX, unix_ms)
+    }
+
+    /// As `purge_tombstones`, with another maximum number, which is at least 1.
+    pub fn purge_tombstones_beyond(&mut self, max: usize, unix_ms: u64) -> Vec<(String, [u8; 16])> {
         // Without tombstones, the search below would be useless. With 100,000 registers it blocks the thread for 4 ms.
         if self.tombstones == 0 {
             return Vec::new();
         }
         let mut horizon = timestamp_at(unix_ms.saturating_sub(TOMBSTONE_AGE_MS));
-        if self.tombstones > TOMBSTONES_MAX {
+        if self.tombstones > max {
             let mut times: Vec<u64> = self.iter_tombstones().map(|entry| entry.time).collect();
-            let (_, nth, _) = times.select_nth_unstable(self.tombstones - TOMBSTONES_MAX);
+            let (_, nth, _) = times.select_nth_unstable(self.tombstones - max.max(1));
             horizon = horizon.max(*nth);
         }
         let old = self.iter_tombstones().filter(|entry| entry.time < horizon);

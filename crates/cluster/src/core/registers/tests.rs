@@ -98,6 +98,14 @@ fn tombstones_expire() {
     assert_eq!(registers.purge_tombstones(NOW_MS), []);
 }
 
+#[test]
+fn the_oldest_tombstones_beyond_a_maximum_are_purged() {
+    let mut registers = Registers::default();
+    registers.merge(&span(&[1, 2, 3].map(|id| ("routes", id, timestamp_at(NOW_MS + u64::from(id)), false)), "a"));
+    assert_eq!(registers.purge_tombstones_beyond(3, NOW_MS), []);
+    assert_eq!(registers.purge_tombstones_beyond(2, NOW_MS), [("routes".to_owned(), [1; 16])]);
+}
+
 /// A node that was away for longer than tombstones exist still has an entity of `origin`, which the others have
 /// deleted.
 fn check_returning_node(origin: &str, away: &VersionVector, home: &VersionVector) {
