@@ -9,6 +9,7 @@ use rustls::sign::CertifiedKey;
 use tidegate_core::listen::access_log::{ADMIN_QUEUE_LINES, AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};
 use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::listen::tls::{self, Certificates, client_verifier};
+use tidegate_proxy::ProxyExtras;
 use tidegate_proxy::options::{BodyOptions, ClientLimits, ProxyOptions};
 use tidegate_proxy::stream::options::StreamOptions;
 use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
@@ -166,8 +167,15 @@ impl ListenerResources {
         })
     }
 
+    pub(crate) fn proxy_extras(&self, settings: &Settings) -> Result<ProxyExtras, String> {
+        let mut extras = ProxyExtras::default();
+        (extras.bodies, extras.streams) = (body_options(settings), self.stream_options(settings)?);
+        extras.warms_connections = settings.node.warms_connections;
+        Ok(extras)
+    }
+
     /// Returns the options of the listeners for streams, if there are any. Resolves the host names in `stream_listen`.
-    pub(crate) fn stream_options(&self, settings: &Settings) -> Result<Option<StreamOptions>, String> {
+    fn stream_options(&self, settings: &Settings) -> Result<Option<StreamOptions>, String> {
         let Some(streams) = &settings.streams else { return Ok(None) };
         let mut listen = Vec::new();
         for entry in &streams.listen {
@@ -194,7 +202,7 @@ impl ListenerResources {
 }
 
 /// Returns the proxy's options for bodies. The temporary files have room for the longest body that a client may send.
-pub(crate) fn body_options(settings: &Settings) -> BodyOptions {
+fn body_options(settings: &Settings) -> BodyOptions {
     BodyOptions {
         spool_folder: settings.node.prefix.clone(),
         spool_bytes_max: BodyOptions::default().spool_bytes_max.max(settings.proxy.client_max_body_size),

@@ -43,7 +43,7 @@ use crate::node::counts::{LastingCounts, load_counts};
 use crate::node::database_access::DatabaseAccess;
 use crate::node::limits::credits::CreditKeeper;
 use crate::node::limits::places::PlaceExchange;
-use crate::node::listener_resources::{ListenerResources, body_options, console_places, listed};
+use crate::node::listener_resources::{ListenerResources, console_places, listed};
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
@@ -405,8 +405,7 @@ impl Node {
         self.proxy = Some(
             Proxy::start_with(
                 options,
-                body_options(&self.settings),
-                self.listener_resources.stream_options(&self.settings)?,
+                self.listener_resources.proxy_extras(&self.settings)?,
                 live,
                 counters,
                 traffic,

@@ -40,6 +40,7 @@ pub struct OpenedStore {
 pub async fn open(settings: &Settings, plugins: &Plugins) -> Result<OpenedStore, String> {
     let prefix = &settings.node.prefix;
     settings.node.history.install();
+    Ledger::limit_tombstones(settings.node.tombstones_max);
     match &settings.database {
         Database::Embedded => open_embedded(prefix, settings.node.id.clone()),
         Database::Postgres(postgres) => open_postgres(prefix, postgres, postgres_access(settings, postgres)?),

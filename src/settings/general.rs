@@ -46,6 +46,10 @@ pub struct NodeSettings {
     /// Number of days for which usage is kept.
     pub(crate) usage_retention_days: u32,
     pub(crate) history: HistoryLimits,
+    /// Maximum number of deleted entities that the embedded store keeps a record of.
+    pub(crate) tombstones_max: usize,
+    /// Whether connections to far services are opened in advance.
+    pub(crate) warms_connections: bool,
     /// What Lua code in plugin configs can use.
     pub lua: Arc<LuaPolicy>,
     pub traces: TraceSettings,
@@ -129,6 +133,8 @@ impl NodeSettings {
                 .map_or(1 << 20, |counters| counters as usize),
             usage_retention_days: reader.whole("usage_retention_days", 1..=36_500).map_or(400, |days| days as u32),
             history: history_limits(reader),
+            tombstones_max: reader.whole("tombstones_max", 1_000..=10_000_000).unwrap_or(0) as usize,
+            warms_connections: reader.flag("upstream_warm_connections"),
             lua: Arc::new(lua_policy(reader)),
             traces: trace_settings(reader),
             secrets: reader.secrets.clone(),

@@ -45,6 +45,7 @@ pub static PROPERTIES: &[Property] = &[
     supported("usage_retention_days", ValueType::Number, "400"),
     supported("history_retention_days", ValueType::Number, "90"),
     supported("history_max_size", ValueType::Text, "16m"),
+    supported("tombstones_max", ValueType::Number, "200000"),
     supported("role", ValueType::OneOf(&["traditional"]), "traditional"),
     // Logs.
     supported("log_level", LEVELS, "notice"),
@@ -114,6 +115,7 @@ pub static PROPERTIES: &[Property] = &[
     supported("upstream_keepalive_pool_size", ValueType::Number, "512"),
     supported("upstream_keepalive_max_requests", ValueType::Number, "10000"),
     supported("upstream_keepalive_idle_timeout", ValueType::Number, "60"),
+    supported("upstream_warm_connections", ValueType::Flag, "on"),
     supported("lua_ssl_trusted_certificate", ValueType::List, "system"),
     supported("client_ssl", ValueType::Flag, "off"),
     supported("client_ssl_cert", ValueType::List, ""),

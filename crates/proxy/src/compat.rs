@@ -8,12 +8,12 @@ use tidegate_core::traffic::Traffic;
 use tidegate_limits::counter::Counters;
 use tidegate_snapshot::live::LiveSnapshot;
 
-use crate::Proxy;
-use crate::options::{BodyOptions, ProxyOptions};
+use crate::options::ProxyOptions;
+use crate::{Proxy, ProxyExtras};
 
 #[doc(hidden)]
 impl Proxy {
-    /// Like `start_with`, with the default options for bodies, and without streams.
+    /// Like `start_with`, with the default options for bodies, and without streams or warm connections.
     pub fn start(
         options: ProxyOptions,
         live: Arc<LiveSnapshot>,
@@ -21,6 +21,6 @@ impl Proxy {
         traffic: Arc<Traffic>,
         probe_sharing: Arc<ProbeSharing>,
     ) -> Result<Self> {
-        Self::start_with(options, BodyOptions::default(), None, live, counters, traffic, probe_sharing)
+        Self::start_with(options, ProxyExtras::default(), live, counters, traffic, probe_sharing)
     }
 }

@@ -11,6 +11,7 @@ macro_rules! names {
 names! {
     AUTHORIZATION = "authorization";
     CONNECTION = "connection";
+    KEEP_ALIVE = "keep-alive";
     SERVER = "server";
     TE = "te";
     UPGRADE = "upgrade";

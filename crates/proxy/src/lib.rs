@@ -18,6 +18,7 @@ mod exchange;
 mod grpc;
 pub mod gzip;
 mod header_names;
+mod hint;
 mod io;
 pub mod options;
 mod representation;
@@ -53,6 +54,7 @@ use crate::io::spool::Spool;
 use crate::options::{BodyOptions, ProxyOptions};
 use crate::stream::listener::{StreamListener, StreamSocket};
 use crate::stream::options::StreamOptions;
+use crate::upstream::pool::resources::NodePools;
 use crate::upstream::{SharedNameCache, monitor};
 use crate::worker::Worker;
 
@@ -64,6 +66,17 @@ pub struct Proxy {
     workers: Vec<WorkerThread>,
     /// Thread that resolves the host names of upstreams and checks the health of their targets.
     monitor: JoinHandle<()>,
+}
+
+/// Options of the data plane beyond `ProxyOptions`, to which no field can be added without breaking programs.
+#[derive(Default)]
+#[non_exhaustive]
+pub struct ProxyExtras {
+    pub bodies: BodyOptions,
+    /// `None`: no listener is for streams.
+    pub streams: Option<StreamOptions>,
+    /// Whether connections to far upstreams are opened in advance.
+    pub warms_connections: bool,
 }
 
 struct WorkerThread {
@@ -107,19 +120,20 @@ impl Proxy {
     /// an open port as ready.
     pub fn start_with(
         options: ProxyOptions,
-        bodies: BodyOptions,
-        streams: Option<StreamOptions>,
+        extras: ProxyExtras,
         live: Arc<LiveSnapshot>,
         counters: Arc<Counters>,
         traffic: Arc<Traffic>,
         probe_sharing: Arc<ProbeSharing>,
     ) -> Result<Self> {
+        let ProxyExtras { bodies, streams, warms_connections } = extras;
         let (sockets, addresses) = bind_all(&options, streams.as_ref(), &live)?;
         let (shutdown, shutdown_receiver) = watch::channel(None);
         let shared = SharedResources {
             client_memory: Arc::new(ClientMemory::new(options.client_limits.memory_bytes, options.workers)),
             spool: Arc::new(Spool::new(bodies.spool_folder, bodies.spool_bytes_max)?),
             gzip: bodies.gzip.map(Arc::new),
+            pools: NodePools { warms: warms_connections, traffic: Arc::clone(&traffic), ..NodePools::default() },
         };
         let arguments = WorkerArguments {
             options: Arc::new(options),

@@ -47,6 +47,7 @@ impl<'a> AffinityRequest<'a> {
 }
 
 /// Whether `target_key` depends on the request.
+#[inline]
 pub fn has_affinity(group: &UpstreamGroup) -> bool {
     matches!(group.settings.pool.algorithm, Algorithm::StickySessions | Algorithm::ConsistentHashing)
 }

@@ -87,6 +87,7 @@ pub type EntityList = Vec<Arc<Entity>>;
 
 impl Snapshot {
     /// Returns the route that a request matches.
+    #[inline]
     pub fn find(&self, query: &RouteQuery<'_>) -> Option<MatchedRoute<'_>> {
         let found = self.router.find(query)?;
         Some(MatchedRoute { plan: self.plans.get(found.rule)?, found })
@@ -105,6 +106,7 @@ impl Snapshot {
     }
 
     /// Returns the plan of the route that `find` found in this snapshot.
+    #[inline]
     pub fn plan(&self, found: &RouteMatch) -> Option<&RoutePlan> {
         self.plans.get(found.rule).map(Arc::as_ref)
     }

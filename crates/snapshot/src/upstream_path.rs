@@ -35,6 +35,7 @@ pub struct UpstreamPath<'a> {
 impl<'a> UpstreamPath<'a> {
     /// Returns `None` if a plugin set a path or query with characters that are invalid in a request line. `base`: the
     /// service's path, by default `/`; `strip`: whether the part that the route's path matched is removed.
+    #[inline]
     pub fn new(base: Option<&'a str>, strip: bool, request: RequestPath<'a>) -> Option<Self> {
         let is_visible = |text: &[u8]| text.iter().all(|byte| *byte > b' ' && *byte != 0x7f && *byte != b'#');
         let replaced = request.query.filter(|_| request.is_query_replaced).into_iter().chain(request.replaced);
@@ -45,6 +46,7 @@ impl<'a> UpstreamPath<'a> {
     }
 
     /// Appends the path and the query to a request line.
+    #[inline]
     pub fn write(&self, out: &mut Vec<u8>) {
         let Self { base, strip, request } = *self;
         let start = out.len();
@@ -64,6 +66,7 @@ impl<'a> UpstreamPath<'a> {
 }
 
 /// Returns the value of `X-Forwarded-Prefix`: the removed part of the path, unless it is empty or `/`.
+#[inline]
 pub fn stripped_prefix(strip: bool, path: &[u8], matched_len: usize) -> Option<&[u8]> {
     let prefix = path.get(..matched_len)?;
     (strip && !matches!(prefix, b"" | b"/")).then_some(prefix)

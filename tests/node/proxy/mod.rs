@@ -19,3 +19,4 @@ mod streams;
 mod suspensions;
 mod tls;
 mod upstreams;
+mod warm_connections;

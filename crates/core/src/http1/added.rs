@@ -12,9 +12,8 @@ use crate::http1::header_name::{StaticHeaderName, is_spelling_of};
 #[doc(hidden)]
 pub use crate::compat::append_to_list;
 
-/// Number of headers stored without an allocation: the most that the gateway adds to a request. An ordinary request
-/// gets 10.
-const INLINE_HEADERS: usize = 12;
+/// Number of headers stored without an allocation: enough for those of the gateway, a rate limit and CORS.
+const INLINE_HEADERS: usize = 16;
 
 /// Headers to add to a message. Each replaces all received headers of its name.
 #[derive(Default)]
@@ -81,15 +80,16 @@ impl<'a> AddedHeaders<'a> {
     }
 
     /// Adds a header. Replaces the value if the name was added before.
-    #[inline]
+    #[inline(always)]
     pub fn set(&mut self, name: &'static StaticHeaderName, value: AddedValue<'a>) {
-        let is_same = |added: &StaticHeaderName| added.bloom_bit == name.bloom_bit && added.header == name.header;
-        if self.bloom_filter & name.bloom_bit != 0
-            && let Some((_, old)) = self.lines.iter_mut().find(|(added, _)| is_same(added))
-        {
-            *old = value;
-        } else {
-            self.push(name, value);
+        if self.bloom_filter & name.bloom_bit == 0 { self.push(name, value) } else { self.replace(name, value) }
+    }
+
+    #[inline(never)]
+    fn replace(&mut self, name: &'static StaticHeaderName, value: AddedValue<'a>) {
+        match self.lines.iter_mut().find(|(added, _)| added.lower == name.lower) {
+            Some((_, old)) => *old = value,
+            None => self.push(name, value),
         }
     }
 

@@ -45,16 +45,19 @@ impl HeaderEdits {
     }
 
     /// Replaces all headers of this name.
+    #[inline]
     pub fn set(&mut self, name: &HeaderName, value: HeaderValue) {
         self.replace(name, Some(value));
     }
 
     /// Replaces all headers of this name, or removes them if there is no value.
+    #[inline]
     pub fn set_trusted(&mut self, name: &HeaderName, value: Option<HeaderValue>) {
         self.replace(name, value);
     }
 
     /// Removes all headers of this name.
+    #[inline]
     pub fn remove(&mut self, name: &HeaderName) {
         self.replace(name, None);
     }
@@ -68,10 +71,15 @@ impl HeaderEdits {
     fn replace(&mut self, name: &HeaderName, value: Option<HeaderValue>) {
         let bloom_bit = bloom_bit(name.as_str().as_bytes());
         if self.bloom_filter & bloom_bit != 0 {
-            self.edits.retain(|edit| edit.name != *name);
+            self.drop_edits_of(name);
         }
         self.bloom_filter |= bloom_bit;
         self.edits.push(HeaderEdit { name: name.clone(), value, drops_received: true });
+    }
+
+    #[inline(never)]
+    fn drop_edits_of(&mut self, name: &HeaderName) {
+        self.edits.retain(|edit| edit.name != *name);
     }
 
     /// Whether received headers of this name are replaced or removed. `bloom_bit` is that of `name`.

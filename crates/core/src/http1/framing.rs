@@ -53,6 +53,7 @@ impl Framing {
 
     /// Makes `Content-Length` agree with this framing: removes the field if the length is not known in advance or the
     /// status forbids it, and replaces repeated fields by one.
+    #[inline]
     pub fn correct_length_field(self, status: StatusCode, mut fields: HeadFieldsMut<'_>) {
         match self {
             Self::Chunked | Self::UntilClose => fields.remove(&CONTENT_LENGTH),

@@ -42,7 +42,7 @@ impl<'a> HeadFields<'a> {
     }
 
     /// Returns the values of all fields with a name, in their order.
-    #[inline]
+    #[inline(always)]
     pub fn values(self, name: &HeaderName) -> impl Iterator<Item = &'a [u8]> {
         match self {
             Self::Listed(list) => OfForm::Listed(list.values(name.as_str())),
@@ -51,21 +51,23 @@ impl<'a> HeadFields<'a> {
     }
 
     /// Returns the value of the first field with a name.
-    #[inline]
+    ///
+    /// Always inlined: for a constant name, the usual case that the field is missing takes a few instructions.
+    #[inline(always)]
     pub fn first(self, name: &HeaderName) -> Option<&'a [u8]> {
         match self {
             Self::Listed(list) => list.first(name.as_str()),
-            Self::Mapped(map) => map.get(name).map(HeaderValue::as_bytes),
+            Self::Mapped(map) => first_in_map(map, name),
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn has(self, name: &HeaderName) -> bool {
         self.first(name).is_some()
     }
 
     /// Whether several fields have a name.
-    #[inline]
+    #[inline(always)]
     pub fn is_repeated(self, name: &HeaderName) -> bool {
         let may_repeat = match self {
             Self::Listed(list) => list.count_similar(name.as_str()) > 1,
@@ -82,6 +84,11 @@ impl<'a> HeadFields<'a> {
             Self::Mapped(_) => true,
         }
     }
+}
+
+#[inline(never)]
+fn first_in_map<'a>(map: &'a HeaderMap, name: &HeaderName) -> Option<&'a [u8]> {
+    map.get(name).map(HeaderValue::as_bytes)
 }
 
 impl HeadFieldsMut<'_> {

@@ -44,8 +44,15 @@ pub(super) fn is_small(map: &HeaderMap) -> bool {
 }
 
 /// Removes all fields. Frees the memory of a large map.
-#[inline]
+#[inline(always)]
 pub(super) fn clear_map(map: &mut HeaderMap) {
+    if map.capacity() > 0 {
+        clear_used_map(map);
+    }
+}
+
+#[inline(never)]
+fn clear_used_map(map: &mut HeaderMap) {
     if !is_small(map) {
         *map = HeaderMap::new();
     } else if !map.is_empty() {

@@ -56,6 +56,7 @@ impl RequestHead {
     }
 
     /// Clears the head for the next request. Frees memory that an unusually large head needed.
+    #[inline]
     pub fn clear(&mut self) {
         self.clear_maps();
         self.list.clear();

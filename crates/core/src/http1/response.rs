@@ -35,6 +35,7 @@ pub struct ResponseHead {
 
 impl ResponseHead {
     /// Clears the head for the next response. Frees memory that an unusually large head needed.
+    #[inline]
     pub fn clear(&mut self) {
         self.reason = Bytes::new();
         self.clear_fields();

@@ -41,6 +41,7 @@ impl RequestTarget {
     }
 
     /// As `parse`, into the memory of this target.
+    #[inline]
     pub(super) fn read(&mut self, text: &[u8]) -> Option<()> {
         self.clear();
         if text.first() == Some(&b'/') {

@@ -54,6 +54,7 @@ impl<'a> PassedFields<'a> {
     }
 
     /// Writes the fields of a request, and those that plugins have set.
+    #[inline]
     pub fn write(&self, out: &mut Vec<u8>, request: &RequestHead) {
         self.write_from(out, (request.fields(), &request.spelling));
     }
@@ -86,6 +87,7 @@ pub fn write_request_line(out: &mut Vec<u8>, method: &Method, target: impl FnOnc
 
 /// Writes the status line and the headers, without the empty line at the end. If the reason is empty, the standard
 /// phrase of the status is written.
+#[inline]
 pub fn write_response_head(out: &mut Vec<u8>, head: &ResponseHead, added: &AddedHeaders<'_>) {
     write_status_line(out, head.status, &head.reason);
     write_response_fields(out, (head.fields(), &head.spelling), added);
@@ -101,6 +103,7 @@ pub(crate) fn write_status_line(out: &mut Vec<u8>, status: StatusCode, reason: &
     out.extend_from_slice(b"\r\n");
 }
 
+#[inline]
 pub(crate) fn write_response_fields(
     out: &mut Vec<u8>,
     received: (HeadFields<'_>, &Spelling),

@@ -167,6 +167,7 @@ impl MethodSet {
     }
 
     /// Returns the bit of a method; [`OTHER_METHOD`] for methods that HTTP does not define.
+    #[inline]
     pub(crate) fn bit(method: &str) -> u16 {
         const KNOWN: [&str; 9] = ["GET", "POST", "PUT", "DELETE", "PATCH", "HEAD", "OPTIONS", "CONNECT", "TRACE"];
         KNOWN.iter().position(|known| *known == method).map_or(OTHER_METHOD, |at| 1 << at)

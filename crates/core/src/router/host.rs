@@ -69,6 +69,7 @@ impl NamePattern {
 
 /// Splits a host at the first colon if a number follows. A number above 32 bits becomes the largest 32-bit number,
 /// which is no valid port. As in Kong, an IPv6 literal therefore never has a port.
+#[inline]
 pub(crate) fn split_port(host: &str) -> (&str, Option<u32>) {
     let colon = host.bytes().position(|byte| byte == b':');
     match colon.and_then(|colon| host.get(..colon).zip(host.get(colon + 1..))) {

@@ -142,6 +142,7 @@ impl Router {
     ///
     /// Returns `None` as well if the regexes would take too long on this request (see [`SearchBudget`]). If the search
     /// skipped those regexes, a long path would bypass a route that requires authentication.
+    #[inline]
     pub fn find(&self, query: &RouteQuery<'_>) -> Option<RouteMatch> {
         match self.flavor {
             RouterFlavor::TraditionalCompatible => self.search(query, query.host),

@@ -17,6 +17,7 @@ use uuid::Uuid;
 
 use crate::clock::unix_s;
 use crate::lock::Lock;
+use crate::traffic::connection_waits::ConnectionWaits;
 use crate::traffic::durations::{self, BUCKETS, Durations};
 use crate::traffic::failures::RecentFailures;
 use crate::traffic::models::ModelHistory;
@@ -34,6 +35,7 @@ pub struct TrafficHistory {
     pub(super) streams: StreamTraffic,
     pub(super) models: ModelHistory,
     pub(super) failures: RecentFailures,
+    pub(super) connection_waits: ConnectionWaits,
 }
 
 /// Records the exchanges of one worker thread.

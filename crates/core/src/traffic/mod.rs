@@ -2,6 +2,7 @@
 //! end. The proxy records it, and the Admin API shows it.
 
 pub mod cause;
+pub mod connection_waits;
 pub mod durations;
 pub mod failures;
 pub mod history;
@@ -13,6 +14,7 @@ pub mod streams;
 
 use std::sync::atomic::AtomicU64;
 
+use crate::traffic::connection_waits::ConnectionWaits;
 use crate::traffic::failures::RecentFailures;
 use crate::traffic::history::TrafficHistory;
 use crate::traffic::models::ModelHistory;
@@ -71,5 +73,10 @@ impl Traffic {
     /// Returns the last failures of each route, which are stored like the counts of streams.
     pub fn failures(&self) -> &RecentFailures {
         &self.history.failures
+    }
+
+    /// Returns how requests got their connections to services, which is stored like the counts of streams.
+    pub fn connection_waits(&self) -> &ConnectionWaits {
+        &self.history.connection_waits
     }
 }

@@ -41,6 +41,7 @@ impl BufferedBody {
     }
 
     /// Appends the data that is in memory to `into`.
+    #[inline(always)]
     pub fn slices<'a>(&'a self, into: &mut Slices<'a>) {
         match self {
             Self::Empty | Self::Spooled { .. } => {}

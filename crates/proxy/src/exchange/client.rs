@@ -7,7 +7,7 @@ use tidegate_core::http1::response::ResponseHead;
 use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
-use crate::io::scratch::Scratch;
+use crate::io::deadline::Deadline;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
 /// The client's side of one exchange: the source of the request's body and the receiver of the response.
@@ -37,10 +37,10 @@ pub trait ClientExchange: BodySource {
     /// Takes back the memory of a body that `take_body` returned.
     fn recycle_body(&mut self, body: BufferedBody);
 
-    /// Lends the connection's buffer and timer to the upstream connection. `return_scratch` takes them back.
-    fn lend_scratch(&mut self) -> Scratch;
+    /// Lends the connection's timer to the upstream connection. `return_deadline` takes it back.
+    fn lend_deadline(&mut self) -> Deadline;
 
-    fn return_scratch(&mut self, lent: Scratch);
+    fn return_deadline(&mut self, lent: Deadline);
 
     /// Sends the head of the response, or prepares it to be sent with the body.
     fn send_head(&mut self, record: &ExchangeRecord, head: &mut ResponseHead, params: ResponseParams<'_, '_>);

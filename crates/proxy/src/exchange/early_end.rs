@@ -13,18 +13,21 @@ pub(super) enum EarlyEnd {
 }
 
 impl From<LocalResponse> for EarlyEnd {
+    #[cold]
     fn from(local: LocalResponse) -> Self {
         Self::Respond(local)
     }
 }
 
 impl From<InvalidRequest> for EarlyEnd {
+    #[cold]
     fn from(reason: InvalidRequest) -> Self {
         Self::Respond(reason.into())
     }
 }
 
 impl From<ClientFault> for EarlyEnd {
+    #[cold]
     fn from(fault: ClientFault) -> Self {
         match fault {
             ClientFault::Disconnected => Self::ClientGone,

@@ -44,6 +44,7 @@ pub struct ExchangeFacts {
 
 impl ExchangeFacts {
     /// `fields`: the parsed fields of `head`.
+    #[inline(always)]
     pub fn new(connection: Rc<ClientConnection>, head: &RequestHead, fields: RequestFields) -> Self {
         let (started, started_at) = (Instant::now(), tidegate_core::clock::now());
         let worker = &connection.worker;

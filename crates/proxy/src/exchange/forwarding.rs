@@ -1,6 +1,7 @@
 //! The last step of a request: receives its body, builds its head for the upstream, and sends it.
 
 use std::borrow::Cow;
+use std::hint::cold_path;
 use std::sync::Arc;
 
 use http::{HeaderValue, StatusCode};
@@ -26,7 +27,6 @@ use crate::exchange::request::fly_proxy;
 use crate::exchange::request::forwarded::{ForwardedHeaders, passed_fields};
 use crate::exchange::spooling::spool_body;
 use crate::grpc::GrpcStatus;
-use crate::io::scratch::Scratch;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
 use crate::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
@@ -44,6 +44,7 @@ pub(super) fn destination<'a>(
     verifies_certificate: bool,
 ) -> Cow<'a, Arc<Destination>> {
     let Some(edits) = &edits.destination else { return Cow::Borrowed(service) };
+    cold_path();
     let (cache, upstreams) =
         (&record.facts.connection.worker.edited_destinations, &record.plugins.snapshot().upstreams);
     Cow::Owned(cache.find(service, (edits, verifies_certificate), upstreams))
@@ -57,6 +58,7 @@ pub(super) async fn buffer_body<C: ClientExchange>(
     bytes_max: usize,
 ) -> Result<Option<BufferedBody>, EarlyEnd> {
     if let Some(body) = record.plugins.take_body() {
+        cold_path();
         // Plugins can replace only a body that was received whole, so nothing of the original is left to read.
         drop(client.take_body());
         return Ok(Some(BufferedBody::Bytes(body)));
@@ -131,6 +133,7 @@ pub(super) async fn forward<C: ClientExchange>(
     };
     let (try_log, sent_request) = match log_capture {
         Some(capture) => {
+            cold_path();
             capture.capture_request(&worker.options.access_log, destination.tls, &added);
             if worker.options.access_log.format().needs.request_body || record.plugins.reads_response_variables() {
                 match diverted {
@@ -173,6 +176,7 @@ pub(super) async fn forward<C: ClientExchange>(
         key,
     };
     let into_early_end = |failure: UpstreamFailure| {
+        cold_path();
         if let UpstreamFailure::Client(fault) = failure {
             return EarlyEnd::from(fault);
         }
@@ -183,6 +187,7 @@ pub(super) async fn forward<C: ClientExchange>(
     let origin = worker.origins.origin_of(destination).map_err(into_early_end)?;
     // HTTP/2 has no protocol upgrade.
     let http2 = (origin.uses_http2 && (destination.grpc || !request.wants_upgrade)).then(|| {
+        cold_path();
         let received = head.header_map();
         let call = (destination.grpc || facts.is_grpc).then(|| GrpcCall::new(received, passed.edits, facts.started));
         let head = Http2Head {
@@ -199,19 +204,17 @@ pub(super) async fn forward<C: ClientExchange>(
         let measure = sent_request.map(|_| &request.write_head);
         Http2Request::new(head, move |host| measure.into_iter().for_each(|write| write(&mut Vec::new(), host)))
     });
-    let mut scratch = client.lend_scratch();
-    let Scratch { output, deadline } = &mut scratch;
+    let mut deadline = client.lend_deadline();
     let outcome = tries::send_from(
         &worker.connector,
         (&origin, diverted.and_then(|request| request.only.as_ref())),
         (&request, http2.as_deref()),
         (client, spooled),
-        (output, deadline),
+        &mut deadline,
         (try_log, &record.cause),
     )
     .await;
-    scratch.output.clear();
-    client.return_scratch(scratch);
+    client.return_deadline(deadline);
     let mut response = outcome.map_err(|failure| match into_early_end(failure) {
         // Not `UNAVAILABLE`, which tells clients to repeat the call.
         EarlyEnd::Respond(local) if http2.as_ref().is_some_and(|request| request.is_call_reset.get()) => {

@@ -24,6 +24,7 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_headers::remove_hop_by_hop;
 use crate::exchange::whole_response::{is_sent_as_head, receive};
 use crate::header_names::FLY_REPLAY;
+use crate::hint::rarely;
 use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
 use crate::upstream::tries::UpstreamResponse;
 
@@ -33,7 +34,7 @@ const FLY_REPLAY_TYPE: &[u8] = b"application/vnd.fly.replay+json";
 const BODY_BYTES_MAX: usize = 64 * 1024;
 
 /// Whether a response is a handover.
-#[inline]
+#[inline(always)]
 pub(super) fn applies(headers: HeadFields<'_>) -> bool {
     let is_suspect = |line: FieldLine<'_>| {
         line.bloom_bit & HANDOVERS.bloom_filter() != 0
@@ -42,7 +43,7 @@ pub(super) fn applies(headers: HeadFields<'_>) -> bool {
     headers.lines().any(is_suspect) && is_handover(headers)
 }
 
-#[inline(never)]
+#[cold]
 fn is_handover(headers: HeadFields<'_>) -> bool {
     headers.lines().any(|line| HANDOVERS.contains(line.name, line.bloom_bit)) || is_json_form(headers)
 }
@@ -115,13 +116,13 @@ fn without_caching(record: &ExchangeRecord, body: &[u8], timing: UpstreamTiming)
 }
 
 /// Removes the instructions to proxies that the service may not give.
-#[inline]
+#[inline(always)]
 pub(super) fn remove_instructions(record: &ExchangeRecord, mut headers: HeadFieldsMut<'_>) {
     let is_instruction = |line: FieldLine<'_>| {
         matches!(line.name.first(), Some(b'x' | b'X' | b'f' | b'F'))
             && (line.begins_with("x-accel-") || line.begins_with("fly-replay"))
     };
-    if headers.get().lines().any(is_instruction) {
+    if rarely(headers.get().lines().any(is_instruction)) {
         let allowed = permissions(record);
         headers.remove_if(|line| {
             line.begins_with("x-accel-")

@@ -82,16 +82,19 @@ impl LocalBody {
 
 impl LocalResponse {
     /// Returns an error that Kong generates in its own code.
+    #[cold]
     pub fn error(status: StatusCode, message: impl Into<Cow<'static, str>>) -> Self {
         Self::new(status, LocalContent::Message(ErrorSource::Gateway, message.into()))
     }
 
     /// Returns an error that Kong's HTTP server, nginx, generates. Its message depends only on the status.
+    #[cold]
     pub fn server_error(status: StatusCode) -> Self {
         Self::new(status, LocalContent::Message(ErrorSource::Server, default_message(status.as_u16())))
     }
 
     /// Returns the response for an internal error, whose reason is only logged.
+    #[cold]
     pub fn unexpected() -> Self {
         Self::error(StatusCode::INTERNAL_SERVER_ERROR, default_message(500))
     }

@@ -134,7 +134,7 @@ impl ResponseCapture {
     }
 
     /// Captures the head of a response that is being started.
-    #[inline]
+    #[inline(always)]
     pub fn capture_head(
         &mut self,
         needs: CaptureNeeds,
@@ -156,9 +156,14 @@ impl ResponseCapture {
 
 fn sent_headers(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Framing, bytes: usize) -> HeaderLines {
     let mut lines = HeaderLines::for_head(bytes, headers.count() + added.lines().count());
-    let received = headers.lines().filter(|line| !added.replaces_spelled(line.name, line.bloom_bit));
-    received.for_each(|line| lines.push_line(line));
-    added.lines().for_each(|(name, value)| lines.push_spelled(name.lower.as_bytes(), value));
+    for line in headers.lines() {
+        if !added.replaces_spelled(line.name, line.bloom_bit) {
+            lines.push_line(line);
+        }
+    }
+    for (name, value) in added.lines() {
+        lines.push_spelled(name.lower.as_bytes(), value);
+    }
     if framing == Framing::Chunked {
         lines.push(&TRANSFER_ENCODING, b"chunked");
     }

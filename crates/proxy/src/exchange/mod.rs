@@ -33,6 +33,7 @@ mod spooling;
 mod steps;
 mod whole_response;
 
+use std::hint::cold_path;
 use std::net::IpAddr;
 use std::rc::Rc;
 
@@ -45,6 +46,7 @@ use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::InvalidRequest;
 use crate::exchange::respond::StartedResponse;
+use crate::hint::rarely;
 
 /// A request whose head was received.
 pub struct ReceivedRequest {
@@ -72,14 +74,14 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
         None => steps::run(client, record).await,
     };
     if let Ok(response) = &mut outcome
-        && handover::applies(response.head.fields())
+        && rarely(handover::applies(response.head.fields()))
         // Boxed for the same reason as below.
         && let Err(end) = Box::pin(handover::check(client, record, response)).await
     {
         outcome = Err(end);
     }
     if let Ok(response) = &mut outcome
-        && let Some(buffering) = record.plugins.buffering()
+        && let Some(buffering) = record.plugins.buffering().inspect(|_| cold_path())
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
         && let Err(end) = Box::pin(buffering::buffer(client, record, response, buffering)).await
     {
@@ -88,21 +90,31 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
     record.request_body_bytes = client.received_bytes();
     let started = match outcome {
         Ok(response) => respond::start_upstream_response(client, record, response),
-        Err(EarlyEnd::Respond(local)) if local.is_withheld() => {
-            record.set_status(local.status);
-            return client.abort();
-        }
-        Err(EarlyEnd::Respond(local)) => respond::start_local_response(client, record, local),
-        Err(EarlyEnd::ClientGone) => return client.abort(),
+        Err(end) => end_early(client, record, end),
     };
     match started {
         StartedResponse::Body(body) => client.send_body(body, &mut slot).await,
-        StartedResponse::Tunnel(body) => client.tunnel(body, &mut slot).await,
+        StartedResponse::Tunnel(body) => {
+            cold_path();
+            client.tunnel(body, &mut slot).await
+        }
         StartedResponse::Aborted => client.abort(),
     }
     if let Some(record) = &mut slot {
         record.request_body_bytes = client.received_bytes();
     }
+}
+
+#[cold]
+fn end_early<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord, end: EarlyEnd) -> StartedResponse {
+    match end {
+        EarlyEnd::Respond(local) if !local.is_withheld() => {
+            return respond::start_local_response(client, record, local);
+        }
+        EarlyEnd::Respond(withheld) => record.set_status(withheld.status),
+        EarlyEnd::ClientGone => {}
+    }
+    StartedResponse::Aborted
 }
 
 /// Returns the address that the record of the exchange will have. Not inlined, because most requests never call it.

@@ -1,6 +1,7 @@
 //! State that the plugins of one exchange pass from one phase to the next. The memory is reused for later exchanges.
 
-use std::cell::{Ref, RefCell, RefMut};
+use std::cell::{OnceCell, Ref, RefCell, RefMut};
+use std::rc::Rc;
 
 use bytes::Bytes;
 use http::header::HeaderValue;
@@ -13,10 +14,25 @@ use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::trace::recorder::TraceRecorder;
 use uuid::Uuid;
 
-/// A shared `PhaseState`. The cell allows the exchange's record to return the memory to the worker's pool when the
-/// record is dropped.
+/// Maximum number of pooled states; further ones are freed.
+const POOLED_MAX: usize = 64;
+
+/// The state of one exchange. It takes memory from the pool at its first change, so exchanges without plugins all read
+/// the same empty state, which stays in the processor's cache.
+pub struct PhaseStateCell {
+    own: OnceCell<OwnState>,
+    pool: Rc<PhaseStatePool>,
+}
+
+type OwnState = Box<RefCell<PhaseState>>;
+
+/// The unused states of one worker.
 #[derive(Default)]
-pub struct PhaseStateCell(RefCell<PhaseState>);
+pub struct PhaseStatePool {
+    /// Never changed.
+    empty: RefCell<PhaseState>,
+    unused: RefCell<Vec<OwnState>>,
+}
 
 /// Results of earlier phases.
 #[derive(Default)]
@@ -41,16 +57,35 @@ pub struct PhaseState {
 }
 
 impl PhaseStateCell {
+    pub fn new(pool: &Rc<PhaseStatePool>) -> Self {
+        Self { own: OnceCell::new(), pool: Rc::clone(pool) }
+    }
+
+    #[inline]
     pub fn borrow(&self) -> Ref<'_, PhaseState> {
-        self.0.borrow()
+        self.own.get().map_or(&self.pool.empty, |own| own).borrow()
     }
 
+    #[inline]
     pub fn borrow_mut(&self) -> RefMut<'_, PhaseState> {
-        self.0.borrow_mut()
+        self.own.get_or_init(|| self.pool.unused.borrow_mut().pop().unwrap_or_default()).borrow_mut()
     }
 
-    pub fn clear(&mut self) {
-        self.0.get_mut().clear();
+    /// Like `borrow_mut`, to remove something. `None`: the state is empty.
+    #[inline]
+    pub fn filled(&self) -> Option<RefMut<'_, PhaseState>> {
+        self.own.get().map(|own| own.borrow_mut())
+    }
+}
+
+impl Drop for PhaseStateCell {
+    fn drop(&mut self) {
+        let Some(mut own) = self.own.take() else { return };
+        own.get_mut().clear();
+        let mut unused = self.pool.unused.borrow_mut();
+        if unused.len() < POOLED_MAX {
+            unused.push(own);
+        }
     }
 }
 

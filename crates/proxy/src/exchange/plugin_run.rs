@@ -5,11 +5,11 @@
 //! plugin instances in the chain.
 
 use std::cell::{Cell, Ref};
-use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::exchange::phase_state::{PhaseState, PhaseStateCell};
 use crate::exchange::request_view::{RequestDetails, RequestView};
+use crate::hint::rarely;
 use bytes::Bytes;
 use tidegate_core::http1::added::{AddedHeaders, AddedValue};
 use tidegate_core::http1::response::ResponseHead;
@@ -39,12 +39,13 @@ pub struct PluginRun {
     has_run_access: Cell<bool>,
     /// The origin of the response; `None` before there is one.
     response_source: Cell<Option<ResponseSource>>,
-    state: Rc<PhaseStateCell>,
+    state: PhaseStateCell,
 }
 
 impl PluginRun {
-    pub fn new(snapshot: SnapshotHandle, state: Rc<PhaseStateCell>) -> Self {
-        if snapshot.is_traced {
+    #[inline(always)]
+    pub fn new(snapshot: SnapshotHandle, state: PhaseStateCell) -> Self {
+        if rarely(snapshot.is_traced) {
             state.borrow_mut().trace.start();
         }
         Self { snapshot, matched: None, has_run_access: Cell::new(false), response_source: Cell::new(None), state }
@@ -57,21 +58,23 @@ impl PluginRun {
     /// Sets the matched route, whose plugins run in the following phases.
     pub fn set_route(&mut self, found: &MatchedRoute<'_>) {
         self.matched = Some(found.found);
-        if self.snapshot.is_traced && !found.plan.chain.phases().trace {
+        if rarely(self.snapshot.is_traced) && !found.plan.chain.phases().trace {
             self.state.borrow_mut().trace.stop();
         }
     }
 
     /// Records the start of a part of the exchange, if a plugin reports traces.
+    #[inline(always)]
     pub fn begin(&self, part: ExchangePart<usize>) {
-        if self.snapshot.is_traced {
+        if rarely(self.snapshot.is_traced) {
             self.state.borrow_mut().trace.begin(part);
         }
     }
 
     /// Records the end of the part that was begun last.
+    #[inline(always)]
     pub fn end(&self) {
-        if self.snapshot.is_traced {
+        if rarely(self.snapshot.is_traced) {
             self.state.borrow_mut().trace.end();
         }
     }
@@ -122,8 +125,9 @@ impl PluginRun {
     }
 
     /// Returns the body with which a plugin replaced the request's body, if any.
+    #[inline(always)]
     pub fn take_body(&mut self) -> Option<Bytes> {
-        self.state.borrow_mut().request_edits.body.take()
+        self.state.filled()?.request_edits.body.take()
     }
 
     /// Runs the phase `rewrite` of the global plugins from position `next` on. `resume`: continues a plugin that
@@ -139,19 +143,20 @@ impl PluginRun {
     }
 
     /// Runs the phase `access` of the route's plugins. `resume`: continues a plugin that returned `Step::Wait`.
+    #[inline(always)]
     pub fn access(&self, request: RequestView<'_>, resume: Option<Resume>) -> Step {
         self.has_run_access.set(true);
         let scope = PhaseScope::new(&self.snapshot, self.matched);
         if scope.chain.is_empty() {
             return Step::Continue;
         }
-        if scope.chain.phases().skips_access {
+        if rarely(scope.chain.phases().skips_access) {
             self.state.borrow_mut().run = scope.chain.select_without_access();
             return Step::Continue;
         }
         let step = phase(&mut self.state.borrow_mut(), &scope, request, |exchange, run| {
             // Limits must not count in a window that ended while the exchange waited for a plugin or for its body.
-            if resume.is_some() || exchange.body.is_some() {
+            if rarely(resume.is_some() || exchange.body.is_some()) {
                 exchange.now_ms += request.facts.started.elapsed().as_millis() as u64;
                 exchange.now_s = exchange.now_ms / 1_000;
             }
@@ -160,7 +165,7 @@ impl PluginRun {
                 Some(resume) => scope.chain.resume(resume, exchange, run),
             }
         });
-        if self.snapshot.is_traced && !matches!(step, Step::Wait(_)) {
+        if rarely(self.snapshot.is_traced) && !matches!(step, Step::Wait(_)) {
             self.state.borrow_mut().trace.stop_unless_kept();
         }
         step
@@ -177,8 +182,9 @@ impl PluginRun {
     }
 
     /// Removes a value from the data that plugins keep for later phases.
+    #[inline(always)]
     pub fn take<T: 'static>(&self) -> Option<T> {
-        self.state.borrow_mut().extensions.remove()
+        self.state.filled()?.extensions.remove()
     }
 
     /// Calls a function that a plugin has left for the time after `access`.
@@ -217,6 +223,7 @@ impl PluginRun {
     ///
     /// If no later phase reads the head, the requested headers go to `added`, which is cheaper than inserting them into
     /// the map.
+    #[inline(always)]
     pub fn filter_head(
         &self,
         request: RequestView<'_>,
@@ -242,27 +249,24 @@ impl PluginRun {
         }
         for (name, value) in state.response_headers.drain(..) {
             // Only the map tells logs that a value is a secret.
-            if phases.body_filter || (phases.log && value.is_sensitive()) {
+            if rarely(phases.body_filter || (phases.log && value.is_sensitive())) {
                 head.header_map().insert(&name.header, value);
             } else {
                 added.set(name, AddedValue::Owned(value));
             }
         }
-        if !phases.body_filter {
+        if !rarely(phases.body_filter) {
             return BodyFilters::new();
         }
         head.header_map();
         phase(state, &scope, request, |exchange, run| chain.body_filters(run, exchange, head))
     }
 
-    /// Returns the state's memory, so that it can be reused for another exchange.
-    pub fn state_cell(&self) -> &Rc<PhaseStateCell> {
-        &self.state
-    }
-
     /// Drops the data that plugins kept for later phases. Other exchanges may wait for that.
     pub fn drop_extensions(&self) {
-        self.state.borrow_mut().extensions.clear();
+        if let Some(mut state) = self.state.filled() {
+            state.extensions.clear();
+        }
     }
 
     /// Returns the phases that at least one plugin of the phases after `access` implements.
@@ -320,6 +324,7 @@ impl PluginRun {
     }
 
     /// Returns the plugins of the phases after `access`.
+    #[inline(always)]
     fn scope(&self) -> PhaseScope<'_> {
         let scope = PhaseScope::new(&self.snapshot, self.matched.filter(|_| self.has_run_access.get()));
         PhaseScope { response_source: self.response_source.get(), ..scope }

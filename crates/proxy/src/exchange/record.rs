@@ -5,6 +5,7 @@
 //! 499 until a response is started.
 
 use std::borrow::Cow;
+use std::hint::cold_path;
 use std::rc::Rc;
 
 use http::StatusCode;
@@ -33,6 +34,7 @@ use crate::exchange::request::forwarded::ForwardedFacts;
 use crate::exchange::request_view::RequestView;
 use crate::exchange::response_body::ResponseBody;
 use crate::grpc::GrpcStatus;
+use crate::hint::rarely;
 use crate::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
 
 /// Status that nginx logs when the client closes the connection before a response.
@@ -64,6 +66,7 @@ pub struct ExchangeRecord {
 
 impl ExchangeRecord {
     /// Starts the record of a request whose head was just received. `fields`: the parsed fields of `head`.
+    #[inline(always)]
     pub fn start(
         connection: &Rc<ClientConnection>,
         mut head: Rc<RequestHead>,
@@ -76,17 +79,20 @@ impl ExchangeRecord {
         if connection.worker.is_behind_fly && connection.worker.real_ip.trusts(connection.peer_ip) {
             fly_proxy::correct_headers(&mut own.fields_mut(), &mut fields);
         }
-        if snapshot.unmatched.reads_request_map() {
+        if rarely(snapshot.unmatched.reads_request_map()) {
             own.fill_map();
         }
         Self {
             facts: ExchangeFacts::new(Rc::clone(connection), &head, fields),
             changed_path: match request_path(head.target.path()) {
                 Cow::Borrowed(_) => None,
-                Cow::Owned(path) => Some(path.into()),
+                Cow::Owned(path) => {
+                    cold_path();
+                    Some(path.into())
+                }
             },
             head,
-            plugins: PluginRun::new(snapshot, connection.worker.phase_states.take(PhaseStateCell::clear)),
+            plugins: PluginRun::new(snapshot, PhaseStateCell::new(&connection.worker.phase_states)),
             status: CLIENT_CLOSED_REQUEST,
             grpc_status: None,
             response_body_bytes: 0,
@@ -105,6 +111,7 @@ impl ExchangeRecord {
     }
 
     /// Sets the matched route, whose plugins run in the following phases.
+    #[inline(always)]
     pub fn set_route(&mut self, found: &MatchedRoute<'_>) {
         if found.plan.chain.reads_request_map() {
             Rc::make_mut(&mut self.head).fill_map();
@@ -143,10 +150,12 @@ impl ExchangeRecord {
     }
 
     /// Returns the data that plugins and the access log need of this exchange. Call it after the route is determined.
+    #[inline]
     pub fn capture_needs(&mut self) -> CaptureNeeds {
         self.capture.needs.unwrap_or_else(|| self.determine_needs())
     }
 
+    #[inline(never)]
     fn determine_needs(&mut self) -> CaptureNeeds {
         let (phases, is_observed) = (self.plugins.phases(), self.plugins.is_observed());
         let worker = &self.facts.connection.worker;
@@ -235,6 +244,7 @@ impl ExchangeRecord {
 
     /// Returns the path and query of the request to the upstream, or `None` if a plugin set one with invalid
     /// characters.
+    #[inline(always)]
     pub fn upstream_path<'a>(
         &'a self,
         plan: &RoutePlan,

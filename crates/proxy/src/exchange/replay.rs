@@ -48,7 +48,7 @@ struct Replays<'a, C> {
 }
 
 /// Whether the service of an exchange has the tag.
-#[inline]
+#[inline(always)]
 pub(super) fn is_followed(record: &ExchangeRecord) -> bool {
     let service = || Some(record.plugins.plan()?.service.as_ref()?.id);
     record.plugins.snapshot().upstreams.follows_replays(service)

@@ -1,6 +1,8 @@
 //! Starts the response to the client: runs the response phases of the plugins, adds the gateway's headers, determines
 //! the framing, and sends the head.
 
+use std::hint::cold_path;
+
 use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue, SET_COOKIE};
 use http::{StatusCode, Version};
@@ -32,6 +34,7 @@ use crate::exchange::whole_response::is_sent_as_head;
 use crate::grpc;
 use crate::gzip::{self, GzipOptions};
 use crate::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
+use crate::hint::rarely;
 use crate::representation;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::tries::UpstreamResponse;
@@ -50,11 +53,12 @@ pub(super) enum StartedResponse {
     Body(ResponseBody),
     /// The upstream has accepted a protocol upgrade (status 101).
     Tunnel(ResponseBody),
-    /// A plugin has failed in `header_filter`. No head was passed to the connection.
+    /// No head was passed to the connection: the client is gone, or a plugin has failed or withheld the response.
     Aborted,
 }
 
 /// Starts the response that an upstream sent.
+#[inline(always)]
 pub(super) fn start_upstream_response<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,
@@ -67,6 +71,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let mut framing = match received.as_ref().map_or_else(of_head, |received| Ok(received.framing)) {
         Ok(framing) => framing,
         Err(reason) => {
+            cold_path();
             tracing::info!(reason, request_id = record.facts.id.as_str(), "invalid response head from upstream");
             drop(download);
             let local = record.upstream_failed(UpstreamFailure::BadResponse { reason: reason.into(), timing });
@@ -78,6 +83,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         && (record.capture.needs.is_some_and(|needs| needs.variables)
             || record.facts.connection.worker.options.access_log.format().needs.upstream_headers)
     {
+        cold_path();
         capture.upstream_headers = Some(head.header_map().clone());
     }
     let version = std::mem::replace(&mut head.version, Version::HTTP_11);
@@ -95,6 +101,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
         None => None,
         Some(ResponseOverride::Abort) => return abort(record),
         Some(ResponseOverride::Body(body)) if !head.status.is_success() => {
+            cold_path();
             refusal = Some(head.status);
             let ending = finish_call(LocalCall::of(&record.head), &mut head, &body, &mut added, &mut filters);
             Some(if matches!(ending, CallEnding::Head) { Bytes::new() } else { body })
@@ -103,18 +110,20 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     };
     let unread_framing = (!is_upgrade && received.is_none()).then_some(framing);
     if let Some(body) = &replacement {
+        cold_path();
         head.header_map().insert(CONTENT_LENGTH, body.len().into());
         (framing, is_upgrade) = (Framing::Length(body.len() as u64), false);
     }
     let has_source = framing != Framing::None;
     drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
-    if replacement.is_some() || !filters.is_empty() {
+    if rarely(replacement.is_some() || !filters.is_empty()) {
         let capture = record.capture.log.as_ref().filter(|_| record.plugins.reads_response_variables());
         let original = capture.and_then(|capture| capture.upstream_headers.as_ref());
         describe_filtered_body(&mut head, original, replacement.is_some(), &filters);
     }
     response_headers::add_charset(head.status, head.fields_mut());
     if let Some(cookie) = target.cookie {
+        cold_path();
         head.header_map().append(SET_COOKIE, *cookie);
     }
     record.set_status(refusal.unwrap_or(head.status));
@@ -148,15 +157,17 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     }
     framing.correct_length_field(head.status, head.fields_mut());
     let closes = (facts.is_last() || head.status.is_informational()) && !is_upgrade;
-    let mut body = if has_source && framing == Framing::None {
+    let mut body = if rarely(has_source && framing == Framing::None) {
         // For example, a plugin has set a status that forbids a body.
         drop(download);
         ResponseBody::empty()
     } else if let Some(body) = replacement {
+        cold_path();
         drop(download);
         ResponseBody::new(ResponseBodySource::Bytes(body), filters, compressor)
     } else {
         if let Some(received) = received.filter(|received| !received.is_empty()) {
+            cold_path();
             filters.insert(0, Box::new(received));
         }
         ResponseBody::new(ResponseBodySource::Upstream(download), filters, compressor)
@@ -165,7 +176,7 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     record.capture.capture_head(needs, LogSource::Upstream, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: false, is_uploading };
     client.send_head(record, &mut head, params);
-    if is_upgrade {
+    if rarely(is_upgrade) {
         return StartedResponse::Tunnel(body);
     }
     body.recycle(head);
@@ -280,6 +291,7 @@ fn is_event_stream(head: &ResponseHead) -> bool {
 }
 
 /// Ends an exchange whose plugin has failed in `header_filter`.
+#[cold]
 fn abort(record: &mut ExchangeRecord) -> StartedResponse {
     record.cause.plugin_answers(None, &Step::Fail("a plugin has failed in header_filter: see the error log".into()));
     record.set_status(StatusCode::INTERNAL_SERVER_ERROR);
@@ -305,8 +317,9 @@ fn finish_call(
 }
 
 /// Removes the body filters if the head has the status of a gRPC call. The head must then end the stream.
+#[inline(always)]
 fn drop_filters_of_ended_call(facts: &ExchangeFacts, head: &mut ResponseHead, filters: &mut BodyFilters) {
-    if facts.is_grpc && !filters.is_empty() && grpc::is_trailers_only(head.header_map()) {
+    if rarely(facts.is_grpc && !filters.is_empty() && grpc::is_trailers_only(head.header_map())) {
         filters.clear();
     }
 }
@@ -369,6 +382,7 @@ fn expects_body(status: StatusCode, facts: &ExchangeFacts) -> bool {
 
 /// Returns the framing of the response to the client. `framing`: the framing of the body's source. With body filters
 /// that change the length, it is unknown until the body ends, so the body is sent in chunks.
+#[inline(always)]
 fn client_framing(framing: Framing, status: StatusCode, facts: &ExchangeFacts, filters: &BodyFilters) -> Framing {
     let keeps_length = filters.iter().all(|filter| filter.keeps_length());
     match framing {
@@ -380,11 +394,13 @@ fn client_framing(framing: Framing, status: StatusCode, facts: &ExchangeFacts, f
 
 /// Adds the headers that both kinds of responses get: the request id and, for requests with `Kong-Debug`, ids and names
 /// of the route and its service.
+#[inline(always)]
 fn add_common_headers<'a>(facts: &'a ExchangeFacts, plan: Option<&'a RoutePlan>, added: &mut AddedHeaders<'a>) {
     if facts.connection.worker.options.response_headers.request_id {
         added.push(&REQUEST_ID, facts.id.value());
     }
     let Some(plan) = plan.filter(|_| facts.sends_debug_headers) else { return };
+    cold_path();
     let id = |id: Uuid| HeaderValue::try_from(id.to_string()).ok().map(AddedValue::Owned);
     let name = |name: &'a Option<Box<str>>| name.as_ref().and_then(|name| AddedValue::text(name.as_bytes()));
     let service = plan.service.as_ref();

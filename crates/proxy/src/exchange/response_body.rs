@@ -14,6 +14,7 @@ use tidegate_core::plugin::chain::BodyFilters;
 
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
 use crate::grpc::GrpcStatus;
+use crate::hint::rarely;
 use crate::io::deadline::Deadline;
 use crate::representation;
 use crate::upstream::body_source::BodySource;
@@ -80,7 +81,7 @@ impl ResponseBody {
                 Poll::Ready(Err(fault)) => return Poll::Ready(self.end_after(fault)),
                 polled => polled.map(drop),
             };
-            if !self.is_filtered {
+            if !rarely(self.is_filtered) {
                 return polled.map(Ok);
             }
             match (polled, &mut self.compressor) {
@@ -186,6 +187,7 @@ impl ResponseBody {
     }
 
     /// Adds the data that is ready to `into`.
+    #[inline(always)]
     pub fn slices<'a>(&'a self, into: &mut Slices<'a>) {
         if self.is_filtered {
             into.push(&self.filtered[self.consumed..]);
@@ -257,6 +259,7 @@ impl ResponseBody {
     }
 
     /// Gives the memory of the response's head back to the upstream connection.
+    #[inline(always)]
     pub fn recycle(&mut self, head: Box<ResponseHead>) {
         if let ResponseBodySource::Upstream(download) = &mut self.source {
             download.recycle(head);

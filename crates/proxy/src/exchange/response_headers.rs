@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use http::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
+use http::header::{self, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{StatusCode, Version};
 use tidegate_core::http1::added::{AddedHeaders, AddedValue, append_to_values};
 use tidegate_core::http1::fields::members;
@@ -13,9 +13,7 @@ use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
 use tidegate_core::http1::header_name::{NameSet, is_spelling_of};
 
 use crate::exchange::request::identity_headers::IdentityHeaders;
-use crate::header_names::{
-    CONNECTION, PROXY_LATENCY, RESPONSE_LATENCY, SERVER, UPSTREAM_LATENCY, UPSTREAM_STATUS, VIA,
-};
+use crate::header_names::{PROXY_LATENCY, RESPONSE_LATENCY, SERVER, UPSTREAM_LATENCY, UPSTREAM_STATUS, VIA};
 use crate::options::EnabledHeaders;
 use crate::upstream::failure::UpstreamTiming;
 
@@ -24,14 +22,20 @@ const HOP_BY_HOP: NameSet =
     NameSet::new(&["connection", "keep-alive", "proxy-connection", "trailer", "transfer-encoding", "upgrade"]);
 
 /// Removes hop-by-hop headers. `is_upgrade`: the response is a protocol upgrade, so `Upgrade` is kept.
-pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, client_takes_trailers: bool) {
+#[inline]
+pub fn remove_hop_by_hop(headers: HeadFieldsMut<'_>, is_upgrade: bool, client_takes_trailers: bool) {
     if !headers.get().may_have_any(&HOP_BY_HOP) {
         return;
     }
+    remove_listed(headers, is_upgrade, client_takes_trailers);
+}
+
+#[inline(never)]
+fn remove_listed(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, client_takes_trailers: bool) {
     // `Connection` lists further fields to remove. The first three of these words name none, and `Content-Length` must
     // stay, because it frames the body.
     let options: [&[u8]; 4] = [b"keep-alive", b"close", b"upgrade", b"content-length"];
-    let listed = headers.get().values(&CONNECTION.header).flat_map(members);
+    let listed = headers.get().values(&header::CONNECTION).flat_map(members);
     let listed = listed.filter(|name| !options.iter().any(|option| name.eq_ignore_ascii_case(option)));
     let mut listed: Vec<_> = listed.filter_map(|name| HeaderName::from_bytes(name).ok()).collect();
     // Sorted, so that a long list and many fields do not take quadratic time.
@@ -46,6 +50,7 @@ pub fn remove_hop_by_hop(mut headers: HeadFieldsMut<'_>, is_upgrade: bool, clien
 
 /// Adds `charset=UTF-8` to the content type of text responses without a charset, as nginx does with `charset UTF-8`.
 /// Redirects with status 301 and 302 and compressed bodies are not changed.
+#[inline(always)]
 pub fn add_charset(status: StatusCode, mut headers: HeadFieldsMut<'_>) {
     static TEXTS: [(&str, HeaderValue); 5] = [
         ("text/html", HeaderValue::from_static("text/html; charset=UTF-8")),
@@ -76,6 +81,7 @@ pub struct ProxiedResponse<'a> {
 
 /// Adds `Via`, `Server`, the latencies and the upstream's status to a proxied response, or to an error response after
 /// failed tries.
+#[inline(always)]
 pub fn add_proxied_headers<'a>(
     added: &mut AddedHeaders<'a>,
     headers: HeadFields<'_>,
@@ -85,9 +91,9 @@ pub fn add_proxied_headers<'a>(
 ) {
     let ProxiedResponse { version, started, timing, status } = response;
     if enabled.via {
-        added.push(&VIA, append_to_values(headers.values(&VIA.header), identity.via(*version)));
+        added.push(&VIA, append_to_values(headers.values(&header::VIA), identity.via(*version)));
     }
-    if enabled.server && !headers.has(&SERVER.header) {
+    if enabled.server && !headers.has(&header::SERVER) {
         added.push(&SERVER, AddedValue::Borrowed(&identity.server));
     }
     if enabled.upstream_latency {
@@ -129,6 +135,7 @@ pub fn add_local_headers<'a>(
 }
 
 /// Returns a duration in whole milliseconds as a header value. Values below 16 are static, which saves an allocation.
+#[inline(always)]
 fn milliseconds(duration: Duration) -> AddedValue<'static> {
     const SMALL: [&str; 16] = ["0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15"];
     let whole = duration.as_secs().saturating_mul(1_000).saturating_add(duration.subsec_millis().into());

@@ -1,5 +1,6 @@
 //! The steps of an exchange, from the checks of the request's head to the head of the upstream's response.
 
+use std::hint::cold_path;
 use std::net::IpAddr;
 use std::sync::LazyLock;
 
@@ -27,6 +28,7 @@ use crate::exchange::replay;
 use crate::exchange::request::admission::{InvalidRequest, RequestHost, admit};
 use crate::exchange::request::forwarded;
 use crate::grpc;
+use crate::hint::rarely;
 use crate::upstream::tries::UpstreamResponse;
 
 /// Runs the steps in order.
@@ -36,7 +38,7 @@ pub(super) async fn run<C: ClientExchange>(
 ) -> Result<UpstreamResponse, EarlyEnd> {
     admit(&record.head, record.facts.fields.host_count).map_err(|reason| refuse_invalid(record, reason))?;
     check_body_length(record)?;
-    if record.plugins.snapshot().unmatched.phases().rewrite {
+    if rarely(record.plugins.snapshot().unmatched.phases().rewrite) {
         record.plugins.begin(ExchangePart::Phase(TracedPhase::Rewrite));
         rewrite(client, record).await?;
         record.plugins.end();
@@ -51,13 +53,15 @@ pub(super) async fn run<C: ClientExchange>(
     access(client, record).await?;
     record.plugins.end();
     if let Some(bytes_max) = record.plugins.request_edits().body_bytes_max {
+        cold_path();
         client.limit_body(bytes_max)?;
     }
     if let Some(diversion) = record.plugins.take() {
+        cold_path();
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
         return Box::pin(divert(client, record, diversion)).await;
     }
-    if replay::is_followed(record) {
+    if rarely(replay::is_followed(record)) {
         // Boxed for the same reason.
         return Box::pin(replay::follow(client, record)).await;
     }
@@ -118,6 +122,7 @@ pub(super) fn refuse_invalid(record: &ExchangeRecord, invalid: InvalidRequest) -
 
 /// Rejects a request whose `Content-Length` is over `client_max_body_size`. Chunked bodies are measured while they are
 /// received.
+#[inline(always)]
 fn check_body_length(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
     let limit = record.facts.connection.worker.options.client_max_body_size;
     let length = record.facts.fields.content_length.unwrap_or(0);
@@ -172,6 +177,7 @@ pub(super) fn route_query(record: &ExchangeRecord) -> RouteQuery<'_> {
 }
 
 /// Finds the route that matches the request.
+#[inline(always)]
 fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     let query = route_query(record);
     let snapshot = record.plugins.snapshot().clone();
@@ -179,12 +185,14 @@ fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     let found =
         found.ok_or_else(|| LocalResponse::error(StatusCode::NOT_FOUND, "no Route matched with those values"))?;
     if let Some(reason) = &found.plan.build_error {
+        cold_path();
         let route = found.plan.route_id;
         tracing::error!(%route, reason = &**reason, "cannot serve route: invalid configuration");
         record.cause.gateway_answers(format!("cannot serve the route {route}: {reason}"));
         return Err(LocalResponse::unexpected().into());
     }
     if let Some(other) = snapshot.evaded_route(&query, &found) {
+        cold_path();
         let (route, request_id) = (other.route_id, record.facts.id.as_str());
         tracing::info!(%route, request_id, "request refused: its decoded path belongs to a route with other plugins");
         return Err(LocalResponse::error(StatusCode::BAD_REQUEST, evaded_route::REFUSAL).into());
@@ -194,10 +202,11 @@ fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
 }
 
 /// Checks that the request uses one of the route's protocols. Runs before the route's plugins.
+#[inline(always)]
 fn check_protocol(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
     let (plan, facts, head) = (plan(record)?, &record.facts, &record.head);
     let https = forwarded::is_https(head.fields(), facts.is_peer_trusted, facts.connection.is_tls());
-    if plan.protocols.https_only() && !https {
+    if rarely(plan.protocols.https_only() && !https) {
         let host = forwarded::host(head.fields(), facts.is_peer_trusted, RequestHost::of(head).as_str());
         let location = [b"https://", host.as_bytes(), head.target.as_bytes()].concat();
         record.cause.gateway_answers("the route accepts only HTTPS");
@@ -206,6 +215,7 @@ fn check_protocol(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
     if !plan.protocols.any_grpc() {
         return Ok(());
     }
+    cold_path();
     if !grpc::has_grpc_type(head.header_map()) {
         let message = "Non-gRPC request matched gRPC route";
         return Err(LocalResponse::error(StatusCode::UNSUPPORTED_MEDIA_TYPE, message).into());
@@ -235,7 +245,7 @@ async fn rewrite<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord)
 async fn read_body_for_plugins<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     let chain = &plan(record)?.chain;
     let bytes_max = chain.phases().request_body_max;
-    if bytes_max > 0 && (!grpc::is_native(record.head.header_map()) || chain.reads_raw_body()) {
+    if rarely(bytes_max > 0 && (!grpc::is_native(record.head.header_map()) || chain.reads_raw_body())) {
         read_body(client, record, bytes_max).await?;
     }
     Ok(())
@@ -261,7 +271,10 @@ async fn access<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) 
     loop {
         let (plugins, request) = record.plugins_and_request();
         match plugins.access(request, resume) {
-            Step::Wait(wait) => resume = Some(wait_for_plugin(client, record, wait).await?),
+            Step::Wait(wait) => {
+                cold_path();
+                resume = Some(wait_for_plugin(client, record, wait).await?);
+            }
             step => return phase_result(step, record, || record.plugins.state().run.ended_by()),
         }
     }
@@ -302,7 +315,7 @@ pub(super) fn phase_result(
     }
 }
 
-#[inline(never)]
+#[cold]
 fn plugin_response(step: Step, record: &ExchangeRecord, plugin: Option<Selected>) -> LocalResponse {
     record.cause.plugin_answers(plugin, &step);
     match step {

@@ -1,4 +1,4 @@
-//! Read buffers, and a pool for their memory.
+//! Read buffers, and a pool for the memory of messages.
 //!
 //! A buffer is reused for many messages, so parsers borrow from it or copy out of it. This is not a `BytesMut`, because
 //! splitting off shared parts costs an allocation per message.
@@ -8,11 +8,14 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use tidegate_core::http1::response::ResponseHead;
 use tokio::io::{AsyncRead, ReadBuf};
 
-/// Maximum size in bytes of a small buffer. Idle connections may keep small buffers; large ones go back to the pool.
+use crate::io::write_buffer::WriteBuffer;
+
+/// Maximum size in bytes of a small buffer.
 const SMALL_BYTES_MAX: usize = 8 * 1024;
-/// Maximum number of pooled small buffers; further ones are freed. Each exchange in progress has one.
+/// Maximum number of pooled small buffers, and of write buffers and heads; further ones are freed.
 const SMALL_POOLED_MAX: usize = 64;
 /// Maximum number of pooled large buffers; further ones are freed.
 const LARGE_POOLED_MAX: usize = 16;
@@ -26,25 +29,38 @@ pub struct Buffer {
     end: usize,
 }
 
-/// Pool of the buffer memory that one worker is not using, so that idle connections need not hold any.
+/// Pool of the buffer memory that one worker is not using, so that connections need not hold any while they wait.
+///
+/// One exchange after the other then uses the same memory, which stays in the processor's cache. Memory of each
+/// connection would be evicted by the time of its next turn.
 ///
 /// Reusing a large buffer saves zeroing it and having the kernel map its pages: a tenth of the cost of a 64 KiB body.
 #[derive(Default)]
 pub struct BufferPool {
     small: RefCell<Vec<Vec<u8>>>,
     large: RefCell<Vec<Vec<u8>>>,
+    outputs: RefCell<Vec<Vec<u8>>>,
+    #[expect(clippy::vec_box, reason = "heads are passed on in their boxes")]
+    heads: RefCell<Vec<Box<ResponseHead>>>,
 }
 
 impl BufferPool {
     /// Grows `buffer` to hold `size` bytes in total, including those it holds already.
-    #[inline]
+    #[inline(always)]
     pub fn make_room(&self, buffer: &mut Buffer, size: usize) {
+        if buffer.bytes.is_empty()
+            && size <= SMALL_BYTES_MAX
+            && let Some(bytes) = self.small.borrow_mut().pop()
+        {
+            buffer.bytes = bytes;
+        }
         if buffer.start + size > buffer.bytes.len() {
             self.enlarge(buffer, size);
         }
     }
 
     /// Does the work of `make_room`, with pooled memory if there is some.
+    #[cold]
     fn enlarge(&self, buffer: &mut Buffer, size: usize) {
         if size > buffer.bytes.len() {
             let pooled = if size > SMALL_BYTES_MAX { &self.large } else { &self.small };
@@ -61,6 +77,7 @@ impl BufferPool {
     }
 
     /// Returns the memory of a buffer to the pool. The buffer's content is discarded.
+    #[inline(always)]
     pub fn put(&self, buffer: Buffer) {
         let is_large = buffer.bytes.len() > SMALL_BYTES_MAX;
         let (pooled, pooled_max) =
@@ -79,9 +96,45 @@ impl BufferPool {
     }
 
     /// Returns the memory of `buffer` to the pool if the buffer is empty.
+    #[inline(always)]
     pub fn reclaim(&self, buffer: &mut Buffer) {
         if buffer.is_empty() && !buffer.bytes.is_empty() {
             self.put(std::mem::take(buffer));
+        }
+    }
+
+    /// Gives `output` pooled memory, unless it has memory.
+    #[inline(always)]
+    pub(crate) fn equip_output(&self, output: &mut WriteBuffer) {
+        if output.bytes.capacity() == 0
+            && let Some(bytes) = self.outputs.borrow_mut().pop()
+        {
+            output.bytes = bytes;
+        }
+    }
+
+    /// Discards the content of `output`, and returns its memory to the pool.
+    #[inline(always)]
+    pub(crate) fn reclaim_output(&self, output: &mut WriteBuffer) {
+        output.clear();
+        let (bytes, mut pooled) = (std::mem::take(&mut output.bytes), self.outputs.borrow_mut());
+        if bytes.capacity() > 0 && pooled.len() < SMALL_POOLED_MAX {
+            pooled.push(bytes);
+        }
+    }
+
+    /// Returns an empty head.
+    #[inline(always)]
+    pub(crate) fn take_head(&self) -> Box<ResponseHead> {
+        self.heads.borrow_mut().pop().unwrap_or_default()
+    }
+
+    #[inline(always)]
+    pub(crate) fn put_head(&self, mut head: Box<ResponseHead>) {
+        let mut pooled = self.heads.borrow_mut();
+        if pooled.len() < SMALL_POOLED_MAX {
+            head.clear();
+            pooled.push(head);
         }
     }
 }
@@ -130,6 +183,7 @@ impl Buffer {
     }
 
     /// Reads once into the free space and returns the number of bytes read; 0 means end of stream or a full buffer.
+    #[inline(always)]
     pub fn poll_fill(&mut self, cx: &mut Context<'_>, from: Pin<&mut impl AsyncRead>) -> Poll<io::Result<usize>> {
         let mut room = ReadBuf::new(&mut self.bytes[self.end..]);
         ready!(from.poll_read(cx, &mut room))?;

@@ -5,6 +5,7 @@
 //! moves to an earlier time, otherwise when the timer fires too early. A busy connection resets its timer about once a
 //! minute.
 
+use std::cell::RefCell;
 use std::future::Future;
 use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
@@ -12,6 +13,9 @@ use std::time::Duration;
 
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, Sleep};
+
+/// Maximum number of pooled deadlines per worker; further ones are dropped.
+const POOLED_MAX: usize = 64;
 
 /// A time limit that can be moved cheaply. Only one task may poll it: the timer wakes the task that polled it first.
 #[derive(Default)]
@@ -35,17 +39,21 @@ impl Deadline {
     }
 
     /// Ready once the deadline has passed; pending while none is set.
+    #[inline(always)]
     pub fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Some(at) = self.at else { return Poll::Pending };
-        let has_stale_waker = std::mem::take(&mut self.has_stale_waker);
+        match &self.timer {
+            Some(timer) if !self.has_stale_waker && timer.deadline() <= at && !timer.is_elapsed() => Poll::Pending,
+            _ => self.poll_timer(cx, at),
+        }
+    }
+
+    #[cold]
+    fn poll_timer(&mut self, cx: &mut Context<'_>, at: Instant) -> Poll<()> {
+        self.has_stale_waker = false;
         let timer = match &mut self.timer {
             // The timer fires at the deadline or earlier, so it need not be reset.
-            Some(timer) if timer.deadline() <= at && !timer.is_elapsed() => {
-                if !has_stale_waker {
-                    return Poll::Pending;
-                }
-                timer
-            }
+            Some(timer) if timer.deadline() <= at && !timer.is_elapsed() => timer,
             Some(_) if Instant::now() >= at => return Poll::Ready(()),
             Some(timer) => {
                 timer.as_mut().reset(at);
@@ -55,6 +63,27 @@ impl Deadline {
         };
         // A task that has used up its budget in the runtime could not register the timer, and later polls skip it.
         pin!(unconstrained(timer.as_mut())).poll(cx)
+    }
+}
+
+/// Unused deadlines, whose timers the next connections and streams reuse.
+///
+/// A pooled timer still holds the waker of its previous task. The memory of that task is freed only when the timer
+/// fires or is used again, so up to `POOLED_MAX` finished tasks stay in memory.
+#[derive(Default)]
+pub struct DeadlinePool(RefCell<Vec<Deadline>>);
+
+impl DeadlinePool {
+    pub fn take(&self) -> Deadline {
+        self.0.borrow_mut().pop().unwrap_or_default()
+    }
+
+    pub fn put(&self, mut deadline: Deadline) {
+        let mut pooled = self.0.borrow_mut();
+        if pooled.len() < POOLED_MAX {
+            deadline.reset_for_next_task();
+            pooled.push(deadline);
+        }
     }
 }
 

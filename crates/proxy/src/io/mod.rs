@@ -4,7 +4,6 @@ pub mod buffer;
 pub mod deadline;
 pub mod inbox;
 pub mod receive_window;
-pub mod scratch;
 pub mod slow_lane;
 pub mod socket;
 pub mod spool;

@@ -21,7 +21,7 @@ const DIRECT_WRITE_BYTES_MAX: usize = 32 * 1024;
 pub struct DirectSocket(pub TcpStream);
 
 /// As `AsyncWrite::poll_write`.
-#[inline]
+#[inline(always)]
 pub fn poll_write(stream: &mut TcpStream, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
     if bytes.len() <= DIRECT_WRITE_BYTES_MAX {
         match stream.try_io(Interest::WRITABLE, || Ok(send(&*stream, bytes, SendFlags::NOSIGNAL)?)) {
@@ -29,6 +29,7 @@ pub fn poll_write(stream: &mut TcpStream, cx: &mut Context<'_>, bytes: &[u8]) ->
             outcome => return Poll::Ready(outcome),
         }
     }
+    std::hint::cold_path();
     Pin::new(stream).poll_write(cx, bytes)
 }
 

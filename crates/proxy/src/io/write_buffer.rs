@@ -12,6 +12,8 @@ use tidegate_core::http1::chunked::{LAST_CHUNK, write_size};
 use tidegate_core::http1::write::write_trailers;
 use tokio::io::AsyncWrite;
 
+use crate::hint::rarely;
+
 /// Maximum capacity in bytes that `clear` keeps for the next message; a larger allocation is freed.
 const CAPACITY_MAX: usize = 16 * 1024;
 
@@ -86,6 +88,7 @@ impl WriteBuffer {
     }
 
     /// Adds data by copying it, which is cheaper for a few bytes. Requires `accepts_data`.
+    #[inline(always)]
     pub fn copy_data(&mut self, data: &[&[u8]], framing: DataFraming) {
         if framing != DataFraming::Plain {
             write_size(&mut self.bytes, data.iter().map(|part| part.len()).sum());
@@ -109,6 +112,7 @@ impl WriteBuffer {
 
     /// Writes once and returns how many bytes of `data` were written. `data`: the borrowed data, from its first unsent
     /// byte.
+    #[inline(always)]
     pub fn poll_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -118,12 +122,22 @@ impl WriteBuffer {
         let written = if self.accepts_data() {
             ready!(io.poll_write(cx, &self.bytes[self.bytes_sent..]))?
         } else {
-            ready!(io.poll_write_vectored(cx, &self.slices(data)))?
+            ready!(self.poll_write_vectored(cx, io, data))?
         };
-        if written == 0 {
+        if rarely(written == 0) {
             return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
         }
         Poll::Ready(Ok(self.advance(written)))
+    }
+
+    #[inline(never)]
+    fn poll_write_vectored(
+        &self,
+        cx: &mut Context<'_>,
+        io: Pin<&mut impl AsyncWrite>,
+        data: &[&[u8]],
+    ) -> Poll<io::Result<usize>> {
+        io.poll_write_vectored(cx, &self.slices(data))
     }
 
     /// Returns all unsent bytes in order.
@@ -162,8 +176,9 @@ impl WriteBuffer {
     }
 
     /// Removes all content. An allocation over `CAPACITY_MAX` is freed.
+    #[inline(always)]
     pub fn clear(&mut self) {
-        if self.bytes.capacity() > CAPACITY_MAX {
+        if rarely(self.bytes.capacity() > CAPACITY_MAX) {
             self.bytes = Vec::new();
         }
         self.bytes.clear();

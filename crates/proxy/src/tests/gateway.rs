@@ -94,8 +94,7 @@ impl Gateway {
         let (traffic, counters) = (Arc::new(Traffic::default()), Arc::<Counters>::default());
         let proxy = Proxy::start_with(
             options,
-            bodies,
-            None,
+            crate::ProxyExtras { bodies, ..Default::default() },
             live.clone(),
             Arc::clone(&counters),
             Arc::clone(&traffic),

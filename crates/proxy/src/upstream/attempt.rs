@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::cell::Cell;
 use std::future::poll_fn;
+use std::hint::cold_path;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,19 +18,21 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::io::deadline::Deadline;
 use crate::io::write_buffer::WriteBuffer;
 use crate::upstream::body_source::{BodySource, ClientFault};
-use crate::upstream::connect::{ConnectError, connect};
+use crate::upstream::connect::{ConnectError, open_kept, within};
 use crate::upstream::connection_count::UpstreamPermit;
 use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::connector::UpstreamConnector;
 use crate::upstream::download::{Download, Transfer};
 use crate::upstream::failure::ExchangeError;
-use crate::upstream::http1::{Http1Connection, TryLimits};
+use crate::upstream::http1::{ConnectionHome, Http1Connection, TryLimits};
 use crate::upstream::http1_download::Http1Download;
 use crate::upstream::http2::connection::StreamLease;
 use crate::upstream::http2::request::Http2Request;
 use crate::upstream::http2::stream::{self, StreamError};
 use crate::upstream::http2::upload::OutgoingBody;
+use crate::upstream::keepalive::recipe::ServerUse;
 use crate::upstream::origin::{Origin, SelectedTarget};
+use crate::upstream::pool::PoolOffer;
 use crate::upstream::retry::{FailedTry, RetryDecision, TryProgress, decide_retry};
 use crate::upstream::spooled_body::{SpoolReader, SpooledBody};
 use crate::upstream::upload::{Upload, UploadBody};
@@ -73,7 +76,7 @@ pub(super) struct Attempt<'a, 'r, W> {
     pub request: &'a UpstreamRequest<'r, W>,
     pub spooled: Option<&'a Rc<SpooledBody>>,
     pub selected: SelectedTarget<'a>,
-    pub head_buffer: &'a mut WriteBuffer,
+    pub usage: ServerUse<'a>,
     pub deadline: &'a mut Deadline,
     /// Shortens the origin's time limit for connecting.
     pub connect_timeout: Option<&'a Duration>,
@@ -157,25 +160,21 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         };
         let (mut may_reuse, mut now) = (true, now);
         loop {
-            let idle = if may_reuse { connector.pool.take(&key, now.into_std()) } else { None };
-            let reused = idle.is_some();
-            let mut connection = match idle {
-                Some(connection) => connection,
-                None => {
+            let (mut connection, idle_spell) = match connector.pool.take(&key, self.usage, may_reuse, now.into_std()) {
+                PoolOffer::Idle(connection, spell) => (connection, Some(spell)),
+                PoolOffer::Nothing(home) => {
+                    cold_path();
                     // Boxed, because this future is rarely needed: usually there is an idle connection. Unboxed, it
                     // would enlarge the future of every exchange.
                     let began = Instant::now();
-                    let connection = Box::pin(self.connect(&key, source)).await;
+                    let connection = Box::pin(self.connect(&key, home, source)).await;
                     now = Instant::now();
                     self.connecting = Some((began.into_std(), now.into_std()));
-                    connection?
+                    (connection?, None)
                 }
             };
             self.begin(&mut connection.upload);
             let outcome = connection.exchange(buffered_body, source, &limits, self.deadline, now).await;
-            if let Some(head_buffer) = connection.upload.take_buffer() {
-                *self.head_buffer = head_buffer;
-            }
             let error = match outcome {
                 Ok((head, responded_at)) => {
                     let (pool, buffers) = (connector.pool.clone(), connector.buffers.clone());
@@ -184,7 +183,13 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                 }
                 Err(error) => error,
             };
-            let try_error = try_error(error, reused, connection.upload.is_resendable());
+            cold_path();
+            let is_lost =
+                error.progress != TryProgress::ResponseStarted && !error.timeout && error.client_fault.is_none();
+            if let Some((spell, pool)) = idle_spell.filter(|_| is_lost).zip(connection.home.upgrade()) {
+                pool.borrow_mut().lost_request(spell, now.into_std(), Instant::now().into_std());
+            }
+            let try_error = try_error(error, idle_spell.is_some(), connection.upload.is_resendable());
             if !self.reconnects_after(&try_error) {
                 return Err(try_error);
             }
@@ -198,8 +203,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     /// Prepares the upload: the head with this try's `Host`, and the body.
     fn begin(&mut self, upload: &mut Upload) {
         self.has_sent.set(true);
-        let mut output = std::mem::take(self.head_buffer);
-        output.clear();
+        let mut output = WriteBuffer::default();
+        self.connector.buffers.equip_output(&mut output);
         (self.request.write_head)(&mut output.bytes, self.selected.host(self.request.host));
         let body = match self.request.body {
             RequestBody::Buffered(buffered_body) => {
@@ -217,12 +222,16 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     async fn connect<B: BodySource>(
         &self,
         key: &ConnectionKey,
+        home: ConnectionHome,
         source: &mut B,
     ) -> Result<Box<Http1Connection>, TryError> {
         let permit = self.permit().await?;
-        let connecting = connect(&self.connector.tls, key, self.connect_timeout());
-        let stream = self.unless_disconnected(source, connecting).await??;
-        Ok(Box::new(Http1Connection::new(key.clone(), stream, permit)))
+        let connecting = within(self.connect_timeout(), open_kept(&self.connector.tls, key, None));
+        let (stream, time) = self.unless_disconnected(source, connecting).await??;
+        if let Some(pool) = home.upgrade() {
+            pool.borrow_mut().connected(time);
+        }
+        Ok(Box::new(Http1Connection::new(home, stream, permit)))
     }
 
     /// Sends the request over a stream of a shared connection, and again if that ends before it has processed it.
@@ -248,6 +257,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                     (lease?, false)
                 }
             };
+            self.connector.http2_pool.record_request(&lease, self.usage, reused);
             self.has_sent.set(true);
             let (body, is_streamed) = match (self.spooled, self.request.body) {
                 (Some(spooled), _) => (OutgoingBody::from_file(SpoolReader::new(Rc::clone(spooled))), false),
@@ -307,6 +317,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         self.spooled.is_some() || matches!(self.request.body, RequestBody::Buffered(_))
     }
 
+    #[inline(always)]
     fn key(&self) -> ConnectionKey {
         ConnectionKey { address: self.selected.address, tls: self.selected.target.tls_parameters(self.request.host) }
     }

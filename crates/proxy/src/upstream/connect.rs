@@ -1,16 +1,22 @@
 //! Opens connections to upstreams: TCP, then TLS. The connect timeout covers both.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustls::pki_types::ServerName;
+use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::upstream::connection_key::{ConnectionKey, TlsParameters};
+use crate::upstream::keepalive::times::ConnectTime;
 use crate::upstream::stream::UpstreamStream;
 use crate::upstream::tls::TlsClientConfigs;
+
+/// Probes on idle connections, which keep them in the tables of firewalls and show when a server has vanished.
+const TCP_KEEPALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(15)).with_interval(Duration::from_secs(15)).with_retries(8);
 
 /// Why a connection could not be opened.
 #[derive(Clone)]
@@ -40,6 +46,20 @@ pub(super) async fn open_for_http2(tls: &TlsClientConfigs, key: &ConnectionKey) 
     open(tls, key, &[], Some(b"h2")).await
 }
 
+/// Opens a connection for a pool, without a time limit. The TLS handshake offers `protocol` (ALPN).
+pub(super) async fn open_kept(
+    tls: &TlsClientConfigs,
+    key: &ConnectionKey,
+    protocol: Option<&[u8]>,
+) -> Result<(UpstreamStream, ConnectTime), String> {
+    let began = Instant::now();
+    let stream = open_tcp(key).await?;
+    let round_trip = began.elapsed();
+    SockRef::from(&stream).set_tcp_keepalive(&TCP_KEEPALIVE).map_err(|error| error.to_string())?;
+    let stream = secure(tls, key, stream, protocol).await?;
+    Ok((stream, ConnectTime { round_trip, whole: began.elapsed() }))
+}
+
 /// Applies the connect timeout to the opening of a connection.
 pub(super) async fn within<T>(
     timeout: Duration,
@@ -58,9 +78,24 @@ pub(super) async fn open(
     preface: &[u8],
     protocol: Option<&[u8]>,
 ) -> Result<UpstreamStream, String> {
-    let mut stream = TcpStream::connect(key.address).await.map_err(|error| format!("cannot connect: {error}"))?;
-    stream.set_nodelay(true).map_err(|error| error.to_string())?;
+    let mut stream = open_tcp(key).await?;
     stream.write_all(preface).await.map_err(|error| format!("cannot send: {error}"))?;
+    secure(tls, key, stream, protocol).await
+}
+
+async fn open_tcp(key: &ConnectionKey) -> Result<TcpStream, String> {
+    let stream = TcpStream::connect(key.address).await.map_err(|error| format!("cannot connect: {error}"))?;
+    stream.set_nodelay(true).map_err(|error| error.to_string())?;
+    Ok(stream)
+}
+
+/// Completes the TLS handshake if `key` asks for one.
+async fn secure(
+    tls: &TlsClientConfigs,
+    key: &ConnectionKey,
+    stream: TcpStream,
+    protocol: Option<&[u8]>,
+) -> Result<UpstreamStream, String> {
     let Some(secured) = &key.tls else { return Ok(UpstreamStream::Plain(stream)) };
     let mut config = tls.config(&secured.settings)?;
     if let Some(protocol) = protocol {

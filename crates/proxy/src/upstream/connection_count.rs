@@ -33,6 +33,11 @@ impl UpstreamConnectionCount {
         self.open.set(self.open.get() + 1);
         Some(UpstreamPermit { count: Rc::clone(self), _socket: socket })
     }
+
+    /// Whether less than half of the maximum number is open.
+    pub(super) fn is_half_free(&self) -> bool {
+        self.open.get() < self.max / 2
+    }
 }
 
 impl Drop for UpstreamPermit {

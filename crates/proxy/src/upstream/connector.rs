@@ -12,6 +12,7 @@ use crate::upstream::connection_count::{UpstreamConnectionCount, UpstreamPermit}
 use crate::upstream::http2::pool::Http2Pool;
 use crate::upstream::options::UpstreamOptions;
 use crate::upstream::pool::ConnectionPool;
+use crate::upstream::pool::resources::{NodePools, PoolResources};
 use crate::upstream::resolve::{NameResolver, SharedNameCache};
 use crate::upstream::tls::TlsClientConfigs;
 
@@ -42,13 +43,25 @@ impl UpstreamConnector {
     /// Creates the connector. Reads the trusted CA certificates and the resolver's configuration. Must be called on the
     /// worker's runtime. `names` is the name cache that the workers of a node share.
     pub fn new(options: &UpstreamOptions, names: SharedNameCache, buffers: Rc<BufferPool>) -> io::Result<Self> {
+        Self::of_node(options, names, buffers, NodePools::default())
+    }
+
+    /// As `new`, for one of the workers that share `node`.
+    pub(crate) fn of_node(
+        options: &UpstreamOptions,
+        names: SharedNameCache,
+        buffers: Rc<BufferPool>,
+        node: NodePools,
+    ) -> io::Result<Self> {
         let tls = Rc::new(TlsClientConfigs::new(&options.trusted_certificates, &options.tls)?);
+        let connection_count = UpstreamConnectionCount::new(options.connections_max);
+        let resources = Rc::new(PoolResources { node, tls: tls.clone(), connection_count: connection_count.clone() });
         Ok(Self {
             names: NameResolver::new(&options.dns, names),
-            pool: ConnectionPool::new(options),
-            http2_pool: Http2Pool::new(options, Rc::clone(&tls)),
+            pool: ConnectionPool::new(options, Rc::clone(&resources)),
+            http2_pool: Http2Pool::new(options, resources),
             window_budget: Arc::default(),
-            connection_count: UpstreamConnectionCount::new(options.connections_max),
+            connection_count,
             make_room: Box::new(|| false),
             traffic: Arc::default(),
             tls,

@@ -40,6 +40,7 @@ macro_rules! dispatch {
 impl Download {
     /// Starts the body after the head. `read_bytes` is the initial and maximum size of the read buffer for long
     /// bodies; it limits the memory that a slow client occupies.
+    #[inline(always)]
     pub fn begin(&mut self, framing: Framing, read_bytes: (usize, usize)) {
         match &mut self.0 {
             Transfer::Http1(download) => download.begin(framing, read_bytes),
@@ -48,6 +49,7 @@ impl Download {
     }
 
     /// Reads until decoded data is ready or the body has ended. Meanwhile sends the rest of the request body.
+    #[inline(always)]
     pub fn poll_data<B: BodySource>(
         &mut self,
         cx: &mut Context<'_>,
@@ -88,11 +90,13 @@ impl Download {
     }
 
     /// Appends the decoded data to `into`.
+    #[inline(always)]
     pub fn slices<'a>(&'a self, into: &mut Slices<'a>) {
         dispatch!(&self.0, download => download.slices(into));
     }
 
     /// Removes `length` bytes of decoded data.
+    #[inline(always)]
     pub fn consume(&mut self, length: usize) {
         dispatch!(&mut self.0, download => download.consume(length));
     }
@@ -129,6 +133,7 @@ impl Download {
     }
 
     /// Keeps the memory of the head for the connection's next response.
+    #[inline(always)]
     pub fn recycle(&mut self, head: Box<ResponseHead>) {
         match &mut self.0 {
             Transfer::Http1(download) => download.recycle(head),

@@ -1,8 +1,11 @@
 //! An HTTP/1 connection to an upstream. It serves one exchange at a time and is polled by the client connection's task.
 
 use std::borrow::Cow;
+use std::cell::RefCell;
+use std::hint::cold_path;
 use std::io;
 use std::pin::Pin;
+use std::rc::Weak;
 use std::task::{Context, Poll};
 
 use http::{StatusCode, Version};
@@ -12,13 +15,14 @@ use tidegate_core::http1::fields::has_member;
 use tidegate_core::http1::response::ResponseHead;
 use tokio::time::Instant;
 
-use crate::header_names::{CONNECTION, UPGRADE};
+use crate::header_names::{KEEP_ALIVE, UPGRADE};
 use crate::io::buffer::{Buffer, BufferPool};
 use crate::io::deadline::Deadline;
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::connection_count::UpstreamPermit;
-use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::failure::ExchangeError;
+use crate::upstream::keepalive::address_pool::{AddressPool, FirstResponse, ResponseTimes, is_blocked_by_silence};
+use crate::upstream::keepalive::times::announced_time;
 use crate::upstream::origin::IoTimeouts;
 use crate::upstream::retry::TryProgress;
 use crate::upstream::stream::UpstreamStream;
@@ -29,22 +33,27 @@ pub(super) const READ_BYTES: usize = 8 * 1024;
 /// Maximum number of interim responses (1xx) to one request. An upstream that sends more is treated as faulty.
 const INTERIM_RESPONSES_MAX: usize = 64;
 
+/// The pool to which a connection returns.
+pub(super) type ConnectionHome = Weak<RefCell<AddressPool<Box<Http1Connection>>>>;
+
 /// A connection to an upstream, with the state of its current exchange.
 pub struct Http1Connection {
-    key: ConnectionKey,
+    pub(super) home: ConnectionHome,
     /// Number of requests sent over the connection.
     requests: u64,
     pub(super) stream: UpstreamStream,
     /// Bytes that were read and not consumed.
     input: Buffer,
-    /// Memory for the next response's head.
-    spare_head: Option<Box<ResponseHead>>,
     /// The current request.
     pub(super) upload: Upload,
     /// The body of the current response.
     pub(super) body: BodyDecoder,
     /// Whether the upstream keeps the connection open after the current exchange.
     keep_alive: bool,
+    /// Arrival of the head of the current response.
+    responded_at: Instant,
+    /// Whether a part of the response arrived later than its head.
+    pub(super) has_read_body: bool,
     /// Counts the connection towards the maximum number of upstream connections.
     permit: UpstreamPermit,
 }
@@ -77,22 +86,25 @@ struct Progress {
 }
 
 impl Http1Connection {
-    pub(super) fn new(key: ConnectionKey, stream: UpstreamStream, permit: UpstreamPermit) -> Self {
+    pub(super) fn new(home: ConnectionHome, stream: UpstreamStream, permit: UpstreamPermit) -> Self {
         Self {
-            key,
+            home,
             requests: 0,
             stream,
             input: Buffer::default(),
-            spare_head: None,
             upload: Upload::default(),
             body: BodyDecoder::default(),
             keep_alive: false,
+            responded_at: Instant::now(),
+            has_read_body: false,
             permit,
         }
     }
 
-    pub(super) fn key(&self) -> &ConnectionKey {
-        &self.key
+    /// Returns the times of the response, which has just ended.
+    pub(super) fn response_times(&self) -> ResponseTimes {
+        let began = self.responded_at.into_std();
+        ResponseTimes { began, ended: if self.has_read_body { Instant::now().into_std() } else { began } }
     }
 
     /// Returns the number of requests sent over the connection.
@@ -119,11 +131,16 @@ impl Http1Connection {
         });
         let ended = match outcome.await {
             Ok(head) => {
-                self.keep_alive = keeps_alive(&head);
+                (self.keep_alive, self.has_read_body) = (keeps_alive(&head), false);
+                self.responded_at = progress.last_transfer_at;
+                if self.requests == 1 {
+                    self.report_first_response(&head);
+                }
                 return Ok((head, progress.last_transfer_at));
             }
             Err(ended) => ended,
         };
+        cold_path();
         let progress = match (progress.response_started, self.upload.has_sent()) {
             (true, _) => TryProgress::ResponseStarted,
             (false, true) => TryProgress::RequestSent,
@@ -135,6 +152,19 @@ impl Http1Connection {
             ExchangeFailure::Broken(reason) => failed(reason, false, None),
             ExchangeFailure::Client(fault) => failed("the client's request failed".into(), false, Some(fault)),
         })
+    }
+
+    /// Shows the pool whether the server keeps connections, and for how long.
+    #[cold]
+    fn report_first_response(&self, head: &ResponseHead) {
+        let response = FirstResponse {
+            is_kept: self.keep_alive,
+            announced: head.fields().values(&KEEP_ALIVE.header).filter_map(announced_time).min(),
+            is_blocked_by_silence: head.fields().first(&http::header::SERVER).is_some_and(is_blocked_by_silence),
+        };
+        if let Some(pool) = self.home.upgrade() {
+            pool.borrow_mut().first_response(response, self.responded_at.into_std());
+        }
     }
 
     /// Sends and receives as much as possible. Ready with the head of the final response or the cause of a failure.
@@ -151,7 +181,10 @@ impl Http1Connection {
         let sending = match self.upload.poll(cx, &mut self.stream, buffered_body, source) {
             Poll::Ready(Err(UploadFault::Client(fault))) => return Poll::Ready(Err(ExchangeFailure::Client(fault))),
             // The upstream accepts no more data, but it may have sent a response.
-            Poll::Ready(Ok(()) | Err(UploadFault::Upstream)) => None,
+            Poll::Ready(Ok(()) | Err(UploadFault::Upstream)) => {
+                limits.buffers.reclaim_output(&mut self.upload.output);
+                None
+            }
             Poll::Pending => Some(self.upload.waits_for_client()),
         };
         if let Some(last_transfer_at) = self.upload.take_last_write_at() {
@@ -164,6 +197,7 @@ impl Http1Connection {
             match self.poll_read_more(cx, READ_BYTES, limits.buffers) {
                 Poll::Ready(Ok(1..)) => (progress.response_started, progress.last_transfer_at) = (true, Instant::now()),
                 Poll::Ready(Ok(0)) => {
+                    cold_path();
                     let reason = self.upload.error().unwrap_or_else(|| "connection closed".into());
                     return Poll::Ready(Err(ExchangeFailure::Broken(reason)));
                 }
@@ -171,6 +205,7 @@ impl Http1Connection {
                 Poll::Pending => break,
             }
         }
+        limits.buffers.reclaim(&mut self.input);
         if sending.is_some() || self.buffer_bytes() > READ_BYTES {
             source.report_upstream_buffer(self.buffer_bytes());
         }
@@ -192,25 +227,28 @@ impl Http1Connection {
     }
 
     /// Returns the response's head if it was received completely. Skips interim responses.
+    #[inline(always)]
     fn parse(
         &mut self,
         progress: &mut Progress,
         limits: &TryLimits<'_>,
     ) -> Result<Option<Box<ResponseHead>>, &'static str> {
         while !self.input.is_empty() {
-            match self.spare_head.get_or_insert_default().parse_lazily(self.input.filled()) {
+            let mut head = limits.buffers.take_head();
+            match head.parse_lazily(self.input.filled()) {
                 ParsedHead::Complete(length) if length > limits.head_bytes => return Err("response head too large"),
                 ParsedHead::Complete(length) => {
                     self.input.consume(length);
-                    let head = self.spare_head.take().unwrap_or_default();
                     if head.status == StatusCode::SWITCHING_PROTOCOLS {
+                        cold_path();
                         let is_asked = limits.wants_upgrade && !switches_to_other_protocol(&head);
                         return is_asked.then_some(Some(head)).ok_or("unexpected protocol switch");
                     }
                     if !head.status.is_informational() {
                         return Ok(Some(head));
                     }
-                    self.spare_head = Some(head);
+                    cold_path();
+                    limits.buffers.put_head(head);
                     progress.interim_responses += 1;
                     if progress.interim_responses > INTERIM_RESPONSES_MAX {
                         return Err("too many interim responses");
@@ -219,6 +257,8 @@ impl Http1Connection {
                 ParsedHead::Invalid(invalid) => return Err(invalid.reason()),
                 ParsedHead::Partial if self.input.len() >= limits.head_bytes => return Err("response head too large"),
                 ParsedHead::Partial => {
+                    cold_path();
+                    limits.buffers.put_head(head);
                     if self.input.is_full() {
                         let size = (2 * self.input.len()).min(limits.head_bytes);
                         limits.buffers.make_room(&mut self.input, size);
@@ -232,6 +272,7 @@ impl Http1Connection {
 
     /// Reads once into the buffer, which is first enlarged to at least `size` bytes. Returns 0 if the upstream closed
     /// the connection.
+    #[inline(always)]
     pub(super) fn poll_read_more(
         &mut self,
         cx: &mut Context<'_>,
@@ -274,21 +315,17 @@ impl Http1Connection {
         self.input.consume(dropped);
     }
 
-    /// Keeps the memory of a head for the next response.
-    pub(super) fn recycle(&mut self, mut head: Box<ResponseHead>) {
-        head.clear();
-        self.spare_head = Some(head);
-    }
-
     /// Whether another request can be sent after this exchange: the upstream keeps the connection open, and no
     /// unexpected bytes were received.
     pub(super) fn is_reusable(&self) -> bool {
         self.keep_alive && self.input.is_empty()
     }
 
-    /// Returns a large read buffer to the pool while the connection is idle.
-    pub(super) fn release_large_buffer(&mut self, buffers: &BufferPool) {
-        buffers.reclaim_large(&mut self.input);
+    /// Returns the buffers to the pool while the connection is idle.
+    #[inline(always)]
+    pub(super) fn release_buffers(&mut self, buffers: &BufferPool) {
+        buffers.reclaim(&mut self.input);
+        buffers.reclaim_output(&mut self.upload.output);
     }
 
     /// Whether an idle connection can still be used.
@@ -296,6 +333,7 @@ impl Http1Connection {
     /// No bytes are expected on an idle connection. If the upstream closed it or sent anything, the connection is
     /// unusable. The task that used the connection last stays registered with the socket and may be woken once without
     /// need.
+    #[inline(always)]
     pub(super) fn is_open(&mut self) -> bool {
         self.stream.is_silent()
     }
@@ -315,7 +353,8 @@ fn switches_to_other_protocol(head: &ResponseHead) -> bool {
 }
 
 /// Whether the upstream keeps the connection open after this response.
+#[inline(always)]
 fn keeps_alive(head: &ResponseHead) -> bool {
-    let has_option = |option| head.fields().values(&CONNECTION.header).any(|value| has_member(value, option));
+    let has_option = |option| head.fields().values(&http::header::CONNECTION).any(|value| has_member(value, option));
     if head.version > Version::HTTP_10 { !has_option(b"close") } else { has_option(b"keep-alive") }
 }

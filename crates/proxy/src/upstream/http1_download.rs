@@ -56,6 +56,7 @@ impl Http1Download {
         }
     }
 
+    #[inline(always)]
     pub(super) fn begin(&mut self, framing: Framing, (read_bytes, read_bytes_max): (usize, usize)) {
         (self.read_bytes, self.read_bytes_max) = (read_bytes, read_bytes_max);
         if let Some(connection) = &mut self.connection {
@@ -102,6 +103,7 @@ impl Http1Download {
                 },
                 Poll::Ready(Ok(_)) => {
                     self.idle_time.reset();
+                    connection.has_read_body = true;
                     // The buffer size doubles while the upstream fills the buffer.
                     if size > READ_BYTES && connection.is_full() {
                         self.read_bytes = (2 * self.read_bytes).min(self.read_bytes_max);
@@ -128,12 +130,14 @@ impl Http1Download {
         self.connection.as_ref().map_or(0, |connection| connection.body.ready())
     }
 
+    #[inline(always)]
     pub(super) fn slices<'a>(&'a self, into: &mut Slices<'a>) {
         if let Some(connection) = &self.connection {
             connection.slices(into);
         }
     }
 
+    #[inline(always)]
     pub(super) fn consume(&mut self, length: usize) {
         if let Some(connection) = &mut self.connection {
             connection.consume(length);
@@ -168,9 +172,7 @@ impl Http1Download {
     }
 
     pub(super) fn recycle(&mut self, head: Box<ResponseHead>) {
-        if let Some(connection) = &mut self.connection {
-            connection.recycle(head);
-        }
+        self.buffers.put_head(head);
     }
 
     pub(super) fn into_tunnel(mut self) -> Option<(UpstreamStream, Buffer, UpstreamPermit)> {
@@ -182,6 +184,7 @@ impl Http1Download {
     }
 
     /// Closes the connection and returns the error.
+    #[cold]
     fn fail(&mut self, fault: ResponseFault) -> Poll<Result<(), ResponseFault>> {
         self.connection = None;
         Poll::Ready(Err(fault))
@@ -189,6 +192,7 @@ impl Http1Download {
 
     /// Ends the exchange if the whole body was consumed. Returns the connection to the pool if another request can be
     /// sent over it.
+    #[inline(always)]
     fn finish_exchange(&mut self) {
         if self.connection.as_ref().is_none_or(|connection| !connection.body.is_ended()) {
             return;
@@ -196,7 +200,7 @@ impl Http1Download {
         if let Some(mut connection) = self.connection.take() {
             self.trailers = connection.body.take_trailers().map(Box::new);
             if connection.upload.is_done() && connection.is_reusable() {
-                connection.release_large_buffer(&self.buffers);
+                connection.release_buffers(&self.buffers);
                 self.pool.put(connection);
             }
         }

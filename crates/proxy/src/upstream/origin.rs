@@ -19,11 +19,13 @@ use tidegate_core::balancer::resolved_hosts::HostAddress;
 use tidegate_core::balancer::retry_budget::RetryBudget;
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::balancer::{AddressSequence, RoundRobin};
+use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
 use tidegate_snapshot::affinity::TargetKey;
 use tidegate_snapshot::plan::{Destination, ServiceBackend};
 
 use crate::upstream::connection_key::TlsParameters;
 use crate::upstream::failure::UpstreamFailure;
+use crate::upstream::keepalive::recipe::ServerUse;
 use crate::upstream::resolve::NameResolver;
 use crate::upstream::resolve::name_service::ResolveError;
 use crate::upstream::upstream_targets::{SelectedPoolTarget, TriedTargets, UpstreamTargets, WorkerSelectors};
@@ -42,6 +44,7 @@ pub struct Origin {
     pub(crate) uses_http2: bool,
     pub(super) connect_timeout: Duration,
     pub(super) timeouts: IoTimeouts,
+    keepalive_tags: KeepaliveTags,
     /// Maximum number of retries, that is, of tries after the first.
     pub(super) retries: u32,
     /// Limits the retries of all requests together.
@@ -107,12 +110,16 @@ struct CachedOrigin {
 impl OriginCache {
     /// Returns the origin of `destination`, and creates it on first use. Fails if a host contains characters that are
     /// invalid in a header.
+    #[inline(always)]
     pub fn origin_of(&self, destination: &Arc<Destination>) -> Result<Rc<Origin>, UpstreamFailure> {
-        let mut origins = self.origins.borrow_mut();
         let key = Arc::as_ptr(destination).addr();
-        if let Some(entry) = origins.get(&key) {
-            return Ok(Rc::clone(&entry.origin));
-        }
+        let known = self.origins.borrow().get(&key).map(|entry| Rc::clone(&entry.origin));
+        known.map_or_else(|| self.add(key, destination), Ok)
+    }
+
+    #[cold]
+    fn add(&self, key: usize, destination: &Arc<Destination>) -> Result<Rc<Origin>, UpstreamFailure> {
+        let mut origins = self.origins.borrow_mut();
         let origin = Rc::new(Origin::new(destination, &self.selectors)?);
         // An upstream can have many targets, and each change of its configuration creates a new origin. So the old ones
         // are removed at once.
@@ -152,6 +159,7 @@ impl Origin {
                 write: Duration::from_millis(destination.write_timeout_ms),
                 read: Duration::from_millis(destination.read_timeout_ms),
             },
+            keepalive_tags: KeepaliveTags::of(&destination.entity.indexed_members()),
             retries: destination.retries,
             retry_budget: RefCell::default(),
             created_at: Instant::now(),
@@ -209,6 +217,7 @@ impl OriginTarget {
     }
 
     /// Returns the target with the port of an SRV record. As in Kong, the `Host` header then has this port.
+    #[cold]
     fn with_port(&self, port: u16) -> Self {
         let header = self.host_header.to_str().unwrap_or(&self.configured_host);
         let host = header.strip_suffix(&format!(":{}", self.port)).unwrap_or(header);
@@ -225,6 +234,7 @@ impl OriginTarget {
 
     /// Returns the TLS parameters of a connection to this target, or `None` for a target without TLS. `host`: the
     /// `Host` header of the request, which determines the server name; `None`: the target's own.
+    #[inline(always)]
     pub(super) fn tls_parameters(&self, host: Option<&HeaderValue>) -> Option<Rc<TlsParameters>> {
         let own = self.tls.as_ref()?;
         match host.map(|host| tls_name(host.as_bytes())) {
@@ -252,6 +262,7 @@ pub(super) struct SelectedTarget<'a> {
 }
 
 impl<'a> SelectedTarget<'a> {
+    #[inline(always)]
     fn new(target: TargetRef<'a>, address: SocketAddr) -> Self {
         let target = match address.port() == target.port {
             true => target,
@@ -301,6 +312,12 @@ impl<'a> TargetSelection<'a> {
     /// `listed`: the only addresses of an upstream that may be tried, the best first.
     pub(super) fn among(origin: &'a Origin, key: TargetKey, listed: Option<&'a [SocketAddr]>) -> Self {
         Self { origin, key, addresses: None, tried: TriedTargets::among(listed) }
+    }
+
+    /// Returns how the current try uses its server.
+    pub(super) fn server_use(&self) -> ServerUse<'_> {
+        let Origin { keepalive_tags: tags, connect_timeout, .. } = *self.origin;
+        ServerUse { tags, connect_timeout, health: self.tried.health() }
     }
 
     /// Whether a try may be left for another region.

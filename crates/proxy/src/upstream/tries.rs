@@ -4,6 +4,7 @@
 //! no more tries.
 
 use std::cell::Cell;
+use std::hint::cold_path;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -49,14 +50,13 @@ pub struct UpstreamResponse {
 /// Sends a request by HTTP/1.1 and returns the response's head. Retries according to `decide_retry`.
 ///
 /// Must run in a `LocalSet`, because it starts tasks that resolve names and close idle connections. Dropping the future
-/// closes the connection. `head_buffer` is reusable memory for the request head. `log` gets a record of each try, if a
-/// plugin needs them.
+/// closes the connection. The write buffer is not used. `log` gets a record of each try, if a plugin needs them.
 pub async fn send<W, B>(
     connector: &UpstreamConnector,
     origin: &Origin,
     request: &UpstreamRequest<'_, W>,
     source: &mut B,
-    scratch: (&mut WriteBuffer, &mut Deadline),
+    (_, deadline): (&mut WriteBuffer, &mut Deadline),
     log: Option<&mut Vec<TryRecord>>,
 ) -> Result<UpstreamResponse, UpstreamFailure>
 where
@@ -64,7 +64,7 @@ where
     B: BodySource,
 {
     let log = (log, &CauseNotes::default());
-    let mut response = send_from(connector, (origin, None), (request, None), (source, None), scratch, log).await?;
+    let mut response = send_from(connector, (origin, None), (request, None), (source, None), deadline, log).await?;
     response.head.header_map();
     Ok(response)
 }
@@ -76,7 +76,7 @@ pub(crate) async fn send_from<W, B>(
     (origin, only): (&Origin, Option<&ListedAddresses>),
     (request, http2): (&UpstreamRequest<'_, W>, Option<&Http2Request<'_>>),
     (source, spooled): (&mut B, Option<&Rc<SpooledBody>>),
-    (head_buffer, deadline): (&mut WriteBuffer, &mut Deadline),
+    deadline: &mut Deadline,
     (mut log, notes): (Option<&mut Vec<TryRecord>>, &CauseNotes),
 ) -> Result<UpstreamResponse, UpstreamFailure>
 where
@@ -102,7 +102,7 @@ where
             request,
             spooled,
             selected,
-            head_buffer,
+            usage: targets.server_use(),
             deadline,
             connect_timeout,
             has_sent,
@@ -149,6 +149,7 @@ where
             }
             Err(try_error) => try_error,
         };
+        cold_path();
         // A try that sent nothing ends with its attempt to connect. The access log recognises it by that.
         let failed_connect = attempt.connecting.filter(|_| try_error.failed_try.progress == TryProgress::NothingSent);
         let ended = failed_connect.map_or_else(Instant::now, |(_, ended)| ended.into());

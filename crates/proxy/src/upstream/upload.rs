@@ -1,6 +1,7 @@
 //! Sends a request to an upstream: the head, then the body, which is in memory, in a file, or streamed from the client.
 
 use std::borrow::Cow;
+use std::hint::cold_path;
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -9,6 +10,7 @@ use tidegate_core::http1::body::Slices;
 use tokio::io::AsyncWrite;
 use tokio::time::Instant;
 
+use crate::hint::rarely;
 use crate::io::write_buffer::{DataFraming, WriteBuffer};
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::spooled_body::SpoolReader;
@@ -90,13 +92,9 @@ impl Upload {
         self.spooled = Some(Box::new(reader));
     }
 
-    /// Returns the write buffer for reuse, if nothing more will be sent.
-    pub(super) fn take_buffer(&mut self) -> Option<WriteBuffer> {
-        self.is_finished().then(|| std::mem::take(&mut self.output))
-    }
-
     /// Sends as much as possible. Ready when the request was sent or failed. `buffered_body` is the body for
     /// `UploadBody::Buffered`.
+    #[inline(always)]
     pub(super) fn poll<B: BodySource>(
         &mut self,
         cx: &mut Context<'_>,
@@ -104,6 +102,9 @@ impl Upload {
         buffered_body: &[&[u8]],
         source: &mut B,
     ) -> Poll<Result<(), UploadFault>> {
+        if self.state == State::Done {
+            return Poll::Ready(Ok(()));
+        }
         if self.spooled.is_some() {
             return self.poll_spooled(cx, stream);
         }
@@ -165,6 +166,7 @@ impl Upload {
                 ready!(self.poll_write(cx, stream, buffered_body, source))
             };
             if let Err(error) = outcome {
+                cold_path();
                 (self.state, self.error) = (State::Failed, Some(error));
             }
         }
@@ -211,7 +213,7 @@ impl Upload {
         if !matches!(self.body, UploadBody::Buffered(_)) {
             source.consume(written);
         }
-        if self.sent {
+        if rarely(self.sent) {
             self.last_write_at = Some(Instant::now());
         }
         self.sent = true;

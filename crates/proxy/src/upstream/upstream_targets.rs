@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
+use tidegate_core::balancer::address_health::AddressHealth;
 use tidegate_core::balancer::health::HealthEvent;
 use tidegate_core::balancer::pool::{Algorithm, PoolTarget};
 use tidegate_core::balancer::selector::{ChoiceInput, Selector, TargetLease, WorkerAddress};
@@ -250,6 +251,11 @@ impl UpstreamTargets {
 impl<'a> TriedTargets<'a> {
     pub fn among(listed: Option<&'a [SocketAddr]>) -> Self {
         Self { listed, ..Self::default() }
+    }
+
+    /// Returns the health of the current try's address.
+    pub fn health(&self) -> Option<&Arc<AddressHealth>> {
+        self.current.as_ref().map(|address| &address.health)
     }
 
     /// Returns the lease of the current try, which the exchange keeps until the end of the response.

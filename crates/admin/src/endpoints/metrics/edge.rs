@@ -1,4 +1,4 @@
-//! Metrics of the limits for client connections of the proxy, and of repeated requests.
+//! Metrics of the limits for client connections of the proxy, and of its requests to services.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -22,6 +22,12 @@ pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
     let help = "Failed requests to services that were repeated, or not because too many requests to the service were.";
     page.counter("tidegate_upstream_retries_total", help);
     page.by("result", [("sent", traffic.retries.load(Relaxed)), ("refused", traffic.refused_retries.load(Relaxed))]);
+    let waits = traffic.connection_waits();
+    let help = "Requests to services that found an open connection, or waited for a new one. Each try counts.";
+    page.counter("tidegate_upstream_requests_total", help);
+    page.by("connection", [("ready", waits.ready.load(Relaxed)), ("waited", waits.waited.load(Relaxed))]);
+    let help = "Connections to far services that were opened in advance.";
+    page.counter("tidegate_upstream_spare_connections_total", help).value(waits.spares.load(Relaxed));
     // This metric is always 0. It is kept because dashboards and alerts may refer to it.
     let help = "Always 0: connections are not handed over, because all requests take one path.";
     page.counter("tidegate_proxy_handovers_total", help);

@@ -1,13 +1,22 @@
 //! Settings of services that Kong does not have. They are tags, because Kong's tools remove unknown fields.
 
+use std::time::Duration;
+
 use crate::entity::declare::rules::value_at;
 use crate::entity::doc::Doc;
 use crate::entity::kinds::upstream_tags::{LocalityTag, UpstreamTags, tags};
 use crate::entity::syntax::fly_names::app_of;
 
 /// Names of the tags of services that are settings.
-pub(in crate::entity) const OF_SERVICES: &[&str] =
-    &["http-version", "proxy-protocol", "locality", "fly-replay", "fly-replay-cache"];
+pub(in crate::entity) const OF_SERVICES: &[&str] = &[
+    "http-version",
+    "proxy-protocol",
+    "locality",
+    "fly-replay",
+    "fly-replay-cache",
+    "server-keepalive",
+    "warm-connections",
+];
 
 /// The tags that decide in which region a request is handled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -35,6 +44,26 @@ impl RegionTags {
     }
 }
 
+/// The tags about the idle connections to a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeepaliveTags {
+    /// From a tag such as `server-keepalive:5s`: the time after which the server closes an idle connection.
+    pub server_idle_time: Option<Duration>,
+    /// From `warm-connections:on` or `off`: whether the server bears connections that are opened in advance. `None`:
+    /// its responses decide.
+    pub bears_spares: Option<bool>,
+}
+
+impl KeepaliveTags {
+    pub fn of(service: &Doc) -> Self {
+        Self {
+            server_idle_time: values(service, "server-keepalive:").filter_map(idle_time).min(),
+            bears_spares: values(service, "warm-connections:").filter_map(switch).min(),
+        }
+    }
+}
+
 /// Whether a service has the tag `http-version:2`.
 pub fn selects_http2(service: &Doc) -> bool {
     values(service, "http-version:").any(|version| version == "2")
@@ -51,6 +80,11 @@ pub(in crate::entity) fn warnings(service: &Doc) -> impl Iterator<Item = &'stati
         (is_invalid("locality:", &["nearest", "region"]), "the tag locality must have the value nearest or region"),
         (is_invalid("fly-replay:", &["follow", "pass"]), "the tag fly-replay must have the value follow or pass"),
         (is_invalid("fly-replay-cache:", &["pass"]), "the tag fly-replay-cache must have the value pass"),
+        (is_invalid("warm-connections:", &["on", "off"]), "the tag warm-connections must have the value on or off"),
+        (
+            values(service, "server-keepalive:").any(|value| idle_time(value).is_none()),
+            "the tag server-keepalive must have a time above 0 as value, such as 5s or 500ms",
+        ),
         (
             tags.locality.is_some() && !has_regions,
             "the tag locality has no effect on a service, unless its host is an app on Fly.io such as my-app.internal \
@@ -62,6 +96,16 @@ pub(in crate::entity) fn warnings(service: &Doc) -> impl Iterator<Item = &'stati
         ),
     ];
     warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text))
+}
+
+fn switch(text: &str) -> Option<bool> {
+    (text == "on" || text == "off").then_some(text == "on")
+}
+
+/// Parses a time above 0, such as `5s` or `500ms`.
+fn idle_time(text: &str) -> Option<Duration> {
+    let (number, unit_ms) = text.strip_suffix("ms").map(|ms| (ms, 1)).or(text.strip_suffix('s').map(|s| (s, 1_000)))?;
+    number.parse::<u32>().ok().filter(|number| *number > 0).map(|number| Duration::from_millis(unit_ms) * number)
 }
 
 /// Returns the values of the tags that begin with `prefix`.

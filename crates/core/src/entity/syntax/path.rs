@@ -52,6 +52,7 @@ pub fn is_rejected(path: &[u8]) -> bool {
 
 /// Returns the normalised path: unreserved characters are percent-decoded, dot segments resolved and repeated slashes
 /// merged. `path` is the path without the query. The result is borrowed when the path is already normalised.
+#[inline]
 pub fn normalise(path: &[u8]) -> Cow<'_, [u8]> {
     let mut before = 0;
     let is_ordinary = |&byte: &u8| {

@@ -103,6 +103,7 @@ enum SelectedScope {
 
 impl ChainRun {
     /// Resets the run, so that another exchange can use its memory.
+    #[inline]
     pub fn clear(&mut self) {
         self.selected.clear();
         self.next = 0;
@@ -133,6 +134,7 @@ impl PluginChain {
     }
 
     /// Whether the chain has no plugins.
+    #[inline]
     pub fn is_empty(&self) -> bool {
         self.plugins.is_empty()
     }
@@ -144,16 +146,19 @@ impl PluginChain {
     }
 
     /// Whether an instance reads variables of the response.
+    #[inline]
     pub fn reads_response_variables(&self) -> bool {
         self.reads_response_variables
     }
 
     /// Whether `RequestHead::headers` must be filled before a phase runs.
+    #[inline]
     pub fn reads_request_map(&self) -> bool {
         self.reads_request_map
     }
 
     /// Returns the union of the phases of all instances in the chain.
+    #[inline]
     pub fn phases(&self) -> Phases {
         self.phases
     }

@@ -109,17 +109,31 @@ impl TraceRecorder {
     }
 
     /// Records the start of a part. Parts can be nested.
+    #[inline]
     pub fn begin(&mut self, part: ExchangePart<usize>) {
-        if self.is_recording() && self.steps.len() < STEPS_MAX {
+        if self.is_recording() {
+            self.record_start(part);
+        }
+    }
+
+    #[cold]
+    fn record_start(&mut self, part: ExchangePart<usize>) {
+        if self.steps.len() < STEPS_MAX {
             self.steps.push(TracedStep { part, started: Instant::now(), ended: None });
         }
     }
 
     /// Records the end of the part that was begun last and has not ended.
+    #[inline]
     pub fn end(&mut self) {
-        if self.is_recording()
-            && let Some(step) = self.steps.iter_mut().rev().find(|step| step.ended.is_none())
-        {
+        if self.is_recording() {
+            self.record_end();
+        }
+    }
+
+    #[cold]
+    fn record_end(&mut self) {
+        if let Some(step) = self.steps.iter_mut().rev().find(|step| step.ended.is_none()) {
             step.ended = Some(Instant::now());
         }
     }

@@ -60,7 +60,13 @@ impl<'a> RequestHeaders<'a> {
 }
 
 /// Whether a header with this name, in any letter case, may belong to one of the formats.
+#[inline]
 fn is_context(name: &[u8]) -> bool {
+    name.first().is_some_and(|first| matches!(first | 0x20, b'b' | b'o' | b't' | b'u' | b'x')) && is_context_name(name)
+}
+
+#[inline(never)]
+fn is_context_name(name: &[u8]) -> bool {
     let begins_with =
         |prefix: &str| name.get(..prefix.len()).is_some_and(|start| is_spelling_of(start, prefix.as_bytes()));
     match name.first().map(u8::to_ascii_lowercase) {

@@ -2,6 +2,7 @@
 //! The module `respond` sends the responses.
 
 use std::future::poll_fn;
+use std::hint::cold_path;
 use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -18,12 +19,13 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
 
 use crate::client::client_stream::{ClientStream, Transport};
+use crate::client::http1::outcome::{AfterResponse, NextRequest};
 use crate::exchange::ReceivedRequest;
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::request::body_allowance::BodyAllowance;
+use crate::hint::rarely;
 use crate::io::buffer::Buffer;
 use crate::io::deadline::{Deadline, IdleTime};
-use crate::io::scratch::Scratch;
 use crate::io::write_buffer::WriteBuffer;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
@@ -88,29 +90,9 @@ pub struct Http1Client<S> {
     pub(super) after_response: AfterResponse,
 }
 
-/// Outcome of waiting for the next request.
-pub enum NextRequest {
-    Received(ReceivedRequest),
-    /// The client has closed the connection, or the worker is shutting down.
-    Close,
-    /// Timeout, connection failure, or end of stream within a head.
-    Abort,
-}
-
-/// Whether a connection stays open after a response.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AfterResponse {
-    KeepAlive,
-    /// Close the connection in a way that lets the client read the whole response.
-    Close,
-    /// Drop the connection without a lingering close: the response is incomplete, the client is gone, or a tunnel has
-    /// ended.
-    Abort,
-}
-
 impl<S: Transport> Http1Client<S> {
     pub fn new(connection: Rc<ClientConnection>, stream: ClientStream<S>) -> Self {
-        let Scratch { output, deadline } = connection.worker.scratch_pool.take();
+        let deadline = connection.worker.deadlines.take();
         // On other listeners the first byte has already been received, as part of the TLS handshake or the PROXY
         // protocol header, or to detect HTTP/2.
         let listener = &connection.listener;
@@ -132,7 +114,7 @@ impl<S: Transport> Http1Client<S> {
             awaits_first_byte,
             body_idle_time: IdleTime::default(),
             deadline,
-            output,
+            output: WriteBuffer::default(),
             is_chunked: false,
             after_response: AfterResponse::Abort,
         }
@@ -169,6 +151,7 @@ impl<S: Transport> Http1Client<S> {
                 Poll::Ready(Ok(0)) if self.input.is_empty() => return Poll::Ready(NextRequest::Close),
                 Poll::Ready(Ok(0)) => return Poll::Ready(NextRequest::Abort),
                 Poll::Ready(Err(error)) => {
+                    cold_path();
                     tracing::debug!(%error, "cannot read from client connection");
                     return Poll::Ready(NextRequest::Abort);
                 }
@@ -177,7 +160,7 @@ impl<S: Transport> Http1Client<S> {
         }
         if self.input.is_empty() {
             on_idle(cx);
-            if self.connection.worker.shutdown.is_requested() {
+            if rarely(self.connection.worker.shutdown.is_requested()) {
                 return Poll::Ready(NextRequest::Close);
             }
             // An idle connection holds no buffer memory.
@@ -206,7 +189,7 @@ impl<S: Transport> Http1Client<S> {
             ParsedHead::Complete(length) => {
                 self.input.consume(length);
                 let fields = head.fields().count();
-                if length > READ_BYTES_MIN || fields > USUAL_FIELDS_MAX {
+                if rarely(length > READ_BYTES_MIN || fields > USUAL_FIELDS_MAX) {
                     // The request to the upstream has the text once more.
                     self.head_bytes = mapped_head_bytes(length, fields) + length;
                     worker.buffers.reclaim_large(&mut self.input);
@@ -216,6 +199,7 @@ impl<S: Transport> Http1Client<S> {
             }
             ParsedHead::Invalid(InvalidHead::Http2Preface) => return Some(NextRequest::Abort),
             ParsedHead::Invalid(invalid) => {
+                cold_path();
                 head.salvage(self.input.filled(), limits);
                 Some(invalid)
             }
@@ -223,6 +207,7 @@ impl<S: Transport> Http1Client<S> {
         let head = self.head.take()?;
         let fields = invalid.map_or_else(|| RequestFields::of(head.fields(), head.version), Err);
         if let Err(invalid) = fields {
+            cold_path();
             let peer = self.connection.peer_ip;
             tracing::info!(reason = invalid.reason(), %peer, "invalid request head from client");
         }
@@ -242,16 +227,18 @@ impl<S: Transport> Http1Client<S> {
     }
 
     /// Reports the memory of this connection's buffers and `more_bytes` to the worker's list of connections.
+    #[inline(always)]
     pub(super) fn report_memory(&mut self, more_bytes: usize) {
         let bytes = self.input.capacity() + self.copied.capacity() + self.head_bytes + more_bytes;
         self.connection.open.change_held(std::mem::replace(&mut self.reported_bytes, bytes), bytes);
     }
 
     /// Reads once into `input`, which is grown to hold `size` bytes in total.
+    #[inline(always)]
     fn poll_read(&mut self, cx: &mut Context<'_>, size: usize) -> Poll<io::Result<usize>> {
         // With TLS even a short read takes memory, because a whole record is decrypted.
         let takes_memory = S::STATE_BYTES > 0 || (size > READ_BYTES_MIN && size > self.input.capacity());
-        if takes_memory && self.connection.open.must_yield_for_memory() {
+        if rarely(takes_memory && self.connection.open.must_yield_for_memory()) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
@@ -350,7 +337,13 @@ impl<S: Transport> Http1Client<S> {
     }
 
     /// Discards the rest of the body as far as it was read. Returns whether the body was read to its end.
+    #[inline]
     pub(super) fn skip_body(&mut self) -> bool {
+        self.framing == Framing::None || self.skip_received_body()
+    }
+
+    #[inline(never)]
+    fn skip_received_body(&mut self) -> bool {
         self.copied = Buffer::default();
         loop {
             let used = self.decoder.consume(self.decoder.ready());
@@ -385,11 +378,12 @@ impl<S: Transport> Http1Client<S> {
     }
 
     /// Gives the buffers of the last exchange back to the worker's pool. Call it between exchanges.
+    #[inline(always)]
     pub fn release_memory(&mut self) {
         let buffers = &self.connection.worker.buffers;
         buffers.reclaim_large(&mut self.input);
         buffers.reclaim(&mut self.copied);
-        self.output.clear();
+        buffers.reclaim_output(&mut self.output);
         self.head_bytes = 0;
         self.connection.is_pipelined.set(!self.input.is_empty());
         self.connection.open.change_held(std::mem::take(&mut self.reported_bytes), 0);
@@ -409,12 +403,10 @@ impl<S: Transport> Http1Client<S> {
 
 impl<S> Drop for Http1Client<S> {
     fn drop(&mut self) {
-        let mut output = std::mem::take(&mut self.output);
-        output.clear();
-        let deadline = std::mem::take(&mut self.deadline);
         self.connection.open.change_held(self.reported_bytes, 0);
         let worker = &self.connection.worker;
-        worker.scratch_pool.put(Scratch { output, deadline });
+        worker.deadlines.put(std::mem::take(&mut self.deadline));
+        worker.buffers.reclaim_output(&mut self.output);
         worker.buffers.put(std::mem::take(&mut self.input));
         worker.buffers.put(std::mem::take(&mut self.copied));
     }
@@ -470,14 +462,20 @@ impl<S: Transport> BodySource for Http1Client<S> {
 
     /// Detects a closed connection by reading ahead. The rest of the body and pipelined requests stay in `input`; once
     /// they exceed their maximum, a closed connection is no longer detected.
+    #[inline(always)]
     fn poll_disconnect(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while self.input.len() < READ_AHEAD_BYTES_MAX {
             let size = if self.input.len() < READ_BYTES_MIN { READ_BYTES_MIN } else { READ_AHEAD_BYTES_MAX };
-            match ready!(self.poll_read(cx, size)) {
-                Ok(1..) => {}
-                Ok(0) | Err(_) => return Poll::Ready(()),
+            match self.poll_read(cx, size) {
+                Poll::Ready(Ok(1..)) => {}
+                Poll::Ready(Ok(0) | Err(_)) => return Poll::Ready(()),
+                Poll::Pending => {
+                    self.connection.worker.buffers.reclaim(&mut self.input);
+                    return Poll::Pending;
+                }
             }
         }
+        cold_path();
         while !self.decoder.is_decoded() && self.input.len() < WAITING_BODY_BYTES_MAX {
             let read = self.poll_read(cx, (self.input.len() + 1).next_power_of_two());
             self.report_memory(0);

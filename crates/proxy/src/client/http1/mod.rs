@@ -3,6 +3,7 @@
 //! One task per connection reads a request head, runs the exchange, sends the response, and repeats.
 
 mod codec;
+mod outcome;
 mod relay;
 mod respond;
 
@@ -14,7 +15,8 @@ use std::task::Context;
 use bytes::Bytes;
 
 use crate::client::client_stream::{ClientStream, Transport};
-use crate::client::http1::codec::{AfterResponse, Http1Client, NextRequest};
+use crate::client::http1::codec::Http1Client;
+use crate::client::http1::outcome::{AfterResponse, NextRequest};
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::request::admission::InvalidRequest;
 use crate::exchange::{self, ReceivedRequest};

@@ -12,9 +12,11 @@ use tidegate_core::http1::body::Slices;
 use tokio::io::AsyncWrite;
 
 use crate::client::client_stream::Transport;
-use crate::client::http1::codec::{AfterResponse, Http1Client};
+use crate::client::http1::codec::Http1Client;
+use crate::client::http1::outcome::AfterResponse;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
+use crate::hint::rarely;
 use crate::io::deadline::Deadline;
 use crate::io::write_buffer::DataFraming;
 use crate::upstream::body_source::BodySource;
@@ -56,7 +58,7 @@ where
     let sent = poll_fn(|cx| transfer.poll(cx, client)).await;
     client.deadline = transfer.deadline;
     transfer.record.end_body(&transfer.body);
-    if sent.is_err() || transfer.state == State::Failed {
+    if rarely(sent.is_err() || transfer.state == State::Failed) {
         client.after_response = AfterResponse::Abort;
     } else {
         transfer.record.is_complete = true;
@@ -105,7 +107,7 @@ impl BodyTransfer<'_> {
             }
             let written = client.output.poll_write(cx, Pin::new(&mut client.stream), &slices);
             drop(slices);
-            if written.is_pending() {
+            if rarely(written.is_pending()) {
                 self.body.keep_moving(cx, client);
                 if self.body.is_upload_finished() {
                     client.discard_refused_body(cx);
@@ -143,6 +145,7 @@ impl BodyTransfer<'_> {
     }
 
     /// Adds the last chunk to `output` once all data was added.
+    #[inline(always)]
     fn add_end<S>(&mut self, client: &mut Http1Client<S>)
     where
         S: Transport,

@@ -12,14 +12,16 @@ use tokio::io::AsyncWriteExt;
 
 use crate::client::client_stream::Transport;
 use crate::client::date::write_date;
-use crate::client::http1::codec::{AfterResponse, Http1Client, READ_BYTES_MIN};
+use crate::client::http1::codec::{Http1Client, READ_BYTES_MIN};
+use crate::client::http1::outcome::AfterResponse;
 use crate::client::http1::relay;
 use crate::client::tunnel::{self, TunnelSide};
 use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
-use crate::io::scratch::Scratch;
+use crate::hint::rarely;
+use crate::io::deadline::Deadline;
 use crate::io::socket::reset_on_close;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
@@ -72,31 +74,33 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         }
     }
 
-    fn lend_scratch(&mut self) -> Scratch {
-        Scratch { output: std::mem::take(&mut self.output), deadline: std::mem::take(&mut self.deadline) }
+    fn lend_deadline(&mut self) -> Deadline {
+        std::mem::take(&mut self.deadline)
     }
 
-    fn return_scratch(&mut self, scratch: Scratch) {
-        (self.output, self.deadline) = (scratch.output, scratch.deadline);
+    fn return_deadline(&mut self, deadline: Deadline) {
+        self.deadline = deadline;
     }
 
+    #[inline(always)]
     fn send_head(&mut self, record: &ExchangeRecord, head: &mut ResponseHead, params: ResponseParams<'_, '_>) {
         let version = record.facts.version;
         // HTTP/1.0 has no chunks, so a body of unknown length is ended by closing the connection.
         let until_close = params.framing == Framing::Chunked && version < Version::HTTP_11;
         self.is_chunked = params.framing == Framing::Chunked && !until_close;
         let has_unread_body = !params.is_uploading && !self.skip_body();
-        if has_unread_body {
+        if rarely(has_unread_body) {
             self.stream.linger();
         }
         let closes = params.closes || until_close || has_unread_body;
         self.after_response = if closes { AfterResponse::Close } else { AfterResponse::KeepAlive };
+        self.connection.worker.buffers.equip_output(&mut self.output);
         let out = &mut self.output.bytes;
         write_response_head(out, head, params.added);
         if self.is_chunked {
             write_line(out, b"Transfer-Encoding", b"chunked");
         }
-        if head.status == StatusCode::SWITCHING_PROTOCOLS {
+        if rarely(head.status == StatusCode::SWITCHING_PROTOCOLS) {
             // Without this header, a WebSocket client must fail the connection (RFC 6455 §4.1).
             write_line(out, b"Connection", b"upgrade");
         } else if !params.is_local || !head.fields().has(&CONNECTION) {
@@ -116,7 +120,7 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         if let Some(record) = record {
             relay::send(self, body, record).await;
             // For HTTP/1.0, an orderly end of the connection can mean that the body is complete.
-            if !record.is_complete && record.facts.version < Version::HTTP_11 {
+            if rarely(!record.is_complete && record.facts.version < Version::HTTP_11) {
                 self.stream.transport().reset_on_close(true);
             }
         }

@@ -32,7 +32,7 @@ use crate::exchange::response_body::ResponseBody;
 use crate::exchange::{self, ReceivedRequest};
 use crate::grpc;
 use crate::header_names::REQUEST_ID;
-use crate::io::scratch::Scratch;
+use crate::io::deadline::Deadline;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
 /// Fields that make an HTTP/2 response malformed (RFC 9113 §8.2.2).
@@ -217,12 +217,12 @@ impl ClientExchange for Http2Client<'_> {
 
     fn recycle_body(&mut self, _: BufferedBody) {}
 
-    fn lend_scratch(&mut self) -> Scratch {
-        self.served.connection.worker.scratch_pool.take()
+    fn lend_deadline(&mut self) -> Deadline {
+        self.served.connection.worker.deadlines.take()
     }
 
-    fn return_scratch(&mut self, scratch: Scratch) {
-        self.served.connection.worker.scratch_pool.put(scratch);
+    fn return_deadline(&mut self, deadline: Deadline) {
+        self.served.connection.worker.deadlines.put(deadline);
     }
 
     fn send_head(&mut self, record: &ExchangeRecord, head: &mut ResponseHead, params: ResponseParams<'_, '_>) {

@@ -24,15 +24,15 @@ use tokio_util::task::TaskTracker;
 
 use crate::exchange::connection::client_memory::ClientMemory;
 use crate::exchange::connection::open_connections::OpenConnections;
-use crate::exchange::phase_state::PhaseStateCell;
+use crate::exchange::phase_state::PhaseStatePool;
 use crate::exchange::request::client_address::RealIp;
 use crate::exchange::request::fly_proxy;
 use crate::exchange::request::identity_headers::IdentityHeaders;
 use crate::exchange::request::request_id::RequestIdGenerator;
 use crate::gzip::GzipOptions;
 use crate::io::buffer::BufferPool;
+use crate::io::deadline::DeadlinePool;
 use crate::io::receive_window::WindowBudget;
-use crate::io::scratch::ScratchPool;
 use crate::io::slow_lane::SlowLane;
 use crate::io::spool::Spool;
 use crate::io::task_memory::TaskMemory;
@@ -41,6 +41,7 @@ use crate::upstream::SharedNameCache;
 use crate::upstream::connector::UpstreamConnector;
 use crate::upstream::edited_destinations::EditedDestinations;
 use crate::upstream::origin::OriginCache;
+use crate::upstream::pool::resources::NodePools;
 
 /// Maximum number of open client connections per worker, whatever the limit of open files is.
 const CONNECTIONS_MAX: usize = 16_384;
@@ -75,8 +76,8 @@ pub struct WorkerContext {
     /// Cancelled when the time for the shutdown is over. Exchanges that wait for a plugin are refused then.
     pub drain_end: CancellationToken,
     pub request_heads: ObjectPool<RequestHead>,
-    pub phase_states: ObjectPool<PhaseStateCell>,
-    pub scratch_pool: ScratchPool,
+    pub phase_states: Rc<PhaseStatePool>,
+    pub deadlines: DeadlinePool,
     pub slow_lane: Rc<SlowLane>,
     pub spool: Arc<Spool>,
     /// `None`: responses are not compressed.
@@ -84,12 +85,13 @@ pub struct WorkerContext {
     reader: RefCell<SnapshotReader>,
 }
 
-/// The resources for clients and their bodies that all workers share.
+/// The resources for clients, their bodies and the connections to upstreams that all workers share.
 #[derive(Clone)]
 pub struct SharedResources {
     pub client_memory: Arc<ClientMemory>,
     pub spool: Arc<Spool>,
     pub gzip: Option<Arc<GzipOptions>>,
+    pub pools: NodePools,
 }
 
 /// Properties of one listening address that its connections use.
@@ -146,12 +148,12 @@ impl WorkerContext {
         traffic: Arc<Traffic>,
         shared: SharedResources,
     ) -> io::Result<Self> {
-        let SharedResources { client_memory, spool, gzip } = shared;
+        let SharedResources { client_memory, spool, gzip, pools } = shared;
         let connections_max = (options.client_limits.connections_max / options.workers.max(1)).min(CONNECTIONS_MAX);
         let buffers = Rc::new(BufferPool::default());
         let open_connections = OpenConnections::new(connections_max, Arc::clone(&client_memory), Arc::clone(&traffic));
         let clients = Rc::clone(&open_connections);
-        let connector = UpstreamConnector::new(&options.upstream, names, buffers.clone())?
+        let connector = UpstreamConnector::of_node(&options.upstream, names, buffers.clone(), pools)?
             .widening_from(Arc::clone(&client_memory.response_windows));
         Ok(Self {
             access_log: options.access_log.for_worker(),
@@ -179,8 +181,8 @@ impl WorkerContext {
             shutdown: WorkerShutdown::default(),
             drain_end: CancellationToken::new(),
             request_heads: ObjectPool::default(),
-            phase_states: ObjectPool::default(),
-            scratch_pool: ScratchPool::default(),
+            phase_states: Rc::default(),
+            deadlines: DeadlinePool::default(),
             slow_lane: Rc::default(),
             spool,
             gzip,
@@ -216,6 +218,7 @@ impl<T> Default for ObjectPool<T> {
 
 impl<T: Default> ObjectPool<T> {
     /// Returns a cleared or new value with a reference count of 1.
+    #[inline(always)]
     pub fn take(&self, clear: fn(&mut T)) -> Rc<T> {
         let Some(mut pooled) = self.0.borrow_mut().pop() else { return Rc::default() };
         match Rc::get_mut(&mut pooled) {

@@ -120,6 +120,7 @@ impl ClientConnection {
         }
     }
 
+    #[inline(always)]
     pub fn begin_exchange(&self) {
         let traffic = &self.worker.traffic;
         traffic.requests.fetch_add(1, Relaxed);
@@ -133,6 +134,7 @@ impl ClientConnection {
         self.requests.set(self.requests.get().saturating_add(1));
     }
 
+    #[inline(always)]
     pub fn end_exchange(&self) {
         self.open_exchanges.set(self.open_exchanges.get() - 1);
         self.open.remove_exchange();

@@ -331,6 +331,7 @@ impl OpenConnection {
     }
 
     /// Records that an exchange begins.
+    #[inline(always)]
     pub fn add_exchange(&self) {
         if let Some(connection) = self.all.slots.borrow_mut().get_mut(self.slot) {
             connection.exchanges += 1;
@@ -339,6 +340,7 @@ impl OpenConnection {
     }
 
     /// Records that an exchange has ended.
+    #[inline(always)]
     pub fn remove_exchange(&self) {
         if let Some(connection) = self.all.slots.borrow_mut().get_mut(self.slot) {
             connection.exchanges -= 1;

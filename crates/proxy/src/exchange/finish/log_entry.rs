@@ -1,5 +1,6 @@
 //! Builds the summary and the log document of an exchange for plugins, after the exchange has ended.
 
+use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -45,7 +46,7 @@ pub fn entry(record: &ExchangeRecord, ended_at: Instant, headers: HeaderLines) -
     let http = LoggedHttp {
         request: request(record, &state.request_edits, summary.request_bytes),
         response: LoggedResponse { status: summary.status, size: summary.response_bytes, headers },
-        upstream_uri: redaction(record).uri(&upstream_uri(record).unwrap_or_default()).into_owned().into(),
+        upstream_uri: redacted_upstream_uri(record),
         upstream_status: tries.iter().map(|record| record.status).collect(),
         source: summary.source,
         latencies: summary.latencies,
@@ -82,6 +83,14 @@ pub fn upstream_uri(record: &ExchangeRecord) -> Option<Vec<u8>> {
     Some(uri)
 }
 
+fn redacted_upstream_uri(record: &ExchangeRecord) -> Bytes {
+    let uri = upstream_uri(record).unwrap_or_default();
+    match redaction(record).uri(&uri) {
+        Cow::Borrowed(same) if same.len() == uri.len() => uri.into(),
+        changed => changed.into_owned().into(),
+    }
+}
+
 pub fn logged_try(record: &TryRecord, clock: ExchangeClock) -> LoggedTry {
     LoggedTry {
         ip: record.address.ip(),
@@ -103,7 +112,7 @@ fn request(record: &ExchangeRecord, request_edits: &RequestEdits, size: u64) -> 
         host: host_name(head),
         port: connection.listener.port,
         uri: Bytes::copy_from_slice(&redaction.target(&head.target)),
-        query: Bytes::copy_from_slice(&redaction.query(query)),
+        query: if query.is_empty() { Bytes::new() } else { Bytes::copy_from_slice(&redaction.query(query)) },
         size,
         headers: redaction.headers(request_edits.header_lines_of(head)),
         tls: connection.tls_session.as_ref().map(TlsSession::logged),

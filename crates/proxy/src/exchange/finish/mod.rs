@@ -19,6 +19,7 @@ use crate::exchange::finish::log_entry::{entry, milliseconds, summary};
 use crate::exchange::finish::report::report;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::steps::route_query;
+use crate::hint::rarely;
 
 impl Drop for ExchangeRecord {
     fn drop(&mut self) {
@@ -40,7 +41,6 @@ impl Drop for ExchangeRecord {
         if self.head.is_small() {
             worker.request_heads.put(&self.head);
         }
-        worker.phase_states.put(self.plugins.state_cell());
     }
 }
 
@@ -56,7 +56,7 @@ fn finish_model_calls(record: &ExchangeRecord, ModelCalls(calls): ModelCalls, en
 
 fn run_plugins(record: &mut ExchangeRecord, ended_at: Instant) {
     let phases = record.plugins.phases();
-    if record.plugins.is_observed() {
+    if rarely(record.plugins.is_observed()) {
         report_observation(record, ended_at);
     }
     if phases.measure {
@@ -80,7 +80,7 @@ fn record_traffic(record: &mut ExchangeRecord, ended_at: Instant) {
     let duration = ended_at.saturating_duration_since(facts.started);
     let now_s = (facts.now_ms + milliseconds(duration)) / 1_000;
     let repeats = worker.history.count(plan.map(|plan| plan.route_id), status, duration, now_s);
-    if status >= 400 || has_answer || worker.traffic.feed.is_watched() {
+    if rarely(status >= 400 || has_answer || worker.traffic.feed.is_watched()) {
         report(record, duration, repeats, now_s);
     }
 }

@@ -57,6 +57,7 @@ impl<'a> RequestHost<'a> {
 }
 
 /// Checks a request's head and returns the requested host. `hosts`: number of `Host` fields in the head.
+#[inline(always)]
 pub fn admit(head: &RequestHead, hosts: usize) -> Result<RequestHost<'_>, InvalidRequest> {
     if matches!(head.method, Method::TRACE | Method::CONNECT) {
         return Err(InvalidRequest::MethodNotAllowed);
@@ -97,6 +98,7 @@ pub fn check_head_size(target_len: usize, headers: &HeaderMap, limits: &HeadLimi
 }
 
 /// Checks and returns the requested host. In HTTP/2, `Host` and `:authority` must be equal (RFC 9113 §8.3.1).
+#[inline(always)]
 fn host(head: &RequestHead, hosts: usize) -> Result<RequestHost<'_>, InvalidRequest> {
     if hosts > 1 {
         return Err(InvalidRequest::BadRequest("more than one Host header"));
@@ -115,6 +117,7 @@ fn host(head: &RequestHead, hosts: usize) -> Result<RequestHost<'_>, InvalidRequ
 }
 
 /// Whether nginx accepts the value as a host: no slash, blank or control character, no empty label, and a numeric port.
+#[inline(always)]
 fn is_host(stated: &[u8]) -> bool {
     let name_len = match stated.first() {
         Some(b'[') => stated.iter().position(|byte| *byte == b']').map_or(0, |end| end + 1),

@@ -37,6 +37,7 @@ impl RealIp {
 
     /// Returns the client's address. `peer`: the canonical address of the TCP peer; `proxied`: the address from the
     /// PROXY protocol header.
+    #[inline]
     pub fn resolve(&self, peer: IpAddr, proxied: Option<IpAddr>, headers: HeadFields<'_>) -> IpAddr {
         if self.trusted.is_empty() {
             return peer;

@@ -105,7 +105,7 @@ pub struct ForwardedFacts<'a> {
 
 impl<'a> ForwardedHeaders<'a> {
     /// `headers`: the request's headers as the client sent them.
-    #[inline]
+    #[inline(always)]
     pub fn new(headers: HeadFields<'a>, facts: &ForwardedFacts<'a>) -> Self {
         let text = |text: &'a [u8]| Some(Cow::Borrowed(text));
         let (peer, is_upgrade) = (facts.peer_text, facts.fields.upgrades_to_websocket);
@@ -199,6 +199,7 @@ pub fn passed_fields<'a>(
 }
 
 /// Whether the client uses HTTPS, according to `X-Forwarded-Proto` from a trusted peer, or else to the connection.
+#[inline(always)]
 pub fn is_https(headers: HeadFields<'_>, is_peer_trusted: bool, is_tls: bool) -> bool {
     match is_peer_trusted.then(|| headers.first(&X_FORWARDED_PROTO.header)).flatten() {
         Some(stated) => stated == b"https",
@@ -215,6 +216,7 @@ pub fn host(headers: HeadFields<'_>, is_peer_trusted: bool, host: &str) -> Strin
 }
 
 /// Returns the host in lower case and without the port. Borrows in the usual case that the host is in lower case.
+#[inline(always)]
 fn host_value(host: &[u8]) -> Cow<'_, [u8]> {
     let host = without_port(host);
     if host.iter().any(u8::is_ascii_uppercase) { Cow::Owned(host.to_ascii_lowercase()) } else { Cow::Borrowed(host) }

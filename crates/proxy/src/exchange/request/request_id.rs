@@ -16,6 +16,7 @@ pub struct RequestIdGenerator {
 }
 
 impl RequestIdGenerator {
+    #[inline(always)]
     pub fn next(&self) -> RequestId {
         let mut text = [0; 32];
         text[..16].copy_from_slice(&hex(self.high.next()));
@@ -30,6 +31,7 @@ impl RequestId {
     }
 
     /// Returns the id as a header value.
+    #[inline(always)]
     pub fn value(&self) -> AddedValue<'_> {
         AddedValue::text(&self.0).unwrap_or(AddedValue::Removed)
     }

@@ -3,6 +3,7 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
 use std::task::Waker;
+use std::time::Instant;
 
 use bytes::Bytes;
 use h2::client::SendRequest;
@@ -10,6 +11,7 @@ use tokio::sync::Notify;
 
 use crate::io::receive_window::ReceiveWindow;
 use crate::upstream::connect::ConnectError;
+use crate::upstream::keepalive::recipe::SpareRecipe;
 
 /// Initial flow-control window in bytes for the response of one stream; the memory that a slow client occupies.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
@@ -35,6 +37,8 @@ pub(super) struct SharedConnection {
     pub(super) has_response: Cell<bool>,
     pub(super) window: Rc<ReceiveWindow>,
     pub(super) task: OnceCell<Waker>,
+    /// The recipe for a successor, and the time of the last request; `None` if that request's service wants none.
+    pub(super) succession: RefCell<Option<(SpareRecipe, Instant)>>,
 }
 
 enum State {
@@ -61,6 +65,7 @@ impl SharedConnection {
             has_response: Cell::new(false),
             window: ReceiveWindow::new(STREAM_WINDOW_BYTES),
             task: OnceCell::new(),
+            succession: RefCell::default(),
         })
     }
 

@@ -9,16 +9,17 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use h2::client::{Builder, Connection, SendRequest};
+use tidegate_core::lock::Lock;
 use tokio::time::{Instant, timeout};
 
 use crate::io::deadline::Deadline;
 use crate::io::receive_window::{WindowBudget, WindowTuner};
-use crate::upstream::connect::{open_for_http2, within};
+use crate::upstream::connect::{open_kept, within};
 use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::http2::connection::{STREAM_WINDOW_BYTES, SharedConnection};
 use crate::upstream::http2::liveness::{ConnectionEvents, Liveness, LivenessAction};
 use crate::upstream::http2::socket::{READ_BYTES_PER_POLL, SharedSocket};
-use crate::upstream::tls::TlsClientConfigs;
+use crate::upstream::pool::resources::PoolResources;
 
 /// Maximum number of streams per connection, if the upstream allows more. It limits the damage of a lost connection.
 const STREAMS_MAX: usize = 256;
@@ -38,7 +39,7 @@ const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Options that all connections of a worker share.
 pub(super) struct DriverOptions {
-    pub(super) tls: Rc<TlsClientConfigs>,
+    pub(super) resources: Rc<PoolResources>,
     /// Maximum size in bytes of a response's head.
     pub(super) head_bytes: usize,
     /// Time after which a connection without streams is closed; zero: never.
@@ -65,18 +66,22 @@ struct Driver<'a> {
     deadline: Deadline,
 }
 
-/// Runs a connection until it has ended.
+/// Runs a connection until it has ended. Returns the time at which it was opened, if it was.
 pub(super) async fn run(
     shared: &SharedConnection,
     key: &ConnectionKey,
     connect_timeout: Duration,
     options: &DriverOptions,
     budget: Arc<WindowBudget>,
-) {
+) -> Option<Instant> {
     let (sender, protocol) = match within(connect_timeout, open(key, options)).await {
         Ok(opened) => opened,
-        Err(error) => return shared.set_closed(Some(error)),
+        Err(error) => {
+            shared.set_closed(Some(error));
+            return None;
+        }
     };
+    let opened_at = Instant::now();
     shared.set_open(sender.clone());
     let mut driver = Driver {
         protocol,
@@ -84,7 +89,7 @@ pub(super) async fn run(
         shared,
         keeps_alive: options.keeps_alive,
         tuner: WindowTuner::new(Rc::clone(&shared.window), budget),
-        liveness: Liveness::new(options.idle_timeout, Instant::now()),
+        liveness: Liveness::new(options.idle_timeout, opened_at),
         deadline: Deadline::default(),
     };
     let ended = poll_fn(|cx| driver.poll(cx)).await;
@@ -97,11 +102,14 @@ pub(super) async fn run(
         Ok(DriverEnd::Closed) => {}
         Err(reason) => tracing::info!(address = %key.address, reason, "HTTP/2 connection to upstream failed"),
     }
+    Some(opened_at)
 }
 
 /// Connects, and waits for the upstream's settings. Streams that began earlier could exceed its limit.
 async fn open(key: &ConnectionKey, options: &DriverOptions) -> Result<(SendRequest<Bytes>, Protocol), String> {
-    let socket = SharedSocket::new(open_for_http2(&options.tls, key).await?);
+    let (stream, time) = open_kept(&options.resources.tls, key, Some(b"h2")).await?;
+    options.resources.times_of(key).locked().record_connect(time);
+    let socket = SharedSocket::new(stream);
     let handshake = builder(options.head_bytes).handshake(socket.clone());
     let (sender, frames) = handshake.await.map_err(|error| error.to_string())?;
     let mut protocol = Protocol { frames, socket };

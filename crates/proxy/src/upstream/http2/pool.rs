@@ -1,21 +1,25 @@
 //! The HTTP/2 connections of one worker. A request takes the oldest connection that has room, so that the others become
-//! idle and expire when traffic decreases.
+//! idle and expire when traffic decreases. The last connection to a far server is replaced when it ends.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
+use tidegate_core::lock::Lock;
 
 use crate::io::receive_window::WindowBudget;
 use crate::upstream::connection_count::UpstreamPermit;
 use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::http2::connection::{STREAM_WINDOW_BYTES, SharedConnection, StreamLease};
 use crate::upstream::http2::driver::{self, DriverOptions};
+use crate::upstream::keepalive::demand::{WORKER_SPARES_MAX, needs_successor};
+use crate::upstream::keepalive::recipe::{ServerUse, SpareRecipe};
 use crate::upstream::options::UpstreamOptions;
-use crate::upstream::tls::TlsClientConfigs;
+use crate::upstream::pool::resources::PoolResources;
 
 /// Number of requests that wait for the first connection to an address. RFC 9113 §6.5.2 recommends that servers allow
 /// at least this many streams.
@@ -38,11 +42,11 @@ struct PoolEntry {
 }
 
 impl Http2Pool {
-    pub(in crate::upstream) fn new(options: &UpstreamOptions, tls: Rc<TlsClientConfigs>) -> Rc<Self> {
+    pub(in crate::upstream) fn new(options: &UpstreamOptions, resources: Rc<PoolResources>) -> Rc<Self> {
         Rc::new(Self {
             connections: RefCell::default(),
             options: DriverOptions {
-                tls,
+                resources,
                 head_bytes: options.head_bytes,
                 idle_timeout: options.keepalive_idle_timeout,
                 keeps_alive: options.keepalive_pool_size > 0,
@@ -70,19 +74,65 @@ impl Http2Pool {
         permit: UpstreamPermit,
         budget: Arc<WindowBudget>,
     ) -> StreamLease {
+        self.start(key, connect_timeout, permit, budget).lease()
+    }
+
+    /// Records that a request is sent with `lease`. `was_ready`: whether the connection was open when it came.
+    pub(in crate::upstream) fn record_request(&self, lease: &StreamLease, usage: ServerUse<'_>, was_ready: bool) {
+        let counts = self.options.resources.counts();
+        (if was_ready { &counts.ready } else { &counts.waited }).fetch_add(1, Relaxed);
+        let mut succession = lease.0.succession.borrow_mut();
+        let mut recipe = succession.take().map_or_else(SpareRecipe::default, |(recipe, _)| recipe);
+        recipe.update(usage);
+        *succession = (usage.tags.bears_spares != Some(false)).then(|| (recipe, Instant::now()));
+    }
+
+    fn start(
+        self: &Rc<Self>,
+        key: &ConnectionKey,
+        connect_timeout: Duration,
+        permit: UpstreamPermit,
+        budget: Arc<WindowBudget>,
+    ) -> Rc<SharedConnection> {
         let mut connections = self.connections.borrow_mut();
         let siblings = connections.entry(key.clone()).or_default();
         let streams_max = siblings.iter().map(|sibling| sibling.streams_max.get()).max().filter(|max| *max > 0);
         let connection = SharedConnection::new(streams_max.unwrap_or(STREAMS_ASSUMED), self.requests_max);
         siblings.push(Rc::clone(&connection));
         drop(connections);
-        let lease = connection.lease();
-        let entry = PoolEntry { pool: Rc::clone(self), key: key.clone(), connection, _permit: permit };
+        let entry = PoolEntry { pool: self.clone(), key: key.clone(), connection: connection.clone(), _permit: permit };
         tokio::task::spawn_local(async move {
-            driver::run(&entry.connection, &entry.key, connect_timeout, &entry.pool.options, budget).await;
-            drop(entry);
+            let PoolEntry { pool, key, connection, .. } = &entry;
+            if let Some(opened_at) = driver::run(connection, key, connect_timeout, &pool.options, budget.clone()).await
+            {
+                pool.replace(connection, key, opened_at.into_std(), budget);
+            }
         });
-        lease
+        connection
+    }
+
+    /// Opens the successor of a connection that has ended, if it was the last one to a far server that is still in use.
+    fn replace(
+        self: &Rc<Self>,
+        ended: &SharedConnection,
+        key: &ConnectionKey,
+        opened_at: Instant,
+        budget: Arc<WindowBudget>,
+    ) {
+        let Some((recipe, last_request_at)) = ended.succession.take() else { return };
+        let (resources, connections) = (&self.options.resources, self.connections.borrow());
+        let is_wanted = self.options.keeps_alive
+            && connections.len() <= WORKER_SPARES_MAX
+            && connections.get(key).into_iter().flatten().all(|sibling| sibling.is_retired())
+            && needs_successor(opened_at, last_request_at, Instant::now())
+            && resources.allows_spares()
+            && recipe.is_healthy()
+            && resources.times_of(key).locked().far_connect_time().is_some();
+        drop(connections);
+        if let Some(permit) = is_wanted.then(|| resources.connection_count.permit()).flatten() {
+            resources.counts().spares.fetch_add(1, Relaxed);
+            self.start(key, recipe.connect_timeout, permit, budget).succession.replace(Some((recipe, last_request_at)));
+        }
     }
 
     /// Makes a connection without streams close soon. Returns false if there is none.

@@ -1,5 +1,7 @@
 //! Reuse of connections to upstreams.
 
+use crate::upstream::connect::open_kept;
+use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::tests::backend::{OK, ScriptedBackend};
 use crate::upstream::tests::*;
 
@@ -231,5 +233,31 @@ fn an_exchange_over_an_idle_connection_is_polled_twice() {
             (outcome.await, polls)
         });
         assert_eq!(counted.await.unwrap(), (DONE.to_owned(), 2));
+    });
+}
+
+#[test]
+fn a_connection_is_not_used_shortly_before_the_announced_close() {
+    run(async {
+        let announcing = "HTTP/1.1 200 OK\r\nKeep-Alive: timeout=1, max=9\r\nContent-Length: 2\r\n\r\nok";
+        let backends = [ScriptedBackend::responding(announcing).await, ScriptedBackend::responding(OK).await];
+        let connector = connector();
+        for pause_ms in [750, 0] {
+            for backend in &backends {
+                assert_eq!(summary(&connector, &destination(backend.address), request("POST")).await, DONE);
+            }
+            tokio::time::sleep(Duration::from_millis(pause_ms)).await;
+        }
+        assert_eq!(backends.map(|backend| backend.accepted.get()), [2, 1]);
+    });
+}
+
+#[test]
+fn kept_connections_have_tcp_keepalive() {
+    run(async {
+        let (backend, connector) = (ScriptedBackend::responding(OK).await, connector());
+        let key = ConnectionKey { address: backend.address, tls: None };
+        let (stream, _) = open_kept(&connector.tls, &key, None).await.unwrap();
+        assert!(socket2::SockRef::from(stream.tcp()).keepalive().unwrap());
     });
 }

@@ -1,0 +1,416 @@
+//! Pools of several workers against a simulated server, at a distance and in virtual time.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::time::{Duration, Instant};
+
+use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
+
+use crate::upstream::keepalive::address_pool::{
+    AddressPool, FirstResponse, IdleSpell, PoolLimits, ResponseTimes, SweepRoom,
+};
+use crate::upstream::keepalive::times::{ConnectTime, SharedTimes};
+
+const MINUTE_MS: u64 = 60_000;
+
+/// All times are in ms.
+#[derive(Clone, Copy, Debug)]
+struct Server {
+    round_trip: u64,
+    /// Number of round trips that connecting takes.
+    handshakes: u64,
+    /// Idle time after a response; 0: the response says that the connection closes.
+    idle: u64,
+    /// Idle time before the first request.
+    idle_at_first: u64,
+    announces: bool,
+    is_blocked_by_silence: bool,
+}
+
+const FAR: Server = Server {
+    round_trip: 200,
+    handshakes: 2,
+    idle: 2_000,
+    idle_at_first: 2_000,
+    announces: false,
+    is_blocked_by_silence: false,
+};
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Connection {
+    /// The time at which the server closes the connection.
+    closes_at: u64,
+    requests: u32,
+    /// The server's number of restarts when it accepted the connection.
+    generation: u32,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    /// A new connection is open, for a request or as a spare.
+    Opened {
+        is_spare: bool,
+    },
+    Responded(Connection),
+    Lost(usize),
+}
+
+struct Worker {
+    pool: AddressPool<Connection>,
+    /// Number of connections that are in use or being opened.
+    others: usize,
+}
+
+struct World {
+    start: Instant,
+    now: u64,
+    server: Server,
+    generation: u32,
+    workers: Vec<Worker>,
+    tags: KeepaliveTags,
+    room: SweepRoom,
+    events: BinaryHeap<Reverse<(u64, usize, Event)>>,
+    /// The requests that met a close, with the times at which they left.
+    lost: Vec<(IdleSpell, u64)>,
+    /// For each request, whether it waited for a connection.
+    waits: Vec<bool>,
+    spares: usize,
+    /// The time at which the server closes the connection of the last response.
+    last_close: u64,
+}
+
+impl World {
+    fn new(server: Server, workers: usize) -> Self {
+        let (start, times) = (Instant::now(), SharedTimes::default());
+        let limits = PoolLimits { size: 512, idle_timeout: Duration::from_millis(MINUTE_MS) };
+        let worker = |_| Worker { pool: AddressPool::new(limits, times.clone(), start), others: 0 };
+        Self {
+            start,
+            now: 0,
+            server,
+            generation: 0,
+            workers: (0..workers).map(worker).collect(),
+            tags: KeepaliveTags::default(),
+            room: SweepRoom { spares: Some(128), is_scarce: false },
+            events: BinaryHeap::new(),
+            lost: Vec::new(),
+            waits: Vec::new(),
+            spares: 0,
+            last_close: 0,
+        }
+    }
+
+    fn instant(&self, at: u64) -> Instant {
+        self.start + Duration::from_millis(at)
+    }
+
+    /// Whether the node still sees a connection as open.
+    fn sight(&self) -> impl Fn(&mut Connection) -> bool + use<> {
+        let (now, one_way, generation) = (self.now, self.server.round_trip / 2, self.generation);
+        move |connection| now < connection.closes_at + one_way && connection.generation == generation
+    }
+
+    fn request(&mut self, number: usize) {
+        let (now, is_open) = (self.instant(self.now), self.sight());
+        let worker = &mut self.workers[number];
+        worker.pool.begin_request(self.tags, worker.others + worker.pool.len());
+        worker.others += 1;
+        let taken = worker.pool.take(now, is_open);
+        self.waits.push(taken.is_none());
+        match taken {
+            None => self.open(number, false),
+            Some((connection, _)) if self.now + self.server.round_trip / 2 < connection.closes_at => {
+                self.send(number, connection);
+            }
+            Some((connection, spell)) => {
+                let seen_at = self.now.max(connection.closes_at + self.server.round_trip / 2);
+                self.events.push(Reverse((seen_at, number, Event::Lost(self.lost.len()))));
+                self.lost.push((spell, self.now));
+            }
+        }
+    }
+
+    fn open(&mut self, number: usize, is_spare: bool) {
+        let at = self.now + self.server.handshakes * self.server.round_trip;
+        self.events.push(Reverse((at, number, Event::Opened { is_spare })));
+    }
+
+    fn send(&mut self, number: usize, connection: Connection) {
+        self.last_close = self.now + self.server.round_trip / 2 + self.server.idle;
+        let connection = Connection { closes_at: self.last_close, requests: connection.requests + 1, ..connection };
+        self.events.push(Reverse((self.now + self.server.round_trip, number, Event::Responded(connection))));
+    }
+
+    fn wait(&mut self, time: u64) {
+        self.run_until(self.now + time);
+    }
+
+    fn run_until(&mut self, end: u64) {
+        loop {
+            let now = self.instant(self.now);
+            let due = |worker: &Worker| u64::try_from((worker.pool.sweep_at(now) - self.start).as_millis()).unwrap();
+            // Sweeps happen at multiples of their shortest interval, and never at once.
+            let sweep_at = self.workers.iter().map(due).min().unwrap().max(self.now + 1).next_multiple_of(100);
+            let event_at = self.events.peek().map_or(u64::MAX, |event| event.0.0);
+            if event_at.min(sweep_at) > end {
+                self.now = self.now.max(end);
+                return;
+            }
+            self.now = event_at.min(sweep_at);
+            while self.events.peek().is_some_and(|event| event.0.0 <= self.now) {
+                let Reverse((_, number, event)) = self.events.pop().unwrap();
+                self.handle(number, event);
+            }
+            if self.now == sweep_at {
+                (0..self.workers.len()).for_each(|number| self.sweep(number));
+            }
+        }
+    }
+
+    fn sweep(&mut self, number: usize) {
+        let (now, is_open) = (self.instant(self.now), self.sight());
+        let worker = &mut self.workers[number];
+        if worker.pool.sweep_at(now) <= now {
+            let spares = worker.pool.sweep(now, worker.others + worker.pool.len(), self.room, is_open);
+            (worker.others, self.spares) = (worker.others + spares, self.spares + spares);
+            (0..spares).for_each(|_| self.open(number, true));
+        }
+    }
+
+    fn handle(&mut self, number: usize, event: Event) {
+        let (now, server) = (self.instant(self.now), self.server);
+        let lost = |at: usize| (self.lost[at].0, self.instant(self.lost[at].1));
+        let lost = if let Event::Lost(at) = event { Some(lost(at)) } else { None };
+        let worker = &mut self.workers[number];
+        worker.others -= 1;
+        match event {
+            Event::Opened { is_spare } => {
+                let round_trip = Duration::from_millis(server.round_trip);
+                let time = ConnectTime { round_trip, whole: round_trip * u32::try_from(server.handshakes).unwrap() };
+                // The server's timer starts when it accepts the connection, before the handshake of TLS.
+                let accepted_at =
+                    (self.now + server.round_trip * 3 / 2).saturating_sub(server.round_trip * server.handshakes);
+                let closes_at = accepted_at + server.idle_at_first;
+                let connection = Connection { closes_at, requests: 0, generation: self.generation };
+                if is_spare {
+                    return worker.pool.spare_opened(Some((connection, time)), now);
+                }
+                worker.pool.connected(time);
+                worker.others += 1;
+                self.send(number, connection);
+            }
+            Event::Responded(connection) => {
+                let was_reused = connection.requests > 1;
+                if !was_reused {
+                    let announced = server.announces.then(|| Duration::from_secs(server.idle / 1_000));
+                    let (is_kept, is_blocked_by_silence) = (server.idle > 0, server.is_blocked_by_silence);
+                    worker.pool.first_response(FirstResponse { is_kept, announced, is_blocked_by_silence }, now);
+                }
+                if server.idle > 0 {
+                    worker.pool.put(connection, ResponseTimes { began: now, ended: now }, was_reused);
+                }
+            }
+            Event::Lost(_) => {
+                lost.into_iter().for_each(|(spell, sent_at)| worker.pool.lost_request(spell, sent_at, now))
+            }
+        }
+    }
+
+    /// Sends `count` requests, `interval` apart, to the first worker.
+    fn repeat(&mut self, count: usize, interval: u64) {
+        for _ in 0..count {
+            self.request(0);
+            self.wait(interval);
+        }
+    }
+
+    fn connections(&self) -> usize {
+        self.workers.iter().map(|worker| worker.others + worker.pool.len()).sum()
+    }
+
+    /// Returns the number of requests that waited for a connection, and starts to count anew.
+    fn take_waits(&mut self) -> usize {
+        self.waits.drain(..).filter(|has_waited| *has_waited).count()
+    }
+}
+
+/// SplitMix64.
+struct Dice(u64);
+
+impl Dice {
+    fn below(&mut self, end: u64) -> u64 {
+        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
+        (mixed ^ (mixed >> 31)) % end
+    }
+
+    fn pick<T: Copy>(&mut self, values: &[T]) -> T {
+        values[usize::try_from(self.below(values.len() as u64)).unwrap()]
+    }
+
+    fn server(&mut self) -> Server {
+        let longest = self.pick(&[3_000, 10_000, 61_000]);
+        let idle = 300 + self.below(longest);
+        Server {
+            round_trip: 2 * self.pick(&[0, 1, 10, 50, 100, 150]) + 2 * self.below(25),
+            handshakes: 1 + self.below(3),
+            idle,
+            idle_at_first: self.pick(&[idle.max(2_000), 3_000, 5_000, 10_000, MINUTE_MS, 100 * MINUTE_MS]),
+            announces: idle >= 1_000 && self.below(2) == 0,
+            ..FAR
+        }
+    }
+}
+
+#[test]
+fn no_request_meets_a_close_once_the_idle_time_is_known() {
+    let mut aimed_without_knowledge_and_lost = 0;
+    for seed in 0..1_000 {
+        let mut dice = Dice(seed);
+        let (server, warms) = (dice.server(), dice.below(2) == 0);
+        let mut world = World::new(server, 2);
+        world.room.spares = warms.then_some(128);
+        let aim = |world: &mut World, worker, dice: &mut Dice| {
+            world.request(worker);
+            world.wait((server.handshakes + 1) * server.round_trip);
+            // From the earliest time at which a request is too late, to the time at which the node sees the close.
+            world.run_until(world.last_close - server.round_trip / 2 + dice.below(server.round_trip.max(1)));
+        };
+        // Only the first worker sees closes, some of them by losing a request.
+        for _ in 0..if server.announces { 0 } else { 3 } {
+            aim(&mut world, 0, &mut dice);
+            if dice.below(2) == 0 {
+                world.request(0);
+            }
+            world.wait(server.idle + 3_000);
+        }
+        aimed_without_knowledge_and_lost += std::mem::take(&mut world.lost).len();
+        for _ in 0..20 {
+            let worker = dice.pick(&[0, 1]);
+            aim(&mut world, worker, &mut dice);
+            world.request(worker);
+            let pause = dice.below(2 * server.idle.min(server.idle_at_first));
+            world.wait(pause);
+        }
+        assert_eq!(world.lost.len(), 0, "seed {seed}: {server:?}, warm connections: {warms}");
+    }
+    assert!(aimed_without_knowledge_and_lost > 100, "the aim hits: {aimed_without_knowledge_and_lost}");
+}
+
+#[test]
+fn spares_stay_bounded_and_end_whatever_happens() {
+    for seed in 0..200 {
+        let mut dice = Dice(seed);
+        let mut world = World::new(dice.server(), 2);
+        for _ in 0..60 {
+            match dice.below(12) {
+                0 => (world.generation, world.server) = (world.generation + 1, dice.server()),
+                1 => world.room.spares = dice.pick(&[None, Some(2), Some(128)]),
+                2 => world.tags.bears_spares = dice.pick(&[None, Some(false), Some(true)]),
+                3 => (0..dice.below(100)).for_each(|_| world.request(0)),
+                4..8 => world.request(dice.pick(&[0, 1])),
+                _ => world.wait(dice.pick(&[10, 300, 3_000, 20_000])),
+            }
+            // Those in use, their successors, and one that shows how long spares last.
+            assert!(world.workers.iter().all(|worker| worker.pool.spares() <= 3 * 32 + 1), "seed {seed}");
+        }
+        world.wait(5 * MINUTE_MS);
+        let spares = world.spares;
+        world.wait(5 * MINUTE_MS);
+        assert_eq!((world.connections(), world.spares), (0, spares), "seed {seed}");
+    }
+}
+
+#[test]
+fn requests_to_a_far_server_find_a_connection() {
+    for (announces, at_once, idle_at_first) in
+        [(false, 1, 2_000), (true, 1, 2_000), (false, 6, MINUTE_MS), (true, 6, 2_000)]
+    {
+        let mut world = World::new(Server { announces, idle_at_first, ..FAR }, 1);
+        for round in 0..200 {
+            (0..at_once).for_each(|_| world.request(0));
+            world.wait(3_000 + round * 7);
+            let waits = world.take_waits();
+            assert!(round < 2 || waits == 0, "round {round} of {:?}", world.server);
+        }
+        assert!(world.lost.is_empty());
+    }
+}
+
+#[test]
+fn spares_last_as_long_as_the_server_allows() {
+    let mut world = World::new(Server { idle: 75_000, idle_at_first: MINUTE_MS, ..FAR }, 1);
+    world.repeat(10, 2 * MINUTE_MS);
+    let (before, _) = (world.spares, world.take_waits());
+    world.repeat(10, 2 * MINUTE_MS);
+    assert_eq!(world.take_waits(), 0);
+    assert!(world.spares - before <= 20, "{} in 20 minutes", world.spares - before);
+}
+
+#[test]
+fn some_servers_get_no_spare() {
+    let near = Server { round_trip: 10, ..FAR };
+    let synchronous = Server { idle: 0, ..FAR };
+    let closes_without_saying_so = Server { idle: 1, ..FAR };
+    let threaded = Server { is_blocked_by_silence: true, ..FAR };
+    for server in [near, synchronous, closes_without_saying_so, threaded] {
+        let mut world = World::new(server, 1);
+        world.repeat(20, 3_000);
+        assert_eq!((world.spares, world.take_waits()), (0, 20), "{server:?}");
+        world.tags.bears_spares = Some(true);
+        world.repeat(5, 3_000);
+        assert_eq!(world.spares > 0, server.is_blocked_by_silence, "with the tag: {server:?}");
+    }
+}
+
+#[test]
+fn spares_end_at_once_when_they_could_harm() {
+    let changes: [fn(&mut World); 3] = [
+        |world| world.room.spares = None,
+        |world| {
+            world.tags.bears_spares = Some(false);
+            world.request(0);
+        },
+        |world| (world.generation, world.server.idle) = (1, 0),
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        let mut world = World::new(FAR, 1);
+        world.repeat(5, 3_000);
+        let before = world.spares;
+        assert!(world.workers[0].pool.spares() > 0);
+        change(&mut world);
+        world.wait(600);
+        assert_eq!(world.workers[0].pool.spares(), 0, "change {number}");
+        world.repeat(5, 3_000);
+        assert_eq!(world.spares, before, "change {number}");
+    }
+}
+
+#[test]
+fn a_restart_of_the_server_is_not_taken_for_its_idle_time() {
+    for restart_after in [150, 400, 900, 5_000] {
+        let mut world = World::new(Server { idle: 75_000, idle_at_first: 75_000, ..FAR }, 1);
+        (0..2).for_each(|_| world.request(0));
+        world.wait(600);
+        (0..3).for_each(|_| world.request(0));
+        world.wait(200 + restart_after);
+        world.generation += 1;
+        world.repeat(3, 20_000);
+        let (before, _) = (world.spares, world.take_waits());
+        world.repeat(10, 20_000);
+        assert_eq!(world.take_waits(), 0, "{restart_after}");
+        assert!(world.spares - before <= 12, "{restart_after}: {} spares", world.spares - before);
+    }
+}
+
+#[test]
+fn a_tag_states_the_idle_time_until_it_is_removed() {
+    let mut world = World::new(Server { round_trip: 10, idle: 30_000, ..FAR }, 1);
+    world.tags.server_idle_time = Some(Duration::from_secs(2));
+    world.repeat(3, 1_900);
+    assert_eq!(world.take_waits(), 3);
+    world.tags.server_idle_time = None;
+    world.repeat(3, 1_900);
+    assert_eq!(world.take_waits(), 0);
+}

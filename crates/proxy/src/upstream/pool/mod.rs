@@ -1,0 +1,225 @@
+//! Keep-alive pool of one worker: drives an `AddressPool` for each server with sockets and a timer, and opens the spares
+//! that these ask for.
+
+pub(crate) mod resources;
+
+use std::cell::{Cell, RefCell};
+use std::hint::cold_path;
+use std::rc::{Rc, Weak};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use tidegate_core::clock::suspended_ms;
+use tidegate_core::listen::socket_budget::SOCKETS;
+use tokio::sync::Notify;
+
+use crate::hint::rarely;
+use crate::upstream::connect::{open_kept, within};
+use crate::upstream::connection_count::UpstreamPermit;
+use crate::upstream::connection_key::ConnectionKey;
+use crate::upstream::http1::{ConnectionHome, Http1Connection};
+use crate::upstream::keepalive::address_pool::{AddressPool, IdleSpell, PoolLimits, SWEEP_INTERVALS, SweepRoom};
+use crate::upstream::keepalive::demand::WORKER_SPARES_MAX;
+use crate::upstream::keepalive::recipe::{ServerUse, SpareRecipe};
+use crate::upstream::options::UpstreamOptions;
+use crate::upstream::pool::resources::PoolResources;
+
+/// The idle HTTP/1 connections of one worker.
+pub(super) struct ConnectionPool {
+    limits: PoolLimits,
+    /// Maximum number of requests per connection.
+    requests_max: u64,
+    resources: Rc<PoolResources>,
+    /// A server stays while it has a connection in any state.
+    servers: RefCell<HashMap<ConnectionKey, Server, RandomState>>,
+    /// `clock::suspended_ms` when the connections were opened.
+    suspended_ms: Cell<u64>,
+    /// Number of requests that found a connection and that the node's counts do not include yet.
+    unreported: Cell<u64>,
+    sweeper: Cell<Sweeper>,
+    /// Ends the sweeper's `Resting`.
+    stirred: Rc<Notify>,
+}
+
+struct Server {
+    /// Each connection has a weak reference, so their number is that of the connections.
+    pool: Rc<RefCell<AddressPool<Box<Http1Connection>>>>,
+    recipe: SpareRecipe,
+}
+
+/// The state of the task that sweeps the pools.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Sweeper {
+    Absent,
+    /// The next sweep is within the shortest interval.
+    Busy,
+    Resting,
+}
+
+/// What a request gets from the pool.
+pub(super) enum PoolOffer {
+    Idle(Box<Http1Connection>, IdleSpell),
+    /// The request must open a connection, which belongs to this pool.
+    Nothing(ConnectionHome),
+}
+
+impl ConnectionPool {
+    pub(super) fn new(options: &UpstreamOptions, resources: Rc<PoolResources>) -> Rc<Self> {
+        let idle_timeout = Some(options.keepalive_idle_timeout).filter(|timeout| !timeout.is_zero());
+        Rc::new(Self {
+            limits: PoolLimits {
+                size: options.keepalive_pool_size,
+                idle_timeout: idle_timeout.unwrap_or(Duration::MAX),
+            },
+            requests_max: Some(options.keepalive_max_requests).filter(|max| *max > 0).unwrap_or(u64::MAX),
+            resources,
+            servers: RefCell::default(),
+            suspended_ms: Cell::new(suspended_ms()),
+            unreported: Cell::new(0),
+            sweeper: Cell::new(Sweeper::Absent),
+            stirred: Rc::default(),
+        })
+    }
+
+    /// Begins a request to a server. With `may_reuse`, offers an idle connection that can be used at `now`.
+    #[inline(always)]
+    pub(super) fn take(
+        self: &Rc<Self>,
+        key: &ConnectionKey,
+        usage: ServerUse<'_>,
+        may_reuse: bool,
+        now: Instant,
+    ) -> PoolOffer {
+        self.drop_if_suspended();
+        let mut servers = self.servers.borrow_mut();
+        let server = match servers.get_mut(key) {
+            Some(server) => server,
+            None => servers.entry(key.clone()).or_insert(self.new_server(key, now)),
+        };
+        server.recipe.update(usage);
+        let mut pool = server.pool.borrow_mut();
+        pool.begin_request(usage.tags, Rc::weak_count(&server.pool));
+        match may_reuse.then(|| pool.take(now, |connection| connection.is_open())).flatten() {
+            Some((connection, spell)) => {
+                self.unreported.set(self.unreported.get() + 1);
+                PoolOffer::Idle(connection, spell)
+            }
+            None => {
+                cold_path();
+                self.resources.counts().waited.fetch_add(1, Relaxed);
+                PoolOffer::Nothing(Rc::downgrade(&server.pool))
+            }
+        }
+    }
+
+    /// Adds a connection that is ready for another request. Closes it if the limits do not allow keeping it.
+    #[inline(always)]
+    pub(super) fn put(self: &Rc<Self>, connection: Box<Http1Connection>) {
+        let (requests, response) = (connection.requests(), connection.response_times());
+        if let Some(pool) = connection.home.upgrade().filter(|_| requests < self.requests_max) {
+            pool.borrow_mut().put(connection, response, requests > 1);
+            if self.sweeper.get() != Sweeper::Busy {
+                self.stir();
+            }
+        }
+    }
+
+    /// Closes the connection that has been idle longest. Returns false if there is none.
+    pub(super) fn close_longest_idle(&self) -> bool {
+        let servers = self.servers.borrow();
+        let idle = servers.values().filter_map(|server| Some((server, server.pool.borrow().longest_idle_since()?)));
+        idle.min_by_key(|(_, since)| *since).map(|(server, _)| server.pool.borrow_mut().close_longest_idle()).is_some()
+    }
+
+    #[cfg(test)]
+    pub(super) fn len(&self) -> usize {
+        self.servers.borrow().values().map(|server| server.pool.borrow().len()).sum()
+    }
+
+    #[cold]
+    fn new_server(self: &Rc<Self>, key: &ConnectionKey, now: Instant) -> Server {
+        self.stir();
+        let pool = AddressPool::new(self.limits, self.resources.times_of(key), now);
+        Server { pool: Rc::new(RefCell::new(pool)), recipe: SpareRecipe::default() }
+    }
+
+    /// Drops all connections after a suspension of the machine. They are probably dead.
+    #[inline(always)]
+    fn drop_if_suspended(&self) {
+        if rarely(self.suspended_ms.replace(suspended_ms()) != self.suspended_ms.get()) {
+            self.servers.borrow_mut().clear();
+        }
+    }
+
+    /// Makes a sweep follow within the shortest interval.
+    #[cold]
+    fn stir(self: &Rc<Self>) {
+        match self.sweeper.replace(Sweeper::Busy) {
+            Sweeper::Absent => drop(tokio::task::spawn_local(keep_sweeping(Rc::downgrade(self), self.stirred.clone()))),
+            Sweeper::Resting => self.stirred.notify_one(),
+            Sweeper::Busy => {}
+        }
+    }
+
+    /// Sweeps the pools that are due. Returns the time until the next one is; `None` if no server is left.
+    fn sweep(self: &Rc<Self>, now: Instant) -> Option<Duration> {
+        self.drop_if_suspended();
+        self.resources.counts().ready.fetch_add(self.unreported.take(), Relaxed);
+        let (mut servers, is_scarce) = (self.servers.borrow_mut(), SOCKETS.is_scarce());
+        let spares: usize = servers.values().map(|server| server.pool.borrow().spares()).sum();
+        let mut spares_left = WORKER_SPARES_MAX.saturating_sub(spares);
+        for (key, Server { pool, recipe }) in servers.iter().filter(|(_, it)| it.pool.borrow().sweep_at(now) <= now) {
+            let may_warm = self.resources.allows_spares() && recipe.is_healthy();
+            let room = SweepRoom { spares: may_warm.then_some(spares_left), is_scarce };
+            let wanted = pool.borrow_mut().sweep(now, Rc::weak_count(pool), room, |connection| connection.is_open());
+            spares_left -= wanted;
+            for _ in 0..wanted {
+                let (resources, home) = (Rc::clone(&self.resources), Rc::downgrade(pool));
+                let permit = resources.connection_count.permit();
+                tokio::task::spawn_local(open_spare(resources, key.clone(), recipe.connect_timeout, permit, home));
+            }
+        }
+        servers.retain(|_, server| Rc::weak_count(&server.pool) > 0);
+        servers.values().map(|server| server.pool.borrow().sweep_at(now).saturating_duration_since(now)).min()
+    }
+}
+
+/// Sweeps the pools until none is left.
+async fn keep_sweeping(pool: Weak<ConnectionPool>, stirred: Rc<Notify>) {
+    let shortest = SWEEP_INTERVALS.0;
+    loop {
+        tokio::time::sleep(shortest).await;
+        let Some(pool) = pool.upgrade() else { return };
+        let Some(pause) = pool.sweep(Instant::now()) else { return pool.sweeper.set(Sweeper::Absent) };
+        if pause > shortest {
+            pool.sweeper.set(Sweeper::Resting);
+            drop(pool);
+            let _ = tokio::time::timeout(pause - shortest, stirred.notified()).await;
+        }
+    }
+}
+
+/// Opens a spare and adds it to its pool. A failure concerns neither the health of the address nor its retries.
+async fn open_spare(
+    resources: Rc<PoolResources>,
+    key: ConnectionKey,
+    timeout: Duration,
+    permit: Option<UpstreamPermit>,
+    home: ConnectionHome,
+) {
+    let mut opened = None;
+    if let Some(permit) = permit {
+        resources.counts().spares.fetch_add(1, Relaxed);
+        match within(timeout, open_kept(&resources.tls, &key, None)).await {
+            Ok((stream, time)) => opened = Some((Box::new(Http1Connection::new(home.clone(), stream, permit)), time)),
+            Err(error) => {
+                tracing::debug!(address = %key.address, reason = error.reason, "cannot open spare connection")
+            }
+        }
+    }
+    if let Some(pool) = home.upgrade() {
+        pool.borrow_mut().spare_opened(opened, Instant::now());
+    }
+}

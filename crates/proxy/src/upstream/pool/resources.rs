@@ -1,0 +1,44 @@
+//! The resources that the pools of HTTP/1 and HTTP/2 share.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tidegate_core::listen::socket_budget::SOCKETS;
+use tidegate_core::traffic::Traffic;
+use tidegate_core::traffic::connection_waits::ConnectionWaits;
+
+use crate::upstream::connection_count::UpstreamConnectionCount;
+use crate::upstream::connection_key::ConnectionKey;
+use crate::upstream::keepalive::times::{ServerTable, SharedTimes};
+use crate::upstream::tls::TlsClientConfigs;
+
+/// The part of the pools that the workers of a node share.
+#[derive(Clone, Default)]
+pub(crate) struct NodePools {
+    pub servers: ServerTable,
+    /// Whether connections are opened in advance.
+    pub warms: bool,
+    pub traffic: Arc<Traffic>,
+}
+
+/// The resources of one worker's pools.
+pub(in crate::upstream) struct PoolResources {
+    pub node: NodePools,
+    pub tls: Rc<TlsClientConfigs>,
+    pub connection_count: Rc<UpstreamConnectionCount>,
+}
+
+impl PoolResources {
+    pub fn times_of(&self, key: &ConnectionKey) -> SharedTimes {
+        self.node.servers.times_of(key.address, key.tls.as_ref().map_or("", |tls| &tls.name))
+    }
+
+    pub fn counts(&self) -> &ConnectionWaits {
+        self.node.traffic.connection_waits()
+    }
+
+    /// Whether the node keeps spares, and has files for them that no request is likely to need.
+    pub fn allows_spares(&self) -> bool {
+        self.node.warms && self.connection_count.is_half_free() && !SOCKETS.is_scarce()
+    }
+}

@@ -1,0 +1,201 @@
+//! Connections that are opened in advance. A slow TLS handshake makes a server on the loopback interface a far one.
+
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+use std::sync::{Arc, Barrier, Mutex};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::{Value, json};
+
+use crate::harness::backend::Backend;
+use crate::harness::http2_frames::{END_HEADERS, END_STREAM, GOAWAY, HEADERS, SETTINGS, field, frame};
+use crate::harness::process::Node;
+use crate::harness::streams::WAIT_MAX;
+
+type TlsStream = BufReader<StreamOwned<ServerConnection, TcpStream>>;
+
+struct FarServer {
+    backend: Backend,
+    connections: Arc<Mutex<Vec<Seen>>>,
+}
+
+/// A connection whose handshake is complete.
+#[derive(Clone, Copy, Debug)]
+struct Seen {
+    opened_at: Instant,
+    requests: usize,
+    is_open: bool,
+}
+
+impl FarServer {
+    /// `serve` gets each connection, and a function that counts a request and returns the number so far.
+    fn start(serve: impl Fn(&mut TlsStream, &dyn Fn() -> usize) -> io::Result<()> + Send + Sync + 'static) -> Self {
+        let generated = rcgen::generate_simple_self_signed(["far.test".to_owned()]).unwrap();
+        let key = PrivateKeyDer::try_from(generated.signing_key.serialize_der()).unwrap();
+        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+        let config = config.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let mut config = config.with_single_cert(vec![generated.cert.der().clone()], key).unwrap();
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        let (config, connections) = (Arc::new(config), Arc::<Mutex<Vec<Seen>>>::default());
+        let seen = Arc::clone(&connections);
+        let backend = Backend::with_handler(move |mut socket| {
+            thread::sleep(Duration::from_millis(50));
+            let mut session = ServerConnection::new(Arc::clone(&config)).unwrap();
+            if session.complete_io(&mut socket).is_err() {
+                return;
+            }
+            let mut all = seen.lock().unwrap();
+            let number = all.len();
+            all.push(Seen { opened_at: Instant::now(), requests: 0, is_open: true });
+            drop(all);
+            let count = || {
+                let own = &mut seen.lock().unwrap()[number];
+                own.requests += 1;
+                own.requests
+            };
+            let _ = serve(&mut BufReader::new(StreamOwned::new(session, socket)), &count);
+            seen.lock().unwrap()[number].is_open = false;
+        });
+        Self { backend, connections }
+    }
+
+    /// Starts a server for HTTP/1.1 that closes each connection after this number of responses. It answers the path
+    /// `/pair` only when two such requests wait.
+    fn closing_after(responses: usize) -> Self {
+        let pair = Barrier::new(2);
+        Self::start(move |stream, count| {
+            loop {
+                let lines = stream.lines().take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
+                let head = lines.collect::<io::Result<Vec<_>>>()?;
+                let Some(line) = head.first() else { return Ok(()) };
+                if line.contains("/pair") {
+                    pair.wait();
+                }
+                let is_last = count() == responses;
+                let connection = if is_last { "close" } else { "keep-alive" };
+                write!(stream.get_mut(), "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: {connection}\r\n\r\n")?;
+                if is_last {
+                    return Ok(());
+                }
+            }
+        })
+    }
+
+    fn url(&self) -> String {
+        format!("https://{}", self.backend.address)
+    }
+
+    /// Returns the connections without a request, the oldest first.
+    fn spares(&self) -> Vec<Seen> {
+        self.connections.lock().unwrap().iter().copied().filter(|seen| seen.requests == 0).collect()
+    }
+}
+
+fn node(warm_connections: &str) -> Node {
+    let settings = [("nginx_worker_processes", "1"), ("upstream_warm_connections", warm_connections)];
+    Node::started([("database", "embedded")].into_iter().chain(settings))
+}
+
+fn add_service(node: &Node, name: &str, service: &Value) {
+    node.admin_ok("PUT", &format!("/services/{name}"), service);
+    node.admin_ok("POST", &format!("/services/{name}/routes"), &json!({"paths": [format!("/{name}")]}));
+}
+
+fn get(node: &Node, path: &str) {
+    assert_eq!(node.get(node.proxy, path).unwrap().status, 200, "{path}");
+}
+
+/// Needs two connections at once, and then uses both up.
+fn use_two_connections(node: &Node, name: &str) {
+    for _ in 0..3 {
+        thread::scope(|scope| {
+            scope.spawn(|| get(node, &format!("/{name}/pair")));
+            get(node, &format!("/{name}/pair"));
+        });
+    }
+}
+
+fn metric(node: &Node, sample: &str) -> u64 {
+    let page = node.get(node.status, "/metrics").unwrap().text();
+    page.lines().find_map(|line| line.strip_prefix(sample)?.trim().parse().ok()).unwrap()
+}
+
+#[test]
+fn a_far_server_gets_spares_while_it_is_healthy_and_other_servers_get_none() {
+    let (mut node, switched_off) = (node("on"), node("off"));
+    let [far, tagged, synchronous, of_other_node] = [3, 3, 1, 3].map(FarServer::closing_after);
+    node.admin_ok("POST", "/upstreams", &json!({"name": "far"}));
+    let target = far.backend.address.to_string();
+    node.admin_ok("POST", "/upstreams/far/targets", &json!({"target": target}));
+    add_service(&node, "far", &json!({"url": "https://far"}));
+    add_service(&node, "tagged", &json!({"url": tagged.url(), "tags": ["warm-connections:off"]}));
+    add_service(&node, "synchronous", &json!({"url": synchronous.url()}));
+    add_service(&switched_off, "far", &json!({"url": of_other_node.url()}));
+    for (node, name) in [(&switched_off, "far"), (&node, "tagged"), (&node, "synchronous"), (&node, "far")] {
+        use_two_connections(node, name);
+    }
+
+    // The first spares expire. One of them stays, and shows that their successors may be used for longer.
+    node.wait_for("the spares are not renewed", WAIT_MAX, |_| {
+        let spares = far.spares();
+        let age_ms = |number: usize| spares[number].opened_at.elapsed().as_millis();
+        spares.len() >= 4 && age_ms(0) > 5_000 && age_ms(spares.len() - 1) > 300
+    });
+    let waited = metric(&node, r#"tidegate_upstream_requests_total{connection="waited"}"#);
+    get(&node, "/far");
+    assert_eq!(metric(&node, r#"tidegate_upstream_requests_total{connection="waited"}"#), waited);
+    node.wait_for("the requests are not counted", WAIT_MAX, |node| {
+        metric(node, r#"tidegate_upstream_requests_total{connection="ready"}"#) == 19 - waited
+    });
+    assert!(metric(&node, "tidegate_upstream_spare_connections_total") >= 4);
+    assert_eq!([&tagged, &synchronous, &of_other_node].map(|server| server.spares().len()), [0; 3]);
+
+    let response = node.admin("PUT", &format!("/upstreams/far/targets/{target}/unhealthy"), &json!({})).unwrap();
+    assert_eq!(response.status, 204);
+    node.wait_for("an unhealthy target keeps its spares", WAIT_MAX, |_| far.spares().iter().all(|seen| !seen.is_open));
+}
+
+#[test]
+fn the_last_http2_connection_to_a_far_server_is_replaced() {
+    let server = FarServer::start(|stream, count| {
+        stream.read_exact(&mut [0; 24])?;
+        stream.get_mut().write_all(&[frame(SETTINGS, 0, 0, &[]), frame(SETTINGS, 1, 0, &[])].concat())?;
+        let mut header = [0; 9];
+        while header[3] != HEADERS {
+            stream.read_exact(&mut header)?;
+            stream.read_exact(&mut vec![0; usize::from(u16::from_be_bytes([header[1], header[2]]))])?;
+        }
+        count();
+        stream.get_mut().write_all(&frame(HEADERS, END_HEADERS | END_STREAM, 1, &field(":status", "200")))?;
+        // The server's idle time.
+        thread::sleep(Duration::from_millis(1_500));
+        stream.get_mut().write_all(&frame(GOAWAY, 0, 0, &[0, 0, 0, 1, 0, 0, 0, 0]))?;
+        io::copy(stream, &mut io::sink()).map(drop)
+    });
+    let mut node = node("on");
+    add_service(&node, "far", &json!({"url": server.url(), "tags": ["http-version:2"]}));
+    for number in 0..2 {
+        get(&node, "/far");
+        node.wait_for("the connection stays", WAIT_MAX, |_| !server.connections.lock().unwrap()[number].is_open);
+    }
+    node.wait_for("no successor is opened", WAIT_MAX, |_| server.spares().len() == 1);
+    get(&node, "/far");
+    assert_eq!(server.connections.lock().unwrap()[2].requests, 1);
+}
+
+#[test]
+fn invalid_tags_cause_warnings() {
+    let node = node("on");
+    for (tag, warning) in [
+        ("server-keepalive:5", "such as 5s or 500ms"),
+        ("server-keepalive:0s", "above 0"),
+        ("warm-connections:no", "must have the value on or off"),
+        ("warm-connection:off", "did you mean 'warm-connections:off'"),
+    ] {
+        let response = node.admin("POST", "/services", &json!({"host": "a.test", "tags": [tag]})).unwrap();
+        assert!(response.header("warning").unwrap().contains(warning), "{tag}");
+    }
+}
