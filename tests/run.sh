@@ -126,7 +126,7 @@ install_missing_packages() {
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
     for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base h2load:nghttp2-client \
-        ${long:+ip:iproute2 git:git dpkg-shlibdeps:dpkg-dev mvn:maven}; do
+        ${long:+ip:iproute2 gunicorn:gunicorn git:git dpkg-shlibdeps:dpkg-dev mvn:maven}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
     if [ -n "$long" ] && can_run_containers; then
@@ -381,8 +381,9 @@ check_deployments() {
     check "training of the guided build" packaging/guided/train.sh "$target/debug/tidegate" 8
     if unshare --net true 2>/dev/null && [ -w /dev/net/tun ]; then
         check "look-alike of Fly.io" timeout "$job_limit" python3 -B tests/fly/main.py "$target/release/tidegate"
+        check "distance" timeout "$job_limit" python3 -B bench/distance/main.py "$target/release/tidegate"
     else
-        skipped+=("look-alike of Fly.io: it needs root, network namespaces and /dev/net/tun")
+        skipped+=("look-alike of Fly.io, and distance: they need root, network namespaces and /dev/net/tun")
     fi
     if ! can_run_containers; then
         skipped+=("the image in its set-ups: it needs root and namespaces")

@@ -10,6 +10,7 @@
 //! its whole life.
 #![allow(clippy::print_stdout)]
 
+mod free_running;
 mod options;
 mod results_file;
 mod round;
@@ -110,8 +111,14 @@ impl Comparison<'_> {
                 started.inspect_err(|error| println!("{} failed and is omitted: {error}", program.name)).is_ok()
             });
             let warm_up = Load { duration: round::warm_up_time(load.duration), ..load };
-            round::costs(&gateways, &warm_up, &mut self.event_loop)?;
-            let costs = round::costs(&gateways, &load, &mut self.event_loop)?;
+            let mut costs = |load: &Load<'_>| {
+                round::costs(&gateways, |destinations| match self.options.free_running {
+                    true => free_running::send_to_all(destinations, load, &mut self.event_loop),
+                    false => self.event_loop.send_to_all(destinations, load),
+                })
+            };
+            costs(&warm_up)?;
+            let costs = costs(&load)?;
             for (((program, rounds), gateway), cost) in rows.iter_mut().zip(&gateways).zip(costs) {
                 let latency = || round::latency(gateway, &load, &mut rate, &mut self.event_loop);
                 let alone = (!self.options.no_latency).then(latency).transpose()?;

@@ -34,8 +34,11 @@ pub struct CompareOptions {
     /// Send each gateway as many requests as it answers, instead of equal volleys
     #[arg(long)]
     pub closed: bool,
+    /// Give each gateway its own process of wrk, instead of equal volleys; durations are rounded up to seconds
+    #[arg(long, conflicts_with = "closed")]
+    pub free_running: bool,
     /// Compare tidegate with two workers to tidegate with one [default workloads: plain and hot]
-    #[arg(long, conflicts_with_all = ["peers", "closed"])]
+    #[arg(long, conflicts_with_all = ["peers", "closed", "free_running"])]
     pub two_workers: bool,
     /// The program to measure [default: tidegate in the folder of this program]
     #[arg(long, value_name = "PROGRAM")]

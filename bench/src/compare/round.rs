@@ -7,7 +7,7 @@ use tidegate_bench::BenchResult;
 use tidegate_bench::cpu::CpuUsage;
 use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::RunningGateway;
-use tidegate_bench::load::{Load, LoadPace};
+use tidegate_bench::load::{Load, LoadDestination, LoadPace, LoadResult};
 
 /// Duration of the warm-up in each round, as a fraction of a measurement.
 const WARM_UP_FRACTION: f64 = 0.25;
@@ -76,11 +76,14 @@ pub fn warm_up_time(measurement: Duration) -> Duration {
     measurement.mul_f64(WARM_UP_FRACTION)
 }
 
-/// Sends a load to all gateways at once, and returns the cost of each. The connections stay open.
-pub fn costs(gateways: &[RunningGateway], load: &Load<'_>, event_loop: &mut EventLoop) -> BenchResult<Vec<LoadCost>> {
+/// Returns the cost of each gateway for the load that `send` sends to all of them at once.
+pub fn costs(
+    gateways: &[RunningGateway],
+    send: impl FnOnce(&[LoadDestination]) -> BenchResult<Vec<LoadResult>>,
+) -> BenchResult<Vec<LoadCost>> {
     let destinations = gateways.iter().map(RunningGateway::destination).collect::<BenchResult<Vec<_>>>()?;
     let before: Vec<_> = gateways.iter().map(|gateway| CpuUsage::of(gateway.pid())).collect();
-    let results = event_loop.send_to_all(&destinations, load)?;
+    let results = send(&destinations)?;
     let costs = gateways.iter().zip(before).zip(results).map(|((gateway, before), result)| LoadCost {
         usage: CpuUsage::of(gateway.pid()) - before,
         succeeded: result.succeeded,

@@ -44,12 +44,14 @@ pub fn round(
         setups.push((nodes, load, RoundResult::default()));
     }
     for (nodes, load, result) in &mut setups {
-        round::costs(nodes, &Load { duration: round::warm_up_time(duration), ..*load }, event_loop)?;
+        let warm_up = Load { duration: round::warm_up_time(duration), ..*load };
+        round::costs(nodes, |destinations| event_loop.send_to_all(destinations, &warm_up))?;
         result.resident_kb = nodes.iter().map(RunningGateway::resident_kb).sum();
     }
     for _ in 0..duration.as_nanos().div_ceil(TURN.as_nanos()) {
         for (nodes, load, result) in &mut setups {
-            result.cost = round::costs(nodes, load, event_loop)?.into_iter().fold(result.cost, |sum, cost| sum + cost);
+            let costs = round::costs(nodes, |destinations| event_loop.send_to_all(destinations, load))?;
+            result.cost = costs.into_iter().fold(result.cost, |sum, cost| sum + cost);
         }
     }
     event_loop.close_clients();

@@ -28,6 +28,9 @@ impl Fleet {
             (node.program, node.limits) = (Some(program.clone().into()), Some(LAUNCHER.to_owned()));
             // Without the listener for TLS, whose certificate would add to the CPU time of the start.
             node.change_setting("proxy_listen", &node.proxy.to_string());
+            if let Some(tombstones) = options.tombstones {
+                node.change_setting("tombstones_max", &tombstones.to_string());
+            }
             if let Some(folder) = &options.logs {
                 std::fs::create_dir_all(folder)?;
                 let log = folder.canonicalize()?.join(format!("{}.log", node_name(number)));

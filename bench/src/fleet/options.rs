@@ -27,6 +27,9 @@ pub struct FleetOptions {
     /// Also create and delete routes and consumers for this time, and print the memory of the nodes
     #[arg(long = "churn", value_name = "S")]
     pub churn_s: Option<u64>,
+    /// The nodes' setting tombstones_max, so that a short --churn reaches it
+    #[arg(long, value_name = "N")]
+    pub tombstones: Option<usize>,
     /// Maximum share of a core that each node may use while the cluster forms
     #[arg(long = "cpu", value_name = "PERCENT")]
     pub cpu_percent: Option<f64>,
