@@ -127,7 +127,8 @@ fn metric(node: &Node, sample: &str) -> u64 {
 fn a_far_server_gets_spares_while_it_is_healthy_and_other_servers_get_none() {
     let (mut node, switched_off) = (node("on"), node("off"));
     let [far, tagged, synchronous, of_other_node] = [3, 3, 1, 3].map(FarServer::closing_after);
-    node.admin_ok("POST", "/upstreams", &json!({"name": "far"}));
+    let checks = json!({"passive": {"unhealthy": {"tcp_failures": 1}}});
+    node.admin_ok("POST", "/upstreams", &json!({"name": "far", "healthchecks": checks}));
     let target = far.backend.address.to_string();
     node.admin_ok("POST", "/upstreams/far/targets", &json!({"target": target}));
     add_service(&node, "far", &json!({"url": "https://far"}));
