@@ -52,7 +52,7 @@ impl<'a> HeadFields<'a> {
 
     /// Returns the value of the first field with a name.
     ///
-    /// Always inlined: for a constant name, the usual case that the field is missing takes a few instructions.
+    /// Always inlined, so that the compiler can precompute the Bloom filter bit of a constant name.
     #[inline(always)]
     pub fn first(self, name: &HeaderName) -> Option<&'a [u8]> {
         match self {

@@ -258,7 +258,7 @@ impl ResponseBody {
         }
     }
 
-    /// Gives the memory of the response's head back to the upstream connection.
+    /// Returns the memory of the response's head to the worker's pool.
     #[inline(always)]
     pub fn recycle(&mut self, head: Box<ResponseHead>) {
         if let ResponseBodySource::Upstream(download) = &mut self.source {

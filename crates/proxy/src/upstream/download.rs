@@ -132,7 +132,7 @@ impl Download {
         dispatch!(&mut self.0, download => download.take_trailers())
     }
 
-    /// Keeps the memory of the head for the connection's next response.
+    /// Returns the memory of the head to the worker's pool.
     #[inline(always)]
     pub fn recycle(&mut self, head: Box<ResponseHead>) {
         match &mut self.0 {

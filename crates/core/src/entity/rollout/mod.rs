@@ -127,8 +127,8 @@ impl StoredRollout {
     }
 }
 
-/// Aborts a running rollout if the `edits` of an ordinary write by `actor` change one of its entities, or delete the token
-/// that has started it.
+/// Aborts a running rollout if an ordinary write changes an entity that the rollout changes too, or deletes the admin
+/// token that started the rollout. `edits` are the changes of that write, and `actor` is its author.
 pub fn abort_concerned(draft: &mut Draft<'_>, actor: &str, edits: &[EntityEdit], at_ms: u64) {
     // `peek` records no lookup, so a new event of a rollout does not invalidate a forwarded write. If that lets a write
     // pass unnoticed, the nodes of the stage abort when they cannot apply the changes any more.

@@ -24,7 +24,8 @@ impl StrictCounters {
         self.hit_usual(subject, limits, false, unix_ms).unwrap_or_else(|| self.decide(subject, limits, false, unix_ms))
     }
 
-    /// See `StrictShard::hit_usual`.
+    /// Admits a request that has one limit and a right to spend, with one lookup of its counter. `None`: nothing was
+    /// changed, and the general path has to decide.
     #[inline]
     fn hit_usual<P: Copy + Into<AnyPeriod>>(
         &self,

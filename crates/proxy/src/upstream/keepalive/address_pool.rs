@@ -52,11 +52,11 @@ pub(in crate::upstream) struct FirstResponse {
     pub is_kept: bool,
     /// The idle time in the header `Keep-Alive`.
     pub announced: Option<Duration>,
-    /// See `is_blocked_by_silence`.
+    /// Whether a connection without a request would occupy a thread of the server.
     pub is_blocked_by_silence: bool,
 }
 
-/// What a sweep may do.
+/// The resources that the worker grants to one sweep.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::upstream) struct SweepRoom {
     /// Number of further spares that the worker allows. `None`: the server gets none, and loses those it has.
@@ -65,7 +65,7 @@ pub(in crate::upstream) struct SweepRoom {
     pub is_scarce: bool,
 }
 
-/// How long a connection that was taken had been idle.
+/// Since when a connection has been idle, and whether it is a spare.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::upstream) struct IdleSpell {
     since: Instant,
@@ -85,7 +85,7 @@ pub(in crate::upstream) struct AddressPool<C> {
     /// Number of spares that are being opened.
     opening: usize,
     warming: Warming,
-    /// From the last `FirstResponse`.
+    /// Whether a spare would occupy a thread of the server, according to the latest `FirstResponse`.
     is_blocked_by_silence: bool,
     /// Whether the last request's service has the tag `warm-connections:on`.
     is_vouched_for: bool,
@@ -383,8 +383,10 @@ impl Warming {
     }
 }
 
-/// Whether a server with this `Server` header keeps connections, but waits for the first request of each in one of a few
-/// threads. No behaviour shows that before requests are delayed.
+/// Whether this `Server` header names a server in which a connection without a request occupies a thread.
+///
+/// Threaded Gunicorn has few threads, so spares would delay real requests. The header is the only sign of that before
+/// the delay happens.
 pub(in crate::upstream) fn is_blocked_by_silence(server: &[u8]) -> bool {
     server.starts_with(b"gunicorn")
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-/// Time after the last request at which no connection is kept ready any more, so that idle machines can stop.
+/// How long connections are kept ready after the last request. It is limited so that an idle server can stop.
 const WARM_TIME: Duration = Duration::from_secs(60 * MINUTES as u64);
 /// Maximum number of spares of one worker, which bounds the work of renewing them.
 pub(in crate::upstream) const WORKER_SPARES_MAX: usize = 128;
@@ -16,7 +16,7 @@ pub(in crate::upstream) fn needs_successor(opened_at: Instant, last_request_at: 
     now >= opened_at + Duration::from_secs(1) && now < last_request_at + WARM_TIME
 }
 
-/// The peaks of the last minutes.
+/// For each of the last five minutes, the largest number of connections that were in use at once.
 #[derive(Debug)]
 pub(super) struct Demand {
     /// The current minute first.
@@ -29,7 +29,7 @@ impl Demand {
         Self { peaks: [0; MINUTES], minute_began: now }
     }
 
-    /// Records that this many connections are in use.
+    /// Raises the current minute's peak to `connections`, the number that are in use now.
     #[inline]
     pub(super) fn record(&mut self, connections: usize) {
         self.peaks[0] = self.peaks[0].max(connections);

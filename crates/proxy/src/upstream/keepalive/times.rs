@@ -35,7 +35,7 @@ pub(in crate::upstream) struct ServerTimes {
     connects: Samples,
     /// For connections that the server closed after a response: the longest idle time at which each was seen open.
     closes: Samples,
-    /// The time in the server's last `Keep-Alive` header.
+    /// The idle timeout that the server last announced in a `Keep-Alive` header.
     announced: Option<Duration>,
     /// The idle time that a spare is known to last. Servers have another timer for the first request.
     spare_time: Duration,
@@ -149,8 +149,8 @@ impl Samples {
     }
 }
 
-/// Returns the time in the value of a `Keep-Alive` header, such as `timeout=5, max=100`. Ignores 0, by which some
-/// servers mean no limit.
+/// Returns the idle timeout that a `Keep-Alive` header announces: 5 s for `timeout=5, max=100`. Ignores `timeout=0`,
+/// which some servers use for "no limit".
 pub(in crate::upstream) fn announced_time(value: &[u8]) -> Option<Duration> {
     let timeout = |parameter: &str| {
         let (_, seconds) = parameter.split_once('=').filter(|(name, _)| name.trim().eq_ignore_ascii_case("timeout"))?;

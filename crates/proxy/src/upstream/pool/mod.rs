@@ -58,7 +58,7 @@ enum Sweeper {
     Resting,
 }
 
-/// What a request gets from the pool.
+/// The result of `ConnectionPool::take`: an idle connection, or the need to open one.
 pub(super) enum PoolOffer {
     Idle(Box<Http1Connection>, IdleSpell),
     /// The request must open a connection, which belongs to this pool.
