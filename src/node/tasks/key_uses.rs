@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_cluster::core::calls::Handlers;
-use tidegate_cluster::core::view::Cluster;
+use tidegate_cluster::core::view::{Cluster, Member, MemberState};
 use tidegate_core::clock::unix_ms;
 use tidegate_core::durable_file;
 use tidegate_core::entity::Kind;
@@ -68,10 +68,13 @@ pub fn start(
     supervisor.spawn("stored key uses", ledger.clone(), |ledger| Box::pin(read_database(ledger)));
 }
 
-/// Gives the last uses of a stopping node to its peers and the database.
+/// Gives the last uses of a stopping node to its peers and the database. A node that keeps no connections leaves the
+/// earlier uses to its peers, if any stay.
 pub async fn hand_over(ledger: &Ledger, cluster: &dyn Cluster) {
-    let own = KEY_USES.take_own();
-    let unstored = if ledger.store().keeps_connections() { KEY_USES.unstored() } else { own.clone() };
+    let (own, view) = (KEY_USES.take_own(), cluster.view());
+    let stays = |node: &Member| node.node_id != view.me && node.state == MemberState::Alive && !node.draining;
+    let stores_all = ledger.store().keeps_connections() || !view.nodes.iter().any(stays);
+    let unstored = if stores_all { KEY_USES.unstored() } else { own.clone() };
     tokio::join!(report(cluster, &own), store(ledger, &unstored));
 }
 
