@@ -57,7 +57,9 @@ impl Gateway {
         let mut config = consumers();
         config["services"] = Value::from_iter(chains.iter().flat_map(|chain| chain.services(self.services.ports)));
         let (headers, body) = ([("Content-Type".to_owned(), "application/json".to_owned())], config.to_string());
-        let response = Client::new(self.node.admin, false).request("POST", "/config", &headers, body.as_bytes(), LIMIT);
+        // Without `wait`, the response may precede the effect of so large a configuration.
+        let target = format!("/config?wait=all&timeout_ms={}", LIMIT.as_millis());
+        let response = Client::new(self.node.admin, false).request("POST", &target, &headers, body.as_bytes(), LIMIT);
         let response = response.unwrap();
         assert_eq!(response.status, 201, "{}", response.text());
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use http::StatusCode;
 use serde_json::json;
 use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_proto::Revision;
 
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
@@ -39,9 +40,14 @@ impl WaitForAll {
     /// 504 after the time limit or if nodes use another database. Returns at once if the write was rejected.
     pub(crate) async fn hold(self, reply: Reply, handles: &AdminHandles) -> Reply {
         let Some(revision) = reply.headers().get(REVISION).cloned() else { return reply };
-        let Err(missing) = handles.cluster.wait_until_applied(handles.ledger.vector(), self.0).await else {
+        let vector = handles.ledger.vector();
+        let here = self.is_in_effect_here(vector.revision(), handles);
+        let (is_here, at_peers) = tokio::join!(here, handles.cluster.wait_until_applied(vector, self.0));
+        let mut missing = at_peers.err().unwrap_or_default();
+        missing.extend((!is_here).then(|| handles.cluster.view().me));
+        if missing.is_empty() {
             return reply;
-        };
+        }
         let databases = handles.cluster.database_relations();
         let text = if missing.iter().any(|node| databases.get(node) == Some(&DatabaseRelation::Other)) {
             "the write stands, but nodes that use another database do not apply it"
@@ -52,6 +58,14 @@ impl WaitForAll {
         let mut late = reply::json(StatusCode::GATEWAY_TIMEOUT, &body);
         late.headers_mut().insert(REVISION, revision);
         late
+    }
+
+    /// Waits until this node's proxy uses `revision`. The write itself does not wait for that in a large configuration.
+    async fn is_in_effect_here(self, revision: Revision, handles: &AdminHandles) -> bool {
+        let mut publications = handles.live.publications();
+        let published = publications.wait_for(|(published, _)| *published >= revision);
+        // Without a snapshot the proxy is closed.
+        handles.live.load().is_none() || tokio::time::timeout(self.0, published).await.is_ok()
     }
 }
 

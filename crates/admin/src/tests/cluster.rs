@@ -394,6 +394,20 @@ async fn write_stays_committed_when_the_wait_times_out() {
     late.check(504, json!({ "missing": ["node-2"] }));
 }
 
+#[tokio::test(start_paused = true)]
+async fn wait_all_includes_the_proxy_of_the_writing_node() {
+    let node = AdminTestNode::new();
+    node.publish();
+    node.call("PUT /consumers/ann?wait=all", json!({})).await.check(504, json!({ "missing": ["node-1"] }));
+    let slow_build = async {
+        // Longer than a write waits without the argument.
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        node.publish();
+    };
+    let (bob, ()) = tokio::join!(node.call("PUT /consumers/bob?wait=all&timeout_ms=60000", json!({})), slow_build);
+    assert_eq!(bob.status, 200);
+}
+
 #[tokio::test]
 async fn loading_a_configuration_supports_wait_all() {
     let node = AdminTestNode::declarative();

@@ -30,6 +30,7 @@ fn a_token_is_valid_on_all_nodes_until_it_is_deleted_or_expires() {
         );
         let secret = ci["token"].as_str().unwrap();
         fleet.nodes[1].restart_with("log_level", "debug");
+        fleet.until("the restarted node does not join", |fleet| fleet.is_converged(2));
         let [ci, brief] = [&ci, &brief].map(|token| TokenClient::of(&fleet.nodes[1], token["token"].as_str().unwrap()));
         ci.expect(201, "POST /services?wait=all", &json!({"host": "a.test"}));
         assert_eq!(root.read("/history?size=1")["data"][0]["actor"], "ci");
