@@ -8,6 +8,7 @@
 //! A `ChainRun` stores positions in the chain, not references, so it does not borrow the snapshot. The instances are
 //! not stored as `Arc`s, because every request would then write to reference counts that all workers share.
 
+mod candidates;
 pub mod held_counts;
 mod responders;
 mod roles;
@@ -22,17 +23,18 @@ use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::http1::response::ResponseHead;
+pub use crate::plugin::chain::candidates::Instance;
+use crate::plugin::chain::candidates::{Candidates, SelectedScope};
 use crate::plugin::chain::held_counts::{HeldCounts, is_refusal};
 use crate::plugin::chain::roles::{ChainRoles, TrailersOnly, Turn};
 use crate::plugin::directory::Principal;
-use crate::plugin::directory::groups::ClaimedGroups;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::body_members::{EditorsApplied, MemberEdits, MemberUse};
 use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use crate::plugin::trace::report::TraceReport;
-use crate::plugin::{BodyFilter, Exchange, Phases, Plugin, Resume, Step};
+use crate::plugin::{BodyFilter, Exchange, Phases, Resume, Step};
 use crate::traffic::models::ModelCall;
 
 /// The plugins of one route, highest priority first, each with its candidate instances.
@@ -48,29 +50,6 @@ pub struct PluginChain {
     /// Number of turns in `access` up to the last plugin that may refuse a request.
     checked_turns: usize,
 }
-
-/// A plugin instance that is ready to run.
-pub struct Instance {
-    pub id: Uuid,
-    pub name: Box<str>,
-    pub priority: i32,
-    pub plugin: Box<dyn Plugin>,
-}
-
-/// The instances of one plugin name that may run on a route. The fields are ordered by precedence, highest first.
-#[derive(Clone, Default)]
-pub(crate) struct Candidates {
-    /// Instances scoped to a consumer and to the route, the service or both.
-    pub(crate) route_and_consumer: ConsumerInstances,
-    /// Instances scoped to a consumer only. All chains share this table.
-    pub(crate) consumer_only: Option<Arc<ConsumerInstances>>,
-    /// The instance that runs when none of the consumer-scoped instances applies.
-    pub(crate) any_consumer: Option<Arc<Instance>>,
-}
-
-/// Instances and the id of the consumer that each is scoped to, in ascending order of this id.
-#[derive(Clone, Default)]
-pub(crate) struct ConsumerInstances(pub(crate) Box<[(Uuid, Arc<Instance>)]>);
 
 /// The instances that one exchange selected from its chain.
 #[derive(Clone, Debug, Default)]
@@ -93,14 +72,6 @@ pub struct Selected {
     scope: SelectedScope,
 }
 
-/// The field of `Candidates` that contains the instance, and the instance's position there.
-#[derive(Clone, Copy, Debug)]
-enum SelectedScope {
-    AnyConsumer,
-    RouteAndConsumer(usize),
-    ConsumerOnly(usize),
-}
-
 impl ChainRun {
     /// Resets the run, so that another exchange can use its memory.
     #[inline]
@@ -118,7 +89,10 @@ impl PluginChain {
     }
 
     /// Creates a chain from candidates that are already in execution order.
-    pub(crate) fn new(plugins: Vec<Candidates>) -> Self {
+    pub(crate) fn new(mut plugins: Vec<Candidates>) -> Self {
+        for plugin in &mut plugins {
+            plugin.phases = plugin.instances().map(|it| it.plugin.phases()).reduce(Phases::union).unwrap_or_default();
+        }
         let instances = || plugins.iter().flat_map(Candidates::instances).map(|instance| &instance.plugin);
         let phases = instances().map(|plugin| plugin.phases()).reduce(Phases::union).unwrap_or_default();
         let reads_response_variables = instances().any(|plugin| plugin.reads_response_variables());
@@ -311,10 +285,7 @@ impl PluginChain {
             self.prepare_filters(roles, run, exchange, head);
         }
         for selected in &run.selected {
-            let Some(instance) = self.instance(*selected).filter(|instance| instance.plugin.phases().header_filter)
-            else {
-                continue;
-            };
+            let Some(instance) = self.instance_with(*selected, |phases| phases.header_filter) else { continue };
             if instance.plugin.reads_response_map() {
                 exchange.response_map(head);
             }
@@ -371,9 +342,10 @@ impl PluginChain {
         instance.map_or("", |instance| &instance.name)
     }
 
-    /// Runs `measure` of the selected instances.
+    /// Runs `measure` of the selected instances that implement it.
     pub fn measure(&self, run: &ChainRun, summary: &ExchangeSummary<'_>) {
-        self.selected_instances(run).for_each(|instance| instance.plugin.measure(summary));
+        let instances = run.selected.iter().filter_map(|it| self.instance_with(*it, |phases| phases.measure));
+        instances.for_each(|instance| instance.plugin.measure(summary));
     }
 
     /// Runs `measure_model_call` of the selected instances.
@@ -393,7 +365,7 @@ impl PluginChain {
 
     /// Runs `log` of the selected instances that implement it.
     pub fn log(&self, run: &ChainRun, exchange: &mut Exchange<'_>, entry: &mut Arc<LogEntry>) {
-        let instances = self.selected_instances(run).filter(|instance| instance.plugin.phases().log);
+        let instances = run.selected.iter().filter_map(|it| self.instance_with(*it, |phases| phases.log));
         instances.for_each(|instance| instance.plugin.log(exchange, entry));
     }
 
@@ -414,6 +386,12 @@ impl PluginChain {
         }
     }
 
+    /// Returns a selected instance if it has a phase. The others are mostly not touched, which saves cache misses.
+    fn instance_with(&self, selected: Selected, has_phase: impl Fn(Phases) -> bool) -> Option<&Instance> {
+        self.plugins.get(selected.plugin).filter(|plugin| has_phase(plugin.phases))?;
+        self.instance(selected).filter(|instance| has_phase(instance.plugin.phases()))
+    }
+
     fn selected_instances<'c>(&'c self, run: &'c ChainRun) -> impl Iterator<Item = &'c Instance> {
         run.selected.iter().filter_map(|selected| self.instance(*selected))
     }
@@ -426,72 +404,6 @@ impl PluginChain {
 
     /// Returns the instance at a position of this chain.
     pub fn instance(&self, selected: Selected) -> Option<&Instance> {
-        let plugin = self.plugins.get(selected.plugin)?;
-        match selected.scope {
-            SelectedScope::AnyConsumer => plugin.any_consumer.as_deref(),
-            SelectedScope::RouteAndConsumer(position) => plugin.route_and_consumer.at(position),
-            SelectedScope::ConsumerOnly(position) => plugin.consumer_only.as_ref()?.at(position),
-        }
-    }
-}
-
-impl Candidates {
-    /// Returns the instance with the most specific scope that applies to an exchange, and its position.
-    fn select_for(&self, exchange: &Exchange<'_>) -> Option<(SelectedScope, &Instance)> {
-        if self.route_and_consumer.0.is_empty() && self.consumer_only.is_none() {
-            return Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?));
-        }
-        let groups = exchange.extensions.find::<ClaimedGroups>().map(ClaimedGroups::scopes);
-        self.select(exchange.consumer.map(|consumer| consumer.id), groups.unwrap_or_default())
-    }
-
-    /// As `select_for`. `consumer` is `None` for a request without a consumer; `groups` are the scopes of its claimed
-    /// groups.
-    fn select(&self, consumer: Option<Uuid>, groups: &[Uuid]) -> Option<(SelectedScope, &Instance)> {
-        let ids = || consumer.iter().chain(groups).copied();
-        if let Some((position, instance)) = ids().find_map(|id| self.route_and_consumer.find(id)) {
-            return Some((SelectedScope::RouteAndConsumer(position), instance));
-        }
-        if let Some((position, instance)) = ids().find_map(|id| self.consumer_only.as_ref()?.find(id)) {
-            return Some((SelectedScope::ConsumerOnly(position), instance));
-        }
-        Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?))
-    }
-
-    /// Returns all instances, of any scope.
-    fn instances(&self) -> impl Iterator<Item = &Arc<Instance>> {
-        let consumers = self.consumer_only.iter().flat_map(|all| &all.0);
-        let scoped = self.route_and_consumer.0.iter().chain(consumers).map(|(_, instance)| instance);
-        scoped.chain(&self.any_consumer)
-    }
-
-    /// Whether both have the same instances, compared by `Arc` pointer.
-    fn has_same_instances(&self, other: &Candidates) -> bool {
-        let consumers = match (&self.consumer_only, &other.consumer_only) {
-            (Some(mine), Some(others)) => Arc::ptr_eq(mine, others) || mine.has_same_instances(others),
-            (mine, others) => mine.is_none() && others.is_none(),
-        };
-        let any_consumer = match (&self.any_consumer, &other.any_consumer) {
-            (Some(mine), Some(others)) => Arc::ptr_eq(mine, others),
-            (mine, others) => mine.is_none() && others.is_none(),
-        };
-        consumers && any_consumer && self.route_and_consumer.has_same_instances(&other.route_and_consumer)
-    }
-}
-
-impl ConsumerInstances {
-    /// Returns the instance that is scoped to `consumer`, and its position.
-    fn find(&self, consumer: Uuid) -> Option<(usize, &Instance)> {
-        let position = self.0.binary_search_by_key(&consumer, |(id, _)| *id).ok()?;
-        Some((position, self.at(position)?))
-    }
-
-    /// Returns the instance at `position`.
-    fn at(&self, position: usize) -> Option<&Instance> {
-        self.0.get(position).map(|(_, instance)| instance.as_ref())
-    }
-
-    fn has_same_instances(&self, other: &ConsumerInstances) -> bool {
-        self.0.len() == other.0.len() && self.0.iter().zip(&other.0).all(|(a, b)| a.0 == b.0 && Arc::ptr_eq(&a.1, &b.1))
+        self.plugins.get(selected.plugin)?.at(selected.scope)
     }
 }

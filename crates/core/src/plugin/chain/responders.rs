@@ -1,6 +1,7 @@
 //! Finds the instance that has answered a request, for operators.
 
-use crate::plugin::chain::{ChainRun, PluginChain, Selected, SelectedScope};
+use crate::plugin::chain::candidates::SelectedScope;
+use crate::plugin::chain::{ChainRun, PluginChain, Selected};
 
 impl Selected {
     /// Returns the instance whose `rewrite` has run last. `next`: as `PluginChain::rewrite` has left it.

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::plugin::chain::{Candidates, Instance, PluginChain};
+use crate::plugin::chain::candidates::Candidates;
+use crate::plugin::chain::{Instance, PluginChain};
 
 /// The instances of one plugin on one route, without its shadows. Two values are equal if they select alike.
 pub struct InstanceSelection(Candidates);

@@ -17,8 +17,13 @@ impl Extensions {
     }
 
     /// Removes and returns the value of this type.
-    #[inline]
+    #[inline(always)]
     pub fn remove<T: 'static>(&mut self) -> Option<T> {
+        if self.0.is_empty() { None } else { self.search_and_remove() }
+    }
+
+    #[inline(never)]
+    fn search_and_remove<T: 'static>(&mut self) -> Option<T> {
         let at = self.0.iter().position(|value| value.is::<T>())?;
         self.0.swap_remove(at).downcast().ok().map(|value| *value)
     }

@@ -63,7 +63,8 @@ fn reset_s(period: Period, now_s: u64) -> u64 {
 
 /// Returns a limit or a number of remaining requests as a header value. Limits may be fractions.
 pub(crate) fn number_header(number: f64) -> HeaderValue {
-    if number.fract() == 0.0 && number < u64::MAX as f64 {
+    // Not `fract`, which calls the C library on x86-64.
+    if number as i64 as f64 == number {
         return short_value::number(number as u64);
     }
     let text = format!("{number:.10}");

@@ -15,7 +15,8 @@ use hashbrown::HashMap;
 use uuid::Uuid;
 
 use crate::plugin::Scope;
-use crate::plugin::chain::{Candidates, ConsumerInstances, Instance, PluginChain};
+use crate::plugin::chain::candidates::{Candidates, ConsumerInstances};
+use crate::plugin::chain::{Instance, PluginChain};
 
 /// Index of all enabled instances.
 #[derive(Default)]
@@ -143,6 +144,7 @@ impl<'a> CandidatesBuilder<'a> {
             ),
             consumer_only: self.consumer_only.cloned(),
             any_consumer: self.any_consumer.cloned(),
+            ..Candidates::default()
         }
     }
 }
