@@ -64,7 +64,7 @@ impl FarServer {
 
     /// Starts a server for HTTP/1.1 that closes each connection after this number of responses. It answers the path
     /// `/pair` only when two such requests wait.
-    fn closing_after(responses: usize) -> Self {
+    fn closing_after(responses: usize, name: &'static str) -> Self {
         let pair = Barrier::new(2);
         Self::start(move |stream, count| {
             loop {
@@ -76,7 +76,8 @@ impl FarServer {
                 }
                 let is_last = count() == responses;
                 let connection = if is_last { "close" } else { "keep-alive" };
-                write!(stream.get_mut(), "HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: {connection}\r\n\r\n")?;
+                let fields = format!("Server: {name}\r\nContent-Length: 0\r\nConnection: {connection}");
+                write!(stream.get_mut(), "HTTP/1.1 200 OK\r\n{fields}\r\n\r\n")?;
                 if is_last {
                     return Ok(());
                 }
@@ -126,7 +127,8 @@ fn metric(node: &Node, sample: &str) -> u64 {
 #[test]
 fn a_far_server_gets_spares_while_it_is_healthy_and_other_servers_get_none() {
     let (mut node, switched_off) = (node("on"), node("off"));
-    let [far, tagged, synchronous, of_other_node] = [3, 3, 1, 3].map(FarServer::closing_after);
+    let [far, tagged, synchronous, of_other_node] = [3, 3, 1, 3].map(|count| FarServer::closing_after(count, "a"));
+    let threaded = FarServer::closing_after(3, "gunicorn/20.1.0");
     let checks = json!({"passive": {"unhealthy": {"tcp_failures": 1}}});
     node.admin_ok("POST", "/upstreams", &json!({"name": "far", "healthchecks": checks}));
     let target = far.backend.address.to_string();
@@ -134,9 +136,11 @@ fn a_far_server_gets_spares_while_it_is_healthy_and_other_servers_get_none() {
     add_service(&node, "far", &json!({"url": "https://far"}));
     add_service(&node, "tagged", &json!({"url": tagged.url(), "tags": ["warm-connections:off"]}));
     add_service(&node, "synchronous", &json!({"url": synchronous.url()}));
+    add_service(&node, "threaded", &json!({"url": threaded.url()}));
     add_service(&switched_off, "far", &json!({"url": of_other_node.url()}));
-    for (node, name) in [(&switched_off, "far"), (&node, "tagged"), (&node, "synchronous"), (&node, "far")] {
-        use_two_connections(node, name);
+    use_two_connections(&switched_off, "far");
+    for name in ["tagged", "synchronous", "threaded", "far"] {
+        use_two_connections(&node, name);
     }
 
     // The first spares expire. One of them stays, and shows that their successors may be used for longer.
@@ -149,10 +153,10 @@ fn a_far_server_gets_spares_while_it_is_healthy_and_other_servers_get_none() {
     get(&node, "/far");
     assert_eq!(metric(&node, r#"tidegate_upstream_requests_total{connection="waited"}"#), waited);
     node.wait_for("the requests are not counted", WAIT_MAX, |node| {
-        metric(node, r#"tidegate_upstream_requests_total{connection="ready"}"#) == 19 - waited
+        metric(node, r#"tidegate_upstream_requests_total{connection="ready"}"#) == 25 - waited
     });
     assert!(metric(&node, "tidegate_upstream_spare_connections_total") >= 4);
-    assert_eq!([&tagged, &synchronous, &of_other_node].map(|server| server.spares().len()), [0; 3]);
+    assert_eq!([&tagged, &synchronous, &threaded, &of_other_node].map(|server| server.spares().len()), [0; 4]);
 
     let response = node.admin("PUT", &format!("/upstreams/far/targets/{target}/unhealthy"), &json!({})).unwrap();
     assert_eq!(response.status, 204);

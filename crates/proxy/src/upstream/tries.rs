@@ -17,8 +17,9 @@ use tidegate_core::plugin::trace::report::TryRecord;
 use tokio::time::Instant;
 
 use crate::cause_notes::CauseNotes;
+#[doc(hidden)]
+pub use crate::compat::send;
 use crate::io::deadline::Deadline;
-use crate::io::write_buffer::WriteBuffer;
 use crate::upstream::attempt::Attempt;
 pub use crate::upstream::attempt::{RequestBody, UpstreamRequest};
 use crate::upstream::body_source::{BodySource, ClientFault};
@@ -47,30 +48,12 @@ pub struct UpstreamResponse {
     pub target: TargetUse,
 }
 
-/// Sends a request by HTTP/1.1 and returns the response's head. Retries according to `decide_retry`.
+/// Sends a request and returns the response's head, whose map stays empty for HTTP/1. Retries according to
+/// `decide_retry`. Sends by HTTP/2 if `http2` is set. If `spooled` is set, a `RequestBody::Length` is read from that file
+/// instead of the client. `log` gets a record of each try, if a plugin needs them.
 ///
 /// Must run in a `LocalSet`, because it starts tasks that resolve names and close idle connections. Dropping the future
-/// closes the connection. The write buffer is not used. `log` gets a record of each try, if a plugin needs them.
-pub async fn send<W, B>(
-    connector: &UpstreamConnector,
-    origin: &Origin,
-    request: &UpstreamRequest<'_, W>,
-    source: &mut B,
-    (_, deadline): (&mut WriteBuffer, &mut Deadline),
-    log: Option<&mut Vec<TryRecord>>,
-) -> Result<UpstreamResponse, UpstreamFailure>
-where
-    W: Fn(&mut Vec<u8>, &HeaderValue),
-    B: BodySource,
-{
-    let log = (log, &CauseNotes::default());
-    let mut response = send_from(connector, (origin, None), (request, None), (source, None), deadline, log).await?;
-    response.head.header_map();
-    Ok(response)
-}
-
-/// As `send`, but leaves the map of an HTTP/1 response empty, and sends by HTTP/2 if `http2` is set.
-/// If `spooled` is set, a `RequestBody::Length` is read from that file instead of the client.
+/// closes the connection.
 pub(crate) async fn send_from<W, B>(
     connector: &UpstreamConnector,
     (origin, only): (&Origin, Option<&ListedAddresses>),
