@@ -91,6 +91,11 @@ pub fn resident_kb(pid: u32) -> u64 {
     process_and_children(pid).into_iter().map(|pid| status_kb(pid, "VmRSS:")).sum()
 }
 
+/// Returns the memory of a process in kB without the pages of files, which the kernel may drop at any time.
+pub fn data_kb(pid: u32) -> u64 {
+    status_kb(pid, "RssAnon:") + status_kb(pid, "VmSwap:")
+}
+
 /// Returns the greatest resident memory that a process has had in kB, or 0 if the process has ended.
 pub fn peak_resident_kb(pid: u32) -> u64 {
     status_kb(pid, "VmHWM:")

@@ -36,10 +36,10 @@ pub fn measure(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
             number += 1;
             interrupt::sleep((CYCLE * u32::try_from(number)?).saturating_sub(start.elapsed()))?;
         }
-        let most_kb = fleet.nodes.iter().map(Node::pid).map(cpu::resident_kb).max().unwrap_or_default();
+        let most_mb = |kb: fn(u32) -> u64| fleet.nodes.iter().map(Node::pid).map(kb).max().unwrap_or(0) as f64 / 1024.0;
         let label = format!("churn, after {} s", start.elapsed().as_secs());
-        let most_mb = most_kb as f64 / 1024.0;
-        println!("{label:<24} {most_mb:.1} MB in the largest node; {number} routes so far, {refused} requests refused");
+        let memory = format!("{:.1} MB resident, {:.1} MB of data", most_mb(cpu::resident_kb), most_mb(cpu::data_kb));
+        println!("{label:<24} {memory} in the largest node; {number} routes so far, {refused} requests refused");
     }
     Ok(())
 }
