@@ -379,6 +379,7 @@ check_image() {
 
 check_deployments() {
     check "training of the guided build" packaging/guided/train.sh "$target/debug/tidegate" 8
+    check "order of the functions" python3 -B bench/link_order.py --check "$target/release/tidegate"
     if unshare --net true 2>/dev/null && [ -w /dev/net/tun ]; then
         check "look-alike of Fly.io" timeout "$job_limit" python3 -B tests/fly/main.py "$target/release/tidegate"
         check "distance" timeout "$job_limit" python3 -B bench/distance/main.py "$target/release/tidegate"

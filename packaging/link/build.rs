@@ -1,0 +1,20 @@
+//! Build script of the program: tells the linker to place the functions that requests pass side by side.
+//!
+//! They are a hundredth of the code. Scattered over the rest, they need more pages than the processor can keep
+//! translations for.
+
+use std::env::var;
+
+fn main() {
+    let is_optimized_for_linux =
+        var("PROFILE").is_ok_and(|it| it == "release") && var("CARGO_CFG_TARGET_OS").is_ok_and(|it| it == "linux");
+    // The default linkers, lld and GNU ld, read the script. mold and gold reject it.
+    let flags = var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    let has_own_linker =
+        var("RUSTC_LINKER").is_ok() || ["linker", "fuse-ld", "ld-path"].iter().any(|it| flags.contains(it));
+    if is_optimized_for_linux && !has_own_linker {
+        let root = var("CARGO_MANIFEST_DIR").unwrap_or_default();
+        println!("cargo::rustc-link-arg-bins=-T{root}/packaging/link/request-path.ld");
+    }
+    println!("cargo::rerun-if-changed=packaging/link/request-path.ld");
+}
