@@ -133,7 +133,12 @@ impl Proxy {
             client_memory: Arc::new(ClientMemory::new(options.client_limits.memory_bytes, options.workers)),
             spool: Arc::new(Spool::new(bodies.spool_folder, bodies.spool_bytes_max)?),
             gzip: bodies.gzip.map(Arc::new),
-            pools: NodePools { warms: warms_connections, traffic: Arc::clone(&traffic), ..NodePools::default() },
+            pools: NodePools {
+                warms: warms_connections,
+                live: Arc::clone(&live),
+                traffic: Arc::clone(&traffic),
+                ..NodePools::default()
+            },
         };
         let arguments = WorkerArguments {
             options: Arc::new(options),

@@ -18,6 +18,7 @@ use uuid::Uuid;
 
 use crate::client_authentication::ClientAuthentication;
 use crate::plan::RoutePlan;
+use crate::service_version::DestinationsById;
 use crate::stream_routes::StreamRoutes;
 use crate::target_groups::TargetGroups;
 use crate::trial::Trial;
@@ -50,6 +51,7 @@ pub struct Snapshot {
     pub upstreams: Arc<TargetGroups>,
     /// Whether a service has the protocol `grpc` or `grpcs`.
     pub has_grpc_services: bool,
+    pub(super) destinations: Arc<DestinationsById>,
     pub(super) router: Arc<Router>,
     /// The plans of all HTTP routes. A plan has the same position as the rule of its route in `router`.
     pub(super) plans: ChunkedVec<Arc<RoutePlan>>,

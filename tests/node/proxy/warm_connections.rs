@@ -102,7 +102,7 @@ fn node(warm_connections: &str) -> Node {
 
 fn add_service(node: &Node, name: &str, service: &Value) {
     node.admin_ok("PUT", &format!("/services/{name}"), service);
-    node.admin_ok("POST", &format!("/services/{name}/routes"), &json!({"paths": [format!("/{name}")]}));
+    node.admin_ok("POST", &format!("/services/{name}/routes"), &json!({"name": name, "paths": [format!("/{name}")]}));
 }
 
 fn get(node: &Node, path: &str) {
@@ -161,6 +161,45 @@ fn a_far_server_gets_spares_while_it_is_healthy_and_other_servers_get_none() {
     let response = node.admin("PUT", &format!("/upstreams/far/targets/{target}/unhealthy"), &json!({})).unwrap();
     assert_eq!(response.status, 204);
     node.wait_for("an unhealthy target keeps its spares", WAIT_MAX, |_| far.spares().iter().all(|seen| !seen.is_open));
+}
+
+#[test]
+fn spares_end_with_a_change_of_their_service() {
+    let mut node = node("on");
+    let new_certificate = || {
+        let pair = rcgen::generate_simple_self_signed(["client.test".to_owned()]).unwrap();
+        json!({"cert": pair.cert.pem(), "key": pair.signing_key.serialize_pem()})
+    };
+    let id = node.admin_ok("POST", "/certificates", &new_certificate())["id"].take();
+    let names = ["deleted", "tagged", "balanced", "certified", "unchanged"];
+    let servers = names.map(|_| FarServer::closing_after(3, "a"));
+    let target = servers[2].backend.address.to_string();
+    node.admin_ok("PUT", "/upstreams/balanced", &json!({}));
+    node.admin_ok("POST", "/upstreams/balanced/targets", &json!({"target": target}));
+    for (name, server) in names.iter().zip(&servers) {
+        let service = match *name {
+            "balanced" => json!({"url": "https://balanced"}),
+            "certified" => json!({"url": server.url(), "client_certificate": {"id": id}}),
+            _ => json!({"url": server.url()}),
+        };
+        add_service(&node, name, &service);
+    }
+    names.iter().for_each(|name| use_two_connections(&node, name));
+    let has_spare = |server: &FarServer| server.spares().iter().any(|seen| seen.is_open);
+    node.wait_for("a server gets no spare", WAIT_MAX, |_| servers.iter().all(has_spare));
+
+    for (method, path, body) in [
+        ("DELETE", "/routes/deleted".to_owned(), Value::Null),
+        ("DELETE", "/services/deleted".to_owned(), Value::Null),
+        ("PATCH", "/services/tagged".to_owned(), json!({"tags": ["warm-connections:off"]})),
+        ("DELETE", format!("/upstreams/balanced/targets/{target}"), Value::Null),
+        ("PATCH", format!("/certificates/{}", id.as_str().unwrap()), new_certificate()),
+    ] {
+        assert!(node.admin(method, &path, &body).unwrap().status < 300, "{path}");
+    }
+    node.wait_for("the spares do not follow the changes", WAIT_MAX, |_| {
+        servers.each_ref().map(has_spare) == [false, false, false, false, true]
+    });
 }
 
 #[test]

@@ -22,6 +22,7 @@ use tidegate_core::balancer::{AddressSequence, RoundRobin};
 use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
 use tidegate_snapshot::affinity::TargetKey;
 use tidegate_snapshot::plan::{Destination, ServiceBackend};
+use tidegate_snapshot::service_version::ServiceVersion;
 
 use crate::upstream::connection_key::TlsParameters;
 use crate::upstream::failure::UpstreamFailure;
@@ -45,6 +46,7 @@ pub struct Origin {
     pub(super) connect_timeout: Duration,
     pub(super) timeouts: IoTimeouts,
     keepalive_tags: KeepaliveTags,
+    service: Rc<ServiceVersion>,
     /// Maximum number of retries, that is, of tries after the first.
     pub(super) retries: u32,
     /// Limits the retries of all requests together.
@@ -160,6 +162,7 @@ impl Origin {
                 read: Duration::from_millis(destination.read_timeout_ms),
             },
             keepalive_tags: KeepaliveTags::of(&destination.entity.indexed_members()),
+            service: Rc::new(ServiceVersion::of(destination)),
             retries: destination.retries,
             retry_budget: RefCell::default(),
             created_at: Instant::now(),
@@ -317,7 +320,7 @@ impl<'a> TargetSelection<'a> {
     /// Returns how the current try uses its server.
     pub(super) fn server_use(&self) -> ServerUse<'_> {
         let Origin { keepalive_tags: tags, connect_timeout, .. } = *self.origin;
-        ServerUse { tags, connect_timeout, health: self.tried.health() }
+        ServerUse { tags, connect_timeout, service: &self.origin.service, health: self.tried.health() }
     }
 
     /// Whether a try may be left for another region.

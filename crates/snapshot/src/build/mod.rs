@@ -50,6 +50,7 @@ use crate::group_scopes;
 use crate::plan::{RoutePlan, ServiceBackend};
 use crate::secrets;
 use crate::service_needs::ServiceNeeds;
+use crate::service_version::DestinationsById;
 use crate::stream_routes::StreamRoutes;
 use crate::target_groups::{self, CompiledTarget, CompiledUpstream, TargetGroups};
 use crate::upstream_tls::UpstreamTlsLinks;
@@ -95,6 +96,7 @@ pub struct SnapshotBuilder {
     limits: DeclaredLimits,
     custom_instances: Option<Arc<CustomInstances>>,
     has_grpc_services: bool,
+    destinations: Arc<DestinationsById>,
     chains: Chains,
     /// The chains of the previous build, while routes are linked after a change of plugins. Empty otherwise.
     previous_chains: Chains,
@@ -163,6 +165,7 @@ impl SnapshotBuilder {
             unmatched: Arc::default(),
             plugins_without_effect: Arc::default(),
             has_grpc_services: false,
+            destinations: Arc::default(),
             chains: Chains::default(),
             previous_chains: Chains::default(),
             router: Arc::default(),
@@ -233,6 +236,10 @@ impl SnapshotBuilder {
             self.has_grpc_services = self.services.compiled().any(|service| service.destination.grpc);
         }
         let services_changed = self.services.changed() || destinations_changed;
+        if services_changed {
+            let all = self.services.compiled().inspect(|_| pace::yield_point()).map(|service| &service.destination);
+            self.destinations = Arc::new(all.map(|destination| (destination.id, Arc::clone(destination))).collect());
+        }
         if self.routes.changed() || services_changed || plugins_changed {
             let (routes, services) = (self.routes.compiled_mut(), self.services.cache());
             self.streams = Arc::new(StreamRoutes::link(routes, services, &self.stream_instances));
@@ -258,6 +265,7 @@ impl SnapshotBuilder {
             custom_instances: self.custom_instances.clone(),
             upstreams: Arc::clone(&self.target_groups),
             has_grpc_services: self.has_grpc_services,
+            destinations: Arc::clone(&self.destinations),
             router: Arc::clone(&self.router),
             plans: self.plans.clone(),
             streams: Arc::clone(&self.streams),

@@ -83,7 +83,7 @@ pub(in crate::entity) fn warnings(service: &Doc) -> impl Iterator<Item = &'stati
         (is_invalid("warm-connections:", &["on", "off"]), "the tag warm-connections must have the value on or off"),
         (
             values(service, "server-keepalive:").any(|value| idle_time(value).is_none()),
-            "the tag server-keepalive must have a time above 0 as value, such as 5s or 500ms",
+            "the tag server-keepalive must have a whole number above 0 with s or ms as value, such as 5s or 500ms",
         ),
         (
             tags.locality.is_some() && !has_regions,

@@ -1,16 +1,20 @@
 //! What a pool needs to know about the requests to a server, to open a connection without one.
 
+use std::rc::Rc;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tidegate_core::balancer::address_health::AddressHealth;
 use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
+use tidegate_snapshot::compiled::Snapshot;
+use tidegate_snapshot::service_version::ServiceVersion;
 
 /// How the service of a request uses a server.
 #[derive(Clone, Copy)]
 pub(in crate::upstream) struct ServerUse<'a> {
     pub tags: KeepaliveTags,
     pub connect_timeout: Duration,
+    pub service: &'a Rc<ServiceVersion>,
     /// `None` if the server is no target of an upstream.
     pub health: Option<&'a Arc<AddressHealth>>,
 }
@@ -19,6 +23,7 @@ pub(in crate::upstream) struct ServerUse<'a> {
 #[derive(Clone, Default)]
 pub(in crate::upstream) struct SpareRecipe {
     pub connect_timeout: Duration,
+    service: Option<Rc<ServiceVersion>>,
     health: Option<Weak<AddressHealth>>,
 }
 
@@ -26,13 +31,18 @@ impl SpareRecipe {
     #[inline]
     pub fn update(&mut self, usage: ServerUse<'_>) {
         self.connect_timeout = usage.connect_timeout;
+        if !self.service.as_ref().is_some_and(|own| Rc::ptr_eq(own, usage.service)) {
+            self.service = Some(Rc::clone(usage.service));
+        }
         if self.health.as_ref().map(Weak::as_ptr) != usage.health.map(Arc::as_ptr) {
             self.health = usage.health.map(Arc::downgrade);
         }
     }
 
-    /// Whether the balancer would send requests to the server.
-    pub fn is_healthy(&self) -> bool {
-        self.health.as_ref().is_none_or(|health| health.upgrade().is_some_and(|health| health.state().is_available()))
+    /// Whether a further request would get such a connection: its service is unchanged, and the server is healthy.
+    pub fn is_valid_in(&self, snapshot: &Snapshot) -> bool {
+        let is_available = |health: &Weak<AddressHealth>| health.upgrade().is_some_and(|it| it.state().is_available());
+        self.service.as_ref().is_some_and(|service| service.is_in(snapshot))
+            && self.health.as_ref().is_none_or(is_available)
     }
 }

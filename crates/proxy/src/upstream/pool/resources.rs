@@ -6,9 +6,11 @@ use std::sync::Arc;
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tidegate_core::traffic::Traffic;
 use tidegate_core::traffic::connection_waits::ConnectionWaits;
+use tidegate_snapshot::live::LiveSnapshot;
 
 use crate::upstream::connection_count::UpstreamConnectionCount;
 use crate::upstream::connection_key::ConnectionKey;
+use crate::upstream::keepalive::recipe::SpareRecipe;
 use crate::upstream::keepalive::times::{ServerTable, SharedTimes};
 use crate::upstream::tls::TlsClientConfigs;
 
@@ -18,6 +20,7 @@ pub(crate) struct NodePools {
     pub servers: ServerTable,
     /// Whether connections are opened in advance.
     pub warms: bool,
+    pub live: Arc<LiveSnapshot>,
     pub traffic: Arc<Traffic>,
 }
 
@@ -37,8 +40,11 @@ impl PoolResources {
         self.node.traffic.connection_waits()
     }
 
-    /// Whether the node keeps spares, and has files for them that no request is likely to need.
-    pub fn allows_spares(&self) -> bool {
-        self.node.warms && self.connection_count.is_half_free() && !SOCKETS.is_scarce()
+    /// Whether the node keeps spares of this recipe, and has files for them that no request is likely to need.
+    pub fn allows_spares(&self, recipe: &SpareRecipe) -> bool {
+        self.node.warms
+            && self.connection_count.is_half_free()
+            && !SOCKETS.is_scarce()
+            && self.node.live.load().is_some_and(|snapshot| recipe.is_valid_in(&snapshot))
     }
 }

@@ -1,0 +1,63 @@
+//! Tells whether a service is still configured as it was, for work that outlasts its requests.
+
+use std::ptr;
+use std::sync::{Arc, Weak};
+
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use tidegate_core::entity::Entity;
+use tidegate_core::listen::tls::stored_certificate::StoredCertificate;
+use uuid::Uuid;
+
+use crate::compiled::Snapshot;
+use crate::plan::{Destination, ServiceBackend};
+use crate::upstream_group::UpstreamGroup;
+
+/// The destination of each service, by its id.
+pub(crate) type DestinationsById = HashMap<Uuid, Arc<Destination>, RandomState>;
+
+/// Identifies a service with its targets and its client certificate at one time. It keeps none of them in memory.
+pub struct ServiceVersion {
+    id: Uuid,
+    entity: Weak<Entity>,
+    group: Option<Weak<UpstreamGroup>>,
+    client_certificate: Option<Weak<StoredCertificate>>,
+}
+
+impl ServiceVersion {
+    /// `destination` may have the changes of plugins.
+    pub fn of(destination: &Destination) -> Self {
+        Self {
+            id: destination.id,
+            entity: Arc::downgrade(&destination.entity),
+            group: group(destination).map(Arc::downgrade),
+            client_certificate: client_certificate(destination).map(Arc::downgrade),
+        }
+    }
+
+    /// Whether a snapshot, or the rollout that it serves, has this version.
+    pub fn is_in(&self, snapshot: &Snapshot) -> bool {
+        let is_same = |current: &Arc<Destination>| {
+            // A plugin may have selected another upstream.
+            let is_listed =
+                |own: Arc<UpstreamGroup>| [group(current), snapshot.upstreams.get(own.id)].contains(&Some(&own));
+            let certificate = client_certificate(current).map(Arc::as_ptr);
+            ptr::eq(self.entity.as_ptr(), &*current.entity)
+                && self.group.as_ref().is_none_or(|own| own.upgrade().is_some_and(is_listed))
+                && self.client_certificate.as_ref().is_none_or(|own| certificate == Some(own.as_ptr()))
+        };
+        snapshot.destinations.get(&self.id).is_some_and(is_same)
+            || snapshot.candidate().is_some_and(|new| self.is_in(new))
+    }
+}
+
+fn group(destination: &Destination) -> Option<&Arc<UpstreamGroup>> {
+    match &destination.backend {
+        ServiceBackend::Group(group) => Some(group),
+        ServiceBackend::Host { .. } => None,
+    }
+}
+
+fn client_certificate(destination: &Destination) -> Option<&Arc<StoredCertificate>> {
+    destination.tls_settings.as_ref()?.client_certificate.as_ref()
+}
