@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
 use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::plugin::chain::PluginChain;
@@ -17,8 +19,7 @@ use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::client_authentication::ClientAuthentication;
-use crate::plan::RoutePlan;
-use crate::service_version::DestinationsById;
+use crate::plan::{Destination, RoutePlan};
 use crate::stream_routes::StreamRoutes;
 use crate::target_groups::TargetGroups;
 use crate::trial::Trial;
@@ -58,6 +59,9 @@ pub struct Snapshot {
     pub streams: Arc<StreamRoutes>,
     pub client_authentication: Arc<ClientAuthentication>,
 }
+
+/// The destination of each service, by its id.
+pub(crate) type DestinationsById = HashMap<Uuid, Arc<Destination>, RandomState>;
 
 /// Which of the two snapshots of a rollout one is.
 #[derive(Clone)]

@@ -26,7 +26,6 @@ pub mod plan;
 mod route_links;
 mod secrets;
 mod service_needs;
-pub mod service_version;
 pub mod stream_routes;
 pub mod target_groups;
 pub mod trial;

@@ -21,8 +21,8 @@ use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::balancer::{AddressSequence, RoundRobin};
 use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
 use tidegate_snapshot::affinity::TargetKey;
+use tidegate_snapshot::live::service_version::ServiceVersion;
 use tidegate_snapshot::plan::{Destination, ServiceBackend};
-use tidegate_snapshot::service_version::ServiceVersion;
 
 use crate::upstream::connection_key::TlsParameters;
 use crate::upstream::failure::UpstreamFailure;

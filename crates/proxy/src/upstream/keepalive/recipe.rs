@@ -7,7 +7,7 @@ use std::time::Duration;
 use tidegate_core::balancer::address_health::AddressHealth;
 use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
 use tidegate_snapshot::compiled::Snapshot;
-use tidegate_snapshot::service_version::ServiceVersion;
+use tidegate_snapshot::live::service_version::ServiceVersion;
 
 /// How the service of a request uses a server.
 #[derive(Clone, Copy)]

@@ -3,8 +3,6 @@
 use std::ptr;
 use std::sync::{Arc, Weak};
 
-use foldhash::fast::RandomState;
-use hashbrown::HashMap;
 use tidegate_core::entity::Entity;
 use tidegate_core::listen::tls::stored_certificate::StoredCertificate;
 use uuid::Uuid;
@@ -12,9 +10,6 @@ use uuid::Uuid;
 use crate::compiled::Snapshot;
 use crate::plan::{Destination, ServiceBackend};
 use crate::upstream_group::UpstreamGroup;
-
-/// The destination of each service, by its id.
-pub(crate) type DestinationsById = HashMap<Uuid, Arc<Destination>, RandomState>;
 
 /// Identifies a service with its targets and its client certificate at one time. It keeps none of them in memory.
 pub struct ServiceVersion {
