@@ -1,7 +1,7 @@
-//! Build script of the program: tells the linker to place the functions that requests pass side by side.
+//! Build script of the program: passes a linker script that groups the functions of the request path in one section.
 //!
-//! They are a hundredth of the code. Scattered over the rest, they need more pages than the processor can keep
-//! translations for.
+//! They are a small part of the code. Scattered over the whole program, they would cause more misses in the
+//! processor's caches for instructions and page translations.
 
 use std::env::var;
 

@@ -63,7 +63,7 @@ impl FarServer {
     }
 
     /// Starts a server for HTTP/1.1 that closes each connection after this number of responses. It answers the path
-    /// `/pair` only when two such requests wait.
+    /// `/pair` only when two such requests wait. `name` is its `Server` header.
     fn closing_after(responses: usize, name: &'static str) -> Self {
         let pair = Barrier::new(2);
         Self::start(move |stream, count| {

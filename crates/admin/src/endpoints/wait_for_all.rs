@@ -60,7 +60,9 @@ impl WaitForAll {
         late
     }
 
-    /// Waits until this node's proxy uses `revision`. The write itself does not wait for that in a large configuration.
+    /// Waits until this node's proxy uses `revision`, and returns false after the time limit.
+    ///
+    /// Every write waits for that too, but only briefly, and not at all if building a snapshot is slow.
     async fn is_in_effect_here(self, revision: Revision, handles: &AdminHandles) -> bool {
         let mut publications = handles.live.publications();
         let published = publications.wait_for(|(published, _)| *published >= revision);

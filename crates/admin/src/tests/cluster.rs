@@ -400,7 +400,7 @@ async fn wait_all_includes_the_proxy_of_the_writing_node() {
     node.publish();
     node.call("PUT /consumers/ann?wait=all", json!({})).await.check(504, json!({ "missing": ["node-1"] }));
     let slow_build = async {
-        // Longer than a write waits without the argument.
+        // A write without `wait=all` stops waiting for the snapshot after 5 s.
         tokio::time::sleep(Duration::from_secs(20)).await;
         node.publish();
     };

@@ -258,7 +258,7 @@ impl ResponseBody {
         }
     }
 
-    /// Returns the memory of the response's head to the worker's pool.
+    /// Lets a later response from an upstream reuse the allocations of `head`.
     #[inline(always)]
     pub fn recycle(&mut self, head: Box<ResponseHead>) {
         if let ResponseBodySource::Upstream(download) = &mut self.source {

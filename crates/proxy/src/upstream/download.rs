@@ -132,7 +132,7 @@ impl Download {
         dispatch!(&mut self.0, download => download.take_trailers())
     }
 
-    /// Returns the memory of the head to the worker's pool.
+    /// Lets a later HTTP/1 response of this worker reuse the allocations of `head`.
     #[inline(always)]
     pub fn recycle(&mut self, head: Box<ResponseHead>) {
         match &mut self.0 {

@@ -48,9 +48,12 @@ pub struct UpstreamResponse {
     pub target: TargetUse,
 }
 
-/// Sends a request and returns the response's head, whose map stays empty for HTTP/1. Retries according to
-/// `decide_retry`. Sends by HTTP/2 if `http2` is set. If `spooled` is set, a `RequestBody::Length` is read from that file
-/// instead of the client. `log` gets a record of each try, if a plugin needs them.
+/// Sends a request, with the retries that `decide_retry` allows, and returns when the head of a response has arrived.
+/// The `HeaderMap` of an HTTP/1 response is left empty.
+///
+/// - `http2`: if set, the request is sent by HTTP/2.
+/// - `spooled`: a file with the request's body. If set, a `RequestBody::Length` is read from it, not from the client.
+/// - `log`: gets a record of each try, if a plugin needs them.
 ///
 /// Must run in a `LocalSet`, because it starts tasks that resolve names and close idle connections. Dropping the future
 /// closes the connection.

@@ -1,4 +1,4 @@
-//! Tells whether a service is still configured as it was, for work that outlasts its requests.
+//! Detects that a service was changed or deleted, so that the proxy stops opening spare connections for it.
 
 use std::ptr;
 use std::sync::{Arc, Weak};
@@ -11,7 +11,9 @@ use crate::compiled::Snapshot;
 use crate::plan::{Destination, ServiceBackend};
 use crate::upstream_group::UpstreamGroup;
 
-/// Identifies a service with its targets and its client certificate at one time. It keeps none of them in memory.
+/// The versions of a service, of its upstream and of its client certificate that a request used.
+///
+/// The references are weak: they serve for comparisons, and must not keep an old configuration alive.
 pub struct ServiceVersion {
     id: Uuid,
     entity: Weak<Entity>,
@@ -20,7 +22,7 @@ pub struct ServiceVersion {
 }
 
 impl ServiceVersion {
-    /// `destination` may have the changes of plugins.
+    /// Records the versions that `destination` refers to. A plugin may have given it another target.
     pub fn of(destination: &Destination) -> Self {
         Self {
             id: destination.id,
@@ -30,7 +32,7 @@ impl ServiceVersion {
         }
     }
 
-    /// Whether a snapshot, or the rollout that it serves, has this version.
+    /// Whether all three are unchanged in `snapshot`, or in the configuration that it is rolling out.
     pub fn is_in(&self, snapshot: &Snapshot) -> bool {
         let is_same = |current: &Arc<Destination>| {
             // A plugin may have selected another upstream.

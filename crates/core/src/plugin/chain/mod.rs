@@ -386,7 +386,7 @@ impl PluginChain {
         }
     }
 
-    /// Returns a selected instance if it has a phase. The others are mostly not touched, which saves cache misses.
+    /// Returns a selected instance if it implements a phase. The first test saves a virtual call for most plugins.
     fn instance_with(&self, selected: Selected, has_phase: impl Fn(Phases) -> bool) -> Option<&Instance> {
         self.plugins.get(selected.plugin).filter(|plugin| has_phase(plugin.phases))?;
         self.instance(selected).filter(|instance| has_phase(instance.plugin.phases()))

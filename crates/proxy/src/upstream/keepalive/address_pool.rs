@@ -65,7 +65,7 @@ pub(in crate::upstream) struct SweepRoom {
     pub is_scarce: bool,
 }
 
-/// Since when a connection has been idle, and whether it is a spare.
+/// When a connection became idle, and whether it is a spare: one that was opened in advance and has had no request.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::upstream) struct IdleSpell {
     since: Instant,
@@ -85,7 +85,7 @@ pub(in crate::upstream) struct AddressPool<C> {
     /// Number of spares that are being opened.
     opening: usize,
     warming: Warming,
-    /// Whether a spare would occupy a thread of the server, according to the latest `FirstResponse`.
+    /// Whether the latest `Server` header named a server that blocks a thread for each connection without a request.
     is_blocked_by_silence: bool,
     /// Whether the last request's service has the tag `warm-connections:on`.
     is_vouched_for: bool,

@@ -39,7 +39,7 @@ impl SpareRecipe {
         }
     }
 
-    /// Whether a further request would get such a connection: its service is unchanged, and the server is healthy.
+    /// Whether spares are still of use: the service of the last request is unchanged, and the server is healthy.
     pub fn is_valid_in(&self, snapshot: &Snapshot) -> bool {
         let is_available = |health: &Weak<AddressHealth>| health.upgrade().is_some_and(|it| it.state().is_available());
         self.service.as_ref().is_some_and(|service| service.is_in(snapshot))
