@@ -1,7 +1,8 @@
 """Compares the CPU time of a write of the Admin API between two programs, such as one without the history and one with it.
 
 Each program gets a node of its own. The node first gets enough writes to fill the history, and then the measured ones at
-a fixed rate. The exit code is 1 if the second program needs more than 1.3 times the CPU time of the first.
+a fixed rate. Both get these at the same time, so that the noise of the machine hits them alike. The exit code is 1 if the
+second program needs more than 1.3 times the CPU time of the first.
 """
 
 import argparse
@@ -14,8 +15,9 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from threading import Barrier
 
-RATIO_MAX, WRITERS, START_S = 1.3, 10, 60
+RATIO_MAX, WRITERS, START_S, FILL_S = 1.3, 10, 60, 600
 
 
 def cpu_s(pid: int) -> float:
@@ -47,21 +49,22 @@ def wait_until_writable(port: int) -> None:
             time.sleep(0.1)
 
 
-def measure(program: str, database_url: str | None, options: argparse.Namespace) -> float:
+def measure(program: str, database_url: str | None, port: int, filled: Barrier, options: argparse.Namespace) -> float:
     """Returns the CPU time of the node for one write, in milliseconds."""
     with TemporaryDirectory() as prefix:
-        settings = {"prefix": prefix, "admin_listen": f"127.0.0.1:{options.port}", "drain_delay": "0"}
-        settings |= {"proxy_listen": f"127.0.0.1:{options.port + 1}", "status_listen": "off"}
+        settings = {"prefix": prefix, "admin_listen": f"127.0.0.1:{port}", "drain_delay": "0"}
+        settings |= {"proxy_listen": f"127.0.0.1:{port + 1}", "status_listen": "off"}
         settings |= {"database": "postgres", "database_url": database_url} if database_url else {}
         environment = {f"TIDEGATE_{name.upper()}": value for name, value in settings.items()}
         command, quiet = [program, "start", "--run-migrations"], subprocess.DEVNULL
         with subprocess.Popen(command, env=environment, stdout=quiet, stderr=quiet) as node:
             try:
-                wait_until_writable(options.port)
+                wait_until_writable(port)
                 with ThreadPoolExecutor(WRITERS) as pool:
-                    list(pool.map(lambda one: write(options.port, one, options.fill // WRITERS), range(WRITERS)))
+                    list(pool.map(lambda one: write(port, one, options.fill // WRITERS), range(WRITERS)))
+                filled.wait()
                 before = cpu_s(node.pid)
-                write(options.port, 0, options.writes, options.rate)
+                write(port, 0, options.writes, options.rate)
                 return (cpu_s(node.pid) - before) * 1000 / int(options.writes)
             finally:
                 node.terminate()
@@ -74,10 +77,15 @@ def main() -> int:
     parser.add_argument("--fill", type=int, default=30_000, help="number of writes before the measured ones")
     parser.add_argument("--writes", type=int, default=1_500, help="number of measured writes")
     parser.add_argument("--rate", type=float, default=50, help="measured writes in a second")
-    parser.add_argument("--port", type=int, default=18_700, help="the first of two ports")
+    parser.add_argument("--port", type=int, default=18_700, help="the first of four ports")
     options = parser.parse_args()
-    urls = options.postgres or [None, None]
-    first, second = (measure(program, url, options) for program, url in zip(options.programs, urls, strict=True))
+    urls, filled = options.postgres or [None, None], Barrier(2, timeout=FILL_S)
+
+    def measure_one(number: int) -> float:
+        return measure(options.programs[number], urls[number], options.port + 2 * number, filled, options)
+
+    with ThreadPoolExecutor(2) as pool:
+        first, second = pool.map(measure_one, range(2))
     print(f"CPU time of a write: {first:.3f} ms and {second:.3f} ms, which is {second / first:.2f} times as much")
     return int(second > RATIO_MAX * first)
 
