@@ -5,6 +5,8 @@
 //! A change that replaces or removes a header also drops the received headers that have underscores in place of its
 //! hyphens. CGI and WSGI servers do not distinguish the two, so a client could otherwise undo the change.
 
+use std::borrow::Cow;
+
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use smallvec::SmallVec;
 
@@ -24,7 +26,7 @@ pub struct HeaderEdits {
 
 #[derive(Clone, Debug)]
 struct HeaderEdit {
-    name: HeaderName,
+    name: Cow<'static, HeaderName>,
     /// New value; `None` removes the header.
     value: Option<HeaderValue>,
     /// Whether the received headers of this name are dropped.
@@ -56,6 +58,12 @@ impl HeaderEdits {
         self.replace(name, value);
     }
 
+    /// As `set_trusted`, but saves the copy of the name.
+    #[inline]
+    pub fn set_static(&mut self, name: &'static HeaderName, value: Option<HeaderValue>) {
+        self.push_replacing(Cow::Borrowed(name), value);
+    }
+
     /// Removes all headers of this name.
     #[inline]
     pub fn remove(&mut self, name: &HeaderName) {
@@ -65,21 +73,26 @@ impl HeaderEdits {
     /// Adds a header and keeps existing ones of the same name.
     pub fn append(&mut self, name: &HeaderName, value: HeaderValue) {
         self.bloom_filter |= bloom_bit(name.as_str().as_bytes());
-        self.edits.push(HeaderEdit { name: name.clone(), value: Some(value), drops_received: false });
+        self.edits.push(HeaderEdit { name: Cow::Owned(name.clone()), value: Some(value), drops_received: false });
     }
 
     fn replace(&mut self, name: &HeaderName, value: Option<HeaderValue>) {
+        self.push_replacing(Cow::Owned(name.clone()), value);
+    }
+
+    #[inline(always)]
+    fn push_replacing(&mut self, name: Cow<'static, HeaderName>, value: Option<HeaderValue>) {
         let bloom_bit = bloom_bit(name.as_str().as_bytes());
         if self.bloom_filter & bloom_bit != 0 {
-            self.drop_edits_of(name);
+            self.drop_edits_of(&name);
         }
         self.bloom_filter |= bloom_bit;
-        self.edits.push(HeaderEdit { name: name.clone(), value, drops_received: true });
+        self.edits.push(HeaderEdit { name, value, drops_received: true });
     }
 
     #[inline(never)]
     fn drop_edits_of(&mut self, name: &HeaderName) {
-        self.edits.retain(|edit| edit.name != *name);
+        self.edits.retain(|edit| *edit.name != *name);
     }
 
     /// Whether received headers of this name are replaced or removed. `bloom_bit` is that of `name`.
@@ -97,7 +110,7 @@ impl HeaderEdits {
     /// Returns the headers that are added or replace others.
     #[inline]
     pub fn lines(&self) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
-        self.edits.iter().filter_map(|edit| Some((&edit.name, edit.value.as_ref()?)))
+        self.edits.iter().filter_map(|edit| Some((&*edit.name, edit.value.as_ref()?)))
     }
 
     /// Applies the changes to `headers`.
@@ -133,7 +146,7 @@ impl HeaderEdits {
         let bloom_bit = bloom_bit(name.as_str().as_bytes());
         let edits = if self.bloom_filter & bloom_bit == 0 { &[] } else { &self.edits[..] };
         let is_replaced = edits.iter().any(|edit| edit.replaces(name.as_str().as_bytes()));
-        let set = edits.iter().filter(move |edit| edit.name == *name).filter_map(|edit| edit.value.as_ref());
+        let set = edits.iter().filter(move |edit| *edit.name == *name).filter_map(|edit| edit.value.as_ref());
         original.values(name).filter(move |_| !is_replaced).chain(set.map(HeaderValue::as_bytes))
     }
 }

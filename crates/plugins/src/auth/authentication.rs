@@ -111,10 +111,10 @@ pub fn set_identity<'a>(
     let headers = &mut exchange.request_edits.headers;
     // An earlier plugin may have continued as the anonymous consumer.
     if headers.bloom_filter() != 0 {
-        headers.set_trusted(&ANONYMOUS, None);
+        headers.set_static(&ANONYMOUS, None);
     }
     set_consumer_headers(headers, consumer);
-    headers.set_trusted(&CREDENTIAL_IDENTIFIER, identifier);
+    headers.set_static(&CREDENTIAL_IDENTIFIER, identifier);
 }
 
 /// Continues the request as the anonymous consumer, given by id or username. Returns `Step::Fail` if there is no such
@@ -129,14 +129,14 @@ pub fn continue_as_anonymous(exchange: &mut Exchange<'_>, id_or_username: &str) 
     remove_forged_headers(exchange);
     let headers = &mut exchange.request_edits.headers;
     set_consumer_headers(headers, Some(consumer));
-    headers.set_trusted(&CREDENTIAL_IDENTIFIER, None);
-    headers.set_trusted(&ANONYMOUS, Some(HeaderValue::from_static("true")));
+    headers.set_static(&CREDENTIAL_IDENTIFIER, None);
+    headers.set_static(&ANONYMOUS, Some(HeaderValue::from_static("true")));
     Step::Continue
 }
 
 /// Sets the headers that identify the consumer to the upstream, or removes them without a consumer.
 fn set_consumer_headers(headers: &mut HeaderEdits, consumer: Option<&Principal>) {
-    headers.set_trusted(&CONSUMER_ID, consumer.map(|consumer| consumer.id_header.clone()));
-    headers.set_trusted(&CONSUMER_CUSTOM_ID, consumer.and_then(|consumer| consumer.custom_id_header.clone()));
-    headers.set_trusted(&CONSUMER_USERNAME, consumer.and_then(|consumer| consumer.username_header.clone()));
+    headers.set_static(&CONSUMER_ID, consumer.map(|consumer| consumer.id_header.clone()));
+    headers.set_static(&CONSUMER_CUSTOM_ID, consumer.and_then(|consumer| consumer.custom_id_header.clone()));
+    headers.set_static(&CONSUMER_USERNAME, consumer.and_then(|consumer| consumer.username_header.clone()));
 }

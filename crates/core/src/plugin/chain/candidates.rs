@@ -43,7 +43,7 @@ pub(super) enum SelectedScope {
 impl Candidates {
     /// Returns the instance with the most specific scope that applies to an exchange, and its position.
     pub(super) fn select_for(&self, exchange: &Exchange<'_>) -> Option<(SelectedScope, &Instance)> {
-        if self.route_and_consumer.0.is_empty() && self.consumer_only.is_none() {
+        if !self.depends_on_consumer() {
             return Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?));
         }
         let groups = exchange.extensions.find::<ClaimedGroups>().map(ClaimedGroups::scopes);
@@ -61,6 +61,11 @@ impl Candidates {
             return Some((SelectedScope::ConsumerOnly(position), instance));
         }
         Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?))
+    }
+
+    /// Whether an instance is scoped to a consumer. Otherwise there is at most one.
+    pub(super) fn depends_on_consumer(&self) -> bool {
+        !self.route_and_consumer.0.is_empty() || self.consumer_only.is_some()
     }
 
     /// Returns the instance at a position that `select` has returned.

@@ -94,7 +94,7 @@ impl PluginChain {
             plugin.phases = plugin.instances().map(|it| it.plugin.phases()).reduce(Phases::union).unwrap_or_default();
         }
         let instances = || plugins.iter().flat_map(Candidates::instances).map(|instance| &instance.plugin);
-        let phases = instances().map(|plugin| plugin.phases()).reduce(Phases::union).unwrap_or_default();
+        let phases = plugins.iter().map(|plugin| plugin.phases).reduce(Phases::union).unwrap_or_default();
         let reads_response_variables = instances().any(|plugin| plugin.reads_response_variables());
         let reads_request_map = instances().any(|plugin| plugin.reads_request_map());
         let roles = ChainRoles::find(plugins.len(), |at| {
@@ -174,6 +174,9 @@ impl PluginChain {
                 continue;
             }
             run.selected.push(Selected { plugin: position, scope });
+            if plugin.phases.skips_access && !exchange.trace.is_recording() {
+                continue;
+            }
             exchange.trace.begin(ExchangePart::Plugin(TracedPhase::Access, position));
             let (plugin, is_checked_later) = (&instance.plugin, run.next < self.checked_turns);
             match if is_checked_later { plugin.access_before_checks(exchange) } else { plugin.access(exchange) } {
@@ -386,10 +389,10 @@ impl PluginChain {
         }
     }
 
-    /// Returns a selected instance if it implements a phase. The first test saves a virtual call for most plugins.
+    /// Returns a selected instance if it implements a phase. Only scoped instances cost a virtual call.
     fn instance_with(&self, selected: Selected, has_phase: impl Fn(Phases) -> bool) -> Option<&Instance> {
-        self.plugins.get(selected.plugin).filter(|plugin| has_phase(plugin.phases))?;
-        self.instance(selected).filter(|instance| has_phase(instance.plugin.phases()))
+        let plugin = self.plugins.get(selected.plugin).filter(|plugin| has_phase(plugin.phases))?;
+        plugin.at(selected.scope).filter(|it| !plugin.depends_on_consumer() || has_phase(it.plugin.phases()))
     }
 
     fn selected_instances<'c>(&'c self, run: &'c ChainRun) -> impl Iterator<Item = &'c Instance> {

@@ -49,7 +49,7 @@ pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
     text[36..52].copy_from_slice(&context.span_id.hex());
     text[54] += u8::from(context.sampled);
     if let Some(value) = short_value::text_of(&[&text]) {
-        edits.set(&TRACEPARENT, value);
+        edits.set_static(&TRACEPARENT, Some(value));
     }
 }
 

@@ -37,8 +37,9 @@ thread_local! {
 /// Returns `number` as a header value.
 pub fn number(number: u64) -> HeaderValue {
     let known = usize::try_from(number).ok().filter(|small| *small < TABLE_LEN);
-    match known.and_then(|small| DIGITS.get(small * 4..small * 4 + 4)) {
-        Some(padded) => HeaderValue::from_static(padded.trim_ascii_end()),
+    let len = 1 + usize::from(number >= 10) + usize::from(number >= 100) + usize::from(number >= 1_000);
+    match known.and_then(|small| DIGITS.get(small * 4..small * 4 + len)) {
+        Some(digits) => HeaderValue::from_static(digits),
         None => after_text(b"", number),
     }
 }
