@@ -2,7 +2,9 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::sync::{Arc, Barrier, Mutex};
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::{Arc, Barrier, Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -14,12 +16,15 @@ use crate::harness::backend::Backend;
 use crate::harness::http2_frames::{END_HEADERS, END_STREAM, GOAWAY, HEADERS, SETTINGS, field, frame};
 use crate::harness::process::Node;
 use crate::harness::streams::WAIT_MAX;
+use crate::rollouts::{fill, start};
 
 type TlsStream = BufReader<StreamOwned<ServerConnection, TcpStream>>;
 
 struct FarServer {
     backend: Backend,
     connections: Arc<Mutex<Vec<Seen>>>,
+    /// Once this is set, the server answers no handshake, and counts the connections that wait for one.
+    stalled: Arc<OnceLock<AtomicUsize>>,
 }
 
 /// A connection whose handshake is complete.
@@ -40,8 +45,13 @@ impl FarServer {
         let mut config = config.with_single_cert(vec![generated.cert.der().clone()], key).unwrap();
         config.alpn_protocols = vec![b"h2".to_vec()];
         let (config, connections) = (Arc::new(config), Arc::<Mutex<Vec<Seen>>>::default());
-        let seen = Arc::clone(&connections);
+        let stalled = Arc::<OnceLock<AtomicUsize>>::default();
+        let (seen, waiting) = (Arc::clone(&connections), Arc::clone(&stalled));
         let backend = Backend::with_handler(move |mut socket| {
+            if let Some(count) = waiting.get() {
+                count.fetch_add(1, SeqCst);
+                return drop(io::copy(&mut socket, &mut io::sink()));
+            }
             thread::sleep(Duration::from_millis(50));
             let mut session = ServerConnection::new(Arc::clone(&config)).unwrap();
             if session.complete_io(&mut socket).is_err() {
@@ -59,29 +69,54 @@ impl FarServer {
             let _ = serve(&mut BufReader::new(StreamOwned::new(session, socket)), &count);
             seen.lock().unwrap()[number].is_open = false;
         });
-        Self { backend, connections }
+        Self { backend, connections, stalled }
     }
 
-    /// Starts a server for HTTP/1.1 that closes each connection after this number of responses. It answers the path
-    /// `/pair` only when two such requests wait. `name` is its `Server` header.
-    fn closing_after(responses: usize, name: &'static str) -> Self {
-        let pair = Barrier::new(2);
+    /// Starts a server for HTTP/1.1 that closes each connection after this number of responses. `name` is its `Server`
+    /// header.
+    fn closing_after(responses: usize, name: &str) -> Self {
+        Self::http1(responses, format!("Server: {name}"), 2)
+    }
+
+    /// As `closing_after`, with any header. The path `/together` is answered only when `at_once` such requests wait.
+    fn http1(responses: usize, header: String, at_once: usize) -> Self {
+        let together = Barrier::new(at_once);
         Self::start(move |stream, count| {
             loop {
                 let lines = stream.lines().take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
                 let head = lines.collect::<io::Result<Vec<_>>>()?;
                 let Some(line) = head.first() else { return Ok(()) };
-                if line.contains("/pair") {
-                    pair.wait();
+                if line.contains("/together") {
+                    together.wait();
                 }
                 let is_last = count() == responses;
                 let connection = if is_last { "close" } else { "keep-alive" };
-                let fields = format!("Server: {name}\r\nContent-Length: 0\r\nConnection: {connection}");
+                let fields = format!("{header}\r\nContent-Length: 0\r\nConnection: {connection}");
                 write!(stream.get_mut(), "HTTP/1.1 200 OK\r\n{fields}\r\n\r\n")?;
                 if is_last {
                     return Ok(());
                 }
             }
+        })
+    }
+
+    /// Starts a server for HTTP/2 that answers one request on each connection, and ends the connection after 1.5 s, or
+    /// later while `delay` is locked.
+    fn http2(delay: Arc<Mutex<()>>) -> Self {
+        Self::start(move |stream, count| {
+            stream.read_exact(&mut [0; 24])?;
+            stream.get_mut().write_all(&[frame(SETTINGS, 0, 0, &[]), frame(SETTINGS, 1, 0, &[])].concat())?;
+            let mut header = [0; 9];
+            while header[3] != HEADERS {
+                stream.read_exact(&mut header)?;
+                stream.read_exact(&mut vec![0; usize::from(u16::from_be_bytes([header[1], header[2]]))])?;
+            }
+            count();
+            stream.get_mut().write_all(&frame(HEADERS, END_HEADERS | END_STREAM, 1, &field(":status", "200")))?;
+            thread::sleep(Duration::from_millis(1_500));
+            drop(delay.lock());
+            stream.get_mut().write_all(&frame(GOAWAY, 0, 0, &[0, 0, 0, 1, 0, 0, 0, 0]))?;
+            io::copy(stream, &mut io::sink()).map(drop)
         })
     }
 
@@ -109,14 +144,13 @@ fn get(node: &Node, path: &str) {
     assert_eq!(node.get(node.proxy, path).unwrap().status, 200, "{path}");
 }
 
+fn get_together(node: &Node, name: &str, count: usize) {
+    thread::scope(|scope| (0..count).for_each(|_| drop(scope.spawn(|| get(node, &format!("/{name}/together"))))));
+}
+
 /// Needs two connections at once, and then uses both up.
 fn use_two_connections(node: &Node, name: &str) {
-    for _ in 0..3 {
-        thread::scope(|scope| {
-            scope.spawn(|| get(node, &format!("/{name}/pair")));
-            get(node, &format!("/{name}/pair"));
-        });
-    }
+    (0..3).for_each(|_| get_together(node, name, 2));
 }
 
 fn metric(node: &Node, sample: &str) -> u64 {
@@ -171,19 +205,27 @@ fn spares_end_with_a_change_of_their_service() {
         json!({"cert": pair.cert.pem(), "key": pair.signing_key.serialize_pem()})
     };
     let id = node.admin_ok("POST", "/certificates", &new_certificate())["id"].take();
-    let names = ["deleted", "tagged", "balanced", "certified", "unchanged"];
+    let names = ["deleted", "tagged", "balanced", "certified", "steered", "tried", "unchanged"];
     let servers = names.map(|_| FarServer::closing_after(3, "a"));
     let target = servers[2].backend.address.to_string();
     node.admin_ok("PUT", "/upstreams/balanced", &json!({}));
     node.admin_ok("POST", "/upstreams/balanced/targets", &json!({"target": target}));
+    let chosen = servers[4].backend.address.to_string();
+    node.admin_ok("PUT", "/upstreams/chosen", &json!({}));
+    node.admin_ok("POST", "/upstreams/chosen/targets", &json!({"target": chosen}));
     for (name, server) in names.iter().zip(&servers) {
         let service = match *name {
+            "steered" | "tried" => json!({"url": "https://127.0.0.1:1"}),
             "balanced" => json!({"url": "https://balanced"}),
             "certified" => json!({"url": server.url(), "client_certificate": {"id": id}}),
             _ => json!({"url": server.url()}),
         };
         add_service(&node, name, &service);
     }
+    let steering = json!({"name": "pre-function", "config": {"access": ["kong.service.set_upstream('chosen')"]}});
+    node.admin_ok("POST", "/routes/steered/plugins", &steering);
+    fill(&node, "trial", &[("PATCH /services/tried", json!({"url": servers[5].url()}))]);
+    start(&node, "trial", json!([{"seconds": 600}]));
     names.iter().for_each(|name| use_two_connections(&node, name));
     let has_spare = |server: &FarServer| server.spares().iter().any(|seen| seen.is_open);
     node.wait_for("a server gets no spare", WAIT_MAX, |_| servers.iter().all(has_spare));
@@ -193,41 +235,62 @@ fn spares_end_with_a_change_of_their_service() {
         ("DELETE", "/services/deleted".to_owned(), Value::Null),
         ("PATCH", "/services/tagged".to_owned(), json!({"tags": ["warm-connections:off"]})),
         ("DELETE", format!("/upstreams/balanced/targets/{target}"), Value::Null),
+        ("DELETE", format!("/upstreams/chosen/targets/{chosen}"), Value::Null),
+        ("POST", "/rollouts/trial/abort".to_owned(), json!({})),
         ("PATCH", format!("/certificates/{}", id.as_str().unwrap()), new_certificate()),
     ] {
         assert!(node.admin(method, &path, &body).unwrap().status < 300, "{path}");
     }
     node.wait_for("the spares do not follow the changes", WAIT_MAX, |_| {
-        servers.each_ref().map(has_spare) == [false, false, false, false, true]
+        servers.each_ref().map(has_spare) == names.map(|name| name == "unchanged")
     });
 }
 
+/// A spare whose handshake hangs cannot be closed for a request, so these must stay within the bounds.
 #[test]
-fn the_last_http2_connection_to_a_far_server_is_replaced() {
-    let server = FarServer::start(|stream, count| {
-        stream.read_exact(&mut [0; 24])?;
-        stream.get_mut().write_all(&[frame(SETTINGS, 0, 0, &[]), frame(SETTINGS, 1, 0, &[])].concat())?;
-        let mut header = [0; 9];
-        while header[3] != HEADERS {
-            stream.read_exact(&mut header)?;
-            stream.read_exact(&mut vec![0; usize::from(u16::from_be_bytes([header[1], header[2]]))])?;
+fn spares_stay_within_the_bounds_of_a_worker() {
+    // With 256 files, services get 64. The idle connections take 24 of the half that spares may fill.
+    for (files, servers, at_once, bound) in [(2_048, 5, 32, 128), (256, 1, 24, 8)] {
+        let mut node = Node::new([("database", "embedded"), ("nginx_worker_processes", "1")]);
+        node.limits = Some(format!("ulimit -n {files}"));
+        let mut node = node.into_ready();
+        let servers =
+            Vec::from_iter((0..servers).map(|_| FarServer::http1(9, "Keep-Alive: timeout=1".into(), at_once)));
+        for (number, server) in servers.iter().enumerate() {
+            add_service(&node, &format!("s{number}"), &json!({"url": server.url(), "connect_timeout": 600_000}));
+            get_together(&node, &format!("s{number}"), at_once);
+            server.stalled.set(AtomicUsize::new(0)).unwrap();
         }
-        count();
-        stream.get_mut().write_all(&frame(HEADERS, END_HEADERS | END_STREAM, 1, &field(":status", "200")))?;
-        // The server's idle time.
-        thread::sleep(Duration::from_millis(1_500));
-        stream.get_mut().write_all(&frame(GOAWAY, 0, 0, &[0, 0, 0, 1, 0, 0, 0, 0]))?;
-        io::copy(stream, &mut io::sink()).map(drop)
-    });
-    let mut node = node("on");
-    add_service(&node, "far", &json!({"url": server.url(), "tags": ["http-version:2"]}));
-    for number in 0..2 {
-        get(&node, "/far");
-        node.wait_for("the connection stays", WAIT_MAX, |_| !server.connections.lock().unwrap()[number].is_open);
+        let waiting = || servers.iter().map(|server| server.stalled.get().unwrap().load(SeqCst)).sum::<usize>();
+        node.wait_for("too few spares are opened", WAIT_MAX, |_| waiting() >= bound);
+        // By then, all other connections have expired.
+        thread::sleep(Duration::from_secs(1));
+        assert_eq!(waiting(), bound, "{files} files");
     }
-    node.wait_for("no successor is opened", WAIT_MAX, |_| server.spares().len() == 1);
-    get(&node, "/far");
-    assert_eq!(server.connections.lock().unwrap()[2].requests, 1);
+}
+
+#[test]
+fn the_last_http2_connection_to_a_far_server_is_replaced_unless_its_service_has_changed() {
+    let (mut node, delay) = (node("on"), Arc::default());
+    let [changed, unchanged] = [(); 2].map(|()| FarServer::http2(Arc::clone(&delay)));
+    let servers = [("changed", &changed), ("unchanged", &unchanged)];
+    for (name, server) in servers {
+        add_service(&node, name, &json!({"url": server.url(), "tags": ["http-version:2"]}));
+    }
+    for number in 0..2 {
+        let until_changed = delay.lock();
+        get(&node, "/changed");
+        node.admin_ok("PATCH", "/services/changed?wait=all", &json!({"retries": number}));
+        drop(until_changed);
+        get(&node, "/unchanged");
+        node.wait_for("a connection stays", WAIT_MAX, |_| {
+            servers.iter().all(|(_, server)| !server.connections.lock().unwrap()[number].is_open)
+        });
+    }
+    node.wait_for("no successor is opened", WAIT_MAX, |_| unchanged.spares().len() == 1);
+    get(&node, "/unchanged");
+    assert_eq!(unchanged.connections.lock().unwrap()[2].requests, 1);
+    assert!(changed.spares().is_empty());
 }
 
 #[test]

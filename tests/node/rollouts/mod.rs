@@ -26,7 +26,7 @@ fn within(node: &Node, rollout: &str, line: &str, body: Value) -> Response {
 }
 
 /// Creates a rollout with these writes.
-fn fill(node: &Node, name: &str, writes: &[(&str, Value)]) {
+pub fn fill(node: &Node, name: &str, writes: &[(&str, Value)]) {
     node.admin_ok("POST", "/rollouts", &json!({ "name": name }));
     for (line, body) in writes {
         let response = within(node, name, line, body.clone());
@@ -34,7 +34,7 @@ fn fill(node: &Node, name: &str, writes: &[(&str, Value)]) {
     }
 }
 
-fn start(node: &Node, name: &str, stages: Value) {
+pub fn start(node: &Node, name: &str, stages: Value) {
     node.admin_ok("POST", &format!("/rollouts/{name}/start?wait=all"), &json!({ "stages": stages }));
 }
 

@@ -34,9 +34,9 @@ impl UpstreamConnectionCount {
         Some(UpstreamPermit { count: Rc::clone(self), _socket: socket })
     }
 
-    /// Whether less than half of the maximum number is open.
-    pub(super) fn is_half_free(&self) -> bool {
-        self.open.get() < self.max / 2
+    /// Returns the number of connections that can be opened until half of the maximum is open. `None`: more are open.
+    pub(super) fn left_of_half(&self) -> Option<usize> {
+        (self.max / 2).checked_sub(self.open.get())
     }
 }
 

@@ -125,7 +125,7 @@ impl Http2Pool {
             && connections.len() <= WORKER_SPARES_MAX
             && connections.get(key).into_iter().flatten().all(|sibling| sibling.is_retired())
             && needs_successor(opened_at, last_request_at, Instant::now())
-            && resources.allows_spares(&recipe)
+            && resources.room_for_spares(&recipe).is_some_and(|files| files > 0)
             && resources.times_of(key).locked().far_connect_time().is_some();
         drop(connections);
         if let Some(permit) = is_wanted.then(|| resources.connection_count.permit()).flatten() {

@@ -171,7 +171,8 @@ impl ConnectionPool {
         let spares: usize = servers.values().map(|server| server.pool.borrow().spares()).sum();
         let mut spares_left = WORKER_SPARES_MAX.saturating_sub(spares);
         for (key, Server { pool, recipe }) in servers.iter().filter(|(_, it)| it.pool.borrow().sweep_at(now) <= now) {
-            let room = SweepRoom { spares: self.resources.allows_spares(recipe).then_some(spares_left), is_scarce };
+            let spares = self.resources.room_for_spares(recipe).map(|files| files.min(spares_left));
+            let room = SweepRoom { spares, is_scarce };
             let wanted = pool.borrow_mut().sweep(now, Rc::weak_count(pool), room, |connection| connection.is_open());
             spares_left -= wanted;
             for _ in 0..wanted {

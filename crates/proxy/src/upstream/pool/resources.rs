@@ -40,11 +40,13 @@ impl PoolResources {
         self.node.traffic.connection_waits()
     }
 
-    /// Whether the node keeps spares of this recipe, and has files for them that no request is likely to need.
-    pub fn allows_spares(&self, recipe: &SpareRecipe) -> bool {
-        self.node.warms
-            && self.connection_count.is_half_free()
-            && !SOCKETS.is_scarce()
-            && self.node.live.load().is_some_and(|snapshot| recipe.is_valid_in(&snapshot))
+    /// Returns the number of further spares for which the worker has files that no request is likely to need. `None`: it
+    /// keeps no spares of this recipe.
+    pub fn room_for_spares(&self, recipe: &SpareRecipe) -> Option<usize> {
+        self.connection_count.left_of_half().filter(|_| {
+            self.node.warms
+                && !SOCKETS.is_scarce()
+                && self.node.live.load().is_some_and(|snapshot| recipe.is_valid_in(&snapshot))
+        })
     }
 }
