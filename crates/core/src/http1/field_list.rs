@@ -158,6 +158,13 @@ impl FieldList {
         self.positions.iter().map(|position| position.line(&self.text))
     }
 
+    /// Returns the number of bytes that `write` would write.
+    #[inline]
+    pub(super) fn bytes(&self, is_left_out: impl Fn(FieldLine<'_>) -> bool) -> usize {
+        let written = self.positions.iter().filter(|position| !is_left_out(position.line(&self.text)));
+        written.map(|Position { name, value, .. }| name.len() + value.len() + ": \r\n".len()).sum()
+    }
+
     /// Returns the values of the fields with a name, which is given in lower case.
     #[inline]
     pub(super) fn values<'a>(&'a self, lower: &str) -> impl Iterator<Item = &'a [u8]> {
@@ -302,6 +309,11 @@ impl Position {
 }
 
 impl Span {
+    #[inline]
+    fn len(self) -> usize {
+        (self.end - self.start) as usize
+    }
+
     #[inline]
     fn of(self, text: &[u8]) -> &[u8] {
         text.get(self.start as usize..self.end as usize).unwrap_or_default()

@@ -41,6 +41,16 @@ impl<'a> HeadFields<'a> {
         }
     }
 
+    /// Returns the size in bytes of the fields for which `is_left_out` returns false, in the format of HTTP/1.1.
+    #[inline]
+    pub fn bytes(self, is_left_out: impl Fn(FieldLine<'_>) -> bool) -> usize {
+        if let Self::Listed(list) = self {
+            return list.bytes(is_left_out);
+        }
+        let counted = self.lines().filter(|line| !is_left_out(*line));
+        counted.map(|line| line.name.len() + line.value.len() + ": \r\n".len()).sum()
+    }
+
     /// Returns the values of all fields with a name, in their order.
     #[inline(always)]
     pub fn values(self, name: &HeaderName) -> impl Iterator<Item = &'a [u8]> {

@@ -171,11 +171,10 @@ fn sent_headers(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Fram
 }
 
 fn sent_head_bytes(headers: HeadFields<'_>, added: &AddedHeaders<'_>, framing: Framing) -> usize {
-    let received = headers.lines().filter(|line| !added.replaces_spelled(line.name, line.bloom_bit));
-    let received = received.map(|line| field_bytes(line.name, line.value));
+    let received = headers.bytes(|line| added.replaces_spelled(line.name, line.bloom_bit));
     let added = added.lines().map(|(name, value)| field_bytes(name.lower, value));
     let framing = if framing == Framing::Chunked { field_bytes("transfer-encoding", b"chunked") } else { 0 };
-    STATUS_LINE_BYTES + received.chain(added).sum::<usize>() + framing + "\r\n".len()
+    STATUS_LINE_BYTES + received + added.sum::<usize>() + framing + "\r\n".len()
 }
 
 /// Returns the size of a header line in bytes.

@@ -69,13 +69,13 @@ impl Formatter {
             LineVariable::TimeIso8601 => values.plain(&self.stamps[1]),
             LineVariable::Msec => values.seconds(line.time.duration_since(UNIX_EPOCH).unwrap_or_default()),
             LineVariable::Request => {
-                values.text(Some(line.method.as_str().as_bytes()));
+                values.plain(line.method.as_str());
                 values.plain(" ");
                 values.text(Some(line.target));
                 values.plain(" ");
                 values.plain(version(line.version));
             }
-            LineVariable::RequestMethod => values.text(Some(line.method.as_str().as_bytes())),
+            LineVariable::RequestMethod => values.plain(line.method.as_str()),
             LineVariable::RequestUri => values.text(Some(line.target)),
             LineVariable::Uri => values.text(Some(&line.target[..path_len().unwrap_or(line.target.len())])),
             LineVariable::Args => values.text(path_len().map(|length| &line.target[length + 1..])),
@@ -119,7 +119,7 @@ struct ValueWriter<'a> {
 }
 
 impl ValueWriter<'_> {
-    /// Appends a value that needs no escaping.
+    /// Appends a value that needs no escaping. A method is one: `Method` allows only the characters of a token.
     fn plain(&mut self, value: &str) {
         self.out.extend_from_slice(value.as_bytes());
     }

@@ -85,14 +85,13 @@ impl RequestEdits {
     /// Returns the same headers as `headers_of`, as a list for logs: without the secrets that plugins have set.
     pub fn header_lines_of(&self, request: &RequestHead) -> HeaderLines {
         let mut lines = HeaderLines::with_capacity(request.fields().count() + 2);
-        let mut keep = |name: &[u8], bloom_bit, value: &[u8]| {
-            if !self.headers.replaces_spelled(name, bloom_bit) {
-                lines.push_spelled(name, value);
+        for line in request.fields().lines() {
+            if !self.headers.replaces_spelled(line.name, line.bloom_bit) {
+                lines.push_spelled(line.name, line.value);
             }
-        };
-        request.fields().lines().for_each(|line| keep(line.name, line.bloom_bit, line.value));
-        if let Some(host) = request.target.authority() {
-            keep(b"host", bloom_bit(b"host"), host);
+        }
+        if let Some(host) = request.target.authority().filter(|_| !self.headers.replaces(&HOST, bloom_bit(b"host"))) {
+            lines.push(&HOST, host);
         }
         self.headers.lines().for_each(|(name, value)| lines.push_redacted(name, value));
         lines

@@ -17,7 +17,6 @@ use tidegate_core::plugin::trace::report::{ExchangeClock, TryRecord, nanoseconds
 use tidegate_core::plugin::values::header_lines::HeaderLines;
 
 use crate::exchange::connection::TlsSession;
-use crate::exchange::log_capture::field_bytes;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request_view::host_name;
 
@@ -146,6 +145,5 @@ pub fn milliseconds(duration: Duration) -> u64 {
 pub fn request_head_bytes(head: &RequestHead) -> u64 {
     // `GET /path HTTP/1.1` and CR LF.
     let line = head.method.as_str().len() + head.target.as_bytes().len() + " HTTP/1.1\r\n ".len();
-    let fields = head.fields().lines().map(|line| field_bytes(line.name, line.value));
-    (line + fields.sum::<usize>() + "\r\n".len()) as u64
+    (line + head.fields().bytes(|_| false) + "\r\n".len()) as u64
 }
