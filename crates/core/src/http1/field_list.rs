@@ -214,7 +214,7 @@ impl FieldList {
     }
 
     /// Replaces the value of the first field with a name, which is given in lower case.
-    #[inline]
+    #[inline(always)]
     pub(super) fn set_first(&mut self, lower: &str, value: &HeaderValue) {
         if let Some(at) = self.find(lower) {
             self.positions[at].value = self.append_text(value.as_bytes());

@@ -3,7 +3,7 @@
 //! Contradictory framing in a response is rejected. Otherwise bytes of one response could be taken for the next
 //! response on the same connection.
 
-use http::header::{CONTENT_LENGTH, HeaderValue};
+use http::header::{CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
 use http::{StatusCode, Version};
 
 use crate::http1::head_fields::HeadFieldsMut;
@@ -30,25 +30,21 @@ impl Framing {
         if to_head || is_bodiless(head.status) {
             return Ok(Self::None);
         }
-        let (mut coding, mut length) = (None, Ok(None));
-        for line in head.fields().lines() {
-            if line.is("transfer-encoding") {
-                let is_known = line.value.eq_ignore_ascii_case(b"chunked") && head.version > Version::HTTP_10;
-                if !is_known || coding.replace(line.value).is_some() {
-                    return Err("unsupported Transfer-Encoding");
-                }
-            } else if line.is("content-length") {
-                length = match (length, parse_decimal(line.value)) {
-                    (Ok(before), Some(stated)) if before.is_none_or(|before| before == stated) => Ok(Some(stated)),
-                    (Ok(_), Some(_)) => Err("conflicting Content-Length"),
-                    (before, _) => before.and(Err("invalid Content-Length")),
-                };
+        let fields = head.fields();
+        if let Some(coding) = fields.first(&TRANSFER_ENCODING) {
+            let is_known = coding.eq_ignore_ascii_case(b"chunked")
+                && head.version > Version::HTTP_10
+                && !fields.is_repeated(&TRANSFER_ENCODING);
+            return if is_known { Ok(Self::Chunked) } else { Err("unsupported Transfer-Encoding") };
+        }
+        let mut length = None;
+        for text in fields.values(&CONTENT_LENGTH) {
+            let stated = parse_decimal(text).ok_or("invalid Content-Length")?;
+            if length.replace(stated).is_some_and(|before| before != stated) {
+                return Err("conflicting Content-Length");
             }
         }
-        if coding.is_some() {
-            return Ok(Self::Chunked);
-        }
-        Ok(length?.map_or(Self::UntilClose, Self::Length))
+        Ok(length.map_or(Self::UntilClose, Self::Length))
     }
 
     /// Makes `Content-Length` agree with this framing: removes the field if the length is not known in advance or the

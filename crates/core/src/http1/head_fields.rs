@@ -119,7 +119,7 @@ impl HeadFieldsMut<'_> {
     }
 
     /// Replaces the value of the first field with a name, if there is one.
-    #[inline]
+    #[inline(always)]
     pub fn set_first(&mut self, name: &HeaderName, value: &HeaderValue) {
         match self {
             Self::Listed(list) => list.set_first(name.as_str(), value),

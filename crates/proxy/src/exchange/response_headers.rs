@@ -60,11 +60,14 @@ pub fn add_charset(status: StatusCode, mut headers: HeadFieldsMut<'_>) {
         ("application/rss+xml", HeaderValue::from_static("application/rss+xml; charset=UTF-8")),
     ];
     let Some(stated) = headers.get().first(&CONTENT_TYPE) else { return };
-    if let Some((_, with_charset)) = TEXTS.iter().find(|(text, _)| is_spelling_of(stated, text.as_bytes()))
-        && !matches!(status, StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND)
-        && !headers.get().has(&CONTENT_ENCODING)
-    {
-        headers.set_first(&CONTENT_TYPE, with_charset);
+    // Not `find`, which is not inlined, so that the comparisons would not be with constants.
+    for (text, with_charset) in &TEXTS {
+        if is_spelling_of(stated, text.as_bytes())
+            && !matches!(status, StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND)
+            && !headers.get().has(&CONTENT_ENCODING)
+        {
+            return headers.set_first(&CONTENT_TYPE, with_charset);
+        }
     }
 }
 
