@@ -50,7 +50,9 @@ impl FarServer {
         let backend = Backend::with_handler(move |mut socket| {
             if let Some(count) = waiting.get() {
                 count.fetch_add(1, SeqCst);
-                return drop(io::copy(&mut socket, &mut io::sink()));
+                let _ = io::copy(&mut socket, &mut io::sink());
+                count.fetch_sub(1, SeqCst);
+                return;
             }
             thread::sleep(Duration::from_millis(50));
             let mut session = ServerConnection::new(Arc::clone(&config)).unwrap();
@@ -246,9 +248,8 @@ fn spares_end_with_a_change_of_their_service() {
     });
 }
 
-/// A spare whose handshake hangs cannot be closed for a request, so these must stay within the bounds.
 #[test]
-fn spares_stay_within_the_bounds_of_a_worker() {
+fn spares_whose_handshakes_hang_are_bounded_and_give_way() {
     // With 256 files, services get 64. The idle connections take 24 of the half that spares may fill.
     for (files, servers, at_once, bound) in [(2_048, 5, 32, 128), (256, 1, 24, 8)] {
         let mut node = Node::new([("database", "embedded"), ("nginx_worker_processes", "1")]);
@@ -266,6 +267,14 @@ fn spares_stay_within_the_bounds_of_a_worker() {
         // By then, all other connections have expired.
         thread::sleep(Duration::from_secs(1));
         assert_eq!(waiting(), bound, "{files} files");
+
+        let busy = FarServer::http1(1, "Server: a".into(), 62);
+        add_service(&node, "busy", &json!({"url": busy.url(), "retries": 0}));
+        get_together(&node, "busy", 62);
+        for number in 0..servers.len() {
+            node.admin_ok("PATCH", &format!("/services/s{number}"), &json!({"tags": ["warm-connections:off"]}));
+        }
+        node.wait_for("spares outlive the tag", WAIT_MAX, |_| waiting() == 0);
     }
 }
 

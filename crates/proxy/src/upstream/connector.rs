@@ -86,15 +86,17 @@ impl UpstreamConnector {
         Self { window_budget, ..self }
     }
 
-    /// Returns a permit to open a connection. At the maximum number of connections, closes idle ones first. If
-    /// none is idle, uses the function that `when_full` has set. Returns `None` if no connection can be closed.
+    /// Returns a permit to open a connection. At the maximum number of connections, closes idle ones first, and
+    /// then spares that are being opened. Otherwise uses the function that `when_full` has set. Returns `None` if no
+    /// connection can be closed.
     pub(crate) async fn permit(&self) -> Option<UpstreamPermit> {
         for _ in 0..PERMIT_ROUNDS_MAX {
             let mut permit = self.connection_count.permit();
             while permit.is_none() && self.pool.close_longest_idle() {
                 permit = self.connection_count.permit();
             }
-            if permit.is_some() || !(self.http2_pool.close_idle() || (self.make_room)()) {
+            if permit.is_some() || !(self.pool.cancel_openings() || self.http2_pool.close_idle() || (self.make_room)())
+            {
                 return permit;
             }
             tokio::task::yield_now().await;

@@ -217,6 +217,15 @@ impl<C> AddressPool<C> {
         }
     }
 
+    /// Records that the worker has given up a spare that `sweep` has asked for. That says nothing about the server.
+    pub fn spare_cancelled(&mut self) {
+        self.opening = self.opening.saturating_sub(1);
+    }
+
+    pub fn is_opening_spares(&self) -> bool {
+        self.opening > 0
+    }
+
     /// Returns the time of the next sweep.
     pub fn sweep_at(&self, now: Instant) -> Instant {
         self.sweep_at.unwrap_or(now)

@@ -130,6 +130,17 @@ impl World {
         }
     }
 
+    /// Gives up the spares that a worker is opening.
+    fn cancel_openings(&mut self, number: usize) {
+        let (before, worker) = (self.events.len(), &mut self.workers[number]);
+        self.events.retain(|Reverse((_, of, event))| (*of, event) != (number, &Event::Opened { is_spare: true }));
+        for _ in self.events.len()..before {
+            worker.pool.spare_cancelled();
+            worker.others -= 1;
+        }
+        assert!(!worker.pool.is_opening_spares());
+    }
+
     fn open(&mut self, number: usize, is_spare: bool) {
         let at = self.now + self.server.handshakes * self.server.round_trip;
         self.events.push(Reverse((at, number, Event::Opened { is_spare })));
@@ -304,12 +315,13 @@ fn spares_stay_bounded_and_end_whatever_happens() {
         let mut dice = Dice(seed);
         let mut world = World::new(dice.server(), 2);
         for _ in 0..60 {
-            match dice.below(12) {
+            match dice.below(13) {
                 0 => (world.generation, world.server) = (world.generation + 1, dice.server()),
                 1 => world.room.spares = dice.pick(&[None, Some(2), Some(128)]),
                 2 => world.tags.bears_spares = dice.pick(&[None, Some(false), Some(true)]),
                 3 => (0..dice.below(100)).for_each(|_| world.request(0)),
                 4..8 => world.request(dice.pick(&[0, 1])),
+                8 => world.cancel_openings(0),
                 _ => world.wait(dice.pick(&[10, 300, 3_000, 20_000])),
             }
             // Those in use, their successors, and one that shows how long spares last.

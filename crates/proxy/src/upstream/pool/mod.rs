@@ -14,6 +14,7 @@ use hashbrown::HashMap;
 use tidegate_core::clock::suspended_ms;
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 use crate::hint::rarely;
 use crate::upstream::connect::{open_kept, within};
@@ -47,6 +48,19 @@ struct Server {
     /// Each connection has a weak reference, so their number is that of the connections.
     pool: Rc<RefCell<AddressPool<Box<Http1Connection>>>>,
     recipe: SpareRecipe,
+    /// Cancels the spares that are being opened.
+    openings: CancellationToken,
+}
+
+impl Server {
+    /// Returns whether any spare was being opened. Its file is free in the next round of the event loop.
+    fn cancel_openings(&mut self) -> bool {
+        let has_openings = self.pool.borrow().is_opening_spares();
+        if has_openings {
+            std::mem::take(&mut self.openings).cancel();
+        }
+        has_openings
+    }
 }
 
 /// The state of the task that sweeps the pools.
@@ -133,6 +147,11 @@ impl ConnectionPool {
         idle.min_by_key(|(_, since)| *since).map(|(server, _)| server.pool.borrow_mut().close_longest_idle()).is_some()
     }
 
+    /// Gives up the spares of one server that are being opened. Returns false if there are none.
+    pub(super) fn cancel_openings(&self) -> bool {
+        self.servers.borrow_mut().values_mut().any(Server::cancel_openings)
+    }
+
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
         self.servers.borrow().values().map(|server| server.pool.borrow().len()).sum()
@@ -142,7 +161,7 @@ impl ConnectionPool {
     fn new_server(self: &Rc<Self>, key: &ConnectionKey, now: Instant) -> Server {
         self.stir();
         let pool = AddressPool::new(self.limits, self.resources.times_of(key), now);
-        Server { pool: Rc::new(RefCell::new(pool)), recipe: SpareRecipe::default() }
+        Server { pool: Rc::new(RefCell::new(pool)), recipe: SpareRecipe::default(), openings: CancellationToken::new() }
     }
 
     /// Drops all connections after a suspension of the machine. They are probably dead.
@@ -170,15 +189,19 @@ impl ConnectionPool {
         let (mut servers, is_scarce) = (self.servers.borrow_mut(), SOCKETS.is_scarce());
         let spares: usize = servers.values().map(|server| server.pool.borrow().spares()).sum();
         let mut spares_left = WORKER_SPARES_MAX.saturating_sub(spares);
-        for (key, Server { pool, recipe }) in servers.iter().filter(|(_, it)| it.pool.borrow().sweep_at(now) <= now) {
-            let spares = self.resources.room_for_spares(recipe).map(|files| files.min(spares_left));
-            let room = SweepRoom { spares, is_scarce };
+        for (key, server) in servers.iter_mut().filter(|(_, it)| it.pool.borrow().sweep_at(now) <= now) {
+            let spares = self.resources.room_for_spares(&server.recipe).map(|files| files.min(spares_left));
+            if spares.is_none() {
+                server.cancel_openings();
+            }
+            let (Server { pool, recipe, openings }, room) = (&*server, SweepRoom { spares, is_scarce });
             let wanted = pool.borrow_mut().sweep(now, Rc::weak_count(pool), room, |connection| connection.is_open());
             spares_left -= wanted;
             for _ in 0..wanted {
                 let (resources, home) = (Rc::clone(&self.resources), Rc::downgrade(pool));
-                let permit = resources.connection_count.permit();
-                tokio::task::spawn_local(open_spare(resources, key.clone(), recipe.connect_timeout, permit, home));
+                let (permit, limits) =
+                    (resources.connection_count.permit(), (recipe.connect_timeout, openings.clone()));
+                tokio::task::spawn_local(open_spare(resources, key.clone(), limits, permit, home));
             }
         }
         servers.retain(|_, server| Rc::weak_count(&server.pool) > 0);
@@ -205,18 +228,21 @@ async fn keep_sweeping(pool: Weak<ConnectionPool>, stirred: Rc<Notify>) {
 async fn open_spare(
     resources: Rc<PoolResources>,
     key: ConnectionKey,
-    timeout: Duration,
+    (timeout, cancel): (Duration, CancellationToken),
     permit: Option<UpstreamPermit>,
     home: ConnectionHome,
 ) {
     let mut opened = None;
     if let Some(permit) = permit {
         resources.counts().spares.fetch_add(1, Relaxed);
-        match within(timeout, open_kept(&resources.tls, &key, None)).await {
-            Ok((stream, time)) => opened = Some((Box::new(Http1Connection::new(home.clone(), stream, permit)), time)),
-            Err(error) => {
+        match cancel.run_until_cancelled(within(timeout, open_kept(&resources.tls, &key, None))).await {
+            Some(Ok((stream, time))) => {
+                opened = Some((Box::new(Http1Connection::new(home.clone(), stream, permit)), time))
+            }
+            Some(Err(error)) => {
                 tracing::debug!(address = %key.address, reason = error.reason, "cannot open spare connection")
             }
+            None => return home.upgrade().into_iter().for_each(|pool| pool.borrow_mut().spare_cancelled()),
         }
     }
     if let Some(pool) = home.upgrade() {
