@@ -1,7 +1,7 @@
 //! Build script of the program: passes a linker script that groups the functions of the request path in one section.
 //!
-//! They are a small part of the code. Scattered over the whole program, they would cause more misses in the
-//! processor's caches for instructions and page translations.
+//! These functions are a small part of the program. Side by side, they cause fewer misses in the instruction cache and
+//! the TLB.
 
 use std::env::var;
 

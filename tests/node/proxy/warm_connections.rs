@@ -80,7 +80,8 @@ impl FarServer {
         Self::http1(responses, format!("Server: {name}"), 2)
     }
 
-    /// As `closing_after`, with any header. The path `/together` is answered only when `at_once` such requests wait.
+    /// Starts a server for HTTP/1.1 that adds `header` to each response, and closes a connection after `responses` of
+    /// them. It holds requests for `/together` until `at_once` have arrived.
     fn http1(responses: usize, header: String, at_once: usize) -> Self {
         let together = Barrier::new(at_once);
         Self::start(move |stream, count| {
@@ -250,7 +251,7 @@ fn spares_end_with_a_change_of_their_service() {
 
 #[test]
 fn spares_whose_handshakes_hang_are_bounded_and_give_way() {
-    // With 256 files, services get 64. The idle connections take 24 of the half that spares may fill.
+    // With 256 files, the node opens at most 64 connections to services, and spares only up to 32. 24 are idle.
     for (files, servers, at_once, bound) in [(2_048, 5, 32, 128), (256, 1, 24, 8)] {
         let mut node = Node::new([("database", "embedded"), ("nginx_worker_processes", "1")]);
         node.limits = Some(format!("ulimit -n {files}"));
@@ -264,7 +265,7 @@ fn spares_whose_handshakes_hang_are_bounded_and_give_way() {
         }
         let waiting = || servers.iter().map(|server| server.stalled.get().unwrap().load(SeqCst)).sum::<usize>();
         node.wait_for("too few spares are opened", WAIT_MAX, |_| waiting() >= bound);
-        // By then, all other connections have expired.
+        // A node that ignored the bound would open further spares within this second.
         thread::sleep(Duration::from_secs(1));
         assert_eq!(waiting(), bound, "{files} files");
 

@@ -60,7 +60,7 @@ impl WaitForAll {
         late
     }
 
-    /// Waits until this node's proxy uses `revision`, and returns false after the time limit.
+    /// Waits until this node's proxy uses `revision`. Returns false if the time limit passes first.
     ///
     /// Every write waits for that too, but only briefly, and not at all if building a snapshot is slow.
     async fn is_in_effect_here(self, revision: Revision, handles: &AdminHandles) -> bool {

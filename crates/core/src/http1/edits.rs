@@ -58,7 +58,7 @@ impl HeaderEdits {
         self.replace(name, value);
     }
 
-    /// As `set_trusted`, but saves the copy of the name.
+    /// Replaces all headers of this name, or removes them if there is no value. Does not clone the name.
     #[inline]
     pub fn set_static(&mut self, name: &'static HeaderName, value: Option<HeaderValue>) {
         self.push_replacing(Cow::Borrowed(name), value);

@@ -60,7 +60,7 @@ pub fn add_charset(status: StatusCode, mut headers: HeadFieldsMut<'_>) {
         ("application/rss+xml", HeaderValue::from_static("application/rss+xml; charset=UTF-8")),
     ];
     let Some(stated) = headers.get().first(&CONTENT_TYPE) else { return };
-    // Not `find`, which is not inlined, so that the comparisons would not be with constants.
+    // A loop lets the compiler compare with constants. It does not inline `find` here.
     for (text, with_charset) in &TEXTS {
         if is_spelling_of(stated, text.as_bytes())
             && !matches!(status, StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND)

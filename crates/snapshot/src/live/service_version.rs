@@ -11,7 +11,7 @@ use crate::compiled::Snapshot;
 use crate::plan::{Destination, ServiceBackend};
 use crate::upstream_group::UpstreamGroup;
 
-/// The versions of a service, of its upstream and of its client certificate that a request used.
+/// Identifies the service, upstream and client certificate that a request used, so that a later change is detected.
 ///
 /// The references are weak: they serve for comparisons, and must not keep an old configuration alive.
 pub struct ServiceVersion {

@@ -119,7 +119,7 @@ struct ValueWriter<'a> {
 }
 
 impl ValueWriter<'_> {
-    /// Appends a value that needs no escaping. A method is one: `Method` allows only the characters of a token.
+    /// Appends a value without escaping it. That is safe for methods, which can contain only token characters.
     fn plain(&mut self, value: &str) {
         self.out.extend_from_slice(value.as_bytes());
     }

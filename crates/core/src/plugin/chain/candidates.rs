@@ -63,7 +63,7 @@ impl Candidates {
         Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?))
     }
 
-    /// Whether an instance is scoped to a consumer. Otherwise there is at most one.
+    /// Whether any instance is scoped to a consumer. If not, `any_consumer` is the only instance.
     pub(super) fn depends_on_consumer(&self) -> bool {
         !self.route_and_consumer.0.is_empty() || self.consumer_only.is_some()
     }

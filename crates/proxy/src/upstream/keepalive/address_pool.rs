@@ -217,7 +217,7 @@ impl<C> AddressPool<C> {
         }
     }
 
-    /// Records that the worker has given up a spare that `sweep` has asked for. That says nothing about the server.
+    /// Records that a spare was cancelled before it was open. Unlike a failure, this does not pause further spares.
     pub fn spare_cancelled(&mut self) {
         self.opening = self.opening.saturating_sub(1);
     }

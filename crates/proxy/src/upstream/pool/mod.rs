@@ -48,12 +48,13 @@ struct Server {
     /// Each connection has a weak reference, so their number is that of the connections.
     pool: Rc<RefCell<AddressPool<Box<Http1Connection>>>>,
     recipe: SpareRecipe,
-    /// Cancels the spares that are being opened.
+    /// Shared with the tasks that are opening spares. Cancelling it ends them.
     openings: CancellationToken,
 }
 
 impl Server {
-    /// Returns whether any spare was being opened. Its file is free in the next round of the event loop.
+    /// Cancels the tasks that are opening spares, and returns whether there were any. They close their sockets in the
+    /// next round of the event loop.
     fn cancel_openings(&mut self) -> bool {
         let has_openings = self.pool.borrow().is_opening_spares();
         if has_openings {
@@ -147,7 +148,7 @@ impl ConnectionPool {
         idle.min_by_key(|(_, since)| *since).map(|(server, _)| server.pool.borrow_mut().close_longest_idle()).is_some()
     }
 
-    /// Gives up the spares of one server that are being opened. Returns false if there are none.
+    /// Cancels the unfinished spares of the first server that has any. Returns false if no server has.
     pub(super) fn cancel_openings(&self) -> bool {
         self.servers.borrow_mut().values_mut().any(Server::cancel_openings)
     }
