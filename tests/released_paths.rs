@@ -524,3 +524,16 @@ paths_of!(core_through_the_program, tidegate, "releases/6f5f7513/paths/core.rs.i
 paths_of!(core_crate, tidegate_core, "releases/6f5f7513/paths/core.rs.in");
 paths_of!(plugins_crate, tidegate_plugins, "releases/6f5f7513/paths/plugins.rs.in");
 paths_of!(proto_crate, tidegate_proto, "releases/6f5f7513/paths/proto.rs.in");
+
+mod cc4bbc6f {
+    paths_of!(program, tidegate, "releases/cc4bbc6f/paths/tidegate.rs.in");
+    paths_of!(admin_crate, tidegate_admin, "releases/cc4bbc6f/paths/admin.rs.in");
+    paths_of!(cluster_crate, tidegate_cluster, "releases/cc4bbc6f/paths/cluster.rs.in");
+    paths_of!(core_crate, tidegate_core, "releases/cc4bbc6f/paths/core.rs.in");
+    paths_of!(limits_crate, tidegate_limits, "releases/cc4bbc6f/paths/limits.rs.in");
+    paths_of!(plugins_crate, tidegate_plugins, "releases/cc4bbc6f/paths/plugins.rs.in");
+    paths_of!(proto_crate, tidegate_proto, "releases/cc4bbc6f/paths/proto.rs.in");
+    paths_of!(proxy_crate, tidegate_proxy, "releases/cc4bbc6f/paths/proxy.rs.in");
+    paths_of!(snapshot_crate, tidegate_snapshot, "releases/cc4bbc6f/paths/snapshot.rs.in");
+    paths_of!(store_crate, tidegate_store, "releases/cc4bbc6f/paths/store.rs.in");
+}

@@ -12,17 +12,21 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 LIBRARIES = ("limits", "core", "plugins", "snapshot", "cluster", "store", "proxy", "admin")
 CRATES = {"tidegate": "src", "proto": "proto/src"} | {name: f"crates/{name}/src" for name in LIBRARIES}
-# The crate `tidegate` re-exports all modules of the core but these.
-ONLY_IN_CORE = ("clock", "hex", "lock", "version")
 LUA = '#[cfg(feature = "lua")]\n'
 ATTRIBUTES = r"((?:^ *(?:#\[|///).*\n)*)"
 ITEM = re.compile(
     ATTRIBUTES + r"^pub (?:(?:const |async )*fn|const|enum|(mod)|static|struct|trait|type) (\w+)", re.MULTILINE
 )
+MODULE = re.compile(ATTRIBUTES + r"^(?:pub\S* )?mod (\w+);", re.MULTILINE)
+GENERIC_TYPE = re.compile(r"^pub \w+ (\w+)<[^>]*\b[A-Z]", re.MULTILINE)
+PRIVATE_TYPE = re.compile(r"^(?:pub\(\w+\) )?(?:struct|enum) (\w+)", re.MULTILINE)
 REEXPORT = re.compile(ATTRIBUTES + r"^pub use ([^;]+);", re.MULTILINE)
 INHERENT_BLOCK = re.compile(ATTRIBUTES + r"^impl(?:<'\w+>)? (\w+)(?:<'\w+>)? \{\n([\s\S]*?)^\}", re.MULTILINE)
 # A generic method cannot be named without its arguments.
 METHOD = re.compile(ATTRIBUTES + r"^    pub (?:const |async )*fn (\w+)(?:<'\w+(?:, '\w+)*>)?\(([^{]*)\{", re.MULTILINE)
+
+# The names of methods, by their type and their condition.
+Methods = dict[str, dict[str, list[str]]]
 
 
 def source(release: str, module: str) -> str:
@@ -41,8 +45,33 @@ def condition(attributes: str, outer: str) -> str | None:
     return LUA if 'feature = "lua"' in attributes else outer
 
 
-def statements(release: str, module: str, path: str, outer: str) -> Iterator[str]:
-    """Yields statements that name a module, its items and methods, and those of its public modules."""
+def texts(release: str, module: str, outer: str) -> Iterator[tuple[str, str]]:
+    """Yields the text and the condition of a module and of all modules below it, also the private ones."""
+    text = source(release, module)
+    yield text, outer
+    for attributes, name in MODULE.findall(text):
+        if (cfg := condition(attributes, outer)) is not None:
+            yield from texts(release, f"{module}/{name}", cfg)
+
+
+def public_methods(release: str, crate: str) -> Methods:
+    """Returns the methods of the types of a crate, from all files. The names of public types are unique."""
+    modules = list(texts(release, crate, ""))
+    generic = {name for text, _ in modules for name in GENERIC_TYPE.findall(text)}
+    methods: Methods = {}
+    for text, outer in modules:
+        for block_attributes, name, block in INHERENT_BLOCK.findall(text):
+            if name in generic or name in PRIVATE_TYPE.findall(text):
+                continue
+            for attributes, method, signature in METHOD.findall(block):
+                cfg = condition(block_attributes + attributes, outer)
+                if cfg is not None and "impl " not in signature.split(") ->")[0]:
+                    methods.setdefault(name, {}).setdefault(cfg, []).append(method)
+    return methods
+
+
+def statements(release: str, module: str, path: str, outer: str, methods: Methods) -> Iterator[str]:
+    """Yields statements that name a module, its items and those of its public modules. Consumes `methods`."""
     text = source(release, module)
     names: dict[str, list[str]] = {outer: ["self"]}
     children = []
@@ -59,19 +88,11 @@ def statements(release: str, module: str, path: str, outer: str) -> Iterator[str
             names.setdefault(cfg, []).extend(leaf for leaf in leaves if leaf != "self")
     for cfg, items in names.items():
         yield f"{cfg}use {path}::{{{', '.join(f'{name} as _' for name in dict.fromkeys(items))}}};"
-    for block_attributes, name, block in INHERENT_BLOCK.findall(text):
-        is_generic = re.search(rf"^pub \w+ {name}<[^>]*\b[A-Z]", text, re.MULTILINE)
-        if name not in names[outer] or is_generic or condition(block_attributes, outer) != outer:
-            continue
-        methods = [
-            method
-            for attributes, method, signature in METHOD.findall(block)
-            if "impl " not in signature.split(") ->")[0] and condition(attributes, outer) == outer
-        ]
-        if methods:
-            yield f"{outer}methods!({path}::{name}: {' '.join(methods)});"
+    for name in names[outer]:
+        for cfg, of_type in methods.pop(name, {}).items():
+            yield f"{cfg or outer}methods!({path}::{name}: {' '.join(of_type)});"
     for name, cfg in children:
-        yield from statements(release, f"{module}/{name}", f"{path}::{name}", cfg)
+        yield from statements(release, f"{module}/{name}", f"{path}::{name}", cfg, methods)
 
 
 def main() -> None:
@@ -81,9 +102,7 @@ def main() -> None:
     folder = HERE / release / "paths"
     folder.mkdir(parents=True, exist_ok=True)
     for crate, module in CRATES.items():
-        lines = "\n".join(statements(release, module, "released", "")) + "\n"
-        if crate == "core":
-            lines = re.sub(rf"\breleased(?=::({'|'.join(ONLY_IN_CORE)})\b)", "tidegate_core", lines)
+        lines = "\n".join(statements(release, module, "released", "", public_methods(release, module))) + "\n"
         (folder / f"{crate}.rs.in").write_text(lines)
         subprocess.run(["rustfmt", "--edition", "2024", folder / f"{crate}.rs.in"], check=True)
 
