@@ -171,6 +171,7 @@ impl ListenerResources {
         let mut extras = ProxyExtras::default();
         (extras.bodies, extras.streams) = (body_options(settings), self.stream_options(settings)?);
         extras.warms_connections = settings.node.warms_connections;
+        extras.next_upstream = settings.next_upstream.clone();
         Ok(extras)
     }
 

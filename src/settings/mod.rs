@@ -41,6 +41,7 @@ use tidegate_core::entity::syntax::invisible;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_plugins::installed;
 use tidegate_plugins::lua::node::{LuaNode, LuaSharedOptions};
+use tidegate_proxy::next_upstream::NextUpstreamOptions;
 use tidegate_store::postgres::ConnectionParameters;
 
 use tidegate_core::entity::syntax::excerpt::shorten;
@@ -54,6 +55,7 @@ pub struct Settings {
     pub node: general::NodeSettings,
     pub logs: general::LogSettings,
     pub proxy: edge::ProxySettings,
+    pub(crate) next_upstream: NextUpstreamOptions,
     /// `None`: the node has no listeners for streams.
     pub(crate) streams: Option<streams::StreamSettings>,
     pub admin: edge::AdminSettings,
@@ -91,6 +93,7 @@ impl Settings {
         let mut settings = Self {
             logs: general::LogSettings::read(&mut reader, &node.prefix),
             proxy: edge::ProxySettings::read(&mut reader),
+            next_upstream: edge::next_upstream::read(&mut reader),
             streams: streams::StreamSettings::read(&mut reader, &node.prefix),
             admin: edge::AdminSettings::read(&mut reader),
             console: edge::ConsoleSettings::read(&mut reader, &node.prefix),

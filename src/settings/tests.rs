@@ -33,6 +33,18 @@ fn check_problems(file: &str, expected: &[&str]) {
 }
 
 #[test]
+fn retry_directives_are_read_in_any_context_and_a_wrong_word_is_named() {
+    let rules =
+        load("nginx_http_proxy_next_upstream = error http_502; proxy_next_upstream_timeout 1m30s").next_upstream;
+    assert_eq!(rules.http.time_max, Some(Duration::from_secs(90)));
+    assert_eq!(rules.grpc, load("").next_upstream.http);
+    assert_eq!(load("nginx_stream_proxy_next_upstream_tries = 2").next_upstream.streams.tries_max, Some(2));
+
+    let problems = load_bytes(b"nginx_proxy_proxy_next_upstream = error http_501", &[]).unwrap_err();
+    assert!(problems[0].contains("'error http_501' (off, or some of error, "), "{problems:?}");
+}
+
+#[test]
 fn defaults_are_valid() {
     let settings = load("");
     assert!(matches!(settings.database, Database::Embedded));

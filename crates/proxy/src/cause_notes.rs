@@ -29,6 +29,8 @@ pub(crate) struct CauseNotes {
     tries: Cell<Vec<ShownTry>>,
     /// `None`: the client got the whole response of a service, or has left.
     answer: Cell<Option<NotedAnswer>>,
+    /// Whether only the retry budget has prevented another try.
+    is_over_budget: Cell<bool>,
 }
 
 /// Who has answered, and why.
@@ -71,12 +73,23 @@ impl CauseNotes {
         }
     }
 
+    pub(crate) fn budget_refuses_retry(&self) {
+        self.is_over_budget.set(true);
+    }
+
+    /// Returns the reason for operators why the tries have ended with this failure.
+    pub(crate) fn reason_for(&self, failure: &dyn Display) -> String {
+        let budget = if self.is_over_budget.get() { "; the retry budget of the service is used up" } else { "" };
+        format!("{failure}{budget}")
+    }
+
     /// Prepares for sending the request again, because its response or failure is not the one for the client.
     pub(crate) fn begin_again(&self) {
         self.current_try().into_iter().for_each(|tried| self.add_try(tried));
         self.current.set(None);
         self.response.set(None);
         self.answer.set(None);
+        self.is_over_budget.set(false);
     }
 
     fn current_try(&self) -> Option<ShownTry> {

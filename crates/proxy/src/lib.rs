@@ -20,6 +20,7 @@ pub mod gzip;
 mod header_names;
 mod hint;
 mod io;
+pub mod next_upstream;
 pub mod options;
 mod representation;
 pub mod stream;
@@ -51,10 +52,12 @@ use crate::client::certificates::CertificateSelection;
 use crate::exchange::connection::client_memory::ClientMemory;
 use crate::exchange::connection::context::{Listener, SharedResources, WorkerContext};
 use crate::io::spool::Spool;
+use crate::next_upstream::NextUpstreamOptions;
 use crate::options::{BodyOptions, ProxyOptions};
 use crate::stream::listener::{StreamListener, StreamSocket};
 use crate::stream::options::StreamOptions;
 use crate::upstream::pool::resources::NodePools;
+use crate::upstream::retry::budget::NodeRetries;
 use crate::upstream::{SharedNameCache, monitor};
 use crate::worker::Worker;
 
@@ -77,6 +80,7 @@ pub struct ProxyExtras {
     pub streams: Option<StreamOptions>,
     /// Whether connections to far upstreams are opened in advance.
     pub warms_connections: bool,
+    pub next_upstream: NextUpstreamOptions,
 }
 
 struct WorkerThread {
@@ -126,13 +130,14 @@ impl Proxy {
         traffic: Arc<Traffic>,
         probe_sharing: Arc<ProbeSharing>,
     ) -> Result<Self> {
-        let ProxyExtras { bodies, streams, warms_connections } = extras;
+        let ProxyExtras { bodies, streams, warms_connections, next_upstream } = extras;
         let (sockets, addresses) = bind_all(&options, streams.as_ref(), &live)?;
         let (shutdown, shutdown_receiver) = watch::channel(None);
         let shared = SharedResources {
             client_memory: Arc::new(ClientMemory::new(options.client_limits.memory_bytes, options.workers)),
             spool: Arc::new(Spool::new(bodies.spool_folder, bodies.spool_bytes_max)?),
             gzip: bodies.gzip.map(Arc::new),
+            retries: Arc::new(NodeRetries::new(next_upstream)),
             pools: NodePools {
                 warms: warms_connections,
                 live: Arc::clone(&live),

@@ -65,7 +65,7 @@ async fn respond(region: &str, request: Request<Incoming>) -> Result<Response<Fu
     if let Some(outcome) = shop::outcome(region, path) {
         sleep(outcome.delay).await;
         *response.status_mut() = outcome.status.ok_or("the shop closes some connections on purpose")?;
-        // A failure on a new connection uses the retry budget, which the console shows.
+        // Only a failure on a new connection counts as a failed try, which the console shows.
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
     Ok(response)

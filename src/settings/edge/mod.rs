@@ -1,5 +1,7 @@
 //! Settings of the proxy, the Admin API, the console and the status listener.
 
+pub(super) mod next_upstream;
+
 use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;

@@ -9,6 +9,7 @@ pub mod fleet;
 pub mod fly_app;
 pub mod http2_frames;
 pub mod name_server;
+pub mod nginx;
 pub mod postgres;
 pub mod postgres_copies;
 pub mod process;

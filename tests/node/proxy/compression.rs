@@ -2,23 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
+use std::net::TcpStream;
+use std::process::Stdio;
 use std::sync::{Mutex, mpsc};
-use std::time::{Duration, Instant};
 
 use serde_json::json;
-use tempfile::TempDir;
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::curl;
-use crate::harness::process::{Node, START_LIMIT, free_address};
-use crate::harness::skip;
-use crate::harness::time_limits::in_time;
+use crate::harness::nginx::{Directives, Nginx};
+use crate::harness::process::{Node, START_LIMIT};
 use crate::scenario::client::Response;
-
-/// Directives of nginx: names and arguments.
-type Directives<'a> = &'a [(&'a str, &'a str)];
 
 const GZIP: &str = "Accept-Encoding: gzip";
 
@@ -59,45 +53,6 @@ fn node(backend: &Backend, directives: Directives<'_>, more: Directives<'_>) -> 
     node
 }
 
-/// nginx as a proxy in front of a backend.
-struct Nginx {
-    address: SocketAddr,
-    child: Child,
-    _folder: TempDir,
-}
-
-impl Nginx {
-    fn start(backend: &Backend, directives: Directives<'_>) -> Option<Self> {
-        let (program, folder, address) = (skip::program("nginx")?, tempfile::tempdir().unwrap(), free_address());
-        let directives: String = directives.iter().map(|(name, value)| format!("{name} {value};\n")).collect();
-        let paths =
-            ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path {name};"));
-        let text = format!(
-            "daemon off; master_process off; pid nginx.pid; error_log stderr; events {{}}
-             http {{ access_log off; {} server {{ listen {address}; {directives}
-             location / {{ proxy_pass {}; proxy_pass_header Date; }} }} }}",
-            paths.concat(),
-            backend.url()
-        );
-        std::fs::write(folder.path().join("nginx.conf"), text).unwrap();
-        let mut command = Command::new(program);
-        let child = command.args(["-e", "stderr", "-c", "nginx.conf", "-p"]).arg(folder.path()).spawn().unwrap();
-        let (mut nginx, start) = (Self { address, child, _folder: folder }, Instant::now());
-        while TcpStream::connect(address).is_err() {
-            assert!(nginx.child.try_wait().unwrap().is_none() && in_time(start.elapsed(), START_LIMIT), "no nginx");
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        Some(nginx)
-    }
-}
-
-impl Drop for Nginx {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
-
 /// Sends a request with curl, which decodes the body. `items` are options of curl and header lines. Without a line
 /// `Accept-Encoding`, the request accepts gzip.
 fn fetch(url: &str, items: &[&str]) -> Response {
@@ -116,7 +71,7 @@ fn is_compressed(response: &Response) -> bool {
 /// Checks that the node and nginx respond alike to each request, and whether the response is compressed.
 fn check(directives: Directives<'_>, cases: &[(&[&str], bool)]) {
     let backend = backend();
-    let Some(nginx) = curl::command().and_then(|_| Nginx::start(&backend, directives)) else { return };
+    let Some(nginx) = curl::command().and_then(|_| Nginx::start(&[backend.address], directives)) else { return };
     let node = node(&backend, directives, &[]);
     for (items, expected) in cases {
         let [ours, theirs] = [node.proxy, nginx.address].map(|address| fetch(&format!("http://{address}/"), items));

@@ -15,6 +15,7 @@ mod open_files;
 mod regions;
 mod replays;
 mod resets;
+mod retries;
 mod streams;
 mod suspensions;
 mod tls;

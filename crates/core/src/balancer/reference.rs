@@ -409,3 +409,23 @@ fn a_full_address_gets_no_requests() {
         assert!(choose(0).is_some(), "{algorithm:?}");
     }
 }
+
+#[test]
+fn a_retry_waits_for_a_full_address_instead_of_returning_to_a_failed_one() {
+    let shared = Arc::new(SharedPool::default());
+    let mut new = pool(&shared, Algorithm::RoundRobin, &[1, 1], Instant::now());
+    new.options.max_connections = Some(1);
+    shared.replace(new);
+    let selector = Rc::new(std::cell::RefCell::new(Selector::new(shared, Instant::now())));
+    let choose = |failed: &[Rc<WorkerAddress>]| {
+        selector.borrow_mut().choose_avoiding(&ChoiceInput { failed, ..ChoiceInput::default() }, true)
+    };
+
+    let failed = [choose(&[]).unwrap()];
+    let other = choose(&failed).unwrap();
+    let lease = TargetLease::new(&selector, &other).unwrap();
+    assert!(choose(&failed).is_none());
+
+    drop(lease);
+    assert_eq!(choose(&failed).unwrap().socket, other.socket);
+}

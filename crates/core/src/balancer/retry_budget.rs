@@ -2,17 +2,26 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Number of seconds over which requests and retries are counted. Each second has its own counts.
-const SLICES: usize = 10;
-/// One retry is allowed for this number of requests.
-const REQUESTS_PER_RETRY: u32 = 5;
-/// Retries that are allowed in addition, so that rare requests can always be retried: 10 per second.
-const RETRIES_MIN: u32 = 10 * SLICES as u32;
+/// Time in seconds for which a request adds to the budget, on average.
+const MEMORY_S: u64 = 10;
+/// The part of a retry that each request adds.
+const RETRIES_PER_REQUEST: f64 = 0.2;
+/// Retries that are allowed in addition, so that rare requests get all their tries.
+const RESERVE: f64 = 20.0;
+/// Time in seconds in which an empty reserve fills up again.
+const RESERVE_REFILL_S: f64 = 60.0;
 
-/// The requests and retries of the last ten seconds to one service, on one worker.
-#[derive(Debug, Default)]
+/// The retries that one node may still make to one service.
+#[derive(Clone, Copy, Debug, Default)]
 pub struct RetryBudget {
-    slices: [CountedSecond; SLICES],
+    /// The time to which the other fields refer.
+    second: u64,
+    /// The retries that recent requests have added. Decays exponentially.
+    earned: f64,
+    /// The part of `earned` that was used.
+    spent: f64,
+    /// The part of `RESERVE` that was used.
+    borrowed: f64,
 }
 
 /// The retries to one upstream on all workers, for operators.
@@ -27,40 +36,57 @@ pub struct RetryRecord {
     last: (f64, u64),
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-struct CountedSecond {
-    second: u64,
-    requests: u32,
-    retries: u32,
-}
-
 impl RetryBudget {
     /// Counts a request. `now_s`: seconds since any fixed time.
     pub fn record_request(&mut self, now_s: u64) {
-        self.slice(now_s).requests += 1;
+        self.record_requests(1, now_s);
+    }
+
+    /// Counts several requests.
+    pub fn record_requests(&mut self, count: u32, now_s: u64) {
+        *self = self.at(now_s);
+        self.earned += f64::from(count) * RETRIES_PER_REQUEST;
     }
 
     /// Returns whether a retry is allowed, and counts it if so.
     pub fn allow_retry(&mut self, now_s: u64) -> bool {
-        let is_allowed = self.used(now_s) < 1.0;
-        self.slice(now_s).retries += u32::from(is_allowed);
-        is_allowed
+        *self = self.at(now_s);
+        if self.is_used_up() {
+            return false;
+        }
+        let covered = (self.earned - self.spent).min(1.0);
+        self.spent += covered;
+        self.borrowed += 1.0 - covered;
+        true
+    }
+
+    /// Takes back the cost of one allowed retry.
+    pub fn refund(&mut self) {
+        let repaid = self.borrowed.min(1.0);
+        self.borrowed -= repaid;
+        self.spent -= self.spent.min(1.0 - repaid);
     }
 
     /// Returns the part of the allowed retries that has been made.
     pub fn used(&self, now_s: u64) -> f64 {
-        let recent = self.slices.iter().filter(|slice| slice.second + SLICES as u64 > now_s);
-        let (requests, retries) =
-            recent.fold((0, 0), |(requests, retries), slice| (requests + slice.requests, retries + slice.retries));
-        f64::from(retries) / f64::from(RETRIES_MIN + requests / REQUESTS_PER_RETRY)
+        let now = self.at(now_s);
+        if now.is_used_up() { 1.0 } else { (now.spent + now.borrowed) / (now.earned + RESERVE) }
     }
 
-    fn slice(&mut self, now_s: u64) -> &mut CountedSecond {
-        let slice = &mut self.slices[now_s as usize % SLICES];
-        if slice.second != now_s {
-            *slice = CountedSecond { second: now_s, ..CountedSecond::default() };
+    fn is_used_up(&self) -> bool {
+        self.spent + self.borrowed + 1.0 > self.earned + RESERVE
+    }
+
+    /// Returns the budget at a later time.
+    fn at(&self, now_s: u64) -> Self {
+        let elapsed_s = now_s.saturating_sub(self.second) as f64;
+        let kept = (-elapsed_s / MEMORY_S as f64).exp();
+        Self {
+            second: now_s.max(self.second),
+            earned: self.earned * kept,
+            spent: self.spent * kept,
+            borrowed: (self.borrowed - elapsed_s * RESERVE / RESERVE_REFILL_S).max(0.0),
         }
-        slice
     }
 }
 
@@ -74,7 +100,7 @@ impl RetryRecord {
     /// Returns the used part of the budget, from 0 to 1.
     pub fn used(&self, unix_s: u64) -> f64 {
         let (used, at_s) = self.last;
-        if unix_s.saturating_sub(at_s) < SLICES as u64 { used } else { 0.0 }
+        if unix_s.saturating_sub(at_s) < MEMORY_S { used } else { 0.0 }
     }
 }
 
@@ -101,11 +127,39 @@ mod tests {
     }
 
     #[test]
-    fn retries_are_limited_to_a_minimum_and_a_part_of_the_requests() {
+    fn retries_are_limited_to_a_reserve_and_a_part_of_the_requests() {
         let mut budget = RetryBudget::default();
-        assert_eq!(retries(&mut budget, 5, 20, 5), 100, "rare requests are always retried");
-        assert_eq!(retries(&mut budget, 6, 9_980, 5), 2_000, "20 % of 10,000 requests");
-        assert_eq!(retries(&mut budget, 14, 10, 5), 2);
-        assert_eq!(retries(&mut budget, 30, 10, 5), 50, "older seconds do not count");
+        assert_eq!(retries(&mut budget, 5, 4, 5), 20, "rare requests get all their tries");
+        assert_eq!(retries(&mut budget, 5, 10_000, 5), 2_000, "20 % of the requests");
+        assert_eq!(budget.used(5), 1.0);
+
+        budget.record_requests(10_000, 6);
+        assert_eq!(retries(&mut budget, 200, 1, 100), 20, "old requests do not count, and the reserve is full again");
+    }
+
+    #[test]
+    fn a_service_that_fails_for_a_minute_gets_at_most_half_of_its_load_again() {
+        for per_second in [4, 20, 200, 2_000] {
+            for healthy_s in [0, 5, 600] {
+                let mut budget = RetryBudget::default();
+                for second in 0..healthy_s {
+                    budget.record_requests(per_second, second);
+                }
+                let minute = healthy_s..healthy_s + 60;
+                let made: usize = minute.map(|second| retries(&mut budget, second, per_second, 5)).sum();
+                assert!(made <= 30 * per_second as usize, "{made} at {per_second} a second after {healthy_s} s");
+            }
+        }
+    }
+
+    #[test]
+    fn refunds_restore_the_budget_and_never_enlarge_it() {
+        let mut budget = RetryBudget::default();
+        for _ in 0..1_000 {
+            assert!(budget.allow_retry(0));
+            budget.refund();
+            budget.refund();
+        }
+        assert_eq!(retries(&mut budget, 0, 1, 100), 20);
     }
 }

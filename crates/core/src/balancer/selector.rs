@@ -20,6 +20,8 @@ use crate::balancer::wheel::Rotation;
 
 /// Position of an address that the pool does not contain any more.
 const GONE: u32 = u32::MAX;
+/// Maximum number of failing addresses that a retry avoids. Each candidate is compared with all of them.
+const FAILING_AVOIDED_MAX: usize = 64;
 
 /// An address of an upstream, with the state that one worker keeps for it.
 #[derive(Debug)]
@@ -40,6 +42,8 @@ pub struct WorkerAddress {
     was_available: Cell<bool>,
     /// The slow start of the address; `None`: the address gets all its requests.
     warm_up: Cell<Option<WarmUp>>,
+    /// Whether the last try of this worker at the address has failed.
+    is_failing: Cell<bool>,
 }
 
 impl WorkerAddress {
@@ -47,6 +51,12 @@ impl WorkerAddress {
     /// last.
     pub fn target(&self) -> usize {
         self.target.get() as usize
+    }
+
+    /// Records the result of a try. Retries prefer addresses whose last try has not failed.
+    #[inline]
+    pub fn set_failing(&self, is_failing: bool) {
+        self.is_failing.set(is_failing);
     }
 
     /// Whether the address takes its turn. During its slow start it takes only a part of them.
@@ -143,9 +153,16 @@ impl Selector {
         }
         let first = levels::next(&mut self.shares)?;
         let avoids_failed = avoids_failed || self.pool.options.locality.is_some();
-        let retried = self.untried_region(input.failed).and_then(|level| self.choose_in(level as usize, input, true));
-        let found = retried.or_else(|| self.choose_by_shares(first, input, avoids_failed))?;
+        if avoids_failed && !input.failed.is_empty() && self.has_untried(input.failed) {
+            return self.choose_untried(input);
+        }
+        let found = self.choose_by_shares(first, input, avoids_failed)?;
         self.addresses.get(found as usize).cloned()
+    }
+
+    /// Whether an address is available that is not among the `failed` ones.
+    pub fn has_untried(&self, failed: &[Rc<WorkerAddress>]) -> bool {
+        self.untried(failed).next().is_some()
     }
 
     /// Returns the first of these addresses that is available and has not failed, whatever its level.
@@ -200,22 +217,34 @@ impl Selector {
         self.choose_in(level, &ChoiceInput { failed: &[], ..*input }, false)
     }
 
-    /// Returns the level of the nearest region with an available address that this request has not tried. Without this,
-    /// a retry could only use the node's own region until its targets are known to be unhealthy. `None` for first tries
-    /// and for upstreams whose regions do not matter.
-    fn untried_region(&self, failed: &[Rc<WorkerAddress>]) -> Option<u32> {
-        if failed.is_empty() || self.pool.options.locality.is_none() {
-            return None;
+    /// Selects an untried address of the best level that has one, even if that level gets no first tries: without
+    /// health checks, a stopped target counts as available for ever. `None` if the untried addresses are full.
+    #[cold]
+    fn choose_untried(&mut self, input: &ChoiceInput<'_>) -> Option<Rc<WorkerAddress>> {
+        let failing = self.addresses.iter().filter(|address| address.is_failing.get()).take(FAILING_AVOIDED_MAX);
+        let avoided: Vec<_> = input.failed.iter().chain(failing).cloned().collect();
+        let cautious = ChoiceInput { failed: &avoided, ..*input };
+
+        let best = self.untried(input.failed).map(|address| address.level as usize).min()?;
+        for level in best..self.pool.levels.len() {
+            // Failover targets replace failed addresses, not full ones.
+            if level > best && self.pool.levels[level].is_failover {
+                break;
+            }
+            if let Some(found) = self.choose_in(level, &cautious, true).or_else(|| self.choose_in(level, input, true)) {
+                return self.addresses.get(found as usize).cloned();
+            }
         }
-        let is_usable = |(address, listed): &(&Rc<WorkerAddress>, &PoolAddress)| {
-            let is_failover = self.pool.targets.get(listed.target as usize).is_some_and(|target| target.is_failover);
-            listed.level != UNUSED
-                && !is_failover
+        None
+    }
+
+    /// Returns the available addresses that are not among the `failed` ones.
+    fn untried(&self, failed: &[Rc<WorkerAddress>]) -> impl Iterator<Item = &PoolAddress> {
+        self.pool.addresses.iter().filter(move |address| {
+            address.level != UNUSED
                 && address.health.state().is_available()
-                && !failed.iter().any(|tried| Rc::ptr_eq(tried, address))
-        };
-        let usable = self.addresses.iter().zip(&self.pool.addresses).filter(is_usable);
-        usable.map(|(_, listed)| listed.level).min()
+                && !failed.iter().any(|tried| Arc::ptr_eq(&tried.health, &address.health))
+        })
     }
 
     /// Returns the position of the selected address of one level; `None` if none is available.
@@ -346,6 +375,7 @@ impl Selector {
                     latency: Cell::new(average),
                     was_available: Cell::new(is_first),
                     warm_up: Cell::new(None),
+                    is_failing: Cell::new(false),
                 })
             });
             address.position.set(position);

@@ -176,7 +176,7 @@ impl ExchangeRecord {
     /// Notes why the service gave no usable response, and returns the response for the client.
     #[cold]
     pub(super) fn upstream_failed(&self, failure: UpstreamFailure) -> LocalResponse {
-        self.cause.gateway_answers(failure.to_string());
+        self.cause.gateway_answers(self.cause.reason_for(&failure));
         failure.into()
     }
 

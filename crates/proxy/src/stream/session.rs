@@ -207,7 +207,9 @@ impl StreamRecord {
     /// Returns the refusal for a service that cannot be reached, with Kong's status.
     pub(super) fn failed(&self, failure: &UpstreamFailure) -> Refused {
         match failure {
-            UpstreamFailure::BadResponse { .. } | UpstreamFailure::Timeout { .. } => self.refusal(502, failure),
+            UpstreamFailure::BadResponse { .. } | UpstreamFailure::Timeout { .. } => {
+                self.refusal(502, self.cause.reason_for(failure))
+            }
             UpstreamFailure::Overload => self.refusal(503, failure),
             _ => self.unrouted(500, failure),
         }

@@ -33,7 +33,8 @@ use crate::upstream::http2::upload::OutgoingBody;
 use crate::upstream::keepalive::recipe::ServerUse;
 use crate::upstream::origin::{Origin, SelectedTarget};
 use crate::upstream::pool::PoolOffer;
-use crate::upstream::retry::{FailedTry, RetryDecision, TryProgress, decide_retry};
+use crate::upstream::retry::failed_try::{FailedTry, TryProgress};
+use crate::upstream::retry::request::RequestRetries;
 use crate::upstream::spooled_body::{SpoolReader, SpooledBody};
 use crate::upstream::upload::{Upload, UploadBody};
 
@@ -77,6 +78,7 @@ pub(super) struct Attempt<'a, 'r, W> {
     pub spooled: Option<&'a Rc<SpooledBody>>,
     pub selected: SelectedTarget<'a>,
     pub usage: ServerUse<'a>,
+    pub retries: &'a RequestRetries<'a>,
     pub deadline: &'a mut Deadline,
     /// Shortens the origin's time limit for connecting.
     pub connect_timeout: Option<&'a Duration>,
@@ -89,8 +91,6 @@ pub(super) struct Attempt<'a, 'r, W> {
 /// Why a try got no response.
 pub(super) struct TryError {
     pub failed_try: FailedTry,
-    /// Whether the request can be sent again: no part of a streamed body was consumed.
-    pub resendable: bool,
     pub reason: Cow<'static, str>,
     /// Set if the client caused the failure; then no other try follows.
     pub client_fault: Option<ClientFault>,
@@ -104,7 +104,10 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         source: &mut B,
         should_leave: &dyn Fn() -> bool,
     ) -> Result<(Box<ResponseHead>, Download, Instant), TryError> {
-        let (request, has_sent, is_whole, began) = (self.request, self.has_sent, self.has_whole_body(), Instant::now());
+        let retries = self.retries;
+        let has_sent = self.has_sent;
+        let is_whole = self.has_whole_body();
+        let began = Instant::now();
         let run = async {
             match http2 {
                 None => self.run_http1(source, began).await,
@@ -115,17 +118,9 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             loop {
                 sleep(SILENCE_POLL).await;
                 let progress = if has_sent.get() { TryProgress::RequestSent } else { TryProgress::NothingSent };
-                let (failed_try, resendable) =
-                    (FailedTry { progress, timeout: true, reused: false }, is_whole || !has_sent.get());
-                if decide_retry(request.method, resendable, failed_try, 1) == RetryDecision::NextAddress
-                    && should_leave()
-                {
-                    break TryError {
-                        failed_try,
-                        resendable,
-                        reason: "the address has gone silent".into(),
-                        client_fault: None,
-                    };
+                let failed_try = FailedTry::unanswered(progress, true, is_whole || !has_sent.get());
+                if retries.allows(failed_try, Instant::now().into_std()) && should_leave() {
+                    break TryError { failed_try, reason: "the address has gone silent".into(), client_fault: None };
                 }
             }
         };
@@ -189,13 +184,13 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             if let Some((spell, pool)) = idle_spell.filter(|_| is_lost).zip(connection.home.upgrade()) {
                 pool.borrow_mut().lost_request(spell, now.into_std(), Instant::now().into_std());
             }
-            let try_error = try_error(error, idle_spell.is_some(), connection.upload.is_resendable());
-            if !self.reconnects_after(&try_error) {
+            let try_error = try_error(error, connection.upload.is_resendable());
+            if idle_spell.is_none() || !self.reconnects_after(&try_error) {
                 return Err(try_error);
             }
             // If nothing was sent, further idle connections are tried. Otherwise the next attempt uses a new
             // connection.
-            may_reuse = try_error.failed_try.progress == TryProgress::NothingSent;
+            may_reuse = !try_error.failed_try.was_sent();
             now = Instant::now();
         }
     }
@@ -278,9 +273,9 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             }
             let has_rounds_left = connections < HTTP2_CONNECTIONS_MAX && losses < HTTP2_LOSSES_MAX;
             let may_reconnect = is_connection_gone && (reused || is_left_out) && has_rounds_left;
-            let try_error = try_error(error, may_reconnect, !is_streamed || body.is_some());
+            let try_error = try_error(error, !is_streamed || body.is_some());
             http2.streamed.set(body);
-            if !self.reconnects_after(&try_error) {
+            if !may_reconnect || !self.reconnects_after(&try_error) {
                 return Err(try_error);
             }
         }
@@ -313,7 +308,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         self.connect_timeout.map_or(self.origin.connect_timeout, |timeout| self.origin.connect_timeout.min(*timeout))
     }
 
-    fn has_whole_body(&self) -> bool {
+    pub fn has_whole_body(&self) -> bool {
         self.spooled.is_some() || matches!(self.request.body, RequestBody::Buffered(_))
     }
 
@@ -325,7 +320,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     /// Whether the request is sent to the same address again, over another connection.
     fn reconnects_after(&self, error: &TryError) -> bool {
         error.client_fault.is_none()
-            && decide_retry(self.request.method, error.resendable, error.failed_try, 0) == RetryDecision::Reconnect
+            && self.retries.reconnects_after(error.failed_try, &self.connector.traffic, Instant::now().into_std())
     }
 
     async fn permit(&self) -> Result<UpstreamPermit, TryError> {
@@ -355,8 +350,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
 impl TryError {
     /// Returns the error of a try that got no connection.
     fn unconnected(reason: Cow<'static, str>, timeout: bool, client_fault: Option<ClientFault>) -> Self {
-        let failed_try = FailedTry { progress: TryProgress::NothingSent, timeout, reused: false };
-        Self { failed_try, resendable: true, reason, client_fault }
+        Self { failed_try: FailedTry::unconnected(timeout), reason, client_fault }
     }
 }
 
@@ -366,7 +360,7 @@ impl From<ConnectError> for TryError {
     }
 }
 
-fn try_error(error: ExchangeError, reused: bool, resendable: bool) -> TryError {
-    let failed_try = FailedTry { progress: error.progress, timeout: error.timeout, reused };
-    TryError { failed_try, resendable, reason: error.reason, client_fault: error.client_fault }
+fn try_error(error: ExchangeError, is_resendable: bool) -> TryError {
+    let failed_try = FailedTry::unanswered(error.progress, error.timeout, is_resendable);
+    TryError { failed_try, reason: error.reason, client_fault: error.client_fault }
 }

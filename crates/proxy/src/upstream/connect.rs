@@ -1,5 +1,7 @@
 //! Opens connections to upstreams: TCP, then TLS. The connect timeout covers both.
 
+use std::io::ErrorKind;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -58,6 +60,12 @@ pub(super) async fn open_kept(
     SockRef::from(&stream).set_tcp_keepalive(&TCP_KEEPALIVE).map_err(|error| error.to_string())?;
     let stream = secure(tls, key, stream, protocol).await?;
     Ok((stream, ConnectTime { round_trip, whole: began.elapsed() }))
+}
+
+/// Whether nothing listens at an address. False if that is not known within `timeout`.
+pub(super) async fn is_refused(address: SocketAddr, timeout: Duration) -> bool {
+    let connected = tokio::time::timeout(timeout, TcpStream::connect(address)).await;
+    matches!(connected, Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused)
 }
 
 /// Applies the connect timeout to the opening of a connection.

@@ -6,10 +6,9 @@ use std::cell::RefCell;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use http::HeaderValue;
+use http::{HeaderValue, Method};
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::plugin::entry::TryFailureKind;
 use tidegate_core::plugin::trace::report::TryRecord;
@@ -24,6 +23,8 @@ use crate::upstream::connector::UpstreamConnector;
 use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
 use crate::upstream::options::UpstreamTlsDefaults;
 use crate::upstream::origin::{Origin, SelectedTarget, TargetSelection};
+use crate::upstream::retry::failed_try::FailedTry;
+use crate::upstream::retry::request::{RequestRetries, RetryLimits};
 use crate::upstream::stream::UpstreamStream;
 use crate::upstream::tls::TlsClientConfigs;
 
@@ -47,6 +48,7 @@ pub(crate) struct StreamTries<'a> {
     connector: &'a UpstreamConnector,
     origin: &'a Origin,
     targets: TargetSelection<'a>,
+    retries: RequestRetries<'a>,
     /// The last record is that of the current try.
     log: &'a RefCell<Vec<TryRecord>>,
     notes: &'a CauseNotes,
@@ -68,9 +70,14 @@ impl<'a> StreamTries<'a> {
         key: TargetKey,
         (log, notes): (&'a RefCell<Vec<TryRecord>>, &'a CauseNotes),
     ) -> Self {
-        origin.record_request(Instant::now());
+        let retries = RequestRetries::new(RetryLimits {
+            method: &Method::CONNECT,
+            rules: &origin.node_retries.rules.streams,
+            retries: origin.retries,
+            budget: &origin.retry_budget,
+        });
         let targets = TargetSelection::new(origin, key);
-        Self { connector, origin, targets, log, notes, has_succeeded: false, permit: None, lease: None }
+        Self { connector, origin, targets, retries, log, notes, has_succeeded: false, permit: None, lease: None }
     }
 
     /// Connects to the first target that accepts a connection.
@@ -106,6 +113,7 @@ impl<'a> StreamTries<'a> {
         if !std::mem::replace(&mut self.has_succeeded, true) {
             let timing = self.end_try(200, None);
             self.notes.responded(None, timing.responded_at);
+            self.retries.end(200);
             self.lease = self.targets.end(200, timing.target_chosen_at, timing.responded_at).lease;
         }
     }
@@ -117,12 +125,14 @@ impl<'a> StreamTries<'a> {
             tracing::warn!(host = &**host, %address, tries = timing.tries, reason, "stream to upstream failed");
         }
         self.notes.failed(&reason, timing.responded_at);
-        let has_retries = timing.tries <= self.origin.retries;
-        let is_retried = has_retries && self.origin.allow_retry(timing.responded_at);
-        let traffic = &self.connector.traffic;
-        let count = if is_retried { &traffic.retries } else { &traffic.refused_retries };
-        count.fetch_add(u64::from(has_retries), Relaxed);
-        self.targets.report_failure(is_timeout, is_retried);
+
+        let now = timing.responded_at;
+        let is_allowed = self.retries.allows(FailedTry::unconnected(is_timeout), now);
+        let is_retried = is_allowed && (self.targets.has_untried() || self.retries.charge(now));
+        if is_allowed {
+            self.retries.report(is_retried, &self.connector.traffic, self.notes, now);
+        }
+        self.targets.report_failure(is_timeout, is_allowed);
         if is_retried { Ok(()) } else { Err(UpstreamFailure::BadResponse { reason: reason.into(), timing }) }
     }
 
@@ -148,6 +158,7 @@ impl<'a> StreamTries<'a> {
             TryRecord { address, host, began, selected, connecting: None, ended: selected, status: 200, failure: None };
         self.log.borrow_mut().push(record);
         self.notes.begin_try(address, selected);
+        self.retries.begin_try(selected);
         Ok(target)
     }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Instant;
 
 use crate::upstream::body_source::ClientFault;
-use crate::upstream::retry::TryProgress;
+use crate::upstream::retry::failed_try::TryProgress;
 
 /// Timing of the last try, and the number of tries.
 #[derive(Clone, Copy)]

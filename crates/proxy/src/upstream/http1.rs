@@ -24,7 +24,7 @@ use crate::upstream::failure::ExchangeError;
 use crate::upstream::keepalive::address_pool::{AddressPool, FirstResponse, ResponseTimes, is_blocked_by_silence};
 use crate::upstream::keepalive::times::announced_time;
 use crate::upstream::origin::IoTimeouts;
-use crate::upstream::retry::TryProgress;
+use crate::upstream::retry::failed_try::TryProgress;
 use crate::upstream::stream::UpstreamStream;
 use crate::upstream::upload::{Upload, UploadFault};
 

@@ -24,7 +24,7 @@ pub mod options;
 pub mod origin;
 pub(crate) mod pool;
 mod resolve;
-mod retry;
+pub(crate) mod retry;
 pub(crate) mod spooled_body;
 pub mod stream;
 #[cfg(test)]

@@ -16,7 +16,6 @@ use hashbrown::HashMap;
 use http::HeaderValue;
 use tidegate_core::balancer::pool::PoolTarget;
 use tidegate_core::balancer::resolved_hosts::HostAddress;
-use tidegate_core::balancer::retry_budget::RetryBudget;
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::balancer::{AddressSequence, RoundRobin};
 use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
@@ -24,11 +23,13 @@ use tidegate_snapshot::affinity::TargetKey;
 use tidegate_snapshot::live::service_version::ServiceVersion;
 use tidegate_snapshot::plan::{Destination, ServiceBackend};
 
+use crate::next_upstream::NextUpstream;
 use crate::upstream::connection_key::TlsParameters;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::keepalive::recipe::ServerUse;
 use crate::upstream::resolve::NameResolver;
 use crate::upstream::resolve::name_service::ResolveError;
+use crate::upstream::retry::budget::{NodeRetries, ServiceBudget};
 use crate::upstream::upstream_targets::{SelectedPoolTarget, TriedTargets, UpstreamTargets, WorkerSelectors};
 
 /// Maximum number of cached origins. When it is reached, origins whose destination is in no snapshot any more are
@@ -50,8 +51,9 @@ pub struct Origin {
     /// Maximum number of retries, that is, of tries after the first.
     pub(super) retries: u32,
     /// Limits the retries of all requests together.
-    retry_budget: RefCell<RetryBudget>,
-    created_at: Instant,
+    pub(super) retry_budget: ServiceBudget,
+    pub(super) node_retries: Arc<NodeRetries>,
+    is_grpc: bool,
 }
 
 /// Creates the `OriginTarget` for a target of an upstream.
@@ -102,6 +104,7 @@ enum TargetHost {
 pub struct OriginCache {
     origins: RefCell<HashMap<usize, CachedOrigin, RandomState>>,
     selectors: WorkerSelectors,
+    retries: Arc<NodeRetries>,
 }
 
 struct CachedOrigin {
@@ -110,6 +113,11 @@ struct CachedOrigin {
 }
 
 impl OriginCache {
+    /// Returns the cache of one of the workers that share `retries`.
+    pub(crate) fn of_node(retries: Arc<NodeRetries>) -> Self {
+        Self { retries, ..Self::default() }
+    }
+
     /// Returns the origin of `destination`, and creates it on first use. Fails if a host contains characters that are
     /// invalid in a header.
     #[inline(always)]
@@ -122,7 +130,7 @@ impl OriginCache {
     #[cold]
     fn add(&self, key: usize, destination: &Arc<Destination>) -> Result<Rc<Origin>, UpstreamFailure> {
         let mut origins = self.origins.borrow_mut();
-        let origin = Rc::new(Origin::new(destination, &self.selectors)?);
+        let origin = Rc::new(Origin::of_node(destination, &self.selectors, &self.retries)?);
         // An upstream can have many targets, and each change of its configuration creates a new origin. So the old ones
         // are removed at once.
         if origins.len() >= ORIGINS_MAX || origin.upstream.is_some() {
@@ -137,25 +145,31 @@ impl OriginCache {
 }
 
 impl Origin {
+    /// Returns an origin with the default rules for retries, and a budget of its own.
     pub fn new(destination: &Destination, selectors: &WorkerSelectors) -> Result<Self, UpstreamFailure> {
-        let uses_http2 = destination.uses_http2();
+        Self::of_node(destination, selectors, &Arc::default())
+    }
+
+    fn of_node(
+        destination: &Destination,
+        selectors: &WorkerSelectors,
+        retries: &Arc<NodeRetries>,
+    ) -> Result<Self, UpstreamFailure> {
         let (targets, upstream) = match &destination.backend {
             ServiceBackend::Host { host, port } => ([OriginTarget::new(host, *port, destination)?].into(), None),
             ServiceBackend::Group(group) => {
                 let destination = destination.clone();
                 let prepare = move |target: &PoolTarget| OriginTarget::new(&target.host, target.port, &destination);
                 let targets = group.targets.iter().map(&prepare).collect::<Result<_, _>>()?;
-                let upstream = OriginUpstream {
-                    targets: UpstreamTargets::new(group, selectors, uses_http2),
-                    prepare: Box::new(prepare),
-                };
+                let upstream =
+                    OriginUpstream { targets: UpstreamTargets::new(group, selectors), prepare: Box::new(prepare) };
                 (targets, Some(upstream))
             }
         };
         Ok(Self {
             targets,
             upstream,
-            uses_http2,
+            uses_http2: destination.uses_http2(),
             connect_timeout: Duration::from_millis(destination.connect_timeout_ms),
             timeouts: IoTimeouts {
                 write: Duration::from_millis(destination.write_timeout_ms),
@@ -164,8 +178,9 @@ impl Origin {
             keepalive_tags: KeepaliveTags::of(&destination.entity.indexed_members()),
             service: Rc::new(ServiceVersion::of(destination)),
             retries: destination.retries,
-            retry_budget: RefCell::default(),
-            created_at: Instant::now(),
+            retry_budget: retries.budget_of(destination, Instant::now()),
+            node_retries: Arc::clone(retries),
+            is_grpc: destination.grpc,
         })
     }
 
@@ -176,24 +191,11 @@ impl Origin {
         }
     }
 
-    /// Counts a request that begins now.
-    pub(super) fn record_request(&self, now: Instant) {
-        self.retry_budget.borrow_mut().record_request(self.age_s(now));
-    }
-
-    /// Returns whether a request may be retried, and counts the retry.
-    pub(super) fn allow_retry(&self, now: Instant) -> bool {
-        let (mut budget, age_s) = (self.retry_budget.borrow_mut(), self.age_s(now));
-        let is_allowed = budget.allow_retry(age_s);
-        if let Some(upstream) = &self.upstream {
-            upstream.targets.record_retry(is_allowed, budget.used(age_s));
-        }
-        is_allowed
-    }
-
-    /// Returns the time in seconds since the origin was created, which is the clock of the retry budget.
-    fn age_s(&self, now: Instant) -> u64 {
-        now.saturating_duration_since(self.created_at).as_secs()
+    /// Returns the rules for the retries of requests.
+    #[inline(always)]
+    pub(super) fn request_rules(&self) -> &NextUpstream {
+        let rules = &self.node_retries.rules;
+        if self.is_grpc { &rules.grpc } else { &rules.http }
     }
 }
 
@@ -251,9 +253,11 @@ impl OriginTarget {
 pub(super) struct TargetSelection<'a> {
     origin: &'a Origin,
     key: TargetKey,
-    /// Addresses of the host, and the sequence in which they are tried. `None` before the first try, and always for an
-    /// upstream.
+    /// Addresses of the host, and the sequence that selects the first one. `None` before the first try, and always for
+    /// an upstream.
     addresses: Option<(Addresses, AddressSequence)>,
+    /// Number of tries at the addresses of the host.
+    host_tries: usize,
     /// The tried addresses of an upstream.
     tried: TriedTargets<'a>,
 }
@@ -314,7 +318,7 @@ impl<'a> TargetSelection<'a> {
 
     /// `listed`: the only addresses of an upstream that may be tried, the best first.
     pub(super) fn among(origin: &'a Origin, key: TargetKey, listed: Option<&'a [SocketAddr]>) -> Self {
-        Self { origin, key, addresses: None, tried: TriedTargets::among(listed) }
+        Self { origin, key, addresses: None, host_tries: 0, tried: TriedTargets::among(listed) }
     }
 
     /// Returns how the current try uses its server.
@@ -326,6 +330,14 @@ impl<'a> TargetSelection<'a> {
     /// Whether a try may be left for another region.
     pub(super) fn has_locality(&self) -> bool {
         self.origin.upstream.as_ref().is_some_and(|upstream| upstream.targets.has_locality())
+    }
+
+    /// Whether the next try could go to an address that the exchange has not tried.
+    pub(super) fn has_untried(&self) -> bool {
+        match &self.origin.upstream {
+            Some(upstream) => upstream.targets.has_untried(&self.tried),
+            None => matches!(&self.addresses, Some((Addresses::Some(all), _)) if self.host_tries < all.len()),
+        }
     }
 
     /// See `UpstreamTargets::should_leave`.
@@ -355,7 +367,8 @@ impl<'a> TargetSelection<'a> {
             Addresses::One(address) => &address[..],
             Addresses::Some(addresses) => addresses,
         };
-        let address = sequence.next_by_weight(addresses).ok_or(UpstreamFailure::NameNotFound)?;
+        let address = address_of_try(addresses, *sequence, self.host_tries).ok_or(UpstreamFailure::NameNotFound)?;
+        self.host_tries += 1;
         let socket = SocketAddr::new(address.ip, address.port.unwrap_or(target.port));
         Ok(SelectedTarget::new(TargetRef::Prepared(target), socket))
     }
@@ -394,6 +407,18 @@ fn next_sequence(rotation: &Cell<RoundRobin>) -> AddressSequence {
     let sequence = round_robin.start();
     rotation.set(round_robin);
     sequence
+}
+
+/// Returns the address of a host for the try after `earlier` ones. Weights select only the first address, so that the
+/// retries reach each of the others.
+#[inline(always)]
+fn address_of_try(addresses: &[HostAddress], mut sequence: AddressSequence, earlier: usize) -> Option<&HostAddress> {
+    let first = sequence.next_by_weight(addresses)?;
+    if earlier == 0 {
+        return Some(first);
+    }
+    let position = addresses.iter().position(|address| std::ptr::eq(address, first))?;
+    addresses.get((position + earlier) % addresses.len())
 }
 
 async fn resolve(target: &OriginTarget, names: &Rc<NameResolver>) -> Result<Addresses, UpstreamFailure> {

@@ -1,13 +1,11 @@
 //! Sends one request to an upstream, with retries.
 //!
-//! Each try goes to the next target and address, over an existing or a new connection, by HTTP/1.1 or HTTP/2. After the first response, there are
-//! no more tries.
+//! Each try goes to the next target and address, over an existing or a new connection, by HTTP/1.1 or HTTP/2.
 
 use std::cell::Cell;
 use std::hint::cold_path;
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use http::HeaderValue;
@@ -19,17 +17,24 @@ use tokio::time::Instant;
 use crate::cause_notes::CauseNotes;
 #[doc(hidden)]
 pub use crate::compat::send;
+use crate::hint::rarely;
 use crate::io::deadline::Deadline;
+use crate::next_upstream::TryOutcome;
 use crate::upstream::attempt::Attempt;
 pub use crate::upstream::attempt::{RequestBody, UpstreamRequest};
 use crate::upstream::body_source::{BodySource, ClientFault};
+use crate::upstream::connect::is_refused;
 use crate::upstream::connector::UpstreamConnector;
 use crate::upstream::download::Download;
 use crate::upstream::failure::{UpstreamFailure, UpstreamTiming};
 use crate::upstream::http2::request::Http2Request;
 use crate::upstream::origin::{Origin, TargetSelection, TargetUse};
-use crate::upstream::retry::{FailedTry, RetryDecision, TryProgress, decide_retry};
+use crate::upstream::retry::failed_try::FailedTry;
+use crate::upstream::retry::request::{RequestRetries, RetryLimits};
 use crate::upstream::spooled_body::SpooledBody;
+
+/// Maximum time for finding out whether a server has stopped; enough for the longest round trip.
+const STOP_CHECK_MAX: Duration = Duration::from_secs(1);
 
 /// The only addresses of an upstream to which a request may be sent. Each is tried once at most.
 pub(crate) struct ListedAddresses {
@@ -48,7 +53,7 @@ pub struct UpstreamResponse {
     pub target: TargetUse,
 }
 
-/// Sends a request, with the retries that `decide_retry` allows, and returns when the head of a response has arrived.
+/// Sends a request, with retries, and returns when the head of the final response has arrived.
 /// The `HeaderMap` of an HTTP/1 response is left empty.
 ///
 /// - `http2`: if set, the request is sent by HTTP/2.
@@ -71,16 +76,18 @@ where
 {
     let mut targets = TargetSelection::among(origin, request.key, only.map(|only| &only.addresses[..]));
     let retries = only.map_or(origin.retries, |only| origin.retries.min(only.addresses.len().saturating_sub(1) as u32));
-    let mut tries = 0;
+    let mut retries = RequestRetries::new(RetryLimits {
+        method: request.method,
+        rules: origin.request_rules(),
+        retries,
+        budget: &origin.retry_budget,
+    });
     loop {
         let began = log.is_some().then(Instant::now);
         let selected = targets.next(&connector.names).await?;
         let target_chosen_at = Instant::now();
         notes.begin_try(selected.address, target_chosen_at.into_std());
-        tries += 1;
-        if tries == 1 {
-            origin.record_request(target_chosen_at.into_std());
-        }
+        let tries = retries.begin_try(target_chosen_at.into_std());
         let (has_sent, connect_timeout) = (&Cell::new(false), only.and_then(|only| only.connect_timeout.as_ref()));
         let mut attempt = Attempt {
             connector,
@@ -89,6 +96,7 @@ where
             spooled,
             selected,
             usage: targets.server_use(),
+            retries: &retries,
             deadline,
             connect_timeout,
             has_sent,
@@ -96,7 +104,7 @@ where
         };
         let outcome = match http2 {
             // Boxed for the same reason as below.
-            _ if targets.has_locality() && tries <= retries => {
+            _ if targets.has_locality() && retries.has_tries_left() => {
                 Box::pin(attempt.run_until(http2, source, &|| targets.should_leave())).await
             }
             None => attempt.run_http1(source, target_chosen_at).await,
@@ -126,18 +134,31 @@ where
         let try_error = match outcome {
             Ok((head, download, responded_at)) => {
                 let status = head.status.as_u16();
-                let is_failure = tries > retries && status > 499;
-                record(responded_at, status, is_failure.then_some(TryFailureKind::Response));
                 let timing = timing(responded_at);
-                notes.responded(Some(status), timing.responded_at);
-                let target = targets.end(status, timing.target_chosen_at, timing.responded_at);
+                let now = timing.responded_at;
+                let mut is_retried = false;
+                if rarely(status >= 400) && retries.allows(FailedTry::answered(status, attempt.has_whole_body()), now) {
+                    is_retried = retries.charge(now);
+                    retries.report(is_retried, &connector.traffic, notes, now);
+                }
+
+                let is_failure = is_retried || (status >= 500 && !retries.has_tries_left());
+                record(responded_at, status, is_failure.then_some(TryFailureKind::Response));
+                notes.responded(Some(status), now);
+                let target = targets.end(status, timing.target_chosen_at, now);
+                if is_retried {
+                    notes.begin_again();
+                    continue;
+                }
+                retries.end(status);
                 return Ok(UpstreamResponse { head, download, timing, target });
             }
             Err(try_error) => try_error,
         };
         cold_path();
+        let failed = try_error.failed_try;
         // A try that sent nothing ends with its attempt to connect. The access log recognises it by that.
-        let failed_connect = attempt.connecting.filter(|_| try_error.failed_try.progress == TryProgress::NothingSent);
+        let failed_connect = attempt.connecting.filter(|_| !failed.was_sent());
         let ended = failed_connect.map_or_else(Instant::now, |(_, ended)| ended.into());
         let timing = timing(ended);
         let note = |reason: &str| notes.failed(reason, timing.responded_at);
@@ -154,33 +175,46 @@ where
             return Err(UpstreamFailure::Timeout { timing });
         }
         note(&try_error.reason);
-        record(ended, if try_error.failed_try.timeout { 504 } else { 502 }, Some(TryFailureKind::Connection));
+        record(ended, if failed.is_timeout() { 504 } else { 502 }, Some(TryFailureKind::Connection));
         tracing::warn!(host = &**host, %address, tries, reason = &*try_error.reason, "request to upstream failed");
-        let retries_left = retries.saturating_sub(tries - 1);
-        let decision = decide_retry(request.method, try_error.resendable, try_error.failed_try, retries_left);
-        // When an HTTP/2 target stops or a region goes silent, all requests move to the others. That adds no load, so
-        // none needs the budget.
-        let FailedTry { progress, timeout, .. } = try_error.failed_try;
-        let is_moved = if timeout {
-            targets.should_leave() && targets.has_locality()
-        } else {
-            http2.is_some() && progress == TryProgress::NothingSent
-        };
-        let is_over_budget =
-            decision == RetryDecision::NextAddress && !is_moved && !origin.allow_retry(timing.responded_at);
-        let traffic = &connector.traffic;
-        let count = if is_over_budget { &traffic.refused_retries } else { &traffic.retries };
-        count.fetch_add(u64::from(decision == RetryDecision::NextAddress), Relaxed);
-        if is_over_budget {
-            tracing::warn!(host = &**host, "request is not retried: too many requests to this service were retried");
+
+        let now = timing.responded_at;
+        let is_allowed = retries.allows(failed, now);
+        let mut is_retried = false;
+        if is_allowed {
+            is_retried = adds_no_load(failed, has_sent.get(), &targets)
+                || retries.charge(now)
+                // Boxed for the same reason as above.
+                || (targets.has_untried() && Box::pin(has_stopped(connector, address, failed)).await);
+            retries.report(is_retried, &connector.traffic, notes, now);
         }
-        let gives_up = decision == RetryDecision::GiveUp || is_over_budget;
-        targets.report_failure(try_error.failed_try.timeout, !gives_up);
-        if gives_up {
-            return Err(match try_error.failed_try.timeout {
+        targets.report_failure(failed.is_timeout(), is_allowed);
+        if !is_retried {
+            return Err(match failed.is_timeout() {
                 true => UpstreamFailure::Timeout { timing },
                 false => UpstreamFailure::BadResponse { reason: try_error.reason, timing },
             });
         }
     }
+}
+
+/// Whether a retry needs no budget: the request leaves a region that has gone silent, or no server has worked on it.
+/// Connecting again to an address that has just failed to accept does add load.
+#[cold]
+fn adds_no_load(failed: FailedTry, had_connection: bool, targets: &TargetSelection<'_>) -> bool {
+    if failed.was_sent() {
+        failed.is_timeout() && targets.has_locality() && targets.should_leave()
+    } else {
+        had_connection || targets.has_untried()
+    }
+}
+
+/// Whether a try has failed because its server has stopped. All requests of that server then move to the others at once,
+/// and they can be more than any budget.
+async fn has_stopped(connector: &UpstreamConnector, address: SocketAddr, failed: FailedTry) -> bool {
+    if failed.outcome != TryOutcome::Error {
+        return false;
+    }
+    let Some(_permit) = connector.permit().await else { return false };
+    is_refused(address, STOP_CHECK_MAX).await
 }

@@ -15,8 +15,6 @@ use tidegate_core::balancer::health::HealthEvent;
 use tidegate_core::balancer::pool::{Algorithm, PoolTarget};
 use tidegate_core::balancer::selector::{ChoiceInput, Selector, TargetLease, WorkerAddress};
 use tidegate_core::balancer::shared_pool::SharedPool;
-use tidegate_core::clock::unix_s;
-use tidegate_core::lock::Lock;
 use tidegate_snapshot::affinity::TargetKey;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
 
@@ -54,8 +52,6 @@ impl WorkerSelectors {
 pub(super) struct UpstreamTargets {
     group: Arc<UpstreamGroup>,
     selector: Rc<RefCell<Selector>>,
-    /// Whether a retry prefers untried addresses. In Kong it takes the next turn, which under load can be any address.
-    avoids_failed: bool,
 }
 
 /// The addresses that one exchange has tried.
@@ -80,13 +76,14 @@ pub(super) enum SelectedPoolTarget {
 }
 
 impl UpstreamTargets {
-    pub fn new(group: &Arc<UpstreamGroup>, selectors: &WorkerSelectors, avoids_failed: bool) -> Self {
-        Self { group: Arc::clone(group), selector: selectors.of(&group.pool), avoids_failed }
+    pub fn new(group: &Arc<UpstreamGroup>, selectors: &WorkerSelectors) -> Self {
+        Self { group: Arc::clone(group), selector: selectors.of(&group.pool) }
     }
 
-    /// Records for operators whether a retry was allowed, and the used part of the retry budget.
-    pub fn record_retry(&self, is_allowed: bool, used: f64) {
-        self.group.pool.retries.locked().add(is_allowed, used, unix_s().unsigned_abs());
+    /// Whether the next try could go to an address that the exchange has not tried.
+    pub fn has_untried(&self, tried: &TriedTargets<'_>) -> bool {
+        let failed: SmallVec<[_; 4]> = tried.failed.iter().chain(&tried.current).cloned().collect();
+        self.selector.borrow().has_untried(&failed)
     }
 
     /// See `Selector::take_shared_turn`.
@@ -120,7 +117,7 @@ impl UpstreamTargets {
         // An address can become full between the choice and the lease, because other workers use it, too.
         (0..CHOICES_MAX).find_map(|_| {
             let address = match tried.listed {
-                None => self.selector.borrow_mut().choose_avoiding(&input, self.avoids_failed)?,
+                None => self.selector.borrow_mut().choose_avoiding(&input, !tried.failed.is_empty())?,
                 Some(listed) => self.selector.borrow_mut().choose_listed(listed, &input)?,
             };
             let lease = TargetLease::new(&self.selector, &address).ok()?;
@@ -209,7 +206,7 @@ impl UpstreamTargets {
     }
 
     /// Records that the current try got no response. As in Kong, a failed connection counts as such only if another try
-    /// follows. Otherwise it counts as the response 502.
+    /// may follow. Otherwise it counts as the response 502.
     pub fn report_failure(&self, tried: &TriedTargets<'_>, is_timeout: bool, is_retried: bool) {
         let Some(address) = &tried.current else { return };
         let event = match (is_timeout, is_retried) {
@@ -221,8 +218,9 @@ impl UpstreamTargets {
         self.record_result(address, true, Instant::now());
     }
 
-    /// Passes the result of a try to the circuit breaker, if the upstream has one.
+    /// Keeps the result of a try for the choice of retries, and passes it to the circuit breaker if there is one.
     fn record_result(&self, address: &WorkerAddress, is_failure: bool, now: Instant) {
+        address.set_failing(is_failure);
         let Some(failures_max) = self.group.settings.failures_max else { return };
         if address.health.record_result(is_failure, failures_max, now) {
             self.group.log_availability(address.socket, false, "circuit breaker: too many failures");

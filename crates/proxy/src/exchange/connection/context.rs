@@ -42,6 +42,7 @@ use crate::upstream::connector::UpstreamConnector;
 use crate::upstream::edited_destinations::EditedDestinations;
 use crate::upstream::origin::OriginCache;
 use crate::upstream::pool::resources::NodePools;
+use crate::upstream::retry::budget::NodeRetries;
 
 /// Maximum number of open client connections per worker, whatever the limit of open files is.
 const CONNECTIONS_MAX: usize = 16_384;
@@ -92,6 +93,7 @@ pub struct SharedResources {
     pub spool: Arc<Spool>,
     pub gzip: Option<Arc<GzipOptions>>,
     pub pools: NodePools,
+    pub retries: Arc<NodeRetries>,
 }
 
 /// Properties of one listening address that its connections use.
@@ -148,7 +150,7 @@ impl WorkerContext {
         traffic: Arc<Traffic>,
         shared: SharedResources,
     ) -> io::Result<Self> {
-        let SharedResources { client_memory, spool, gzip, pools } = shared;
+        let SharedResources { client_memory, spool, gzip, pools, retries } = shared;
         let connections_max = (options.client_limits.connections_max / options.workers.max(1)).min(CONNECTIONS_MAX);
         let buffers = Rc::new(BufferPool::default());
         let open_connections = OpenConnections::new(connections_max, Arc::clone(&client_memory), Arc::clone(&traffic));
@@ -172,7 +174,7 @@ impl WorkerContext {
             counters,
             history: traffic.history.recorder(),
             traffic,
-            origins: OriginCache::default(),
+            origins: OriginCache::of_node(retries),
             edited_destinations: EditedDestinations::default(),
             request_ids: RequestIdGenerator::default(),
             identity_headers: IdentityHeaders::new(),

@@ -22,7 +22,7 @@ use crate::upstream::http2::download::{Http2Download, OpenStream, StreamFault, s
 use crate::upstream::http2::request::Http2Request;
 use crate::upstream::http2::upload::{Http2Upload, OutgoingBody, UploadState};
 use crate::upstream::origin::IoTimeouts;
-use crate::upstream::retry::TryProgress;
+use crate::upstream::retry::failed_try::TryProgress;
 
 /// The head and the body of a response.
 type Answer = (Box<ResponseHead>, Box<Http2Download>);
