@@ -285,11 +285,13 @@ async fn run_worker(
 }
 
 fn listeners(sockets: Vec<(TcpListener, ListenerConfig)>) -> Vec<(TcpListener, Rc<Listener>)> {
+    let ports: Vec<u16> = sockets.iter().map(|(_, config)| config.port).collect();
     let make = |(socket, config): (TcpListener, ListenerConfig)| {
         let listener = Listener {
             ip: socket.local_addr().ok().map(|local| local.ip()).filter(|ip| !ip.to_canonical().is_unspecified()),
             port: config.port,
             port_value: HeaderValue::from(config.port),
+            port_position: ports.iter().take_while(|port| **port != config.port).count(),
             tls: config.tls.map(TlsAcceptor::from),
             http2: config.http2,
             proxy_protocol: config.proxy_protocol,

@@ -157,7 +157,13 @@ impl Snapshot {
         self.candidate().map(|new| new.upstreams.apart_from(&self.upstreams)).unwrap_or_default()
     }
 
-    /// Applies to these upstreams what operators have set as the health of the live ones.
+    /// Returns the id of the rollout if this is its new snapshot, and it changes the upstream or its targets.
+    pub fn rollout_changing(&self, upstream: Uuid) -> Option<Uuid> {
+        let Some(TrialRole::New { trial, old }) = &self.role else { return None };
+        (self.upstreams.get(upstream) != old.upstreams.get(upstream)).then_some(trial.rollout)
+    }
+
+    /// Applies to the `trial_upstreams` what operators have set as the health of the live ones.
     pub fn share_manual_health(&self) {
         for own in self.trial_upstreams().iter() {
             let changes = self.upstreams.get(own.id).map(|live| live.pool.manual_changes()).unwrap_or_default();

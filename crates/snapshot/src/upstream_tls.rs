@@ -44,6 +44,11 @@ impl Hash for UpstreamTls {
 }
 
 impl UpstreamTls {
+    /// Returns a hash of all settings.
+    pub fn digest(&self) -> &[u8] {
+        &self.digest
+    }
+
     pub fn new(
         (verify, verify_depth): (Option<bool>, Option<u32>),
         authorities: Option<Box<[CertificateDer<'static>]>>,

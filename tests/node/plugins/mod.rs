@@ -2,6 +2,7 @@
 
 mod acme;
 mod acme_pauses;
+mod cache_separation;
 mod checked_requests;
 mod identity;
 pub mod log_receivers;

@@ -29,8 +29,17 @@ struct HeaderEdit {
     name: Cow<'static, HeaderName>,
     /// New value; `None` removes the header.
     value: Option<HeaderValue>,
-    /// Whether the received headers of this name are dropped.
-    drops_received: bool,
+    effect: EditEffect,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum EditEffect {
+    /// The received headers of this name stay.
+    Appends,
+    /// They are dropped.
+    Replaces,
+    /// As `Replaces`, with a value that only identifies the request.
+    SetsRequestId,
 }
 
 impl HeaderEdits {
@@ -61,7 +70,12 @@ impl HeaderEdits {
     /// Replaces all headers of this name, or removes them if there is no value. Does not clone the name.
     #[inline]
     pub fn set_static(&mut self, name: &'static HeaderName, value: Option<HeaderValue>) {
-        self.push_replacing(Cow::Borrowed(name), value);
+        self.push_replacing(Cow::Borrowed(name), value, EditEffect::Replaces);
+    }
+
+    /// As `set`, for a generated id of the request, on which no response depends.
+    pub fn set_request_id(&mut self, name: &HeaderName, id: HeaderValue) {
+        self.push_replacing(Cow::Owned(name.clone()), Some(id), EditEffect::SetsRequestId);
     }
 
     /// Removes all headers of this name.
@@ -73,21 +87,21 @@ impl HeaderEdits {
     /// Adds a header and keeps existing ones of the same name.
     pub fn append(&mut self, name: &HeaderName, value: HeaderValue) {
         self.bloom_filter |= bloom_bit(name.as_str().as_bytes());
-        self.edits.push(HeaderEdit { name: Cow::Owned(name.clone()), value: Some(value), drops_received: false });
+        self.edits.push(HeaderEdit { name: Cow::Owned(name.clone()), value: Some(value), effect: EditEffect::Appends });
     }
 
     fn replace(&mut self, name: &HeaderName, value: Option<HeaderValue>) {
-        self.push_replacing(Cow::Owned(name.clone()), value);
+        self.push_replacing(Cow::Owned(name.clone()), value, EditEffect::Replaces);
     }
 
     #[inline(always)]
-    fn push_replacing(&mut self, name: Cow<'static, HeaderName>, value: Option<HeaderValue>) {
+    fn push_replacing(&mut self, name: Cow<'static, HeaderName>, value: Option<HeaderValue>, effect: EditEffect) {
         let bloom_bit = bloom_bit(name.as_str().as_bytes());
         if self.bloom_filter & bloom_bit != 0 {
             self.drop_edits_of(&name);
         }
         self.bloom_filter |= bloom_bit;
-        self.edits.push(HeaderEdit { name, value, drops_received: true });
+        self.edits.push(HeaderEdit { name, value, effect });
     }
 
     #[inline(never)]
@@ -111,6 +125,12 @@ impl HeaderEdits {
     #[inline]
     pub fn lines(&self) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
         self.edits.iter().filter_map(|edit| Some((&*edit.name, edit.value.as_ref()?)))
+    }
+
+    /// As `lines`, without those of `set_request_id`.
+    pub fn lines_without_ids(&self) -> impl Iterator<Item = (&HeaderName, &HeaderValue)> {
+        let edits = self.edits.iter().filter(|edit| edit.effect != EditEffect::SetsRequestId);
+        edits.filter_map(|edit| Some((&*edit.name, edit.value.as_ref()?)))
     }
 
     /// Applies the changes to `headers`.
@@ -154,7 +174,7 @@ impl HeaderEdits {
 impl HeaderEdit {
     /// `received`: a name in any letter case.
     fn replaces(&self, received: &[u8]) -> bool {
-        self.drops_received && is_any_spelling(received, self.name.as_str().as_bytes())
+        self.effect != EditEffect::Appends && is_any_spelling(received, self.name.as_str().as_bytes())
     }
 }
 

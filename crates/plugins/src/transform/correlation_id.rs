@@ -109,7 +109,7 @@ impl Plugin for CorrelationId {
             None => {
                 let id = self.generator.generate(exchange);
                 let copy = is_read_later.then(|| id.clone());
-                exchange.request_edits.headers.set(&self.name, id);
+                exchange.request_edits.headers.set_request_id(&self.name, id);
                 copy
             }
         };

@@ -15,7 +15,7 @@ use tidegate_core::plugin::exchange::variables::VariableSource;
 use tidegate_core::router::RouteMatch;
 use tidegate_core::router::compiled::PathCaptures;
 use tidegate_snapshot::compiled::Snapshot;
-use tidegate_snapshot::plan::RoutePlan;
+use tidegate_snapshot::plan::{RoutePlan, ServiceBackend};
 use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath};
 use uuid::Uuid;
 
@@ -134,6 +134,34 @@ impl ExchangeDetails for RequestDetails<'_> {
 
     fn variables(&self) -> Option<&dyn VariableSource> {
         Some(self.request.variables)
+    }
+
+    fn describe_forwarding(&self, add: &mut dyn FnMut(&[u8])) {
+        // Not the port itself, because a purge names one key of the cache for all nodes.
+        add(&self.request.facts.connection.listener.port_position.to_le_bytes());
+
+        let Some(plan) = self.plan else { return };
+        let stripped = self.matched.filter(|_| plan.strip_path);
+        add(&stripped.map_or(usize::MAX, |matched| matched.matched_len).to_le_bytes());
+        add(if plan.preserve_host { RequestHost::of(self.request.head).0 } else { &[] });
+
+        let Some(service) = &plan.service else { return };
+        add(service.id.as_bytes());
+        add(&[u8::from(service.tls), u8::from(service.grpc)]);
+        add(service.path.as_deref().unwrap_or_default().as_bytes());
+        add(service.host_header.as_deref().unwrap_or_default().as_bytes());
+        add(service.tls_settings.as_ref().map(|settings| settings.digest()).unwrap_or_default());
+        match &service.backend {
+            ServiceBackend::Host { host, port } => {
+                add(host.as_bytes());
+                add(&port.to_le_bytes());
+            }
+            // The targets of an upstream are interchangeable, except for those that a rollout tries out.
+            ServiceBackend::Group(group) => {
+                add(group.id.as_bytes());
+                add(self.snapshot.rollout_changing(group.id).unwrap_or_default().as_bytes());
+            }
+        }
     }
 
     fn may_have_body(&self) -> bool {

@@ -67,6 +67,12 @@ pub trait ExchangeDetails {
         None
     }
 
+    /// Calls `add` with each property by which the listener, the route and the service determine where the request is
+    /// sent, and with which host and path. Nodes with the same configuration pass the same bytes.
+    fn describe_forwarding(&self, add: &mut dyn FnMut(&[u8])) {
+        let _ = add;
+    }
+
     /// Whether the request may have a body, for which a plugin can make a `BodyDemand`.
     fn may_have_body(&self) -> bool {
         false

@@ -4,19 +4,23 @@
 //! the service receives it.
 
 use http::header::{
-    ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, HeaderName, HeaderValue,
-    PROXY_AUTHORIZATION,
+    ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, FORWARDED, HeaderName,
+    HeaderValue, PROXY_AUTHORIZATION,
 };
+use smallvec::SmallVec;
 use tidegate_core::http1::fields::list_members;
 use tidegate_core::http1::header_name::is_same_name;
+use tidegate_core::listen::access_log::values::ExchangeValue;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::body_members::MemberEdits;
 use tidegate_core::plugin::exchange::request_edits::TargetEdit;
+use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_core::plugin::tools::response_cache::key::{CacheKey, KeyHasher};
 use tidegate_core::plugin::values::parameter::arguments;
 
 use crate::identity::{AcceptedTokens, IDENTITY_HEADERS, SignedIn};
+use crate::traffic::proxy_cache::personal::{WHOLE_REQUEST, is_impersonal, is_per_request};
 
 /// The headers in which services usually receive the credentials of their users.
 static CREDENTIAL_HEADERS: [HeaderName; 7] = [
@@ -32,6 +36,17 @@ static CREDENTIAL_HEADERS: [HeaderName; 7] = [
 /// The headers with which the client of a language model selects the format and the features of the answer.
 static MODEL_HEADERS: [HeaderName; 2] =
     [HeaderName::from_static("anthropic-version"), HeaderName::from_static("anthropic-beta")];
+
+/// The parts of the client's URL that the gateway passes on from a trusted peer, and otherwise replaces.
+const STATED_BY_PROXIES: [&str; 5] =
+    ["x-forwarded-host", "x-forwarded-path", "x-forwarded-port", "x-forwarded-prefix", "x-forwarded-proto"];
+
+/// The headers that the gateway passes on from any peer, and that frameworks take for the method or a part of the URL.
+const OVERRIDES: [&str; 5] =
+    ["x-forwarded-scheme", "x-forwarded-ssl", "x-http-method-override", "x-original-url", "x-rewrite-url"];
+
+/// The headers in which the gateway describes the client. They count only if `Vary` or `vary_headers` names them.
+const ABOUT_CLIENT: [&str; 3] = ["via", "x-forwarded-for", "x-real-ip"];
 
 /// The keys of one request, without the request headers that `Vary` names.
 #[derive(Clone, Copy)]
@@ -54,16 +69,20 @@ pub(super) struct KeyRules {
 impl KeyRules {
     /// Returns the keys of a request. As in Kong, requests of different routes and consumers have different keys.
     ///
-    /// Departures from Kong: the HTTP version is not part of the key, but the host, the body, the destination that
-    /// plugins chose, and everything that identifies a user are. Kong returns the response for one user to all other
-    /// users of the consumer.
+    /// Departures from Kong: the HTTP version is not part of the key, but the scheme, the host, the body, the
+    /// destination, what plugins set, and everything that identifies a user are. Kong returns the response for one user
+    /// to all other users of the consumer.
     pub(super) fn keys(&self, exchange: &Exchange<'_>) -> RequestKeys {
         let mut key = KeyHasher::default();
         key.add(exchange.route_id.unwrap_or_default().as_bytes());
+        // A response that was stored under other options may depend on what those left out.
+        key.add(&[u8::from(self.ignore_path_case)]);
+        add_list(&mut key, self.arguments.iter().map(|name| name.as_bytes()));
         add_user(&mut key, exchange);
         key.add(exchange.request.method.as_str().as_bytes());
-        key.add(exchange.details.host().as_bytes());
+        add_origin(&mut key, exchange);
         add_destination(&mut key, exchange);
+        add_set_headers(&mut key, exchange);
         for path in [exchange.request.target.path(), exchange.request_edits.path.as_deref().unwrap_or_default()] {
             match self.ignore_path_case {
                 true => key.add(&path.to_ascii_lowercase()),
@@ -82,6 +101,9 @@ impl KeyRules {
         if let Some(diversion) = exchange.extensions.find::<Diversion>() {
             key.add(diversion.query.as_bytes());
             add_list(&mut key, diversion.body.iter());
+            // The gateway's own `Authorization` may be a signature of the time. That of the client is in `add_user`.
+            let lasting = diversion.headers.iter().filter(|(name, _)| *name != AUTHORIZATION && !is_per_request(name));
+            add_lines(&mut key, lasting.filter_map(|(name, value)| Some((name, value.as_ref()?))));
             MODEL_HEADERS.iter().for_each(|name| add_headers(&mut key, exchange, name));
         }
         let public = key.finish();
@@ -118,8 +140,51 @@ impl KeyRules {
 pub(super) fn variant(key: CacheKey, names: &[HeaderName], exchange: &Exchange<'_>) -> CacheKey {
     let mut variant = KeyHasher::default();
     variant.add(key.as_bytes());
-    names.iter().for_each(|name| add_headers(&mut variant, exchange, name));
+    for name in names {
+        if *name == WHOLE_REQUEST {
+            add_whole_request(&mut variant, exchange);
+        } else {
+            add_headers(&mut variant, exchange, name);
+        }
+    }
     variant.finish()
+}
+
+/// Adds all by which a service can recognise a user, also what the options leave out.
+fn add_whole_request(key: &mut KeyHasher, exchange: &Exchange<'_>) {
+    key.add(exchange.client_ip.to_string().as_bytes());
+    key.add(exchange.request.target.path_and_query());
+    key.add(exchange.request_edits.path.as_deref().unwrap_or_default());
+    key.add(exchange.query());
+    add_lines(key, exchange.request.header_map().iter().filter(|(name, _)| !is_impersonal(name)));
+}
+
+/// Adds the scheme and the host that the client has used, also as proxies state them.
+fn add_origin(key: &mut KeyHasher, exchange: &Exchange<'_>) {
+    key.add(exchange.details.scheme().as_bytes());
+    key.add(exchange.details.host().as_bytes());
+
+    let received = exchange.request.header_map();
+    let is_trusted = exchange.details.is_peer_trusted();
+    let is_passed = |name: &HeaderName| {
+        (is_trusted && STATED_BY_PROXIES.contains(&name.as_str()))
+            || OVERRIDES.iter().any(|other| is_same_name(name.as_ref(), other.as_bytes()))
+    };
+    add_lines(key, received.iter().filter(|(name, _)| is_passed(name)));
+
+    let pairs = received.get_all(FORWARDED).iter().flat_map(|it| it.as_bytes().split(|byte| b",;".contains(byte)));
+    let is_address = |pair: &[u8]| pair.starts_with(b"for=") || pair.starts_with(b"by=");
+    add_list(key, pairs.filter(|pair| !is_address(pair.trim_ascii())));
+}
+
+/// Adds the headers that plugins have set, except for cookies and those that differ in each request.
+fn add_set_headers(key: &mut KeyHasher, exchange: &Exchange<'_>) {
+    let lines = exchange.request_edits.headers.lines_without_ids();
+    add_lines(key, lines.filter(|(name, _)| **name != COOKIE && !is_per_request(name)));
+
+    let by_variables = exchange.extensions.find::<VariableEdits>().into_iter().flat_map(|edits| &edits.added_headers);
+    let values = by_variables.map(|(name, value)| (name, value.as_ref().map(HeaderValue::as_bytes)));
+    add_list(key, values.flat_map(|(name, value)| [name.as_bytes(), value.unwrap_or_default()]));
 }
 
 /// Adds what identifies the user, except cookies. Credentials count as the client sent them, because plugins may have
@@ -128,13 +193,20 @@ fn add_user(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     key.add(exchange.consumer.map(|consumer| consumer.id).unwrap_or_default().as_bytes());
     key.add(exchange.credential.map(|credential| credential.id).unwrap_or_default().as_bytes());
     add_list(key, exchange.extensions.find::<AcceptedTokens>().into_iter().flat_map(|tokens| &tokens.0));
+    add_list(key, exchange.details.client_certificate().into_iter().map(|certificate| &certificate.leaf[..]));
     let signed_in = exchange.extensions.find::<SignedIn>().map(|signed_in| signed_in.0);
     for name in &CREDENTIAL_HEADERS {
         let received = exchange.request.header_map().get_all(name).iter().skip(usize::from(signed_in == Some(name)));
         add_list(key, received);
-        add_list(key, set_values(exchange, name));
     }
     IDENTITY_HEADERS.iter().for_each(|name| add_list(key, exchange.header_values(name)));
+
+    // CGI and WSGI servers take a name with underscores for the same header.
+    let is_other_spelling = |name: &HeaderName| {
+        let mut known = CREDENTIAL_HEADERS.iter().chain(IDENTITY_HEADERS);
+        name.as_str().contains('_') && known.any(|other| is_same_name(name.as_ref(), other.as_ref()))
+    };
+    add_lines(key, exchange.request.header_map().iter().filter(|(name, _)| is_other_spelling(name)));
 }
 
 /// Adds the body, and the headers that say how it is read.
@@ -154,9 +226,12 @@ fn add_unforwarded_names(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     add_list(key, listed.filter(|name| !is_option(name)));
 }
 
-/// Adds the method, the host and the target with which plugins have replaced those of the request and its service.
+/// Adds where the configuration sends the request, and the method, host, scheme and target that plugins have set.
 fn add_destination(key: &mut KeyHasher, exchange: &Exchange<'_>) {
+    exchange.details.describe_forwarding(&mut |property| key.add(property));
+
     let edits = &*exchange.request_edits;
+    add_list(key, edits.destination.iter().filter_map(|destination| Some([u8::from(destination.uses_tls?)])));
     add_list(key, edits.method.iter().map(|method| method.as_str()));
     add_list(key, edits.host.iter());
     match edits.destination.as_ref().and_then(|destination| destination.target.as_ref()) {
@@ -174,10 +249,29 @@ fn set_values<'e>(exchange: &'e Exchange<'_>, name: &'e HeaderName) -> impl Iter
 /// Adds the values of a header as the client sent them and as the upstream receives them. Spellings with underscores
 /// count too, because CGI and WSGI servers take them for the same header.
 fn add_headers(key: &mut KeyHasher, exchange: &Exchange<'_>, name: &HeaderName) {
+    key.add(name.as_ref());
     let received =
         exchange.request.header_map().iter().filter(|(other, _)| is_same_name(other.as_ref(), name.as_ref()));
     add_list(key, received.flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]));
     add_list(key, exchange.header_values(name));
+
+    let of_gateway = ABOUT_CLIENT.into_iter().find(|added| name.as_str() == *added).zip(exchange.details.variables());
+    if let Some((added, variables)) = of_gateway {
+        add_list(key, variables.value(&ExchangeValue::UpstreamAdded(added)).iter());
+    }
+}
+
+/// Adds headers, sorted by name. The values of one name keep their order.
+fn add_lines<'h>(key: &mut KeyHasher, lines: impl Iterator<Item = (&'h HeaderName, &'h HeaderValue)>) {
+    let mut lines: SmallVec<[_; 16]> =
+        lines.map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]).collect();
+    add_sorted(key, &mut lines);
+}
+
+/// Not generic, so that the program has one copy of the sort.
+fn add_sorted(key: &mut KeyHasher, lines: &mut [[&[u8]; 2]]) {
+    lines.sort_by_key(|[name, _]| *name);
+    add_list(key, lines.iter().flatten());
 }
 
 /// Adds a list. Each value follows a marker, and an empty property ends the list.

@@ -8,8 +8,8 @@
 //! stores the response before they filter it. They then filter a stored response as they would the service's, so both
 //! give the client the same result. Whether a response is stored, and for how long, depends on the filtered head.
 //!
-//! Departures from Kong: users do not share responses (see `key_rules`), the header `Vary` is obeyed, and `Set-Cookie`
-//! is not stored. With `cache_control`, the `Age` of a response counts towards its lifetime, a response that is older
+//! Departures from Kong: users do not share responses (see `key_rules` and `personal`), and the header `Vary` is
+//! obeyed. With `cache_control`, the `Age` of a response counts towards its lifetime, a response that is older
 //! than its lifetime is only used if both it and the request allow that, and a successful write to a path outdates the
 //! responses for it on this node.
 
@@ -18,6 +18,7 @@ pub(crate) mod endpoints;
 mod key_rules;
 mod media_type;
 mod outcome;
+mod personal;
 mod storing;
 
 use std::sync::Arc;
@@ -54,6 +55,7 @@ use crate::traffic::proxy_cache::directives::{CacheDirectives, lifetime_s, recei
 use crate::traffic::proxy_cache::key_rules::{KeyRules, RequestKeys, variant};
 use crate::traffic::proxy_cache::media_type::MediaTypePattern;
 use crate::traffic::proxy_cache::outcome::is_without_result;
+use crate::traffic::proxy_cache::personal::forbids_sharing;
 use crate::traffic::proxy_cache::storing::{CACHE_KEY, CACHE_STATUS, PendingResponse, StoreFilter, storable_headers};
 use crate::unfiltered_headers::UnfilteredHeaders;
 
@@ -259,11 +261,13 @@ impl Plugin for ProxyCache {
         let pending = exchange.extensions.remove::<PendingResponse>()?;
         // As in Kong, a response without a body is not stored.
         let (status, stored) = pending.unfiltered.as_ref().map_or((head.status, &head.headers), |it| (it.0, &it.1));
-        if exchange.request.method == Method::HEAD || is_bodiless(head.status) || is_bodiless(status) {
+        let has_body = exchange.request.method != Method::HEAD && !is_bodiless(head.status) && !is_bodiless(status);
+        // A later plugin may have set a cookie since `header_filter`.
+        let Some(vary) = pending.vary(&head.headers).filter(|_| has_body) else {
             rules.cache.stop_waiting(pending.fetched_key, exchange.now_s);
             return None;
-        }
-        let (vary, directives) = (pending.vary(&head.headers)?, CacheDirectives::read(&head.headers));
+        };
+        let directives = CacheDirectives::read(&head.headers);
         let (key, now_s, age_s) = (pending.key(&head.headers), exchange.now_s, received_age_s(&head.headers));
         let variant = variant(key, &vary, exchange);
         let ttl_s = match rules.obeys_directives {
@@ -450,11 +454,10 @@ impl CacheRules {
         }
         let media_type = MediaTypePattern::parse(head.headers.get(CONTENT_TYPE)?.to_str().ok()?)?;
         let directives = CacheDirectives::read(&head.headers);
-        let is_allowed = !(directives.private || directives.no_store || directives.no_cache);
         let is_fresh = || lifetime_s(&directives, &head.headers, exchange.now_s) > received_age_s(&head.headers);
         let is_storable = self.statuses.contains(&head.status.as_u16())
             && self.media_types.iter().any(|pattern| pattern.matches(&media_type))
-            && (!self.obeys_directives || (is_allowed && is_fresh()));
+            && (!self.obeys_directives || (!forbids_sharing(&head.headers) && is_fresh()));
         if is_storable { pending.vary(&head.headers) } else { None }
     }
 

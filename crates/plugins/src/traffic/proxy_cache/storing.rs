@@ -6,8 +6,7 @@ use bytes::Bytes;
 use http::StatusCode;
 use http::header::{
     ACCEPT_ENCODING, AGE, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderName,
-    HeaderValue, IF_RANGE, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, RANGE, SET_COOKIE, TE, TRANSFER_ENCODING, UPGRADE,
-    VARY,
+    HeaderValue, IF_RANGE, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, RANGE, TE, TRANSFER_ENCODING, UPGRADE, VARY,
 };
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::plugin::BodyFilter;
@@ -21,6 +20,7 @@ use crate::decode::content_coding::ContentCoding;
 use crate::traffic::proxy_cache::directives::CacheDirectives;
 use crate::traffic::proxy_cache::key_rules::RequestKeys;
 use crate::traffic::proxy_cache::outcome::is_complete;
+use crate::traffic::proxy_cache::personal::{WHOLE_REQUEST, has_session, is_personal};
 
 pub(super) static CACHE_STATUS: StaticHeaderName = header_name!("x-cache-status");
 pub(super) static CACHE_KEY: StaticHeaderName = header_name!("x-cache-key");
@@ -55,16 +55,21 @@ impl PendingResponse {
 
     /// Returns the key for a response with these headers, without the request headers that `Vary` names.
     pub(super) fn key(&self, headers: &HeaderMap) -> CacheKey {
-        // A response that sets a cookie is about the user, whatever it declares.
-        let sets_cookie = self.heads(headers).any(|head| head.contains_key(SET_COOKIE));
-        if CacheDirectives::read(headers).is_public() && !sets_cookie { self.keys.public } else { self.keys.own }
+        let is_public = CacheDirectives::read(headers).is_public() && !self.heads(headers).any(is_personal);
+        if is_public { self.keys.public } else { self.keys.own }
     }
 
     /// Returns the request headers on which a response with these headers depends, sorted. Returns `None` if it cannot
-    /// be stored, because `Vary` is `*`, is invalid or has more than `VARY_MAX` names.
+    /// be stored, because it has a session, or `Vary` is `*`, is invalid or has more than `VARY_MAX` names.
     pub(super) fn vary(&self, headers: &HeaderMap) -> Option<Arc<[HeaderName]>> {
         let mut names = Vec::new();
         for head in self.heads(headers) {
+            if has_session(head) {
+                return None;
+            }
+            if is_personal(head) {
+                names.push(WHOLE_REQUEST.clone());
+            }
             for value in head.get_all(VARY) {
                 for name in value.to_str().ok()?.split(',').map(str::trim).filter(|name| !name.is_empty()) {
                     names.push(HeaderName::try_from(name).ok().filter(|_| name != "*")?);
@@ -86,14 +91,13 @@ impl PendingResponse {
 
 /// Returns the headers of a response without those that apply only to one connection, client or moment.
 pub(super) fn storable_headers(headers: &HeaderMap) -> Box<[(HeaderName, HeaderValue)]> {
-    const DROPPED: [HeaderName; 11] = [
+    const DROPPED: [HeaderName; 10] = [
         AGE,
         CONNECTION,
         CONTENT_LENGTH,
         HeaderName::from_static("keep-alive"),
         PROXY_AUTHENTICATE,
         PROXY_AUTHORIZATION,
-        SET_COOKIE,
         TE,
         HeaderName::from_static("trailers"),
         TRANSFER_ENCODING,
@@ -141,6 +145,9 @@ impl BodyFilter for StoreFilter {
     }
 
     fn trailers(&mut self, trailers: &mut Option<HeaderMap>) {
+        if trailers.as_ref().is_some_and(|fields| has_session(fields) || is_personal(fields)) {
+            return self.give_up();
+        }
         self.notes.trailers = trailers.as_ref().map(|map| Arc::new(storable_headers(map).into_iter().collect()));
     }
 

@@ -17,7 +17,7 @@ fn cache(config: Value) -> Box<dyn Plugin> {
 /// A response of the upstream: status and headers. The body is the request's target.
 type Upstream<'a> = (u16, &'a [(&'static str, &'a str)]);
 
-const PLAIN: Upstream<'static> = (200, &[("content-type", "text/plain"), ("x-own", "v"), ("set-cookie", "a=1")]);
+const PLAIN: Upstream<'static> = (200, &[("content-type", "text/plain"), ("x-own", "v")]);
 
 fn value(headers: &HeaderMap, name: &str) -> String {
     headers.get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
@@ -87,7 +87,7 @@ fn the_second_request_gets_the_stored_response() {
         (status.as_u16(), value(&headers, "age"), value(&headers, "x-own")),
         (200, "7".to_owned(), "v".to_owned())
     );
-    assert_eq!((value(&headers, "x-cache-key").len(), value(&headers, "set-cookie")), (64, String::new()));
+    assert_eq!(value(&headers, "x-cache-key").len(), 64);
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn cookies_separate_responses_that_are_not_public() {
     check(&[public, ("vary", "cookie")], separate);
     check(&[("cache-control", "public, private")], separate);
     check(&[public], ["Miss", "Hit", "Hit", "Hit", "Hit"]);
-    check(&[public, ("set-cookie", "sid=new")], ["Miss", "Miss", "Miss", "Hit", "Hit"]);
+    check(&[public, ("set-cookie", "sid=new")], ["Bypass"; 5]);
 }
 
 #[test]
@@ -393,6 +393,28 @@ async fn requests_wait_for_the_response_to_an_earlier_request() {
     plugin.body_filter(&mut exchange, &head).unwrap().filter(b"x", true, &mut Vec::new());
     let resume = waits.await;
     assert!(matches!(resume(&mut get("/").exchange()), Step::Respond(PluginResponse::Stored { .. })));
+}
+
+#[tokio::test]
+async fn a_waiting_request_does_not_get_the_personal_response_of_another() {
+    for (name, value) in [("set-cookie", "sid=1"), ("cache-control", "private"), ("cdn-cache-control", "no-store")] {
+        let plugin = cache(json!({}));
+        let [mut first, mut second] = ["ann", "bob"].map(|user| get("/").with_header("private-token", user));
+        let mut exchange = first.exchange();
+        assert!(matches!(plugin.access(&mut exchange), Step::Continue));
+        let Step::Wait(wait) = plugin.access(&mut second.exchange()) else { panic!("does not wait") };
+
+        let mut head = ResponseHead::default();
+        head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        head.headers.insert(name, HeaderValue::from_static(value));
+        plugin.header_filter(&mut exchange, &mut head);
+        if let Some(mut filter) = plugin.body_filter(&mut exchange, &head) {
+            filter.filter(b"ann", true, &mut Vec::new());
+        }
+
+        let resume = wait.await;
+        assert!(matches!(resume(&mut second.exchange()), Step::Continue), "{name}");
+    }
 }
 
 #[tokio::test]

@@ -104,6 +104,9 @@ pub struct Listener {
     pub port: u16,
     /// `port` as the value of `X-Forwarded-Port`.
     pub port_value: HeaderValue,
+    /// Position of the first listener with this `port`. It distinguishes the ports of a node, and is equal on nodes whose
+    /// listeners differ only in their numbers.
+    pub port_position: usize,
     pub tls: Option<TlsAcceptor>,
     /// Whether clients may use HTTP/2.
     pub http2: bool,
