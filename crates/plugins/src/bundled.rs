@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
 use tidegate_core::entity::declare::rules::value_at;
 use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::entity::kinds::plugin::PluginInstance;
@@ -22,6 +23,8 @@ use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, mtls_auth, oa
 use crate::fields::inert;
 use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
 use crate::monitoring::{datadog, opentelemetry, prometheus, statsd, zipkin};
+use crate::reach::Reach::{self, Always, ByConfig, ByFields, OwnRequests};
+use crate::reach::{CERTIFICATES, CODE, ERROR_LOG, FILES, LUA_FIELDS, PROTO_FILE, of_lambda, of_models, of_templates};
 use crate::security::issuance::config::AcmeReview;
 use crate::security::{acl, acme, bot_detection, cors, ip_restriction, standard_webhooks};
 use crate::serverless::{aws_lambda, azure_functions, post_function, pre_function};
@@ -34,67 +37,78 @@ use crate::traffic::{
 use crate::transform::transcoding::proto_file::ProtoReview;
 use crate::transform::{correlation_id, grpc_gateway, grpc_web, request_transformer, response_transformer};
 
-/// All plugins, in descending order of priority, then of name.
-pub static PLUGINS: &[&PluginDefinition] = &[
-    &pre_function::PLUGIN,
-    &correlation_id::PLUGIN,
-    &zipkin::PLUGIN,
-    &bot_detection::PLUGIN,
-    &cors::PLUGIN,
-    &session::PLUGIN,
-    &acme::PLUGIN,
-    &mtls_auth::PLUGIN,
-    &jwt::PLUGIN,
-    &oauth2::PLUGIN,
-    &key_auth::PLUGIN,
-    &ldap_auth::PLUGIN,
-    &basic_auth::PLUGIN,
-    &openid_connect::PLUGIN,
-    &hmac_auth::PLUGIN,
-    &openid_connect::community::PLUGIN,
-    &grpc_gateway::PLUGIN,
-    &ip_restriction::PLUGIN,
-    &request_size_limiting::PLUGIN,
-    &acl::PLUGIN,
-    &rate_limiting_advanced::PLUGIN,
-    &rate_limiting::PLUGIN,
-    &quota::PLUGIN,
-    &ai_rate_limiting_advanced::PLUGIN,
-    &rate_limiting_advanced::SERVICE_PROTECTION,
-    &response_ratelimiting::PLUGIN,
-    &metering::PLUGIN,
-    &concurrency_limiting::PLUGIN,
-    &connection_limiting::PLUGIN,
-    &request_transformer::ADVANCED,
-    &request_transformer::PLUGIN,
-    &response_transformer::ADVANCED,
-    &response_transformer::PLUGIN,
-    &redirect::PLUGIN,
-    &ai_request_transformer::PLUGIN,
-    &ai_prompt_template::PLUGIN,
-    &ai_prompt_decorator::PLUGIN,
-    &ai_prompt_guard::PLUGIN,
-    &ai_proxy_advanced::PLUGIN,
-    &ai_proxy::PLUGIN,
-    &ai_response_transformer::PLUGIN,
-    &standard_webhooks::PLUGIN,
-    &aws_lambda::PLUGIN,
-    &azure_functions::PLUGIN,
-    &proxy_cache::PLUGIN,
-    &opentelemetry::PLUGIN,
-    &prometheus::PLUGIN,
-    &http_log::PLUGIN,
-    &statsd::PLUGIN,
-    &datadog::PLUGIN,
-    &file_log::PLUGIN,
-    &udp_log::PLUGIN,
-    &tcp_log::PLUGIN,
-    &loggly::PLUGIN,
-    &syslog::PLUGIN,
-    &grpc_web::PLUGIN,
-    &request_termination::PLUGIN,
-    &post_function::PLUGIN,
-];
+/// Declares the plugins, so that none lacks its `Reach`. That is no field of `PluginDefinition`, because other programs
+/// construct definitions.
+macro_rules! plugins {
+    ($($definition:expr => $reach:expr,)*) => {
+        /// All plugins, in descending order of priority, then of name.
+        pub static PLUGINS: &[&PluginDefinition] = &[$(&$definition),*];
+
+        static REACHES: &[(&PluginDefinition, Reach)] = &[$((&$definition, $reach)),*];
+    };
+}
+
+plugins! {
+    pre_function::PLUGIN => Always(CODE),
+    correlation_id::PLUGIN => OwnRequests,
+    zipkin::PLUGIN => OwnRequests,
+    bot_detection::PLUGIN => OwnRequests,
+    cors::PLUGIN => OwnRequests,
+    session::PLUGIN => OwnRequests,
+    acme::PLUGIN => Always(CERTIFICATES),
+    mtls_auth::PLUGIN => OwnRequests,
+    jwt::PLUGIN => OwnRequests,
+    oauth2::PLUGIN => OwnRequests,
+    key_auth::PLUGIN => OwnRequests,
+    ldap_auth::PLUGIN => OwnRequests,
+    basic_auth::PLUGIN => OwnRequests,
+    openid_connect::PLUGIN => OwnRequests,
+    hmac_auth::PLUGIN => OwnRequests,
+    openid_connect::community::PLUGIN => OwnRequests,
+    grpc_gateway::PLUGIN => PROTO_FILE,
+    ip_restriction::PLUGIN => OwnRequests,
+    request_size_limiting::PLUGIN => OwnRequests,
+    acl::PLUGIN => OwnRequests,
+    rate_limiting_advanced::PLUGIN => OwnRequests,
+    rate_limiting::PLUGIN => OwnRequests,
+    quota::PLUGIN => OwnRequests,
+    ai_rate_limiting_advanced::PLUGIN =>
+        ByFields(CODE, &["custom_cost_count_function", "request_prompt_count_function"]),
+    rate_limiting_advanced::SERVICE_PROTECTION => OwnRequests,
+    response_ratelimiting::PLUGIN => OwnRequests,
+    metering::PLUGIN => OwnRequests,
+    concurrency_limiting::PLUGIN => OwnRequests,
+    connection_limiting::PLUGIN => OwnRequests,
+    request_transformer::ADVANCED => ByConfig(of_templates),
+    request_transformer::PLUGIN => ByConfig(of_templates),
+    response_transformer::ADVANCED => ByFields(CODE, &["functions"]),
+    response_transformer::PLUGIN => OwnRequests,
+    redirect::PLUGIN => OwnRequests,
+    ai_request_transformer::PLUGIN => ByConfig(of_models),
+    ai_prompt_template::PLUGIN => OwnRequests,
+    ai_prompt_decorator::PLUGIN => OwnRequests,
+    ai_prompt_guard::PLUGIN => OwnRequests,
+    ai_proxy_advanced::PLUGIN => ByConfig(of_models),
+    ai_proxy::PLUGIN => ByConfig(of_models),
+    ai_response_transformer::PLUGIN => ByConfig(of_models),
+    standard_webhooks::PLUGIN => OwnRequests,
+    aws_lambda::PLUGIN => ByConfig(of_lambda),
+    azure_functions::PLUGIN => OwnRequests,
+    proxy_cache::PLUGIN => OwnRequests,
+    opentelemetry::PLUGIN => ByFields(ERROR_LOG, &["logs_endpoint"]),
+    prometheus::PLUGIN => OwnRequests,
+    http_log::PLUGIN => LUA_FIELDS,
+    statsd::PLUGIN => OwnRequests,
+    datadog::PLUGIN => OwnRequests,
+    file_log::PLUGIN => Always(FILES),
+    udp_log::PLUGIN => LUA_FIELDS,
+    tcp_log::PLUGIN => LUA_FIELDS,
+    loggly::PLUGIN => LUA_FIELDS,
+    syslog::PLUGIN => Always(FILES),
+    grpc_web::PLUGIN => PROTO_FILE,
+    request_termination::PLUGIN => OwnRequests,
+    post_function::PLUGIN => Always(CODE),
+}
 
 /// The kinds of tickets: entities that plugins create for their clients, such as OAuth 2 tokens and sessions.
 pub static TICKETS: &[&TicketKind] =
@@ -134,6 +148,15 @@ pub fn definition(name: &str) -> Option<&'static PluginDefinition> {
     #[cfg(any(test, feature = "testing"))]
     let plugins = plugins.chain(test_plugins::PLUGINS);
     plugins.copied().find(|definition| definition.declaration.name == name)
+}
+
+/// Returns what an instance of a plugin can use beyond its own requests, as the rest of a sentence about it. An unknown
+/// plugin may use anything.
+pub fn reach(name: &str, config: &Value) -> Option<String> {
+    match REACHES.iter().find(|(definition, _)| definition.declaration.name == name) {
+        Some((_, reach)) => reach.of(config),
+        None => Some("is not one of the bundled plugins".to_owned()),
+    }
 }
 
 /// Returns the declarations of all plugins, for the validation of plugin entities. Plugins that this version cannot run

@@ -16,6 +16,7 @@ pub(crate) mod limiting;
 pub mod logging;
 pub mod lua;
 pub mod monitoring;
+pub(crate) mod reach;
 pub(crate) mod renewed;
 pub mod security;
 pub mod serverless;

@@ -1,6 +1,8 @@
 //! What each role may do without a scope.
 
 use serde_json::{Value, json};
+use tidegate::entity::declare::{Field, FieldType};
+use tidegate_plugins::bundled;
 
 use crate::admin::tokens::gateway::{ROOT, TokenClient, WAIT_MAX, entities_of, filled, guarded_node, operations};
 use crate::scenario::client::Client;
@@ -87,6 +89,7 @@ fn only_admin_writes_what_reaches_beyond_a_scope() {
         (plugin("grpc-gateway", json!({"proto": "missing.proto"})), "uses files"),
         (log(("custom_fields_by_lua", json!({"a": "return 1"}))), "runs code"),
         (log(("headers", json!({"A": "{vault://env/a}"}))), "refers to a vault"),
+        (plugin("opentelemetry", json!({"logs_endpoint": "http://127.0.0.1:9/"})), "error log"),
         (header("a:$(type(1))"), "runs code in a template"),
         (
             plugin(
@@ -123,4 +126,27 @@ fn only_admin_writes_what_reaches_beyond_a_scope() {
     assert!(!support.read("/history").to_string().contains("team-service"));
     writer.expect(201, "POST /consumers/team-consumer/plugins", &json!({"name": "request-termination"}));
     support.expect(204, "DELETE /consumers/team-consumer", &Value::Null);
+}
+
+#[test]
+fn each_plugin_with_a_field_for_code_files_or_a_cloud_declares_that_reach() {
+    fn check(plugin: &str, field: &Field) {
+        let name = field.name;
+        if ["_lua", "_function", "functions", "proto", "_file"].iter().any(|end| name.ends_with(end)) {
+            assert!(bundled::reach(plugin, &json!({ name: "a" })).is_some(), "{plugin}: {name}");
+        }
+        if name == "gcp_use_service_account" {
+            assert!(bundled::reach(plugin, &json!({"auth": { name: true }})).is_some(), "{plugin}: {name}");
+        }
+        match field.field_type {
+            FieldType::Record(record) => record.fields.iter().for_each(|member| check(plugin, member)),
+            FieldType::Array(element) | FieldType::Set(element) => check(plugin, element),
+            _ => {}
+        }
+    }
+
+    for plugin in bundled::PLUGINS.iter().map(|plugin| plugin.declaration) {
+        plugin.config.fields.iter().for_each(|field| check(plugin.name, field));
+    }
+    assert!(bundled::reach("unknown", &json!({})).is_some());
 }
