@@ -10,13 +10,12 @@ use tidegate_core::entity::history::format::HistoryAuthor;
 use tidegate_core::entity::{Change, Entity, Kind};
 use uuid::Uuid;
 
+use crate::access::edits;
 use crate::access::identity::Identity;
 use crate::access::right::Right;
 use crate::access::scope::ScopeView;
 use crate::access::token::Role;
-use crate::access::{edits, secrets};
 use crate::message::reply::{self, Reply};
-use crate::secret_fields::{self, Masking};
 use crate::server::service::ClientIp;
 
 #[derive(Clone, Debug)]
@@ -67,11 +66,6 @@ impl Caller {
     pub(crate) fn sees(&self, entity: &Entity, draft: &Draft<'_>) -> bool {
         self.identity.has(Right::of_kind(entity.kind()), false)
             && self.identity.scope().is_none_or(|scope| ScopeView { scope, draft, states: None }.contains(entity))
-    }
-
-    /// Returns the function that masks secrets in the changes that the caller is shown.
-    pub(crate) fn masking(&self) -> Masking {
-        if self.identity.role() == Role::Read { secrets::masked } else { secret_fields::masked }
     }
 
     /// Whether the entities of a kind that the caller sees are shown with their secrets.

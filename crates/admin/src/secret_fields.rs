@@ -41,9 +41,6 @@ const SECRETS_OF_KINDS: &[(Kind, &str)] = &[
     (Kind::SESSIONS, "data"),
 ];
 
-/// A function such as `masked`.
-pub(crate) type Masking = fn(Kind, Doc, &Plugins) -> Doc;
-
 /// Whether a field of an entity holds a secret.
 pub(crate) fn is_secret_of(kind: Kind, name: &str) -> bool {
     SECRET_NAMES.contains(&name) || SECRETS_OF_KINDS.contains(&(kind, name))

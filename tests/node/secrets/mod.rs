@@ -4,6 +4,7 @@
 //! fails these tests until `declared` has a document for it.
 
 mod declared;
+mod free_texts;
 mod gateway;
 mod hashed_keys;
 

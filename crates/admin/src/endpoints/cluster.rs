@@ -28,6 +28,7 @@ use crate::handles::AdminHandles;
 use crate::message::query::{encode_offset, link};
 use crate::message::reply::{self, Reply};
 use crate::message::typed;
+use crate::secret_fields;
 use crate::server::cross_site;
 
 /// Maximum number of missing plugins that a problem names.
@@ -212,7 +213,12 @@ pub(crate) async fn conflicts(handles: &AdminHandles) -> Reply {
         Ok(found) => found,
         Err(panic) => return reply::unexpected(&panic),
     };
-    let conflict = |KeyConflict { kind, key, winner, losers }| ShownConflict { kind: kind.name, key, winner, losers };
+    let conflict = |KeyConflict { kind, key, winner, losers }| ShownConflict {
+        kind: kind.name,
+        key: secret_fields::masked(kind, key, &handles.plugins),
+        winner,
+        losers,
+    };
     let reference = |DanglingReference { kind, id, field, to_kind, to_id }| {
         let to = DeletedEntity { kind: to_kind, id: to_id };
         ShownReference { kind: kind.name, id, field, to }

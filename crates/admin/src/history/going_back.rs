@@ -27,7 +27,6 @@ use crate::history::visible::ChangeSieve;
 use crate::message::query::is_on;
 use crate::message::reply::{self, Reply};
 use crate::message::typed::{self, InvalidArgument};
-use crate::secret_fields::masked;
 
 /// Maximum number of entities in each list of a response.
 const LISTED_MAX: usize = 1_000;
@@ -186,8 +185,7 @@ impl HistoryReturn {
         warnings.dedup();
         let (count, digest) = (edits.len(), digest(&edits));
         let listed = lines::of_edits(draft, &mut edits).take(LISTED_MAX);
-        let changes =
-            listed.filter_map(|line| Some(ShownChange::of(&ChangeLine::parse(&line)?, plugins, masked))).collect();
+        let changes = listed.filter_map(|line| Some(ShownChange::of(&ChangeLine::parse(&line)?, plugins))).collect();
         let left_out_count = outcome.left_out.len();
         let left_out = outcome.left_out.into_iter().take(LISTED_MAX).map(|(change, reason)| LeftOutEntity {
             entity: named(change),
@@ -257,7 +255,7 @@ fn refused(refusal: HistoryRefusal) -> Reply {
                     let fields: Vec<_> = key.keys().map(String::as_str).collect();
                     (StatusCode::CONFLICT, format!("another entity has the same {} now", fields.join(", ")))
                 }
-                Rejection::Schema(_) => (StatusCode::BAD_REQUEST, rejection.message()),
+                Rejection::Schema(violations) => (StatusCode::BAD_REQUEST, violations.message_without_values()),
                 _ => (StatusCode::CONFLICT, rejection.message()),
             };
             let entity = named(change);

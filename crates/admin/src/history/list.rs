@@ -217,7 +217,7 @@ impl ChangeReader {
                     }
                     Some(line) => {
                         self.bytes.set(self.bytes.get() + text.len());
-                        changes.push(ShownChange::of(&line, &self.plugins, self.caller.masking()));
+                        changes.push(ShownChange::of(&line, &self.plugins));
                     }
                 }
             }

@@ -9,7 +9,7 @@ use tidegate_core::entity::kinds::credentials::keyauth_credential::HASH_KEY;
 use tidegate_core::entity::{Doc, Kind};
 use uuid::Uuid;
 
-use crate::secret_fields::Masking;
+use crate::access::secrets::masked;
 
 /// The members that every write of an entity has or changes.
 const UNREMARKABLE: [&str; 3] = ["id", "created_at", "updated_at"];
@@ -74,7 +74,7 @@ impl ShownEntry {
 
 impl ShownChange {
     /// A change of a kind that only a newer version has is shown without values, because its secrets are not known.
-    pub(crate) fn of(line: &ChangeLine<'_>, plugins: &Plugins, masked: Masking) -> Self {
+    pub(crate) fn of(line: &ChangeLine<'_>, plugins: &Plugins) -> Self {
         let entity = ChangedEntity::new(line.kind, line.id, line.names());
         let Some((kind, before, after)) = line.states() else {
             return Self { entity, operation: "changed", before: Value::Null, after: Value::Null, differences: vec![] };

@@ -170,6 +170,6 @@ fn shown_changes(
     edits.retain(|edit| {
         edit.before.iter().all(|it| caller.sees(it, &live)) && edit.after.iter().all(|it| caller.sees(it, &changed))
     });
-    let show = |line: String| Some(ShownChange::of(&ChangeLine::parse(&line)?, &handles.plugins, caller.masking()));
+    let show = |line: String| Some(ShownChange::of(&ChangeLine::parse(&line)?, &handles.plugins));
     lines::of_edits(&changed, &mut edits).filter_map(show).collect()
 }

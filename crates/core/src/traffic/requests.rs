@@ -336,7 +336,7 @@ pub(crate) fn is_secret_argument(name: &str, value: &str) -> bool {
 }
 
 /// Whether the name of an argument or a header suggests a credential.
-pub(crate) fn suggests_secret(name: &str) -> bool {
+pub fn suggests_secret(name: &str) -> bool {
     let lower = name.to_ascii_lowercase();
     SECRET_NAMES.iter().any(|part| lower.contains(part))
 }

@@ -153,7 +153,7 @@ fn decode_change(
     if let (Some(plugins), Some(entity)) = (plugins, &change.entity)
         && let Err(violations) = recheck(entity, plugins)
     {
-        let reason = violations.message();
+        let reason = violations.message_without_values();
         tracing::error!(kind, %id, origin = stamp.origin, reason, "invalid entity of a peer; it is left out");
         return None;
     }

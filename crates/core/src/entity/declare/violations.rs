@@ -58,6 +58,14 @@ impl Violations {
         with_count(items, "schema violation", "schema violations")
     }
 
+    /// As `message`, for readers who have not sent the document: without the texts that quote a value of a record, such
+    /// as the config of a plugin.
+    pub fn message_without_values(&self) -> String {
+        let mut shown = self.clone();
+        shown.fields.values_mut().filter(|problem| problem.is_object()).for_each(remove_quotations);
+        shown.message()
+    }
+
     /// Returns the first violations, with long texts and names shortened.
     pub(in crate::entity) fn excerpt(&self) -> Self {
         let mut fields = Value::Object(self.fields.clone());
@@ -76,6 +84,15 @@ impl Violations {
         let mut fields = Doc::new();
         fields.insert(name.to_owned(), Value::String(text.into()));
         Self { entity: Vec::new(), fields }
+    }
+}
+
+fn remove_quotations(problem: &mut Value) {
+    match problem {
+        Value::String(text) if text.contains(['\'', '"', ':']) => "invalid value".clone_into(text),
+        Value::Array(elements) => elements.iter_mut().for_each(remove_quotations),
+        Value::Object(members) => members.values_mut().for_each(remove_quotations),
+        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
 

@@ -101,7 +101,8 @@ impl StoredRollout {
             return Err("this node has other changes than the rollout was started with".to_owned());
         }
         for (edit, after) in edits.iter().filter_map(|edit| Some((edit, edit.after.as_ref()?))) {
-            recheck(after, plugins).map_err(|why| format!("{} is invalid: {}", changes::label(edit), why.message()))?;
+            recheck(after, plugins)
+                .map_err(|why| format!("{} is invalid: {}", changes::label(edit), why.message_without_values()))?;
         }
         changes::apply(draft, &edits)
     }

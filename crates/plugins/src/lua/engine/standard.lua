@@ -9,8 +9,9 @@ _G.kong = kong or {}
 -- Only text is compiled, because bytecode could access any memory of the process.
 string.dump = nil
 
+-- Without a name, errors would quote the first line of the source, which may have a secret.
 function _G.load(source, name, _, ...)
-  return raw_load(source, name, "t", ...)
+  return raw_load(source, name or "code", "t", ...)
 end
 
 function _G.loadfile(path, _, ...)

@@ -24,6 +24,9 @@ use crate::lua::pdk::json::to_json;
 use crate::lua::usage::{self, Missing, MissingKind};
 use crate::lua::{phase, worker};
 
+/// What errors and log lines call a chunk. Lua's default is its first line, which may have a secret.
+const CHUNK_NAME: &str = "code";
+
 /// The compiled chunks of a state, by the address of their source. The weak reference prevents reuse of the address.
 #[derive(Default)]
 struct CompiledChunks(RefCell<HashMap<usize, (Weak<ChunkSource>, RegistryKey), RandomState>>);
@@ -89,8 +92,14 @@ fn prepare(chunks: &[LuaChunk], exchange: &Exchange<'_>) -> Result<(Lua, Functio
             Ok((run_all, functions.collect::<LuaResult<_>>()?))
         }),
     };
-    let (function, arguments) = prepared.map_err(|error| describe(&error))?;
+    let (function, arguments) = prepared.map_err(|error| without_token(describe(&error)))?;
     Ok((lua, function, arguments))
+}
+
+/// Returns a syntax error without the token that it quotes, which may be a string with a secret.
+fn without_token(mut error: String) -> String {
+    error.truncate(error.find(" near '").unwrap_or(error.len()));
+    error
 }
 
 fn compiled(lua: &Lua, LuaChunk(source): &LuaChunk) -> LuaResult<Function> {
@@ -107,7 +116,7 @@ fn compiled(lua: &Lua, LuaChunk(source): &LuaChunk) -> LuaResult<Function> {
     let allowed = (policy.access == UntrustedLua::On, &*policy.requires, &*policy.globals);
     let globals: Table =
         script.call_function(if is_template { "template_globals" } else { "function_globals" }, allowed)?;
-    let chunk = lua.load(&source.code).set_name(&source.code).set_mode(ChunkMode::Text).set_environment(globals);
+    let chunk = lua.load(&source.code).set_name(CHUNK_NAME).set_mode(ChunkMode::Text).set_environment(globals);
     let function: Function = script.call_function("prepare", chunk.into_function()?)?;
     // Drop the code of plugin instances that no longer exist.
     chunks.retain(|_, (source, _)| source.strong_count() > 0);

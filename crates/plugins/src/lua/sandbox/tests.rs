@@ -48,7 +48,7 @@ fn the_sandbox_hides_dangerous_functions() {
         os.getenv os.remove string.dump ('').dump math.randomseed";
     hidden.split(' ').for_each(|name| check(&format!("type({name})"), &policy, json!("nil")));
     check_error("require 'cjson'", &policy, "require 'cjson' not allowed within sandbox");
-    let error = "[string \"local a = 1...\"]:2: boom";
+    let error = "[string \"code\"]:2: boom";
     check_error("local a = 1\nerror('boom')", &policy, &format!("{error}; stack traceback: "));
     check_error("kong.request.get_header({})", &policy, "]:1: ");
 }

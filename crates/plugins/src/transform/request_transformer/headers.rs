@@ -52,8 +52,9 @@ impl HeaderChanges {
             }
         }
         let values = TemplateValues::new(templates, |text| {
-            HeaderValue::from_bytes(text)
-                .map_err(|_| format!("{:?} cannot be the value of a header", String::from_utf8_lossy(text)))
+            HeaderValue::from_bytes(text).map_err(|_| {
+                "the value of a header has a line break or another control character: remove it".to_owned()
+            })
         })?;
         Ok(Self { remove: remove.into(), rename: rename.into(), set: set.into(), values, may_be_secret })
     }

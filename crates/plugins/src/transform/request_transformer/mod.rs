@@ -131,7 +131,8 @@ impl RequestTransformer {
                 let message = "A value that becomes part of the path must not contain the segment '..'";
                 return Ok(refuse(StatusCode::BAD_REQUEST, message));
             }
-            exchange.request_edits.set_path(&path)?;
+            // The error does not quote the path, which may have a secret.
+            exchange.request_edits.set_path(&path).map_err(|_| "replace.uri does not begin with a slash")?;
         }
         if let Some(method) = &self.method {
             exchange.request_edits.method = Some(method.clone());

@@ -129,7 +129,10 @@ impl RemovedValue {
 fn values(pairs: &[String]) -> Result<Box<[(HeaderName, HeaderValue)]>, String> {
     let mut parsed = Vec::with_capacity(pairs.len());
     for (name, value) in pairs.iter().map(|pair| split_pair(pair)).filter(|(_, value)| !value.is_empty()) {
-        parsed.extend(changeable_response_header(name)?.zip(Some(header_value(value)?)));
+        // The error does not quote the value, which may be a secret.
+        let value = header_value(value)
+            .map_err(|_| format!("the value of {name} has a line break or another control character: remove it"))?;
+        parsed.extend(changeable_response_header(name)?.zip(Some(value)));
     }
     Ok(parsed.into())
 }

@@ -1,15 +1,19 @@
 //! The page of one entity: its values, what it refers to, and what refers to it.
 
+use std::collections::HashMap;
+
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_core::clock::unix_s;
 use tidegate_core::entity::Kind;
+use tidegate_core::entity::declare::rules::is_vault_reference;
 use tidegate_core::entity::validate::foreign_id;
 use tidegate_core::entity::write::warnings;
 use tidegate_core::order::Order;
 use tidegate_plugins::descriptions::of_plugin;
 
 use crate::access::right::Right;
+use crate::access::secrets;
 use crate::console::page::{ApiAnswer, Outcome};
 use crate::console::pages::config::certificate::CertificateFacts;
 use crate::console::pages::config::form::controls::sentence;
@@ -85,21 +89,33 @@ fn settings(stored: StoredEntities<'_>, entity: &OpenedEntity, shows_secrets: bo
     let (mut set, unset): (Vec<_>, Vec<_>) = leaves(&entity.form, &entity.doc).into_iter().partition(is_set);
     let leading = entity.view.leading;
     set.order_by_key(|leaf| leading.iter().position(|name| *name == leaf.path).unwrap_or(leading.len()));
+
+    let doc = entity.doc.as_object().cloned().unwrap_or_default();
+    let masked = Value::Object(secrets::masked(entity.view.kind, doc, &stored.0.handles().plugins));
+    let masked: HashMap<_, _> = leaves(&entity.form, &masked).into_iter().map(|it| (it.path.clone(), it)).collect();
+    // What stands for a value that has a secret.
+    let substitute = |leaf: &FormLeaf<'_>| match masked.get(&leaf.path).filter(|_| !leaf.field.hides(leaf.value)) {
+        Some(shown) if shown.value == leaf.value => None,
+        Some(shown) => Some(value(stored, entity.view, shown)),
+        None if is_vault_reference(leaf.value) => None,
+        None => Some(html! { (MASK) }),
+    };
     html! {
         dl.facts.settings {
             @for leaf in &set {
                 dt.mono { (parts::text(&leaf.path)) }
                 dd {
-                    @if !leaf.field.hides(leaf.value) {
-                        (value(stored, entity.view, leaf))
-                    } @else if !stored.0.caller.sees_secrets(entity.view.kind) {
-                        (MASK)
-                    } @else if shows_secrets {
-                        (value(stored, entity.view, leaf)) " "
-                        @if let Some(secret) = leaf.value.as_str() { (parts::copy_button(&leaf.path, secret)) " " }
-                        a href=(entity.path()) { "Hide secrets" }
-                    } @else {
-                        (MASK) " " a href={ (entity.path()) "?secrets=shown" } rel="nofollow" { "Show secrets" }
+                    @match substitute(leaf) {
+                        None => { (value(stored, entity.view, leaf)) },
+                        Some(mask) if !stored.0.caller.sees_secrets(entity.view.kind) => { (mask) },
+                        Some(_) if shows_secrets => {
+                            (value(stored, entity.view, leaf)) " "
+                            @if let Some(secret) = leaf.value.as_str() { (parts::copy_button(&leaf.path, secret)) " " }
+                            a href=(entity.path()) { "Hide secrets" }
+                        },
+                        Some(mask) => {
+                            (mask) " " a href={ (entity.path()) "?secrets=shown" } rel="nofollow" { "Show secrets" }
+                        },
                     }
                 }
             }
