@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidegate_core::entity::Entity;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::history::retention;
+use tidegate_core::entity::rollout::keys::may_have_key;
 use tidegate_core::entity::syntax::key_hash;
 use tidegate_core::pace;
 use tidegate_proto::Revision;
@@ -85,9 +86,9 @@ async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: Option<Writ
     }
 }
 
-/// Returns a number that changes with the set of the API keys that are stored as hashes.
+/// Returns a number that changes with the set of the API keys that are stored as hashes, also in rollouts.
 fn hashed_keys(entities: &[Arc<Entity>]) -> u128 {
-    let hashed = entities.iter().filter(|entity| entity.kind().has_hashable_key() && entity.contains(key_hash::PREFIX));
+    let hashed = entities.iter().filter(|entity| may_have_key(entity.kind()) && entity.contains(key_hash::PREFIX));
     hashed.fold(0, |sum, entity| sum.wrapping_add(entity.id().as_u128()))
 }
 

@@ -10,6 +10,7 @@ use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, settings_of};
+use crate::rollouts;
 use crate::secrets::gateway::{Outputs, WAIT_MAX, send};
 
 const KEYS: &str = "/consumers/ann/key-auth";
@@ -46,6 +47,67 @@ fn the_samples_of_a_hashed_key_and_its_use_open() {
     assert!(shown["ttl"].as_u64().unwrap() > 0);
     add_route(&node, &backend);
     assert_eq!([status(&node, "key-of-the-sample"), status(&node, key["key"].as_str().unwrap())], [200, 401]);
+}
+
+#[test]
+fn a_conversion_reaches_the_keys_of_rollouts_in_the_embedded_store() {
+    check_rollouts(None);
+}
+
+#[test]
+fn a_conversion_reaches_the_keys_of_rollouts_with_postgres() {
+    check_rollouts(Some(&Server::shared().create_database()));
+}
+
+fn check_rollouts(database: Option<&Database>) {
+    let store = database.map_or_else(|| vec![("database".to_owned(), "embedded".to_owned())], settings_of);
+    let mut node = Node::started(store);
+    add_route(&node, &Backend::responding_ok());
+    write(&node, "PUT", "/consumers/ann", json!({}));
+    let key = |name: &str| json!({"key": format!("clear-key-{name}")});
+    for name in ["edited", "revoked", "recreated"] {
+        write(&node, "POST", KEYS, key(name));
+    }
+    write(&node, "DELETE", "/key-auths/clear-key-recreated", Value::Null);
+    write(&node, "POST", KEYS, key("recreated"));
+
+    for name in ["committed", "aborted", "deleted", "draft", "running"] {
+        rollouts::fill(&node, name, &[(&format!("POST {KEYS}"), key(name))]);
+    }
+    let edits = [
+        ("PATCH /key-auths/clear-key-edited", json!({"tags": ["a"]})),
+        ("DELETE /key-auths/clear-key-revoked", Value::Null),
+    ];
+    rollouts::fill(&node, "edits", &edits);
+    write(&node, "POST", "/rollouts/committed/commit", Value::Null);
+    write(&node, "POST", "/rollouts/aborted/abort", Value::Null);
+    write(&node, "DELETE", "/rollouts/deleted", Value::Null);
+    rollouts::start(&node, "running", json!([{"percent": 100}]));
+
+    write(&node, "PATCH", "/key-auths/clear-key-edited", json!({"hash_key": true}));
+    let stored = Outputs::default();
+    database.inspect(|database| stored.add("pg_dump", database.dump(&[])));
+    stored.assert_no_secret(&["clear-key-edited"]);
+
+    let planned = node.admin_ok("POST", "/api-keys/hash?dry_run=1", &Value::Null);
+    let done = write(&node, "POST", "/api-keys/hash", Value::Null);
+    assert_eq!(status(&node, "clear-key-running"), 200);
+    node.restart_with("log_level", "info");
+    node.stop(WAIT_MAX);
+    let stored = files_of(node.prefix());
+    database.inspect(|database| stored.add("pg_dump", database.dump(&[])));
+    stored.assert_no_secret(&["clear-key-"]);
+    assert_eq!([&planned, &done], [&json!({"hashed": 5, "failed": []}); 2]);
+
+    let node = node.into_ready();
+    for name in ["running", "draft", "edits"] {
+        write(&node, "POST", &format!("/rollouts/{name}/commit"), Value::Null);
+    }
+    for name in ["committed", "draft", "running", "edited", "recreated"] {
+        let key = format!("clear-key-{name}");
+        assert_eq!([status(&node, &key), status(&node, &stored_form(&node, &key))], [200, 401], "{name}");
+    }
+    assert_eq!(status(&node, "clear-key-revoked"), 401);
 }
 
 fn check_cluster(database: Option<&Database>) {

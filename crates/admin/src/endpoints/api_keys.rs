@@ -1,4 +1,4 @@
-//! `POST /api-keys/hash`: replaces all clear API keys by their hashes.
+//! `POST /api-keys/hash`: replaces all clear API keys by their hashes, also in rollouts.
 //!
 //! The path is not below `/key-auths`, where any segment can be a key.
 
@@ -7,6 +7,7 @@ use serde_json::json;
 use tidegate_cluster::core::plugin_lists::lacking_hashes;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, is_hashed};
+use tidegate_core::entity::rollout::{self, StoredRollout};
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::pace;
@@ -55,6 +56,21 @@ pub(super) async fn hash_all(handles: &AdminHandles, entities: EntityApi<'_>, is
             Err(error) => return reply::write_failed(error),
         }
     }
+
+    for StoredRollout { id, .. } in ledger.read(|catalog| StoredRollout::all(&Draft::new(catalog, now_s))) {
+        if is_dry_run {
+            hashed += ledger.read(|catalog| hash_staged(id, &mut Draft::new(catalog, now_s)));
+            continue;
+        }
+        match ledger.write_from_anywhere(now_s, |draft| Ok(hash_staged(id, draft))).await {
+            Ok((count, committed)) => {
+                hashed += count;
+                revision = committed;
+            }
+            Err(error) => return reply::write_failed(error),
+        }
+    }
+
     let reply = reply::ok(&json!({ "hashed": hashed, "failed": failed }));
     if is_dry_run {
         return reply::with_dry_run(reply);
@@ -76,4 +92,9 @@ fn hash(entities: EntityApi<'_>, ids: &[Uuid], draft: &mut Draft<'_>) -> (usize,
         }
     }
     (hashed, failed)
+}
+
+/// Hashes the keys in the rollout with this id, and returns the number of those that only the rollout has.
+fn hash_staged(id: Uuid, draft: &mut Draft<'_>) -> usize {
+    StoredRollout::by_id(draft, id).map_or(0, |stored| rollout::keys::hash_all(draft, stored))
 }

@@ -176,6 +176,7 @@ impl<'a> EntityApi<'a> {
         if self.caller.rollout.is_none() {
             let (edits, author) = (draft.take_edits(), self.caller.author());
             rollout::abort_concerned(draft, &author.actor, &edits, unix_ms());
+            rollout::keys::follow(draft, &edits);
             history::record_as(draft, &author, edits);
         }
     }

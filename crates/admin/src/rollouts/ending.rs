@@ -192,6 +192,7 @@ fn write_commit(
     let author = HistoryAuthor { action: Some(format!("rollout {}", rollout.name)), ..author(&rollout, caller) };
     rollout.record(draft, RolloutEvent::Committed { at_ms: unix_ms(), figures: holds.figures() });
     rollout::abort_concerned(draft, &author.actor, &edits, unix_ms());
+    rollout::keys::follow(draft, &edits);
     history::record_as(draft, &author, edits);
     Ok(())
 }

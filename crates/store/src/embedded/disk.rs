@@ -15,7 +15,7 @@ use redb::{
     WriteTransaction,
 };
 use tidegate_cluster::core::writer;
-use tidegate_core::entity::kinds::credentials::keyauth_credential::is_hashed;
+use tidegate_core::entity::rollout::keys::{has_clear_key, may_have_key, outdates_clear_keys};
 use tidegate_core::entity::{Change, Entity, Kind, StampedChange};
 use tidegate_proto::{Revision, Stamp, VersionVector};
 use uuid::Uuid;
@@ -46,6 +46,8 @@ const REVISION: TableDefinition<&str, u64> = TableDefinition::new("revision");
 
 /// An entry of `REVISION` that is 1 if unused pages of the file may have the clear text of a hashed API key.
 const HAS_OLD_KEYS: &str = "has_old_keys";
+/// An entry of `REVISION` that is 1 if unused pages may have any clear API key, which may be hashed later.
+const HAS_FREED_KEYS: &str = "has_freed_keys";
 
 /// The log of changes in files of the first version.
 const LOG: TableDefinition<(u64, u32), Logged> = TableDefinition::new("log");
@@ -180,26 +182,32 @@ fn put(writing: &WriteTransaction, commit: &MergeCommit) -> Result<(), redb::Err
     }
     for StampedChange { change, stamp } in &commit.changes {
         let key = (change.kind.name, change.id.as_u128());
-        match &change.entity {
-            Some(entity) => {
-                let replaced = entities.insert(key, [&[FORMAT], entity.text().as_bytes()].concat().as_slice())?;
-                if replaced.is_some_and(|replaced| hashes_key(entity, replaced.value())) {
-                    writing.open_table(REVISION)?.insert(HAS_OLD_KEYS, 1)?;
-                }
-            }
-            None => drop(entities.remove(key)?),
+        let replaced = match &change.entity {
+            Some(entity) => entities.insert(key, [&[FORMAT], entity.text().as_bytes()].concat().as_slice())?,
+            None => entities.remove(key)?,
+        };
+        if may_have_key(change.kind) {
+            note_old_keys(writing, change, replaced.as_ref().map(|replaced| replaced.value()))?;
         }
         stamps.insert(key, (stamp.epoch, stamp.time, stamp.origin.as_str()))?;
     }
     Ok(())
 }
 
-/// Whether `entity` is a hashed API key, and the stored value that it replaces has a clear one.
-fn hashes_key(entity: &Entity, replaced: &[u8]) -> bool {
-    let is_clear = |old: Arc<Entity>| !is_hashed(&old.doc());
-    entity.kind().has_hashable_key()
-        && is_hashed(&entity.doc())
-        && change(entity.kind().name, entity.id(), Some(replaced)).and_then(|old| old.entity).is_some_and(is_clear)
+/// Updates `HAS_FREED_KEYS` and `HAS_OLD_KEYS` for a change and the stored value that it has replaced.
+fn note_old_keys(writing: &WriteTransaction, written: &Change, replaced: Option<&[u8]>) -> Result<(), redb::Error> {
+    let old = change(written.kind.name, written.id, replaced).and_then(|old| old.entity);
+    if old.is_some_and(|old| has_clear_key(&old)) {
+        writing.open_table(REVISION)?.insert(HAS_FREED_KEYS, 1)?;
+    }
+
+    if outdates_clear_keys(written) {
+        let mut notes = writing.open_table(REVISION)?;
+        if read(&notes, HAS_FREED_KEYS)? == 1 {
+            notes.insert(HAS_OLD_KEYS, 1)?;
+        }
+    }
+    Ok(())
 }
 
 /// Writes the content of a file to an empty one.
@@ -214,6 +222,7 @@ fn copy_tables(reading: &ReadTransaction, copy: &Database) -> Result<(), redb::E
         return Err(io::Error::other("it has tables of a newer version").into());
     }
     writing.open_table(REVISION)?.remove(HAS_OLD_KEYS)?;
+    writing.open_table(REVISION)?.remove(HAS_FREED_KEYS)?;
     Ok(writing.commit()?)
 }
 

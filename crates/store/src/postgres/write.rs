@@ -7,6 +7,7 @@ use futures_util::future::{BoxFuture, try_join, try_join_all, try_join3};
 use tidegate_core::entity::catalog::{references, unique_keys};
 use tidegate_core::entity::declare::{FieldType, OnDelete};
 use tidegate_core::entity::kinds::credentials::keyauth_credential::is_hashed;
+use tidegate_core::entity::rollout::keys::outdates_clear_keys;
 use tidegate_core::entity::{Change, Doc, Kind};
 use tidegate_core::hex::hex;
 use tidegate_proto::Revision;
@@ -22,6 +23,15 @@ use crate::{StoreError, StoreUpdates, Transaction};
 
 /// Maximum number of changes in the log. A reader that lacks more gets the complete contents.
 const LOG_MAX: i64 = 100_000;
+
+/// Gives their current state to the logged API keys that `overwrite_clear_keys` does not find by their id: those in
+/// rollouts, and those of deleted credentials. `CASE` keeps the server from looking up all other rows.
+const OVERWRITE_KEY_COPIES: &str = "UPDATE changes AS logged \
+    SET doc = (SELECT doc FROM entities WHERE kind = logged.kind AND id = logged.id) \
+    WHERE CASE WHEN (kind = 'rollout_changes' AND doc ->> 'kind' = 'keyauth_credentials') \
+        OR (kind = 'keyauth_credentials' AND doc IS NOT NULL \
+            AND id IN (SELECT id FROM changes WHERE kind = 'keyauth_credentials' AND doc IS NULL)) \
+    THEN doc IS DISTINCT FROM (SELECT doc FROM entities WHERE kind = logged.kind AND id = logged.id) END";
 
 /// Mode of writing transactions. The server probes a silent connection, because all other writers wait for it.
 const WRITING: &str = "ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 60000; \
@@ -279,6 +289,9 @@ async fn write(
             }
             statements.extend(phase.statements(part, number));
         }
+    }
+    if changes.iter().any(outdates_clear_keys) {
+        statements.push(Statement::new(OVERWRITE_KEY_COPIES));
     }
     statements.extend(advance_revision(number));
     let writing = try_join_all(statements.iter().map(|statement| statement.run(client)));

@@ -42,7 +42,7 @@ const VOLATILE: [Kind; 8] = [
 
 /// An entity of the kind `rollout_changes`.
 #[derive(Serialize, Deserialize)]
-struct ChangeRecord {
+pub(super) struct ChangeRecord {
     id: Uuid,
     rollout: RolloutReference,
     kind: String,
@@ -206,11 +206,11 @@ fn has_expired(entity: &Entity, draft: &Draft<'_>) -> bool {
 }
 
 /// Compares digests, because PostgreSQL changes the order of members.
-fn is_same(one: &Option<Arc<Entity>>, other: &Option<Arc<Entity>>) -> bool {
+pub(super) fn is_same(one: &Option<Arc<Entity>>, other: &Option<Arc<Entity>>) -> bool {
     one == other || one.as_ref().map(|entity| entity.digest()) == other.as_ref().map(|entity| entity.digest())
 }
 
-fn encode(rollout: Uuid, edit: &EntityEdit, text: impl Fn(&Entity) -> String) -> ChangeRecord {
+pub(super) fn encode(rollout: Uuid, edit: &EntityEdit, text: impl Fn(&Entity) -> String) -> ChangeRecord {
     ChangeRecord {
         id: record_id(rollout, edit.kind, edit.id),
         rollout: RolloutReference { id: rollout },
@@ -221,7 +221,7 @@ fn encode(rollout: Uuid, edit: &EntityEdit, text: impl Fn(&Entity) -> String) ->
     }
 }
 
-fn decode(record: &Entity) -> Option<EntityEdit> {
+pub(super) fn decode(record: &Entity) -> Option<EntityEdit> {
     pace::yield_point();
     let ChangeRecord { kind, entity: id, before, after, .. } = record.read().ok()?;
     let kind = Kind::named(&kind).filter(|kind| is_stageable(*kind))?;

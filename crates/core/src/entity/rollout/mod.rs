@@ -6,6 +6,7 @@
 
 pub mod changes;
 pub mod concerned;
+pub mod keys;
 mod records;
 
 use serde::{Deserialize, Serialize};

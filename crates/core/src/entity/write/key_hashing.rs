@@ -42,8 +42,15 @@ impl KeyHashing {
         let key = key_of(doc).filter(|key| self.is_requested || is_stored_form(key))?.to_owned();
         let stored = stored_form(&key).into_owned();
         let is_new = stored != key && self.previous.is_none_or(|previous| stored_form(&previous) != stored);
-        doc.insert("key".to_owned(), stored.into());
-        doc.insert(EXPIRES_AT.to_owned(), json!([expires_at(doc)]));
+        hash_in(doc);
         is_new.then(|| key.into())
     }
+}
+
+/// Turns the complete document of an API key into that of the hashed key.
+pub(in crate::entity) fn hash_in(doc: &mut Doc) {
+    if let Some(Value::String(key)) = doc.get_mut("key") {
+        *key = stored_form(key).into_owned();
+    }
+    doc.insert(EXPIRES_AT.to_owned(), json!([expires_at(doc)]));
 }

@@ -8,7 +8,7 @@
 mod as_sent;
 pub mod child_list;
 pub mod foreign;
-mod key_hashing;
+pub(in crate::entity) mod key_hashing;
 pub mod placeholders;
 
 use std::borrow::Cow;
