@@ -21,7 +21,7 @@ use crate::counter::period::Period;
 use crate::counter::sliding::WindowCounts;
 use crate::counter::view::AdmissionMode;
 
-/// The words of a counter and the window in which the request counts. `Counter` in `atomic.rs` describes the words.
+/// The words of a counter and the window in which the request counts. `Counter` in `atomic` describes the words.
 pub(crate) struct CounterState {
     pub own: TaggedCount,
     pub metadata: CounterMetadata,

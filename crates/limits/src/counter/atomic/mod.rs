@@ -16,6 +16,8 @@
 //! One task writes the counts and forecasts of peers, under a sequence lock: the word `peers` contains a version, which
 //! is odd while the task writes. Entries are assigned and freed under the lock of their table shard.
 
+mod publishing;
+
 use std::hint::spin_loop;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release, SeqCst};
@@ -28,7 +30,7 @@ use crate::counter::admission::hit::{CounterHit, HitKind, HitOutcome};
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::packed::{
-    CounterHistory, CounterMetadata, DIRTY_BIT, ONE_REFUSAL, PackedRate, TaggedCount, WindowTag, mode_in, pack_mode,
+    CounterHistory, CounterMetadata, DIRTY_BIT, ONE_REFUSAL, PackedRate, TaggedCount, WindowTag, mode_in,
 };
 use crate::counter::period::{Consistency, Period};
 use crate::counter::sliding::WindowCounts;
@@ -36,7 +38,6 @@ use crate::counter::state::CounterState;
 use crate::counter::view::AdmissionMode;
 use crate::counter::view::AnyReading;
 use crate::counter::view::CounterReading;
-use crate::counter::view::PeerUsage;
 
 /// Maximum number of attempts to read the words of the sequence lock while the task writes them. Then the hit uses the
 /// words as it read them last, which may belong to two different publications.
@@ -135,25 +136,6 @@ impl Counter {
             own if own.count == 0 && tag.after(own.tag) >= 0 => TaggedCount { tag, count, ..own }.pack(),
             _ => word,
         });
-    }
-
-    /// Raises the counts of other processes in the previous and the current `window`. Returns whether one was lower; the
-    /// forecast is then 0. The caller holds the shard's lock.
-    pub(crate) fn raise_others(&self, window: AnyWindow, [previous, admitted]: [u64; 2], now_ms: u64) -> bool {
-        let peers = TaggedCount::unpack(self.peers.load(Relaxed));
-        let known = peers.in_window(WindowTag::of(window.number)).filter(|_| peers.extra != 0);
-        let known_previous = known.map_or(0, |_| PackedRate::unpack(self.next_window.load(Relaxed)).value.into());
-        if admitted <= known.unwrap_or(0) && previous <= known_previous {
-            return false;
-        }
-        let (rate_per_ms, next_rate_per_ms, mode) = (0.0, 0.0, AdmissionMode::Forecast);
-        let usage =
-            PeerUsage { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
-        let is_published = self.publish(window.period, &usage, now_ms);
-        if previous > 0 {
-            self.publish_previous(window, previous);
-        }
-        is_published
     }
 
     pub(crate) fn metadata(&self) -> CounterMetadata {
@@ -429,62 +411,6 @@ impl Counter {
         let limit = self.metadata().limit;
         // Peers may report a counter without its limit.
         if limit == 0 { 0.0 } else { count as f64 / limit as f64 }
-    }
-
-    /// Stores the usage that peers reported. Returns `false`, and changes nothing, if the period is another, the window
-    /// has not begun, or a later one was published already. The caller holds the shard's lock.
-    pub(crate) fn publish<P: Copy + Into<AnyPeriod>>(
-        &self,
-        period: AnyPeriod,
-        update: &PeerUsage<P>,
-        now_ms: u64,
-    ) -> bool {
-        let old = TaggedCount::unpack(self.peers.load(Relaxed));
-        let (tag, running) = (WindowTag::of(update.window.number), Window::at(period, now_ms / 1000));
-        // A published window that lies in the future was written before the clock was set back, so it is ignored.
-        let is_valid = old.extra != 0 && old.tag.after(WindowTag::of(running.number)) <= 0;
-        if update.window.any().period != period
-            || update.window.number > running.number
-            || (is_valid && tag.after(old.tag) < 0)
-        {
-            return false;
-        }
-        let before = if is_valid { old.in_window(tag).unwrap_or(0) } else { 0 };
-        let value = match (period.is_sliding(), is_valid) {
-            (false, _) => update.next_cap,
-            (true, true) if old.tag == tag => PackedRate::unpack(self.next_window.load(Relaxed)).value.into(),
-            (true, true) => old.in_window(tag.previous()).unwrap_or(0),
-            (true, false) => 0,
-        };
-        self.write_published(old, TaggedCount { tag, extra: 0, count: update.admitted.max(before) }, || {
-            self.mode.store(pack_mode(tag, update.mode), Relaxed);
-            let forecast = PackedRate { per_ms: update.rate_per_ms, value: update.forecast_from_ms as u32 };
-            self.forecast.store(forecast.pack(), Relaxed);
-            let value = u32::try_from(value).unwrap_or(u32::MAX);
-            self.next_window.store(PackedRate { per_ms: update.next_rate_per_ms, value }.pack(), Relaxed);
-        });
-        true
-    }
-
-    /// Raises the count of peers in the window before `window`, if `window` was published last. The caller holds the
-    /// shard's lock, and has checked that the period is sliding.
-    pub(crate) fn publish_previous(&self, window: AnyWindow, count: u64) {
-        let peers = TaggedCount::unpack(self.peers.load(Relaxed));
-        if peers.extra != 0 && peers.tag == WindowTag::of(window.number) {
-            let old = PackedRate::unpack(self.next_window.load(Relaxed));
-            let value = old.value.max(u32::try_from(count).unwrap_or(u32::MAX));
-            self.next_window.store(PackedRate { value, ..old }.pack(), Relaxed);
-        }
-    }
-
-    /// Runs `write` under the sequence lock: the version is odd meanwhile, so that hits retry until it is done.
-    fn write_published(&self, old: TaggedCount, new: TaggedCount, write: impl FnOnce()) {
-        self.peers.store(TaggedCount { extra: old.extra | 1, ..old }.pack(), Relaxed);
-        fence(Release);
-        write();
-        // The next even version; 0 means "never published" and is skipped.
-        let version = (old.extra & 14) % 14 + 2;
-        self.peers.store(TaggedCount { extra: version, ..new }.pack(), Release);
     }
 }
 
