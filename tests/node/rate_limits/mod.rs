@@ -4,6 +4,7 @@ mod advanced;
 mod clocks;
 mod credits;
 mod fullest;
+mod held;
 mod in_progress;
 mod lasting;
 mod limits;

@@ -1,42 +1,30 @@
-//! Requests whose count is not settled at once: those that wait for the reports of peers, and those that are held.
+//! Rate limits for a caller that can wait, or whose request a later plugin may still refuse.
 //!
 //! **Waiting.** If only the forecast or a cap refuses a request, the counts may well have room for it. The counter
 //! records it like a refused one, so the node tells its peers, receives their counts, and takes its part of the rest
-//! (`tally::caps`). Meanwhile the request is decided again at intervals. No more requests wait than the counts have room
-//! for; further ones exceed the limit in any case, and are refused at once.
+//! (`tally::caps`). Meanwhile the request waits (`reserved::wait`), as it does if other requests hold the rest.
 //!
-//! **Holding.** A count never shrinks. So a request that a later plugin may still refuse is not counted, but uses the
-//! limit on this node until it is settled. Peers do not see it before. Under a strict limit it takes its rights, and
-//! returns them if it is refused.
+//! **Holding.** A request that may still be refused holds its unit, or its right of a strict limit (`reserved::hold`).
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
-use foldhash::fast::FixedState;
 use smallvec::SmallVec;
 
 use crate::counter::Counters;
+use crate::counter::admission::check::RefusalReason;
+use crate::counter::admission::held::{HeldAmounts, HoldTerm};
 use crate::counter::admission::hit::HitKind;
+use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::Window;
 use crate::counter::estimated::{RefusingLimit, RefusingLimits};
-use crate::counter::limit::{AnyLimit, Charge, LimitHit, Verdict};
+use crate::counter::limit::{AnyLimit, Charge, Limit, LimitHit, Verdict};
 use crate::counter::period::Consistency;
+use crate::counter::reserved::hold::{Hold, HoldClaim};
+use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingPlace};
 
-/// Longest wait of a request in ms: several rounds of reports between the most distant regions.
-pub(super) const REPORT_WAIT_MS: u64 = 2_000;
-/// Maximum number of requests that wait on a node. Further ones are refused provisionally.
-pub(super) const WAITING_MAX: u64 = 8_192;
-/// Shortest time in ms between two tries of a request.
-pub(super) const PAUSE_MS: u64 = 25;
 /// Time in ms at the start of a fixed window in which requests of the previous one are not tried. A flood fills the window
 /// meanwhile, and they are refused without making the node divide it by quotas.
 const LATE_PAUSE_MS: u64 = 300;
-/// Maximum number of tries per ms on a node; the pauses grow with the number of waiting requests.
-pub(super) const TRIES_PER_MS: u64 = 40;
-/// Exclusive or of a subject and the keys of its waiting and its held requests among the reserved amounts.
-pub(super) const WAITING: u64 = 0x3d4f_6a1b_92c7_e805;
-const HELD: u64 = 0xc81e_2f97_5ab3_640d;
 /// Exclusive or of a subject and that of a local counter of its requests that have waited into the next window.
 const LATE: u64 = 0x1b87_d3e9_46fa_2c51;
 
@@ -59,41 +47,58 @@ pub struct ReportWait {
     /// Time in ms after which `retry` is due.
     pub pause_ms: u64,
     arrival_ms: u64,
-    request: OpenRequest,
+    /// The kind of the next try.
+    kind: HitKind,
+    hit: LimitHit,
+    limits: SmallVec<[AnyLimit; 2]>,
+    place: WaitingPlace,
 }
 
 /// An admitted request that is not counted yet. Dropping the value gives its part of the limits back.
 #[derive(Debug)]
 pub struct CountHold {
-    request: OpenRequest,
-    /// For strict limits, until the request counts: the cluster time at which it took its rights.
-    rights_ms: Option<u64>,
-}
-
-/// A request that is one of the waiting or held ones of its subject while this value exists.
-#[derive(Debug)]
-struct OpenRequest {
-    counters: Arc<Counters>,
-    hit: LimitHit,
-    limits: SmallVec<[AnyLimit; 2]>,
-    /// `WAITING` or `HELD`.
-    list: u64,
+    hold: Hold,
+    units: u64,
 }
 
 impl Counters {
-    /// Decides a request like `hit_any`, unless the counts have room for it and only an estimate refuses it. Not for
-    /// strict limits.
+    /// Decides a request like `hit_any`, unless the counts have room for it and only an estimate or held units refuse it.
+    /// Not for strict limits.
     pub fn try_hit(self: &Arc<Self>, hit: &LimitHit, limits: &[AnyLimit], unix_ms: u64) -> HitAttempt {
-        self.attempt(hit, limits, None, unix_ms)
+        self.attempt((hit, HitKind::First), limits, (unix_ms, unix_ms))
+    }
+
+    /// Whether requests hold units of these strict limits that they took while the limits were not strict. Rights do not
+    /// cover such units, so a request has to be `is_held`, which lets `hold_rights` refuse it.
+    pub fn has_holds_without_rights(&self, subject: u64, limits: &[AnyLimit], unix_ms: u64) -> bool {
+        let shard = self.reservations.of(subject);
+        limits.iter().any(|limit| self.held_without_rights(&shard.held, subject, limit.period, unix_ms) > 0)
     }
 
     /// Returns the ruling for a verdict of `StrictCounters::try_hit`.
-    pub fn hold_rights(self: &Arc<Self>, hit: &LimitHit, limits: &[AnyLimit], verdict: Verdict) -> Ruling {
-        let hold = (hit.is_held && verdict.admitted).then(|| {
-            let request = self.open_request(hit, limits, HELD, &mut self.reservations.of(hit.subject));
-            Box::new(CountHold { request, rights_ms: Some(verdict.at_ms) })
-        });
-        Ruling { hold, ..verdict.into() }
+    pub fn hold_rights(self: &Arc<Self>, hit: &LimitHit, limits: &[AnyLimit], mut verdict: Verdict) -> Ruling {
+        if verdict.admitted && !hit.is_held {
+            return verdict.into();
+        }
+
+        let strict = LimitHit { consistency: Consistency::Strict, charge: Charge::ONE, ..*hit };
+        let mut shard = self.reservations.of(hit.subject);
+        let has_rights = verdict.admitted;
+        let mut is_provisional = true;
+        for (limit, usage) in limits.iter().zip(&mut verdict.usage) {
+            let window = Window::at(limit.period, verdict.at_ms / 1_000);
+            let held = shard.held.of(hit.subject, limit.period);
+            let without_rights = held.without_rights(window);
+            *usage += without_rights;
+            if *usage >= limit.max_requests() {
+                verdict.admitted &= without_rights == 0;
+                is_provisional &= usage.saturating_sub(held.in_window(window)) < limit.max_requests();
+            }
+        }
+        let hold = has_rights.then(|| self.hold_request(&mut shard.held, &strict, limits, verdict.at_ms));
+        drop(shard);
+
+        Ruling { is_provisional: is_provisional && !verdict.admitted, hold: hold.filter(|_| verdict.admitted), verdict }
     }
 
     /// Charges the penalty for a refusal that had none, in the limits that the verdict shows as used up.
@@ -102,58 +107,150 @@ impl Counters {
         exceeded.for_each(|(limit, _)| self.estimated.penalize(hit, limit, 1, unix_ms));
     }
 
-    /// `arrival_ms`: the time of the first try, if this is a later one.
+    /// `arrival_ms`: the time of the first try.
     #[inline]
     fn attempt(
         self: &Arc<Self>,
+        (hit, kind): (&LimitHit, HitKind),
+        limits: &[AnyLimit],
+        (arrival_ms, unix_ms): (u64, u64),
+    ) -> HitAttempt {
+        let mut refusing = RefusingLimits::new();
+        let ruling = match hit.holds_units() {
+            true => self.hit_and_hold((hit, kind), limits, unix_ms, &mut refusing),
+            false => self.hit_at_once((hit, kind), limits, unix_ms, &mut refusing).into(),
+        };
+        if ruling.verdict.admitted {
+            return Ok(ruling);
+        }
+        self.wait_or_refuse((hit, kind), limits, (ruling.verdict, &refusing), (arrival_ms, unix_ms))
+    }
+
+    /// Decides a request that holds no units, if possible without a lock.
+    #[inline]
+    pub(super) fn hit_at_once<P: Copy + Into<AnyPeriod>>(
+        &self,
+        (hit, kind): (&LimitHit, HitKind),
+        limits: &[Limit<P>],
+        unix_ms: u64,
+        refusing: &mut RefusingLimits,
+    ) -> Verdict {
+        if let [limit] = limits
+            && self.adjust(hit.subject, hit.consistency, limits, unix_ms).is_none()
+            && let Some(verdict) = self.estimated.hit_unlocked((hit, kind), &limit.any(), unix_ms, refusing)
+        {
+            return verdict;
+        }
+        self.hit_locked((hit, kind), limits, unix_ms, refusing)
+    }
+
+    #[inline(never)]
+    fn hit_locked<P: Copy + Into<AnyPeriod>>(
+        &self,
+        (hit, kind): (&LimitHit, HitKind),
+        limits: &[Limit<P>],
+        unix_ms: u64,
+        refusing: &mut RefusingLimits,
+    ) -> Verdict {
+        let shard = self.reservations.of(hit.subject);
+        self.hit_adjusted((hit, kind, &shard.held), limits, unix_ms, refusing)
+    }
+
+    /// `EstimatedCounters::hit`, with the limits of `adjust`.
+    #[inline]
+    fn hit_adjusted<P: Copy + Into<AnyPeriod>>(
+        &self,
+        hit: (&LimitHit, HitKind, &HeldAmounts),
+        limits: &[Limit<P>],
+        unix_ms: u64,
+        refusing: &mut RefusingLimits,
+    ) -> Verdict {
+        let Some(adjusted) = self.adjust(hit.0.subject, hit.0.consistency, limits, unix_ms) else {
+            return self.estimated.hit(hit, limits, unix_ms, refusing);
+        };
+        let mut verdict = self.estimated.hit(hit, &adjusted.limits, unix_ms, refusing);
+        adjusted.restore(&mut verdict.usage);
+        verdict
+    }
+
+    #[inline(never)]
+    fn hit_and_hold(
+        self: &Arc<Self>,
+        (hit, kind): (&LimitHit, HitKind),
+        limits: &[AnyLimit],
+        unix_ms: u64,
+        refusing: &mut RefusingLimits,
+    ) -> Ruling {
+        let mut shard = self.reservations.of(hit.subject);
+        let verdict = self.hit_adjusted((hit, kind, &shard.held), limits, unix_ms, refusing);
+        let hold = verdict.admitted.then(|| self.hold_request(&mut shard.held, hit, limits, verdict.at_ms));
+        Ruling { verdict, is_provisional: false, hold }
+    }
+
+    /// Holds a request that all limits have admitted at this cluster time.
+    fn hold_request(
+        self: &Arc<Self>,
+        held: &mut HeldAmounts,
         hit: &LimitHit,
         limits: &[AnyLimit],
-        arrival_ms: Option<u64>,
-        unix_ms: u64,
-    ) -> HitAttempt {
-        let kind = arrival_ms.map_or(HitKind::First, |unix_ms| HitKind::Retry(self.cluster_ms(unix_ms)));
-        // The counts are read under the lock, so that a request that settles meanwhile is in one of both numbers.
-        let amounts = (hit.is_held && hit.charge.amount > 0).then(|| self.reservations.of(hit.subject));
-        let held = amounts.as_ref().map(|amounts| amounts.get(&(hit.subject ^ HELD)).copied().unwrap_or(0));
-        let mut refusing = RefusingLimits::new();
-        let verdict = self.hit_adjusted((hit, kind, held), limits, unix_ms, &mut refusing);
-        if !verdict.admitted {
-            drop(amounts);
-            return self.wait_or_refuse(hit, limits, (verdict, &refusing), (arrival_ms.unwrap_or(unix_ms), unix_ms));
+        at_ms: u64,
+    ) -> Box<CountHold> {
+        let LimitHit { subject, consistency, charge: Charge { amount: units, .. }, .. } = *hit;
+        let has_peers = self.estimated.parameters.nodes() > 1;
+        let mut hold = Hold::new(self);
+        for &limit in limits {
+            let window = Window::at(limit.period, at_ms / 1_000);
+            let term = match consistency {
+                Consistency::Strict => {
+                    // The limit may cease to be strict before the request is settled.
+                    self.estimated.close_gate(subject, limit.period);
+                    HoldTerm::Rights(window)
+                }
+                // A count in a fixed window that has ended restrains no peer, so each node would admit the whole limit.
+                Consistency::Cluster if has_peers && !limit.period.is_sliding() => HoldTerm::UntilSettled,
+                Consistency::Cluster | Consistency::Local => HoldTerm::Window(window),
+            };
+            hold.add(held, HoldClaim { owner: subject, subject, consistency, limit, units }, term);
         }
-        let hold = amounts.map(|mut amounts| {
-            Box::new(CountHold { request: self.open_request(hit, limits, HELD, &mut amounts), rights_ms: None })
-        });
-        Ok(Ruling { verdict, is_provisional: false, hold })
+        Box::new(CountHold { hold, units })
     }
 
     #[cold]
     fn wait_or_refuse(
         self: &Arc<Self>,
-        hit: &LimitHit,
+        (hit, kind): (&LimitHit, HitKind),
         limits: &[AnyLimit],
         (mut verdict, refusing): (Verdict, &RefusingLimits),
         (arrival_ms, unix_ms): (u64, u64),
     ) -> HitAttempt {
-        let left_ms = REPORT_WAIT_MS.saturating_sub(unix_ms.abs_diff(arrival_ms));
+        let left_ms = WAIT_MAX_MS.saturating_sub(unix_ms.abs_diff(arrival_ms));
         let rooms = refusing.iter().map(|it| it.outcome.room + self.displaced(hit, it, left_ms, unix_ms));
-        let (room, mut waiting) = (rooms.min().unwrap_or(u64::MAX), 0);
-        if room > 0 && !hit.charge.is_shadow {
-            let (mut amounts, all) = (self.reservations.of(hit.subject), self.reservations.waiting.load(Relaxed));
-            waiting = amounts.get(&(hit.subject ^ WAITING)).copied().unwrap_or(0);
-            if waiting < room && left_ms > 0 && all < WAITING_MAX {
-                let (now_ms, pause_ms) = (self.cluster_ms(unix_ms), PAUSE_MS.max(all / TRIES_PER_MS));
-                let fixed = limits.iter().filter(|limit| !limit.period.is_sliding());
-                let start_ms =
-                    fixed.map(|limit| Window::at(limit.period, (now_ms + pause_ms) / 1_000).start_s() * 1_000);
-                let late_ms = start_ms.filter(|start_ms| *start_ms > self.cluster_ms(arrival_ms)).max();
-                let pause_ms = late_ms.map_or(0, |ms| (ms + LATE_PAUSE_MS).saturating_sub(now_ms)).max(pause_ms);
-                let request = self.open_request(hit, limits, WAITING, &mut amounts);
-                return Err(Box::new(ReportWait { pause_ms: pause_ms.min(left_ms), arrival_ms, request }));
+        let room = rooms.min().unwrap_or(u64::MAX);
+        let may_wait = room > 0 && !hit.charge.is_shadow;
+        let place = if may_wait { WaitingPlace::take(self, hit.subject, 1, room, left_ms) } else { Err(0) };
+
+        match place {
+            Ok(place) => {
+                // No counter has recorded a request as demand that only held units have refused.
+                let is_recorded = refusing.iter().any(|it| it.outcome.refusal != Some(RefusalReason::Held));
+                let kind = if is_recorded { HitKind::Retry(self.cluster_ms(arrival_ms)) } else { kind };
+                let pause_ms = self.late_pause_ms(limits, place.pause_ms, (arrival_ms, unix_ms)).min(left_ms);
+                Err(Box::new(ReportWait { pause_ms, arrival_ms, kind, hit: *hit, limits: limits.into(), place }))
+            }
+            Err(waiting) => {
+                let is_provisional = self.estimated.refuse(hit, (refusing, waiting), &mut verdict, unix_ms);
+                Ok(Ruling { verdict, is_provisional, hold: None })
             }
         }
-        let is_provisional = self.estimated.refuse(hit, (refusing, waiting), &mut verdict, unix_ms);
-        Ok(Ruling { verdict, is_provisional, hold: None })
+    }
+
+    /// Prolongs a pause that would end in the first `LATE_PAUSE_MS` of a later fixed window than that of the arrival.
+    fn late_pause_ms(&self, limits: &[AnyLimit], pause_ms: u64, (arrival_ms, unix_ms): (u64, u64)) -> u64 {
+        let now_ms = self.cluster_ms(unix_ms);
+        let fixed = limits.iter().filter(|limit| !limit.period.is_sliding());
+        let starts_ms = fixed.map(|limit| Window::at(limit.period, (now_ms + pause_ms) / 1_000).start_s() * 1_000);
+        let late_ms = starts_ms.filter(|start_ms| *start_ms > self.cluster_ms(arrival_ms)).max();
+        late_ms.map_or(0, |ms| (ms + LATE_PAUSE_MS).saturating_sub(now_ms)).max(pause_ms)
     }
 
     /// Returns how many requests may wait for the next window, because requests of the previous one have waited and
@@ -165,20 +262,6 @@ impl Counters {
         let late = self.estimated.counts(hit.subject ^ LATE, Consistency::Local, it.limit.period, unix_ms);
         if late.window.end_s() * 1_000 <= late.at_ms + left_ms { late.current } else { 0 }
     }
-
-    fn open_request(
-        self: &Arc<Self>,
-        hit: &LimitHit,
-        limits: &[AnyLimit],
-        list: u64,
-        amounts: &mut HashMap<u64, u64, FixedState>,
-    ) -> OpenRequest {
-        *amounts.entry(hit.subject ^ list).or_default() += 1;
-        if list == WAITING {
-            self.reservations.waiting.fetch_add(1, Relaxed);
-        }
-        OpenRequest { counters: Arc::clone(self), hit: *hit, limits: SmallVec::from_slice(limits), list }
-    }
 }
 
 /// Whether requests that wait into the next window of this limit are counted apart. In longer windows they are too rare.
@@ -187,12 +270,13 @@ fn counts_late_requests(hit: &LimitHit, limit: &AnyLimit) -> bool {
 }
 
 impl ReportWait {
-    /// Decides the request again. The result is final `REPORT_WAIT_MS` after the first try.
+    /// Decides the request again. The result is final 2 s after the first try.
     pub fn retry(self, unix_ms: u64) -> HitAttempt {
-        let ReportWait { arrival_ms, mut request, .. } = self;
-        let (counters, hit, limits) = (Arc::clone(&request.counters), request.hit, std::mem::take(&mut request.limits));
-        drop(request);
-        let ruling = counters.attempt(&hit, &limits, Some(arrival_ms), unix_ms)?;
+        let ReportWait { arrival_ms, kind, hit, limits, place, .. } = self;
+        let counters = Arc::clone(&place.counters);
+        drop(place);
+
+        let ruling = counters.attempt((&hit, kind), &limits, (arrival_ms, unix_ms))?;
         for limit in limits.iter().filter(|limit| ruling.verdict.admitted && counts_late_requests(&hit, limit)) {
             let [first, last] =
                 [arrival_ms, unix_ms].map(|ms| Window::at(limit.period, counters.cluster_ms(ms) / 1_000));
@@ -208,38 +292,7 @@ impl ReportWait {
 impl CountHold {
     /// Counts the request.
     pub fn settle(mut self, unix_ms: u64) {
-        let OpenRequest { counters, hit, limits, .. } = &self.request;
-        let Some(rights_ms) = self.rights_ms.take() else {
-            counters.charge(hit.subject, hit.consistency, limits, Charge::spent(hit.charge.amount), unix_ms);
-            return;
-        };
-        let now_ms = counters.cluster_ms(unix_ms);
-        for limit in
-            limits.iter().filter(|it| Window::at(it.period, rights_ms / 1_000) == Window::at(it.period, now_ms / 1_000))
-        {
-            counters.strict.carryover.add(hit.subject, &[*limit], 1, unix_ms);
-        }
-    }
-}
-
-impl Drop for CountHold {
-    fn drop(&mut self) {
-        let (OpenRequest { counters, hit, limits, .. }, Some(rights_ms)) = (&self.request, self.rights_ms) else {
-            return;
-        };
-        limits.iter().for_each(|it| counters.strict.give_back(hit.subject, Window::at(it.period, rights_ms / 1_000)));
-    }
-}
-
-impl Drop for OpenRequest {
-    fn drop(&mut self) {
-        let (reservations, key) = (&self.counters.reservations, self.hit.subject ^ self.list);
-        let mut amounts = reservations.of(self.hit.subject);
-        let rest = amounts.remove(&key).map_or(0, |number| number - 1);
-        amounts.extend((rest > 0).then_some((key, rest)));
-        if self.list == WAITING {
-            reservations.waiting.fetch_sub(1, Relaxed);
-        }
+        self.hold.settle(|_| self.units, unix_ms);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Limits on an amount that is known only when a request ends, such as the tokens of a language model.
 //!
-//! A request reserves what it may use, and settles once what it has used. A reservation exists only in the memory of
-//! its process, so none outlives its request.
+//! A request reserves what it may use, and settles once what it has used (`reserved::hold`). A reservation exists only in
+//! the memory of its process, so none outlives its request.
 //!
 //! - A strict budget takes rights for the reservation, and gets the unused ones back (`strict::reservation`).
 //! - Other budgets count a request when it is settled, because a count never shrinks. Until then its reservation is
@@ -10,13 +10,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use smallvec::SmallVec;
-
 use crate::counter::Counters;
-use crate::counter::calendar::{AnyWindow, Window};
-use crate::counter::keys::key_of;
+use crate::counter::admission::held::{HeldAmounts, HoldTerm};
+use crate::counter::calendar::Window;
 use crate::counter::limit::{AnyLimit, Charge};
 use crate::counter::period::Consistency;
+use crate::counter::reserved::hold::{Hold, HoldClaim};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
 /// The counter of one subject under one limit.
@@ -61,9 +60,7 @@ pub struct BudgetShortage {
 /// The amounts that a request has reserved. Dropping the value gives them back unused.
 #[derive(Debug)]
 pub struct Reservation {
-    counters: Arc<Counters>,
-    /// In the order of the claims, each with the window in which it was reserved.
-    parts: SmallVec<[(BudgetClaim, AnyWindow); 2]>,
+    hold: Hold,
     /// Whether the caller should provide display names through `Counters::set_name`.
     pub needs_name: bool,
 }
@@ -72,16 +69,10 @@ impl Counters {
     /// Reserves all claims, or none. A request that is given up after a shortage must be passed to `refuse`.
     pub fn reserve(self: &Arc<Self>, claims: &[BudgetClaim], unix_ms: u64) -> Result<Reservation, BudgetShortage> {
         self.reservations.open.fetch_add(1, Ordering::Relaxed);
-        let mut reservation = Reservation { counters: Arc::clone(self), parts: SmallVec::new(), needs_name: false };
+        let mut reservation = Reservation { hold: Hold::new(self), needs_name: false };
         for (position, claim) in claims.iter().enumerate() {
-            let Budget { consistency, limit, .. } = claim.budget;
-            let reserved = match consistency {
-                Consistency::Strict => self.strict.reserve(claim.budget.strict_subject(), limit, claim.amount, unix_ms),
-                Consistency::Local | Consistency::Cluster => self.hold(claim, unix_ms).ok_or(None),
-            };
-            let (window, needs_name) = reserved.map_err(|wait| BudgetShortage { position, wait })?;
-            reservation.parts.push((*claim, window));
-            reservation.needs_name |= needs_name;
+            let reserved = self.hold_budget(&mut reservation.hold, claim, unix_ms);
+            reservation.needs_name |= reserved.map_err(|wait| BudgetShortage { position, wait })?;
         }
         self.estimated.stats.local().increment(|shard| &shard.admitted);
         Ok(reservation)
@@ -96,13 +87,7 @@ impl Counters {
     }
 
     pub fn balance(&self, budget: &Budget, unix_ms: u64) -> BudgetBalance {
-        if budget.consistency == Consistency::Strict {
-            let [left, free, reserved] = self.strict.balance(budget.strict_subject(), budget.limit, unix_ms);
-            return BudgetBalance { left, free, reserved };
-        }
-        let reserved = self.reservations.of(budget.subject).get(&budget.key()).copied().unwrap_or(0);
-        let left = self.left(budget, unix_ms);
-        BudgetBalance { left, free: left.saturating_sub(reserved), reserved }
+        self.balance_with(&self.reservations.of(budget.subject).held, budget, unix_ms)
     }
 
     /// Returns the time in ms until `amount` is left of a budget that has less now, if nothing more is counted.
@@ -120,52 +105,39 @@ impl Counters {
         self.reservations.open.load(Ordering::Relaxed)
     }
 
-    /// Reserves a claim on a budget that is not strict. Returns the current window, and whether the counter needs a
-    /// name; `None` if too little is free.
-    fn hold(&self, BudgetClaim { budget, amount, needed }: &BudgetClaim, unix_ms: u64) -> Option<(AnyWindow, bool)> {
-        // The count is read under the lock, so that a request that settles meanwhile is in one of both numbers.
-        let mut amounts = self.reservations.of(budget.subject);
-        let reserved = amounts.get(&budget.key()).copied().unwrap_or(0);
-        if self.left(budget, unix_ms).saturating_sub(reserved) < *needed {
-            return None;
+    /// Adds a claim to a hold. The result is as that of `Hold::take_rights`.
+    fn hold_budget(&self, hold: &mut Hold, claim: &BudgetClaim, unix_ms: u64) -> Result<bool, Option<ReservationWait>> {
+        let Budget { subject, family, consistency, limit } = claim.budget;
+        let units = HoldClaim { owner: subject, subject, consistency, limit, units: claim.amount };
+        let mut shard = self.reservations.of(subject);
+        self.estimated.close_gate(subject, limit.period);
+        if consistency == Consistency::Strict {
+            return hold.take_rights(&mut shard.held, units, family, unix_ms);
         }
-        amounts.insert(budget.key(), reserved.saturating_add(*amount));
-        drop(amounts);
-        let window = Window::at(budget.limit.period, self.cluster_ms(unix_ms) / 1000);
-        Some((window, self.charge(budget.subject, budget.consistency, &[budget.limit], Charge::spent(0), unix_ms)))
+
+        if self.balance_with(&shard.held, &claim.budget, unix_ms).free < claim.needed {
+            return Err(None);
+        }
+        hold.add(&mut shard.held, units, HoldTerm::UntilSettled);
+        Ok(self.charge(subject, consistency, &[limit], Charge::spent(0), unix_ms))
     }
 
-    /// Returns what is left of a budget that is not strict, with its credits and less what it admitted while it was.
-    fn left(&self, &Budget { subject, consistency, limit, .. }: &Budget, unix_ms: u64) -> u64 {
-        let adjusted = self.adjust(subject, consistency, &[limit], unix_ms);
-        let limit = adjusted.and_then(|adjusted| adjusted.limits.first().copied()).unwrap_or(limit);
-        limit.max_requests().saturating_sub(self.estimated.counts(subject, consistency, limit.period, unix_ms).usage())
-    }
+    fn balance_with(&self, held: &HeldAmounts, budget: &Budget, unix_ms: u64) -> BudgetBalance {
+        let Budget { subject, consistency, limit, .. } = *budget;
+        if consistency == Consistency::Strict {
+            let [left, free, reserved] = self.strict_balance(held, budget.strict_subject(), limit, unix_ms);
+            return BudgetBalance { left, free, reserved };
+        }
 
-    /// Ends one part of a reservation, and counts `spent`.
-    fn release(
-        &self,
-        (BudgetClaim { budget, amount, .. }, window): (BudgetClaim, AnyWindow),
-        spent: u64,
-        unix_ms: u64,
-    ) {
-        if budget.consistency == Consistency::Strict {
-            return self.strict.release(budget.subject, (budget.limit, window), (amount, spent), unix_ms);
-        }
-        if spent > 0 {
-            self.charge(budget.subject, budget.consistency, &[budget.limit], Charge::spent(spent), unix_ms);
-        }
-        let mut amounts = self.reservations.of(budget.subject);
-        let rest = amounts.remove(&budget.key()).map_or(0, |reserved| reserved.saturating_sub(amount));
-        amounts.extend((rest > 0).then(|| (budget.key(), rest)));
+        let counts = self.estimated.counts(subject, consistency, limit.period, unix_ms);
+        let raised = self.raised(subject, consistency, (limit.period, limit.max_requests()), unix_ms);
+        let left = raised.saturating_sub(counts.usage());
+        let reserved = held.of(subject, limit.period).beyond(&counts);
+        BudgetBalance { left, free: left.saturating_sub(reserved), reserved }
     }
 }
 
 impl Budget {
-    fn key(&self) -> u64 {
-        key_of(self.subject, self.limit.period)
-    }
-
     fn strict_subject(&self) -> StrictSubject {
         StrictSubject { hash: self.subject, family: self.family }
     }
@@ -175,16 +147,12 @@ impl Reservation {
     /// Counts what the request has used, and gives the rest back. `spent` returns the amount for the position of a
     /// claim; it counts in full even if it exceeds the claim.
     pub fn settle(mut self, spent: impl Fn(usize) -> u64, unix_ms: u64) {
-        for (position, part) in self.parts.drain(..).enumerate() {
-            self.counters.release(part, spent(position), unix_ms);
-        }
+        self.hold.settle(spent, unix_ms);
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        // Nothing is counted, so the time does not matter.
-        self.parts.drain(..).for_each(|part| self.counters.release(part, 0, 0));
-        self.counters.reservations.open.fetch_sub(1, Ordering::Relaxed);
+        self.hold.counters.reservations.open.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -1,10 +1,10 @@
 //! Decides requests by counts and forecasts: limits with `Consistency::Local` and `Consistency::Cluster`.
 //!
 //! With one limit, its counter decides and counts in one step. With several, all counters are read first, so that a
-//! request which one limit refuses is not counted in the others; then each counter counts the request. If a concurrent
-//! request exhausts a limit between the two steps, this request is refused, but may remain counted in limits that are
-//! earlier in the list. Those counters are not decremented again, because peers may have received the higher count
-//! already.
+//! request which one limit refuses is not counted in the others; then each counter counts the request. Such requests
+//! take turns under the lock of the reservations. If a peer, or a request with only one of the limits, exhausts a limit
+//! between the two steps, this request is refused, but may remain counted in limits that are earlier in the list. Those
+//! counters are not decremented again, because peers may have received the higher count already.
 //!
 //! The penalty counts a refused request in the limits that it exceeds, and in no other. A second counter has the
 //! penalties alone, so that they can be shown apart.
@@ -12,7 +12,9 @@
 use smallvec::SmallVec;
 
 use crate::counter::admission::check::RefusalReason;
+use crate::counter::admission::held::{HeldAmounts, HeldOfCounter};
 use crate::counter::admission::hit::CounterHit;
+use crate::counter::admission::hit::Gate;
 use crate::counter::admission::hit::HitKind;
 use crate::counter::admission::hit::HitOutcome;
 use crate::counter::any_period::AnyPeriod;
@@ -83,20 +85,21 @@ impl EstimatedCounters {
         }
     }
 
-    /// Decides a request, and counts it in all limits if it is admitted and not held. Otherwise adds to `refusing`, and
-    /// the caller lets the request wait or passes it to `refuse`. `held`: see `CounterHit`.
+    /// Does what `hit` does for a request that has one limit and is not held, without the lock of the reservations.
+    /// `None`: nothing was changed, and `hit` has to decide.
     #[inline]
-    pub(crate) fn hit<P: Copy + Into<AnyPeriod>>(
+    pub(crate) fn hit_unlocked(
         &self,
-        (request, kind, held): (&LimitHit, HitKind, Option<u64>),
-        limits: &[Limit<P>],
+        (request, kind): (&LimitHit, HitKind),
+        limit: &AnyLimit,
         unix_ms: u64,
         refusing: &mut RefusingLimits,
-    ) -> Verdict {
+    ) -> Option<Verdict> {
         let now_ms = self.parameters.cluster_ms(unix_ms);
-        // The most frequent case: one limit, whose counter exists and has room.
-        if let ([limit], 1, None) = (limits, request.charge.amount, held)
-            && let Some(ready) = self.ready(&self.one_hit(request.subject, request.consistency, &limit.any(), now_ms))
+        let hit = CounterHit { gate: Gate::Needs, ..self.one_hit(request.subject, request.consistency, limit, now_ms) };
+        // The most frequent case: the counter exists and has room.
+        if request.charge.amount == 1
+            && let Some(ready) = self.ready(&hit)
             && if request.consistency == Consistency::Local {
                 ready.counter.count_simple(ready.word)
             } else {
@@ -104,29 +107,54 @@ impl EstimatedCounters {
             }
         {
             self.stats.local().increment(|shard| &shard.admitted);
-            return Verdict::admitted(ready.usage, now_ms);
+            return Some(Verdict::admitted(ready.usage, now_ms));
         }
-        self.hit_each((request, kind, held), limits, now_ms, refusing)
+        self.hit_open_counter((request, kind), limit, now_ms, refusing)
     }
 
     #[inline(never)]
-    fn hit_each<P: Copy + Into<AnyPeriod>>(
+    fn hit_open_counter(
         &self,
-        (request, kind, held): (&LimitHit, HitKind, Option<u64>),
-        limits: &[Limit<P>],
+        (request, kind): (&LimitHit, HitKind),
+        limit: &AnyLimit,
         now_ms: u64,
         refusing: &mut RefusingLimits,
+    ) -> Option<Verdict> {
+        let (entry, counter) = self.table.find(key_of(request.subject, limit.period)).filter(|(_, it)| it.is_hit())?;
+        let hit = CounterHit { gate: Gate::Needs, ..self.request_hit(request, kind, limit, now_ms) };
+        let outcome = hit_entry(self, entry, counter, &hit)?;
+
+        let mut verdict = Verdict { admitted: outcome.refusal.is_none(), at_ms: now_ms, ..Verdict::default() };
+        add_outcome(&mut verdict, hit.window, &outcome);
+        if verdict.admitted {
+            self.stats.local().increment(|shard| &shard.admitted);
+        } else {
+            refusing.push(RefusingLimit { position: 0, limit: *limit, outcome });
+        }
+        Some(verdict)
+    }
+
+    /// Decides a request, and counts it in all limits if it is admitted and not held. Otherwise adds to `refusing`, and
+    /// the caller lets the request wait or passes it to `refuse`.
+    #[inline(never)]
+    pub(crate) fn hit<P: Copy + Into<AnyPeriod>>(
+        &self,
+        (request, kind, held): (&LimitHit, HitKind, &HeldAmounts),
+        limits: &[Limit<P>],
+        unix_ms: u64,
+        refusing: &mut RefusingLimits,
     ) -> Verdict {
-        let Charge { amount, has_penalty, is_shadow } = request.charge;
-        // A limit in shadow mode delays nothing. With a real one, the request would wait for the counts.
-        let kind = if is_shadow { HitKind::ByCounts } else { kind };
-        let hit = |limit: &Limit<P>| CounterHit {
-            amount: if held.is_some() { 0 } else { amount },
-            kind,
-            has_penalty,
-            held,
-            ..self.one_hit(request.subject, request.consistency, &limit.any(), now_ms)
+        let now_ms = self.parameters.cluster_ms(unix_ms);
+        let hit = |limit: &Limit<P>| {
+            let held = held.of(request.subject, limit.period.into());
+            let hit = CounterHit { held, ..self.request_hit(request, kind, &limit.any(), now_ms) };
+            match (request.holds_units(), held.is_empty()) {
+                (true, _) => CounterHit { amount: 0, gate: Gate::Closes, ..hit },
+                (false, true) => CounterHit { gate: Gate::Opens, ..hit },
+                (false, false) => hit,
+            }
         };
+
         let mut is_refused = limits.len() > 1 && limits.iter().any(|limit| peek(self, &hit(limit)).refusal.is_some());
         let mut verdict = Verdict { admitted: true, at_ms: now_ms, ..Verdict::default() };
         for (position, limit) in limits.iter().enumerate() {
@@ -140,7 +168,6 @@ impl EstimatedCounters {
             let unchanged = is_refused.then(|| peek(self, &hit)).filter(|outcome| outcome.refusal.is_none());
             let outcome = unchanged.unwrap_or_else(|| hit_counter(self, &hit));
             add_outcome(&mut verdict, hit.window, &outcome);
-            verdict.needs_name |= outcome.needs_name;
             if outcome.refusal.is_some() {
                 is_refused = true;
                 refusing.push(RefusingLimit { position, limit: limit.any(), outcome });
@@ -270,8 +297,7 @@ impl EstimatedCounters {
     /// Decides a hit whose amount is 0, and records its refusal.
     #[inline]
     pub(crate) fn check(&self, hit: &CounterHit<'_>) -> HitOutcome {
-        let ready = (hit.held == Some(0)).then(|| self.ready(hit)).flatten();
-        ready.map_or_else(|| hit_counter(self, hit), |ready| HitOutcome::new(ready.usage, None))
+        self.ready(hit).map_or_else(|| hit_counter(self, hit), |ready| HitOutcome::new(ready.usage, None))
     }
 
     #[inline(always)]
@@ -294,6 +320,42 @@ impl EstimatedCounters {
     #[inline]
     pub(crate) fn count(&self, hit: &CounterHit<'_>) -> HitOutcome {
         hit_counter(self, hit)
+    }
+
+    /// Counts a spent amount in the window that admitted it. A window that has ended matters only while it is the previous
+    /// one of a sliding period. The caller has the lock of the reservations.
+    pub(crate) fn count_in(&self, window: AnyWindow, hit: &CounterHit<'_>) {
+        // This also moves the counter to the present window.
+        let outcome = self.check(&CounterHit { amount: 0, ..*hit });
+        let present = if outcome.in_next_window { hit.window.next() } else { hit.window };
+        if present <= window {
+            hit_counter(self, hit);
+        } else if window.period.is_sliding() && present == window.next() {
+            let Some((entry, counter)) = self.table.find(hit.key) else {
+                hit_sketch(self, hit);
+                return;
+            };
+            counter.add_to_previous(window, hit.amount);
+            if hit.consistency != Consistency::Local && counter.becomes_dirty() {
+                self.dirty.push(entry);
+            }
+        }
+    }
+
+    /// Makes the requests of a counter take the lock of the reservations, which the caller has.
+    pub(crate) fn close_gate(&self, subject: u64, period: AnyPeriod) {
+        if let Some((_, counter)) = self.table.find(key_of(subject, period)) {
+            counter.close_gate();
+        }
+    }
+
+    /// Like `one_hit`, with the charge of a request.
+    #[inline]
+    fn request_hit(&self, request: &LimitHit, kind: HitKind, limit: &AnyLimit, now_ms: u64) -> CounterHit<'_> {
+        let Charge { amount, has_penalty, is_shadow } = request.charge;
+        // A limit in shadow mode delays nothing. With a real one, the request would wait for the counts.
+        let kind = if is_shadow { HitKind::ByCounts } else { kind };
+        CounterHit { amount, kind, has_penalty, ..self.one_hit(request.subject, request.consistency, limit, now_ms) }
     }
 
     /// Returns the hit of one request on the counter of one limit. `now_ms` is cluster time.
@@ -322,7 +384,8 @@ impl EstimatedCounters {
             amount: 1,
             kind: HitKind::ByCounts,
             has_penalty: false,
-            held: None,
+            held: HeldOfCounter::NONE,
+            gate: Gate::Ignores,
             parameters: &self.parameters,
         }
     }
@@ -333,6 +396,7 @@ impl EstimatedCounters {
 #[inline]
 fn add_outcome(verdict: &mut Verdict, window: AnyWindow, outcome: &HitOutcome) {
     verdict.usage.push(outcome.usage);
+    verdict.needs_name |= outcome.needs_name;
     if outcome.in_next_window {
         verdict.at_ms = verdict.at_ms.max(window.end_s().saturating_mul(1000));
     }
@@ -351,7 +415,17 @@ fn stored_counts(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> WindowCo
 fn peek(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome {
     let found =
         counters.table.find_recalled(hit.key, hit.window, hit.now_ms).and_then(|(_, counter)| counter.peek(hit));
-    found.unwrap_or(HitOutcome::new(0, (hit.limit == 0).then_some(RefusalReason::LimitReached)))
+    found.unwrap_or_else(|| {
+        let held = hit.held.beyond(&WindowCounts { window: hit.window, current: 0, previous: 0, at_ms: hit.now_ms });
+        outcome_without_entry(hit, 0, held)
+    })
+}
+
+/// Returns the outcome at a counter that has no entry in the table, and so no forecast.
+fn outcome_without_entry(hit: &CounterHit<'_>, counted: u64, held: u64) -> HitOutcome {
+    let room = hit.limit.saturating_sub(counted);
+    let reason = if room == 0 { RefusalReason::LimitReached } else { RefusalReason::Held };
+    HitOutcome { room, ..HitOutcome::new(counted + held, (held >= room).then_some(reason)) }
 }
 
 /// Lets the counter decide the request, and counts it or records its refusal. Creates the counter if necessary. If the
@@ -375,7 +449,7 @@ fn hit_counter(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome
     hit_sketch(counters, hit)
 }
 
-/// Counts in an existing entry, and queues the counter if it changed; `None` if the entry belongs to another key.
+/// Counts in an existing entry, and queues the counter if it changed. `None`: as in `Counter::hit`.
 fn hit_entry(counters: &EstimatedCounters, entry: u32, counter: &Counter, hit: &CounterHit<'_>) -> Option<HitOutcome> {
     let outcome = counter.hit(hit)?;
     if outcome.newly_dirty {
@@ -387,8 +461,10 @@ fn hit_entry(counters: &EstimatedCounters, entry: u32, counter: &Counter, hit: &
 /// Decides and counts by the count-min sketch, because the table is full.
 fn hit_sketch(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome {
     counters.stats.local().increment(|shard| &shard.sketched);
-    let held = hit.held.unwrap_or(0) + stored_counts(counters, hit).usage();
-    let count = || counters.sketch.hit(hit.key, hit.window, hit.limit.saturating_sub(held), hit.amount, hit.now_ms);
-    let (usage, admitted) = counters.table.with_shard_locked(hit.key, count);
-    HitOutcome::new(usage + held, (!admitted).then_some(RefusalReason::LimitReached))
+    let stored = stored_counts(counters, hit);
+    let held = hit.held.beyond(&stored);
+    let limit = hit.limit.saturating_sub(stored.usage() + held);
+    let count = || counters.sketch.hit(hit.key, hit.window, limit, hit.amount, hit.now_ms);
+    let (sketched, _) = counters.table.with_shard_locked(hit.key, count);
+    outcome_without_entry(hit, stored.usage() + sketched, held)
 }

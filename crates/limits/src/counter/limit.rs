@@ -56,6 +56,14 @@ pub struct Verdict {
     pub needs_name: bool,
 }
 
+impl LimitHit {
+    /// Whether the request has anything to hold if it is admitted.
+    #[inline]
+    pub(crate) fn holds_units(&self) -> bool {
+        self.is_held && self.charge.amount > 0
+    }
+}
+
 impl Verdict {
     /// Returns the verdict on a request that its only limit admits.
     #[inline]

@@ -5,8 +5,8 @@
 //!
 //! A node's own count of a window only grows, by admitted requests and by the penalty. One task writes what other nodes
 //! reported (`publish`): their counts, and a forecast of the requests they have admitted since. A hit is decided from
-//! these numbers alone; on an existing counter it takes no lock and allocates nothing. Limits that must never be
-//! exceeded in the whole cluster are decided by `strict` instead.
+//! these numbers alone; on one existing counter it takes no lock and allocates nothing, unless other requests hold units
+//! of it (`reserved`). Limits that must never be exceeded in the whole cluster are decided by `strict` instead.
 //!
 //! There is one counter per subject and period, reused from window to window: the forecast of a window needs the
 //! count of the previous one, and no window should begin with an allocation.
@@ -82,10 +82,10 @@ pub use crate::counter::view::ScanCursor;
 pub use crate::places as in_progress;
 
 use crate::counter::admission::hit::HitKind;
+use crate::counter::admission::owners::Reservations;
 use crate::counter::atomic::Counter;
 use crate::counter::estimated::{EstimatedCounters, RefusingLimits};
 use crate::counter::limit::AdjustedLimits;
-use crate::counter::reserved::Reservations;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
 use crate::counter::usage::NodeUsage;
 use crate::counter::usage::UsageQuery;
@@ -157,9 +157,9 @@ impl Counters {
     }
 
     /// Admits a request if it is within every limit, and then counts it in all of them; otherwise counts it in none.
-    /// `limits` contains each period at most once. Limits that are not strict have an exception: if a concurrent
-    /// request exhausts one of them during the call, this request is refused, but may remain counted in limits that are
-    /// earlier in the list. Strict limits need fixed windows, and treat every charge as `Charge::ONE`.
+    /// `limits` contains each period at most once. Limits that are not strict have an exception: if a peer, or a request
+    /// with only that limit, exhausts one of them during the call, this request is refused, but may remain counted in limits
+    /// that are earlier in the list. Strict limits need fixed windows, and treat every charge as `Charge::ONE`.
     ///
     /// The request counts in the window that contains `unix_ms`, corrected to cluster time. If other requests have
     /// already moved the counter to the following window, the request counts there. A caller that can wait uses `try_hit`.
@@ -176,27 +176,10 @@ impl Counters {
             return self.strict.hit(StrictSubject { hash: subject, family: CounterFamily::UNKNOWN }, limits, unix_ms);
         }
         let (hit, mut refusing) = (LimitHit { subject, consistency, charge, is_held: false }, RefusingLimits::new());
-        let mut verdict = self.hit_adjusted((&hit, HitKind::First, None), limits, unix_ms, &mut refusing);
+        let mut verdict = self.hit_at_once((&hit, HitKind::First), limits, unix_ms, &mut refusing);
         if !verdict.admitted {
             self.estimated.refuse(&hit, (&refusing, 0), &mut verdict, unix_ms);
         }
-        verdict
-    }
-
-    /// `EstimatedCounters::hit`, with the limits of `adjust`.
-    #[inline]
-    fn hit_adjusted<P: Copy + Into<AnyPeriod>>(
-        &self,
-        hit: (&LimitHit, HitKind, Option<u64>),
-        limits: &[Limit<P>],
-        unix_ms: u64,
-        refusing: &mut RefusingLimits,
-    ) -> Verdict {
-        let Some(adjusted) = self.adjust(hit.0.subject, hit.0.consistency, limits, unix_ms) else {
-            return self.estimated.hit(hit, limits, unix_ms, refusing);
-        };
-        let mut verdict = self.estimated.hit(hit, &adjusted.limits, unix_ms, refusing);
-        adjusted.restore(&mut verdict.usage);
         verdict
     }
 

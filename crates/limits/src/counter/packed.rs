@@ -15,6 +15,8 @@ pub(crate) const COUNT_MAX: u64 = (1 << 40) - 1;
 const TAG_MASK: u32 = (1 << 20) - 1;
 /// Number of windows by which a tag can be ahead. All others are behind, by days if the process was suspended.
 const AHEAD_MAX: u32 = 1 << 10;
+/// The extra bit of an own count that is set while its `Gate` is open. The lower three are the generation.
+const OPEN_GATE: u8 = 8;
 
 /// The low 20 bits of a window's number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,8 +63,8 @@ impl WindowTag {
     }
 }
 
-/// A count and its window, with four extra bits: the generation of an own count, the version of a published one, or the
-/// kind of an `AdmissionMode`.
+/// A count and its window, with four extra bits: the gate and the generation of an own count, the version of a published
+/// one, or the kind of an `AdmissionMode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TaggedCount {
     pub tag: WindowTag,
@@ -77,6 +79,21 @@ impl TaggedCount {
 
     pub(crate) fn pack(self) -> u64 {
         u64::from(self.tag.0) << 44 | u64::from(self.extra & 15) << 40 | self.count.min(COUNT_MAX)
+    }
+
+    /// Whether the gate of an own count is open.
+    #[inline(always)]
+    pub(crate) fn is_open(self) -> bool {
+        self.extra & OPEN_GATE != 0
+    }
+
+    pub(crate) fn with_gate(self, is_open: bool) -> TaggedCount {
+        TaggedCount { extra: if is_open { self.extra | OPEN_GATE } else { self.extra & !OPEN_GATE }, ..self }
+    }
+
+    /// Returns the extra bits of an own count with the next generation and a closed gate.
+    pub(crate) fn next_generation(self) -> u8 {
+        (self.extra + 1) % OPEN_GATE
     }
 
     /// Returns the count if it belongs to the window `tag`.

@@ -1,34 +1,25 @@
 //! Quotas: a request takes its units from several limits, from all of them or from none.
 //!
 //! The limits have different subjects and modes, so no single counter can decide. The requests of one payer take turns
-//! under the lock of its reservations instead: all limits are checked, and then all are counted. Not as in `estimated`,
-//! where a concurrent request can leave a refused one counted in some limits, because these counts are sold.
+//! under the lock of its reservations instead: all limits are checked, and then all are counted.
 //!
-//! Requests wait and are held as in `attempt`. Strict limits reserve rights as those of `budget` do.
+//! Requests wait and are held by `reserved`. Held units that are not strict count in the period in which they are settled.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use foldhash::fast::FixedState;
-use smallvec::SmallVec;
-
 use crate::counter::Counters;
-use crate::counter::admission::hit::{CounterHit, HitKind};
+use crate::counter::admission::held::{HeldAmounts, HoldTerm};
+use crate::counter::admission::hit::{CounterHit, Gate, HitKind};
 use crate::counter::any_period::AnyPeriod;
-use crate::counter::attempt::{PAUSE_MS, REPORT_WAIT_MS, TRIES_PER_MS, WAITING, WAITING_MAX};
-use crate::counter::calendar::AnyWindow;
 use crate::counter::limit::{AnyLimit, Limit};
 use crate::counter::period::Consistency;
+use crate::counter::reserved::hold::{Hold, HoldClaim};
+use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingPlace};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 
 /// Maximum number of limits for `take_one_unit`.
 const SIMPLE_LIMITS_MAX: usize = 4;
-
-type Amounts = HashMap<u64, u64, FixedState>;
-/// The windows in which a request has reserved rights, in the order of its strict limits.
-type RightWindows = Vec<AnyWindow>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum QuotaMode {
@@ -104,20 +95,7 @@ pub struct QuotaWait {
 /// The units of an admitted request that is not counted yet. Dropping the value gives them back.
 #[derive(Debug)]
 pub struct QuotaHold {
-    counters: Arc<Counters>,
-    payer: u64,
-    /// Empty once the units are counted or given back.
-    limits: SmallVec<[QuotaLimit; 2]>,
-    rights: RightWindows,
-    units: u64,
-}
-
-/// A request that is among those that wait for reports while this value exists.
-#[derive(Debug)]
-struct WaitingPlace {
-    counters: Arc<Counters>,
-    payer: u64,
-    units: u64,
+    hold: Hold,
 }
 
 impl QuotaLimit {
@@ -135,6 +113,16 @@ impl QuotaLimit {
 
     fn strict_subject(&self) -> StrictSubject {
         StrictSubject { hash: self.subject, family: self.family }
+    }
+
+    fn claim(&self, request: &QuotaRequest<'_>) -> HoldClaim {
+        HoldClaim {
+            owner: request.payer,
+            subject: self.subject,
+            consistency: self.consistency(),
+            limit: self.any(),
+            units: request.units,
+        }
     }
 
     /// Returns the state with this count, where credits make the limit `raised`.
@@ -167,112 +155,129 @@ impl Counters {
         if units != 1 || is_held || limits.len() > SIMPLE_LIMITS_MAX {
             return None;
         }
-        let (amounts, mut counters) = (self.reservations.of(payer), [None; SIMPLE_LIMITS_MAX]);
+        let shard = self.reservations.of(payer);
+        let mut counters = [None; SIMPLE_LIMITS_MAX];
         for ((limit, state), counter) in limits.iter().zip(uses).zip(&mut counters) {
-            if limit.is_strict() || amounts.contains_key(&limit.subject) {
+            if limit.is_strict() || !shard.held.of(limit.subject, limit.period).is_empty() {
                 return None;
             }
-            let raised = self.raised(limit, unix_ms);
+            let raised = self.raised_quota(limit, unix_ms);
             let ready = self.estimated.ready(&self.quota_hit(limit, raised, now_ms)).filter(|it| it.usage < raised)?;
             (*state, *counter) = (limit.state(raised, ready.usage + 1, 0), Some(ready));
         }
         for (limit, counter) in limits.iter().zip(&counters) {
             if !counter.is_some_and(|ready| self.estimated.count_ready(ready)) {
-                self.spend(limit, 1, unix_ms);
+                self.estimated.count(&self.spending_hit(&limit.claim(request), unix_ms));
             }
         }
-        drop(amounts);
+        drop(shard);
         self.estimated.stats.local().increment(|shard| &shard.admitted);
         Some(())
     }
 
-    /// Counts units in a limit that is not strict, even if that exceeds it.
-    #[inline(never)]
-    fn spend(&self, limit: &QuotaLimit, units: u64, unix_ms: u64) {
-        let hit = self.quota_hit(limit, self.raised(limit, unix_ms), self.cluster_ms(unix_ms));
-        self.estimated.count(&CounterHit { amount: units, ..hit });
-    }
-
     #[inline(never)]
     fn take_units(self: &Arc<Self>, request: &QuotaRequest<'_>, uses: &mut [QuotaUse], unix_ms: u64) -> QuotaOutcome {
-        let (QuotaRequest { payer, limits, units, .. }, now_ms) = (*request, self.cluster_ms(unix_ms));
+        let QuotaRequest { payer, limits, units, is_held, .. } = *request;
+        // Before the lock, so that a panic drops it after the lock.
+        let mut hold = Hold::new(self);
+        let mut shard = self.reservations.of(payer);
+        let held = &mut shard.held;
+
+        if let Some(room) = self.check_counts(held, request, uses, unix_ms) {
+            self.read_strict(held, limits, uses, unix_ms);
+            drop(shard);
+            return self.wait_for_room(request, room, uses);
+        }
+
+        for (at, limit) in limits.iter().enumerate().filter(|(_, limit)| limit.is_strict()) {
+            match hold.take_rights(held, limit.claim(request), limit.family, unix_ms) {
+                Ok(needs_name) => uses[at].needs_name = needs_name,
+                Err(wait) => {
+                    hold.settle_locked(held, 0, unix_ms);
+                    self.read_strict(held, limits, uses, unix_ms);
+                    return self.wait_for_rights(request, (at, wait), uses, unix_ms);
+                }
+            }
+        }
+
+        for (limit, state) in limits.iter().zip(&mut *uses).filter(|(limit, _)| !limit.is_strict()) {
+            state.remaining = state.remaining.saturating_sub(units);
+            if is_held {
+                hold.add(held, limit.claim(request), HoldTerm::UntilSettled);
+            } else {
+                let raised = self.raised_quota(limit, unix_ms);
+                let hit = self.quota_hit(limit, raised, self.cluster_ms(unix_ms));
+                let outcome = self.estimated.count(&CounterHit { amount: units, ..hit });
+                state.needs_name |= outcome.needs_name;
+                state.used = limit.state(raised, outcome.usage + units, 0).used;
+            }
+        }
+
+        let hold = if is_held {
+            Some(Box::new(QuotaHold { hold }))
+        } else {
+            hold.settle_locked(held, units, unix_ms);
+            None
+        };
+        self.read_strict(held, limits, uses, unix_ms);
+        self.estimated.stats.local().increment(|shard| &shard.admitted);
+        QuotaOutcome::Admitted(hold)
+    }
+
+    /// Reads the limits that are not strict into `uses`. If any refuse, returns the least room that their counts leave.
+    fn check_counts(
+        &self,
+        held: &HeldAmounts,
+        request: &QuotaRequest<'_>,
+        uses: &mut [QuotaUse],
+        unix_ms: u64,
+    ) -> Option<u64> {
+        let now_ms = self.cluster_ms(unix_ms);
         let kind = match request.waited {
             _ if request.is_shadow => HitKind::ByCounts,
             Some(_) => HitKind::Retry(now_ms),
             None => HitKind::First,
         };
-        let mut amounts = self.reservations.of(payer);
-        // The least room that the counts leave in a limit that refuses.
-        let (mut room, mut has_strict) = (None::<u64>, false);
-        // The hits that count the request, each with the units that are used afterwards.
-        let mut hits = SmallVec::<[(CounterHit<'_>, u64); 4]>::new();
-        for (limit, state) in limits.iter().zip(&mut *uses) {
-            if limit.is_strict() {
-                has_strict = true;
-                continue;
-            }
-            let (raised, held) = (self.raised(limit, unix_ms), amounts.get(&limit.subject).copied().unwrap_or(0));
+
+        let mut room = None;
+        for (limit, state) in request.limits.iter().zip(uses).filter(|(limit, _)| !limit.is_strict()) {
             let is_soft = limit.mode == QuotaMode::Soft;
-            let hit = self.quota_hit(limit, raised, now_ms);
-            let outcome = self.estimated.check(&CounterHit {
+            let raised = self.raised_quota(limit, unix_ms);
+            let hit = CounterHit {
                 amount: 0,
                 kind: if is_soft { HitKind::Spent } else { kind },
-                held: Some(held),
-                ..hit
-            });
-            let counted = outcome.usage.saturating_sub(held);
-            hits.push((CounterHit { amount: units, ..hit }, limit.state(raised, counted + units, held).used));
-            *state = QuotaUse { needs_name: outcome.needs_name, ..limit.state(raised, counted, held) };
-            if !is_soft && (outcome.refusal.is_some() || state.remaining < units) {
+                held: held.of(limit.subject, limit.period),
+                gate: Gate::Closes,
+                ..self.quota_hit(limit, raised, now_ms)
+            };
+            let outcome = self.estimated.check(&hit);
+
+            let held_units = hit.held.in_window(hit.window);
+            let counted = outcome.usage.saturating_sub(held_units);
+            *state = QuotaUse { needs_name: outcome.needs_name, ..limit.state(raised, counted, held_units) };
+            if !is_soft && (outcome.refusal.is_some() || state.remaining < request.units) {
                 state.refuses = true;
                 room = Some(raised.saturating_sub(counted).min(room.unwrap_or(u64::MAX)));
             }
         }
-        if let Some(room) = room {
-            return self.wait_for_reports(request, (room, &mut amounts), uses, unix_ms);
-        }
-        let rights = match has_strict.then(|| self.reserve_rights(request, uses, unix_ms)) {
-            Some(Err(outcome)) => return outcome,
-            Some(Ok(rights)) => rights,
-            None => RightWindows::new(),
-        };
-        let estimated = limits.iter().zip(&mut *uses).filter(|(limit, _)| !limit.is_strict());
-        for ((limit, state), (hit, used)) in estimated.zip(&hits) {
-            if request.is_held {
-                *amounts.entry(limit.subject).or_default() += units;
-            } else {
-                state.needs_name |= self.estimated.count(hit).needs_name;
-                state.used = *used;
-            }
-            state.remaining = state.remaining.saturating_sub(units);
-        }
-        if has_strict && !request.is_held {
-            self.release_rights(limits, &rights, (units, units), unix_ms);
-        }
-        if has_strict {
-            self.read_strict(limits, uses, unix_ms);
-        }
-        drop(amounts);
-        self.estimated.stats.local().increment(|shard| &shard.admitted);
-        let hold = || Box::new(QuotaHold { counters: Arc::clone(self), payer, limits: limits.into(), rights, units });
-        QuotaOutcome::Admitted(request.is_held.then(hold))
+        room
     }
 
     /// Returns the state of a limit without counting anything.
     pub fn quota_use(&self, payer: u64, limit: &QuotaLimit, unix_ms: u64) -> QuotaUse {
+        let shard = self.reservations.of(payer);
         if limit.is_strict() {
-            return self.strict_use(limit, unix_ms);
+            return self.strict_use(&shard.held, limit, unix_ms);
         }
-        let amounts = self.reservations.of(payer);
-        let counted = self.estimated.counts(limit.subject, Consistency::Cluster, limit.period, unix_ms).current;
-        limit.state(self.raised(limit, unix_ms), counted, amounts.get(&limit.subject).copied().unwrap_or(0))
+
+        let counts = self.estimated.counts(limit.subject, Consistency::Cluster, limit.period, unix_ms);
+        let held = shard.held.of(limit.subject, limit.period).beyond(&counts);
+        limit.state(self.raised_quota(limit, unix_ms), counts.current, held)
     }
 
-    /// Returns a limit with its credits, less what it has admitted while it was strict.
     #[inline]
-    fn raised(&self, limit: &QuotaLimit, unix_ms: u64) -> u64 {
-        let adjusted = self.adjust(limit.subject, Consistency::Cluster, &[limit.any()], unix_ms);
-        adjusted.and_then(|adjusted| adjusted.limits.first().map(Limit::max_requests)).unwrap_or(limit.limit)
+    fn raised_quota(&self, limit: &QuotaLimit, unix_ms: u64) -> u64 {
+        self.raised(limit.subject, Consistency::Cluster, (limit.period, limit.limit), unix_ms)
     }
 
     /// Returns a hit that counts whatever the limit is. A counter needs a limit above 0 to exist.
@@ -284,25 +289,15 @@ impl Counters {
 
     /// Lets a request wait if the counts have room for it and for those that wait already. Otherwise refuses it.
     #[cold]
-    fn wait_for_reports(
-        self: &Arc<Self>,
-        request: &QuotaRequest<'_>,
-        (room, amounts): (u64, &mut Amounts),
-        uses: &mut [QuotaUse],
-        unix_ms: u64,
-    ) -> QuotaOutcome {
-        let QuotaRequest { payer, units, is_shadow, .. } = *request;
-        let (waiting, all) = (amounts.get(&(payer ^ WAITING)).copied(), self.reservations.waiting.load(Relaxed));
-        let left = Duration::from_millis(REPORT_WAIT_MS).saturating_sub(request.waited.unwrap_or_default());
-        if waiting.unwrap_or(0) + units <= room && !is_shadow && !left.is_zero() && all < WAITING_MAX {
-            *amounts.entry(payer ^ WAITING).or_default() += units;
-            self.reservations.waiting.fetch_add(1, Relaxed);
-            let pause = Duration::from_millis(PAUSE_MS.max(all / TRIES_PER_MS)).min(left);
-            let place = WaitingPlace { counters: Arc::clone(self), payer, units };
+    fn wait_for_room(self: &Arc<Self>, request: &QuotaRequest<'_>, room: u64, uses: &mut [QuotaUse]) -> QuotaOutcome {
+        let QuotaRequest { payer, units, is_shadow, waited, .. } = *request;
+        let left_ms = WAIT_MAX_MS.saturating_sub(waited.unwrap_or_default().as_millis() as u64);
+        if !is_shadow && let Ok(place) = WaitingPlace::take(self, payer, units, room, left_ms) {
+            let pause = Duration::from_millis(place.pause_ms);
             return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: None, _place: Some(place) }));
         }
+
         self.estimated.stats.local().increment(|shard| if is_shadow { &shard.admitted } else { &shard.refused });
-        self.read_strict(request.limits, uses, unix_ms);
         let is_provisional = refusal_is_provisional(request, uses, room);
         if is_provisional && !is_shadow {
             self.estimated.stats.local().increment(|shard| &shard.forecast_refused);
@@ -310,54 +305,35 @@ impl Counters {
         QuotaOutcome::Refused { is_provisional }
     }
 
-    /// Reserves the rights of all strict limits, or of none.
-    #[inline(never)]
-    fn reserve_rights(
+    /// Lets a request wait for the rights of the limit at a position, if they may come in time. Otherwise refuses it.
+    #[cold]
+    fn wait_for_rights(
         &self,
         request: &QuotaRequest<'_>,
+        (at, wait): (usize, Option<ReservationWait>),
         uses: &mut [QuotaUse],
         unix_ms: u64,
-    ) -> Result<RightWindows, QuotaOutcome> {
-        let (QuotaRequest { limits, units, .. }, mut rights) = (*request, RightWindows::new());
-        for (at, limit) in limits.iter().enumerate().filter(|(_, limit)| limit.is_strict()) {
-            let wait = match self.strict.reserve(limit.strict_subject(), limit.any(), units, unix_ms) {
-                Ok((window, needs_name)) => {
-                    rights.push(window);
-                    uses[at] = QuotaUse { needs_name, ..QuotaUse::default() };
-                    continue;
-                }
-                Err(wait) => wait,
-            };
-            self.release_rights(limits, &rights, (units, 0), unix_ms);
-            let time_limit = wait.as_ref().map(|wait| wait.time_limit(request.rights_wait)).unwrap_or_default();
-            let pause = time_limit.saturating_sub(request.waited.unwrap_or_default());
-            if !pause.is_zero() {
-                return Err(QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: wait, _place: None })));
-            }
-            self.strict.refuse(limit.strict_subject(), limit.any(), units, unix_ms);
-            self.read_strict(limits, uses, unix_ms);
-            uses[at].refuses = true;
-            let is_provisional = refusal_is_provisional(request, uses, u64::MAX);
-            return Err(QuotaOutcome::Refused { is_provisional });
+    ) -> QuotaOutcome {
+        let time_limit = wait.as_ref().map(|wait| wait.time_limit(request.rights_wait)).unwrap_or_default();
+        let pause = time_limit.saturating_sub(request.waited.unwrap_or_default());
+        if !pause.is_zero() {
+            return QuotaOutcome::Waits(Box::new(QuotaWait { pause, rights: wait, _place: None }));
         }
-        Ok(rights)
+
+        let limit = &request.limits[at];
+        self.strict.refuse(limit.strict_subject(), limit.any(), request.units, unix_ms);
+        uses[at].refuses = true;
+        QuotaOutcome::Refused { is_provisional: refusal_is_provisional(request, uses, u64::MAX) }
     }
 
-    /// Ends reservations of `units` rights, of which the request has used `spent`.
-    fn release_rights(&self, limits: &[QuotaLimit], rights: &[AnyWindow], (units, spent): (u64, u64), unix_ms: u64) {
-        for (limit, window) in limits.iter().filter(|limit| limit.is_strict()).zip(rights) {
-            self.strict.release(limit.subject, (limit.any(), *window), (units, spent), unix_ms);
-        }
-    }
-
-    fn read_strict(&self, limits: &[QuotaLimit], uses: &mut [QuotaUse], unix_ms: u64) {
+    fn read_strict(&self, held: &HeldAmounts, limits: &[QuotaLimit], uses: &mut [QuotaUse], unix_ms: u64) {
         for (limit, state) in limits.iter().zip(uses).filter(|(limit, _)| limit.is_strict()) {
-            *state = QuotaUse { needs_name: state.needs_name, ..self.strict_use(limit, unix_ms) };
+            *state = QuotaUse { needs_name: state.needs_name, ..self.strict_use(held, limit, unix_ms) };
         }
     }
 
-    fn strict_use(&self, limit: &QuotaLimit, unix_ms: u64) -> QuotaUse {
-        let [left, _, reserved] = self.strict.balance(limit.strict_subject(), limit.any(), unix_ms);
+    fn strict_use(&self, held: &HeldAmounts, limit: &QuotaLimit, unix_ms: u64) -> QuotaUse {
+        let [left, _, reserved] = self.strict_balance(held, limit.strict_subject(), limit.any(), unix_ms);
         QuotaUse {
             used: limit.limit.saturating_sub(left),
             remaining: left.saturating_sub(reserved),
@@ -381,40 +357,9 @@ impl QuotaHold {
     /// Counts `spent` in all limits, even if that exceeds them. `current` has the limits of the request with the periods
     /// of the present time; rights are spent in the window from which they came.
     pub fn settle(mut self, current: &[QuotaLimit], spent: u64, unix_ms: u64) {
-        self.release(current, spent, unix_ms);
-    }
-
-    fn release(&mut self, current: &[QuotaLimit], spent: u64, unix_ms: u64) {
-        let (counters, limits) = (&self.counters, std::mem::take(&mut self.limits));
-        let mut amounts = counters.reservations.of(self.payer);
-        for limit in current.iter().filter(|limit| spent > 0 && !limit.is_strict()) {
-            counters.spend(limit, spent, unix_ms);
+        for limit in current {
+            self.hold.renew_limit(limit.subject, limit.any());
         }
-        for limit in limits.iter().filter(|limit| !limit.is_strict()) {
-            subtract(&mut amounts, limit.subject, self.units);
-        }
-        counters.release_rights(&limits, &self.rights, (self.units, spent), unix_ms);
+        self.hold.settle(|_| spent, unix_ms);
     }
-}
-
-impl Drop for QuotaHold {
-    fn drop(&mut self) {
-        if !self.limits.is_empty() {
-            // Nothing is counted, so the time does not matter.
-            self.release(&[], 0, 0);
-        }
-    }
-}
-
-impl Drop for WaitingPlace {
-    fn drop(&mut self) {
-        let reservations = &self.counters.reservations;
-        subtract(&mut reservations.of(self.payer), self.payer ^ WAITING, self.units);
-        reservations.waiting.fetch_sub(1, Relaxed);
-    }
-}
-
-fn subtract(amounts: &mut Amounts, key: u64, units: u64) {
-    let rest = amounts.remove(&key).map_or(0, |amount| amount.saturating_sub(units));
-    amounts.extend((rest > 0).then_some((key, rest)));
 }

@@ -81,7 +81,8 @@ impl CounterState {
     /// Returns the decision about a hit, without the flags that follow from counting it.
     pub(crate) fn outcome(&self, hit: &CounterHit<'_>) -> HitOutcome {
         let counts = self.counts(hit.now_ms);
-        let (room, held) = (hit.limit.saturating_sub(counts.usage()), hit.held.unwrap_or(0));
+        let room = hit.limit.saturating_sub(counts.usage());
+        let held = hit.held.beyond(&counts);
         let refusal = match (hit.consistency, hit.kind) {
             // Strict limits are decided by `StrictCounters`. If one gets here after all, the request is refused.
             (consistency, _) if room == 0 || consistency == Consistency::Strict => Some(RefusalReason::LimitReached),
@@ -90,7 +91,7 @@ impl CounterState {
                 Some(RefusalReason::NodeCap)
             }
             (Consistency::Cluster, HitKind::First | HitKind::Retry(_)) => {
-                self.admission_check(hit, counts.carried()).refusal()
+                self.admission_check(hit, counts.carried(), held).refusal()
             }
             _ => None,
         };
@@ -109,7 +110,7 @@ impl CounterState {
     }
 
     /// `carried` is the part of the limit that the previous window still uses.
-    fn admission_check(&self, hit: &CounterHit<'_>, carried: u64) -> AdmissionCheck {
+    fn admission_check(&self, hit: &CounterHit<'_>, carried: u64, held: u64) -> AdmissionCheck {
         let (peer_count, parameters) = (self.peer_count(), hit.parameters);
         let start_ms = || self.window.start_s().saturating_mul(1000);
         let (rate, forecast, next) = if peer_count.is_some() {
@@ -125,7 +126,7 @@ impl CounterState {
         let is_connecting = hit.now_ms < parameters.boot_ms() + CONNECTING_MS && self.window.period.length_s() < 10;
         AdmissionCheck {
             limit: hit.limit.saturating_sub(carried),
-            own: self.own_count() + hit.held.unwrap_or(0),
+            own: self.own_count() + held,
             peers: peer_count.unwrap_or(0),
             forecast,
             mode: if self.is_raised(hit) { AdmissionMode::Forecast } else { mode_in(self.mode, self.tag) },

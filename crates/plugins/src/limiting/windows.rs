@@ -48,6 +48,9 @@ impl WindowLimits {
                 Err(wait) => conclude_later(rules, wait_for_reports(wait, now_ms), conclude),
             };
         }
+
+        let is_held = hit.is_held || counters.has_holds_without_rights(hit.subject, &self.limits, now_ms);
+        let hit = &LimitHit { is_held, ..*hit };
         let subject = StrictSubject { hash: hit.subject, family };
         match counters.strict().try_hit(subject, &self.limits, (!timeout.is_zero(), hit.is_held), now_ms) {
             Ok(verdict) => conclude(rules, exchange, &mut counters.hold_rights(hit, &self.limits, verdict)),

@@ -20,7 +20,7 @@ pub(crate) enum RefusalReason {
     Forecast,
     /// The limit is not reached, but this node has used up the part that it may admit for now.
     NodeCap,
-    /// The rest of the limit is held for requests that a later plugin may still refuse.
+    /// The rest of the limit is held by requests that are not counted yet.
     Held,
 }
 

@@ -1,6 +1,7 @@
 //! Input and outcome of one request at one counter.
 
 use crate::counter::admission::check::RefusalReason;
+use crate::counter::admission::held::HeldOfCounter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::packed::WindowTag;
 use crate::counter::parameters::ClusterParameters;
@@ -22,9 +23,22 @@ pub(crate) struct CounterHit<'a> {
     pub kind: HitKind,
     /// Whether the caller charges a penalty if the limit is reached. That refusal is then not recorded.
     pub has_penalty: bool,
-    /// Number of held requests, which use the limit and are not counted yet; `None` unless this one is held too.
-    pub held: Option<u64>,
+    pub held: HeldOfCounter<'a>,
+    pub gate: Gate,
     pub parameters: &'a ClusterParameters,
+}
+
+/// What a hit does with the gate of its counter. An open gate means that no units are held, so that a request can be decided
+/// without the lock of the reservations. The gate changes only under that lock, and is closed in a new counter.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Gate {
+    /// The caller lacks the lock. A counter whose gate is closed leaves the hit undecided.
+    Needs,
+    /// The caller has found no held units.
+    Opens,
+    /// The caller may hold units if the hit is admitted.
+    Closes,
+    Ignores,
 }
 
 /// What decides about a hit.
@@ -66,6 +80,18 @@ impl CounterHit<'_> {
             RefusalReason::LimitReached => !self.has_penalty && self.kind != HitKind::Spent,
             RefusalReason::Forecast | RefusalReason::NodeCap => true,
             RefusalReason::Held => false,
+        }
+    }
+}
+
+impl Gate {
+    /// Whether the gate is open after a hit that the counter has decided.
+    #[inline(always)]
+    pub(crate) fn is_open_after(self, was_open: bool) -> bool {
+        match self {
+            Gate::Needs | Gate::Opens => true,
+            Gate::Closes => false,
+            Gate::Ignores => was_open,
         }
     }
 }

@@ -1,9 +1,9 @@
 //! A counter of one subject and period: eight 64-bit words in one cache line, updated without a lock.
 //!
 //! A hit loads the words, decides, and increments the own count with one compare-and-swap. The word of the own count
-//! also contains its window and a generation, which changes when the entry is given to another key. So the
+//! also contains its window, its `Gate`, and a generation, which changes when the entry is given to another key. So the
 //! compare-and-swap fails, and the hit starts again, if the count, the window or the key has changed since the words
-//! were loaded.
+//! were loaded, or if another request has begun to hold units.
 //!
 //! The own count only grows, so it can be reported to peers at any moment.
 //! A count is never incremented first and decremented after a refusal, because a peer may receive the higher number in
@@ -26,7 +26,7 @@ use std::sync::atomic::fence;
 use zerocopy::{FromBytes, IntoBytes, KnownLayout};
 
 use crate::counter::admission::check::{CONNECTING_MS, RefusalReason};
-use crate::counter::admission::hit::{CounterHit, HitKind, HitOutcome};
+use crate::counter::admission::hit::{CounterHit, Gate, HitKind, HitOutcome};
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::packed::{
@@ -53,7 +53,7 @@ pub(crate) struct Counter {
     /// Key of the counter; 0 if the entry is free.
     key: AtomicU64,
     /// Latest window with a hit on this node and the number of requests admitted in it; a `TaggedCount` with the
-    /// generation.
+    /// gate and the generation.
     own: AtomicU64,
     /// Sum of the counts that peers reported, a `TaggedCount` with the version of the sequence lock. Version 0: nothing
     /// was published yet.
@@ -80,7 +80,7 @@ impl Counter {
     /// Assigns a free entry to a key. The caller holds the shard's lock.
     pub(crate) fn assign(&self, key: u64, window: AnyWindow, limit: u64, consistency: Consistency) {
         let tag = WindowTag::of(window.number);
-        let generation = TaggedCount::unpack(self.own.load(Relaxed)).extra + 1;
+        let generation = TaggedCount::unpack(self.own.load(Relaxed)).next_generation();
         self.own.store(TaggedCount { tag, extra: generation, count: 0 }.pack(), Relaxed);
         for word in [&self.peers, &self.forecast, &self.mode, &self.next_window] {
             word.store(0, Relaxed);
@@ -106,7 +106,7 @@ impl Counter {
     pub(crate) fn free(&self, own: u64) -> bool {
         let key = self.key.swap(0, AcqRel);
         let seen = TaggedCount::unpack(own);
-        let freed = TaggedCount { extra: seen.extra + 1, ..seen }.pack();
+        let freed = TaggedCount { extra: seen.next_generation(), ..seen }.pack();
         let done = self.own.compare_exchange(own, freed, AcqRel, Relaxed).is_ok();
         if !done {
             self.key.store(key, Release);
@@ -138,6 +138,21 @@ impl Counter {
         });
     }
 
+    /// Adds to the own count of `window`, after the counter has moved on to the next one.
+    pub(crate) fn add_to_previous(&self, window: AnyWindow, amount: u64) {
+        let tag = WindowTag::of(window.number).low_8();
+        let amount = u32::try_from(amount).unwrap_or(u32::MAX);
+        update(&self.history, |word| {
+            let history = CounterHistory::unpack(word);
+            let before = if history.tag == tag { history.count } else { 0 };
+            CounterHistory { tag, count: before.saturating_add(amount), ..history }.pack()
+        });
+    }
+
+    pub(crate) fn close_gate(&self) {
+        update(&self.own, |word| TaggedCount::unpack(word).with_gate(false).pack());
+    }
+
     pub(crate) fn metadata(&self) -> CounterMetadata {
         CounterMetadata::unpack(self.metadata.load(Acquire))
     }
@@ -152,7 +167,8 @@ impl Counter {
         Some(self.load_state(hit)?.counts(hit.now_ms))
     }
 
-    /// Counts the request or records its refusal; `None` if the entry belongs to another key.
+    /// Counts the request or records its refusal. `None` if the entry belongs to another key, or if the hit needs an
+    /// open gate and finds it closed.
     #[inline]
     pub(crate) fn hit(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
         let Some(usage) = self.hit_fast(hit) else { return self.hit_slow(hit) };
@@ -181,10 +197,10 @@ impl Counter {
     }
 
     /// Returns the word `own` and the usage in the most frequent case: the window has been hit before, no request was
-    /// refused in it, the metadata stay the same, and counts and forecast admit one more request.
+    /// refused in it, nothing is held, gate and metadata stay the same, and counts and forecast admit one more request.
     #[inline(always)]
     pub(crate) fn simple_usage(&self, hit: &CounterHit<'_>) -> Option<(u64, u64)> {
-        if hit.window.period.is_sliding() {
+        if hit.window.period.is_sliding() || !hit.held.is_empty() {
             return None;
         }
         let word = self.own.load(Acquire);
@@ -203,6 +219,7 @@ impl Counter {
             || hit.now_ms < hit.parameters.guard_until_ms().max(hit.parameters.boot_ms() + CONNECTING_MS);
         let is_simple = self.key.load(Acquire) == hit.key
             && !is_restricted
+            && hit.gate.is_open_after(own.is_open()) == own.is_open()
             && metadata.unchanged_by(hit.limit, hit.consistency)
             && !metadata.refused_in(hit.tag)
             && (metadata.named || own.count + 1 < naming_threshold(hit.limit))
@@ -211,28 +228,33 @@ impl Counter {
         is_simple.then_some((word, usage))
     }
 
-    /// Decides and counts a hit that `hit_fast` left undecided, and updates metadata and history. Returns `None` if the
-    /// entry now belongs to another key.
+    /// Decides and counts a hit that `hit_fast` left undecided, and updates metadata and history. `None`: as in `hit`.
     fn hit_slow(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
         loop {
             let state = self.load_state(hit)?;
+            if hit.gate == Gate::Needs && !state.own.is_open() {
+                return None;
+            }
+
             let outcome @ HitOutcome { refusal, .. } = state.outcome(hit);
             let is_first = state.tag != state.own.tag;
             let before = if is_first { 0 } else { state.own.count };
             let added = if refusal.is_none() || hit.kind == HitKind::Spent { hit.amount } else { 0 };
             let after = TaggedCount { tag: state.tag, extra: state.own.extra, count: before.saturating_add(added) };
-            let counted = added > 0 || is_first;
+            let after = after.with_gate(hit.gate.is_open_after(state.own.is_open()));
             if is_first && hit.window.period.is_sliding() {
                 self.announce_previous(state.own, state.tag);
             }
-            if counted && self.own.compare_exchange(state.own.pack(), after.pack(), SeqCst, Relaxed).is_err() {
+            if after != state.own && self.own.compare_exchange(state.own.pack(), after.pack(), SeqCst, Relaxed).is_err()
+            {
                 continue;
             }
             if is_first {
                 self.start_window(state.own, state.tag);
             }
             let newly_dirty = self.update_metadata(hit, state.tag, refusal.filter(|refusal| hit.records(*refusal)));
-            let count = after.count + hit.held.map_or(0, |others| others + 1);
+            let held = if hit.gate == Gate::Closes { hit.held.in_window(state.window) + 1 } else { 0 };
+            let count = after.count + held;
             let needs_name = !state.metadata.named && (refusal.is_some() || count >= naming_threshold(hit.limit));
             return Some(HitOutcome { needs_name, newly_dirty, ..outcome });
         }

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::{AnyWindow, Window};
-use crate::counter::keys::{key_of, subject_of};
+use crate::counter::keys::subject_of;
 use crate::counter::limit::{Limit, Verdict};
 use crate::counter::period::Consistency;
 use crate::counter::strict::StrictCounters;
@@ -130,20 +130,6 @@ impl StrictCounters {
                 Err(next) => wait = next,
             }
         }
-    }
-
-    /// Returns the right of a held request, as `release` does that of a reservation.
-    pub(crate) fn give_back(&self, subject: u64, window: AnyWindow) {
-        let (key, mut outcome) = (key_of(subject, window.period), StrictHitOutcome::default());
-        let mut shard = self.shard_of(subject);
-        if let Some((counter, at)) = shard.window_mut(key, window) {
-            counter.windows[at].admitted = counter.windows[at].admitted.saturating_sub(1);
-            counter.wake();
-            shard.renew_lease(key, window);
-            shard.list_changed(key, window.period, &mut outcome);
-        }
-        drop(shard);
-        self.report(outcome);
     }
 
     /// Returns the rights that a request under this limit would find, and changes nothing.

@@ -60,7 +60,16 @@ impl StrictCounters {
         if let Some((counter, at)) = shard.window_mut(key, window) {
             let rights = &mut counter.windows[at];
             rights.admitted = rights.admitted.saturating_sub(amount).saturating_add(spent).min(STRICT_LIMIT_MAX);
-            counter.reserved.get_or_insert_default().change(window, |reserved| reserved.saturating_sub(amount));
+            match &mut counter.reserved {
+                Some(rights) => rights.change(window, |reserved| reserved.saturating_sub(amount)),
+                // The single right of a held request was recorded as spent when it was taken.
+                None if spent == amount => return,
+                None => {}
+            }
+            if spent < amount {
+                // Responses show the returned rights as remaining.
+                counter.refused_in.take_if(|number| *number == window.number);
+            }
             counter.wake();
             shard.renew_lease(key, window);
             shard.list_changed(key, window.period, &mut outcome);

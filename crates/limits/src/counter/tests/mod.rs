@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 mod any_period;
 mod budget;
+mod held;
 mod model;
 
 const NOW_S: u64 = 1_795_519_399;

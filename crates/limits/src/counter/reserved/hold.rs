@@ -1,0 +1,156 @@
+//! Holds the units of an admitted request, and counts them or gives them back.
+
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+
+use crate::counter::Counters;
+use crate::counter::admission::held::{HeldAmounts, HoldTerm};
+use crate::counter::admission::hit::{CounterHit, HitKind};
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::Window;
+use crate::counter::limit::{AnyLimit, Limit};
+use crate::counter::period::Consistency;
+use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
+
+/// All that a request holds. Dropping the value gives it back, and takes the locks of the owners for that.
+#[derive(Debug)]
+pub(crate) struct Hold {
+    pub counters: Arc<Counters>,
+    parts: SmallVec<[(HoldClaim, HoldTerm); 2]>,
+}
+
+/// Units of one counter.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HoldClaim {
+    pub owner: u64,
+    pub subject: u64,
+    pub consistency: Consistency,
+    pub limit: AnyLimit,
+    pub units: u64,
+}
+
+impl Hold {
+    pub(crate) fn new(counters: &Arc<Counters>) -> Self {
+        Self { counters: Arc::clone(counters), parts: SmallVec::new() }
+    }
+
+    /// Holds units that the caller has found free. `held` is that of the claim's owner.
+    pub(crate) fn add(&mut self, held: &mut HeldAmounts, claim: HoldClaim, term: HoldTerm) {
+        held.add(claim.subject, claim.limit.period, term, claim.units);
+        self.parts.push((claim, term));
+    }
+
+    /// Takes and holds rights of a strict limit. Returns whether the counter needs a name. The error has a wait if the
+    /// rights may come soon.
+    pub(crate) fn take_rights(
+        &mut self,
+        held: &mut HeldAmounts,
+        claim: HoldClaim,
+        family: CounterFamily,
+        unix_ms: u64,
+    ) -> Result<bool, Option<ReservationWait>> {
+        let counters = &self.counters;
+        let subject = StrictSubject { hash: claim.subject, family };
+        if counters.held_without_rights(held, claim.subject, claim.limit.period, unix_ms) > 0 {
+            let [left, _, reserved] = counters.strict_balance(held, subject, claim.limit, unix_ms);
+            if left.saturating_sub(reserved) < claim.units {
+                return Err(None);
+            }
+        }
+
+        let (window, needs_name) = counters.strict.reserve(subject, claim.limit, claim.units, unix_ms)?;
+        self.add(held, claim, HoldTerm::Rights(window));
+        Ok(needs_name)
+    }
+
+    /// Gives the units of a subject that count when they are settled the limit of the present billing period.
+    pub(crate) fn renew_limit(&mut self, subject: u64, limit: AnyLimit) {
+        for (claim, term) in &mut self.parts {
+            let is_same = claim.subject == subject && claim.limit.period.unshifted() == limit.period.unshifted();
+            if is_same && *term == HoldTerm::UntilSettled {
+                claim.limit = limit;
+            }
+        }
+    }
+
+    /// Ends the hold. `spent` returns what counts for the claim at a position; it counts even if it exceeds the limit.
+    pub(crate) fn settle(&mut self, spent: impl Fn(usize) -> u64, unix_ms: u64) {
+        for (position, (claim, term)) in self.parts.drain(..).enumerate() {
+            let spent = spent(position);
+            let mut shard = self.counters.reservations.of(claim.owner);
+            self.counters.settle_claim(&mut shard.held, &claim, term, spent, unix_ms);
+        }
+    }
+
+    /// Like `settle`, for a caller that has the lock of the only owner.
+    pub(crate) fn settle_locked(mut self, held: &mut HeldAmounts, spent: u64, unix_ms: u64) {
+        for (claim, term) in self.parts.drain(..) {
+            self.counters.settle_claim(held, &claim, term, spent, unix_ms);
+        }
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        // Nothing is counted, so the time does not matter.
+        self.settle(|_| 0, 0);
+    }
+}
+
+impl Counters {
+    /// Returns a limit that is not strict with its credits, less what it has admitted while it was strict.
+    #[inline]
+    pub(crate) fn raised(
+        &self,
+        subject: u64,
+        consistency: Consistency,
+        (period, limit): (AnyPeriod, u64),
+        unix_ms: u64,
+    ) -> u64 {
+        let adjusted = self.adjust(subject, consistency, &[Limit { period, limit: limit as f64 }], unix_ms);
+        adjusted.and_then(|adjusted| adjusted.limits.first().map(Limit::max_requests)).unwrap_or(limit)
+    }
+
+    /// Returns the units that requests hold in the current window from a time when the limit was not strict.
+    pub(crate) fn held_without_rights(&self, held: &HeldAmounts, subject: u64, period: AnyPeriod, unix_ms: u64) -> u64 {
+        let held = held.of(subject, period);
+        if held.is_empty() { 0 } else { held.without_rights(Window::at(period, self.cluster_ms(unix_ms) / 1_000)) }
+    }
+
+    /// Returns `StrictCounters::balance`, with the units of `held_without_rights` among the reserved ones.
+    pub(crate) fn strict_balance(
+        &self,
+        held: &HeldAmounts,
+        subject: StrictSubject,
+        limit: AnyLimit,
+        unix_ms: u64,
+    ) -> [u64; 3] {
+        let [left, free, rights] = self.strict.balance(subject, limit, unix_ms);
+        let reserved = rights.saturating_add(self.held_without_rights(held, subject.hash, limit.period, unix_ms));
+        [left, free.min(left.saturating_sub(reserved)), reserved]
+    }
+
+    /// Returns the hit that counts the units of a claim that is not strict, even if they exceed the limit.
+    pub(crate) fn spending_hit(&self, claim: &HoldClaim, unix_ms: u64) -> CounterHit<'_> {
+        let HoldClaim { subject, consistency, limit, units, .. } = *claim;
+        // A counter needs a limit above 0 to exist.
+        let raised = self.raised(subject, consistency, (limit.period, limit.max_requests()), unix_ms).max(1);
+        let hit = self.estimated.hit_at(subject, consistency, (limit.period, raised), self.cluster_ms(unix_ms));
+        CounterHit { amount: units, kind: HitKind::Spent, ..hit }
+    }
+
+    fn settle_claim(&self, held: &mut HeldAmounts, claim: &HoldClaim, term: HoldTerm, spent: u64, unix_ms: u64) {
+        held.subtract(claim.subject, claim.limit.period, term, claim.units);
+
+        let hit = || self.spending_hit(&HoldClaim { units: spent, ..*claim }, unix_ms);
+        match term {
+            HoldTerm::Rights(window) => {
+                self.strict.release(claim.subject, (claim.limit, window), (claim.units, spent), unix_ms);
+            }
+            HoldTerm::Window(_) | HoldTerm::UntilSettled if spent == 0 => {}
+            HoldTerm::Window(window) => self.estimated.count_in(window, &hit()),
+            HoldTerm::UntilSettled => _ = self.estimated.count(&hit()),
+        }
+    }
+}

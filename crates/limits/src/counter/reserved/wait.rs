@@ -1,0 +1,63 @@
+//! Requests that wait although the counts have room for them: for the reports of peers, or for held units.
+//!
+//! A waiting request is decided again at intervals. No more units wait than the counts have room for; further ones
+//! exceed the limit in any case.
+
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::counter::Counters;
+
+/// Longest wait of a request in ms: several rounds of reports between the most distant regions.
+pub(crate) const WAIT_MAX_MS: u64 = 2_000;
+/// Maximum number of requests that wait on a node. Further ones are refused provisionally.
+const WAITING_MAX: u64 = 8_192;
+/// Shortest time in ms between two tries of a request.
+const PAUSE_MS: u64 = 25;
+/// Maximum number of tries per ms on a node; the pauses grow with the number of waiting requests.
+const TRIES_PER_MS: u64 = 40;
+
+/// A request is among the waiting ones of its owner while this value exists.
+#[derive(Debug)]
+pub(crate) struct WaitingPlace {
+    pub counters: Arc<Counters>,
+    /// Time in ms after which the next try is due.
+    pub pause_ms: u64,
+    owner: u64,
+    units: u64,
+}
+
+impl WaitingPlace {
+    /// Lets a request wait if `room` suffices for it and for those that wait already. Otherwise returns the units of
+    /// those. `left_ms`: what the request has left of `WAIT_MAX_MS`.
+    pub(crate) fn take(counters: &Arc<Counters>, owner: u64, units: u64, room: u64, left_ms: u64) -> Result<Self, u64> {
+        let reservations = &counters.reservations;
+        let mut shard = reservations.of(owner);
+        let of_owner = shard.waiting.get(&owner).copied().unwrap_or(0);
+        let on_node = reservations.waiting.load(Relaxed);
+        if units > room.saturating_sub(of_owner) || left_ms == 0 || on_node >= WAITING_MAX {
+            return Err(of_owner);
+        }
+
+        shard.waiting.insert(owner, of_owner + units);
+        reservations.waiting.fetch_add(1, Relaxed);
+        let pause_ms = PAUSE_MS.max(on_node / TRIES_PER_MS).min(left_ms);
+        Ok(Self { counters: Arc::clone(counters), pause_ms, owner, units })
+    }
+}
+
+impl Drop for WaitingPlace {
+    fn drop(&mut self) {
+        let reservations = &self.counters.reservations;
+        reservations.waiting.fetch_sub(1, Relaxed);
+
+        let mut shard = reservations.of(self.owner);
+        if let Entry::Occupied(mut entry) = shard.waiting.entry(self.owner) {
+            *entry.get_mut() -= self.units;
+            if *entry.get() == 0 {
+                entry.remove();
+            }
+        }
+    }
+}
