@@ -2,8 +2,10 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::chains::crowd::Crowd;
 use crate::chains::plugins::{COMPANIES, HOST, Row, TABLE};
 use crate::chains::promises::{Instance, Promise};
 use crate::chains::requests::{self, Protocol, Request};
@@ -12,14 +14,21 @@ use crate::random::Random;
 
 /// Number of requests for a chain without and with a cache.
 const REQUESTS: [usize; 2] = [4, 10];
+/// Share of the chains that have a crowd.
+const CROWD_SHARE: f64 = 0.06;
 
+#[derive(Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub struct Chain {
+    /// For a stored chain, the number of its line.
+    #[serde(skip)]
     pub seed: u64,
     pub protocol: Protocol,
     /// Names and instances in the order of execution.
     pub plugins: Vec<(&'static str, Instance)>,
     pub style: Style,
     pub requests: Vec<Request>,
+    pub crowd: Option<Crowd>,
 }
 
 /// A selection of the plugins of a chain, which has a host and a service of its own.
@@ -33,7 +42,7 @@ pub enum Route {
 }
 
 impl Chain {
-    pub fn generate(seed: u64, ports: Ports) -> Self {
+    pub fn generate(seed: u64) -> Self {
         let random = &mut Random(Random(seed).next());
         let mut names = random.mostly(&[][..], 0.15, COMPANIES).to_vec();
         let is_implied = |protocol: &Protocol| protocol.transcoder().is_some_and(|name| names.contains(&name));
@@ -44,11 +53,13 @@ impl Chain {
             names.extend(Some(weighted_name(random)).filter(|name| !names.contains(name)));
         }
         let rows = TABLE.iter().filter(|(name, ..)| names.contains(name));
-        let plugins: Vec<_> = rows.map(|(name, _, instance)| (*name, instance(random, ports))).collect();
+        let plugins: Vec<_> = rows.map(|(name, _, instance)| (*name, instance(random, Ports::PLACEHOLDERS))).collect();
         let facets: Vec<_> = plugins.iter().flat_map(|(_, instance)| instance.facets.clone()).collect();
         let count = REQUESTS[usize::from(names.contains(&"proxy-cache"))];
         let requests = requests::series(random, protocol, &facets).take(count).collect();
-        Self { seed, protocol, plugins, style: Style::generate(random), requests }
+        let style = Style::generate(random);
+        let crowd = random.chance(CROWD_SHARE).then(|| Crowd::generate(random, &plugins));
+        Self { seed, protocol, plugins, style, requests, crowd }
     }
 
     /// Returns all promises, each with the position of its plugin.
@@ -83,10 +94,15 @@ impl Chain {
         }
     }
 
+    pub fn crowd_host(&self) -> String {
+        format!("crowd.{}.test", self.seed)
+    }
+
     /// Returns the services of all routes, for a declarative configuration.
-    pub fn services(&self, ports: Ports) -> impl Iterator<Item = Value> {
+    pub fn services(&self) -> impl Iterator<Item = Value> {
+        let ports = Ports::PLACEHOLDERS;
         let routes = [Route::Whole].into_iter().chain(self.cache().map(|_| Route::Uncached));
-        routes.chain(self.guards().into_iter().map(Route::Alone)).map(move |route| {
+        let services = routes.chain(self.guards().into_iter().map(Route::Alone)).map(move |route| {
             let plugins = self.plugins.iter().enumerate().filter(|(at, _)| self.has(route, *at));
             let (names, plugins): (Vec<_>, Vec<_>) =
                 plugins.map(|(_, (name, instance))| (*name, json!({"name": name, "config": instance.config}))).unzip();
@@ -97,7 +113,8 @@ impl Chain {
             service["routes"] = json!([{"hosts": [host]}]);
             service["plugins"] = Value::Array(plugins);
             service
-        })
+        });
+        services.chain(self.crowd.as_ref().map(|crowd| crowd.service(&self.crowd_host())))
     }
 
     /// Whether a route has the plugin at this position.

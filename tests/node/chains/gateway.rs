@@ -1,5 +1,5 @@
-//! A node with its services and clients. It runs one request at a time, so whatever the service receives belongs to
-//! that request.
+//! A node with its services and clients. Outside a crowd it runs one request at a time, so whatever the service receives
+//! belongs to that request.
 
 use std::fmt;
 use std::io;
@@ -55,7 +55,8 @@ impl Gateway {
     /// Replaces the configuration by the routes of these chains.
     pub fn configure(&mut self, chains: &[Chain]) {
         let mut config = consumers();
-        config["services"] = Value::from_iter(chains.iter().flat_map(|chain| chain.services(self.services.ports)));
+        config["services"] = Value::from_iter(chains.iter().flat_map(Chain::services));
+        self.services.ports.bind(&mut config["services"]);
         let (headers, body) = ([("Content-Type".to_owned(), "application/json".to_owned())], config.to_string());
         // Without `wait`, the response may precede the effect of so large a configuration.
         let target = format!("/config?wait=all&timeout_ms={}", LIMIT.as_millis());
@@ -94,4 +95,12 @@ impl fmt::Display for Exchange {
             Err(error) => write!(out, "    the client received no whole response: {error}"),
         }
     }
+}
+
+/// Sends one request to each of these routes of a crowd, all before it reads a response. Adds clients as needed.
+pub fn send_at_once(node: &Node, clients: &mut Vec<Client>, chain: &Chain, routes: &[usize]) -> Vec<Response> {
+    clients.resize_with(routes.len().max(clients.len()), || Client::new(node.proxy, false));
+    let headers = [("Host".to_owned(), chain.crowd_host())];
+    let begun = clients.iter_mut().zip(routes).map(|(client, at)| client.begin(&format!("/{at}"), &headers, LIMIT));
+    Vec::from_iter(begun).into_iter().map(|read| read().unwrap()).collect()
 }

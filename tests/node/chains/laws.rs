@@ -1,4 +1,4 @@
-//! The four laws. Each is a function that judges one exchange with a whole chain.
+//! The laws of single requests. Each is a function that judges one exchange with a whole chain.
 
 use std::io::ErrorKind;
 

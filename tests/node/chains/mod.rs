@@ -1,13 +1,17 @@
 //! Plugins together: random chains of two to five plugins get odd requests on a real node, and must obey the [`laws`].
+//! Some also get a [`crowd`] of concurrent requests.
 //!
 //! A seed determines one chain with its requests. To run one chain, or another range of seeds:
 //!
 //!     SEED=17 cargo test --test node chains::random
 //!     FIRST_SEED=5000 CHAINS=100000 NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node chains::random
+//!
+//! The chain of a seed changes with the table of plugins. So a failure prints its case as a line for `cases.jsonl`.
 
 mod chain;
 mod choices;
 mod codings;
+mod crowd;
 mod functions;
 mod gateway;
 mod laws;
@@ -15,17 +19,20 @@ mod plugins;
 mod promises;
 mod requests;
 mod service;
+mod stored;
 mod tally;
 
 use std::collections::BTreeSet;
+use std::fmt::Write;
 use std::sync::Mutex;
 
 use serde_json::Value;
 
 use crate::chains::chain::{Chain, Route};
-use crate::chains::gateway::Gateway;
+use crate::chains::gateway::{Gateway, send_at_once};
 use crate::chains::laws::{Case, LAWS};
 use crate::chains::plugins::{ABSENT, TABLE};
+use crate::chains::service::{Outcome, Style};
 use crate::chains::tally::Tally;
 use crate::harness::process::Node;
 
@@ -43,19 +50,30 @@ fn random_chains_obey_the_laws() {
         Some(seed) => (seed, 1),
         None => (variable("FIRST_SEED").unwrap_or(0), variable("CHAINS").unwrap_or(CHAINS)),
     };
-    check(first..first + count);
+    check((first..first + count).map(Chain::generate));
 }
 
-/// These seeds have found faults that the default number of chains misses.
+/// Each of these chains has found a fault.
 #[test]
-fn rare_chains_obey_the_laws() {
-    check([1_019, 14_182, 20_670, 29_774, 30_194, 32_317, 46_868, 72_441, 76_180, 83_773, 89_776].into_iter());
+fn stored_chains_obey_the_laws() {
+    check(include_str!("cases.jsonl").lines().zip(1..).map(|(line, seed)| Chain { seed, ..stored::parse(line) }));
+}
+
+#[test]
+fn a_printed_case_is_read_as_the_same_chain() {
+    let requests = |chain: &Chain| Vec::from_iter(chain.requests.iter().map(ToString::to_string));
+    for chain in (0..50).map(Chain::generate) {
+        let read = Chain { seed: chain.seed, ..stored::parse(&serde_json::to_string(&chain).unwrap()) };
+        assert!(read.services().eq(chain.services()) && read.promises().eq(chain.promises()));
+        assert_eq!(read.to_string(), chain.to_string());
+        assert_eq!(requests(&read), requests(&chain));
+    }
 }
 
 #[test]
 #[ignore = "takes more than a minute"]
 fn many_random_chains_obey_the_laws() {
-    check(CHAINS..50_000);
+    check((CHAINS..50_000).map(Chain::generate));
 }
 
 #[test]
@@ -68,17 +86,22 @@ fn the_table_has_every_bundled_plugin_in_the_order_of_execution() {
     assert!(TABLE.iter().map(|row| (available[row.0]["priority"].as_i64().unwrap(), row.0)).rev().is_sorted());
 }
 
-fn check(seeds: impl Iterator<Item = u64> + Send) {
-    let is_representative = seeds.size_hint().0 as u64 >= CHAINS;
-    let (seeds, tally) = (Mutex::new(seeds), Mutex::new(Tally::default()));
-    let next_batch = || Some(Vec::from_iter(seeds.lock().unwrap().by_ref().take(BATCH))).filter(|all| !all.is_empty());
+fn check(chains: impl Iterator<Item = Chain> + Send) {
+    let is_representative = chains.size_hint().0 as u64 >= CHAINS;
+    let chains = Mutex::new(chains);
+    let tally = Mutex::new(Tally::default());
+    let next_batch = || Some(Vec::from_iter(chains.lock().unwrap().by_ref().take(BATCH))).filter(|all| !all.is_empty());
     let run_batches = || {
+        let Some(first) = next_batch() else { return };
         let mut gateway = Gateway::start();
-        while let Some(batch) = next_batch() {
-            let chains: Vec<_> = batch.into_iter().map(|seed| Chain::generate(seed, gateway.services.ports)).collect();
-            gateway.configure(&chains);
-            chains.iter().for_each(|chain| run(chain, &mut gateway, &tally));
+        for batch in std::iter::once(first).chain(std::iter::from_fn(&next_batch)) {
+            gateway.configure(&batch);
+            for chain in &batch {
+                run(chain, &mut gateway, &tally);
+            }
+            gateway.services.record(Style::default(), Outcome::Success, || run_crowds(&batch, &gateway.node, &tally));
         }
+
         let log = gateway.node.log();
         assert_eq!(log.lines().find(|line| line.contains("panic")), None);
     };
@@ -101,4 +124,24 @@ fn run(chain: &Chain, gateway: &mut Gateway, tally: &Mutex<Tally>) {
         let verdicts = LAWS.map(|(name, law)| (name, law(&case, gateway)));
         tally.lock().unwrap().add(&case, number, verdicts);
     }
+}
+
+/// Checks the crowds of these chains. They run at the same time, because each mostly waits.
+fn run_crowds(chains: &[Chain], node: &Node, tally: &Mutex<Tally>) {
+    std::thread::scope(|scope| {
+        for chain in chains {
+            let Some(crowd) = &chain.crowd else { continue };
+            scope.spawn(move || {
+                let mut clients = Vec::new();
+                let mut record = String::new();
+                let verdict = crowd.check(|routes| {
+                    let responses = send_at_once(node, &mut clients, chain, routes);
+                    let seen = Vec::from_iter(responses.iter().map(|it| (it.status, it.header("ratelimit-remaining"))));
+                    writeln!(record, "  routes {routes:?}: statuses and remaining numbers {seen:?}").unwrap();
+                    responses
+                });
+                tally.lock().unwrap().add_crowd(chain, crowd, verdict, &record);
+            });
+        }
+    });
 }

@@ -1,17 +1,21 @@
 //! A configured plugin, and what it promises. The laws hold the plugin to these promises in any company.
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::chains::requests::Facet;
 
+#[derive(Serialize, Deserialize)]
+#[serde(bound(deserialize = "'de: 'static"))]
 pub struct Instance {
     pub config: Value,
     pub promises: Vec<Promise>,
     /// Add what the plugin looks for to requests, such as credentials.
+    #[serde(skip)]
     pub facets: Vec<Facet>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Promise {
     /// Refuses some requests, whatever other plugins do.
     Guards,
@@ -31,13 +35,13 @@ pub enum Promise {
     CallsService,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Input {
     Consumer,
     Body,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Part {
     Header,
     Argument,

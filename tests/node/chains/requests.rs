@@ -7,15 +7,17 @@ use std::fmt;
 
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine};
+use serde::{Deserialize, Serialize};
 
 use crate::chains::codings::{chunks, grpc_frame, gzip, protobuf};
 use crate::chains::service::Outcome;
+use crate::chains::stored;
 use crate::random::Random;
 
 /// The secret of all signatures.
 pub const SIGNING_SECRET: &str = "the signing secret";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Protocol {
     Http1,
     Http2,
@@ -27,7 +29,7 @@ pub enum Protocol {
 /// Decides one aspect of a request.
 pub type Facet = fn(&mut Random, &mut Request);
 
-#[derive(Clone)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Request {
     pub protocol: Protocol,
     pub is_http2: bool,
@@ -41,6 +43,7 @@ pub struct Request {
     pub content_type: &'static str,
     /// Whether the request gets the signature of a webhook.
     pub is_signed: bool,
+    #[serde(serialize_with = "stored::write_bytes", deserialize_with = "stored::read_bytes")]
     pub body: Vec<u8>,
     pub outcome: Outcome,
 }

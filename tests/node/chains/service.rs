@@ -12,9 +12,11 @@ use bytes::Bytes;
 use h2::RecvStream;
 use h2::server::SendResponse;
 use http::{HeaderMap, HeaderName, HeaderValue};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::chains::codings::{allows_gzip, chunks, grpc_frame, gunzip, gzip, protobuf};
+use crate::chains::stored;
 use crate::harness::backend::Backend;
 use crate::random::Random;
 use crate::scenario::stream::Stream;
@@ -31,6 +33,7 @@ pub const SECRET_MEMBER: &str = "the-secret-member";
 pub const ACTIVE_TOKEN: &str = "the-active-token";
 /// A masked WebSocket frame with the text `hi`. The service returns it and closes the tunnel.
 pub const FRAME: &[u8] = b"\x81\x82\0\0\0\0hi";
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/chains");
 
 /// The ports of the servers on 127.0.0.1.
 #[derive(Clone, Copy)]
@@ -45,10 +48,11 @@ pub struct Ports {
 }
 
 /// How the service of a chain writes all its responses.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Style {
     content_type: &'static str,
     /// The member `password_hash` is written once with each of these names.
+    #[serde(deserialize_with = "stored::read_texts")]
     secret_names: &'static [&'static str],
     is_chunked: bool,
     /// Whether clients that accept gzip get it.
@@ -60,7 +64,7 @@ pub struct Style {
 }
 
 /// What becomes of one request at the service. A cache must store none but the first.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub enum Outcome {
     #[default]
     Success,
@@ -85,6 +89,34 @@ struct State {
     outcome: Outcome,
     /// The requests that reached the service, as text without codings.
     received: Vec<String>,
+}
+
+impl Ports {
+    /// The numbers that stand for the ports in a chain, so that it can be stored.
+    pub const PLACEHOLDERS: Self = Self { http: 0, grpc: 1, ldap: 2, tcp_logs: 3, udp_logs: 4 };
+
+    /// Replaces the placeholders in a configuration by these ports, and the name of a proto file by its path.
+    pub fn bind(self, config: &mut Value) {
+        let ports = [self.http, self.grpc, self.ldap, self.tcp_logs, self.udp_logs];
+        match config {
+            Value::Object(members) => {
+                for (name, value) in members {
+                    match name.as_str() {
+                        "port" | "ldap_port" => *value = ports[value.as_u64().unwrap() as usize].into(),
+                        "proto" => *value = format!("{FOLDER}/{}", value.as_str().unwrap()).into(),
+                        _ => self.bind(value),
+                    }
+                }
+            }
+            Value::Array(items) => {
+                for item in items {
+                    self.bind(item);
+                }
+            }
+            Value::String(url) if url.starts_with("http://") => *url = url.replace(":0/", &format!(":{}/", self.http)),
+            _ => {}
+        }
+    }
 }
 
 impl Style {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
-use crate::chains::chain::Route;
+use crate::chains::chain::{Chain, Route};
+use crate::chains::crowd::{self, Crowd};
 use crate::chains::laws::{Case, LAWS, Violation};
 use crate::chains::plugins::TABLE;
 use crate::chains::requests::Protocol;
@@ -17,6 +18,8 @@ pub struct Tally {
     applications: BTreeMap<(&'static str, Protocol), usize>,
     /// Number of requests that got no error status from a chain with this plugin.
     successes: BTreeMap<&'static str, usize>,
+    /// Number of crowds, by the plugin of their limit.
+    crowds: BTreeMap<String, usize>,
     /// The violations by their law, summary and protocol.
     findings: BTreeMap<String, Finding>,
 }
@@ -45,12 +48,33 @@ impl Tally {
                 Err(violation) => violation,
             };
             let kind = format!("{law}: {} ({:?})", violation.summary, chain.protocol);
-            let first = Finding { count: 0, rank: (usize::MAX, 0), example: String::new() };
-            let (finding, rank) = (self.findings.entry(kind).or_insert(first), (chain.plugins.len(), chain.seed));
-            finding.count += 1;
-            if rank < finding.rank {
-                (finding.rank, finding.example) = (rank, describe(case, number, &violation));
-            }
+            self.add_finding(kind, chain, || describe(case, number, &violation));
+        }
+    }
+
+    /// Adds the verdict on the crowd of a chain. `record` describes its responses.
+    pub fn add_crowd(&mut self, chain: &Chain, crowd: &Crowd, verdict: Result<(), &str>, record: &str) {
+        *self.crowds.entry(crowd.plugin.clone()).or_default() += 1;
+        if let Err(summary) = verdict {
+            let kind = format!("{}: {summary} ({})", crowd::LAW, crowd.plugin);
+            self.add_finding(kind, chain, || format!("  {}\n{record}", serde_json::to_string(crowd).unwrap()));
+        }
+    }
+
+    fn add_finding(&mut self, kind: String, chain: &Chain, describe: impl FnOnce() -> String) {
+        let first = Finding { count: 0, rank: (usize::MAX, 0), example: String::new() };
+        let finding = self.findings.entry(kind).or_insert(first);
+        finding.count += 1;
+
+        let rank = (chain.plugins.len(), chain.seed);
+        if rank < finding.rank {
+            let case = serde_json::to_string(chain).unwrap();
+            finding.rank = rank;
+            finding.example = format!(
+                "seed or line {}\n{}to keep the case, add this line to tests/node/chains/cases.jsonl:\n{case}\n",
+                chain.seed,
+                describe()
+            );
         }
     }
 
@@ -60,11 +84,13 @@ impl Tally {
         assert!(self.findings.is_empty(), "{}", self.findings.iter().map(describe).collect::<String>());
     }
 
-    /// Asserts that there were refusals, hits and removals on each protocol, and that no plugin always failed.
+    /// Asserts that there were refusals, hits and removals on each protocol, that there were crowds, and that
+    /// no plugin always failed.
     pub fn assert_not_vacuous(&self) {
         for key in LAWS.iter().flat_map(|(law, _)| Protocol::ALL.map(|protocol| (*law, protocol))) {
             assert!(self.applications.get(&key) >= Some(&APPLICATIONS_MIN), "too few cases for {key:?}");
         }
+        assert!(self.crowds.values().sum::<usize>() >= APPLICATIONS_MIN, "too few crowds");
         for (name, ..) in TABLE {
             assert!(self.successes.get(name) > Some(&0), "no request succeeded in a chain with {name}");
         }
@@ -76,12 +102,13 @@ impl fmt::Display for Tally {
         for ((law, protocol), count) in &self.applications {
             writeln!(out, "{count:>7} cases with {protocol:?}: {law}")?;
         }
+        writeln!(out, "crowds by plugin: {:?}", self.crowds)?;
         write!(out, "successful requests by plugin: {:?}", self.successes)
     }
 }
 
 fn describe(case: &Case<'_>, number: usize, violation: &Violation) -> String {
-    let mut text = format!("repeat with SEED={}\n{}\n", case.chain.seed, case.chain);
+    let mut text = format!("{}\n", case.chain);
     let is_about_cache = matches!(violation.witness, Some((Route::Uncached, _)));
     for earlier in case.chain.requests[..number].iter().filter(|_| is_about_cache) {
         writeln!(text, "  earlier request: {earlier}").unwrap();

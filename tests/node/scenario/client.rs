@@ -143,6 +143,23 @@ impl Client {
         Ok(response)
     }
 
+    /// Sends a GET request, and returns the function that reads its response. So one thread can have several in progress.
+    #[allow(dead_code, reason = "only the chains use it, and they need Lua")]
+    pub fn begin<'c>(
+        &'c mut self,
+        path: &str,
+        headers: &[(String, String)],
+        limit: Duration,
+    ) -> impl FnOnce() -> io::Result<Response> + use<'c> {
+        let sent = self.send(&self.head("GET", path, headers, b""), b"", limit);
+        move || {
+            let mut connection = sent?;
+            let (response, keep) = read_response(&mut connection, "GET", Instant::now() + limit)?;
+            self.connection = keep.then_some(connection);
+            Ok(response)
+        }
+    }
+
     fn head(&self, method: &str, path: &str, headers: &[(String, String)], body: &[u8]) -> Vec<u8> {
         let mut head = format!("{method} {path} HTTP/1.1\r\n");
         if !has_header(headers, "host") {
