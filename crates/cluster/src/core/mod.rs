@@ -13,6 +13,7 @@ pub mod hybrid_clock;
 pub mod members;
 pub mod plausibility;
 pub mod plugin_lists;
+mod precedence;
 pub mod refusal;
 pub mod registers;
 pub mod replica;

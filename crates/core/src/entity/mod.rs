@@ -12,6 +12,7 @@ pub mod doc;
 pub mod history;
 pub mod kind;
 pub mod kinds;
+pub mod revocation;
 pub mod rollout;
 pub mod schema;
 pub mod secrets;

@@ -113,7 +113,9 @@ async fn commit_changes(
     }
     let stamped = |state: &CatalogState| match &state.write_mode {
         WriteMode::SingleLeader(_) => None,
-        WriteMode::MultiLeader(merge) => Some(merge.local_write(pace::clone_all(&changes), unix_ms, random())),
+        WriteMode::MultiLeader(merge) => {
+            Some(merge.local_write(&state.catalog, pace::clone_all(&changes), unix_ms, random()))
+        }
     };
     if let Some(step) = state.read(stamped) {
         let revision = transaction.merge(step.commit.clone()).await?;

@@ -10,6 +10,7 @@ use tidegate_cluster::core::registers::{AdoptionPlan, Presence, Registers, TOMBS
 use tidegate_cluster::core::retired_origins::{self, RetiredOrigins};
 use tidegate_cluster::core::writer::{Writer, WriterComparison};
 use tidegate_core::entity::catalog::Catalog;
+use tidegate_core::entity::revocation::AccessChange;
 use tidegate_core::entity::{Change, Kind, StampedChange};
 use tidegate_proto::frame::{EntityRecord, Span};
 use tidegate_proto::{Stamp, VersionVector};
@@ -86,11 +87,14 @@ impl MergeState {
 
     /// Prepares a transaction of this node: its changes get timestamps after those they replace. If the origin of this
     /// process was retired, the transaction gets a new one, which contains `random`.
-    pub fn local_write(&self, changes: Vec<Change>, unix_ms: u64, random: u32) -> MergeStep {
+    pub fn local_write(&self, catalog: &Catalog, changes: Vec<Change>, unix_ms: u64, random: u32) -> MergeStep {
         let mut clock = self.clock.clone();
+        let now_s = (unix_ms / 1_000).cast_signed();
         let stamp = |change: Change| {
             let replaced = self.registers.timestamp_of(change.kind.name, change.id.as_bytes());
-            let time = clock.stamp(unix_ms, replaced);
+            let before = catalog.get(change.kind, change.id).map(Arc::as_ref);
+            let access = AccessChange::between(change.kind, before, change.entity.as_deref(), now_s);
+            let time = clock.stamp_change(unix_ms, replaced, access);
             (change, time)
         };
         let changes = changes.into_iter().map(stamp).collect();
@@ -258,7 +262,10 @@ impl MergeState {
         unix_ms: u64,
     ) -> MergeStep {
         let mut clock = self.clock.clone();
-        changes.iter().for_each(|change| clock.observe(change.stamp.time, unix_ms));
+        // The timestamps of entities that give access are no readings of a clock.
+        for stamped in changes.iter().filter(|stamped| !stamped.change.kind.gives_access()) {
+            clock.observe(stamped.stamp.time, unix_ms);
+        }
         self.step(changes, removals, vector, clock, unix_ms)
     }
 

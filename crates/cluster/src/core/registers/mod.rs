@@ -301,14 +301,16 @@ impl RegisterEntry<'_> {
 /// - If the node without the entity has applied all transactions of the writer that the other node has, it has deleted
 ///   the entity.
 /// - If it has applied no transaction of the writer, the entity never existed there.
-/// - In between, the age of the write decides. If the write were younger than `TOMBSTONE_AGE_MS`, a deletion would have
+/// - If the other node has all its transactions, none of them has deleted the entity.
+/// - Otherwise the age of the write decides. If the write were younger than `TOMBSTONE_AGE_MS`, a deletion would have
 ///   left a tombstone.
 fn is_deleted(origin: &str, time: u64, (lacking, having): (&VersionVector, &VersionVector), unix_ms: u64) -> bool {
     if lacking.epoch != having.epoch {
         return lacking.epoch > having.epoch;
     }
     let known = lacking.count(origin);
-    known >= having.count(origin) || known > 0 && time < timestamp_at(unix_ms.saturating_sub(TOMBSTONE_AGE_MS))
+    let is_old = time < timestamp_at(unix_ms.saturating_sub(TOMBSTONE_AGE_MS));
+    known >= having.count(origin) || (known > 0 && is_old && !having.covers(lacking))
 }
 
 fn presence_of(exists: bool) -> Presence {

@@ -140,6 +140,15 @@ fn a_new_node_adds_old_entities_and_keeps_its_own() {
 }
 
 #[test]
+fn a_node_that_is_only_behind_receives_entities_with_old_timestamps() {
+    let mut ahead = Registers::default();
+    ahead.merge(&span(&[("consumers", 1, timestamp_at(NOW_MS - 400 * DAY_MS), true)], "n1"));
+    let mut behind = Registers::default();
+    merge_all(&mut behind, &vector(&[("n1", 1)]), &ahead, &vector(&[("n1", 2)]));
+    assert_eq!(behind.len(), 1);
+}
+
+#[test]
 fn a_register_takes_at_most_72_bytes() {
     assert!(size_of::<Register>() + 16 <= 72, "{}", size_of::<Register>());
 }

@@ -83,6 +83,10 @@ static CREDENTIAL_KINDS: &[Kind] = &[
     Kind::SESSIONS,
 ];
 
+/// The kinds that give access without being credentials.
+static GRANTING_KINDS: &[Kind] =
+    &[Kind::CONSUMERS, Kind::ACLS, Kind::CONSUMER_GROUPS, Kind::CONSUMER_GROUP_CONSUMERS, Kind::CA_CERTIFICATES];
+
 impl Kind {
     pub const CERTIFICATES: Kind = Kind(&certificate::DECLARATION);
     pub const CA_CERTIFICATES: Kind = Kind(&ca_certificate::DECLARATION);
@@ -159,6 +163,15 @@ impl Kind {
 
     pub fn is_credential(self) -> bool {
         CREDENTIAL_KINDS.contains(&self)
+    }
+
+    /// Whether the deletion of such an entity takes access away from a client.
+    pub fn gives_access(self) -> bool {
+        self.is_credential() || GRANTING_KINDS.contains(&self)
+    }
+
+    pub(in crate::entity) fn owns_credentials(self) -> bool {
+        self == Self::CONSUMERS
     }
 }
 

@@ -26,7 +26,7 @@ fn tombstones_beyond_their_maximum_are_purged_after_a_minute() {
         changes: Vec::new(),
     });
     let tombstones_after_write = |merge: &mut MergeState, unix_ms| {
-        let step = merge.local_write(vec![put(0)], unix_ms, 0);
+        let step = merge.local_write(&Catalog::default(), vec![put(0)], unix_ms, 0);
         merge.apply(&step);
         merge.registers.tombstones()
     };
@@ -55,7 +55,7 @@ async fn an_entity_that_is_created_again_when_its_tombstone_is_purged_remains() 
     let (store, mut catalog) = (EmbeddedStore::in_memory("n").unwrap(), Catalog::default());
     // The first transaction purges the tombstone in memory, and the second one on the disk.
     for number in [2, 1] {
-        let step = merge.local_write(vec![put(number)], NOW_MS, 0);
+        let step = merge.local_write(&catalog, vec![put(number)], NOW_MS, 0);
         store.begin(Revision::default()).await.unwrap().merge(step.commit.clone()).await.unwrap();
         merge.apply(&step);
         step.commit.apply_to(&mut catalog);
