@@ -1,8 +1,8 @@
 //! Runs a node: assembles its parts, handles events until it has to stop, and drains.
 //!
 //! The configuration on the local disk is loaded first, and the database is contacted in the background. The proxy
-//! ports open once a configuration is live and the counts of its limits have arrived, and close last.
-//! The Admin API listens from the beginning.
+//! ports open once the node has caught up (`catch_up`), that configuration is live and the counts of its limits have
+//! arrived. They close last. The Admin API listens from the beginning.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,9 +38,9 @@ use tokio_util::sync::CancellationToken;
 use crate::node::acme::shelf::Shelf;
 use crate::node::acme::store::AcmeStore;
 use crate::node::acme::task::AcmeTask;
+use crate::node::catch_up::StartGate;
 use crate::node::counting_alone::CountingAlone;
 use crate::node::counts::{LastingCounts, load_counts};
-use crate::node::database_access::DatabaseAccess;
 use crate::node::limits::credits::CreditKeeper;
 use crate::node::limits::places::PlaceExchange;
 use crate::node::listener_resources::{ListenerResources, console_places, listed};
@@ -141,6 +141,9 @@ struct Node {
     first_configuration: Option<oneshot::Receiver<Result<(), String>>>,
     /// Whether this is a new node that waits for the cluster's configuration. It may have received only a part so far.
     is_joining: bool,
+    /// Whether the ledger has a configuration, which is published once `gate` is open.
+    is_loaded: bool,
+    gate: StartGate,
     /// Name of the store for the log.
     store_description: String,
     cluster: Arc<dyn Cluster>,
@@ -283,9 +286,11 @@ impl Node {
             published: publisher.published(),
             publisher: Some(publisher),
             revisions: ledger.revisions(),
+            gate: StartGate::start(&settings, &ledger, &cluster, &supervisor),
             ledger,
             first_configuration: None,
             is_joining: false,
+            is_loaded: false,
             store_description: opened.description.clone(),
             cluster,
             leave,
@@ -332,17 +337,7 @@ impl Node {
             });
         }
         if let Some(poll) = opened.poll_interval {
-            let (sender, receiver) = oneshot::channel();
-            self.first_configuration = Some(receiver);
-            let (interval, intervals) = watch::channel(poll);
-            let has_seeds = self.settings.cluster.listen.is_some() && !self.settings.cluster.seeds.is_empty();
-            let state = (DatabaseAccess::new(ledger.clone(), cluster.clone()), has_seeds, poll, interval);
-            supervisor.spawn("database role", state, |(access, has_seeds, poll, interval)| {
-                Box::pin(access.run(*has_seeds, *poll, interval))
-            });
-            let follower =
-                StoreFollower { ledger: ledger.clone(), poll_interval: intervals, first_result: Some(sender) };
-            supervisor.spawn("database", follower, |follower| Box::pin(follower.run()));
+            self.first_configuration = Some(StoreFollower::start(&self.settings, ledger, cluster, poll, supervisor));
         }
         if ledger.store().writable() {
             supervisor.spawn("expired entities", ledger.clone(), |ledger| Box::pin(sweep::run(ledger)));
@@ -363,7 +358,8 @@ impl Node {
     /// Publishes the first snapshot, and starts the task that publishes later ones. The first build runs on this thread
     /// with normal priority, because the proxy is still closed and has no requests to protect.
     fn start_publisher(&mut self) {
-        if let Some(mut publisher) = self.publisher.take() {
+        self.is_loaded = true;
+        if let Some(mut publisher) = self.publisher.take_if(|_| self.gate.is_open()) {
             publisher.publish_first();
             self.supervisor.spawn("publisher", publisher, |publisher| Box::pin(publisher.run()));
         }
@@ -379,9 +375,11 @@ impl Node {
                     self.is_joining = false;
                     self.start_publisher();
                 }
+                () = self.gate.opened(), if self.is_loaded && !self.gate.is_open() => self.start_publisher(),
                 _ = self.revisions.changed(), if self.publisher.is_some() && !self.is_joining => self.start_publisher(),
                 _ = self.published.changed(), if self.proxy.is_none() && counts_arrived.is_terminated() => {
-                    let counts = self.counts.clone().wait(cluster::count_wait(&self.settings.cluster, &self.live));
+                    let wait = cluster::count_wait(&self.settings.cluster, &self.live, self.gate.waited_in_vain);
+                    let counts = self.counts.clone().wait(wait);
                     let places = self.places.clone();
                     counts_arrived = counts.then(|()| places.wait()).boxed().fuse();
                 }

@@ -34,6 +34,7 @@ mod random;
 mod random_faults;
 mod replication;
 mod restore;
+mod revocations;
 mod rollouts;
 mod strict;
 mod world;

@@ -589,6 +589,9 @@ impl World {
     /// the current origin than this process wrote, another member has forged some. Then the process writes its changes
     /// again under a new origin, and the old origin is returned.
     fn compare_origins(&mut self, me: usize, peer: &str, vector: &VersionVector) -> Option<String> {
+        if let Some(process) = &mut self.nodes[me].process {
+            process.members.vector_received(peer, vector);
+        }
         let disk = &mut self.nodes[me].disk;
         if disk.postgres || disk.vector.epoch != vector.epoch {
             return None;

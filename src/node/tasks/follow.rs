@@ -8,10 +8,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backon::BackoffBuilder;
-use tidegate_core::supervisor::retry_pauses;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_core::supervisor::{Supervisor, retry_pauses};
 use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::{oneshot, watch};
+
+use crate::node::database_access::DatabaseAccess;
+use crate::settings::Settings;
 
 /// Minimum and maximum pause before the next attempt while the store does not respond; the pause doubles after each
 /// attempt.
@@ -42,6 +46,27 @@ pub struct StoreFollower {
 }
 
 impl StoreFollower {
+    /// Starts to follow the database, every `poll` if the role of the node needs that. Returns `first_result`.
+    pub(in crate::node) fn start(
+        settings: &Settings,
+        ledger: &Arc<Ledger>,
+        cluster: &Arc<dyn Cluster>,
+        poll: Duration,
+        supervisor: &Supervisor,
+    ) -> oneshot::Receiver<Result<(), String>> {
+        let (interval, intervals) = watch::channel(poll);
+        let has_seeds = settings.cluster.listen.is_some() && !settings.cluster.seeds.is_empty();
+        let state = (DatabaseAccess::new(ledger.clone(), cluster.clone()), has_seeds, poll, interval);
+        supervisor.spawn("database role", state, |(access, has_seeds, poll, interval)| {
+            Box::pin(access.run(*has_seeds, *poll, interval))
+        });
+
+        let (sender, receiver) = oneshot::channel();
+        let follower = Self { ledger: ledger.clone(), poll_interval: intervals, first_result: Some(sender) };
+        supervisor.spawn("database", follower, |follower| Box::pin(follower.run()));
+        receiver
+    }
+
     pub async fn run(&mut self) {
         let retries = |interval: Duration| retry_pauses(interval.min(PAUSE_MIN), PAUSE_MAX).build();
         let (mut pause, mut pauses) = (*self.poll_interval.borrow(), None);

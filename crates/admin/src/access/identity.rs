@@ -7,7 +7,6 @@ use http::StatusCode;
 use tidegate_core::clock::unix_s;
 use tidegate_core::entity::catalog::draft::Draft;
 use tidegate_core::entity::{Entity, Kind};
-use tidegate_proto::Revision;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
@@ -120,9 +119,9 @@ impl NamedTokens {
         self.find(|draft| draft.get(Kind::ADMIN_TOKENS, id))
     }
 
-    /// Whether the node has received no configuration yet, and so no tokens.
+    /// Whether the node uses no configuration yet. Its catalog may lack tokens, and have deleted ones.
     pub(crate) fn is_waiting(&self) -> bool {
-        self.live.load().is_none() && self.ledger.read(|catalog| catalog.revision()) == Revision::default()
+        self.live.load().is_none()
     }
 
     /// Makes the stream of a response end when the token of `identity` is deleted or expires.
@@ -139,6 +138,9 @@ impl NamedTokens {
     }
 
     fn find(&self, find: impl FnOnce(&Draft<'_>) -> Option<Arc<Entity>>) -> Option<Identity> {
+        if self.is_waiting() {
+            return None;
+        }
         let entity = self.ledger.read(|catalog| find(&Draft::new(catalog, unix_s())))?;
         Some(Identity::Named { token: Arc::new(NamedToken::of(&entity).ok()?), is_read_only: self.is_read_only })
     }

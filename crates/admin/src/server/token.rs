@@ -18,7 +18,8 @@ use crate::message::reply::{self, Reply};
 
 const TOKEN: HeaderName = HeaderName::from_static("kong-admin-token");
 
-const WAITING: &str = "this node has no configuration yet, and so no named tokens: retry, or ask another node";
+const WAITING: &str =
+    "this node is starting, and accepts no named tokens until it has caught up: retry, or ask another node";
 
 /// The tokens that authorize requests to the Admin API.
 pub(crate) struct TokenAuth {
@@ -56,9 +57,9 @@ impl TokenAuth {
         match TokenSecret::parse(text) {
             _ if matches(&self.full, &digest) => Ok(Identity::AdminToken),
             _ if matches(&self.readonly, &digest) => Ok(Identity::ReadonlyToken),
-            Some(secret) => self.named.by_secret(secret).ok_or_else(|| match self.named.is_waiting() {
-                true => reply::message(StatusCode::SERVICE_UNAVAILABLE, WAITING),
-                false => reply::unauthorized("the token is not valid: it may have expired, or have been deleted"),
+            Some(_) if self.named.is_waiting() => Err(reply::message(StatusCode::SERVICE_UNAVAILABLE, WAITING)),
+            Some(secret) => self.named.by_secret(secret).ok_or_else(|| {
+                reply::unauthorized("the token is not valid: it may have expired, or have been deleted")
             }),
             None if self.is_open() => Ok(Identity::Anonymous),
             None => Err(reply::unauthorized("the token is not valid")),

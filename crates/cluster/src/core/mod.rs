@@ -5,6 +5,7 @@
 //! runs the state machines, and connects them to the network, the storage and the clock.
 
 pub mod calls;
+pub mod catch_up;
 pub mod clock_sync;
 pub mod cluster_id;
 pub mod database_distance;

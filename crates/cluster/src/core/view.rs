@@ -16,6 +16,7 @@ use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use crate::core::catch_up::PeerProgress;
 use crate::core::databases::DatabaseRelation;
 use crate::core::refusal::HandshakeRefusal;
 
@@ -232,6 +233,19 @@ pub trait Cluster: Send + Sync {
         vector: VersionVector,
         timeout: std::time::Duration,
     ) -> futures_util::future::BoxFuture<'_, Result<(), Vec<String>>>;
+    /// Returns the ids of the nodes that `wait_until_applied` leaves out although they may serve requests without the
+    /// transactions in `vector`: suspect and dead members, and those of `set_sought`.
+    fn out_of_contact(&self, _vector: &VersionVector) -> Vec<String> {
+        Vec::new()
+    }
+    /// Sets the ids of the peers that this node had before its start, and still looks for.
+    fn set_sought(&self, _node_ids: Vec<String>) {}
+    /// Makes one attempt to connect to a node, unless it is connected.
+    fn dial(&self, _address: std::net::SocketAddr) {}
+    /// Compares the configuration of this node with those of its peers.
+    fn peer_progress(&self) -> Vec<PeerProgress> {
+        Vec::new()
+    }
     /// Sends a manual change of a target's health to all peers. `upstream`: id of the target's upstream.
     fn send_health_change(&self, upstream: Uuid, change: ManualHealth);
     /// Announces changes of the members, of their facts and databases, of `refusals`, and of this node's state in

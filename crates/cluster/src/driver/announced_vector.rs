@@ -31,6 +31,11 @@ impl AnnouncedVector {
         &self.announced
     }
 
+    /// Whether the node has a snapshot.
+    pub(super) fn serves(&self) -> bool {
+        self.live.load().is_some()
+    }
+
     /// Announces a version vector that may be smaller than the previous ones.
     pub fn reset(&mut self, applied: VersionVector) {
         self.waiting.clear();
@@ -44,7 +49,7 @@ impl AnnouncedVector {
             self.waiting.truncate(WAITING_MAX - 1);
             self.waiting.push_back(applied.clone());
         }
-        let (revision, serves) = (self.published.borrow().0, self.live.load().is_some());
+        let (revision, serves) = (self.published.borrow().0, self.serves());
         let in_use = self.waiting.iter().take_while(|vector| !serves || vector.revision() <= revision).count();
         let newest = self.waiting.drain(..in_use).next_back();
         newest.map(|vector| self.announced = vector).is_some()

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -23,6 +24,7 @@ use tidegate_proto::frame::{Frame, Query, TargetHealth};
 use tokio::sync::{mpsc, oneshot, watch};
 use uuid::Uuid;
 
+use crate::core::catch_up::{PeerProgress, PeerStanding};
 use crate::core::clock_sync::ClockSync;
 use crate::core::databases::{DatabaseComparison, DatabaseRelation};
 use crate::core::members::Members;
@@ -51,6 +53,8 @@ pub struct ClusterHandle {
     pub problems: Arc<ProblemBoard>,
     /// Whether an operator has requested a drain. The next tick reports a change to the peers.
     pub is_drain_requested: AtomicBool,
+    /// See `Cluster::set_sought`.
+    sought: Mutex<Vec<String>>,
     shutdown: ShutdownSenders,
 }
 
@@ -120,6 +124,7 @@ impl ClusterHandle {
             started,
             limit_sync,
             problems,
+            sought: Mutex::default(),
             shutdown,
         }
     }
@@ -272,6 +277,41 @@ impl Cluster for ClusterHandle {
                     return Err(lagging.into_iter().map(|(peer, _)| peer).collect());
                 }
             }
+        })
+    }
+
+    fn out_of_contact(&self, vector: &VersionVector) -> Vec<String> {
+        let members = self.view().nodes;
+        let mut node_ids = self.sought.locked().clone();
+        node_ids.retain(|node_id| members.iter().all(|member| member.node_id != *node_id));
+
+        let silent = members.into_iter().filter(|it| matches!(it.state, MemberState::Suspect | MemberState::Dead));
+        node_ids.extend(silent.map(|member| member.node_id));
+        self.with_state(|state| node_ids.retain(|node_id| !state.positions.covers(node_id, vector)));
+        node_ids
+    }
+
+    fn set_sought(&self, node_ids: Vec<String>) {
+        *self.sought.locked() = node_ids;
+    }
+
+    fn dial(&self, address: SocketAddr) {
+        self.mesh.dial(address);
+    }
+
+    fn peer_progress(&self) -> Vec<PeerProgress> {
+        let now_ms = self.now_ms();
+        self.with_state(|state| {
+            let mut peers = state.members.progress(now_ms);
+            let Some(databases) = &state.databases else { return peers };
+            for peer in &mut peers {
+                match databases.relation(&peer.node_id) {
+                    Some(DatabaseRelation::Same) => {}
+                    Some(DatabaseRelation::Other) => peer.standing = PeerStanding::Unrelated,
+                    Some(DatabaseRelation::Unknown) | None => peer.standing = PeerStanding::Silent,
+                }
+            }
+            peers
         })
     }
 

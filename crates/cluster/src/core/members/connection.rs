@@ -3,8 +3,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use tidegate_proto::frame::Heartbeat;
+use tidegate_proto::frame::{Heartbeat, extension};
 use tidegate_proto::{Revision, VersionVector};
+
+/// Extension number in `Heartbeat::extensions`, without content. The sender serves no requests yet.
+pub const STARTING: u16 = 11;
 
 /// Number of sent heartbeats per connection that are remembered to measure the round trip from their echo.
 const SENT_HEARTBEATS_MAX: usize = 4;
@@ -26,6 +29,10 @@ pub struct PeerConnection {
     pub is_outdated: bool,
     /// Version vector in the peer's last `Spans` frame; `None` once this node's live snapshot includes it.
     pub awaited: Option<VersionVector>,
+    /// Whether the last heartbeat had `STARTING`.
+    pub is_starting: bool,
+    /// The first version vector that the peer has sent since `is_starting` has its value.
+    pub first_vector: Option<VersionVector>,
     /// Node ids that the peer receives nothing from, as in its last heartbeat.
     pub unheard: Vec<String>,
     /// Ids of nodes that have left, to be reported in the next heartbeat.
@@ -73,6 +80,11 @@ impl PeerConnection {
 
     pub fn heartbeat_received(&mut self, heartbeat: &Heartbeat, now_ms: u64) {
         (self.received_sequence, self.last_received) = (heartbeat.sequence, (heartbeat.time_ms, now_ms));
+
+        let is_starting = extension(&heartbeat.extensions, STARTING).is_some();
+        if std::mem::replace(&mut self.is_starting, is_starting) != is_starting {
+            self.first_vector = None;
+        }
     }
 
     /// Returns the round-trip time in ms if the heartbeat echoes one of this node's. It is measured in monotonic time,

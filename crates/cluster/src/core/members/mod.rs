@@ -13,6 +13,7 @@ mod events;
 mod jitter;
 mod known_peer;
 mod peer_table;
+mod progress;
 mod removals;
 mod reports;
 mod roster;
@@ -26,6 +27,7 @@ use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, extension};
 
 use crate::core::cluster_id::{CLUSTER_ID, is_replaced_by};
+use crate::core::members::connection::STARTING;
 pub use crate::core::members::events::MemberEvent;
 pub use crate::core::members::known_peer::{DEAD_MS, SUSPECT_MS};
 use crate::core::members::known_peer::{KnownPeer, UNHEARD_MS};
@@ -73,6 +75,8 @@ pub struct Members {
     vector: VersionVector,
     digest: u64,
     draining: bool,
+    /// Whether this node serves no requests yet.
+    is_starting: bool,
     /// Promise of this node about strict limits; `None` before the first.
     promise: Option<Promise>,
     /// Peers that this node hears nothing from, at the last check.
@@ -97,6 +101,7 @@ impl Members {
             vector,
             digest,
             draining: false,
+            is_starting: false,
             promise: None,
             unheard: Vec::new(),
             departed: Vec::new(),
@@ -314,6 +319,7 @@ impl Members {
             (!reports.is_empty()).then_some((PEER_REPORTS, reports)),
             (kind == HeartbeatKind::Request).then(|| (ANSWER_REQUEST, Vec::new())),
             (!removals.is_empty()).then_some((REMOVALS, removals)),
+            self.is_starting.then(|| (STARTING, Vec::new())),
         ];
         self.sequence += 1;
         Some(Heartbeat {

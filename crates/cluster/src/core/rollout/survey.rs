@@ -52,6 +52,17 @@ impl RolloutSurvey {
         self.reports().filter_map(|(_, report)| report.abort.as_ref()).max_by_key(|abort| abort.overrides_commit)
     }
 
+    /// Returns the nodes of the stages that have not confirmed the abort of a rollout, and so may serve its changes.
+    pub fn without_abort(&self, course: &RolloutCourse) -> Vec<&Member> {
+        let stages = course.start.as_ref().map_or(&[][..], |start| &start.stages);
+        let may_serve = |member: &&Member| match self.answers.get(&member.node_id) {
+            Some(Ok(report)) => report.abort.is_none() && report.stage.is_some(),
+            Some(Err(_)) | None => !self.is_too_old(member),
+        };
+        let peers = self.members().filter(|member| member.node_id != self.view.me);
+        peers.filter(|member| stages.iter().any(|stage| stage.includes(&member.region))).filter(may_serve).collect()
+    }
+
     /// Returns the error about a region that has no node.
     pub fn unknown_region(&self, stages: &[RolloutStage]) -> Option<String> {
         let regions: BTreeSet<&str> = self.members().map(|member| member.region.as_str()).collect();

@@ -4,6 +4,7 @@
 //! in other tasks and report their results as events, so this task never waits for them.
 
 mod databases;
+mod heartbeats;
 mod peer_claims;
 
 use std::collections::BTreeSet;
@@ -461,25 +462,6 @@ impl ClusterTask {
         self.handle.with_state(|state| state.positions.record_own(applied.digest(), &applied));
         let draining = self.draining.is_cancelled() || self.handle.is_drain_requested.load(Ordering::Relaxed);
         self.update_members(MemberEvent::LocalState { vector: self.announced.vector().clone(), draining });
-    }
-
-    /// Sends the heartbeats that are due.
-    fn send_heartbeats(&mut self) {
-        self.refresh_own_database();
-        let now_ms = self.handle.now_ms();
-        let (heartbeats, wake_ms) = self.handle.with_clock(|state, _, unix_ms| {
-            let mut heartbeats = state.members.due_heartbeats(now_ms, unix_ms);
-            for (peer, heartbeat) in &mut heartbeats {
-                state.positions.add_acknowledgement(peer, self.announced.vector(), heartbeat);
-                state.databases.iter().for_each(|databases| databases.add_claim(peer, heartbeat));
-                heartbeat.extensions.push((CLOCK_CLAIM, state.clock.claim(unix_ms).to_bytes()));
-            }
-            (heartbeats, state.members.wake_ms())
-        });
-        self.next_heartbeat = Duration::from_millis(wake_ms);
-        for (peer, heartbeat) in heartbeats {
-            self.mesh().send(&peer, &Frame::Heartbeat(heartbeat));
-        }
     }
 
     async fn leave(&mut self, left: oneshot::Sender<()>) {

@@ -19,6 +19,7 @@ impl ClusterTask {
     /// Checks the version vector in a frame of `peer`. Returns the origin of this process if the peer has more of its
     /// transactions than this process wrote.
     pub(super) fn check_origin(&mut self, peer: &str, vector: &VersionVector) -> Option<String> {
+        self.handle.with_state(|state| state.members.vector_received(peer, vector));
         let origin = self.storage.compare_origins(peer, vector)?;
         if self.contested_origin.as_ref() != Some(&origin) {
             self.mesh().count_violation("transactions in the name of another node");
