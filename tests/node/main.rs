@@ -17,6 +17,7 @@ mod proxy;
 #[path = "../sim/random.rs"]
 mod random;
 mod rate_limits;
+mod revocations;
 mod rollouts;
 mod scenario;
 mod scenarios;

@@ -57,13 +57,11 @@ pub(crate) async fn single(entities: EntityApi<'_>, key: &str, request: AdminReq
     }
     let delete: PlannedWrite<'_> = Box::new(move |draft| {
         // Unlike for other entities, a mistyped name is an error: the token would stay valid unnoticed.
-        let mut outcome = missing();
-        // Nodes with the embedded store can each have created a token with this name.
-        while address.find(TOKENS, draft).is_some() {
-            entities.writer(TOKENS).remove(draft, &address)?;
-            outcome = reply::empty(StatusCode::NO_CONTENT);
+        if address.find(TOKENS, draft).is_none() {
+            return Ok(missing());
         }
-        Ok(outcome)
+        entities.writer(TOKENS).remove(draft, &address)?;
+        Ok(reply::empty(StatusCode::NO_CONTENT))
     });
     warned(entities.execute(delete, request.query.is_on("dry_run")).await, is_open)
 }

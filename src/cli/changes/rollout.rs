@@ -156,10 +156,16 @@ fn headline(rollout: &Value) -> String {
     let state = if rollout["state"] == "draft" { "a draft".to_owned() } else { printable(&rollout["state"]) };
     let changes = if rollout["change_count"] == 1 { "change" } else { "changes" };
     let (name, count) = (printable(&rollout["name"]), &rollout["change_count"]);
-    format!(
+    let line = format!(
         "The rollout {name} with {count} {changes} is {state}{}\n",
         reason(rollout, ": ").unwrap_or_else(|| ".".into())
-    )
+    );
+
+    let missing: Vec<_> = elements(&rollout["missing"]).iter().map(printable).collect();
+    if state != "aborted" || missing.is_empty() {
+        return line;
+    }
+    format!("{line}These nodes may still serve its changes: {}\n", missing.join(", "))
 }
 
 fn progress(rollout: &Value) -> String {

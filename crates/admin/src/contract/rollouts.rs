@@ -98,7 +98,7 @@ const MEMBERS: &[JsonMember] = &[
     member("waiting", Boolean, "Whether the stage needs more than time to end."),
     member("guard", FIGURES, "The sum over all nodes. After the end, the figures that have led to it."),
     member("nodes", List(&NODE), "The nodes that have answered, while it runs."),
-    member("missing", List(&Text), "The nodes that have not."),
+    member("missing", List(&Text), "The nodes that have not. After an abort, those that may still serve the changes."),
     member("changes", List(&CHANGE), "The changes that the token may see."),
 ];
 

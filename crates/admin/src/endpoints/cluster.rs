@@ -173,6 +173,7 @@ fn missing_plugins(handles: &AdminHandles, view: &ClusterView) -> Option<String>
 /// also be the UUID that `GET /clustering/data-planes` shows.
 pub(crate) async fn remove(handles: &AdminHandles, key: &str) -> Reply {
     let ids = handles.cluster.view().nodes.into_iter().map(|member| member.node_id);
+    let ids = ids.chain(handles.cluster.out_of_contact(&handles.ledger.vector()));
     let mut ids = ids.chain(handles.cluster.removed().into_keys());
     let found = ids.find(|id| id == key || key.eq_ignore_ascii_case(&uuid_of_node(id).to_string()));
     let usage = handles.live.usage.get().and_then(Weak::upgrade);

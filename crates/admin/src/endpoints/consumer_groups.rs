@@ -135,20 +135,22 @@ impl MembershipSide {
         draft: &mut Draft<'_>,
     ) -> ReplyResult {
         let Some(owner) = owner.find(self.owner, draft) else { return Ok(reply::not_found()) };
-        let memberships = match member {
-            Some(member) => {
-                let member = member.find(self.member, draft);
-                let membership = member.and_then(|member| self.membership(draft, owner.id(), member.id()));
-                let Some(membership) = membership else { return Ok(reply::not_found()) };
-                vec![membership]
-            }
-            None => Draft::children(draft, MEMBERSHIPS, self.owner_field, owner.id()),
-        };
         let writer = entities.writer(MEMBERSHIPS);
-        for membership in memberships {
+        let Some(member) = member else {
+            for membership in Draft::children(draft, MEMBERSHIPS, self.owner_field, owner.id()) {
+                writer.remove(draft, &EntityAddress::Id(membership.id()))?;
+            }
+            return Ok(reply::empty(StatusCode::NO_CONTENT));
+        };
+
+        let mut outcome = reply::not_found();
+        let Some(member) = member.find(self.member, draft) else { return Ok(outcome) };
+        // Nodes with the embedded store can each have created the membership.
+        while let Some(membership) = self.membership(draft, owner.id(), member.id()) {
             writer.remove(draft, &EntityAddress::Id(membership.id()))?;
+            outcome = reply::empty(StatusCode::NO_CONTENT);
         }
-        Ok(reply::empty(StatusCode::NO_CONTENT))
+        Ok(outcome)
     }
 
     /// Returns the membership that links the two entities with these ids, or `None` if there is none.

@@ -1,4 +1,5 @@
-//! `?wait=all&timeout_ms=N`: delays the response to a write until every alive node has applied it.
+//! `?wait=all&timeout_ms=N`: delays the response to a write until every alive node has applied it. A node without
+//! contact may still serve requests. So a revocation waits for it too, and any other write names it in a warning.
 //!
 //! The write is committed before the wait begins, and stays committed if the wait times out. The response itself waits,
 //! so that clients do not have to poll.
@@ -8,11 +9,13 @@ use std::time::Duration;
 use http::StatusCode;
 use serde_json::json;
 use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_proto::Revision;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_proto::{Revision, VersionVector};
+use tokio::time::{Instant, timeout_at};
 
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
-use crate::message::reply::{self, REVISION, Reply};
+use crate::message::reply::{self, REVISION, Reply, RevokingWrite};
 
 const TIMEOUT_MS_DEFAULT: u64 = 5_000;
 const TIMEOUT_MS_MAX: u64 = 60_000;
@@ -42,15 +45,26 @@ impl WaitForAll {
         let Some(revision) = reply.headers().get(REVISION).cloned() else { return reply };
         let vector = handles.ledger.vector();
         let here = self.is_in_effect_here(vector.revision(), handles);
-        let (is_here, at_peers) = tokio::join!(here, handles.cluster.wait_until_applied(vector, self.0));
-        let mut missing = at_peers.err().unwrap_or_default();
+        let is_revocation = reply.extensions().get::<RevokingWrite>().is_some();
+        let at_peers = self.lagging_peers(&vector, is_revocation, &*handles.cluster);
+        let (is_here, mut missing) = tokio::join!(here, at_peers);
         missing.extend((!is_here).then(|| handles.cluster.view().me));
         if missing.is_empty() {
-            return reply;
+            let notice =
+                |node: &String| format!("the node {node} has no contact, and lacks the write until it returns");
+            let notices: Vec<_> = handles.cluster.out_of_contact(&vector).iter().map(notice).collect();
+            return reply::with_notices(reply, &notices);
         }
+
         let databases = handles.cluster.database_relations();
         let text = if missing.iter().any(|node| databases.get(node) == Some(&DatabaseRelation::Other)) {
             "the write stands, but nodes that use another database do not apply it"
+        } else if is_revocation {
+            &format!(
+                "the write stands, but these nodes have not confirmed it, and may still admit what it revokes: {}; \
+                 reconnect or stop them, and run 'tidegate cluster remove' for a node that has ended",
+                missing.join(", ")
+            )
         } else {
             "the write stands, and was not yet applied by every node when time was up"
         };
@@ -58,6 +72,31 @@ impl WaitForAll {
         let mut late = reply::json(StatusCode::GATEWAY_TIMEOUT, &body);
         late.headers_mut().insert(REVISION, revision);
         late
+    }
+
+    /// Waits for the peers, and returns the ids of those that lack transactions in `vector` after the time limit.
+    async fn lagging_peers(self, vector: &VersionVector, is_revocation: bool, cluster: &dyn Cluster) -> Vec<String> {
+        let deadline = Instant::now() + self.0;
+        let mut changes = cluster.view_changes();
+        let mut limit = self.0;
+        loop {
+            // Read before and after the wait, because a node may regain or lose contact meanwhile.
+            let had_contact = cluster.out_of_contact(vector).is_empty();
+            let mut lagging = cluster.wait_until_applied(vector.clone(), limit).await.err().unwrap_or_default();
+            if !is_revocation {
+                return lagging;
+            }
+
+            let mut silent = cluster.out_of_contact(vector);
+            if !lagging.is_empty() || limit.is_zero() || (had_contact && silent.is_empty()) {
+                silent.retain(|node| !lagging.contains(node));
+                lagging.append(&mut silent);
+                return lagging;
+            }
+
+            let _ = timeout_at(deadline, changes.next()).await;
+            limit = deadline.saturating_duration_since(Instant::now());
+        }
     }
 
     /// Waits until this node's proxy uses `revision`. Returns false if the time limit passes first.

@@ -10,6 +10,7 @@ pub(crate) mod conditional;
 pub(crate) mod linked;
 pub(crate) mod list;
 pub(crate) mod planned_write;
+mod staged;
 pub(crate) mod visibility;
 pub(crate) mod writer;
 

@@ -5,8 +5,9 @@
 
 use http::{Method, StatusCode};
 use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_core::entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_core::entity::declare::Nesting;
+use tidegate_core::entity::revocation::AccessChange;
 use tidegate_core::entity::rollout::{self, StoredRollout, changes};
 use tidegate_core::entity::validate::rejection::Rejection;
 use tidegate_core::entity::write::{link_warning, may_have_warnings, warnings};
@@ -16,6 +17,7 @@ use tidegate_proto::rollout::RolloutState;
 use crate::caller::OpenRollout;
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional;
+use crate::entities::staged::DeletionTarget;
 use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath, WriteOutcome};
 use crate::entities::{AdminRequest, EntityApi};
 use crate::message::body::ParsedBody;
@@ -62,7 +64,9 @@ impl<'a> EntityApi<'a> {
         let address = EntityAddress::parse(kind, key).map_err(reply::rejected)?;
         let writer = self.writer(kind);
         let (method, body) = (request.method, request.body);
-        Ok(self.planned(kind, body.warnings(kind), move |draft| {
+        let target =
+            (method == Method::DELETE).then(|| DeletionTarget { kind, parent: None, address: address.clone() });
+        let write = self.planned(kind, body.warnings(kind), move |draft| {
             if let EntityAddress::Listed { list, .. } = &address
                 && method != Method::PUT
                 && address.find(kind, draft).is_none()
@@ -81,7 +85,8 @@ impl<'a> EntityApi<'a> {
                 }
                 _ => writer.remove(draft, &address),
             }
-        }))
+        });
+        Ok(self.unless_staged(target, write))
     }
 
     fn plan_insert_child(self, nested: &NestedCollection<'_>, body: ParsedBody) -> PlanResult<'a> {
@@ -99,7 +104,12 @@ impl<'a> EntityApi<'a> {
         let (parent_in_path, address) = ParentInPath::parse_with_child(nested, key).map_err(reply::rejected)?;
         let writer = self.writer(kind);
         let (method, body) = (request.method, request.body);
-        Ok(self.planned(kind, body.warnings(kind), move |draft| match method {
+        let target = (method == Method::DELETE).then(|| DeletionTarget {
+            kind,
+            parent: Some(parent_in_path.clone()),
+            address: address.clone(),
+        });
+        let write = self.planned(kind, body.warnings(kind), move |draft| match method {
             Method::PUT if kind.nesting == Nesting::Ordinary => {
                 let input = body.clone().into_entity_doc(kind, self.plugins, None);
                 writer.replace_child(draft, &parent_in_path, &address, input)
@@ -110,7 +120,14 @@ impl<'a> EntityApi<'a> {
                 writer.update_child(draft, &parent_in_path, &address, input)
             }
             _ => writer.remove_child(draft, &parent_in_path, &address),
-        }))
+        });
+        Ok(self.unless_staged(target, write))
+    }
+
+    /// Makes a deletion fail if only a rollout has its `target`.
+    fn unless_staged(self, target: Option<DeletionTarget>, write: PlannedWrite<'a>) -> PlannedWrite<'a> {
+        let Some(target) = target else { return write };
+        Box::new(move |draft| target.refusal(self.caller, draft, self.now_s).map_or_else(|| write(draft), Ok))
     }
 
     /// PUT, PATCH and DELETE of `/routes/{route}/service`.
@@ -161,8 +178,11 @@ impl<'a> EntityApi<'a> {
         if let Some(Err(text)) = rollout.map(|rollout| enter(rollout, draft)) {
             return Ok(reply::message(StatusCode::CONFLICT, &text));
         }
-        let reply = write(draft)?;
+        let mut reply = write(draft)?;
         let edits = draft.edits();
+        if rollout.is_none() && edits.iter().any(|edit| revokes(edit, self.now_s)) {
+            reply = reply::as_revocation(reply);
+        }
         let stored = self.caller.check_edits(&edits, draft).and_then(|()| match rollout {
             Some(rollout) => changes::store(draft, rollout.id, edits).map_err(|text| reply::bad_request(&text)),
             None => Ok(()),
@@ -218,6 +238,10 @@ impl<'a> EntityApi<'a> {
             WriteOutcome::Created(entity) => (StatusCode::CREATED, entity),
             WriteOutcome::Stored(entity) => (StatusCode::OK, entity),
             WriteOutcome::Hashed(outcome, key) => return self.write_response(kind, outcome, Some(key), draft, notices),
+            // A repeated deletion has no edits, but other nodes may still lack the first one.
+            WriteOutcome::Deleted if kind.gives_access() && self.caller.rollout.is_none() => {
+                return reply::as_revocation(reply::empty(StatusCode::NO_CONTENT));
+            }
             WriteOutcome::Deleted => return reply::empty(StatusCode::NO_CONTENT),
             WriteOutcome::Missing => return reply::not_found(),
             WriteOutcome::Unlisted(text) => return reply::message(StatusCode::NOT_FOUND, text),
@@ -235,6 +259,11 @@ impl<'a> EntityApi<'a> {
         let reply = reply::with_notices(reply::json(status, &shown), &notices);
         conditional::with_tag(reply, &conditional::entity_tag(entity, draft))
     }
+}
+
+fn revokes(edit: &EntityEdit, now_s: i64) -> bool {
+    let change = AccessChange::between(edit.kind, edit.before.as_deref(), edit.after.as_deref(), now_s);
+    change.is_some_and(AccessChange::revokes)
 }
 
 /// Makes the changes of a rollout in a draft, without edits. The error says why the rollout takes no writes.

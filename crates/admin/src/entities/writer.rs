@@ -48,7 +48,7 @@ pub(crate) struct DraftWriter<'a> {
 }
 
 /// The parent in the path of nested entities: `{service}` in `/services/{service}/routes`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ParentInPath {
     pub kind: Kind,
     pub address: EntityAddress,
@@ -140,11 +140,15 @@ impl DraftWriter<'_> {
         Ok(WriteOutcome::Stored(entity).with_key(key))
     }
 
-    /// DELETE. Succeeds also if the entity does not exist.
+    /// DELETE. Succeeds also if the entity does not exist. Nodes with the embedded store can each have created a
+    /// credential with the same key. All of them are deleted, because the next one would take the key over.
     pub(crate) fn remove(&self, draft: &mut Draft<'_>, address: &EntityAddress) -> WriteResult {
-        if let Some(entity) = address.find(self.kind, draft) {
+        while let Some(entity) = address.find(self.kind, draft) {
             self.check_writable("remove", Some(address))?;
             draft.delete(self.kind, entity.id())?;
+            if !self.kind.is_credential() {
+                break;
+            }
         }
         Ok(WriteOutcome::Deleted)
     }
@@ -204,10 +208,14 @@ impl DraftWriter<'_> {
         parent_in_path: &ParentInPath,
         address: &EntityAddress,
     ) -> WriteResult {
-        match parent_in_path.child(self.kind, address, draft) {
-            Some(child) => self.remove(draft, &EntityAddress::Id(child.id())),
-            None => Ok(WriteOutcome::Missing),
+        let mut outcome = WriteOutcome::Missing;
+        while let Some(child) = parent_in_path.child(self.kind, address, draft) {
+            outcome = self.remove(draft, &EntityAddress::Id(child.id()))?;
+            if !self.kind.gives_access() {
+                break;
+            }
         }
+        Ok(outcome)
     }
 
     /// PUT of a child's parent. Replaces the parent, or creates one and makes the child refer to it.

@@ -160,6 +160,15 @@ pub(crate) fn with_notices(mut reply: Reply, notices: &[impl AsRef<str>]) -> Rep
     reply
 }
 
+/// In the extensions of a response: the write takes access away, so `?wait=all` also waits for nodes without contact.
+#[derive(Clone, Copy)]
+pub(crate) struct RevokingWrite;
+
+pub(crate) fn as_revocation(mut reply: Reply) -> Reply {
+    reply.extensions_mut().insert(RevokingWrite);
+    reply
+}
+
 /// Returns the notices that `with_notices` has added to the headers of a response.
 pub(crate) fn notices(headers: &HeaderMap) -> impl Iterator<Item = &str> {
     let line = headers.get(WARNING).and_then(|value| value.to_str().ok()).unwrap_or_default();

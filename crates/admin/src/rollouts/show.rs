@@ -20,6 +20,9 @@ use crate::message::typed;
 use crate::rollouts::survey::{about, own_report, survey};
 use crate::rollouts::view::{RolloutList, RolloutNodeView, RolloutSummary, RolloutView};
 
+/// A node that still had contact this many ms after an abort has received it.
+const ABORT_SPREAD_MS: u64 = 60_000;
+
 /// Returns all rollouts, the newest first, as `find` does.
 pub(crate) fn all(handles: &AdminHandles) -> Vec<StoredRollout> {
     let all = handles.ledger.read(|catalog| StoredRollout::all(&Draft::new(catalog, unix_s())));
@@ -78,7 +81,38 @@ pub(crate) async fn single(
     if let Some(survey) = answers {
         add_survey(&mut view, (handles, caller), &rollout, &survey);
     }
-    Ok(typed::ok(view))
+    let mut notices = Vec::new();
+    if course.state() == RolloutState::Aborted && course.start.is_some() {
+        notices = add_unaware_nodes(&mut view, (handles, caller), &rollout).await;
+    }
+    Ok(reply::with_notices(typed::ok(view), &notices))
+}
+
+/// Lists the nodes that may still serve an aborted rollout as `missing`, and returns a warning about each.
+async fn add_unaware_nodes(
+    view: &mut RolloutView,
+    (handles, caller): (&AdminHandles, &Caller),
+    rollout: &StoredRollout,
+) -> Vec<String> {
+    let survey = survey(handles, about(rollout.id)).await;
+    let age_ms = unix_ms().saturating_sub(rollout.course.ended_ms().unwrap_or_default());
+    let mut unaware = survey.without_abort(&rollout.course);
+    unaware.retain(|member| member.since_last_heard_ms.saturating_add(ABORT_SPREAD_MS) >= age_ms);
+
+    let mut notices = Vec::new();
+    for member in unaware {
+        let mut node = "a node".to_owned();
+        if caller.identity.has(Right::CLUSTER, false) {
+            node = format!("the node {}", member.node_id);
+            view.missing.push(member.node_id.clone());
+        }
+        notices.push(format!(
+            "{node} in {} has not confirmed the abort, and may still serve the changes: reconnect or stop it, or send \
+             the abort to its own Admin API",
+            member.region
+        ));
+    }
+    notices
 }
 
 fn with_own_abort(handles: &AdminHandles, mut rollout: StoredRollout) -> StoredRollout {
