@@ -108,7 +108,7 @@ impl OpenidEngine {
     }
 
     pub(crate) async fn admit_token(&self, token: String, context: &CallContext) -> Admitted {
-        self.admit(self.verifier.presented(token, &self.token_methods, context).await?, None, context)
+        self.admit(self.verifier.presented(token, &self.token_methods, context).await?, None, context).await
     }
 
     /// Admits the first grant that the provider accepts. Otherwise returns the failure of the last one.
@@ -116,7 +116,7 @@ impl OpenidEngine {
         let mut failure = AuthFailure::NoCredentials;
         for grant in grants {
             match self.redeem(grant, None, context).await {
-                Ok(evidence) => return self.admit(evidence, grant.caller(), context),
+                Ok(evidence) => return self.admit(evidence, grant.caller(), context).await,
                 Err(reason) => failure = reason,
             }
         }
@@ -132,7 +132,7 @@ impl OpenidEngine {
         if self.sessions.is_some() && !evidence.has_claims() {
             return Err(AuthFailure::Provider("the login gave no claims to verify: add openid to scopes".to_owned()));
         }
-        self.admit(evidence, None, context)
+        self.admit(evidence, None, context).await
     }
 
     pub(crate) async fn admit_session(&self, session: &SessionContent, context: &CallContext) -> Admitted {
@@ -145,7 +145,7 @@ impl OpenidEngine {
             let origin = TokenOrigin::Session { client_id: &session.client_id };
             self.verifier.granted(Evidence::new(session.method, session.tokens.clone()), origin, context).await?
         };
-        self.admit(evidence, None, context)
+        self.admit(evidence, None, context).await
     }
 
     /// Returns the tokens of a session after a refresh. Those that the provider does not issue again remain.
@@ -173,8 +173,10 @@ impl OpenidEngine {
     }
 
     /// Applies the policy to verified claims. `caller` is the name by which the client has obtained the tokens.
-    fn admit(&self, mut evidence: Evidence, caller: Option<&str>, context: &CallContext) -> Admitted {
+    async fn admit(&self, mut evidence: Evidence, caller: Option<&str>, context: &CallContext) -> Admitted {
+        self.verifier.check_tenant(&evidence).await?;
         self.policy.check(&mut evidence, context.clock.now_s())?;
+
         let state = self.endpoints().provider.current();
         let named = evidence.claims.find(&["iss"]).and_then(|claim| claim.as_str());
         let issuer =

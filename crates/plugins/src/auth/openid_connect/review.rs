@@ -5,6 +5,7 @@ use tidegate_core::entity::declare::rules::value_at;
 use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
 
 use crate::auth::openid_connect::config::EngineConfig;
+use crate::auth::openid_connect::provider::issuers::TrustedIssuers;
 
 const ENDLESS_LOGIN: &str = "login_action is redirect and a login begins no session, so each login leads to the next: \
                              add session to auth_methods, and remove authorization_code from disable_session";
@@ -18,19 +19,27 @@ pub(crate) struct OpenidReview;
 impl ConfigReview for OpenidReview {
     fn warnings(&self, plugin: &str, config: &Doc) -> Vec<String> {
         if plugin == "oidc" {
-            return Vec::from_iter(unchecked_audiences(config));
+            return unchecked_audiences(config).into_iter().chain(missing_tenants(config, "discovery")).collect();
         }
         if plugin != "openid-connect" {
             return Vec::new();
         }
+        let tenants = missing_tenants(config, "issuer");
         let config = EngineConfig::new(config.clone());
         let headers = ["upstream_headers", "downstream_headers"].map(|option| unpaired_headers(&config, option));
-        [missing_client(&config), endless_login(&config), replaced_timeout(&config)]
+        [tenants, missing_client(&config), endless_login(&config), replaced_timeout(&config)]
             .into_iter()
             .chain(headers)
             .flatten()
             .collect()
     }
+}
+
+/// `address` is the option with the address of the provider.
+fn missing_tenants(config: &Doc, address: &str) -> Option<String> {
+    let options = [("issuer", address), ("issuers_allowed", "issuers_allowed")];
+    let members = options.map(|(name, option)| (name.to_owned(), value_at(config, option).clone()));
+    TrustedIssuers::new(&EngineConfig::new(Doc::from_iter(members))).missing_tenants(None).map(str::to_owned)
 }
 
 fn missing_client(config: &EngineConfig) -> Option<String> {

@@ -161,6 +161,21 @@ impl TokenVerifier {
         Ok(evidence)
     }
 
+    /// Checks the tenant if the provider serves all tenants of Entra ID, whichever method has verified the tokens.
+    pub(crate) async fn check_tenant(&self, evidence: &Evidence) -> AuthResult<()> {
+        self.endpoints.provider.await_first_discovery().await;
+        let state = self.endpoints.provider.current();
+        let issuers = &self.endpoints.issuers;
+        let discovered = state.text("issuer");
+        if !issuers.serves_all_tenants(discovered) {
+            return Ok(());
+        }
+
+        // The provider has issued or confirmed the token, so its own claims count if no verified ones name a tenant.
+        let own = UnverifiedToken::parse(&evidence.tokens.access).map(|token| token.claims);
+        issuers.check_tenant(evidence.claims.documents().chain(&own), discovered)
+    }
+
     /// Returns the claims of a signed token and their end; `None` for an opaque token.
     async fn bearer(&self, text: &str, context: &CallContext) -> AuthResult<Option<(Doc, f64)>> {
         let Some(token) = UnverifiedToken::parse(text) else { return Ok(None) };

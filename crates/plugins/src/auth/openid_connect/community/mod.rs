@@ -10,7 +10,7 @@ use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclar
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 
 use crate::auth::openid_connect::instance;
-use crate::auth::openid_connect::schema::fields::{SET_HEADER, header, text};
+use crate::auth::openid_connect::schema::fields::{REFERENCEABLE, SET_HEADER, header, text};
 use crate::fields::{TEXT, list};
 
 /// The definition of `oidc`.
@@ -32,6 +32,7 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
         Field::string("client_id").required().referenceable(),
         Field::string("client_secret").required().referenceable().encrypted(),
         text("discovery", NO_DISCOVERY).required().referenceable(),
+        Field::array("issuers_allowed", &REFERENCEABLE).tidegate_only(),
         switch("ssl_verify").required(),
         Field::number("timeout"),
         text("token_endpoint_auth_method", "client_secret_post").required().checks(IS_CLIENT_AUTH),
@@ -110,6 +111,7 @@ impl CommunityConfig<'_> {
             "issuer": self.value("discovery"),
             "using_pseudo_issuer": self.value("discovery") == NO_DISCOVERY,
             "discovery_url": self.value("discovery"),
+            "issuers_allowed": self.value("issuers_allowed"),
             "client_id": [self.value("client_id")],
             "client_secret": [self.value("client_secret")],
             "client_auth": [self.value("token_endpoint_auth_method")],

@@ -67,6 +67,7 @@ pub(crate) struct PublishedState {
 
 struct Schedule {
     is_fetching: bool,
+    has_fetched: bool,
     /// The earliest time of the next fetch, except during an outage.
     next_at: Instant,
 }
@@ -98,7 +99,7 @@ impl IdentityProvider {
         Self {
             published: watch::Sender::new(Arc::new(PublishedState::new(documents.unwrap_or_default(), 0, problem))),
             version: AtomicU64::new(0),
-            schedule: Mutex::new(Schedule { is_fetching: false, next_at: Instant::now() }),
+            schedule: Mutex::new(Schedule { is_fetching: false, has_fetched: false, next_at: Instant::now() }),
             client_lookups: ProviderLookups::new(tools),
             session_lookups: ProviderLookups::new(tools),
             outbound: Arc::clone(&tools.functions),
@@ -131,6 +132,16 @@ impl IdentityProvider {
             |state: &PublishedState| state.documents.discovery.is_some() || self.sources.discovery_url.is_none();
         let state = self.until(&is_complete).await;
         if is_complete(&state) { Ok(state) } else { Err(state.failure()) }
+    }
+
+    /// Waits for the end of the first fetch, unless the node has the discovery document or needs none.
+    pub(crate) async fn await_first_discovery(&self) {
+        let mut fetches = self.published.subscribe();
+        let is_missing = self.sources.discovery_url.is_some() && self.current().documents.discovery.is_none();
+        let is_awaited = is_missing && !self.schedule.locked().has_fetched;
+        if is_awaited {
+            let _ = timeout(2 * self.transport().timeout, fetches.changed()).await;
+        }
     }
 
     /// Returns the current state if it `is_enough`. Otherwise waits for a fetch, if one is allowed, and returns its result.
@@ -207,6 +218,7 @@ impl IdentityProvider {
         }
         let mut schedule = self.schedule.locked();
         schedule.is_fetching = false;
+        schedule.has_fetched = true;
         // Workers cache verified tokens by `version`. It changes under the same lock as the keys, because otherwise the
         // cache could still admit a token of a withdrawn key while the new keys are in use.
         self.published.send_modify(|published| {

@@ -183,6 +183,9 @@ impl ProviderEndpoints {
             state => state?,
         };
         match issuer {
+            Some(issuer) if self.issuers.missing_tenants(state.text("issuer")).is_some() => {
+                Err(self.issuers.refusal(issuer, state.text("issuer")))
+            }
             Some(issuer) => ensure(
                 self.issuers.accepts_as_own(issuer, state.text("issuer")),
                 "the browser returns from another provider",

@@ -3,12 +3,16 @@
 //! In all functions, `discovered` is the member `issuer` of the discovery document. Key set 0 is the provider's own, and
 //! those of `extra_jwks_uris` follow.
 
+use std::sync::Once;
+
 use percent_encoding::percent_decode_str;
+use serde_json::Value;
+use tidegate_core::entity::Doc;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use uuid::Uuid;
 
 use crate::auth::openid_connect::config::EngineConfig;
-use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, shown_issuer};
+use crate::auth::openid_connect::failure::{AuthFailure, AuthResult, ensure, shown_issuer};
 
 /// The domains of Entra ID and Azure AD B2C. Their documents name a tenant by its id, and often on another of these hosts.
 const MICROSOFT_DOMAINS: &[&str] = &[
@@ -25,6 +29,11 @@ const MICROSOFT_DOMAINS: &[&str] = &[
 ];
 /// Stands for the id of any tenant in the issuer of Entra's documents for several tenants.
 const ANY_TENANT: &str = "{tenantid}";
+/// The names in the paths of those documents.
+const SHARED_NAMES: [&str; 2] = ["common", "organizations"];
+const NO_TENANT_LISTED: &str = "the provider serves every tenant of Entra ID, and none passes until it is listed: add the \
+    issuer of each of your tenants to issuers_allowed, such as https://login.microsoftonline.com/TENANT_ID/v2.0, or that \
+    address with {tenantid} to admit all tenants";
 /// Google's tokens have this issuer with or without its scheme.
 const GOOGLE: &str = "https://accounts.google.com";
 
@@ -37,6 +46,8 @@ pub(crate) struct TrustedIssuers {
     has_own_keys: bool,
     /// Whether the discovered issuer must be the configured one.
     compares_discovered: bool,
+    /// Logs `NO_TENANT_LISTED`.
+    first_refusal: Once,
 }
 
 /// The parts of a URL by which issuers are compared.
@@ -63,6 +74,7 @@ impl TrustedIssuers {
                 && config.flag("verify_claims")
                 && config.text("discovery_url").is_none(),
             allowed,
+            first_refusal: Once::new(),
         }
     }
 
@@ -90,6 +102,43 @@ impl TrustedIssuers {
         )))
     }
 
+    /// Whether the provider issues tokens for every tenant of Entra ID. Anybody can have a tenant.
+    pub(crate) fn serves_all_tenants(&self, discovered: Option<&str>) -> bool {
+        match discovered {
+            Some(discovered) => discovered.contains(ANY_TENANT),
+            None => IssuerUrl::parse(&self.configured).is_some_and(|url| url.is_shared()),
+        }
+    }
+
+    /// Returns the warning about a config that admits no tenant.
+    pub(crate) fn missing_tenants(&self, discovered: Option<&str>) -> Option<&'static str> {
+        (!self.has_list() && self.serves_all_tenants(discovered)).then_some(NO_TENANT_LISTED)
+    }
+
+    /// For a provider that serves all tenants: fails unless the first of `documents` that names a tenant names a listed one.
+    pub(crate) fn check_tenant<'d>(
+        &self,
+        documents: impl Iterator<Item = &'d Doc>,
+        discovered: Option<&str>,
+    ) -> AuthResult<()> {
+        if !self.has_list() {
+            return Err(self.refusal("", discovered));
+        }
+
+        let lists = |tenant: &str| self.allowed.iter().any(|issuer| issuer.split('/').any(|part| part == tenant));
+        for claims in documents {
+            let [issuer, tenant] = ["iss", "tid"].map(|name| claims.get(name).and_then(Value::as_str));
+            match (issuer, tenant) {
+                (Some(issuer), _) if self.accepts(issuer, tenant, discovered) => return Ok(()),
+                (Some(issuer), _) => return Err(self.refusal(issuer, discovered)),
+                (None, Some(tenant)) if Uuid::try_parse(tenant).is_ok() && lists(tenant) => return Ok(()),
+                (None, Some(_)) => break,
+                (None, None) => {}
+            }
+        }
+        ensure(lists(ANY_TENANT), "neither iss nor tid of the token names a tenant of issuers_allowed")
+    }
+
     /// `tenant` is the claim `tid` of a token, which must fill `ANY_TENANT`; `None`: any id may fill it.
     pub(crate) fn accepts(&self, issuer: &str, tenant: Option<&str>, discovered: Option<&str>) -> bool {
         let fits = |accepted: &str| match accepted.split_once(ANY_TENANT) {
@@ -101,13 +150,19 @@ impl TrustedIssuers {
         };
         match discovered {
             _ if self.has_list() => self.allowed.iter().any(|allowed| fits(allowed)),
-            Some(discovered) => fits(discovered) || (discovered == GOOGLE && issuer == spelling(GOOGLE)),
+            Some(discovered) if discovered.contains(ANY_TENANT) => false,
+            Some(discovered) => issuer == discovered || (discovered == GOOGLE && issuer == spelling(GOOGLE)),
             None => issuer.trim_end_matches('/') == self.configured,
         }
     }
 
     /// Returns the refusal of a token of this issuer.
     pub(crate) fn refusal(&self, issuer: &str, discovered: Option<&str>) -> AuthFailure {
+        if let Some(reason) = self.missing_tenants(discovered) {
+            self.first_refusal.call_once(|| tracing::warn!("openid-connect: '{}': {reason}", self.shown_configured()));
+            return AuthFailure::Invalid(reason.into());
+        }
+
         let accepted = match discovered {
             _ if self.has_list() => self.allowed.join("' or '"),
             Some(discovered) => shown_issuer(discovered),
@@ -225,6 +280,16 @@ impl IssuerUrl {
             segments: segments.map(|segment| percent_decode_str(segment).decode_utf8_lossy().into_owned()).collect(),
             is_of_microsoft: MICROSOFT_DOMAINS.iter().any(is_in),
         })
+    }
+
+    /// Whether this is the address of one of Entra's documents for several tenants, also behind a proxy.
+    fn is_shared(&self) -> bool {
+        let name = match &self.segments[..] {
+            [name] => name,
+            [.., name, version] if version == "v2.0" => name,
+            _ => return false,
+        };
+        SHARED_NAMES.iter().any(|shared| shared.eq_ignore_ascii_case(name))
     }
 
     /// Whether the document at this URL may name `discovered`. Entra's documents do not repeat their URLs: they have the

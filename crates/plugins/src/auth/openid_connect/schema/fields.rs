@@ -300,7 +300,7 @@ const IS_CLIENT_AUTH: &[Check] = &[Check::OneOf(&[
 ])];
 
 static URL: Field = url("");
-static REFERENCEABLE: Field = Field::string("").referenceable();
+pub(crate) static REFERENCEABLE: Field = Field::string("").referenceable();
 static REFERENCEABLE_URL: Field = url("").referenceable();
 /// Declares an element of a list: a header that the plugin sets.
 pub(crate) static SET_HEADER: Field = header("");

@@ -13,4 +13,5 @@ mod provider;
 mod purposes;
 mod recipes;
 mod second_tokens;
+mod tenants;
 mod tokens;

@@ -95,7 +95,7 @@ async fn entra_id() {
 #[tokio::test(start_paused = true)]
 async fn entra_id_for_several_tenants() {
     let issuer = |tenant: &str| format!("https://login.microsoftonline.com/{tenant}/v2.0");
-    let config = json!({"issuer": issuer("organizations"), "auth_methods": ["bearer"]});
+    let config = json!({"issuer": issuer("organizations"), "issuers_allowed": [issuer("{tenantid}")], "auth_methods": ["bearer"]});
     let (provider, gateway) = start(&config, json!({"issuer": issuer("{tenantid}")}));
     let token = |named: &str, tenant: Option<&str>| provider.token(&json!({"iss": issuer(named), "tid": tenant}));
     for (named, tenant, status) in [
