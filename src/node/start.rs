@@ -213,7 +213,7 @@ impl Node {
         let entity_writer = LedgerEntityWriter::new(ledger.clone(), live.clone(), plugins.clone());
         let node = NodeIdentity { id: uuid_of_node(&node_id), hostname: hostname() };
         let (exchange_metrics, response_cache) = (Arc::<ExchangeMetrics>::default(), Arc::<ResponseCache>::default());
-        let sessions = sessions::start(&settings, &cluster, &mut handlers, &supervisor);
+        let sessions = sessions::start(&settings, &cluster, ledger.problems(), &mut handlers, &supervisor);
         let prefix = settings.node.prefix.clone();
         key_uses::start(&prefix, &ledger, &cluster, &mut handlers, &supervisor);
         let tools = Tools {

@@ -71,6 +71,25 @@ impl SessionHead {
     pub const ENDED: u64 = u64::MAX;
 }
 
+/// Asks for the records that mark logouts.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum LogoutQuery {
+    /// The next ones after the peer's change with this number.
+    After(u64),
+    /// Those with these ids.
+    Of(Vec<Uuid>),
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct LogoutAnswer {
+    pub marks: Vec<SessionHead>,
+    /// Number of the peer's last change that the answer covers.
+    pub change: u64,
+    pub is_last: bool,
+    /// Whether the peer has read the logouts of its own peers since its start.
+    pub has_joined: bool,
+}
+
 /// The traffic of a node by route.
 #[derive(Serialize, Deserialize)]
 pub struct NodeTraffic<Routes> {

@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
-    BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, KeyUse, KeyUseQuery, NodeEvent,
-    NodeTraffic, PlaceRow, SessionAnswer, SessionQuery, ShadowRow, ShelfEntries, ShelfEntry, ShelfQuery, TrafficQuery,
-    UpstreamFinding,
+    BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, KeyUse, KeyUseQuery, LogoutAnswer,
+    LogoutQuery, NodeEvent, NodeTraffic, PlaceRow, SessionAnswer, SessionQuery, ShadowRow, ShelfEntries, ShelfEntry,
+    ShelfQuery, TrafficQuery, UpstreamFinding,
 };
 use crate::call::{Call, Extent, Priority, Topic};
 use crate::rollout::{RolloutQuery, RolloutReport};
@@ -97,6 +97,13 @@ pub const LUA_EVENTS: Call<EventBatch, bool> =
 /// Shares the sessions that the cluster keeps, and decides which node refreshes one.
 pub const SESSIONS: Call<SessionQuery, SessionAnswer> = Call {
     topic: Topic { concurrent_max: 1_024, ..finite("sessions", MIB, 2_000, Priority::Urgent) },
+    request: Format::BINCODE,
+    response: Format::BINCODE,
+};
+
+/// Returns logouts that the caller may have missed.
+pub const LOGOUTS: Call<LogoutQuery, LogoutAnswer> = Call {
+    topic: Topic { concurrent_max: 1_024, ..finite("logouts", MIB, 4_000, Priority::Urgent) },
     request: Format::BINCODE,
     response: Format::BINCODE,
 };

@@ -6,6 +6,7 @@ mod cache_separation;
 mod checked_requests;
 mod identity;
 pub mod log_receivers;
+mod logins;
 mod mtls;
 mod plugin_calls;
 mod plugins_cluster;

@@ -60,6 +60,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::ACME),
         check(topics::LUA_EVENTS),
         check(topics::SESSIONS),
+        check(topics::LOGOUTS),
         check(topics::ROLLOUT),
         check(topics::KEY_USES),
         check(REQUESTS),

@@ -4,7 +4,6 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use futures_util::future::join;
 use http::Method;
 use regex::bytes::RegexSet;
 use tidegate_core::entity::syntax::path_readings::other_readings;
@@ -19,6 +18,7 @@ use crate::auth::openid_connect::browser::login_action::ReturnedBrowser;
 use crate::auth::openid_connect::browser::sessions::{BrowserSession, SessionCookies, TokenNeed};
 use crate::auth::openid_connect::config::AuthMethod;
 use crate::auth::openid_connect::credentials::{CredentialPlace, token_text};
+use crate::auth::openid_connect::ending::end_session;
 use crate::auth::openid_connect::engine::{Admitted, OpenidEngine};
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::auth::openid_connect::provider::endpoints::{CallContext, TokenGrant};
@@ -58,7 +58,10 @@ pub(crate) fn run(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> St
     let Some((sessions, mut session, client)) = session else { return without_session(engine, exchange) };
     let context = engine.endpoints().context(&request, client, true);
     if engine.logout.is_requested(&request) {
-        log_out(engine, exchange, sessions, session, context)
+        // Also after a timeout of the session, because some providers need its ID token.
+        sessions.delete(exchange);
+        sessions.hide(exchange);
+        end_session(engine, sessions, session, context)
     } else if sessions.resume(&mut session, exchange.now_s) {
         with_session(engine, exchange, sessions, session, context)
     } else {
@@ -101,6 +104,7 @@ fn with_session(
         digest(["session", &method, &session.content.client_id].into_iter().chain(session.content.tokens.texts()))
     };
     if need == TokenNeed::Nothing
+        && !session.is_in_doubt
         && let Some(admission) = admitted_before(exchange, scope, &key(&session))
     {
         return finish(engine, exchange, Ok(admission), Arrival::Session(Box::new(session)), client);
@@ -125,33 +129,6 @@ fn with_session(
             _ => finish(engine, exchange, admitted, Arrival::Session(Box::new(session)), client),
         },
     )
-}
-
-/// Also after a timeout of the session, because some providers need its ID token.
-fn log_out(
-    engine: &Arc<OpenidEngine>,
-    exchange: &mut Exchange<'_>,
-    sessions: &SessionCookies,
-    session: BrowserSession,
-    context: CallContext,
-) -> Step {
-    sessions.delete(exchange);
-    sessions.hide(exchange);
-    let (engine, now_s) = (Arc::clone(engine), exchange.now_s);
-    Step::wait_for(async move {
-        let Some(sessions) = &engine.sessions else { return engine.refusals.step(AuthFailure::NoCredentials, 0) };
-        let tokens = match sessions.need(&session, now_s) {
-            TokenNeed::Search => sessions.search(&session, now_s).await.ok(),
-            _ => Some(session.content.tokens.clone()),
-        };
-        let revoked = engine.logout.end(tokens.as_ref(), engine.endpoints(), &context);
-        match join(sessions.end(&session, now_s), revoked).await {
-            (Ok(()), response) => response,
-            (Err(error), _) => {
-                Step::Fail(format!("openid-connect: copies of a session were not ended: {error}").into())
-            }
-        }
-    })
 }
 
 fn without_session(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> Step {
@@ -199,7 +176,7 @@ fn without_credentials(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, 
     if engine.sessions.is_some() && engine.logout.is_requested(&request) {
         // The provider's session may outlast that of the gateway.
         let (engine, context) = (Arc::clone(engine), engine.endpoints().context(&request, client, true));
-        return Step::wait_for(async move { engine.logout.end(None, engine.endpoints(), &context).await });
+        return Step::wait_for(async move { engine.logout.respond(None, engine.endpoints(), &context).await });
     }
     if engine.login.as_ref().is_some_and(|login| login.is_foreign_return(&request)) {
         let failure = AuthFailure::Invalid("this browser has not begun the login, or has not kept its cookie".into());
@@ -288,7 +265,9 @@ fn accept(
     let session = match (arrival, &engine.sessions) {
         (Arrival::Session(session), Some(sessions)) => Some((sessions, &**session)),
         (_, Some(sessions)) if admission.is_verifiable && engine.session_methods.contains(&method) => {
-            started = sessions.start(exchange, method, engine.endpoints().clients.id(client), admission.tokens.clone());
+            let client_id = engine.endpoints().clients.id(client);
+            started =
+                sessions.start(exchange, method, client_id, admission.identity.credential.id, admission.tokens.clone());
             Some((sessions, &started))
         }
         _ => None,

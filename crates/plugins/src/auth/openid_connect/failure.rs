@@ -18,7 +18,7 @@ pub(crate) enum AuthFailure {
     Provider(String),
     /// Too many requests wait for the provider.
     Busy,
-    /// The node that may have the tokens of a session does not answer.
+    /// The node that may have the tokens or the logout of a session does not answer.
     SessionAway,
 }
 

@@ -11,6 +11,7 @@ mod clock;
 pub mod community;
 mod config;
 mod credentials;
+mod ending;
 mod engine;
 mod failure;
 mod headers;

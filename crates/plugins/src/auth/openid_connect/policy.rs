@@ -56,7 +56,7 @@ enum ConsumerField {
 
 /// Who the claims say that the client is. Consumers and their groups are looked up for each request.
 pub(crate) struct ClaimedIdentity {
-    credential: CredentialRef,
+    pub(crate) credential: CredentialRef,
     pub(crate) identifier: Option<HeaderValue>,
     consumer_names: Vec<String>,
     consumer_groups: Vec<String>,

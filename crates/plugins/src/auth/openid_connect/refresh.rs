@@ -7,7 +7,7 @@ use tidegate_core::plugin::tools::sessions::keeper::ClaimOutcome;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::auth::openid_connect::browser::kept::SessionRecords;
+use crate::auth::openid_connect::browser::kept::{ENDED, SessionRecords};
 use crate::auth::openid_connect::browser::sessions::{BrowserSession, TokenNeed};
 use crate::auth::openid_connect::engine::OpenidEngine;
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
@@ -30,6 +30,8 @@ pub(crate) async fn provide_tokens(
 ) -> AuthResult<()> {
     let Some(sessions) = &engine.sessions else { return Ok(()) };
     let (records, now_s) = (&sessions.records, || context.clock.now_s() as u64);
+    records.check_open(&session.key, now_s()).await?;
+
     for _ in 0..ROUNDS_MAX {
         let (tokens, is_new) = match sessions.need(session, now_s()) {
             TokenNeed::Nothing => break,
@@ -48,7 +50,8 @@ pub(crate) async fn provide_tokens(
             break;
         }
     }
-    Ok(())
+
+    if records.has_ended(&session.key, now_s()) { Err(ENDED) } else { Ok(()) }
 }
 
 /// Returns newer tokens, and whether this request has obtained them from the provider.
@@ -73,7 +76,14 @@ async fn refresh_once(
             Ok((new, true))
         });
         drop(claim);
-        drop(sender.send(refreshed));
+
+        match (refreshed, own_records.requested_revocation(&key, context.clock.now_s() as u64)) {
+            (Ok((new, _)), Some(revoked)) => {
+                revoked.revoke(&new, engine.endpoints(), &context).await;
+                drop(sender.send(Err(ENDED)));
+            }
+            (refreshed, _) => drop(sender.send(refreshed)),
+        }
     });
     result.await.unwrap_or_else(|_| Err(AuthFailure::Provider("no refresh was made: the node is stopping".into())))
 }

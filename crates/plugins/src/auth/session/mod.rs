@@ -4,11 +4,12 @@
 //! option `anonymous` are skipped. When one of them has identified a consumer, `header_filter` starts a session.
 //!
 //! The cookie contains the encrypted ticket of the session. Its format differs from Kong's, so sessions that Kong
-//! started are not accepted. With `storage: kong`, a session also needs an entity of the kind `sessions`, so that a
-//! logout ends it for every copy of the cookie. No response waits for that entity: until it is written, a record in the
-//! cluster's sessions stands in for it.
+//! started are not accepted. A logout leaves a mark in the cluster's sessions, which ends every copy of the cookie.
+//! With `storage: kong`, a session also needs an entity of the kind `sessions`, so that a logout reaches nodes without a
+//! mesh. No response waits for that entity: until it is written, a record in the cluster's sessions stands in for it.
 
 pub(super) mod cookie;
+mod declaration;
 pub(super) mod property;
 pub(super) mod seal;
 pub(super) mod ticket;
@@ -16,35 +17,34 @@ pub(super) mod ticket;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::join;
-use http::header::SET_COOKIE;
+use http::header::{RETRY_AFTER, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::kinds::credentials::session::StoredSession;
 use tidegate_core::entity::{Doc, Entity, Kind};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
 use tidegate_core::plugin::directory::{CredentialRef, Principal, uuid_header};
 use tidegate_core::plugin::tools::Tools;
-use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
+use tidegate_core::plugin::tools::sessions::keeper::{PeerUnreachable, SessionKeeper};
+use tidegate_core::plugin::tools::sessions::logouts::SessionStanding;
 use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, form_value};
 use tidegate_core::plugin::{
-    BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
+    BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
 };
 use uuid::Uuid;
 
 use crate::auth::authentication::set_identity;
 use crate::auth::digest::digest_id;
 use crate::auth::session::cookie::{CookieOptions, CookieTemplate};
-use crate::auth::session::property::{SESSION_PROPERTY, SessionFacts, SessionProperty};
+use crate::auth::session::declaration::DECLARATION;
+use crate::auth::session::property::{SessionFacts, SessionProperty};
 use crate::auth::session::seal::Sealer;
 use crate::auth::session::ticket::{SessionTicket, SessionUse, Timeouts};
 use crate::decode::body::BodyFields;
-use crate::fields::{flag, set_from_old_name};
 use crate::identity::{accept_token, remove_forged_headers};
 
 /// The definition of `session`.
@@ -53,66 +53,6 @@ pub static PLUGIN: PluginDefinition =
 
 /// The sessions of plugins with `storage: kong`. Their key is the id of the session.
 pub static SESSIONS: TicketKind = TicketKind { kind: Kind::SESSIONS, read: read_session };
-
-static DECLARATION: PluginDeclaration = PluginDeclaration {
-    name: "session",
-    priority: 1900,
-    config: RecordSchema {
-        shorthands: OLD_NAMES,
-        ..RecordSchema::of(&[
-            Field::string("secret").default(Literal::ProcessSecret).referenceable().encrypted(),
-            Field::string("storage").default(Literal::Str("cookie")).checks(&[Check::OneOf(&["cookie", "kong"])]),
-            Field::string("audience").default(Literal::Str("default")),
-            Field::number("idling_timeout").default(Literal::Int(900)),
-            Field::number("rolling_timeout").default(Literal::Int(3600)),
-            Field::number("absolute_timeout").default(Literal::Int(86_400)),
-            Field::number("stale_ttl").default(Literal::Int(10)),
-            Field::string("cookie_name").default(Literal::Str("session")),
-            Field::string("cookie_path").default(Literal::Str("/")),
-            Field::string("cookie_domain"),
-            Field::string("cookie_same_site")
-                .default(Literal::Str("Strict"))
-                .checks(&[Check::OneOf(&["Strict", "Lax", "None", "Default"])]),
-            flag("cookie_http_only", true),
-            flag("cookie_secure", true),
-            flag("remember", false),
-            Field::string("remember_cookie_name").default(Literal::Str("remember")),
-            Field::number("remember_rolling_timeout").default(Literal::Int(604_800)),
-            Field::number("remember_absolute_timeout").default(Literal::Int(2_592_000)),
-            Field::set("response_headers", &SESSION_PROPERTY),
-            Field::set("request_headers", &SESSION_PROPERTY),
-            flag("read_body_for_logout", false),
-            Field::set("logout_methods", &Field::string("").checks(&[Check::OneOf(&["GET", "POST", "DELETE"])]))
-                .default(Literal::Strs(&["POST", "DELETE"])),
-            Field::string("logout_query_arg").default(Literal::Str("session_logout")),
-            Field::string("logout_post_arg").default(Literal::Str("session_logout")),
-        ])
-    },
-    scopes: PluginDeclaration::NO_CONSUMER,
-    protocols: PROTOCOLS,
-    ..PluginDeclaration::EMPTY
-};
-
-/// Field names of earlier versions of Kong.
-static OLD_NAMES: &[Shorthand] = &[
-    old_name("cookie_lifetime", FieldType::Number, |value, config| set(config, "rolling_timeout", value)),
-    old_name("cookie_idletime", FieldType::Number, |value, config| set(config, "idling_timeout", value)),
-    old_name("cookie_renew", FieldType::Number, |_, _| {}),
-    old_name("cookie_discard", FieldType::Number, |value, config| set(config, "stale_ttl", value)),
-    old_name("cookie_samesite", FieldType::String, |value, config| {
-        set(config, "cookie_same_site", &if value == "off" { "Lax".into() } else { value.clone() });
-    }),
-    old_name("cookie_httponly", FieldType::Boolean, |value, config| set(config, "cookie_http_only", value)),
-    old_name("cookie_persistent", FieldType::Boolean, |value, config| set(config, "remember", value)),
-];
-
-const fn old_name(name: &'static str, field_type: FieldType, replace: fn(&Value, &mut Doc)) -> Shorthand {
-    Shorthand { name, field_type, replacement: Replacement::Expand(replace) }
-}
-
-fn set(config: &mut Doc, name: &str, value: &Value) {
-    set_from_old_name(DECLARATION.config.fields, config, name, value);
-}
 
 /// Maximum length in bytes of a request body that is searched for the logout parameter.
 const BODY_MAX: usize = 1 << 20;
@@ -156,7 +96,9 @@ const SESSION: &str = "session";
 /// Purpose for which the text in the cookie `remember` is encrypted.
 const REMEMBER: &str = "remember";
 
-/// An instance of the plugin.
+/// An instance of the plugin. Requests that wait for peers share it.
+struct SharedSession(Arc<Session>);
+
 struct Session {
     sealer: Sealer,
     audience: Box<str>,
@@ -212,7 +154,7 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     };
     let audience = config.audience.unwrap_or_else(|| "default".into());
     let methods = config.logout_methods.iter().flatten().filter_map(|method| method.parse().ok());
-    Ok(Box::new(Session {
+    let session = Session {
         sealer: Sealer::new(secret, &audience),
         audience,
         timeouts: Timeouts {
@@ -231,12 +173,18 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         logout_post_arg: config.logout_post_arg.filter(|_| config.read_body_for_logout == Some(true)),
         tools: build.tools.clone(),
         keeper: build.tools.tasks.sessions(),
-    }))
+    };
+
+    session.keeper.activate_for(session.timeouts.lifetime());
+    if let Some((_, timeouts)) = &session.remember {
+        session.keeper.activate_for(timeouts.lifetime());
+    }
+    Ok(Box::new(SharedSession(Arc::new(session))))
 }
 
-impl Plugin for Session {
+impl Plugin for SharedSession {
     fn phases(&self) -> Phases {
-        let request_body_max = if self.logout_post_arg.is_some() { BODY_MAX } else { 0 };
+        let request_body_max = if self.0.logout_post_arg.is_some() { BODY_MAX } else { 0 };
         Phases { header_filter: true, request_body_max, ..Phases::default() }
     }
 
@@ -245,16 +193,54 @@ impl Plugin for Session {
     }
 
     fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.0.identify(exchange)
+    }
+
+    fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+        self.0.update_client(exchange, head);
+    }
+}
+
+impl Session {
+    fn identify(self: &Arc<Self>, exchange: &mut Exchange<'_>) -> Step {
         // Also without a session, the upstream must not get these headers from the client.
         remove_forged_headers(exchange);
         for property in &self.request_headers {
             exchange.request_edits.headers.set_trusted(&property.header(), None);
         }
+
         let Some((ticket, session_use)) = self.open(exchange) else { return Step::Continue };
         if self.is_logout(exchange) {
             exchange.extensions.insert(SessionState::Ended);
             return self.end(ticket, exchange.now_s);
         }
+
+        match self.keeper.standing(&ticket.login(), exchange.now_s) {
+            SessionStanding::Open => self.resume(exchange, ticket, session_use),
+            SessionStanding::Ended => Step::Continue,
+            SessionStanding::InDoubt => Arc::clone(self).resume_after_asking(ticket, session_use, exchange.now_s),
+        }
+    }
+
+    fn resume_after_asking(self: Arc<Self>, ticket: SessionTicket, session_use: SessionUse, now_s: u64) -> Step {
+        Step::Wait(Box::pin(async move {
+            let login = ticket.login();
+            let asked = self.keeper.ask_for_logout(&login, now_s).await;
+            let resume: Resume = Box::new(move |exchange| match asked {
+                Ok(()) if self.keeper.standing(&login, now_s) == SessionStanding::Ended => Step::Continue,
+                Ok(()) => self.resume(exchange, ticket, session_use),
+                Err(PeerUnreachable) => Step::Respond(PluginResponse::Error {
+                    status: StatusCode::SERVICE_UNAVAILABLE,
+                    message: "The node that has the session does not answer".into(),
+                    headers: vec![(RETRY_AFTER, HeaderValue::from_static("1"))],
+                }),
+            });
+            resume
+        }))
+    }
+
+    /// Gives the exchange the identity of a valid session.
+    fn resume(&self, exchange: &mut Exchange<'_>, ticket: SessionTicket, session_use: SessionUse) -> Step {
         let Some(consumer) = exchange.directory.consumers.get(&ticket.consumer).map(Arc::as_ref) else {
             exchange.extensions.insert(SessionState::Ended);
             return Step::Continue;
@@ -277,7 +263,8 @@ impl Plugin for Session {
         Step::Continue
     }
 
-    fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
+    /// Starts a session after a login, and writes the cookies and properties into the response.
+    fn update_client(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         let state = exchange.extensions.find::<SessionState>();
         let known = match state {
             Some(SessionState::Active { ticket, is_changed }) => Some((*ticket, *is_changed)),
@@ -304,9 +291,7 @@ impl Plugin for Session {
             }
         }
     }
-}
 
-impl Session {
     /// Returns the session of the request's cookie, or else that of the cookie `remember`, which has to be renewed.
     fn open(&self, exchange: &Exchange<'_>) -> Option<(SessionTicket, SessionUse)> {
         let open = |purpose, cookie: &CookieTemplate, timeouts: &Timeouts| {
@@ -344,11 +329,13 @@ impl Session {
     /// Ends a session and responds with status 200.
     fn end(&self, ticket: SessionTicket, now_s: u64) -> Step {
         let response = PluginResponse::Exit { status: StatusCode::OK, headers: Vec::new(), body: Default::default() };
+        let marked = self.keeper.log_out(&ticket.login(), now_s);
         if !self.is_stored {
-            return Step::Respond(response);
+            return Step::wait_for(marked.map(|()| Step::Respond(response)));
         }
+
         let (keeper, writer) = (Arc::clone(&self.keeper), Arc::clone(&self.tools.entity_writer));
-        Step::wait_for(async move {
+        let deleted = async move {
             // A deletion before the write would end nothing.
             for _ in 0..WRITE_WAIT_STEPS {
                 if keeper.find(stand_in(ticket.id), now_s).is_none_or(|record| record.has_ended()) {
@@ -364,7 +351,8 @@ impl Session {
                 Ok(_) => Step::Respond(response),
                 Err(error) => Step::Fail(format!("the session was not ended: {error}").into()),
             }
-        })
+        };
+        Step::wait_for(join(marked, deleted).map(|((), step)| step))
     }
 
     /// Stores a session in the background, if sessions are stored. The session `replaced` ends after `stale_ttl`.

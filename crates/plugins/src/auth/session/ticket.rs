@@ -1,8 +1,9 @@
 //! A session's content and its timeouts.
 //!
 //! A session ends after `idling` seconds without a request, `rolling` seconds without a renewal, or `absolute` seconds
-//! after the login. A renewal gives the session a new id.
+//! after the login. A renewal gives the session a new id with the same first half, by which a logout ends all its cookies.
 
+use tidegate_core::plugin::tools::sessions::marks::{SessionLifetime, SessionLogin};
 use uuid::Uuid;
 
 /// Share of the rolling timeout after which a session is renewed.
@@ -54,7 +55,16 @@ impl SessionTicket {
 
     /// Returns the ticket after a renewal.
     pub(crate) fn renewed(self, now_s: u64) -> Self {
-        Self { id: Uuid::new_v4(), renewed_s: now_s, used_s: now_s, ..self }
+        let id = Uuid::from_u64_pair(self.id.as_u64_pair().0, Uuid::new_v4().as_u64_pair().1);
+        Self { id, renewed_s: now_s, used_s: now_s, ..self }
+    }
+
+    /// Returns what the ticket has in common with its renewals.
+    pub(crate) fn login(&self) -> SessionLogin {
+        let mark_id = Uuid::from_u64_pair(self.id.as_u64_pair().0, self.created_s);
+        // Older cookies of `openid-connect` name no user.
+        let user = if self.consumer.is_nil() { self.id } else { self.consumer };
+        SessionLogin { mark_id, user, login_s: self.created_s }
     }
 
     pub(crate) fn encode(&self) -> [u8; ENCODED_LEN] {
@@ -88,6 +98,11 @@ impl SessionTicket {
 }
 
 impl Timeouts {
+    pub(crate) fn lifetime(&self) -> SessionLifetime {
+        let seconds = |limit: Option<f64>| limit.map_or(u64::MAX, |limit| limit as u64);
+        SessionLifetime { after_login_s: seconds(self.absolute), unrenewed_s: seconds(self.absolute.or(self.rolling)) }
+    }
+
     /// Returns what happens with a session that is used at this time; `None` if it has ended.
     pub(crate) fn check(&self, ticket: &SessionTicket, now_s: u64) -> Option<SessionUse> {
         let since = |time_s: u64| now_s.saturating_sub(time_s) as f64;

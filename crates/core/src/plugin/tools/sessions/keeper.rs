@@ -13,12 +13,12 @@ use uuid::Uuid;
 
 use crate::http1::HeadLimits;
 use crate::lock::Lock;
+use crate::plugin::tools::sessions::catch_up::{JOINING, LogoutCatchUp};
 use crate::plugin::tools::sessions::file;
+use crate::plugin::tools::sessions::marks::SessionLifetime;
 use crate::plugin::tools::sessions::peers::{PeerProcess, SessionPeers, ask_patiently};
 use crate::plugin::tools::sessions::table::{CONTENT_LEN_MAX, KeptSession, SessionTable};
 
-/// Time after the start in which a node without peers waits for the first one, before it decides alone.
-const JOINING: Duration = Duration::from_secs(3);
 /// Time after the start in which the records that arrive are in doubt.
 const STARTING: Duration = Duration::from_secs(10);
 /// Pause between two looks for peers, and the shortest and the longest one between two tries for a claim.
@@ -32,10 +32,12 @@ const HANDOVER_TRIES: usize = 4;
 
 pub struct SessionKeeper {
     pub options: SessionOptions,
-    peers: Option<Arc<dyn SessionPeers>>,
-    state: Mutex<KeeperState>,
+    pub(super) peers: Option<Arc<dyn SessionPeers>>,
+    pub(super) state: Mutex<KeeperState>,
     /// Becomes true with the first record or plugin, and is sent again with each change.
     changes: watch::Sender<bool>,
+    /// Number of the last change that the node has tried to write; `None` without a disk.
+    pub(super) written: watch::Sender<Option<u64>>,
     started_at: Instant,
 }
 
@@ -48,8 +50,10 @@ pub struct SessionOptions {
 }
 
 #[derive(Default)]
-struct KeeperState {
-    table: SessionTable,
+pub(super) struct KeeperState {
+    pub(super) table: SessionTable,
+    pub(super) catch_up: LogoutCatchUp,
+    pub(super) longest: SessionLifetime,
     claims: BTreeMap<Uuid, ClaimPhase>,
     /// The number of the last change that each peer has; `None`: its release keeps no sessions.
     offered: BTreeMap<PeerProcess, Option<u64>>,
@@ -89,7 +93,14 @@ impl SessionKeeper {
     /// `peers` is `None` on a node without a mesh.
     pub fn new(options: SessionOptions, peers: Option<Arc<dyn SessionPeers>>) -> Arc<Self> {
         let changes = watch::Sender::new(false);
-        Arc::new(Self { options, peers, state: Mutex::default(), changes, started_at: Instant::now() })
+        Arc::new(Self {
+            options,
+            peers,
+            state: Mutex::default(),
+            changes,
+            written: watch::Sender::new(None),
+            started_at: Instant::now(),
+        })
     }
 
     /// Begins to reconcile before the first record, so that the peers of older releases are known at the first login.
@@ -133,7 +144,7 @@ impl SessionKeeper {
         expires_s: u64,
         now_s: u64,
     ) -> impl Future<Output = bool> + Send + use<> {
-        self.merge(SessionHead { id, version, expires_s }, Some(content), false, now_s);
+        self.merge(SessionHead { id, version, expires_s }, Some(content), now_s);
         let keeper = Arc::clone(self);
         async move {
             let records = Vec::from_iter(keeper.find(id, now_s).map(|record| record.to_record()));
@@ -141,14 +152,14 @@ impl SessionKeeper {
         }
     }
 
-    /// As `keep`, for the mark of a logout, which replaces every version of the record.
+    /// As `keep`, for a mark that replaces every version of the record until it expires. A logout needs `log_out`.
     pub fn end(self: &Arc<Self>, id: Uuid, expires_s: u64, now_s: u64) -> impl Future<Output = bool> + Send + use<> {
         self.keep(id, SessionHead::ENDED, &[], expires_s, now_s)
     }
 
     /// Moves the expiry of a record.
     pub fn extend(&self, record: &KeptSession, expires_s: u64, now_s: u64) {
-        self.merge(SessionHead { expires_s, ..record.head }, None, false, now_s);
+        self.merge(SessionHead { expires_s, ..record.head }, None, now_s);
     }
 
     /// Waits until this node may refresh this version of a session, or another node has. A peer that does not answer is
@@ -277,7 +288,7 @@ impl SessionKeeper {
     }
 
     /// Returns the answer of each peer, and merges the records in them.
-    async fn ask_all(&self, query: &SessionQuery, now_s: u64) -> Vec<Option<SessionAnswer>> {
+    pub(super) async fn ask_all(&self, query: &SessionQuery, now_s: u64) -> Vec<Option<SessionAnswer>> {
         let Some(peers) = self.peers.as_deref() else { return Vec::new() };
         let mut members = peers.members();
         while members.is_empty() && self.started_at.elapsed() < JOINING {
@@ -303,14 +314,23 @@ impl SessionKeeper {
         Some(RefreshClaim { keeper: Arc::clone(self), id })
     }
 
-    fn receive(&self, head: SessionHead, content: Option<&[u8]>, now_s: u64) -> bool {
-        self.merge(head, content, self.started_at.elapsed() < STARTING, now_s)
+    pub(super) fn receive(&self, head: SessionHead, content: Option<&[u8]>, now_s: u64) -> bool {
+        let is_in_doubt = self.started_at.elapsed() < STARTING;
+        self.change_table(|table| table.merge(table.with_stamp(head, now_s), content, is_in_doubt, now_s))
     }
 
-    fn merge(&self, head: SessionHead, content: Option<&[u8]>, is_in_doubt: bool, now_s: u64) -> bool {
+    fn merge(&self, head: SessionHead, content: Option<&[u8]>, now_s: u64) {
+        self.change_table(|table| table.merge(head, content, false, now_s));
+    }
+
+    /// Changes the table, and announces what has changed.
+    pub(super) fn change_table<T>(&self, change: impl FnOnce(&mut SessionTable) -> T) -> T {
         let table = &mut self.state.locked().table;
-        let (last_change, evicted) = (table.last_change(), table.evicted);
-        let is_merged = table.merge(head, content, is_in_doubt, now_s);
+        let last_change = table.last_change();
+        let evicted = table.evicted;
+        let early_cutoffs = table.early_cutoffs;
+        let result = change(table);
+
         if table.last_change() != last_change {
             self.changes.send_replace(true);
         }
@@ -322,7 +342,14 @@ impl SessionKeeper {
                  ask the provider for fewer claims"
             );
         }
-        is_merged
+        if table.early_cutoffs.leading_zeros() < early_cutoffs.leading_zeros() {
+            tracing::warn!(
+                times = table.early_cutoffs,
+                "the memory for logouts is full, so the older sessions of the users with most logouts are ended: limit the \
+                 rate of logins, or shorten the absolute timeout of sessions"
+            );
+        }
+        result
     }
 }
 

@@ -6,10 +6,16 @@
 //! A node sends its own records to all peers at once, and `reconcile` repairs what was lost. A node that lacks a record
 //! asks its peers. Records are no entities, because a login must not wait for a store, nor change the configuration.
 //!
+//! A cookie with tokens is valid unless it has a mark. So marks are never just dropped (`marks`), and a node that may
+//! have missed some asks its peers before it admits a session (`catch_up`).
+//!
 //! Before a refresh, a node asks all peers for a claim. Of two nodes that ask at the same time, the one with the greater
 //! rank yields. So two nodes that reach each other never refresh one session at once.
 
+mod catch_up;
 pub mod file;
 pub mod keeper;
+pub mod logouts;
+pub mod marks;
 pub mod peers;
 pub mod table;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_proto::call::CallError;
-use tidegate_proto::call::messages::{SessionAnswer, SessionQuery};
+use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, SessionQuery};
 use tokio::time::{Instant, sleep};
 
 /// The pauses in ms after failed calls.
@@ -18,6 +18,15 @@ pub trait SessionPeers: Send + Sync {
     fn members(&self) -> Vec<PeerProcess>;
 
     fn ask(&self, node_id: &str, query: &SessionQuery) -> BoxFuture<'static, Result<SessionAnswer, CallError>>;
+
+    /// Returns those of `members` that can be called now.
+    fn connected(&self) -> Vec<PeerProcess> {
+        self.members()
+    }
+
+    fn ask_logouts(&self, _node_id: &str, _query: &LogoutQuery) -> BoxFuture<'static, Result<LogoutAnswer, CallError>> {
+        Box::pin(async { Err(CallError::Unknown) })
+    }
 }
 
 /// The id of a node, and the number of its process.
@@ -30,13 +39,23 @@ pub(super) async fn ask_patiently(
     node_id: &str,
     query: &SessionQuery,
 ) -> Option<SessionAnswer> {
-    let (start, mut pauses) = (Instant::now(), PAUSES_MS.into_iter());
-    loop {
-        match peers.ask(node_id, query).await {
-            Ok(answer) => return Some(answer),
-            Err(CallError::Unknown) => return Some(SessionAnswer::default()),
-            Err(_) if start.elapsed() > PATIENCE => return None,
-            Err(_) => sleep(Duration::from_millis(pauses.next()?)).await,
-        }
+    match call_patiently(|| peers.ask(node_id, query)).await {
+        Err(CallError::Unknown) => Some(SessionAnswer::default()),
+        answer => answer.ok(),
     }
+}
+
+/// Makes a call, and repeats it after a failure unless the peer lacks the call.
+pub(super) async fn call_patiently<Answer, Called: Future<Output = Result<Answer, CallError>>>(
+    call: impl Fn() -> Called,
+) -> Result<Answer, CallError> {
+    let start = Instant::now();
+    for pause_ms in PAUSES_MS {
+        match call().await {
+            Err(error) if error != CallError::Unknown && start.elapsed() <= PATIENCE => {}
+            result => return result,
+        }
+        sleep(Duration::from_millis(pause_ms)).await;
+    }
+    call().await
 }

@@ -6,12 +6,18 @@ use std::sync::Arc;
 use tidegate_proto::call::messages::{SessionHead, SessionRecord};
 use uuid::Uuid;
 
+use crate::plugin::tools::sessions::marks::{LoginStamp, MarkIndex, SessionLogin, is_cutoff};
+
 /// Maximum length in bytes of the content of a record; half of what fits into a call.
 pub const CONTENT_LEN_MAX: usize = 128 << 10;
-/// Memory in bytes for sessions, and for the marks of logouts. They are bounded apart, so that neither evicts the other.
+/// Memory in bytes for sessions, and for marks that expire. They are bounded apart, so that neither evicts the other.
 const BYTES_MAX: [usize; 2] = [64 << 20, 16 << 20];
 /// Memory in bytes of a record without its content.
 const ENTRY_BYTES: usize = 256;
+/// Maximum number of marks with a stamp, which take about 16 MiB.
+const MARKS_MAX: usize = 65_536;
+/// Longest life in seconds of a mark that only withdraws a short-lived record.
+const WITHDRAWAL_MAX_S: u64 = 120;
 
 /// A record as a node keeps it; cheap to clone.
 #[derive(Clone)]
@@ -28,9 +34,16 @@ pub(super) struct SessionTable {
     /// Each record with the number of its last change.
     records: BTreeMap<Uuid, (KeptSession, u64)>,
     by_change: BTreeMap<u64, Uuid>,
-    /// The sessions, and the marks of logouts.
+    /// The sessions, and the marks that expire.
     shelves: [RecordShelf; 2],
+    marks: MarkIndex,
+    /// Replaces `MARKS_MAX`.
+    pub(super) marks_max: Option<usize>,
     last_change: u64,
+    /// Number of the last change of a record with a stamp.
+    pub(super) last_logout: u64,
+    /// Number of cutoffs that were made for lack of memory.
+    pub(super) early_cutoffs: u64,
     /// Number of records that were dropped before their expiry.
     pub(super) evicted: u64,
 }
@@ -56,9 +69,31 @@ impl SessionTable {
         self.records.get(&id).map(|(record, _)| record).filter(|record| now_s < record.head.expires_s)
     }
 
+    /// Whether a mark or a cutoff has ended a session.
+    pub(super) fn has_ended(&self, login: &SessionLogin, now_s: u64) -> bool {
+        self.find(login.mark_id, now_s).is_some_and(KeptSession::has_ended) || self.is_cut_off(login.stamp())
+    }
+
+    /// Gives the logout of a release without stamps the stamp that fits any session so far. Returns other heads unchanged.
+    pub(super) fn with_stamp(&self, head: SessionHead, now_s: u64) -> SessionHead {
+        let is_logout = head.version == SessionHead::ENDED && head.expires_s > now_s + WITHDRAWAL_MAX_S;
+        if is_logout && LoginStamp::of(&head).or_else(|| self.stamp(head.id)).is_none() {
+            LoginStamp::of_everybody(now_s).mark(head.id)
+        } else {
+            head
+        }
+    }
+
     /// Merges a record. Returns false if that needs its content, and `content` is `None`.
     pub(super) fn merge(&mut self, head: SessionHead, content: Option<&[u8]>, is_in_doubt: bool, now_s: u64) -> bool {
         self.trim(now_s);
+        if is_cutoff(head.id) {
+            if let Some(stamp) = LoginStamp::of(&head) {
+                self.cut_off(stamp);
+            }
+            return true;
+        }
+
         let content = if head.version == SessionHead::ENDED { Some(&[][..]) } else { content };
         let known = self.find(head.id, now_s);
         let expires_s = known.map_or(0, |known| known.head.expires_s).max(head.expires_s);
@@ -72,15 +107,27 @@ impl SessionTable {
             }
             (None, None) => return false,
         };
-        self.remove(head.id);
-        let shelf = &mut self.shelves[usize::from(merged.has_ended())];
-        shelf.by_expiry.insert((expires_s, head.id));
-        shelf.bytes += ENTRY_BYTES + merged.content.len();
-        self.last_change += 1;
-        self.by_change.insert(self.last_change, head.id);
-        self.records.insert(head.id, (merged, self.last_change));
+        self.insert(merged);
         self.trim(now_s);
         true
+    }
+
+    /// Ends the sessions of a group up to a login, and drops their marks.
+    pub(super) fn cut_off(&mut self, stamp: LoginStamp) {
+        let head = stamp.cutoff();
+        if self.stamp(head.id).is_none_or(|known| known < stamp) {
+            self.insert(KeptSession { head, content: Arc::default(), is_in_doubt: false });
+        }
+        while let Some(id) = self.marks.replaced_by(stamp) {
+            self.remove(id);
+        }
+    }
+
+    /// Replaces the marks of all logins before this time by cutoffs.
+    pub(super) fn cut_off_before(&mut self, login_s: u64) {
+        while let Some(oldest) = self.marks.oldest().filter(|oldest| oldest.login_s < login_s) {
+            self.cut_off(oldest);
+        }
     }
 
     pub(super) fn confirm(&mut self, id: Uuid) {
@@ -98,8 +145,15 @@ impl SessionTable {
         self.by_change.range(change + 1..).filter_map(|(_, id)| self.records.get(id))
     }
 
-    /// Drops the expired records, and above the bounds those that expire first.
+    /// Drops the expired records, and above the bounds those that expire first. Cutoffs replace excess marks.
     fn trim(&mut self, now_s: u64) {
+        while self.marks.len() > self.marks_max.unwrap_or(MARKS_MAX)
+            && let Some(stamp) = self.marks.oldest_of_largest_group()
+        {
+            self.early_cutoffs += 1;
+            self.cut_off(stamp);
+        }
+
         for (shelf, bytes_max) in BYTES_MAX.into_iter().enumerate() {
             while let Some(&(expires_s, id)) = self.shelves[shelf].by_expiry.first()
                 && (expires_s <= now_s || self.shelves[shelf].bytes > bytes_max)
@@ -110,9 +164,45 @@ impl SessionTable {
         }
     }
 
+    fn stamp(&self, id: Uuid) -> Option<LoginStamp> {
+        LoginStamp::of(&self.records.get(&id)?.0.head)
+    }
+
+    fn is_cut_off(&self, login: LoginStamp) -> bool {
+        login.cutoff_ids().into_iter().filter_map(|id| self.stamp(id)).any(|cutoff| login.login_s <= cutoff.login_s)
+    }
+
+    /// Replaces the record with the same id. A mark that a cutoff covers only removes that record.
+    fn insert(&mut self, record: KeptSession) {
+        let id = record.head.id;
+        let stamp = LoginStamp::of(&record.head);
+        self.remove(id);
+        match stamp {
+            Some(_) if is_cutoff(id) => {}
+            Some(stamp) if self.is_cut_off(stamp) => return,
+            Some(stamp) => self.marks.insert(stamp, id),
+            None => {
+                let shelf = &mut self.shelves[usize::from(record.has_ended())];
+                shelf.by_expiry.insert((record.head.expires_s, id));
+                shelf.bytes += ENTRY_BYTES + record.content.len();
+            }
+        }
+
+        self.last_change += 1;
+        if stamp.is_some() {
+            self.last_logout = self.last_change;
+        }
+        self.by_change.insert(self.last_change, id);
+        self.records.insert(id, (record, self.last_change));
+    }
+
     fn remove(&mut self, id: Uuid) {
         let Some((record, change)) = self.records.remove(&id) else { return };
         self.by_change.remove(&change);
+        if let Some(stamp) = LoginStamp::of(&record.head) {
+            return self.marks.remove(stamp, id);
+        }
+
         let shelf = &mut self.shelves[usize::from(record.has_ended())];
         shelf.by_expiry.remove(&(record.head.expires_s, id));
         shelf.bytes -= ENTRY_BYTES + record.content.len();

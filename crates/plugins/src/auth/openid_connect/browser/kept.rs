@@ -8,11 +8,14 @@ use std::sync::Arc;
 
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::sessions::keeper::{PeerUnreachable, SessionKeeper};
+use tidegate_core::plugin::tools::sessions::logouts::SessionStanding;
+use tidegate_core::plugin::tools::sessions::marks::{SessionLifetime, SessionLogin};
 use tidegate_core::plugin::tools::sessions::table::{CONTENT_LEN_MAX, KeptSession};
 use tidegate_core::plugin::tools::tasks::Tasks;
 use uuid::Uuid;
 
 use crate::auth::digest::{digest_id, digest_text};
+use crate::auth::openid_connect::browser::logout::RevokedTokens;
 use crate::auth::openid_connect::browser::packing::{pack, unpack};
 use crate::auth::openid_connect::config::AuthMethod;
 use crate::auth::openid_connect::failure::{AuthFailure, AuthResult};
@@ -27,8 +30,10 @@ const PURPOSE: &str = "openid-connect tokens 1";
 const MARGIN_S: u64 = 60;
 /// Most seconds that a record gets beyond that, so that few requests move its expiry.
 const RESERVE_MAX_S: u64 = 3_600;
+/// Seconds for which a logout asks for the revocation of new tokens. A refresh ends much earlier.
+const REVOCATION_S: u64 = 600;
 
-const ENDED: AuthFailure = AuthFailure::Invalid(Cow::Borrowed("a logout has ended the session"));
+pub(crate) const ENDED: AuthFailure = AuthFailure::Invalid(Cow::Borrowed("a logout has ended the session"));
 const TOO_LONG: &str =
     "the tokens are too long for a session, with more than 128 KiB after compression: ask for fewer scopes or claims";
 
@@ -43,8 +48,8 @@ pub(crate) struct SessionRecords {
 pub(crate) struct RecordKey {
     secret: Uuid,
     pub(crate) tokens_id: Uuid,
-    /// Differs from `tokens_id` if other sessions may have the same tokens.
-    mark_id: Uuid,
+    /// Its `mark_id` differs from `tokens_id` if other sessions may have the same tokens.
+    pub(crate) login: SessionLogin,
 }
 
 impl RecordKey {
@@ -60,7 +65,7 @@ impl RecordKey {
         let tokens_id = digest_id([&b"tokens"[..], secret.as_bytes()]);
         let is_alone = method == AuthMethod::AuthorizationCode;
         let mark_id = if is_alone { tokens_id } else { digest_id([&b"mark"[..], ticket.id.as_bytes()]) };
-        Self { secret, tokens_id, mark_id }
+        Self { secret, tokens_id, login: SessionLogin { mark_id, ..ticket.login() } }
     }
 
     /// Returns the tokens in a record.
@@ -73,21 +78,33 @@ impl RecordKey {
         self.sealer().seal_bytes(PURPOSE, &pack(&[], tokens)?).filter(|sealed| sealed.len() <= CONTENT_LEN_MAX)
     }
 
+    fn revocation_id(&self) -> Uuid {
+        digest_id([&b"revocation"[..], self.login.mark_id.as_bytes()])
+    }
+
     fn sealer(&self) -> Sealer {
         Sealer::new(&digest_text([&b"key"[..], self.secret.as_bytes()]), PURPOSE)
     }
 }
 
 impl SessionRecords {
-    pub(crate) fn new(tools: &Tools) -> Self {
+    pub(crate) fn new(tools: &Tools, lifetime: SessionLifetime) -> Self {
         let keeper = tools.tasks.sessions();
-        keeper.activate();
+        keeper.activate_for(lifetime);
         Self { keeper, tasks: Arc::clone(&tools.tasks) }
     }
 
     /// Whether this node has the mark of the session's logout.
     pub(crate) fn has_ended(&self, key: &RecordKey, now_s: u64) -> bool {
-        self.keeper.find(key.mark_id, now_s).is_some_and(|record| record.has_ended())
+        self.keeper.standing(&key.login, now_s) == SessionStanding::Ended
+    }
+
+    /// Fails if a logout has ended the session. Asks the peers if this node may have missed it.
+    pub(crate) async fn check_open(&self, key: &RecordKey, now_s: u64) -> AuthResult<()> {
+        if self.keeper.standing(&key.login, now_s) == SessionStanding::InDoubt {
+            self.keeper.ask_for_logout(&key.login, now_s).await.map_err(|PeerUnreachable| AuthFailure::SessionAway)?;
+        }
+        if self.has_ended(key, now_s) { Err(ENDED) } else { Ok(()) }
     }
 
     /// Returns the tokens that this node has, unless they are older than `version` or in doubt.
@@ -98,8 +115,8 @@ impl SessionRecords {
 
     /// Returns the newest tokens that any node has, unless they are older than `version`.
     pub(crate) async fn search(&self, key: &RecordKey, version: u64, now_s: u64) -> AuthResult<TokenSet> {
-        if key.mark_id != key.tokens_id {
-            let _ = self.keeper.search(key.mark_id, 0, now_s).await;
+        if key.login.mark_id != key.tokens_id {
+            let _ = self.keeper.search(key.login.mark_id, 0, now_s).await;
         }
         match self.keeper.search(key.tokens_id, version, now_s).await {
             _ if self.has_ended(key, now_s) => Err(ENDED),
@@ -128,14 +145,16 @@ impl SessionRecords {
         self.replace(key, new, old.expires_s.unwrap_or_default().max(now_s) + MARGIN_S, now_s)
     }
 
-    /// Marks a session as ended until `end_s`. The future waits until the peers have the mark.
-    pub(crate) fn end(&self, key: &RecordKey, end_s: u64, now_s: u64) -> impl Future<Output = ()> + use<> {
-        let sent = self.keeper.end(key.mark_id, end_s + MARGIN_S, now_s);
-        async move {
-            if !sent.await {
-                tracing::warn!("openid-connect: a node has not confirmed a logout; it gets it when it answers again");
-            }
-        }
+    /// Asks all nodes to revoke the tokens that a refresh of the session gives them from now on.
+    pub(crate) async fn request_revocation(&self, key: &RecordKey, revoked: RevokedTokens, now_s: u64) {
+        let content = [revoked.access, revoked.refresh].map(u8::from);
+        self.keeper.keep(key.revocation_id(), 0, &content, now_s + REVOCATION_S, now_s).await;
+    }
+
+    pub(crate) fn requested_revocation(&self, key: &RecordKey, now_s: u64) -> Option<RevokedTokens> {
+        let record = self.keeper.find(key.revocation_id(), now_s)?;
+        let &[access, refresh] = record.content.first_chunk::<2>()?;
+        Some(RevokedTokens { access: access != 0, refresh: refresh != 0 })
     }
 
     fn replace(&self, key: &RecordKey, tokens: &TokenSet, expires_s: u64, now_s: u64) -> AuthResult<()> {

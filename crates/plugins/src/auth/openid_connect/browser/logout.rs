@@ -20,8 +20,7 @@ pub(crate) struct BrowserLogout {
     path_suffix: Option<String>,
     query_argument: Option<String>,
     body_field: Option<String>,
-    revokes_access_token: bool,
-    revokes_refresh_token: bool,
+    pub(crate) revoked: RevokedTokens,
     /// Replaces the provider's `end_session_endpoint`.
     address: Option<String>,
     sends_id_token: bool,
@@ -29,6 +28,27 @@ pub(crate) struct BrowserLogout {
     is_of_cognito: bool,
     /// By client: where the browser goes in the end.
     redirect_uris: Vec<String>,
+}
+
+/// The tokens that a logout revokes at the provider.
+#[derive(Clone, Copy)]
+pub(crate) struct RevokedTokens {
+    pub(crate) access: bool,
+    pub(crate) refresh: bool,
+}
+
+impl RevokedTokens {
+    pub(crate) async fn revoke(self, tokens: &TokenSet, endpoints: &ProviderEndpoints, context: &CallContext) {
+        let refresh = tokens.refresh.as_ref().filter(|_| self.refresh);
+        let access = self.access.then_some(&tokens.access);
+        for (token, kind) in [(refresh, "refresh_token"), (access, "access_token")] {
+            let Some(token) = token else { continue };
+            if let Err(failure) = endpoints.revoke(token, kind, context).await {
+                let reason = if let AuthFailure::Provider(reason) = &failure { reason } else { "too many calls" };
+                tracing::warn!("openid-connect: the {kind} of a session that has ended was not revoked: {reason}");
+            }
+        }
+    }
 }
 
 impl BrowserLogout {
@@ -40,8 +60,10 @@ impl BrowserLogout {
             path_suffix: config.text("logout_uri_suffix"),
             query_argument: config.text("logout_query_arg"),
             body_field: config.text("logout_post_arg"),
-            revokes_access_token: revokes("logout_revoke_access_token"),
-            revokes_refresh_token: revokes("logout_revoke_refresh_token"),
+            revoked: RevokedTokens {
+                access: revokes("logout_revoke_access_token"),
+                refresh: revokes("logout_revoke_refresh_token"),
+            },
             address: config.text("logout_uri"),
             sends_id_token: !config.flag("logout_without_hint"),
             is_of_cognito: config.issuer().contains("cognito-idp"),
@@ -64,23 +86,13 @@ impl BrowserLogout {
             || (self.methods.contains(&request.exchange.request.method) && is_marked())
     }
 
-    /// Revokes the tokens, and returns the response. The session ends even if the provider is away.
-    pub(crate) async fn end(
+    /// Returns the response to a logout, even if the provider is away.
+    pub(crate) async fn respond(
         &self,
-        tokens: Option<&TokenSet>,
+        id_token: Option<&str>,
         endpoints: &ProviderEndpoints,
         context: &CallContext,
     ) -> Step {
-        let refresh = tokens.and_then(|tokens| tokens.refresh.as_ref()).filter(|_| self.revokes_refresh_token);
-        let access = tokens.map(|tokens| &tokens.access).filter(|_| self.revokes_access_token);
-        let id_token = tokens.and_then(|tokens| tokens.id.as_deref());
-        for (token, kind) in [(refresh, "refresh_token"), (access, "access_token")] {
-            let Some(token) = token else { continue };
-            if let Err(failure) = endpoints.revoke(token, kind, context).await {
-                let reason = if let AuthFailure::Provider(reason) = &failure { reason } else { "too many calls" };
-                tracing::warn!("openid-connect: the {kind} of a session that has ended was not revoked: {reason}");
-            }
-        }
         if self.address.is_some() {
             return self.response(id_token, context.client);
         }

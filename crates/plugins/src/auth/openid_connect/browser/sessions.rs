@@ -19,6 +19,7 @@ use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
+use tidegate_core::plugin::tools::sessions::logouts::SessionStanding;
 use tidegate_core::plugin::values::parameter::cookie_value;
 use uuid::Uuid;
 
@@ -82,6 +83,8 @@ pub(crate) struct BrowserSession {
     pub(crate) content: SessionContent,
     /// Whether the cluster keeps the tokens. Until they are found, those of `content` are empty.
     is_kept: bool,
+    /// Whether a peer may have a logout of the session that this node lacks.
+    pub(crate) is_in_doubt: bool,
     /// Whether the client needs new cookies.
     pub(crate) is_changed: bool,
 }
@@ -116,22 +119,23 @@ impl SessionCookies {
         let (attributes, is_persistent) = (CookieAttributes::new(config, "session"), config.flag("session_remember"));
         let prefix = if is_persistent { "session_remember" } else { "session" };
         let further_names = (2..=PARTS_MAX).map(|number| format!("{}{number}", attributes.name));
+        let timeouts = Timeouts {
+            idling: config.limit_s("session_idling_timeout").filter(|_| !is_persistent),
+            rolling: config.limit_s(&format!("{prefix}_rolling_timeout")),
+            absolute: config.limit_s(&format!("{prefix}_absolute_timeout")),
+        };
         Ok(Self {
             sealer: sealer(config),
             names: [attributes.name.clone()].into_iter().chain(further_names).collect(),
             attributes,
             audience: config.text("session_audience").unwrap_or_default(),
-            timeouts: Timeouts {
-                idling: config.limit_s("session_idling_timeout").filter(|_| !is_persistent),
-                rolling: config.limit_s(&format!("{prefix}_rolling_timeout")),
-                absolute: config.limit_s(&format!("{prefix}_absolute_timeout")),
-            },
+            timeouts,
             is_persistent,
             bindings: config.list("session_bind")?,
             refreshes: config.flag("refresh_tokens"),
             leeway_s: config.seconds("leeway").unwrap_or_default(),
             node: tools.node.id,
-            records: SessionRecords::new(tools),
+            records: SessionRecords::new(tools, timeouts.lifetime()),
             entity_writer: (config.value("session_storage") != "cookie").then(|| Arc::clone(&tools.entity_writer)),
         })
     }
@@ -141,14 +145,16 @@ impl SessionCookies {
         exchange: &Exchange<'_>,
         method: AuthMethod,
         client_id: &str,
+        user: Uuid,
         tokens: TokenSet,
     ) -> BrowserSession {
         let (client_id, binding) = (client_id.to_owned(), self.binding(exchange));
-        let ticket = SessionTicket::new(Uuid::nil(), RecordKey::new_secret(method, &tokens), exchange.now_s);
+        let ticket = SessionTicket::new(user, RecordKey::new_secret(method, &tokens), exchange.now_s);
         BrowserSession {
             ticket,
             key: RecordKey::of(&ticket, method),
             is_kept: false,
+            is_in_doubt: false,
             content: SessionContent { method, client_id, tokens, node: self.node, binding },
             is_changed: true,
         }
@@ -159,12 +165,12 @@ impl SessionCookies {
     pub(crate) fn open(&self, exchange: &Exchange<'_>) -> Option<BrowserSession> {
         let (mut session, now_s) = (self.decode(exchange)?, exchange.now_s);
         let is_marked = || exchange.directory.tickets.find::<()>(Kind::SESSIONS, &end_mark(&session), now_s).is_some();
-        if session.content.binding != self.binding(exchange)
-            || self.records.has_ended(&session.key, now_s)
-            || (self.entity_writer.is_some() && is_marked())
-        {
+        let standing = self.records.keeper.standing(&session.key.login, now_s);
+        if session.content.binding != self.binding(exchange) || standing == SessionStanding::Ended || is_marked() {
             return None;
         }
+
+        session.is_in_doubt = standing == SessionStanding::InDoubt;
         let version = session.content.tokens.received_s;
         if let Some(tokens) =
             self.records.find(&session.key, version.saturating_add(u64::from(!session.is_kept)), now_s)
@@ -263,21 +269,20 @@ impl SessionCookies {
         remove_named_cookies(exchange, &self.names);
     }
 
-    /// Ends all copies of a session's cookies. The marks last until those would end anyway.
+    /// Ends all copies of a session's cookies. The entity lasts until no route would accept them anyway.
     pub(crate) fn end(
         &self,
         session: &BrowserSession,
         now_s: u64,
     ) -> impl Future<Output = Result<(), EntityWriteError>> + use<> {
-        let Timeouts { rolling, absolute, .. } = self.timeouts;
-        let life_s = absolute.or(rolling).unwrap_or(f64::MAX);
-        let ttl_s = (life_s <= COOKIE_AGE_MAX_S).then(|| life_s as u64 + 1);
+        let life_s = self.records.keeper.longest_lifetime().unrenewed_s;
+        let ttl_s = (life_s as f64 <= COOKIE_AGE_MAX_S).then(|| life_s + 1);
         let doc =
             Doc::from_iter([("session_id".to_owned(), end_mark(session).into()), ("ttl".to_owned(), ttl_s.into())]);
         let written = self.entity_writer.as_ref().map(|writer| writer.replace(Kind::SESSIONS, session.ticket.id, doc));
         // The write goes on without its future. The logout waits for it only if some nodes depend on it.
         let written = written.filter(|_| !session.is_kept && !self.records.keeper.is_shared());
-        let marked = self.records.end(&session.key, now_s + life_s.min(COOKIE_AGE_MAX_S) as u64, now_s);
+        let marked = self.records.keeper.log_out(&session.key.login, now_s);
         async move {
             marked.await;
             match written {
@@ -360,6 +365,7 @@ impl SessionCookies {
             key: RecordKey::of(&ticket, content.method),
             content,
             is_kept,
+            is_in_doubt: false,
             is_changed: false,
         })
     }

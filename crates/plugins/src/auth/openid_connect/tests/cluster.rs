@@ -10,7 +10,7 @@ use tidegate_core::plugin::tools::sessions::file::{HEADER, append};
 use tidegate_core::plugin::tools::sessions::keeper::{SessionKeeper, SessionOptions};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
 use tidegate_proto::call::CallError;
-use tidegate_proto::call::messages::{SessionAnswer, SessionQuery};
+use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, SessionQuery};
 use tidegate_proto::call::topics::SESSIONS;
 use tokio::time::sleep;
 
@@ -39,6 +39,8 @@ pub(super) struct TestNetwork {
     pub(super) silent: BTreeSet<usize>,
     /// Nodes of a release without the call.
     pub(super) old: BTreeSet<usize>,
+    /// Whether the peers are of a release without the call `logouts`.
+    pub(super) lacks_logouts: bool,
     /// Decides the delay of the next call.
     pub(super) random: SeededRandom,
 }
@@ -120,6 +122,7 @@ impl TestCluster {
     /// Does what the nodes do in the background within seconds.
     pub(super) async fn settle(&self) {
         let keepers: Vec<_> = self.running().into_iter().map(|node| self.keeper(node)).collect();
+        join_all(keepers.iter().map(|keeper| keeper.catch_up(self.provider.now_s()))).await;
         join_all(keepers.iter().map(|keeper| keeper.hand_over(self.provider.now_s()))).await;
     }
 }
@@ -132,20 +135,38 @@ impl SessionPeers for TestPeers {
     }
 
     fn ask(&self, node_id: &str, query: &SessionQuery) -> BoxFuture<'static, Result<SessionAnswer, CallError>> {
+        let query = SESSIONS.read_request(SESSIONS.write_request(query).unwrap()).unwrap();
+        self.call(node_id, query, SessionKeeper::answer)
+    }
+
+    fn ask_logouts(&self, node_id: &str, query: &LogoutQuery) -> BoxFuture<'static, Result<LogoutAnswer, CallError>> {
+        if self.network.lock().unwrap().lacks_logouts {
+            return Box::pin(async { Err(CallError::Unknown) });
+        }
+        self.call(node_id, query.clone(), SessionKeeper::answer_logouts)
+    }
+}
+
+impl TestPeers {
+    fn call<Query: Send + 'static, Answer: Send + 'static>(
+        &self,
+        node_id: &str,
+        query: Query,
+        answer: fn(&SessionKeeper, Query, u64) -> Answer,
+    ) -> BoxFuture<'static, Result<Answer, CallError>> {
         let (peer, mut network) = (node_id.parse::<usize>().unwrap(), self.network.lock().unwrap());
         let is_cut = network.processes[self.node] != self.process
             || [self.node, peer].iter().any(|node| network.silent.contains(node));
         let (keeper, is_old) = (network.keepers[peer].clone().filter(|_| !is_cut), network.old.contains(&peer));
         let [there, back] = [(); 2].map(|()| Duration::from_millis(network.random.below(30) as u64));
         let (loss, provider) = (network.losses.pop(), self.provider.clone());
-        let query = SESSIONS.read_request(SESSIONS.write_request(query).unwrap()).unwrap();
         Box::pin(async move {
             sleep(there).await;
             let keeper = keeper.filter(|_| loss != Some(false)).ok_or(CallError::Busy)?;
             if is_old {
                 return Err(CallError::Unknown);
             }
-            let answer = keeper.answer(query, provider.now_s());
+            let answer = answer(&keeper, query, provider.now_s());
             sleep(back).await;
             if loss.is_some() { Err(CallError::Lost) } else { Ok(answer) }
         })

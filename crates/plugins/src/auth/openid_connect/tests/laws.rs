@@ -2,9 +2,9 @@
 //!
 //! 1. The provider gets no refresh token twice.
 //! 2. Until its logout or a timeout, a session passes at every node.
-//! 3. After a timeout it passes nowhere. Nor after a logout, except for a cookie with tokens at a node that has just started.
+//! 3. After a timeout or a logout it passes nowhere.
 //! 4. The cookies of a session leave half of a header line to others.
-//! 5. No file has a token, and no record outlasts its session by much.
+//! 5. No file has a token, and no record with tokens outlasts its session by much.
 //!
 //! One node always runs, and at most three calls in a row are lost. `FIRST_SEED` and `SEEDS` select other sequences.
 
@@ -31,8 +31,6 @@ struct SessionWorld {
     cluster: TestCluster,
     random: SeededRandom,
     users: Vec<TestUser>,
-    /// The nodes that have started since the cluster last settled.
-    unsettled: BTreeSet<usize>,
     /// The seed and the moves, for the message of a failure.
     story: String,
 }
@@ -62,7 +60,7 @@ impl SessionWorld {
         let cluster = TestCluster::new(config);
         cluster.network().random = SeededRandom(!seed);
         let story = format!("seed {seed}");
-        Self { cluster, random: SeededRandom(seed), users: Vec::new(), unsettled: BTreeSet::new(), story }
+        Self { cluster, random: SeededRandom(seed), users: Vec::new(), story }
     }
 
     async fn run(mut self) {
@@ -75,7 +73,11 @@ impl SessionWorld {
         sleep(Duration::from_secs(ABSOLUTE_S + 200)).await;
         for node in self.cluster.running() {
             let (records, now_s) = (self.cluster.keeper(node).changed_after(0).0, self.cluster.provider.now_s());
-            assert!(records.iter().all(|record| record.head.expires_s <= now_s), "law 5: {}", self.story);
+            assert!(
+                records.iter().all(|record| record.has_ended() || record.head.expires_s <= now_s),
+                "law 5: {}",
+                self.story
+            );
             self.cluster.kill(node);
         }
         assert!(!String::from_utf8_lossy(&self.cluster.files.concat()).contains("refresh"), "law 5: {}", self.story);
@@ -107,7 +109,7 @@ impl SessionWorld {
             }
             (0..=9, _) => self.log_in(node).await,
             (10..=13, _) => {
-                self.settle().await;
+                self.cluster.settle().await;
                 sleep(Duration::from_secs([5, 70, 245, 245, 301, 301, 650, 1_000][self.random.below(8)])).await;
             }
             (14, _) => self.cluster.provider.state().id_claims = [Value::Null, groups(200)][any_node % 2].clone(),
@@ -117,20 +119,14 @@ impl SessionWorld {
                     self.cluster.files[any_node].clear();
                 }
                 self.cluster.start(any_node);
-                self.unsettled.insert(any_node);
             }
             _ if running.len() == 1 => {}
             (16, _) => {
-                self.settle().await;
+                self.cluster.settle().await;
                 self.cluster.kill(any_node);
             }
             _ => self.cluster.stop(any_node).await,
         }
-    }
-
-    async fn settle(&mut self) {
-        self.cluster.settle().await;
-        self.unsettled.clear();
     }
 
     async fn log_in(&mut self, node: usize) {
@@ -142,7 +138,7 @@ impl SessionWorld {
 
     /// Sends the same cookies to random nodes within some milliseconds. The responses arrive in any order.
     async fn send_parallel_requests(&mut self, user: usize) {
-        let Self { cluster, random, users, unsettled, story } = self;
+        let Self { cluster, random, users, story } = self;
         let (user, running, now_s) = (&mut users[user], cluster.running(), cluster.provider.now_s());
         let targets: Vec<_> =
             (0..=random.below(6)).map(|_| (running[random.below(running.len())], random.below(60))).collect();
@@ -154,10 +150,9 @@ impl SessionWorld {
         let (idle_s, age_s) = (now_s - user.used_s, now_s - user.login_s);
         let is_live = !user.is_logged_out && idle_s < IDLING_S - USE_LAG_S && age_s < ABSOLUTE_S - 5;
         let is_over = idle_s > IDLING_S + 5 || age_s > ABSOLUTE_S + 5;
-        let is_kept = user.browser.0["session"].starts_with("0.");
         while !visits.is_empty() {
             let (node, visit) = visits.swap_remove(random.below(visits.len()));
-            let is_ended = is_over || (user.is_logged_out && (is_kept || !unsettled.contains(&node)));
+            let is_ended = is_over || user.is_logged_out;
             assert!(visit.status == 0 || !is_live, "law 2: {} {} at {node}: {story}", visit.status, visit.text);
             assert!(visit.status == 302 || !is_ended, "law 3: {} at {node}: {story}", visit.status);
             if visit.status == 0 {

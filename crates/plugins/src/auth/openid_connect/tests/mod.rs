@@ -8,6 +8,7 @@ mod kept;
 mod keys;
 mod laws;
 mod logins;
+mod logouts;
 mod lookups;
 mod provider;
 mod purposes;

@@ -53,7 +53,7 @@ pub(super) struct MockState {
     /// The arguments of logins by their codes.
     codes: HashMap<String, Arguments>,
     /// Each is valid once.
-    refresh_tokens: Vec<String>,
+    pub(super) refresh_tokens: Vec<String>,
 }
 
 pub(super) type Arguments = HashMap<String, String>;

@@ -1,0 +1,147 @@
+//! Logouts through starts and failing disks, and the tenants of Entra ID, in running nodes.
+
+use std::fs;
+use std::io::{BufReader, Write};
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::fleet::Fleet;
+use crate::harness::process::Node;
+use crate::harness::streams::WAIT_MAX;
+use crate::lua::plugin_folder::add_route;
+use crate::scenario::client::{Client, Response};
+
+const TENANT: &str = "72f988bf-86f1-41af-91ab-2d7cd011db47";
+const TOKEN: (&str, &str) = ("Authorization", "Bearer opaque");
+
+/// Returns a provider that serves all tenants. Its one answer is both the discovery document and the user info.
+fn provider() -> Backend {
+    Backend::with_handler(|mut stream| {
+        let url = format!("http://{}", stream.local_addr().unwrap());
+        let body = json!({
+            "issuer": format!("{url}/{{tenantid}}/v2.0"), "userinfo_endpoint": url, "sub": "ann", "tid": TENANT,
+        });
+        let body = body.to_string();
+        let response = format!(
+            "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let mut reader = BufReader::new(stream.try_clone().unwrap());
+        while read_head(&mut reader).is_some() && stream.write_all(response.as_bytes()).is_ok() {}
+    })
+}
+
+fn config(provider: &Backend) -> Value {
+    json!({
+        "issuer": format!("{}/organizations/v2.0", provider.url()), "issuers_allowed": [format!("{}/{TENANT}/v2.0", provider.url())],
+        "auth_methods": ["userinfo", "session"], "session_secret": "secret", "logout_query_arg": "session_logout",
+    })
+}
+
+fn add_app(node: &Node, provider: &Backend) {
+    add_route(node, "app", &provider.url(), &[("openid-connect", config(provider))]);
+}
+
+fn send(node: &Node, method: &str, path: &str, (name, value): (&str, &str)) -> Response {
+    let headers = [(name.to_owned(), value.to_owned())];
+    Client::new(node.proxy, false).request(method, path, &headers, b"", WAIT_MAX).unwrap()
+}
+
+fn log_in(node: &Node, credential: (&str, &str)) -> String {
+    let response = send(node, "GET", "/app", credential);
+    let cookie = response.header("set-cookie").unwrap_or_else(|| panic!("{}", node.log()));
+    cookie.split(';').next().unwrap().to_owned()
+}
+
+fn log_out(node: &Node, cookie: &str) {
+    assert_eq!(send(node, "POST", "/app?session_logout", ("Cookie", cookie)).status, 200);
+}
+
+fn status(node: &Node, cookie: &str) -> u16 {
+    send(node, "GET", "/app", ("Cookie", cookie)).status
+}
+
+fn start(node: &mut Node) {
+    node.start();
+    node.wait_ready(WAIT_MAX);
+}
+
+#[test]
+fn no_tenant_passes_until_it_is_listed_and_the_log_names_the_way_out() {
+    let provider = provider();
+    let node = Node::started([("database", "embedded")]);
+    let mut unlisted = config(&provider);
+    unlisted["issuers_allowed"] = Value::Null;
+    add_route(&node, "unlisted", &provider.url(), &[("openid-connect", unlisted)]);
+    add_app(&node, &provider);
+
+    assert_eq!(["/unlisted", "/app"].map(|path| send(&node, "GET", path, TOKEN).status), [401, 200]);
+    node.wait_for_log("/organizations/v2.0': the provider serves every tenant");
+}
+
+#[test]
+fn a_node_that_was_stopped_during_a_logout_refuses_its_first_request_with_the_cookie() {
+    let provider = provider();
+    let mut fleet = Fleet::start_delayed(2, 75);
+    add_app(&fleet.nodes[0], &provider);
+    fleet.until("the nodes have different configurations", |fleet| fleet.is_converged(2));
+    let [ended, live] = [(); 2].map(|()| log_in(&fleet.nodes[0], TOKEN));
+
+    fleet.nodes[1].stop(WAIT_MAX);
+    log_out(&fleet.nodes[0], &ended);
+    start(&mut fleet.nodes[1]);
+    assert_eq!([ended, live].map(|cookie| status(&fleet.nodes[1], &cookie)), [401, 200]);
+}
+
+#[test]
+fn a_logout_of_the_plugin_session_ends_copies_of_the_cookie_also_after_a_crash() {
+    let backend = Backend::responding_ok();
+    let mut node = Node::started([("database", "embedded")]);
+    for name in ["ann", "nobody"] {
+        node.admin_ok("POST", "/consumers", &json!({"username": name}));
+    }
+    node.admin_ok("POST", "/consumers/ann/key-auth", &json!({"key": "key"}));
+    node.admin_ok("POST", "/consumers/ann/acls", &json!({"group": "staff"}));
+    let plugins = [
+        ("session", json!({"secret": "secret"})),
+        ("key-auth", json!({"anonymous": "nobody"})),
+        ("acl", json!({"allow": ["staff"]})),
+    ];
+    add_route(&node, "app", &backend.url(), &plugins);
+    let [ended, live] = [(); 2].map(|()| log_in(&node, ("apikey", "key")));
+
+    log_out(&node, &ended);
+    node.kill();
+    start(&mut node);
+    assert_eq!([ended, live].map(|cookie| status(&node, &cookie)), [401, 200]);
+}
+
+#[test]
+fn logouts_from_before_and_during_a_failure_of_the_disk_survive_a_restart() {
+    let provider = provider();
+    let mut node = Node::started([("database", "embedded")]);
+    add_app(&node, &provider);
+    let [before, during] = [(); 2].map(|()| log_in(&node, TOKEN));
+    log_out(&node, &before);
+    node.stop(WAIT_MAX);
+
+    // A folder in place of the temporary file makes each write fail.
+    let obstacle = node.prefix().join("sessions.new");
+    fs::create_dir(&obstacle).unwrap();
+    start(&mut node);
+    node.restart_with("database", "embedded");
+    assert_eq!([&before, &during].map(|cookie| status(&node, cookie)), [401, 200]);
+
+    log_out(&node, &during);
+    node.restart_with("database", "embedded");
+    assert_eq!(status(&node, &during), 401);
+
+    let has_problem = |node: &Node| node.get(node.status, "/cluster").unwrap().text().contains("sessions_disk");
+    node.wait_for("no problem is reported", WAIT_MAX, |node| has_problem(node));
+    fs::remove_dir(obstacle).unwrap();
+    node.wait_for("the write is not repeated", WAIT_MAX, |node| !has_problem(node));
+    assert!(!node.prefix().join("sessions.incomplete").exists());
+    node.restart_with("database", "embedded");
+    assert_eq!(status(&node, &during), 401);
+}
