@@ -21,7 +21,7 @@ fn messages_pass_if_the_reference_library_accepts_them() {
     // With and without the prefix, and with and without padding.
     let key = "dGhlIHNlY3JldCBvZiBhIHRlc3QsIDMyIGJ5dGVzID8";
     let secrets = [format!("whsec_{key}="), format!("whsec_{key}"), format!("{key}=")];
-    let scripts: Option<Vec<_>> = secrets.iter().map(|_| python::script("webhooks.py")).collect();
+    let scripts: Option<Vec<_>> = secrets.iter().map(|_| python::script("webhooks/sender.py")).collect();
     let Some(scripts) = scripts else { return };
     let (node, backend) = (Node::started([("database", "embedded")]), Backend::responding_ok());
     node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
@@ -51,7 +51,7 @@ fn a_threshold_is_delivered_after_a_minute_without_its_receiver() {
 /// The receiver fails until the first sender is killed, and then for the time of `outage`.
 fn a_threshold_is_delivered(outage: Option<Duration>) {
     const SECRET: &str = "whsec_dGhlIHNlY3JldCBvZiBhIHRlc3QsIDMyIGJ5dGVzID8=";
-    let Some(mut verifier) = python::script("webhook_receiver.py") else { return };
+    let Some(mut verifier) = python::script("webhooks/receiver.py") else { return };
     let (is_up, (sender, attempts)) = (Arc::new(AtomicBool::new(false)), mpsc::channel());
     let accepts = Arc::clone(&is_up);
     let receiver = Backend::with_handler(move |mut stream| {
