@@ -69,16 +69,16 @@ pub(crate) fn late_failure(error: &hyper::Error) -> String {
 
 /// Returns the message for a failed handshake, with the way out.
 fn handshake_failure(error: &io::Error) -> String {
-    use AlertDescription::{BadCertificate, CertificateExpired, CertificateRequired, UnknownCA};
+    use AlertDescription::{BadCertificate, CertificateExpired, CertificateRequired, CertificateUnknown, UnknownCA};
     use CertificateError::{NotValidForName, NotValidForNameContext};
     let way_out = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => {
             "use a host name that the certificate has"
         }
         Some(rustls::Error::InvalidCertificate(_)) => "to trust a certificate, name its file with --ca-cert",
-        Some(rustls::Error::AlertReceived(BadCertificate | CertificateExpired | CertificateRequired | UnknownCA)) => {
-            CERTIFICATE_HINT
-        }
+        Some(rustls::Error::AlertReceived(
+            BadCertificate | CertificateExpired | CertificateRequired | CertificateUnknown | UnknownCA,
+        )) => CERTIFICATE_HINT,
         _ => "if the listener has no TLS, use http://",
     };
     format!("the TLS handshake failed: {error}; {way_out}")

@@ -3,6 +3,8 @@
 //! `tests/run.sh` installs the programs, and the Python packages in `requirements.txt`. The tests are part of the test
 //! program `node`, whose harness they use.
 
+#[cfg(feature = "lua")]
+mod certificates;
 pub mod chromium;
 pub mod clients;
 mod console;

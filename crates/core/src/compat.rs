@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use rustls::ServerConfig;
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
+use x509_parser::prelude::X509Certificate;
 
 use crate::entity::kind::plugin_declaration::PluginDeclaration;
 use crate::entity::syntax::bounded_tree::TreeReader;
@@ -25,6 +27,8 @@ use crate::http1::write::{PassedFields, write_request_line, write_response_field
 use crate::http1::{HeadLimits, ParsedHead};
 use crate::listen::access_log::variable::DeclaredVariables;
 use crate::listen::access_log::{AccessLine, AccessLog, LogFormat};
+use crate::listen::chain::extensions::ChainPurpose;
+use crate::listen::chain::path::ChainRules;
 use crate::listen::tls::Certificates;
 use crate::plugin::chain::PluginChain;
 use crate::plugin::tools::outbound::{HttpReply, OutboundError, SHOWN_BYTES_MAX};
@@ -263,6 +267,28 @@ impl Certificates {
     /// Returns a rustls configuration that uses these certificates. `http2`: offer `h2` by ALPN.
     pub fn server_config(self: &Arc<Self>, http2: bool) -> Result<Arc<ServerConfig>, io::Error> {
         self.server_config_with(self.clone(), http2)
+    }
+}
+
+/// What a path of certificates must meet.
+pub struct PathRules<'a> {
+    /// The certificates at which a path can end.
+    pub trusted: &'a [&'a CertificateDer<'a>],
+    pub purpose: ChainPurpose,
+    pub algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
+    /// Unix time in seconds.
+    pub now_s: i64,
+}
+
+impl<'a> PathRules<'a> {
+    /// Returns the certificates from `leaf` to a trusted one, or the reason why there is no valid path.
+    pub fn path(
+        &self,
+        leaf: &'a CertificateDer<'a>,
+        intermediates: &[&'a CertificateDer<'a>],
+    ) -> Result<Vec<X509Certificate<'a>>, &'static str> {
+        let rules = ChainRules::new(Some(self.purpose), self.algorithms, self.now_s).with_partial_chain(true);
+        rules.path(leaf, intermediates, self.trusted)
     }
 }
 

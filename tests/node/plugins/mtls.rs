@@ -400,6 +400,48 @@ list() { openssl ca -config ca.cnf -gencrl -crldays 1 -md $1; }
     assert!(reports.iter().all(|line| line.contains("/md5") || line.contains("/delta")) && reports.len() >= 2, "{log}");
 }
 
+#[test]
+fn a_list_with_a_later_date_blocks_no_revocation() {
+    const LISTS: &str = r#"
+list() { openssl ca -config ca.cnf -gencrl -crldays 1 -crl_lastupdate $(date -u -d "$1" +%Y%m%d%H%M%SZ) -out $2; }
+list '2 hours' ahead.pem; list '1 hour ago' once-ahead.pem
+openssl ca -config ca.cnf -revoke ann.pem; list '2 hours ago' revoking.pem
+"#;
+    let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
+    let temporary = tempfile::tempdir().unwrap();
+    let folder = temporary.path();
+    let served = folder.join("list.pem");
+    let lists = Backend::with_handler(move |stream| {
+        read_head(&mut BufReader::new(stream.try_clone().unwrap()));
+        let Ok(list) = std::fs::read_to_string(&served) else { return };
+        let _ = write!(&stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{list}", list.len());
+    });
+    shell(folder, &[CREATE, LISTS].concat(), &lists.url());
+
+    let service = Backend::responding_ok();
+    let mut node = Node::started([("database", "embedded")]);
+    let roots = [store_authority(&node, &folder.join("ca.pem"))];
+    let config = json!({"ca_certificates": roots, "skip_consumer_lookup": true, "revocation_check_mode": "STRICT"});
+    protect(&node, &service, &config);
+    let status = |node: &Node| TlsClients { node, folder }.curl("a.test", "ann", &[]).status;
+    assert_eq!(status(&node), 200);
+    node.stop(START_LIMIT);
+    let files = node.prefix().join("revocation-lists");
+    let file = std::fs::read_dir(&files).unwrap().next().unwrap().unwrap().path();
+
+    for stored in ["ahead.pem", "once-ahead.pem"] {
+        std::fs::copy(folder.join(stored), &file).unwrap();
+        std::fs::copy(folder.join("revoking.pem"), folder.join("list.pem")).unwrap();
+        node = node.into_ready();
+        node.wait_for("the revocation has no effect", START_LIMIT, |node| status(node) == 401);
+
+        std::fs::remove_file(folder.join("list.pem")).unwrap();
+        node.restart_with("log_level", "info");
+        assert_eq!(status(&node), 401, "{stored}");
+        node.stop(START_LIMIT);
+    }
+}
+
 /// Returns the id of a new entity of `ca_certificates`.
 fn store_authority(node: &Node, file: &Path) -> Value {
     node.admin_ok("POST", "/ca_certificates", &json!({"cert": std::fs::read_to_string(file).unwrap()}))["id"].take()

@@ -37,6 +37,9 @@ issue chained localhost middle
 issue of_leaf localhost modern
 issue confined confined root "${authority}nameConstraints=permitted;DNS:example.com"
 issue outside db.test confined
+issue outside_v3 db.test confined 'basicConstraints=CA:FALSE'
+issue signer signer root "${authority}keyUsage=digitalSignature"
+issue of_signer other signer 'subjectAltName=DNS:localhost'
 issue last last root 'basicConstraints=critical,CA:TRUE,pathlen:0'
 issue beyond beyond last "$authority"
 issue too_deep localhost beyond
@@ -130,12 +133,15 @@ fn server_certificates(site: &Site) {
         ("modern", "1.3", "other", FULL, misnamed),
         ("modern", "1.3", "other", AUTHORITY, Ok(())),
         ("chained", "1.3", "localhost", FULL, Ok(())),
+        ("chained", "1.3", "localhost", "sslmode=verify-ca&sslrootcert=~middle.crt", Err("trust its root too")),
         ("member", "1.3", "localhost", FULL, Ok(())),
         ("member", "1.3", "db.test", FULL, misnamed),
         ("foreign", "1.3", "localhost", FULL, Err("invalid peer certificate")),
         ("forged", "1.3", "localhost", AUTHORITY, Err("invalid peer certificate")),
         ("of_leaf", "1.3", "localhost", AUTHORITY, Err("invalid peer certificate")),
         ("outside", "1.3", "db.test", FULL, Err("invalid peer certificate")),
+        ("outside_v3", "1.3", "db.test", FULL, Err("for this name")),
+        ("of_signer", "1.3", "localhost", FULL, Err("keyCertSign")),
         ("too_deep", "1.3", "localhost", AUTHORITY, Err("invalid peer certificate")),
         ("expired", "1.3", "localhost", AUTHORITY, Err("xpired")),
     ] {

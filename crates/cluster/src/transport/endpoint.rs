@@ -21,8 +21,8 @@ use tokio::sync::Notify;
 
 use crate::transport::answer::ObservedClientConfig;
 use crate::transport::auth::derivation::RootKey;
-use crate::transport::auth::identity::Credentials;
 use crate::transport::auth::identity::crypto_provider;
+use crate::transport::auth::identity::{Credentials, Identity};
 use crate::transport::auth::verify::PeerVerifier;
 use crate::transport::runtime::QuicRuntime;
 
@@ -77,9 +77,10 @@ pub struct QuicConfigs {
 }
 
 impl QuicConfigs {
-    pub fn new(credentials: Credentials, segmentation_offload: bool) -> io::Result<Self> {
+    pub fn load(identity: &Identity, node_id: &str, segmentation_offload: bool) -> io::Result<Self> {
+        let (credentials, trusted) = Credentials::load_with_authorities(identity, node_id)?;
         let credentials = Arc::new(credentials);
-        let verifier = Arc::new(PeerVerifier::new(credentials.clone()));
+        let verifier = Arc::new(PeerVerifier::new(credentials.clone(), trusted));
         let client_tls = Arc::new(client_tls(verifier.clone())?);
         let mut client_transport = transport(segmentation_offload);
         client_transport.keep_alive_interval(Some(KEEP_ALIVE_INTERVAL));

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::transport::auth::identity::{Credentials, Identity};
+use crate::transport::auth::identity::Identity;
 use crate::transport::endpoint::QuicConfigs;
 use crate::transport::state::MeshState;
 
@@ -43,7 +43,7 @@ pub async fn reload_changed(mesh: &MeshState, identity: &Identity) {
 }
 
 fn load(mesh: &MeshState, identity: &Identity) -> io::Result<QuicConfigs> {
-    QuicConfigs::new(Credentials::load(identity, &mesh.hello.node_id)?, mesh.segmentation_offload)
+    QuicConfigs::load(identity, &mesh.hello.node_id, mesh.segmentation_offload)
 }
 
 /// Returns the contents of the files; `None` for each that cannot be read.

@@ -15,7 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::core::replica_storage::ReplicaStorage;
 use crate::core::view::QueryResponder;
-use crate::transport::auth::identity::{Credentials, Identity};
+use crate::transport::auth::identity::Identity;
 use crate::transport::connections::{ConnectionTable, PeerLink};
 use crate::transport::dials::PendingDials;
 use crate::transport::endpoint;
@@ -72,7 +72,7 @@ impl MeshState {
         events: EventSenders,
     ) -> io::Result<Arc<Self>> {
         let MeshOptions { listen, advertise, identity, endpoint_key, mut hello, segmentation_offload } = options;
-        let configs = QuicConfigs::new(Credentials::load(&identity, &hello.node_id)?, segmentation_offload)?;
+        let configs = QuicConfigs::load(&identity, &hello.node_id, segmentation_offload)?;
         let endpoint = endpoint::bind(listen, &configs, &endpoint_key)?;
         let listen = endpoint.local_addr()?;
         let port = if advertise.port() == 0 { listen.port() } else { advertise.port() };

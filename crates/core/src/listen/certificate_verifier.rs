@@ -1,22 +1,20 @@
 //! Verifies the certificates of all servers that the node calls: upstreams, the servers of plugins, and PostgreSQL.
 //!
-//! As in Kong, a certificate that is itself trusted needs no authority, and a host name may be in the common name if
-//! the certificate has no alternative DNS name. rustls verifies the chains of the public web, and `chain` those that
-//! rustls refuses for their form.
+//! `chain` verifies the chain, and this module the name. As in Kong, a host name may be in the common name if the
+//! certificate has no alternative DNS name.
 
-use std::collections::HashSet;
 use std::fmt;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use memchr::memmem;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::client::verify_server_name;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, OtherError, RootCertStore, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
+use x509_parser::asn1_rs::Tag;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
 
@@ -24,45 +22,9 @@ use crate::entity::kinds::service::TlsSans;
 use crate::entity::syntax::pem;
 use crate::entity::syntax::x509::name::attribute_text;
 use crate::listen::chain::extensions::ChainPurpose;
-use crate::listen::chain::path::{self, PathRules};
+use crate::listen::chain::path::{ChainRules, tls_error};
 use crate::listen::chain::signatures::{parse, verify_tls12, verify_tls13};
-
-/// The certificate authorities of the system. Read once for all threads, because there are hundreds of files.
-static SYSTEM_CERTIFICATES: LazyLock<Arc<TrustedCertificates>> = LazyLock::new(|| {
-    let mut trusted = TrustedCertificates::none();
-    trusted.add(rustls_native_certs::load_native_certs().certs);
-    Arc::new(trusted)
-});
-
-/// Trusted certificates. Each can sign certificates of servers or be one itself.
-#[derive(Clone)]
-pub struct TrustedCertificates {
-    authorities: RootCertStore,
-    certificates: HashSet<CertificateDer<'static>>,
-}
-
-impl TrustedCertificates {
-    pub fn none() -> Self {
-        Self { authorities: RootCertStore::empty(), certificates: HashSet::new() }
-    }
-
-    /// Returns the certificate authorities of the system, and `more`.
-    pub fn of_system_and(more: Vec<CertificateDer<'static>>) -> Arc<Self> {
-        let mut trusted = Arc::clone(&SYSTEM_CERTIFICATES);
-        if !more.is_empty() {
-            Arc::make_mut(&mut trusted).add(more);
-        }
-        trusted
-    }
-
-    /// Adds certificates. Invalid ones are skipped.
-    pub fn add(&mut self, certificates: impl IntoIterator<Item = CertificateDer<'static>>) {
-        for certificate in certificates {
-            self.authorities.add_parsable_certificates([CertificateDer::from(&*certificate)]);
-            self.certificates.insert(certificate);
-        }
-    }
-}
+pub use crate::listen::chain::trusted::TrustedCertificates;
 
 /// Returns the certificates in PEM files. The error names the file.
 pub fn read_bundles(bundles: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -79,7 +41,7 @@ pub fn read_bundles(bundles: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>,
 /// Verifies the certificates of servers with one set of options.
 pub struct CertificateVerifier {
     pub trusted: Arc<TrustedCertificates>,
-    /// Maximum number of intermediate certificates between the server's certificate and the authority.
+    /// Maximum number of intermediate authorities in the path that are not in `trusted`.
     pub depth: usize,
     /// Names that are accepted in place of the server name.
     pub names: TlsSans,
@@ -92,7 +54,7 @@ impl CertificateVerifier {
         Self { trusted, depth: usize::MAX, names: TlsSans::default(), algorithms }
     }
 
-    /// Checks that the certificate is trusted itself, or that a trusted authority has issued it.
+    /// Checks that the certificate is a trusted root, or that a valid path leads to one.
     pub fn verify_chain(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -100,23 +62,8 @@ impl CertificateVerifier {
         now: UnixTime,
     ) -> Result<(), rustls::Error> {
         let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        let trusted: &HashSet<CertificateDer<'_>> = &self.trusted.certificates;
-        if trusted.contains(end_entity) {
-            return path::check_time(&parse(end_entity)?, now_s).map_err(refusal);
-        }
-        // Servers send their chain in order, so the certificates that are cut off could only lengthen the chain.
-        let intermediates = &intermediates[..self.depth.min(intermediates.len())];
-        let (authorities, algorithms) = (&self.trusted.authorities, self.algorithms.all);
-        let of_rustls = ParsedCertificate::try_from(end_entity).and_then(|certificate| {
-            verify_server_cert_signed_by_trust_anchor(&certificate, authorities, intermediates, now, algorithms)
-        });
-        match of_rustls {
-            Err(_) if is_self_signed(end_entity) => Err(CertificateError::UnknownIssuer.into()),
-            Err(rustls::Error::InvalidCertificate(CertificateError::Other(_))) => {
-                self.search_path(end_entity, intermediates, now_s)
-            }
-            result => result,
-        }
+        let rules = ChainRules::new(Some(ChainPurpose::Server), self.algorithms.all, now_s).with_depth(self.depth);
+        rules.verify(end_entity, intermediates, &self.trusted).map_err(tls_error)
     }
 
     /// Checks that the certificate is for the server name or one of the other accepted names.
@@ -142,40 +89,14 @@ impl CertificateVerifier {
         }
         of_server
     }
-
-    fn search_path(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        now_s: i64,
-    ) -> Result<(), rustls::Error> {
-        // The system has hundreds of authorities, so only those that contain the name of an issuer are parsed.
-        let sent = intermediates.iter().chain([end_entity]).filter_map(|der| parse(der).ok());
-        let issuers: HashSet<Vec<u8>> = sent.map(|certificate| certificate.issuer().as_raw().to_vec()).collect();
-        let is_named = |der: &&CertificateDer<'_>| issuers.iter().any(|issuer| memmem::find(der, issuer).is_some());
-        let trusted = &Vec::from_iter(self.trusted.certificates.iter().filter(is_named));
-        let rules = PathRules { trusted, purpose: ChainPurpose::Server, algorithms: self.algorithms.all, now_s };
-        rules.path(end_entity, &Vec::from_iter(intermediates)).map(drop).map_err(refusal)
-    }
-}
-
-fn refusal(reason: &'static str) -> rustls::Error {
-    rustls::Error::InvalidCertificate(match reason {
-        path::UNKNOWN_ISSUER => CertificateError::UnknownIssuer,
-        path::EXPIRED => CertificateError::Expired,
-        path::NOT_VALID_YET => CertificateError::NotValidYet,
-        _ => CertificateError::Other(OtherError(Box::<dyn std::error::Error + Send + Sync>::from(reason).into())),
-    })
-}
-
-/// Whether a certificate names itself as its issuer. If it is also an authority, rustls would report only that.
-fn is_self_signed(certificate: &CertificateDer<'_>) -> bool {
-    parse(certificate).is_ok_and(|certificate| certificate.issuer() == certificate.subject())
 }
 
 fn has_alternative_name(certificate: &X509Certificate<'_>, server_name: &ServerName<'_>) -> bool {
     alternative_names(certificate).any(|name| match (name, server_name) {
-        (GeneralName::DNSName(pattern), ServerName::DnsName(host)) => matches_host(pattern, host.as_ref()),
+        (GeneralName::DNSName(pattern), ServerName::DnsName(host)) => {
+            let covers_top_level_domain = pattern.strip_prefix("*.").is_some_and(|domain| !domain.contains('.'));
+            !covers_top_level_domain && matches_host(pattern, host.as_ref())
+        }
         (GeneralName::IPAddress(bytes), ServerName::IpAddress(address)) => match IpAddr::from(*address) {
             IpAddr::V4(address) => address.octets() == **bytes,
             IpAddr::V6(address) => address.octets() == **bytes,
@@ -202,7 +123,9 @@ fn has_uri(certificate: &CertificateDer<'_>, accepted: &[String]) -> bool {
 /// Whether a host name is the common name of a certificate that has no alternative DNS name.
 pub fn is_common_name(certificate: &CertificateDer<'_>, server_name: &ServerName<'_>) -> bool {
     let (ServerName::DnsName(host), Ok(certificate)) = (server_name, parse(certificate)) else { return false };
-    if alternative_names(&certificate).any(|name| matches!(name, GeneralName::DNSName(_))) {
+    if alternative_names(&certificate)
+        .any(|name| matches!(name, GeneralName::DNSName(_) | GeneralName::Invalid(Tag(2), _)))
+    {
         return false;
     }
     let subject = certificate.subject();

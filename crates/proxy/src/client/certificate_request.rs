@@ -9,7 +9,6 @@ use std::sync::Arc;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::NoServerSessionStorage;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 use tidegate_core::listen::chain::signatures::{verify_tls12, verify_tls13};
@@ -33,9 +32,7 @@ pub(super) fn asking_config(
 ) -> io::Result<Arc<ServerConfig>> {
     let verifier = AnyCertificate { named, algorithms: base.crypto_provider().signature_verification_algorithms };
     let mut config = certificates.build_config(Arc::clone(&base.cert_resolver), Arc::new(verifier), false)?;
-    let edited = Arc::make_mut(&mut config);
-    edited.alpn_protocols.clone_from(&base.alpn_protocols);
-    (edited.session_storage, edited.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
+    Arc::make_mut(&mut config).alpn_protocols.clone_from(&base.alpn_protocols);
     Ok(config)
 }
 

@@ -27,6 +27,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
 use tidegate_core::entity::syntax::pem;
+use tidegate_core::listen::chain::trusted::TrustedCertificates;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -54,7 +55,7 @@ pub enum Identity {
 pub struct Credentials {
     /// Certificates of this node. The first one is presented, unless the peer trusts only the issuer of another one.
     pub leaves: Vec<LeafCertificate>,
-    /// Trusted certificate authorities.
+    /// Names and keys of the trusted certificate authorities.
     pub roots: RootCertStore,
     /// Accepted cluster ids: fingerprints of the authorities.
     pub cluster_ids: Vec<String>,
@@ -84,6 +85,11 @@ pub struct CertificateName {
 impl Credentials {
     /// Derives the credentials from the secret, or reads them from the files.
     pub fn load(identity: &Identity, node_id: &str) -> io::Result<Self> {
+        Self::load_with_authorities(identity, node_id).map(|(credentials, _)| credentials)
+    }
+
+    /// Also returns the whole certificates of `roots`, which a verification needs.
+    pub(crate) fn load_with_authorities(identity: &Identity, node_id: &str) -> io::Result<(Self, TrustedCertificates)> {
         match identity {
             Identity::Secret { secret, previous } => from_secret(secret, previous.as_ref(), node_id),
             Identity::Files { cert, key, authority } => from_files(cert, key, authority, node_id),
@@ -145,7 +151,11 @@ pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
-fn from_secret(secret: &ClusterSecret, previous: Option<&ClusterSecret>, node_id: &str) -> io::Result<Credentials> {
+fn from_secret(
+    secret: &ClusterSecret,
+    previous: Option<&ClusterSecret>,
+    node_id: &str,
+) -> io::Result<(Credentials, TrustedCertificates)> {
     let (certificate, key) = self_signed(node_id).map_err(io::Error::other)?;
     let own = LeafCertificate { certified: certified_key(vec![certificate], key)?, issuer: Vec::new() };
     let mut credentials = Credentials {
@@ -154,11 +164,13 @@ fn from_secret(secret: &ClusterSecret, previous: Option<&ClusterSecret>, node_id
         cluster_ids: Vec::new(),
         exchange_keys: Vec::new(),
     };
+    let mut trusted = TrustedCertificates::none();
     for secret in std::iter::once(secret).chain(previous) {
         credentials.exchange_keys.push(secret.exchange_key);
-        add_authority(&mut credentials, &secret.plain_key, node_id)?;
+        let root = add_authority(&mut credentials, &secret.plain_key, node_id)?;
+        trusted.add([root]);
     }
-    Ok(credentials)
+    Ok((credentials, trusted))
 }
 
 fn self_signed(node_id: &str) -> Result<(CertificateDer<'static>, PrivateKeyDer<'static>), rcgen::Error> {
@@ -168,17 +180,21 @@ fn self_signed(node_id: &str) -> Result<(CertificateDer<'static>, PrivateKeyDer<
 }
 
 /// Adds the authority that nodes of earlier versions derive from the secret, and a certificate that it issues for this
-/// node.
-fn add_authority(credentials: &mut Credentials, secret: &RootKey, node_id: &str) -> io::Result<()> {
+/// node. Returns the certificate of the authority.
+fn add_authority(
+    credentials: &mut Credentials,
+    secret: &RootKey,
+    node_id: &str,
+) -> io::Result<CertificateDer<'static>> {
     let cluster = cluster_id_from(secret);
     let authority = authority(secret, &cluster).map_err(io::Error::other)?;
     let (certificate, key) = issue(&authority, &cluster, node_id).map_err(io::Error::other)?;
     let root = authority.der().clone();
-    credentials.roots.add(root).map_err(io::Error::other)?;
+    credentials.roots.add(root.clone()).map_err(io::Error::other)?;
     let issuer = credentials.roots.subjects().pop().map(|name| name.as_ref().to_vec()).unwrap_or_default();
     credentials.leaves.push(LeafCertificate { certified: certified_key(vec![certificate], key)?, issuer });
     credentials.cluster_ids.push(cluster);
-    Ok(())
+    Ok(root)
 }
 
 /// Returns the authority that is derived from a secret. Its certificate is equal on all nodes, because Ed25519
@@ -227,7 +243,12 @@ fn ed25519(seed: &[u8; 32]) -> Result<KeyPair, rcgen::Error> {
     KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(der), &PKCS_ED25519)
 }
 
-fn from_files(cert: &Path, key: &Path, authority: &Path, node_id: &str) -> io::Result<Credentials> {
+fn from_files(
+    cert: &Path,
+    key: &Path,
+    authority: &Path,
+    node_id: &str,
+) -> io::Result<(Credentials, TrustedCertificates)> {
     let chain = certificates(cert)?;
     let leaf = chain.first().ok_or_else(|| invalid_input("cluster certificate file contains no certificate"))?;
     let name = certificate_name(leaf)
@@ -241,19 +262,21 @@ fn from_files(cert: &Path, key: &Path, authority: &Path, node_id: &str) -> io::R
     let key = pem::private_key(&read_file(key)?).map_err(|reason| file_error(key, &reason))?;
     let mut roots = RootCertStore::empty();
     let mut cluster_ids = Vec::new();
-    for root in certificates(authority)? {
-        cluster_ids.push(cluster_id_from(&RootKey::extract(&root)));
-        roots.add(root).map_err(io::Error::other)?;
+    let listed = certificates(authority)?;
+    for root in &listed {
+        cluster_ids.push(cluster_id_from(&RootKey::extract(root)));
+        roots.add(root.clone()).map_err(io::Error::other)?;
     }
     if cluster_ids.is_empty() {
         return Err(no_authority());
     }
-    Ok(Credentials {
+    let credentials = Credentials {
         leaves: vec![LeafCertificate { certified: certified_key(chain, key)?, issuer: Vec::new() }],
         roots,
         cluster_ids,
         exchange_keys: Vec::new(),
-    })
+    };
+    Ok((credentials, TrustedCertificates::from_iter(listed)))
 }
 
 fn certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {

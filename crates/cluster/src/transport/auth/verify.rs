@@ -3,20 +3,20 @@
 //!
 //! Both nodes of a connection apply the same check. Addresses and host names are ignored, because private networks
 //! reuse addresses for different machines.
-//!
-//! The verifiers of rustls are not used, because they require a host name in server certificates, and identify clients
-//! in another way.
 
 use std::sync::Arc;
 
+use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{ResolvesClientCert, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ClientHello, ParsedCertificate, ResolvesServerCert};
+use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use tidegate_core::listen::chain::extensions::ChainPurpose;
+use tidegate_core::listen::chain::path::{ChainRules, tls_error};
+use tidegate_core::listen::chain::trusted::TrustedCertificates;
 
 use crate::transport::auth::identity::Credentials;
 use crate::transport::auth::identity::certificate_name;
@@ -26,6 +26,7 @@ use crate::transport::auth::identity::crypto_provider;
 #[derive(Debug)]
 pub struct PeerVerifier {
     credentials: Arc<Credentials>,
+    trusted: TrustedCertificates,
     /// Names of the trusted authorities in certificate files. Sent to peers, so that they present a certificate of one
     /// of these authorities. Empty with a secret: the name of an authority that is derived from it would allow offline
     /// guessing.
@@ -34,10 +35,10 @@ pub struct PeerVerifier {
 }
 
 impl PeerVerifier {
-    pub fn new(credentials: Arc<Credentials>) -> Self {
+    pub fn new(credentials: Arc<Credentials>, trusted: TrustedCertificates) -> Self {
         let has_secret = !credentials.exchange_keys.is_empty();
         let authority_names = if has_secret { Vec::new() } else { credentials.roots.subjects() };
-        Self { credentials, authority_names, algorithms: crypto_provider().signature_verification_algorithms }
+        Self { credentials, trusted, authority_names, algorithms: crypto_provider().signature_verification_algorithms }
     }
 
     /// Checks that a certificate chains up to a trusted authority and names a node of this cluster. If the cluster has
@@ -53,9 +54,11 @@ impl PeerVerifier {
         if self.credentials.requires_proof(&name) {
             return Ok(());
         }
-        let parsed = ParsedCertificate::try_from(leaf)?;
-        let roots = &self.credentials.roots;
-        verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all)?;
+
+        // The authority may be an intermediate one: to trust its root would make all certificates of a company members.
+        let rules = ChainRules::new(Some(ChainPurpose::Server), self.algorithms.all, now.as_secs().cast_signed());
+        rules.with_partial_chain(true).verify(leaf, intermediates, &self.trusted).map_err(tls_error)?;
+
         let is_member = self.credentials.exchange_keys.is_empty()
             || name.cluster.is_some_and(|cluster| self.credentials.cluster_ids.contains(&cluster));
         if is_member {
@@ -186,39 +189,76 @@ mod tests {
 
     use std::time::Duration;
 
+    use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+    use rustls::client::verify_server_cert_signed_by_trust_anchor;
+    use rustls::server::ParsedCertificate;
+
     use super::*;
     use crate::transport::Identity;
     use crate::transport::auth::secret::ClusterSecret;
 
-    fn credentials(secret: &str, previous: Option<&str>) -> Arc<Credentials> {
+    fn verifier_of(secret: &str, previous: Option<&str>) -> PeerVerifier {
         let identity = Identity::Secret {
             secret: ClusterSecret::for_tests(secret),
             previous: previous.map(ClusterSecret::for_tests),
         };
-        Arc::new(Credentials::load(&identity, "node").unwrap())
+        let (credentials, trusted) = Credentials::load_with_authorities(&identity, "node").unwrap();
+        PeerVerifier::new(Arc::new(credentials), trusted)
     }
 
-    fn accepts(me: &Arc<Credentials>, peer: &Arc<Credentials>, leaf: usize, years: u64) -> bool {
+    fn accepts(me: &PeerVerifier, peer: &PeerVerifier, leaf: usize, years: u64) -> bool {
         let now = UnixTime::now().as_secs() + years * 365 * 24 * 3600;
-        let certificate = &peer.leaves[leaf].certified.cert[0];
+        let certificate = &peer.credentials.leaves[leaf].certified.cert[0];
         let now = UnixTime::since_unix_epoch(Duration::from_secs(now));
-        PeerVerifier::new(me.clone()).check(certificate, &[], now).is_ok()
+        me.check(certificate, &[], now).is_ok()
     }
 
     #[test]
     fn certificates_are_valid_for_at_least_twenty_years() {
-        assert!(accepts(&credentials("s", None), &credentials("s", None), 1, 20));
+        assert!(accepts(&verifier_of("s", None), &verifier_of("s", None), 1, 20));
     }
 
     #[test]
     fn certificates_of_another_secret_are_rejected() {
-        assert!(!accepts(&credentials("s", None), &credentials("t", None), 1, 0));
+        assert!(!accepts(&verifier_of("s", None), &verifier_of("t", None), 1, 0));
+    }
+
+    #[test]
+    fn the_authority_in_a_file_must_be_a_current_one_and_need_not_be_a_root() {
+        let authority = IsCa::Ca(BasicConstraints::Unconstrained);
+        let root = CertifiedIssuer::self_signed(CertificateParams::default(), KeyPair::generate().unwrap()).unwrap();
+        for (is_ca, last_year, is_accepted) in
+            [(authority, 4000, true), (authority, 2020, false), (IsCa::ExplicitNoCa, 4000, false)]
+        {
+            let mut params = CertificateParams::default();
+            params.distinguished_name.push(DnType::CommonName, "cluster");
+            params.is_ca = is_ca;
+            params.not_after = date_time_ymd(last_year, 1, 1);
+            let issuer = CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
+            let key = KeyPair::generate().unwrap();
+            let own = CertificateParams::new(["node".to_owned()]).unwrap().signed_by(&key, &issuer).unwrap();
+
+            let folder = tempfile::tempdir().unwrap();
+            let file = |name: &str, text: String| {
+                std::fs::write(folder.path().join(name), text).unwrap();
+                folder.path().join(name)
+            };
+            let identity = Identity::Files {
+                cert: file("cert", own.pem()),
+                key: file("key", key.serialize_pem()),
+                authority: file("authority", issuer.pem()),
+            };
+            let (credentials, trusted) = Credentials::load_with_authorities(&identity, "node").unwrap();
+            let verifier = PeerVerifier::new(Arc::new(credentials), trusted);
+
+            assert_eq!(accepts(&verifier, &verifier, 0, 0), is_accepted, "{is_ca:?} until {last_year}");
+        }
     }
 
     #[test]
     fn a_node_presents_the_certificate_that_a_peer_of_an_earlier_version_trusts() {
-        let rotating = PeerVerifier::new(credentials("new", Some("old")));
-        let old = credentials("old", None);
+        let rotating = verifier_of("new", Some("old"));
+        let old = verifier_of("old", None).credentials;
         let names = old.roots.subjects();
         let names: Vec<&[u8]> = names.iter().map(AsRef::as_ref).collect();
         let shown = ResolvesClientCert::resolve(&rotating, &names, &[]).unwrap();
@@ -228,10 +268,10 @@ mod tests {
 
     #[test]
     fn nothing_that_depends_on_the_secret_is_shown_to_peers_that_do_not_know_it() {
-        let verifier = PeerVerifier::new(credentials("s", Some("t")));
+        let verifier = verifier_of("s", Some("t"));
         assert!(ServerCertVerifier::root_hint_subjects(&verifier).is_none());
         assert!(ClientCertVerifier::root_hint_subjects(&verifier).is_empty());
-        let other = credentials("another", None).roots.subjects();
+        let other = verifier_of("another", None).credentials.roots.subjects();
         for names in [&[][..], &[other[0].as_ref()]] {
             let shown = ResolvesClientCert::resolve(&verifier, names, &[]).unwrap();
             assert_eq!(certificate_name(&shown.cert[0]).unwrap().cluster, None);

@@ -1,9 +1,9 @@
 //! What the extensions of a certificate permit, as `openssl verify -purpose` decides it.
 
-use x509_parser::extensions::ParsedExtension;
-use x509_parser::prelude::{X509Certificate, X509Extension, X509Version};
+use x509_parser::extensions::{NSCertType, ParsedExtension};
+use x509_parser::prelude::{X509Certificate, X509Version};
 
-pub(super) const UNREADABLE_EXTENSION: &str = "an extension of a certificate cannot be read";
+use crate::listen::chain::encoding::{self, UNREADABLE_EXTENSION};
 
 /// The extensions that may be critical. As in OpenSSL without `-policy_check`, those about policies restrict nothing.
 const UNDERSTOOD: [&str; 12] = [
@@ -21,6 +21,12 @@ const UNDERSTOOD: [&str; 12] = [
     "2.16.840.1.113730.1.1", // nsCertType
 ];
 
+/// The encoded arc 1.3.6.1.5.5.7.1, and the numbers of the extensions below it that need checks which this module lacks.
+const PKIX_ARC: [u8; 7] = [0x2b, 6, 1, 5, 5, 7, 1];
+const ADDRESS_BLOCKS: u8 = 7;
+const AS_NUMBERS: u8 = 8;
+const PROXY_INFO: u8 = 14;
+
 /// The side of a TLS connection that presents a chain.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ChainPurpose {
@@ -29,32 +35,35 @@ pub enum ChainPurpose {
 }
 
 /// Checks the first certificate of a path. It may be that of an authority.
-pub(super) fn check_leaf(leaf: &X509Certificate<'_>, purpose: ChainPurpose) -> Result<(), &'static str> {
+pub(super) fn check_leaf(leaf: &X509Certificate<'_>, purpose: Option<ChainPurpose>) -> Result<(), &'static str> {
     check_any(leaf, purpose)?;
+    if has_pkix_extension(leaf, ADDRESS_BLOCKS) || has_pkix_extension(leaf, AS_NUMBERS) {
+        return Err("the certificate claims address blocks or AS numbers (RFC 3779), which are not supported");
+    }
+
+    let Some(purpose) = purpose else { return Ok(()) };
     let is_server = purpose == ChainPurpose::Server;
     let usage = leaf.key_usage().map_err(|_| UNREADABLE_EXTENSION)?.map(|found| found.value);
     if usage.is_some_and(|it| !(it.digital_signature() || it.key_agreement() || (is_server && it.key_encipherment()))) {
         return Err("the certificate lacks the key usage digitalSignature");
     }
-    let is_for_others = |extension: &X509Extension<'_>| match extension.parsed_extension() {
-        ParsedExtension::NSCertType(kind) => !if is_server { kind.ssl_server() } else { kind.ssl_client() },
-        _ => false,
-    };
-    match leaf.extensions().iter().any(is_for_others) {
-        true => Err("the certificate's nsCertType is for another purpose"),
-        false => Ok(()),
+
+    match netscape_type(leaf).is_none_or(|kind| if is_server { kind.ssl_server() } else { kind.ssl_client() }) {
+        true => Ok(()),
+        false => Err("the certificate's nsCertType is for another purpose"),
     }
 }
 
-/// Checks a further certificate of a path. `is_root`: whether it is trusted, and its own issuer.
+/// Checks a further certificate of a path. `is_root`: whether it is its own issuer.
 pub(super) fn check_issuer(
     issuer: &X509Certificate<'_>,
-    purpose: ChainPurpose,
+    purpose: Option<ChainPurpose>,
     authorities_below: u32,
     is_root: bool,
 ) -> Result<(), &'static str> {
     check_any(issuer, purpose)?;
-    if issuer.key_usage().map_err(|_| UNREADABLE_EXTENSION)?.is_some_and(|usage| !usage.value.key_cert_sign()) {
+    let usage = issuer.key_usage().map_err(|_| UNREADABLE_EXTENSION)?;
+    if usage.as_ref().is_some_and(|usage| !usage.value.key_cert_sign()) {
         return Err("an issuer lacks the key usage keyCertSign");
     }
     match issuer.basic_constraints().map_err(|_| UNREADABLE_EXTENSION)?.map(|found| found.value) {
@@ -64,29 +73,40 @@ pub(super) fn check_issuer(
         Some(basic) if basic.ca => Ok(()),
         // A root of version 1 cannot state that it is an authority.
         None if is_root && issuer.version() == X509Version::V1 => Ok(()),
+        // Old roots state it by other extensions.
+        None if is_root && (usage.is_some() || netscape_type(issuer).is_some_and(|kind| kind.ssl_ca())) => Ok(()),
         Some(_) | None => Err("an issuer may not issue certificates"),
     }
 }
 
-fn check_any(certificate: &X509Certificate<'_>, purpose: ChainPurpose) -> Result<(), &'static str> {
-    let extensions = certificate.extensions();
-    if (certificate.version() != X509Version::V3 && !extensions.is_empty())
-        || certificate.extensions_map().is_err()
-        || certificate.basic_constraints().is_err()
-        || certificate.subject_alternative_name().is_err()
-    {
-        return Err(UNREADABLE_EXTENSION);
+fn check_any(certificate: &X509Certificate<'_>, purpose: Option<ChainPurpose>) -> Result<(), &'static str> {
+    encoding::check(certificate)?;
+    if has_pkix_extension(certificate, PROXY_INFO) {
+        return Err("proxy certificates (RFC 3820) are not supported");
     }
+
+    let extensions = certificate.extensions();
     if extensions.iter().any(|extension| extension.critical && !UNDERSTOOD.contains(&&*extension.oid.to_id_string())) {
         return Err("a certificate has an unknown critical extension");
     }
     match (certificate.extended_key_usage().map_err(|_| UNREADABLE_EXTENSION)?, purpose) {
-        (Some(usage), ChainPurpose::Client) if !usage.value.client_auth => {
+        (Some(usage), Some(ChainPurpose::Client)) if !usage.value.client_auth => {
             Err("a certificate lacks the extended key usage clientAuth")
         }
-        (Some(usage), ChainPurpose::Server) if !usage.value.server_auth => {
+        (Some(usage), Some(ChainPurpose::Server)) if !usage.value.server_auth => {
             Err("a certificate lacks the extended key usage serverAuth")
         }
         _ => Ok(()),
     }
+}
+
+fn has_pkix_extension(certificate: &X509Certificate<'_>, number: u8) -> bool {
+    certificate.extensions().iter().any(|it| it.oid.as_bytes().split_last() == Some((&number, &PKIX_ARC[..])))
+}
+
+fn netscape_type(certificate: &X509Certificate<'_>) -> Option<NSCertType> {
+    certificate.extensions().iter().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::NSCertType(kind) => Some(*kind),
+        _ => None,
+    })
 }

@@ -10,7 +10,8 @@ use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, GeneralName, X509Certificate};
 
 use crate::entity::syntax::x509::name::{ComparableName, attribute_text};
-use crate::listen::chain::extensions::{ChainPurpose, UNREADABLE_EXTENSION};
+use crate::listen::chain::encoding::{UNREADABLE_EXTENSION, members};
+use crate::listen::chain::extensions::ChainPurpose;
 
 /// Maximum product of the numbers of a certificate's names and of an issuer's constraints.
 const COMPARISONS_MAX: usize = 1 << 16;
@@ -64,6 +65,7 @@ impl<'a> IssuableNames<'a> {
     fn read(der: &'a [u8]) -> Option<Self> {
         let mut names = Self::default();
         let ([], sequence) = Any::from_der(der).ok()? else { return None };
+        sequence.tag().assert_eq(Tag::Sequence).ok()?;
         for list in members(sequence.data)? {
             let bases = match (list.class(), list.tag()) {
                 (Class::ContextSpecific, Tag(0)) => &mut names.permitted,
@@ -79,6 +81,10 @@ impl<'a> IssuableNames<'a> {
         Some(names)
     }
 
+    fn count(&self) -> usize {
+        self.permitted.len() + self.excluded.len()
+    }
+
     fn permits(&self, name: &TypedName<'_>) -> bool {
         let mut permitted = self.permitted.iter().filter(|base| base.kind == name.kind).peekable();
         let mut excluded = self.excluded.iter().filter(|base| base.kind == name.kind);
@@ -87,18 +93,46 @@ impl<'a> IssuableNames<'a> {
     }
 }
 
-/// Checks the names of a certificate against the constraints of all authorities above it. `leaf_of` is `None` for an
-/// intermediate certificate.
-pub(super) fn check<'a>(
-    certificate: &X509Certificate<'_>,
-    leaf_of: Option<ChainPurpose>,
-    issuers: impl Iterator<Item = &'a X509Certificate<'a>>,
+/// Checks the names of the first certificate of a path against the constraints of the authorities above it. Without an
+/// alternative host name, these include the common names that have the form of one.
+pub(super) fn check_leaf(
+    leaf: &X509Certificate<'_>,
+    purpose: Option<ChainPurpose>,
+    above: &[IssuableNames<'_>],
 ) -> Result<(), &'static str> {
-    for issuer in issuers {
-        let issuable = IssuableNames::of(issuer)?;
-        let count = issuable.permitted.len() + issuable.excluded.len();
-        let names = if count == 0 { Vec::new() } else { names_of(certificate, leaf_of) };
-        if names.len() * count > COMPARISONS_MAX {
+    check(above, || {
+        let mut names = names_of(leaf)?;
+        if names.iter().any(|name| matches!(name.value, Some(NameValue::Host(_)))) {
+            return Some(names);
+        }
+
+        for attribute in leaf.subject().iter_common_name() {
+            let text = text_without_nul(attribute)?;
+            let is_wildcard = purpose == Some(ChainPurpose::Server) && text.starts_with("*.");
+            if is_wildcard || is_host_name(&text) {
+                names.push(NameValue::Host(text.into()).into());
+            }
+        }
+        Some(names)
+    })
+}
+
+/// Checks the names of an intermediate certificate against the constraints of the authorities above it.
+pub(super) fn check_issuer(issuer: &X509Certificate<'_>, above: &[IssuableNames<'_>]) -> Result<(), &'static str> {
+    check(above, || names_of(issuer))
+}
+
+fn check<'a>(
+    above: &[IssuableNames<'_>],
+    names: impl FnOnce() -> Option<Vec<TypedName<'a>>>,
+) -> Result<(), &'static str> {
+    if above.iter().all(|issuable| issuable.count() == 0) {
+        return Ok(());
+    }
+
+    let names = names().ok_or("a subject cannot be compared with the name constraints of its issuer")?;
+    for issuable in above {
+        if names.len() * issuable.count() > COMPARISONS_MAX {
             return Err("a certificate has too many names for the name constraints of its issuer");
         }
         if !names.iter().all(|name| issuable.permits(name)) {
@@ -108,21 +142,28 @@ pub(super) fn check<'a>(
     Ok(())
 }
 
-/// Returns the alternative names, the subject, and its e-mail addresses. For a leaf without an alternative host name,
-/// also the common names that have the form of one.
-fn names_of<'a>(certificate: &'a X509Certificate<'_>, leaf_of: Option<ChainPurpose>) -> Vec<TypedName<'a>> {
-    let (subject, extension) = (certificate.subject(), certificate.subject_alternative_name().ok().flatten());
+/// Returns the alternative names, the subject, and its e-mail addresses; `None` if such an address is malformed.
+fn names_of<'a>(certificate: &'a X509Certificate<'_>) -> Option<Vec<TypedName<'a>>> {
+    let extension = certificate.subject_alternative_name().ok()?;
     let alternatives = extension.map(|extension| &extension.value.general_names[..]).unwrap_or_default();
-    let text = |attribute: &AttributeTypeAndValue<'_>| attribute_text(attribute).unwrap_or_default().replace('\0', "");
-    let mut values: Vec<_> = subject.iter_email().map(|address| NameValue::Mailbox(text(address).into())).collect();
-    values.extend(subject.iter().next().map(|_| NameValue::Directory(ComparableName::of(subject))));
-    if leaf_of.is_some() && !alternatives.iter().any(|name| matches!(name, GeneralName::DNSName(_))) {
-        let wildcard = if leaf_of == Some(ChainPurpose::Server) { "*." } else { "" };
-        let hosts = subject.iter_common_name().map(text);
-        let hosts = hosts.filter(|name| is_host_name(name.strip_prefix(wildcard).unwrap_or(name)));
-        values.extend(hosts.map(|host| NameValue::Host(host.into())));
+    let mut names: Vec<_> = alternatives.iter().map(TypedName::of).collect();
+
+    let subject = certificate.subject();
+    if subject.iter().next().is_some() {
+        names.push(NameValue::Directory(ComparableName::of(subject)).into());
     }
-    alternatives.iter().map(TypedName::of).chain(values.into_iter().map(TypedName::from)).collect()
+    for address in subject.iter_email() {
+        address.attr_value().tag().assert_eq(Tag::Ia5String).ok()?;
+        names.push(NameValue::Mailbox(text_without_nul(address)?.into()).into());
+    }
+    Some(names)
+}
+
+/// Returns a text without the NUL bytes that some authorities append; `None` if it has one elsewhere.
+fn text_without_nul(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
+    let text = attribute_text(attribute)?;
+    let text = text.trim_end_matches('\0');
+    (!text.contains('\0')).then(|| text.to_owned())
 }
 
 impl<'a> TypedName<'a> {
@@ -194,17 +235,6 @@ impl<'a> From<NameValue<'a>> for TypedName<'a> {
         };
         Self { kind: (tag, Vec::new()), value: Some(value) }
     }
-}
-
-/// Returns the values in the content of a sequence.
-fn members(mut content: &[u8]) -> Option<Vec<Any<'_>>> {
-    let mut members = Vec::new();
-    while !content.is_empty() {
-        let (rest, member) = Any::from_der(content).ok()?;
-        members.push(member);
-        content = rest;
-    }
-    Some(members)
 }
 
 fn has_labels(host: &str) -> bool {

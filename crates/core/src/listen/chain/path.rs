@@ -3,14 +3,18 @@
 //! The search follows names. Signatures are verified when a path is complete, and from its trusted end, so that a peer
 //! cannot make the node compute with keys of its own choice.
 
-use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
-use x509_parser::asn1_rs::Oid;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use std::collections::HashSet;
 
-use crate::entity::syntax::x509::name::ComparableName;
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
+use rustls::{CertificateError, OtherError};
+use x509_parser::prelude::X509Certificate;
+
+#[doc(hidden)]
+pub use crate::compat::PathRules;
 use crate::listen::chain::extensions::{self, ChainPurpose};
-use crate::listen::chain::name_constraints;
-use crate::listen::chain::signatures::{is_signed_by, parse};
+use crate::listen::chain::link::{ChainLink, WRONG_SIGNATURE};
+use crate::listen::chain::name_constraints::{self, IssuableNames};
+use crate::listen::chain::trusted::TrustedCertificates;
 
 /// Maximum number of certificates of a path below the trusted one.
 const LEN_MAX: usize = 10;
@@ -20,30 +24,24 @@ const SIGNATURES_MAX: usize = 100;
 
 pub const UNREADABLE: &str = "the certificate cannot be read";
 pub const UNKNOWN_ISSUER: &str = "the chain leads to no valid trusted authority";
-pub(in crate::listen) const EXPIRED: &str = "a certificate has expired";
-pub(in crate::listen) const NOT_VALID_YET: &str = "a certificate is not valid yet";
+pub const NO_ROOT: &str = "the chain ends at a trusted certificate that is not self-signed: trust its root too";
+pub const EXPIRED: &str = "a certificate has expired";
+pub const NOT_VALID_YET: &str = "a certificate is not valid yet";
 const TOO_MANY_PATHS: &str = "the certificates can be chained in too many ways";
 
-/// What a path must meet.
-pub struct PathRules<'a> {
-    /// The certificates at which a path can end.
-    pub trusted: &'a [&'a CertificateDer<'a>],
-    pub purpose: ChainPurpose,
-    pub algorithms: &'a [&'a dyn SignatureVerificationAlgorithm],
-    /// Unix time in seconds.
-    pub now_s: i64,
-}
-
-struct ChainLink<'a> {
-    certificate: X509Certificate<'a>,
-    subject: ComparableName,
-    issuer: ComparableName,
+/// What a chain must meet.
+pub struct ChainRules<'r> {
+    purpose: Option<ChainPurpose>,
+    algorithms: &'r [&'r dyn SignatureVerificationAlgorithm],
+    now_s: i64,
+    depth: usize,
+    allows_partial_chain: bool,
 }
 
 struct PathSearch<'s, 'a> {
-    rules: &'s PathRules<'a>,
-    trusted: &'s [ChainLink<'a>],
-    intermediates: &'s [ChainLink<'a>],
+    rules: &'s ChainRules<'s>,
+    /// The possible issuers, the listed ones first.
+    candidates: &'s [ChainLink<'a>],
     path: Vec<&'s ChainLink<'a>>,
     steps: usize,
     signatures: usize,
@@ -51,86 +49,155 @@ struct PathSearch<'s, 'a> {
     reason: &'static str,
 }
 
-impl<'a> PathRules<'a> {
-    /// Returns the certificates from `leaf` to a trusted one, or the reason why there is no valid path. A certificate
-    /// that is itself trusted is the whole path.
-    pub fn path(
+impl<'r> ChainRules<'r> {
+    /// Returns the rules for a chain that ends at a root. `purpose` is `None` outside of TLS; `now_s` is a Unix time.
+    pub fn new(
+        purpose: Option<ChainPurpose>,
+        algorithms: &'r [&'r dyn SignatureVerificationAlgorithm],
+        now_s: i64,
+    ) -> Self {
+        Self { purpose, algorithms, now_s, depth: usize::MAX, allows_partial_chain: false }
+    }
+
+    /// Sets whether a path can end at any trusted certificate, and not only at a root.
+    pub fn with_partial_chain(self, allows_partial_chain: bool) -> Self {
+        Self { allows_partial_chain, ..self }
+    }
+
+    /// Sets the maximum number of authorities in a path that are not themselves trusted.
+    pub(in crate::listen) fn with_depth(self, depth: usize) -> Self {
+        Self { depth, ..self }
+    }
+
+    /// Checks that a valid path leads from `leaf` to a trusted certificate. `sent` can have any order, and certificates
+    /// that the path does not need (RFC 8446 §4.4.2).
+    pub fn verify(
         &self,
-        leaf: &'a CertificateDer<'a>,
-        intermediates: &[&'a CertificateDer<'a>],
+        leaf: &[u8],
+        sent: &[CertificateDer<'_>],
+        trusted: &TrustedCertificates,
+    ) -> Result<(), &'static str> {
+        let own = ChainLink::read(leaf, false).ok_or(UNREADABLE)?;
+        let sent: Vec<_> = sent.iter().filter_map(|der| ChainLink::read(der, false)).collect();
+
+        let subjects = sent.iter().map(|link| &link.issuer).chain([&own.issuer, &own.subject]);
+        let mut candidates = trusted.reachable_from(subjects.cloned().collect());
+        candidates.extend(sent);
+        self.search(own, candidates).map(drop)
+    }
+
+    /// Like `verify`, for a few trusted certificates. Returns the certificates from `leaf` to the trusted one.
+    pub fn path<'a>(
+        &self,
+        leaf: &'a [u8],
+        sent: &[&'a CertificateDer<'a>],
+        trusted: &[&'a CertificateDer<'a>],
     ) -> Result<Vec<X509Certificate<'a>>, &'static str> {
-        let own = ChainLink::read(leaf).ok_or(UNREADABLE)?;
-        if self.trusted.contains(&leaf) {
-            self.check(&[&own])?;
-            return Ok(vec![own.certificate]);
-        }
-        let read = |all: &[&'a CertificateDer<'a>]| Vec::from_iter(all.iter().filter_map(|der| ChainLink::read(der)));
-        let (trusted, intermediates) = (&read(self.trusted), &read(intermediates));
-        let (path, reason) = (vec![&own], UNKNOWN_ISSUER);
-        let mut search = PathSearch { rules: self, trusted, intermediates, path, steps: 0, signatures: 0, reason };
+        let own = ChainLink::read(leaf, false).ok_or(UNREADABLE)?;
+        let trusted = trusted.iter().copied().filter_map(|der| ChainLink::read(der, true));
+        let sent = sent.iter().copied().filter_map(|der| ChainLink::read(der, false));
+        self.search(own, trusted.chain(sent).collect())
+    }
+
+    fn search<'a>(
+        &self,
+        mut own: ChainLink<'a>,
+        mut candidates: Vec<ChainLink<'a>>,
+    ) -> Result<Vec<X509Certificate<'a>>, &'static str> {
+        let leaf = own.certificate.as_raw();
+        own.is_listed = candidates.iter().any(|link| link.is_listed && link.certificate.as_raw() == leaf);
+
+        let mut seen = HashSet::from([leaf]);
+        candidates.retain(|link| seen.insert(link.certificate.as_raw()));
+
+        let mut search = PathSearch {
+            rules: self,
+            candidates: &candidates,
+            path: vec![&own],
+            steps: 0,
+            signatures: 0,
+            reason: UNKNOWN_ISSUER,
+        };
         match search.complete()? {
             true => Ok(search.path.iter().map(|link| link.certificate.clone()).collect()),
             false => Err(search.reason),
         }
     }
 
+    fn can_end_at(&self, link: &ChainLink<'_>) -> bool {
+        link.is_listed && (self.allows_partial_chain || link.is_root())
+    }
+
     /// Checks all but the signatures.
     fn check(&self, path: &[&ChainLink<'_>]) -> Result<(), &'static str> {
+        let issuable = path.iter().map(|link| IssuableNames::of(&link.certificate)).collect::<Result<Vec<_>, _>>()?;
         let mut authorities_below = 0;
         for (at, link) in path.iter().enumerate() {
             check_time(&link.certificate, self.now_s)?;
             if at == 0 {
                 extensions::check_leaf(&link.certificate, self.purpose)?;
-            } else {
-                let is_root = at + 1 == path.len() && link.is_self_issued();
-                extensions::check_issuer(&link.certificate, self.purpose, authorities_below, is_root)?;
+                name_constraints::check_leaf(&link.certificate, self.purpose, &issuable[1..])?;
+                continue;
             }
+
+            extensions::check_issuer(&link.certificate, self.purpose, authorities_below, link.is_root())?;
             // A certificate that only replaces the key of an authority is exempt (RFC 5280 §6.1.3 b, §6.1.4 l).
-            if at == 0 || !link.is_self_issued() {
-                authorities_below += u32::from(at > 0);
-                let issuers = path[at + 1..].iter().map(|issuer| &issuer.certificate);
-                name_constraints::check(&link.certificate, (at == 0).then_some(self.purpose), issuers)?;
+            if !link.is_self_issued() {
+                authorities_below += 1;
+                name_constraints::check_issuer(&link.certificate, &issuable[at + 1..])?;
             }
+        }
+
+        if path.iter().rev().skip(1).any(|link| link.is_root()) {
+            return Err("a certificate counts as self-signed, because it has the subject of its issuer");
+        }
+        if path.iter().skip(1).filter(|link| !link.is_listed && !link.is_self_issued()).count() > self.depth {
+            return Err("the chain has too many intermediate certificates: raise tls_verify_depth");
         }
         Ok(())
     }
 }
 
-impl<'a> ChainLink<'a> {
-    fn read(der: &'a [u8]) -> Option<Self> {
-        let certificate = parse(der).ok()?;
-        let (subject, issuer) = (ComparableName::of(certificate.subject()), ComparableName::of(certificate.issuer()));
-        Some(Self { certificate, subject, issuer })
-    }
-
-    fn is_self_issued(&self) -> bool {
-        self.subject == self.issuer
-    }
-
-    fn is_same_holder(&self, other: &Self) -> bool {
-        self.certificate.public_key().raw == other.certificate.public_key().raw && self.subject == other.subject
-    }
+/// Returns the error of a handshake for the reason of a refusal.
+pub fn tls_error(reason: &'static str) -> rustls::Error {
+    rustls::Error::InvalidCertificate(match reason {
+        UNREADABLE => CertificateError::BadEncoding,
+        UNKNOWN_ISSUER => CertificateError::UnknownIssuer,
+        WRONG_SIGNATURE => CertificateError::BadSignature,
+        EXPIRED => CertificateError::Expired,
+        NOT_VALID_YET => CertificateError::NotValidYet,
+        _ => CertificateError::Other(OtherError(Box::<dyn std::error::Error + Send + Sync>::from(reason).into())),
+    })
 }
 
 impl PathSearch<'_, '_> {
     /// Extends the path to a valid one. Returns false, with the path unchanged, if there is none.
     fn complete(&mut self) -> Result<bool, &'static str> {
         let Some(last) = self.path.last().copied() else { return Ok(false) };
-        let (trusted, intermediates) = (self.trusted.iter(), self.intermediates.iter());
-        let candidates = trusted.map(|link| (link, true)).chain(intermediates.map(|link| (link, false)));
-        for (issuer, is_trusted) in candidates.filter(|(issuer, _)| issuer.subject == last.issuer) {
-            if !is_trusted && (self.path.len() >= LEN_MAX || self.path.iter().any(|link| link.is_same_holder(issuer))) {
+        if self.rules.can_end_at(last) {
+            return Ok(self.is_valid());
+        }
+
+        for issuer in self.candidates.iter().filter(|issuer| last.names_as_issuer(issuer)) {
+            let is_loop = self.path.iter().any(|link| link.is_same_holder(issuer));
+            if (is_loop || self.path.len() >= LEN_MAX) && !self.rules.can_end_at(issuer) {
                 continue;
             }
+
             self.steps += 1;
             if self.steps > STEPS_MAX || self.signatures > SIGNATURES_MAX {
                 return Err(TOO_MANY_PATHS);
             }
+
             self.path.push(issuer);
-            if if is_trusted { self.is_valid() } else { self.complete()? } {
+            if self.complete()? {
                 return Ok(true);
             }
             self.path.pop();
+        }
+
+        if last.is_listed && self.reason == UNKNOWN_ISSUER {
+            self.reason = NO_ROOT;
         }
         Ok(false)
     }
@@ -138,8 +205,9 @@ impl PathSearch<'_, '_> {
     fn is_valid(&mut self) -> bool {
         for pair in self.path.windows(2).rev() {
             self.signatures += 1;
-            if let Err(reason) = check_signature(&pair[0].certificate, &pair[1].certificate, self.rules.algorithms) {
-                if self.reason == UNKNOWN_ISSUER {
+            if let Err(reason) = pair[0].check_signature(pair[1], self.rules.algorithms) {
+                // A root with the name of a trusted one is an unknown issuer, not a forgery.
+                if self.reason == UNKNOWN_ISSUER && !pair[0].is_root() {
                     self.reason = reason;
                 }
                 return false;
@@ -149,33 +217,10 @@ impl PathSearch<'_, '_> {
     }
 }
 
-/// Checks the validity period.
-pub(in crate::listen) fn check_time(certificate: &X509Certificate<'_>, now_s: i64) -> Result<(), &'static str> {
+fn check_time(certificate: &X509Certificate<'_>, now_s: i64) -> Result<(), &'static str> {
     let validity = certificate.validity();
     if now_s < validity.not_before.timestamp() {
         return Err(NOT_VALID_YET);
     }
     if now_s > validity.not_after.timestamp() { Err(EXPIRED) } else { Ok(()) }
-}
-
-fn check_signature(
-    certificate: &X509Certificate<'_>,
-    issuer: &X509Certificate<'_>,
-    algorithms: &[&dyn SignatureVerificationAlgorithm],
-) -> Result<(), &'static str> {
-    let (content, signature) = (&certificate.tbs_certificate, &certificate.signature_value);
-    if content.signature != certificate.signature_algorithm || signature.unused_bits != 0 {
-        return Err(UNREADABLE);
-    }
-    let is_named = |algorithm: &&dyn SignatureVerificationAlgorithm| {
-        Oid::from_der(algorithm.signature_alg_id().as_ref()).is_ok_and(|(_, oid)| oid == content.signature.algorithm)
-    };
-    let named: Vec<_> = algorithms.iter().copied().filter(is_named).collect();
-    if named.is_empty() {
-        return Err("a signature has an unsupported algorithm, such as SHA-1");
-    }
-    match is_signed_by(issuer, content.as_ref(), &signature.data, &named) {
-        true => Ok(()),
-        false => Err("a signature is wrong, or its key is too short or of an unsupported type"),
-    }
 }

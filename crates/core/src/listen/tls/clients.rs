@@ -1,26 +1,91 @@
-//! Verification of client certificates.
+//! Verifies the certificates of clients during the handshake, as the Admin API does.
 
 use std::sync::Arc;
 
-use rustls::RootCertStore;
-use rustls::server::WebPkiClientVerifier;
-use rustls::server::danger::ClientCertVerifier;
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::WebPkiSupportedAlgorithms;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use crate::entity::syntax::pem::certificates;
+use crate::listen::chain::extensions::ChainPurpose;
+use crate::listen::chain::path::{ChainRules, tls_error};
+use crate::listen::chain::signatures::{parse, verify_tls12, verify_tls13};
+use crate::listen::chain::trusted::TrustedCertificates;
 use crate::listen::tls::pem;
+
+#[derive(Debug)]
+struct ClientVerifier {
+    trusted: TrustedCertificates,
+    /// The subjects of the trusted certificates, by which a client chooses its own.
+    named: Vec<DistinguishedName>,
+    required: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
 
 /// Returns a verifier that accepts certificates of the authorities in `source`: a path, PEM text, or base64-encoded
 /// PEM. Unless `required`, it also accepts clients without a certificate.
 pub fn client_verifier(source: &str, required: bool) -> Result<Arc<dyn ClientCertVerifier>, String> {
-    let load = || {
-        let mut authorities = RootCertStore::empty();
-        for certificate in certificates(&pem::fetch(source)?)? {
-            authorities.add(certificate).map_err(|error| error.to_string())?;
+    match ClientVerifier::load(source, required) {
+        Ok(verifier) => Ok(Arc::new(verifier)),
+        Err(why) => Err(format!("failed loading certificates from {}: {why}", pem::redacted(source))),
+    }
+}
+
+impl ClientVerifier {
+    fn load(source: &str, required: bool) -> Result<Self, String> {
+        let listed = certificates(&pem::fetch(source)?)?;
+        let mut named = Vec::new();
+        for der in &listed {
+            let certificate = parse(der).map_err(|error| error.to_string())?;
+            named.push(certificate.subject().as_raw().to_vec().into());
         }
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let builder = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider);
-        let builder = if required { builder } else { builder.allow_unauthenticated() };
-        builder.build().map_err(|error| error.to_string())
-    };
-    load().map_err(|why: String| format!("failed loading certificates from {}: {why}", pem::redacted(source)))
+
+        let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
+        Ok(Self { trusted: TrustedCertificates::from_iter(listed), named, required, algorithms })
+    }
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        self.required
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.named
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let rules = ChainRules::new(Some(ChainPurpose::Client), self.algorithms.all, now.as_secs().cast_signed());
+        rules.verify(leaf, intermediates, &self.trusted).map_err(tls_error)?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12(message, leaf, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        leaf: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13(message, leaf, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
 }

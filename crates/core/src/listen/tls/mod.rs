@@ -23,7 +23,7 @@ use std::sync::Arc;
 use arc_swap::ArcSwap;
 use rustls::ServerConfig;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
+use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 
 use crate::entity::syntax::pem::{certificates, private_key};
@@ -121,12 +121,14 @@ impl Certificates {
             .with_client_cert_verifier(clients)
             .with_cert_resolver(resolver);
         config.ignore_client_order = self.options.prefer_server_order;
-        // With a ticket, a client could resume a session without presenting its certificate again.
-        if self.options.session_tickets && !asks_clients {
+        // A client that resumes a session presents no certificate, so an expired one would stay in use.
+        if asks_clients {
+            config.session_storage = Arc::new(NoServerSessionStorage {});
+        } else if self.options.session_tickets {
             config.ticketer = self.tickets.clone();
         }
         // One ticket per connection is enough: a client that opens several connections gets several tickets.
-        config.send_tls13_tickets = 1;
+        config.send_tls13_tickets = usize::from(!asks_clients);
         config.alpn_protocols =
             if http2 { vec![b"h2".to_vec(), b"http/1.1".to_vec()] } else { vec![b"http/1.1".to_vec()] };
         Ok(Arc::new(config))

@@ -5,11 +5,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
-use tidegate_core::entity::syntax::x509::name::ComparableName;
 use tidegate_core::listen::chain::extensions::ChainPurpose;
 use tidegate_core::listen::chain::name_constraints::IssuableNames;
-use tidegate_core::listen::chain::path::{PathRules, UNKNOWN_ISSUER, UNREADABLE};
-use tidegate_core::listen::chain::signatures::parse;
+use tidegate_core::listen::chain::path::{ChainRules, NO_ROOT, UNKNOWN_ISSUER, UNREADABLE};
 use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 use tidegate_core::plugin::exchange::details::ExchangeDetails;
 use uuid::Uuid;
@@ -17,7 +15,7 @@ use webpki::ALL_VERIFICATION_ALGS;
 use x509_parser::prelude::X509Certificate;
 
 use crate::auth::mtls_auth::declaration::MtlsConfig;
-use crate::auth::mtls_auth::revocation::Revocable;
+use crate::auth::mtls_auth::source::Revocable;
 use crate::auth::mtls_auth::subject::{CertificateSubject, credential_key};
 
 /// Maximum number of results that a connection keeps, each for other authorities. The oldest is replaced.
@@ -93,14 +91,13 @@ fn verify(
     if authorities.is_empty() {
         return Err("none of the ids in ca_certificates belongs to a stored authority");
     }
-    let is_root = |it: X509Certificate<'_>| ComparableName::of(it.subject()) == ComparableName::of(it.issuer());
-    let is_trusted = |der: &&CertificateDer<'_>| config.allow_partial_chain || parse(der).is_ok_and(is_root);
-    let (trusted, mut others): (Vec<_>, Vec<_>) = authorities.iter().map(|(_, der)| &**der).partition(is_trusted);
-    others.extend(&certificate.intermediates);
-    let rules =
-        PathRules { trusted: &trusted, purpose: ChainPurpose::Client, algorithms: ALL_VERIFICATION_ALGS, now_s };
-    let path = rules.path(&certificate.leaf, &others).map_err(|reason| match reason {
-        UNKNOWN_ISSUER => "the chain leads to no valid root in ca_certificates",
+
+    let trusted: Vec<_> = authorities.iter().map(|(_, der)| &**der).collect();
+    let sent = Vec::from_iter(&certificate.intermediates);
+    let rules = ChainRules::new(Some(ChainPurpose::Client), ALL_VERIFICATION_ALGS, now_s)
+        .with_partial_chain(config.allow_partial_chain);
+    let path = rules.path(&certificate.leaf, &sent, &trusted).map_err(|reason| match reason {
+        UNKNOWN_ISSUER | NO_ROOT => "the chain leads to no valid root in ca_certificates",
         _ => reason,
     })?;
     describe(&path, authorities, config.san_dirname_matcher.as_deref().unwrap_or_default())

@@ -7,12 +7,12 @@ mod chain;
 mod declaration;
 mod lists;
 mod revocation;
+mod source;
 mod stored;
 mod subject;
 
 use std::sync::Arc;
 
-use futures_util::future::join_all;
 use http::{HeaderName, StatusCode};
 use serde::Deserialize;
 use tidegate_core::entity::kinds::credentials::mtls_auth_credential::MtlsAuthCredential;
@@ -20,7 +20,6 @@ use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, GroupList};
 use tidegate_core::plugin::directory::{CredentialData, CredentialKind, CredentialRef, Directory, Principal};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Step};
-use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::auth::authentication::{continue_as_anonymous, named_credential, set_consumer, set_identity};
@@ -99,8 +98,12 @@ impl Plugin for MtlsAuth {
             return self.0.admit(exchange, &chain);
         }
         let rules = Arc::clone(&self.0);
-        let ended = join_all(downloads.into_iter().map(CancellationToken::cancelled_owned));
-        wait_then(ended, move |exchange, _| rules.admit(exchange, &chain))
+        let now_ms = exchange.now_ms;
+        let ended = async move {
+            rules.revocation.wait(downloads, &chain.revocable, now_ms).await;
+            (rules, chain)
+        };
+        wait_then(ended, |exchange, (rules, chain)| rules.admit(exchange, &chain))
     }
 
     fn state(&self) -> Option<PluginState> {

@@ -1,13 +1,15 @@
 //! Downloads and keeps the revocation lists (CRLs) that verified certificates name.
 //!
 //! Requests share the download of a list, and wait for it only if there is no current one. After a failure, downloads
-//! run in the background until one succeeds, so that an unreachable server delays requests only once.
+//! run in the background until one succeeds, so that an unreachable server delays requests only once. A delta list is
+//! downloaded, kept and stored like a complete one.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use http::header::LOCATION;
 use tidegate_core::entity::syntax::path::normalise;
 use tidegate_core::lock::Lock;
@@ -18,18 +20,15 @@ use tidegate_core::plugin::tools::tasks::Tasks;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
-use x509_parser::extensions::ParsedExtension;
 use x509_parser::num_bigint::BigUint;
-use x509_parser::prelude::X509Certificate;
 
 use crate::auth::mtls_auth::declaration::{LIST_TTL_MS, MtlsConfig, RevocationMode, TIMEOUT_MS};
-use crate::auth::mtls_auth::lists::{LIST_BYTES_MAX, ListFailure, ListSource, RevocationList, urls_of};
+use crate::auth::mtls_auth::lists::{LIST_BYTES_MAX, ListFailure, RevocationList};
+use crate::auth::mtls_auth::source::{ListSource, Revocable};
 use crate::auth::mtls_auth::stored::ListFiles;
 
 /// Maximum number of lists of an instance. The one whose download is oldest is evicted.
 const LISTS_MAX: usize = 256;
-/// Maximum number of addresses at which one list is tried.
-const ADDRESSES_MAX: usize = 3;
 /// Maximum number of redirects that are followed from one address.
 const REDIRECTS_MAX: usize = 10;
 /// Maximum pause after a failed download.
@@ -38,13 +37,6 @@ const RETRY_PAUSE_MS: u64 = 10_000;
 /// A near server responds in it, so that the first request already meets the revocations of that time.
 const OVERDUE_WAIT: Duration = Duration::from_millis(250);
 
-/// A certificate of a verified chain.
-pub(super) struct Revocable {
-    serial: BigUint,
-    /// `None`: the certificate names no list with an HTTP address.
-    source: Option<Arc<ListSource>>,
-}
-
 /// The lists of an instance, by `ListSource::id`.
 #[derive(Default)]
 pub(super) struct RevocationLists(Mutex<HashMap<Uuid, KeptList>>);
@@ -52,7 +44,7 @@ pub(super) struct RevocationLists(Mutex<HashMap<Uuid, KeptList>>);
 #[derive(Default)]
 struct KeptList {
     list: Option<RevocationList>,
-    /// The last list since `list` that was downloaded and cannot replace it.
+    /// What was downloaded since `list`, and cannot replace it.
     unusable: ListFailure,
     /// Unix time in milliseconds at which the last download began.
     downloaded_ms: u64,
@@ -86,22 +78,11 @@ struct ListClient {
     https_proxy: Option<Arc<HttpProxy>>,
 }
 
-impl Revocable {
-    pub(super) fn new(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> Self {
-        let points = certificate.iter_extensions().filter_map(|extension| match extension.parsed_extension() {
-            ParsedExtension::CRLDistributionPoints(points) => Some(points),
-            _ => None,
-        });
-        let names = points.flat_map(|points| points.iter()).filter_map(|point| point.distribution_point.as_ref());
-        let urls = names.flat_map(urls_of).filter(|url| HttpUrl::parse(url, true).is_ok()).take(ADDRESSES_MAX);
-        let (urls, is_for_authority) = (urls.map(str::to_owned).collect::<Vec<_>>(), certificate.is_ca());
-        let source = (!urls.is_empty()).then(|| {
-            let fields = [format!("{urls:?} {is_for_authority}").as_bytes(), issuer.as_raw()].concat();
-            let id = Uuid::new_v5(&Uuid::NAMESPACE_URL, &fields);
-            Arc::new(ListSource { id, urls, issuer: issuer.as_raw().to_vec().into(), is_for_authority })
-        });
-        Self { serial: certificate.serial.clone(), source }
-    }
+/// The time of the request that has started a download, which goes on during the download.
+#[derive(Clone, Copy)]
+struct DownloadClock {
+    start: Instant,
+    start_ms: u64,
 }
 
 impl RevocationCheck {
@@ -126,9 +107,19 @@ impl RevocationCheck {
 
     /// Starts the downloads that are due, and returns those for which the request has to wait.
     pub(super) fn refresh(&self, chain: &[Revocable], now_ms: u64) -> Vec<CancellationToken> {
-        let sources = chain.iter().filter_map(|certificate| certificate.source.as_ref());
-        let sources = sources.filter(|_| self.mode != RevocationMode::Skip);
-        sources.filter_map(|source| self.refresh_list(source, now_ms)).collect()
+        let download = |certificate: &Revocable| {
+            self.refresh_list(certificate.source.as_ref()?, now_ms).or_else(|| self.refresh_delta(certificate, now_ms))
+        };
+        chain.iter().filter(|_| self.mode != RevocationMode::Skip).filter_map(download).collect()
+    }
+
+    /// Waits for the downloads of `refresh`, and then for the delta lists that the new lists name.
+    pub(super) async fn wait(&self, downloads: Vec<CancellationToken>, chain: &[Revocable], now_ms: u64) {
+        let clock = DownloadClock::starting_at(now_ms);
+        join_all(downloads.into_iter().map(CancellationToken::cancelled_owned)).await;
+
+        let deltas = chain.iter().filter_map(|certificate| self.refresh_delta(certificate, clock.now_ms()));
+        join_all(deltas.map(CancellationToken::cancelled_owned)).await;
     }
 
     /// Returns the reason if a certificate of the chain is revoked, or may be in a list that cannot be read. With `STRICT`,
@@ -142,24 +133,14 @@ impl RevocationCheck {
         if is_strict && chain.first().is_none_or(|own| own.source.is_none()) {
             return Err("the certificate names no CRL, which STRICT requires");
         }
-        for Revocable { serial, source } in chain {
-            let Some(source) = source else { continue };
-            let lists = self.lists.0.locked();
-            let kept = lists.get(&source.id);
-            if kept.is_some_and(|kept| kept.contains(serial)) {
-                return Err("certificate revoked");
-            }
-            if kept.is_some_and(|kept| kept.is_current(now_s)) {
-                continue;
-            }
-            if kept.is_some_and(|kept| kept.unusable.is_unreadable) {
-                return Err("the CRL is damaged or too long");
-            }
-            if is_strict {
-                return Err("there is no current CRL, which STRICT requires");
-            }
-        }
-        Ok(())
+
+        let mut with_lists = chain.iter().filter(|certificate| certificate.source.is_some());
+        with_lists.try_for_each(|certificate| check(&self.lists.0.locked(), certificate, is_strict, now_s))
+    }
+
+    fn refresh_delta(&self, certificate: &Revocable, now_ms: u64) -> Option<CancellationToken> {
+        let source = Arc::clone(delta_source(&self.lists.0.locked(), certificate)?);
+        self.refresh_list(&source, now_ms)
     }
 
     fn refresh_list(&self, source: &Arc<ListSource>, now_ms: u64) -> Option<CancellationToken> {
@@ -185,19 +166,21 @@ impl RevocationCheck {
     /// The first download of a list begins with the stored one. Returns `None` if the node is stopping.
     fn start_download(&self, source: &Arc<ListSource>, is_first: bool, now_ms: u64) -> Option<RunningDownload> {
         let (client, lists, source) = (Arc::clone(&self.client), Arc::clone(&self.lists), Arc::clone(source));
-        let (files, ended, now_s) = (self.files.clone(), CancellationToken::new(), (now_ms / 1000).cast_signed());
+        let files = self.files.clone();
+        let ended = CancellationToken::new();
+        let clock = DownloadClock::starting_at(now_ms);
         let running = RunningDownload { released: ended.child_token(), ended: ended.clone() };
         let (guard, released) = (ended.drop_guard(), running.released.clone());
         let task = async move {
             if let Some(files) = files.clone().filter(|_| is_first) {
                 let own = Arc::clone(&source);
-                let stored = spawn_blocking(move || files.load(&own, now_s)).await.unwrap_or_default();
+                let stored = spawn_blocking(move || files.load(&own, clock.now_s())).await.unwrap_or_default();
                 let mut lists = lists.0.locked();
                 let kept = lists.entry(source.id).or_default();
                 (kept.list, kept.unusable.serials) = stored;
             }
-            let is_current = lists.0.locked().get(&source.id).is_some_and(|kept| kept.is_current(now_s));
-            let mut download = std::pin::pin!(client.download(&source));
+            let is_current = lists.0.locked().get(&source.id).is_some_and(|kept| kept.is_current(clock.now_s()));
+            let mut download = std::pin::pin!(client.download(&source, clock));
             let (downloaded, body) = match tokio::time::timeout(OVERDUE_WAIT, &mut download).await {
                 Ok(result) => result,
                 Err(_) => {
@@ -207,15 +190,46 @@ impl RevocationCheck {
                     download.await
                 }
             };
-            let issued_s = downloaded.as_ref().ok().map(|list| list.issued_s);
-            lists.0.locked().entry(source.id).or_default().update(downloaded);
+            let downloaded = downloaded.and_then(|list| lists.fitting_its_base(&source, list));
+            let edition = downloaded.as_ref().ok().map(|list| list.edition.clone());
+            lists.0.locked().entry(source.id).or_default().update(downloaded, clock.now_s());
             drop(guard);
             if let Some((files, body)) = files.zip(body) {
                 let source = Arc::clone(&source);
-                let _ = spawn_blocking(move || files.save(&source, &body, issued_s, now_s)).await;
+                let _ = spawn_blocking(move || files.save(&source, &body, edition.as_ref(), clock.now_s())).await;
             }
         };
         self.tasks.spawn("download of a CRL", Box::new(|_| Box::pin(task))).ok().map(|()| running)
+    }
+}
+
+impl RevocationLists {
+    /// Refuses a delta list that needs a newer complete list than the kept one: it lacks the revocations between them.
+    fn fitting_its_base(&self, source: &ListSource, list: RevocationList) -> Result<RevocationList, ListFailure> {
+        let lists = self.0.locked();
+        let base = source.base.as_ref().and_then(|base| lists.get(&base.id)?.list.as_ref());
+        if base.is_none_or(|base| list.extends(base)) {
+            return Ok(list);
+        }
+
+        let reason = "it is a delta of a newer CRL than the downloaded one";
+        tracing::error!(url = source.urls.join(" "), reason, "mtls-auth: cannot use the CRL");
+        Err(ListFailure { serials: list.serials, ..ListFailure::new(reason) })
+    }
+}
+
+impl DownloadClock {
+    fn starting_at(start_ms: u64) -> Self {
+        Self { start: Instant::now(), start_ms }
+    }
+
+    fn now_ms(self) -> u64 {
+        self.start_ms.saturating_add(self.start.elapsed().as_millis().try_into().unwrap_or(u64::MAX))
+    }
+
+    /// Rounded up, so that a list that its server signs for this download is not dated ahead.
+    fn now_s(self) -> i64 {
+        self.now_ms().div_ceil(1000).cast_signed()
     }
 }
 
@@ -231,29 +245,39 @@ impl KeptList {
     fn is_due(&self, ttl_ms: u64, now_ms: u64) -> bool {
         let is_current = self.is_current((now_ms / 1000).cast_signed());
         let pause_ms = if is_current && !self.has_failed { ttl_ms } else { ttl_ms.min(RETRY_PAUSE_MS) };
-        self.downloaded_ms == 0 || now_ms.saturating_sub(self.downloaded_ms) >= pause_ms
+        self.downloaded_ms == 0 || now_ms.abs_diff(self.downloaded_ms) >= pause_ms
     }
 
-    /// Keeps the newer list, so that an old one cannot take a revocation back.
-    fn update(&mut self, downloaded: Result<RevocationList, ListFailure>) {
-        (self.download, self.has_failed) = (None, downloaded.is_err());
+    /// Keeps the newer list, so that an old one cannot take a revocation back. The older one revokes too, because the
+    /// date of the newer one may have been wrong.
+    fn update(&mut self, downloaded: Result<RevocationList, ListFailure>, now_s: i64) {
+        self.download = None;
+        self.has_failed = downloaded.is_err();
+
+        let kept = self.list.as_ref().map(|list| &list.edition).filter(|edition| edition.issued_s <= now_s);
         match downloaded {
-            Ok(list) if self.list.as_ref().is_none_or(|kept| list.issued_s >= kept.issued_s) => {
-                (self.list, self.unusable) = (Some(list), ListFailure::default());
+            Ok(list) if kept.is_some_and(|kept| *kept > list.edition) => self.unusable.serials.extend(list.serials),
+            Ok(list) => {
+                self.list = Some(list);
+                self.unusable = ListFailure::default();
             }
-            Err(failure) if failure.has_list() => self.unusable = failure,
-            Ok(_) | Err(_) => {}
+            Err(failure) if failure.serials.is_empty() => self.unusable.is_unreadable |= failure.is_unreadable,
+            Err(failure) => self.unusable = failure,
         }
     }
 }
 
 impl ListClient {
     /// Also returns the body that is worth storing: the list, or else one that revokes certificates nevertheless.
-    async fn download(&self, source: &Arc<ListSource>) -> (Result<RevocationList, ListFailure>, Option<Bytes>) {
+    async fn download(
+        &self,
+        source: &Arc<ListSource>,
+        clock: DownloadClock,
+    ) -> (Result<RevocationList, ListFailure>, Option<Bytes>) {
         let (mut failures, mut partial) = (ListFailure::default(), None);
         for url in &source.urls {
             let failure = match self.body_at(url).await {
-                Ok(body) => match read(Arc::clone(source), body.clone()).await {
+                Ok(body) => match read(Arc::clone(source), body.clone(), clock.now_s()).await {
                     Ok(list) => return (Ok(list), Some(body)),
                     Err(failure) => {
                         partial = partial.or((!failure.serials.is_empty()).then_some(body));
@@ -300,8 +324,53 @@ impl ListClient {
     }
 }
 
-async fn read(source: Arc<ListSource>, body: Bytes) -> Result<RevocationList, ListFailure> {
-    spawn_blocking(move || source.read(&body)).await.map_err(|error| ListFailure::unreadable(error.to_string()))?
+/// Checks one certificate that names a list.
+fn check(
+    lists: &HashMap<Uuid, KeptList>,
+    certificate: &Revocable,
+    is_strict: bool,
+    now_s: i64,
+) -> Result<(), &'static str> {
+    let serial = &certificate.serial;
+    let base = certificate.source.as_ref().and_then(|source| lists.get(&source.id));
+    let delta_source = delta_source(lists, certificate);
+    let delta = delta_source.and_then(|source| lists.get(&source.id));
+    let pair = base.and_then(|kept| kept.list.as_ref()).zip(delta.and_then(|kept| kept.list.as_ref()));
+    let pair = pair.filter(|(base, delta)| delta.extends(base) && delta.next_update_s >= now_s);
+
+    let is_released = pair.is_some_and(|(base, delta)| delta.releases(serial, base));
+    let is_in_base =
+        |kept: &KeptList| if is_released { kept.unusable.serials.contains(serial) } else { kept.contains(serial) };
+    if base.is_some_and(is_in_base) || delta.is_some_and(|kept| kept.contains(serial)) {
+        return Err("certificate revoked");
+    }
+    if base.iter().chain(&delta).any(|kept| kept.unusable.is_unreadable && !kept.is_current(now_s)) {
+        return Err("the CRL is damaged or too long");
+    }
+
+    if !is_strict {
+        Ok(())
+    } else if !certificate.covers_all_reasons {
+        Err("the certificate names no CRL for all reasons of a revocation, which STRICT requires")
+    } else if !base.is_some_and(|kept| kept.is_current(now_s)) {
+        Err("there is no current CRL, which STRICT requires")
+    } else if delta_source.is_some() && pair.is_none() {
+        Err("there is no current delta CRL at an HTTP address, which STRICT requires if one is named")
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns the source of the delta list that the kept list or else the certificate names; if possible, one with addresses.
+fn delta_source<'a>(lists: &'a HashMap<Uuid, KeptList>, certificate: &'a Revocable) -> Option<&'a Arc<ListSource>> {
+    let of_list = lists.get(&certificate.source.as_ref()?.id).and_then(|kept| kept.list.as_ref()?.delta.as_ref());
+    of_list.into_iter().chain(&certificate.delta).min_by_key(|source| source.urls.is_empty())
+}
+
+async fn read(source: Arc<ListSource>, body: Bytes, now_s: i64) -> Result<RevocationList, ListFailure> {
+    spawn_blocking(move || source.read(&body, now_s))
+        .await
+        .map_err(|error| ListFailure::unreadable(error.to_string()))?
 }
 
 /// Returns the URL that a `Location` refers to (RFC 3986 §5.2).

@@ -1,25 +1,26 @@
 //! Keeps revocation lists on the node's disk, so that a node that starts while their server is away knows them.
 //!
-//! A file has the bytes that the server sent, and is verified like a download. `ID.crl` is the list of a source, and
-//! `ID.partial.crl` a later one that cannot replace it, such as a delta. All functions block.
+//! A file has the bytes that the server sent, and is verified like a download. `ID.crl` is the list of a source,
+//! `ID.partial.crl` a later download that cannot replace it, such as one that is dated ahead, and `ID.older.crl` a later
+//! download with an earlier date. All functions block.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use tidegate_core::durable_file;
 use x509_parser::num_bigint::BigUint;
 
-use crate::auth::mtls_auth::lists::{LIST_BYTES_MAX, ListSource, RevocationList};
+use crate::auth::mtls_auth::lists::{LIST_BYTES_MAX, ListEdition, RevocationList};
+use crate::auth::mtls_auth::source::ListSource;
 
 /// Name of the folder in the node's `prefix`.
 const FOLDER: &str = "revocation-lists";
 /// Maximum number of files, and their maximum total length in bytes. The oldest are deleted.
 const FILES_MAX: usize = 1_024;
 const TOTAL_BYTES_MAX: u64 = 256 << 20;
-/// A stored list that is dated further ahead than this is ignored, because no correct one could replace it.
-const AHEAD_MAX_S: i64 = 86_400;
 
 /// The folder with the lists of all instances.
 pub(super) struct ListFiles(PathBuf);
@@ -29,33 +30,45 @@ impl ListFiles {
         Self(prefix.join(FOLDER))
     }
 
-    /// Returns the stored list, and the certificates in the partial one.
-    pub(super) fn load(&self, source: &ListSource, now_s: i64) -> (Option<RevocationList>, HashSet<BigUint>) {
-        let [whole, partial] = self.paths(source);
-        let list = content(&whole).and_then(|body| verified(source, &whole, &body, now_s));
-        let serials = content(&partial).map(|body| source.read(&body).map_or_else(|it| it.serials, |it| it.serials));
-        (list, serials.unwrap_or_default())
+    /// Returns the stored list, and the certificates in the files that cannot serve as that list.
+    pub(super) fn load(&self, source: &Arc<ListSource>, now_s: i64) -> (Option<RevocationList>, HashSet<BigUint>) {
+        let [whole, others @ ..] = self.paths(source);
+        let mut serials = HashSet::new();
+        for body in others.iter().filter_map(|path| content(path)) {
+            serials.extend(source.read(&body, now_s).map_or_else(|it| it.serials, |it| it.serials));
+        }
+
+        match content(&whole).map(|body| source.read(&body, now_s)).transpose() {
+            Ok(list) => (list, serials),
+            Err(failure) => {
+                tracing::warn!(reason = failure.reason, file = %whole.display(), "mtls-auth: cannot use the stored CRL");
+                serials.extend(failure.serials);
+                (None, serials)
+            }
+        }
     }
 
-    /// Stores a download unless the stored list is newer. `issued_s` is `None` for a partial list.
-    pub(super) fn save(&self, source: &ListSource, body: &[u8], issued_s: Option<i64>, now_s: i64) {
-        let [whole, partial] = self.paths(source);
-        let path = if issued_s.is_some() { &whole } else { &partial };
-        let stored = content(path);
-        let is_unchanged = stored.as_deref() == Some(body);
-        let stored_s = || Some(verified(source, path, stored.as_deref()?, now_s)?.issued_s);
-        if !is_unchanged && issued_s.is_some() && stored_s() > issued_s {
-            return;
-        }
+    /// Stores a download. `edition` is `None` for a partial list.
+    pub(super) fn save(&self, source: &Arc<ListSource>, body: &[u8], edition: Option<&ListEdition>, now_s: i64) {
+        let [whole, partial, older] = self.paths(source);
+        let other_list = || source.read(&content(&whole).filter(|stored| stored != body)?, now_s).ok();
+        let path = match edition {
+            None => &partial,
+            Some(edition) if other_list().is_some_and(|stored| stored.edition > *edition) => &older,
+            Some(_) => &whole,
+        };
+
+        let is_unchanged = content(path).as_deref() == Some(body);
         if !is_unchanged && let Err(error) = self.write(path, body) {
             tracing::warn!(%error, file = %path.display(), "mtls-auth: cannot save the CRL for the next start");
-        } else if issued_s.is_some() {
+        } else if *path == whole {
             let _ = fs::remove_file(&partial);
+            let _ = fs::remove_file(&older);
         }
     }
 
-    fn paths(&self, source: &ListSource) -> [PathBuf; 2] {
-        ["crl", "partial.crl"].map(|extension| self.0.join(format!("{}.{extension}", source.id)))
+    fn paths(&self, source: &ListSource) -> [PathBuf; 3] {
+        ["crl", "partial.crl", "older.crl"].map(|extension| self.0.join(format!("{}.{extension}", source.id)))
     }
 
     fn write(&self, path: &Path, body: &[u8]) -> io::Result<()> {
@@ -85,15 +98,5 @@ fn content(path: &Path) -> Option<Vec<u8>> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => tracing::warn!(%error, file = %path.display(), "mtls-auth: cannot read the stored CRL"),
     }
-    None
-}
-
-fn verified(source: &ListSource, path: &Path, body: &[u8], now_s: i64) -> Option<RevocationList> {
-    let reason = match source.read(body) {
-        Ok(list) if list.issued_s <= now_s + AHEAD_MAX_S => return Some(list),
-        Ok(_) => "its date is in the future".to_owned(),
-        Err(failure) => failure.reason,
-    };
-    tracing::warn!(reason, file = %path.display(), "mtls-auth: the stored CRL is ignored");
     None
 }

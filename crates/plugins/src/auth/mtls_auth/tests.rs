@@ -412,7 +412,16 @@ async fn a_revocation_outlasts_restarts_until_a_newer_list_ends_it() {
 
 #[tokio::test]
 async fn stored_lists_of_the_first_format_are_read() {
-    let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/revocation-lists-1.json");
+    check_sample("revocation-lists-1.json").await;
+}
+
+#[tokio::test]
+async fn stored_delta_lists_and_older_lists_are_read() {
+    check_sample("revocation-lists-2.json").await;
+}
+
+async fn check_sample(name: &str) {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases").join(name);
     let sample: Value = serde_json::from_slice(&std::fs::read(sample).unwrap()).unwrap();
     let prefix = tempfile::tempdir().unwrap();
     let folder = prefix.path().join("revocation-lists");
@@ -452,4 +461,27 @@ async fn a_revocation_reaches_open_connections_and_is_not_taken_back() {
         assert_eq!(outcome(&*plugin, &mut fixture, later_s).await, expected);
         assert_eq!(tools.calls().len(), downloads);
     }
+}
+
+#[tokio::test]
+async fn a_list_that_is_dated_ahead_is_not_current_and_blocks_no_other() {
+    let trusted = root("root");
+    let ahead = list(&trusted, 8, (2026, 2030), LIST_URL);
+    let current = list(&trusted, 8, (2024, 2030), LIST_URL);
+    let revoking = list(&trusted, 7, (2025, 2030), LIST_URL);
+    let downloads = vec![ahead.clone(), current, ahead.clone(), revoking, ahead];
+    let (plugin, tools) = instance(json!({"revocation_check_mode": "STRICT"}), downloads);
+    let mut fixture = request(&[issue(&with_list(params("ann", &[])), &trusted)], &[&trusted]);
+    let state = plugin.state().unwrap();
+    let lists = &state.downcast_ref::<MtlsState>().unwrap().lists;
+
+    for (later_s, expected) in [(0, FAILED), (120, "ann"), (240, "ann"), (360, FAILED), (480, FAILED)] {
+        outcome(&*plugin, &mut fixture, later_s).await;
+        // A running download has a third reference.
+        while Arc::strong_count(lists) > 2 {
+            tokio::task::yield_now().await;
+        }
+        assert_eq!(outcome(&*plugin, &mut fixture, later_s).await, expected, "after {later_s} s");
+    }
+    assert_eq!(tools.calls().len(), 5);
 }

@@ -49,7 +49,7 @@ const TYPES: [(&str, &str); 7] = [
 ];
 
 /// A name without the differences that do not count: string types, the case of ASCII letters, and repeated spaces.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ComparableName(Vec<Vec<ComparableAttribute>>);
 
 /// The type, and the text or else the encoded value.

@@ -1,8 +1,11 @@
-//! The fields of X.509 certificates.
+//! The fields of X.509 certificates, and their verification.
 
 use mlua::{BString, IntoLua, Lua, Value};
+use tidegate_core::clock;
 use tidegate_core::entity::syntax::pem;
 use tidegate_core::entity::syntax::x509::name::{attribute_text, attribute_type};
+use tidegate_core::listen::chain::path::{self, ChainRules};
+use webpki::ALL_VERIFICATION_ALGS;
 use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};
 
@@ -16,6 +19,18 @@ pub(super) fn read(text: BString) -> Result<Vec<LuaCertificate>, String> {
         Err(error) => Err(format!("invalid certificate: {error}")),
     };
     pem::certificates(&text)?.iter().map(|der| checked(der)).collect()
+}
+
+/// Checks that the certificates of a PEM text form a valid path from a certificate to a root, for any purpose.
+pub(super) fn verify((der, trusted): (BString, BString)) -> Result<bool, String> {
+    let trusted = pem::certificates(&trusted)?;
+    let rules = ChainRules::new(None, ALL_VERIFICATION_ALGS, clock::unix_s());
+    rules.path(&der, &[], &Vec::from_iter(&trusted)).map_err(|reason| match reason {
+        path::UNKNOWN_ISSUER => "unable to get local issuer certificate",
+        path::EXPIRED | path::NOT_VALID_YET => "certificate has expired or is not yet valid",
+        _ => reason,
+    })?;
+    Ok(true)
 }
 
 impl IntoLua for LuaCertificate {

@@ -44,6 +44,7 @@ pub(super) fn open(lua: &Lua) -> mlua::Result<Value> {
     add(lua, &module, "rsa_encrypt", public_key_operations::encrypt)?;
     add(lua, &module, "rsa_decrypt", public_key_operations::decrypt)?;
     add(lua, &module, "read_certificates", certificate::read)?;
+    add(lua, &module, "verify_certificate", certificate::verify)?;
     add(lua, &module, "deflate", compression::deflate)?;
     add(lua, &module, "inflate", compression::inflate)?;
     add(lua, &module, "file_attributes", files::attributes)?;

@@ -1,6 +1,7 @@
 -- `resty.evp`, which comes with `resty.jwt`: RSA signatures and encryption, and certificates.
 
 local encoding = require "tidegate.encoding"
+local native = require "tidegate.native"
 local pkey = require "resty.openssl.pkey"
 local x509 = require "resty.openssl.x509"
 
@@ -85,26 +86,17 @@ function Cert:get_fingerprint(digest)
   return bytes and encoding.hex(bytes):upper():gsub("..", "%0:"):sub(1, -2), message
 end
 
-local function is_current(certificate)
-  return certificate:get_not_before() <= ngx.time() and ngx.time() <= certificate:get_not_after()
-end
-
--- Whether the certificate is valid now, and is in a PEM file or was signed by an authority in that file.
+-- Whether the certificates of a PEM file form a valid chain from this one to a root.
 function Cert:verify_trust(path)
-  local text, message = require("pl.file").read(path)
-  local trusted = text and x509.read_all(text)
+  local trusted, message = require("pl.file").read(path)
   if not trusted then
-    return false, message or path .. " contains no certificate"
-  elseif not is_current(self.x509) then
-    return false, "certificate has expired or is not yet valid"
+    return false, message
   end
-  for _, authority in ipairs(trusted) do
-    local key = authority:get_basic_constraints("CA") and is_current(authority) and authority:get_pubkey()
-    if authority:tostring("DER") == self:get_der() or key and self.x509:verify(key) then
-      return true
-    end
+  local is_valid, reason = native.verify_certificate(self:get_der(), trusted)
+  if not is_valid then
+    return false, reason
   end
-  return false, "unable to get local issuer certificate"
+  return true
 end
 
 return evp
