@@ -15,6 +15,7 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 const SEPARATE: [&str; 4] = ["Miss", "Miss", "Hit", "Hit"];
 const SHARED: [&str; 4] = ["Miss", "Hit", "Hit", "Hit"];
 const NOT_STORED: [&str; 4] = ["Bypass"; 4];
+const NOT_REUSED: [&str; 4] = ["Miss"; 4];
 
 #[test]
 fn personal_responses_are_not_shared() {
@@ -28,9 +29,9 @@ fn personal_responses_are_not_shared() {
         "Cloudflare-CDN-Cache-Control: no-store",
         "Surrogate-Control: no-store",
     ];
-    for (cache_control, expected) in [(true, NOT_STORED), (false, SEPARATE)] {
+    for (cache_control, with_cookie, expected) in [(true, NOT_STORED, NOT_STORED), (false, NOT_REUSED, SEPARATE)] {
         node.admin_ok("PATCH", "/plugins/cache", &json!({"config": {"cache_control": cache_control}}));
-        check(&node, "Set-Cookie: sid=1", ["A: 1"; 2], NOT_STORED);
+        check(&node, "Set-Cookie: sid=1", ["A: 1"; 2], with_cookie);
         check(&node, "Cache-Control: public", users, SHARED);
         for sign in signs {
             check(&node, sign, users, expected);
@@ -46,7 +47,7 @@ fn personal_responses_are_not_shared() {
     let hides = json!({"remove": {"headers": ["Set-Cookie", "Cache-Control"]}});
     node.admin_ok("POST", "/plugins", &json!({"name": "response-transformer", "config": hides}));
     check(&node, signs[0], users, SEPARATE);
-    check(&node, "Set-Cookie: sid=1", users, NOT_STORED);
+    check(&node, "Set-Cookie: sid=1", users, NOT_REUSED);
 }
 
 #[test]

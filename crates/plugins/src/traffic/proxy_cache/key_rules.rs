@@ -4,8 +4,8 @@
 //! the service receives it.
 
 use http::header::{
-    ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_TYPE, COOKIE, FORWARDED, HeaderName,
-    HeaderValue, PROXY_AUTHORIZATION,
+    ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, FORWARDED,
+    HeaderName, HeaderValue, PROXY_AUTHORIZATION, TRANSFER_ENCODING,
 };
 use smallvec::SmallVec;
 use tidegate_core::http1::fields::list_members;
@@ -148,6 +148,17 @@ pub(super) fn variant(key: CacheKey, names: &[HeaderName], exchange: &Exchange<'
         }
     }
     variant.finish()
+}
+
+/// Whether plugins see the body of a request, so that its key can contain it.
+pub(super) fn is_fully_known(exchange: &Exchange<'_>) -> bool {
+    let (method, headers) = (&exchange.request.method, exchange.request.header_map());
+    let may_have_body = || {
+        !method.is_safe()
+            || headers.contains_key(TRANSFER_ENCODING)
+            || headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0")
+    };
+    exchange.body.is_some() || !may_have_body()
 }
 
 /// Adds all by which a service can recognise a user, also what the options leave out.

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{AGE, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, TRANSFER_ENCODING, UPGRADE};
+use http::header::{AGE, CONTENT_TYPE, HeaderName, HeaderValue, UPGRADE};
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use tidegate_core::entity::declare::fields::PROTOCOLS;
@@ -52,10 +52,10 @@ use tokio::time::Instant;
 use crate::decode::header_config;
 use crate::fields::{TEXT, flag};
 use crate::traffic::proxy_cache::directives::{CacheDirectives, lifetime_s, received_age_s};
-use crate::traffic::proxy_cache::key_rules::{KeyRules, RequestKeys, variant};
+use crate::traffic::proxy_cache::key_rules::{KeyRules, RequestKeys, is_fully_known, variant};
 use crate::traffic::proxy_cache::media_type::MediaTypePattern;
 use crate::traffic::proxy_cache::outcome::is_without_result;
-use crate::traffic::proxy_cache::personal::forbids_sharing;
+use crate::traffic::proxy_cache::personal::{forbids_sharing, has_session};
 use crate::traffic::proxy_cache::storing::{CACHE_KEY, CACHE_STATUS, PendingResponse, StoreFilter, storable_headers};
 use crate::unfiltered_headers::UnfilteredHeaders;
 
@@ -239,7 +239,8 @@ impl Plugin for ProxyCache {
         }
         let Some(pending) = exchange.extensions.find::<PendingResponse>() else { return };
         let fetched_key = pending.fetched_key;
-        match rules.vary_if_storable(pending, head, exchange) {
+        let is_selected = rules.selects(pending, head, exchange);
+        match pending.vary(&head.headers).filter(|_| is_selected) {
             Some(vary) if rules.shows(exchange, rules.shown.key) => {
                 let key = pending.key(&head.headers);
                 let key = if vary.is_empty() { key } else { variant(key, &vary, exchange) };
@@ -248,10 +249,15 @@ impl Plugin for ProxyCache {
             Some(_) => {}
             None => {
                 rules.cache.stop_waiting(fetched_key, exchange.now_s);
-                exchange.extensions.remove::<PendingResponse>();
-                if rules.shows(exchange, rules.shown.status) {
+                if is_selected && !rules.obeys_directives && pending.heads(&head.headers).any(has_session) {
+                    let key = pending.keep_head(&rules.cache, head, exchange.now_s, rules.ttl_s);
+                    if rules.shows(exchange, rules.shown.key) {
+                        head.headers.insert(&CACHE_KEY.header, key_header(key));
+                    }
+                } else if rules.shows(exchange, rules.shown.status) {
                     head.headers.insert(&CACHE_STATUS.header, BYPASS);
                 }
+                exchange.extensions.remove::<PendingResponse>();
             }
         }
     }
@@ -441,24 +447,19 @@ impl CacheRules {
         PluginResponse::Stored { status: stored.status, headers, body: stored.body.clone() }
     }
 
-    /// Returns the request headers on which a response depends; `None` if it cannot be stored.
-    fn vary_if_storable(
-        &self,
-        pending: &PendingResponse,
-        head: &ResponseHead,
-        exchange: &Exchange<'_>,
-    ) -> Option<Arc<[HeaderName]>> {
+    /// Whether a response is a result that the options allow to store.
+    fn selects(&self, pending: &PendingResponse, head: &ResponseHead, exchange: &Exchange<'_>) -> bool {
         let is_gateway_error = exchange.details.response_source() == Some(ResponseSource::Error);
         if is_gateway_error || pending.heads(&head.headers).any(is_without_result) {
-            return None;
+            return false;
         }
-        let media_type = MediaTypePattern::parse(head.headers.get(CONTENT_TYPE)?.to_str().ok()?)?;
+        let content_type = head.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
+        let Some(media_type) = content_type.and_then(MediaTypePattern::parse) else { return false };
         let directives = CacheDirectives::read(&head.headers);
         let is_fresh = || lifetime_s(&directives, &head.headers, exchange.now_s) > received_age_s(&head.headers);
-        let is_storable = self.statuses.contains(&head.status.as_u16())
+        self.statuses.contains(&head.status.as_u16())
             && self.media_types.iter().any(|pattern| pattern.matches(&media_type))
-            && (!self.obeys_directives || (!forbids_sharing(&head.headers) && is_fresh()));
-        if is_storable { pending.vary(&head.headers) } else { None }
+            && (!self.obeys_directives || (!forbids_sharing(&head.headers) && is_fresh()))
     }
 
     /// Whether the client gets a header of the plugin. `shown`: the option for this header.
@@ -471,17 +472,6 @@ impl CacheRules {
             exchange.response_headers.push((&CACHE_STATUS, status));
         }
     }
-}
-
-/// Whether plugins see the body of a request, so that its key can contain it.
-fn is_fully_known(exchange: &Exchange<'_>) -> bool {
-    let (method, headers) = (&exchange.request.method, exchange.request.header_map());
-    let may_have_body = || {
-        !method.is_safe()
-            || headers.contains_key(TRANSFER_ENCODING)
-            || headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0")
-    };
-    exchange.body.is_some() || !may_have_body()
 }
 
 /// Whether a request with the directives `request` gets a stored response.

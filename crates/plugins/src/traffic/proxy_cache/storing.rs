@@ -6,12 +6,14 @@ use bytes::Bytes;
 use http::StatusCode;
 use http::header::{
     ACCEPT_ENCODING, AGE, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, HeaderMap, HeaderName,
-    HeaderValue, IF_RANGE, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, RANGE, TE, TRANSFER_ENCODING, UPGRADE, VARY,
+    HeaderValue, IF_RANGE, PROXY_AUTHENTICATE, PROXY_AUTHORIZATION, RANGE, SET_COOKIE, TE, TRANSFER_ENCODING, UPGRADE,
+    VARY,
 };
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
+use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::BodyFilter;
 use tidegate_core::plugin::body_filter::FilterStage;
-use tidegate_core::plugin::tools::response_cache::key::CacheKey;
+use tidegate_core::plugin::tools::response_cache::key::{CacheKey, KeyHasher};
 use tidegate_core::plugin::tools::response_cache::{
     BODY_BYTES_MAX, CacheContent, EntryNotes, FetchGuard, ResponseCache, StoredResponse,
 };
@@ -59,6 +61,20 @@ impl PendingResponse {
         if is_public { self.keys.public } else { self.keys.own }
     }
 
+    /// Keeps the head of a response with a session under a key that no request looks up, and returns the key. Clients of
+    /// Kong expect a miss for such a response, and its headers in the Admin API.
+    pub(super) fn keep_head(&self, cache: &ResponseCache, head: &ResponseHead, now_s: u64, ttl_s: u64) -> CacheKey {
+        let mut key = KeyHasher::default();
+        key.add(b"head only");
+        key.add(self.keys.public.as_bytes());
+        let key = key.finish();
+
+        let headers = storable_headers(&head.headers);
+        let response = StoredResponse { status: head.status, headers, body: Bytes::new(), stored_at_s: now_s, ttl_s };
+        cache.insert(key, CacheContent::Response(Arc::new(response)), now_s.saturating_add(ttl_s), self.purges);
+        key
+    }
+
     /// Returns the request headers on which a response with these headers depends, sorted. Returns `None` if it cannot
     /// be stored, because it has a session, or `Vary` is `*`, is invalid or has more than `VARY_MAX` names.
     pub(super) fn vary(&self, headers: &HeaderMap) -> Option<Arc<[HeaderName]>> {
@@ -91,13 +107,14 @@ impl PendingResponse {
 
 /// Returns the headers of a response without those that apply only to one connection, client or moment.
 pub(super) fn storable_headers(headers: &HeaderMap) -> Box<[(HeaderName, HeaderValue)]> {
-    const DROPPED: [HeaderName; 10] = [
+    const DROPPED: [HeaderName; 11] = [
         AGE,
         CONNECTION,
         CONTENT_LENGTH,
         HeaderName::from_static("keep-alive"),
         PROXY_AUTHENTICATE,
         PROXY_AUTHORIZATION,
+        SET_COOKIE,
         TE,
         HeaderName::from_static("trailers"),
         TRANSFER_ENCODING,

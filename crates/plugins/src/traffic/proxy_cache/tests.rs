@@ -185,7 +185,7 @@ fn cookies_separate_responses_that_are_not_public() {
     check(&[public, ("vary", "cookie")], separate);
     check(&[("cache-control", "public, private")], separate);
     check(&[public], ["Miss", "Hit", "Hit", "Hit", "Hit"]);
-    check(&[public, ("set-cookie", "sid=new")], ["Bypass"; 5]);
+    check(&[public, ("set-cookie", "sid=new")], ["Miss"; 5]);
 }
 
 #[test]
