@@ -63,7 +63,7 @@ class Node:
         process = subprocess.Popen([self.program, "start"], env=self.env)
         try:
             wait_until(lambda: call(self.admin, "GET", "/")[0] == 200)
-            yield
+            yield process
         finally:
             process.terminate()
             process.wait()
@@ -147,6 +147,8 @@ def create_entities(node):
         "proxy-cache": {"strategy": "memory"},
         "pre-function": {"access": ['-- zoë\nkong.log.info("a\\n")\n']},
         "http-log": {"http_endpoint": "http://127.0.0.1:9/", "headers": {"x-token": "{vault://secrets/token}"}},
+        "quota": {"limits": [{"name": "calls", "limit": 1000, "period": "month"}]},
+        "metering": {},
         "prometheus": {"per_consumer": True},
     }.items():
         create(
@@ -199,8 +201,11 @@ def create_credentials(node):
         node.create("/oauth2_tokens", credential={"id": credential["id"]}, access_token="token", expires_in=0)
         ask = {"client_id": "app", "response_type": "code", "provision_key": "p", "authenticated_userid": "ann"}
         assert call(node.proxy, "POST", "/oauth2/oauth2/authorize", ask, {"X-Forwarded-Proto": "https"})[0] == 200
-    protect("key-auth", [{"apikey": "permanent"}, {"apikey": "long-lived"}], [{"apikey": "expired"}])
+    protect(
+        "key-auth", [{"apikey": "permanent"}, {"apikey": "long-lived"}, {"apikey": "hashed"}], [{"apikey": "expired"}]
+    )
     node.create("/consumers/ann/key-auth", key="permanent")
+    node.create("/consumers/ann/key-auth", key="hashed", hash_key=True)
     node.create("/consumers/ann/key-auth", key="long-lived", ttl=TTL_MAX_S)
     node.create("/consumers/ann/key-auth", key="expired", ttl=SHORT_TTL_S)
     return requests
@@ -218,6 +223,9 @@ def write_listing(node, requests, path):
     wait_until(lambda: all(map(has_status, requests)))
     listed_at = int(time.time())
     pages = {name: call(node.admin, "GET", name) for name in LISTS}
+    # The uses of keys are no part of the configuration; record_whole.py records them.
+    for key in pages["/key-auths"][1]["data"]:
+        key.pop("last_used_at", None)
     lists = ",\n".join(f'"{name}": {lines(page["data"])}' for name, (status, page) in pages.items() if status == 200)
     path.write_text(f'{{"listed_at": {listed_at},\n"requests": {lines(requests)},\n"lists": {{\n{lists}\n}}}}\n')
 
@@ -298,6 +306,19 @@ def limited_routes(limits):
     }
 
 
+def configure(node, config):
+    """Writes the result of `limited_routes`. Not by `db_import`, which puts the name of this host into the history."""
+    with node.running():
+        wait_until(lambda: call(node.proxy, "GET", "/")[0] == 404)
+        for route in config["routes"]:
+            node.create("/routes", name=route["name"], paths=route["paths"])
+            node.create(f"/routes/{route['name']}/plugins", **route["plugins"][0])
+        for consumer in config["consumers"]:
+            node.create("/consumers", username=consumer["username"])
+            node.create(f"/consumers/{consumer['username']}/key-auth", **consumer["keyauth_credentials"][0])
+        node.create("/plugins", **config["plugins"][0])
+
+
 def use_limits(node, limits, folder):
     """Uses and corrects the limits in two processes, and writes how many requests remain."""
     for corrects in (True, False):
@@ -317,24 +338,22 @@ def use_limits(node, limits, folder):
 def record_limits(program, work, folder):
     """Records the counts, credits and strict rights of each store."""
     work.mkdir()
-    file = work / "limits.json"
-    file.write_text(json.dumps(limited_routes(LIMITS | STRICT_LIMIT)))
+    config = limited_routes(LIMITS | STRICT_LIMIT)
     for database in ("embedded", "off"):
         node = Node(program, work / database, database=database)
         if database == "off":
             with node.running():
-                node.create("/config", config=file.read_text())
+                node.create("/config", config=json.dumps(config))
         else:
-            node.run("config", "db_import", file)
+            configure(node, config)
         use_limits(node, LIMITS | STRICT_LIMIT, folder / database)
         for stored in node.prefix.iterdir():
             if stored.is_file():
                 compress(stored, folder / database)
-    file.write_text(json.dumps(limited_routes(LIMITS)))
     with postgres(work) as programs:
         node = Node(program, work / "postgres", database="postgres", pg_host=PG_HOST, pg_port=PG_PORT, pg_user="kong")
         node.run("migrations", "bootstrap")
-        node.run("config", "db_import", file)
+        configure(node, limited_routes(LIMITS))
         use_limits(node, LIMITS, folder / "postgres")
         dump(programs, work, folder / "postgres")
 
@@ -344,6 +363,8 @@ def main():
         sys.exit("usage: record.py PROGRAM RELEASE")
     program, folder = Path(sys.argv[1]).resolve(), HERE / sys.argv[2]
     folder.mkdir(exist_ok=True)
+    version = subprocess.run([program, "version"], check=True, capture_output=True, text=True).stdout
+    (folder / "version").write_text(version.strip().split("+")[0] + "\n")
     with tempfile.TemporaryDirectory() as work:
         record_files(program, Path(work), folder)
         record_postgres(program, Path(work), folder)

@@ -12,7 +12,7 @@ static SUSPENDED_MS: AtomicU64 = AtomicU64::new(0);
 /// Returns the time. Debug builds add the offset of a test; other builds have no code for that.
 #[inline]
 pub fn now() -> SystemTime {
-    if cfg!(debug_assertions) { SystemTime::now() + test_offset() } else { SystemTime::now() }
+    if cfg!(debug_assertions) { SystemTime::now() + test_offset() - test_lag() } else { SystemTime::now() }
 }
 
 /// Returns the Unix time in milliseconds.
@@ -52,6 +52,12 @@ pub fn aging_now() -> Instant {
 
 fn since_epoch() -> Duration {
     now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Returns `DEBUG_CLOCK_LAG_S`, with which a test opens stored samples at the time of their recording.
+fn test_lag() -> Duration {
+    static SECONDS: LazyLock<Option<u32>> = LazyLock::new(|| std::env::var("DEBUG_CLOCK_LAG_S").ok()?.parse().ok());
+    Duration::from_secs(SECONDS.unwrap_or(0).into())
 }
 
 /// Returns the length of the file `DEBUG_CLOCK_OFFSET_FILE` as milliseconds. Not its content, because a length changes

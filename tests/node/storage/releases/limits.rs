@@ -13,7 +13,7 @@ const LIMIT: usize = 20;
 #[test]
 fn counts_credits_and_strict_rights_in_the_prefix_of_releases_last() {
     for database in ["embedded", "off"] {
-        for sample in samples(database) {
+        for sample in Release::samples(&format!("limits/{database}")) {
             let mut node = Node::new([("database", database)]);
             for entry in std::fs::read_dir(&sample.folder).unwrap() {
                 if let Some(name) = entry.unwrap().file_name().to_str().unwrap().strip_suffix(".zst") {
@@ -28,7 +28,7 @@ fn counts_credits_and_strict_rights_in_the_prefix_of_releases_last() {
 
 #[test]
 fn counts_and_credits_in_the_database_of_releases_last() {
-    for sample in samples("postgres") {
+    for sample in Release::samples("limits/postgres") {
         let database = Server::shared().create_empty_database();
         database.sql(&String::from_utf8(sample.unpack("postgres.sql")).unwrap());
         let mut node = Node::new(settings_of(&database));
@@ -36,14 +36,6 @@ fn counts_and_credits_in_the_database_of_releases_last() {
         start(&mut node);
         check_remaining(&sample, &node);
     }
-}
-
-/// Returns the samples of limits for a store, of the releases that stored any.
-fn samples(database: &str) -> Vec<Release> {
-    let folders = Release::all().into_iter().map(|release| release.folder.join("limits").join(database));
-    let samples: Vec<_> = folders.filter(|folder| folder.is_dir()).map(|folder| Release { folder }).collect();
-    assert!(!samples.is_empty(), "the samples of limits for {database} are missing");
-    samples
 }
 
 /// Checks that each consumer gets exactly the recorded number of requests. The routes have no service, so an admitted

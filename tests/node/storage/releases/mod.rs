@@ -2,6 +2,7 @@
 
 mod interface;
 mod limits;
+mod whole;
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
@@ -21,6 +22,19 @@ const RECORDED_DATABASE: (&str, u16) = ("127.0.9.9", 15432);
 const EXPORTS_REMAINING_SECONDS: &str = "0a197d3";
 /// Allowed difference between two times of expiry: `ttl` is rounded, and a recording takes a moment.
 const EXPIRY_TOLERANCE_S: i64 = 5;
+
+#[test]
+fn the_version_is_greater_than_that_of_every_recorded_release() {
+    let numbers = |version: &str| Vec::from_iter(version.trim().split('.').map(|part| part.parse::<u32>().unwrap()));
+    let output = Node::new([("database", "off")]).command("version").output().unwrap();
+    let printed = String::from_utf8(output.stdout).unwrap();
+    let own = printed.split(['+', '-']).next().unwrap();
+
+    for release in Release::all() {
+        let released = std::fs::read_to_string(release.folder.join("version")).unwrap();
+        assert!(numbers(own) > numbers(&released), "raise the version {own}: {:?} is {released}", release.folder);
+    }
+}
 
 #[test]
 fn embedded_stores_of_releases_open() {
@@ -50,7 +64,7 @@ fn databases_of_releases_open() {
 
 #[test]
 fn local_snapshots_of_releases_open_while_the_database_is_silent() {
-    let _silent_database = bind_recorded_database();
+    let _silent_database = bind_recorded(RECORDED_DATABASE);
     let check = |release: Release| {
         let (host, port) = (RECORDED_DATABASE.0, RECORDED_DATABASE.1.to_string());
         let mut node = Node::new([("database", "postgres"), ("pg_host", host), ("pg_port", &port)]);
@@ -141,6 +155,14 @@ impl Release {
         releases
     }
 
+    /// Returns the folder `below` of each release that has it.
+    fn samples(below: &str) -> Vec<Self> {
+        let folders = Self::all().into_iter().map(|release| release.folder.join(below));
+        let samples: Vec<_> = folders.filter(|folder| folder.is_dir()).map(|folder| Self { folder }).collect();
+        assert!(!samples.is_empty(), "the samples {below} are missing");
+        samples
+    }
+
     fn unpack(&self, name: &str) -> Vec<u8> {
         zstd::decode_all(std::fs::File::open(self.folder.join(format!("{name}.zst"))).unwrap()).unwrap()
     }
@@ -210,9 +232,19 @@ impl Listing {
 
 /// Removes the members that `old` lacks, at every depth. Later releases may add fields.
 fn remove_new_members(new: &mut Value, old: &Value) {
-    if let (Value::Object(new), Value::Object(old)) = (new, old) {
-        new.retain(|name, _| old.contains_key(name));
-        new.iter_mut().for_each(|(name, value)| remove_new_members(value, &old[name]));
+    match (new, old) {
+        (Value::Object(new), Value::Object(old)) => {
+            new.retain(|name, _| old.contains_key(name));
+            for (name, value) in new {
+                remove_new_members(value, &old[name]);
+            }
+        }
+        (Value::Array(new), Value::Array(old)) => {
+            for (new, old) in new.iter_mut().zip(old) {
+                remove_new_members(new, old);
+            }
+        }
+        _ => {}
     }
 }
 
@@ -226,14 +258,13 @@ fn check_write_and_restart(node: &mut Node, listing: &Listing) {
     listing.check(node);
 }
 
-/// Listens on the address of the recorded database, so that nodes reach nothing else there. Waits while another run of
-/// this test has the address.
-fn bind_recorded_database() -> TcpListener {
+/// Listens on an address in the samples, so that nodes reach nothing else there. Waits while another test has it.
+fn bind_recorded(address: (&str, u16)) -> TcpListener {
     let start = Instant::now();
     loop {
-        match TcpListener::bind(RECORDED_DATABASE) {
+        match TcpListener::bind(address) {
             Err(error) if error.kind() == ErrorKind::AddrInUse && start.elapsed() < START_LIMIT => {}
-            bound => return bound.unwrap_or_else(|error| panic!("cannot listen on {RECORDED_DATABASE:?}: {error}")),
+            bound => return bound.unwrap_or_else(|error| panic!("cannot listen on {address:?}: {error}")),
         }
         thread::sleep(Duration::from_millis(50));
     }
