@@ -110,7 +110,7 @@ const GIVEN: JsonShape = Named(
         member(
             "created_at",
             Nullable(&Integer),
-            "When the credit was given, in Unix seconds; null if by version 0.2.0.",
+            "When the credit was given, in Unix seconds; null if by build 6f5f7513.",
         ),
         member("key", Text, "The hash that identifies the counter on all nodes."),
         member("window_start", Integer, "Start of the window in Unix seconds."),
