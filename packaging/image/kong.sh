@@ -54,7 +54,7 @@ set -- "${@:1:1}" "${leading[@]}" "${@:2}"
 
 # Probes and hooks run without the entrypoint, which may have chosen /data in place of KONG_PREFIX.
 data=${IMAGE_ROOT:-}/data
-if [[ ${1:-} =~ ^(health|quit|stop|reload)$ ]] && [ ! -d "${KONG_PREFIX:-$data}/pids" ] && [ -d "$data/pids" ]; then
+if [[ ${1:-} =~ ^(health|quit|stop|reload|drain)$ ]] && [ ! -d "${KONG_PREFIX:-$data}/pids" ] && [ -d "$data/pids" ]; then
     export KONG_PREFIX=$data
 fi
 

@@ -1,7 +1,9 @@
 //! `tidegate migrations`: creates and updates the schema in PostgreSQL.
 //!
-//! With `database = embedded` or `off`, all subcommands do nothing and succeed, because Helm charts and container
-//! entrypoints always call them.
+//! With `database = embedded` or `off`, the subcommands of a deployment do nothing and succeed, because Helm charts and
+//! container entrypoints always call them.
+
+use std::io::{self, IsTerminal};
 
 use serde_json::json;
 use tidegate_store::StoreError;
@@ -11,7 +13,7 @@ use crate::cli::arguments::{MigrationCommand, MigrationOptions};
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
 use crate::cli::import_kong;
-use crate::cli::terminal::print;
+use crate::cli::terminal::{print, print_error};
 use crate::node::stores;
 use crate::settings::Settings;
 use crate::settings::database::Database;
@@ -36,6 +38,13 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
             )
             .into());
         }
+        if options.command == MigrationCommand::Reset {
+            return Err(format!(
+                "reset does not work with database = {}: stop the node, and start it with an empty prefix",
+                settings.database.name()
+            )
+            .into());
+        }
         print_unless_quiet(&format!("Nothing to migrate with database = {}\n", settings.database.name()));
         return Ok(());
     };
@@ -46,6 +55,7 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
         MigrationCommand::Finish => finish(access, &print_unless_quiet),
         MigrationCommand::List => list(access, &print_unless_quiet),
         MigrationCommand::Status => print_status(access),
+        MigrationCommand::Reset => reset(access, options.yes, &print_unless_quiet),
         MigrationCommand::ImportKong => {
             settings.load_plugins().map_err(|problems| problems.join("\n"))?;
             settings.node.history.install();
@@ -95,6 +105,29 @@ fn finish(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Result<
     }
     print_unless_quiet("No pending migrations to finish\n");
     Ok(())
+}
+
+fn reset(access: &PostgresAccess, is_confirmed: bool, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {
+    if !is_confirmed && !confirm_reset(access)? {
+        return Err("cancelled: nothing was reset".into());
+    }
+    if !apply(access, postgres::reset)? {
+        return Err("Database not bootstrapped, nothing to reset".into());
+    }
+    print_unless_quiet("Database successfully reset\n");
+    Ok(())
+}
+
+fn confirm_reset(access: &PostgresAccess) -> Result<bool, String> {
+    if !io::stdin().is_terminal() {
+        return Err("not a tty: invoke 'reset' non-interactively with the --yes flag".to_owned());
+    }
+    print_error(&format!("This deletes all data of tidegate in {}.\n", access.options.origin()));
+    print_error("Are you sure? This operation is irreversible. [y/n] ");
+
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer).map_err(|error| format!("cannot read the answer: {error}"))?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
 /// Lists the migrations. As in Kong, the exit status is 3 if the schema does not exist, and 5 if there are pending

@@ -32,13 +32,13 @@ mod traffic_table;
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::cli::arguments::{GlobalOptions, Invocation, ProgramCommand, manual};
+use crate::cli::arguments::{GlobalOptions, Invocation, ProgramCommand, VaultCommand, manual};
 use crate::cli::command_line::{EarlyExit, commands};
 use crate::cli::database::block_on;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::{load, load_from};
 use crate::cli::terminal::{print, print_error};
-use crate::node::process::{build_id, private_files};
+use crate::node::process::{build_id, private_files, signals};
 use crate::node::telemetry;
 
 /// Appended to error messages of commands without `--v` or `--vv`.
@@ -81,6 +81,9 @@ fn runs_a_node(command: &ProgramCommand) -> bool {
 }
 
 fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), CommandFailure> {
+    if runs_a_node(&command) {
+        signals::survive().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    }
     match command {
         ProgramCommand::Start(options) | ProgramCommand::DockerStart(options) => {
             running::start(load(global)?, global, &options)?;
@@ -89,7 +92,11 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
             running::stop(&load(global)?.node.prefix, &options)?;
         }
         ProgramCommand::Restart { start, stop } => running::restart(load(global)?, global, &start, &stop)?,
-        ProgramCommand::Reload(_options) => running::reload(&load(global)?.node.prefix)?,
+        ProgramCommand::Reload(_options) => block_on(running::control::reload(global))?,
+        ProgramCommand::Drain => block_on(running::control::drain(global))?,
+        ProgramCommand::Vault(VaultCommand::Get { reference }) => {
+            config::vault::print_secret(global, reference.as_deref())?
+        }
         ProgramCommand::Prepare(_options) => running::prepare(&load(global)?.node.prefix)?,
         ProgramCommand::Health(remote) => block_on(health::run(global, &remote))?,
         ProgramCommand::Check { file } => check::run(global, file)?,

@@ -22,6 +22,7 @@ use crate::settings::listen::ListenEntry;
 use crate::settings::streams::StreamEntry;
 
 /// Certificates and access logs of all listeners.
+#[derive(Clone)]
 pub struct ListenerResources {
     proxy_certificates: Option<Arc<Certificates>>,
     admin_certificates: Option<Arc<Certificates>>,
@@ -76,16 +77,19 @@ impl ListenerResources {
         self.proxy_certificates.clone()
     }
 
-    /// Reloads the certificates and reopens the log files. If one cannot be opened, the previous one stays in use.
-    pub fn reload(&self) {
-        for certificates in
-            [&self.proxy_certificates, &self.admin_certificates, &self.console_certificates, &self.status_certificates]
-        {
-            if let Some(Err(error)) = certificates.as_ref().map(|certificates| certificates.reload()) {
-                tracing::error!("cannot reload certificates, keeping the previous ones: {error}");
-            }
+    /// Reloads the certificates. Returns an error for each that cannot be loaded; the previous one then stays in use.
+    pub fn reload_certificates(&self) -> Vec<String> {
+        let all =
+            [&self.proxy_certificates, &self.admin_certificates, &self.console_certificates, &self.status_certificates];
+        let errors = all.into_iter().flatten().filter_map(|certificates| certificates.reload().err());
+        errors.map(|error| format!("cannot reload certificates, keeping the previous ones: {error}")).collect()
+    }
+
+    /// Reopens the log files. If one cannot be opened, the previous one stays in use.
+    pub fn reopen_logs(&self) {
+        for log in self.logs() {
+            log.reopen();
         }
-        self.logs().into_iter().for_each(AccessLog::reopen);
     }
 
     /// Writes all queued lines of the access logs, for at most `limit` per log. Blocks the calling thread.

@@ -14,6 +14,7 @@ mod outbound;
 mod peer_plugins;
 mod plugin_tools;
 pub(crate) mod process;
+mod reload;
 mod rollouts;
 mod seed_watch;
 pub(crate) mod start;

@@ -48,8 +48,9 @@ use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
 use crate::node::process::process_limits::ConnectionShares;
-use crate::node::process::signals::{SignalAction, Signals};
+use crate::node::process::signals::Signals;
 use crate::node::process::{build_id, ownership, private_files};
+use crate::node::reload::{ReloadTargets, ReloadTasks};
 use crate::node::seed_watch::SeedWatch;
 use crate::node::stores::{self, OpenedStore};
 use crate::node::strict::StrictLimits;
@@ -83,7 +84,8 @@ pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
     if let Some(warning) = ownership::warning(&settings.node.prefix) {
         tracing::warn!("{warning}");
     }
-    if let Err(problem) = private_files::restrict_existing_files(&settings.node.prefix) {
+    let logs = Vec::from_iter(settings.log_files().map(|(_, path)| path));
+    if let Err(problem) = private_files::restrict_existing_files(&settings.node.prefix, &logs) {
         tracing::warn!("{problem}");
     }
     // The caller prints the error to stderr. Log it as well if the log goes elsewhere.
@@ -99,11 +101,13 @@ pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
 
 async fn run_node(settings: Settings, leave: CancellationToken, telemetry: &Telemetry) -> Result<(), String> {
     let mut signals = Signals::listen().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    let reload = ReloadTasks::prepare(&settings)?;
     SOCKETS.set_max(ConnectionShares::of_process().upstreams);
     settings.load_plugins().map_err(|problems| problems.join("\n"))?;
     settings.log_warnings();
     let mut node = Node::assemble(settings, leave, telemetry).await?;
-    let ended = node.serve(&mut signals, telemetry).await;
+    reload.start(node.reload_targets(telemetry), &node.supervisor);
+    let ended = node.serve(&mut signals).await;
     // A node that failed to start never received traffic, so load balancers need no time to remove it.
     let delay = if ended.is_ok() { node.settings.node.drain.delay } else { Duration::ZERO };
     node.stop(&mut signals, delay).await;
@@ -366,7 +370,7 @@ impl Node {
     }
 
     /// Handles events until the node has to stop, or fails to start.
-    async fn serve(&mut self, signals: &mut Signals, telemetry: &Telemetry) -> Result<(), String> {
+    async fn serve(&mut self, signals: &mut Signals) -> Result<(), String> {
         let mut counts_arrived = Fuse::terminated();
         loop {
             tokio::select! {
@@ -385,10 +389,7 @@ impl Node {
                 }
                 () = &mut counts_arrived => self.open_proxy()?,
                 () = self.leave.cancelled() => return Ok(()),
-                asked = signals.next() => match asked {
-                    SignalAction::Reload => self.reload(telemetry),
-                    SignalAction::Stop => return Ok(()),
-                },
+                () = signals.next_stop() => return Ok(()),
             }
         }
     }
@@ -431,10 +432,15 @@ impl Node {
         Ok(())
     }
 
-    fn reload(&self, telemetry: &Telemetry) {
-        telemetry.reopen();
-        self.listener_resources.reload();
-        tracing::info!("certificates and log files were opened again");
+    fn reload_targets(&self, telemetry: &Telemetry) -> ReloadTargets {
+        ReloadTargets {
+            telemetry: telemetry.clone(),
+            listeners: self.listener_resources.clone(),
+            loader: self.admin.file_loader.clone(),
+            readiness: self.admin.readiness.clone(),
+            cluster: self.cluster.clone(),
+            problems: self.ledger.problems().clone(),
+        }
     }
 
     /// Reports that the node is draining, keeps serving for `delay`, stops accepting connections and completes running
@@ -453,7 +459,7 @@ impl Node {
         };
         tokio::select! {
             () = wind_down => {}
-            () = next_stop_signal(signals) => tracing::warn!("second stop signal: stopping without waiting for running requests"),
+            () = signals.next_stop() => tracing::warn!("second stop signal: stopping without waiting for running requests"),
         }
         let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, sessions::hand_over(&self.sessions));
         let key_uses = tokio::time::timeout(CLEANUP_TIMEOUT, key_uses::hand_over(&self.ledger, &*self.cluster));
@@ -473,10 +479,6 @@ async fn first_configuration_result(waiting: &mut Option<oneshot::Receiver<Resul
     let answer = answer.await;
     *waiting = None;
     answer.unwrap_or(Ok(()))
-}
-
-async fn next_stop_signal(signals: &mut Signals) {
-    while signals.next().await != SignalAction::Stop {}
 }
 
 /// Returns the id of this node: the one in the settings, else the one stored under `prefix`.

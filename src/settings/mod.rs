@@ -34,6 +34,7 @@ mod stray_characters;
 mod unknown_names;
 mod vault;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -73,6 +74,8 @@ pub struct Settings {
     source_warnings: Vec<String>,
     /// All settings as JSON with secrets masked, for the field `configuration` of `GET /`.
     pub document: serde_json::Value,
+    /// The values of the settings that have an effect, for comparisons. They contain secrets.
+    pub(crate) values: BTreeMap<&'static str, value::SettingValue>,
     /// Path of the configuration file, if one was read.
     pub file: Option<PathBuf>,
     /// Names of the given settings and nginx directives that tidegate ignores.
@@ -103,6 +106,7 @@ impl Settings {
             cluster: cluster::ClusterSettings::read(&mut reader, environment),
             lua_shared: lua_shared::read(&mut reader),
             document: reader.document(),
+            values: reader.values_with_effect(),
             without_effect: raw::without_effect(&raw).into_iter().map(str::to_owned).collect(),
             unknown: unknown(&raw),
             pg_host_ignored: raw.text("pg_host").is_some() && raw.text("database").is_none(),

@@ -10,8 +10,8 @@ use tidegate_proxy::upstream::dns_options::DnsOptions;
 use crate::settings::Settings;
 
 impl Settings {
-    /// Returns an error for each log that cannot be written, and for a given hosts file that cannot be read.
-    pub(crate) fn file_problems(&self) -> Vec<String> {
+    /// Returns the logs that are files, each with the name of its setting.
+    pub(crate) fn log_files(&self) -> impl Iterator<Item = (&'static str, &Path)> {
         let logs = [
             ("proxy_error_log", &self.logs.error),
             ("proxy_access_log", &self.logs.proxy_access),
@@ -20,8 +20,15 @@ impl Settings {
             ("status_access_log", &self.logs.status_access),
         ];
         let of_streams = self.streams.as_ref().map(|streams| ("proxy_stream_access_log", &streams.access_log));
-        let of_logs = logs.into_iter().chain(of_streams).filter_map(|(name, target)| {
+        logs.into_iter().chain(of_streams).filter_map(|(name, target)| {
             let LogTarget::File(path) = target else { return None };
+            Some((name, path.as_path()))
+        })
+    }
+
+    /// Returns an error for each log that cannot be written, and for a given hosts file that cannot be read.
+    pub(crate) fn file_problems(&self) -> Vec<String> {
+        let of_logs = self.log_files().filter_map(|(name, path)| {
             Some(format!("{name}: cannot open the log file {}: {}", path.display(), try_log(path).err()?))
         });
         let hosts = Some(&self.proxy.upstream.dns.hosts_file).filter(|path| **path != DnsOptions::default().hosts_file);

@@ -270,6 +270,12 @@ fn supported(name: &str) -> Option<&'static str> {
     table::property(name).filter(|property| property.effect == Effect::Supported).map(|property| property.name)
 }
 
+/// Returns the setting that an environment variable sets, directly or through a file.
+pub(crate) fn setting_of_variable(variable: &str) -> Option<&'static str> {
+    let name = MARKERS.iter().find_map(|marker| variable.strip_prefix(marker))?.to_lowercase();
+    supported(&name).or_else(|| supported(name.strip_suffix("_file")?))
+}
+
 /// Returns a name of the file as the table has it. People also write the names of the environment variables there.
 fn setting_name(name: &str) -> String {
     let name = name.to_uppercase();

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tidegate_core::entity::secrets::Secrets;
 
-use crate::settings::property::Property;
+use crate::settings::property::{Effect, Property};
 use crate::settings::raw::{RawSettings, is_guard};
 use crate::settings::table::PROPERTIES;
 use crate::settings::value::SettingValue;
@@ -169,6 +169,11 @@ impl SettingsReader {
             value => value.to_json(),
         };
         PROPERTIES.iter().map(|property| (property.name.to_owned(), shown(property))).collect()
+    }
+
+    pub(super) fn values_with_effect(&self) -> BTreeMap<&'static str, SettingValue> {
+        let supported = PROPERTIES.iter().filter(|property| property.effect == Effect::Supported);
+        supported.map(|property| (property.name, self.value(property.name).clone())).collect()
     }
 
     fn value(&self, name: &str) -> &SettingValue {

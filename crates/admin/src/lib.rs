@@ -9,6 +9,7 @@ mod access;
 mod api;
 mod caller;
 mod compat;
+pub mod config_file;
 mod console;
 mod contract;
 pub mod endpoints;
@@ -47,6 +48,7 @@ use tokio::sync::Semaphore;
 
 use crate::access::identity::NamedTokens;
 use crate::api::AdminApi;
+use crate::config_file::ConfigFileLoader;
 use crate::console::listeners::{ApiListener, ConsoleListener};
 use crate::console::service::Console;
 use crate::endpoints::config::ConfigLoader;
@@ -116,6 +118,7 @@ pub struct Admin {
     /// Bound addresses of the status listener.
     status: Vec<SocketAddr>,
     pub readiness: Arc<Readiness>,
+    pub file_loader: ConfigFileLoader,
     stop: ServerShutdown,
 }
 
@@ -125,6 +128,7 @@ impl Admin {
         let stop = ServerShutdown::default();
         endpoints::of_custom_plugins::warn_of_taken_paths();
         let (console, status) = services(&options, handles);
+        let file_loader = ConfigFileLoader::new(status.loader.clone(), status.handles.clone());
         let is_api_guarded = options.admin_listen.is_empty() || options.admin_clients.is_some();
         let admin = server(ApiListener(console.clone()), &options.admin_access_log, options.max_body_size);
         let console = server(ConsoleListener { console, is_api_guarded }, &gui.access_log, options.max_body_size);
@@ -141,6 +145,7 @@ impl Admin {
             admin: bound(options.admin_listen.iter().map(on_admin).collect())?,
             status: bound(options.status_listen.iter().map(on_status).collect())?,
             readiness: status.service.readiness.clone(),
+            file_loader,
             stop: stop.clone(),
         })
     }

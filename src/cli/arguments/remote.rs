@@ -8,7 +8,7 @@ use crate::cli::admin_url::AdminUrl;
 const REMOTE: &str = "Options for another node";
 
 /// The options that select a node other than the one in the prefix.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct RemoteOptions {
     /// Ask the node at this URL, with http or https
     #[arg(long, value_name = "URL", value_hint = ValueHint::Url, help_heading = REMOTE)]

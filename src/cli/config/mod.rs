@@ -1,5 +1,7 @@
 //! `tidegate config`: creates, validates, imports and exports declarative configuration files.
 
+pub(super) mod vault;
+
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read, Write};
 use std::time::Duration;

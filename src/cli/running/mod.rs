@@ -1,4 +1,6 @@
-//! The commands that start a node, and those that send signals to the running one.
+//! The commands that start a node, and those that instruct the running one.
+
+pub(super) mod control;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -65,14 +67,6 @@ pub(crate) fn occupy_prefix(settings: &Settings) -> Result<PrefixLock, String> {
 pub(crate) fn prepare(prefix: &Path) -> Result<(), String> {
     std::fs::create_dir_all(prefix)
         .map_err(|error| ownership::explain(prefix, format!("cannot create {}: {error}", prefix.display())))
-}
-
-/// Sends SIGHUP. The node reloads its certificates and reopens its log files.
-pub(crate) fn reload(prefix: &Path) -> Result<(), String> {
-    let pid = pid_file::require_running(prefix, format!("tidegate not running in prefix: {}", prefix.display()))?;
-    pid_file::signal(pid, "HUP").map_err(|error| error.to_string())?;
-    print("Tidegate reloaded its certificates and log files\n");
-    Ok(())
 }
 
 /// Sends SIGTERM after `--wait` seconds, and waits until the node has stopped, for at most `--timeout` seconds.

@@ -1,6 +1,7 @@
 //! What belongs to the process: its files, signals, resource limits and identity.
 
 pub(crate) mod build_id;
+pub(crate) mod control;
 pub(crate) mod identity;
 pub(crate) mod ownership;
 pub(crate) mod pid_file;

@@ -1,72 +1,153 @@
 //! Access rights of the files under `prefix`. They contain credentials of consumers, keys and logs, so only the user
 //! that the node runs as may read them.
+//!
+//! New files are private from their creation. Existing ones may come from a backup, and are recognized by their names,
+//! because the prefix may also be Kong's, or the folder of a project.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::Mode;
+use rustix::process::geteuid;
 
-/// Maximum number of files whose access rights are checked at a start. A node keeps fewer than 50; more of them mean
-/// that `prefix` is used by other programs, too.
-const FILES_MAX: usize = 10_000;
+/// The files of a node, by their paths below the prefix. `*` stands for hexadecimal numbers, dates and times.
+const OWN_FILES: &[&str] = &[
+    "acme.json",
+    "admitted",
+    "cluster_id",
+    "counts",
+    "credits.json",
+    "declarative.snapshot",
+    "endpoint_key",
+    "incarnation",
+    "key-uses",
+    "leases",
+    "node_id",
+    "openid-connect/*.json",
+    "peers.json",
+    "pids/listeners.json",
+    "pids/tidegate.control",
+    "pids/tidegate.pid",
+    "postgres.snapshot",
+    "replaced-*.yml",
+    "revocation-lists/*.crl",
+    "revocation-lists/*.older.crl",
+    "revocation-lists/*.partial.crl",
+    "rollouts.json",
+    "sessions",
+    "sessions.incomplete",
+    "ssl/admin-default.crt",
+    "ssl/admin-default.key",
+    "ssl/admin_gui-default.crt",
+    "ssl/admin_gui-default.key",
+    "ssl/proxy-default.crt",
+    "ssl/proxy-default.key",
+    "ssl/status-default.crt",
+    "ssl/status-default.key",
+    "strict.json",
+    "tidegate.redb",
+    "usage/*",
+];
+/// The endings of temporary and earlier copies of these files.
+const COPIES: [&str; 3] = [".new", ".previous", ".damaged"];
+
+/// Maximum number of entries of a folder that are examined at a start.
+const ENTRIES_MAX: usize = 100_000;
 /// Mode bits of the group and of other users.
 const OTHERS: u32 = 0o077;
 /// Bit of directories such as `/tmp`, where all users create files.
 const STICKY: u32 = 0o1000;
+const WRITABLE_BY_ALL: u32 = 0o002;
+
+/// The entries of a prefix, by whose they are.
+#[derive(Default)]
+struct PrefixSurvey {
+    files: Vec<PathBuf>,
+    /// Kong has folders and logs of the same names, so these are the node's only in a prefix that is not shared.
+    folders_and_logs: Vec<PathBuf>,
+    is_shared: bool,
+}
 
 /// Lets only the user of this process access the files and directories that it creates from now on.
 pub fn restrict_new_files() {
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }
 
-/// Removes the access rights of other users from `prefix` and from everything in it. Symbolic links are not followed.
-/// If that fails, returns a message for the log.
-pub fn restrict_existing_files(prefix: &Path) -> Result<(), String> {
+/// Removes the access rights of other users from the node's files in `prefix`. If there are no other files, also from its
+/// folders and `logs`. Symbolic links are not followed. The error is a message for the log.
+pub fn restrict_existing_files(prefix: &Path, logs: &[&Path]) -> Result<(), String> {
     let failed = |path: &Path, error: io::Error| {
         format!("cannot restrict the access rights of {}: {error}: other users may be able to read it", path.display())
     };
-    let root = fs::canonicalize(prefix).map_err(|error| failed(prefix, error))?;
-    let mode = fs::metadata(&root).map_err(|error| failed(prefix, error))?.mode();
-    if mode & STICKY != 0 || root.parent().is_none() {
+    let mut survey = PrefixSurvey::default();
+    let root = fs::metadata(prefix).map_err(|error| failed(prefix, error))?;
+    survey.add_folder(prefix, &root, prefix, logs);
+    if !survey.is_shared {
+        survey.files.append(&mut survey.folders_and_logs);
+    }
+
+    let mut result = Ok(());
+    for path in &survey.files {
+        if let Err(error) = restrict(path) {
+            result = Err(failed(path, error));
+        }
+    }
+
+    if survey.is_shared && root.mode() & WRITABLE_BY_ALL != 0 {
         return Err(format!(
-            "prefix {} is used by other programs, so its access rights stay as they are: set prefix to a directory of \
-             its own",
+            "all users can write to the prefix {}: set prefix to a directory of its own",
             prefix.display()
         ));
     }
-    let (mut waiting, mut files) = (vec![root], 0);
-    while let Some(path) = waiting.pop() {
-        files += 1;
-        if files + waiting.len() > FILES_MAX {
-            return Err(format!(
-                "more than {FILES_MAX} files in {}: restrict their access rights yourself",
-                prefix.display()
-            ));
-        }
-        match restrict(&path, &mut waiting) {
-            // Files that were removed meanwhile, and those of other users, such as `lost+found` in a volume.
-            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied) => {}
-            restricted => restricted.map_err(|error| failed(&path, error))?,
-        }
-    }
-    Ok(())
+    result
 }
 
-/// Removes the access rights of other users from one file or directory, and adds the contents of a directory to
-/// `waiting`.
-fn restrict(path: &Path, waiting: &mut Vec<PathBuf>) -> io::Result<()> {
-    let found = fs::symlink_metadata(path)?;
-    let mode = found.mode() & 0o7777;
-    if found.is_symlink() {
-        return Ok(());
-    }
-    if found.is_dir() {
-        for entry in fs::read_dir(path)?.take(FILES_MAX) {
-            waiting.push(entry?.path());
+impl PrefixSurvey {
+    fn add_folder(&mut self, folder: &Path, metadata: &Metadata, prefix: &Path, logs: &[&Path]) {
+        let listed = fs::read_dir(folder);
+        self.is_shared |= listed.is_err() || metadata.uid() != geteuid().as_raw() || metadata.mode() & STICKY != 0;
+        self.folders_and_logs.push(folder.to_owned());
+
+        let mut entries = listed.into_iter().flatten().flatten();
+        for entry in entries.by_ref().take(ENTRIES_MAX) {
+            let Ok(found) = entry.metadata() else { continue };
+            let path = entry.path();
+            let name = path.strip_prefix(prefix).unwrap_or(&path).to_string_lossy().into_owned();
+
+            if found.is_dir() && (is_own_folder(&name) || logs.iter().any(|log| log.starts_with(&path))) {
+                self.add_folder(&path, &found, prefix, logs);
+            } else if found.is_file() && is_own_file(&name) {
+                self.files.push(path);
+            } else if found.is_file() && logs.contains(&path.as_path()) {
+                self.folders_and_logs.push(path);
+            } else {
+                // The file system of a volume creates this directory.
+                self.is_shared |= name != "lost+found";
+            }
         }
+        self.is_shared |= entries.next().is_some();
     }
+}
+
+fn is_own_folder(name: &str) -> bool {
+    OWN_FILES.iter().any(|pattern| pattern.split_once('/').is_some_and(|(folder, _)| folder == name))
+}
+
+/// Whether a node gives one of its files this path below the prefix.
+pub(crate) fn is_own_file(name: &str) -> bool {
+    let name = COPIES.iter().fold(name, |name, ending| name.strip_suffix(ending).unwrap_or(name));
+    let is_number = |text: &str| text.len() >= 16 && text.chars().all(|c| c.is_ascii_hexdigit() || "-.TZ".contains(c));
+
+    OWN_FILES.iter().any(|pattern| match pattern.split_once('*') {
+        Some((start, end)) => name.strip_prefix(start).and_then(|rest| rest.strip_suffix(end)).is_some_and(is_number),
+        None => name == *pattern,
+    })
+}
+
+fn restrict(path: &Path) -> io::Result<()> {
+    let mode = fs::metadata(path)?.mode() & 0o7777;
     if mode & OTHERS == 0 { Ok(()) } else { fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS)) }
 }
 
@@ -92,11 +173,13 @@ mod tests {
             fs::write(file, "x").unwrap();
             set_mode(file, 0o644);
         }
-        std::os::unix::fs::symlink(outside.path().join("target"), prefix.join("link")).unwrap();
         set_mode(prefix, 0o755);
         set_mode(&inner, 0o775);
-        restrict_existing_files(prefix).unwrap();
+        restrict_existing_files(prefix, &[&log]).unwrap();
         assert_eq!([prefix, &inner, &store, &log].map(mode), [0o700, 0o700, 0o600, 0o600]);
+
+        std::os::unix::fs::symlink(outside.path().join("target"), prefix.join("counts")).unwrap();
+        restrict_existing_files(prefix, &[]).unwrap();
         assert_eq!(mode(&outside.path().join("target")), 0o644, "links must not be followed");
     }
 
@@ -104,7 +187,7 @@ mod tests {
     fn a_directory_that_all_users_share_is_left_as_it_is() {
         let folder = tempfile::tempdir().unwrap();
         set_mode(folder.path(), 0o1777);
-        let problem = restrict_existing_files(folder.path()).unwrap_err();
+        let problem = restrict_existing_files(folder.path(), &[]).unwrap_err();
         assert!(problem.contains("set prefix to a directory of its own"), "{problem}");
         assert_eq!(mode(folder.path()), 0o1777);
     }

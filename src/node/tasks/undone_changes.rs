@@ -19,6 +19,8 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
 
+use crate::node::process::private_files::is_own_file;
+
 /// Start and end of the names of saved files. The time between them makes the names sort by age.
 const FILE_NAME: (&str, &str) = ("replaced-", ".yml");
 /// Maximum number of saved files; the oldest are removed.
@@ -123,8 +125,7 @@ fn describe(effect: ReplacementEffect, entity: &Entity) -> String {
 
 fn remove_old_files(prefix: &Path) -> io::Result<()> {
     let names = fs::read_dir(prefix)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let mut saved: Vec<String> =
-        names.filter(|name| name.starts_with(FILE_NAME.0) && name.ends_with(FILE_NAME.1)).collect();
+    let mut saved: Vec<String> = names.filter(|name| name.starts_with(FILE_NAME.0) && is_own_file(name)).collect();
     saved.sort_unstable();
     saved.iter().rev().skip(FILES_MAX).try_for_each(|name| fs::remove_file(prefix.join(name)))
 }
@@ -150,12 +151,12 @@ mod tests {
     fn only_the_oldest_saved_files_are_removed() {
         let prefix = tempfile::tempdir().unwrap();
         let saved: Vec<String> = (1..=7).map(|day| format!("replaced-2026010{day}T000000Z-1.5.yml")).collect();
-        for name in saved.iter().map(String::as_str).chain(["kong.yml"]) {
+        for name in saved.iter().map(String::as_str).chain(["replaced-1.yml"]) {
             fs::write(prefix.path().join(name), "").unwrap();
         }
         remove_old_files(prefix.path()).unwrap();
         let kept: Vec<bool> = saved.iter().map(|name| prefix.path().join(name).exists()).collect();
         assert_eq!(kept, [false, false, true, true, true, true, true]);
-        assert!(prefix.path().join("kong.yml").exists());
+        assert!(prefix.path().join("replaced-1.yml").exists());
     }
 }

@@ -27,6 +27,7 @@ use crate::node::telemetry::kong_line::KongLineFormat;
 use crate::settings::general::LogSettings;
 
 /// Handles to the error log for the rest of the node.
+#[derive(Clone)]
 pub struct Telemetry {
     log: ErrorLog,
     pub level: ErrorLogLevel,

@@ -1,7 +1,7 @@
 //! Start, signals and shutdown of a node: which ports are open, and what happens to running requests.
 
 use std::io::{BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Stdio;
 use std::sync::{Mutex, mpsc};
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, settings_of};
-use crate::harness::signal::Signal;
+use crate::harness::signal::{self, Signal};
 use crate::harness::time_limits::in_time;
 
 /// Maximum time for each wait.
@@ -142,6 +142,47 @@ fn log_files_are_reopened_on_sighup() {
         let text = |name| std::fs::read_to_string(folder.join(name)).unwrap_or_default();
         text("error.log").contains("opened again") && text("access.log").contains("GET /after")
     });
+}
+
+/// The signals of nginx that neither stop a node nor reopen its logs.
+const IGNORED_SIGNALS: [Signal; 5] = [Signal::USR2, Signal::WINCH, Signal::ALARM, Signal::IO, Signal::PIPE];
+
+#[test]
+fn sigusr1_reopens_the_logs_and_other_signals_end_neither_a_node_nor_its_drain() {
+    let settings = [("proxy_error_log", "error.log"), ("proxy_access_log", "access.log"), ("drain_delay", "600")];
+    let mut node = Node::started(settings);
+    let logs = ["access.log", "error.log"].map(|name| node.prefix().join(name));
+    for readiness in [200, 503] {
+        node.wait_for("the readiness is wrong", WAIT_MAX, |node| {
+            status(node, node.status, "/status/ready") == Some(readiness)
+        });
+        for log in &logs {
+            std::fs::remove_file(log).unwrap();
+        }
+
+        for signal in IGNORED_SIGNALS.into_iter().chain([Signal::USR1]) {
+            node.signal(signal);
+        }
+        node.wait_for("the logs are not created again", WAIT_MAX, |_| logs.iter().all(|log| log.exists()));
+        assert_eq!(status(&node, node.proxy, "/"), Some(404));
+        node.signal(Signal::TERM);
+    }
+    assert_eq!(node.wait_for_exit(WAIT_MAX), Some(0));
+}
+
+#[test]
+fn the_signals_of_nginx_do_not_end_a_start() {
+    let database = TcpListener::bind(free_address()).unwrap();
+    let port = database.local_addr().unwrap().port().to_string();
+    let node = Node::new([("database", "postgres"), ("pg_port", &port), ("pg_timeout", "60000")]);
+    let mut start = node.command("start --run-migrations").stderr(Stdio::null()).spawn().unwrap();
+
+    let connection = database.accept().unwrap();
+    for sent in IGNORED_SIGNALS.into_iter().chain([Signal::USR1, Signal::HUP]) {
+        signal::send(start.id(), sent);
+    }
+    drop((database, connection));
+    assert_eq!(start.wait().unwrap().code(), Some(1), "the start ends with the error about its database");
 }
 
 #[test]

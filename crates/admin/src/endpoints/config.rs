@@ -157,6 +157,9 @@ impl ConfigLoader {
                     return reply::with_notices(reply::with_dry_run(reply), &warnings);
                 }
                 let replaced = self.replace(handles, author, &loaded, hash).await;
+                // The response is prepared while another thread builds the snapshot.
+                let replaced =
+                    replaced.map(|revision| (config_reply::created(loaded.entities(), &handles.plugins), revision));
                 pace::drop_all(loaded.checked);
                 let (reply, revision) = match replaced {
                     Ok(replaced) => replaced,
@@ -173,6 +176,20 @@ impl ConfigLoader {
         }
     }
 
+    /// Replaces the configuration by the node's own file, after a load in progress. The error is a report for the terminal.
+    pub(crate) async fn load_file(&self, handles: &AdminHandles, file: &[u8]) -> Result<Revision, String> {
+        let _load_lock = self.load_lock.lock().await;
+        let loaded = declarative::load(file, &handles.plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
+        for warning in loaded.warnings(&handles.plugins) {
+            tracing::warn!("{warning}");
+        }
+
+        let author = HistoryAuthor { actor: "reload".to_owned(), ..HistoryAuthor::default() };
+        let replaced = self.replace(handles, &author, &loaded, hash_of_parts([file])).await;
+        pace::drop_all(loaded.checked);
+        replaced.map_err(|error| error.to_string())
+    }
+
     /// Stores a checked configuration in place of the current one. `hash` is the hash of the submitted text.
     async fn replace(
         &self,
@@ -180,14 +197,12 @@ impl ConfigLoader {
         author: &HistoryAuthor,
         loaded: &LoadedConfig,
         hash: String,
-    ) -> Result<(Reply, Revision), StoreError> {
+    ) -> Result<Revision, StoreError> {
         let hash = if loaded.checked.is_empty() { EMPTY_HASH.to_owned() } else { hash };
         let entities = handles.ledger.read(|catalog| with_history(catalog, loaded.entities(), author));
         let revision = handles.ledger.replace_all(entities).await?;
         *self.cached_hash.locked() = Some((revision, hash));
-        // The response is prepared while another thread builds the snapshot.
-        let response = config_reply::created(loaded.entities(), &handles.plugins);
-        Ok((response, revision))
+        Ok(revision)
     }
 }
 

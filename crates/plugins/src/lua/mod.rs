@@ -41,6 +41,7 @@ mod usage;
 #[cfg(feature = "lua")]
 mod worker;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -80,6 +81,14 @@ pub(crate) fn limits() -> DeclaredLimits {
 /// Runs the chunks of the plugin instance `plugin` in order, as its phase `rewrite` or `access`. They can wait.
 pub(crate) fn step(chunks: &[LuaChunk], phase: &LuaPhase<'_>, plugin: Uuid, exchange: &mut Exchange<'_>) -> Step {
     sandbox::step(chunks, phase, plugin, exchange)
+}
+
+/// Returns the files of Lua code that differ from what this process has loaded. Blocks the calling thread.
+pub fn changed_files() -> Vec<PathBuf> {
+    #[cfg(feature = "lua")]
+    return engine::modules::changed_files();
+    #[cfg(not(feature = "lua"))]
+    Vec::new()
 }
 
 /// Runs the timers of this thread for the last time. A worker calls this when it stops.

@@ -16,7 +16,7 @@ use crate::postgres::options::{PostgresAccess, quoted};
 use crate::postgres::schema::{ADDITIONS, MIGRATIONS, MigrationStatus, REQUIRED, check};
 
 /// Time limit for waiting for another migration and for the migrations themselves.
-const LIMIT: Duration = Duration::from_secs(120);
+pub(super) const LIMIT: Duration = Duration::from_secs(120);
 
 /// Key of the advisory lock; arbitrary, but it must never change.
 const LOCK: i64 = 0x7469_6465_6761_7465;
@@ -49,8 +49,8 @@ async fn migrate(access: PostgresAccess, create: bool) -> Result<Vec<String>, Po
     within(LIMIT, run(&connection.client, connector.options.schema(), create)).await
 }
 
-/// Applies the migrations in one transaction.
-async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>, PostgresError> {
+/// Begins a transaction that excludes other migrations. Fails if this program must not change the schema.
+pub(super) async fn begin(client: &Client, schema: &str) -> Result<MigrationStatus, PostgresError> {
     let name = quoted(schema);
     // With a stricter level as the database's default, the snapshot would be older than the lock.
     let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
@@ -61,6 +61,13 @@ async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>,
     if let Some(problem) = status.blocking_problem() {
         return Err(PostgresError::schema(problem));
     }
+    Ok(status)
+}
+
+/// Applies the migrations in one transaction.
+async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>, PostgresError> {
+    let name = quoted(schema);
+    let status = begin(client, schema).await?;
     if !create && !status.is_bootstrapped() {
         return Err(PostgresError::schema(status.problem().unwrap_or_default()));
     }

@@ -18,6 +18,7 @@ mod options;
 mod outcome;
 mod pool;
 mod read;
+mod reset;
 mod rows;
 mod schema;
 mod servers;
@@ -29,6 +30,7 @@ pub use kong::{KongRelease, KongTables};
 pub use migrate::{bootstrap, status, up};
 pub use options::{ConnectionParameters, ServerAddress};
 pub use options::{PostgresAccess, PostgresOptions};
+pub use reset::reset;
 pub use schema::MigrationStatus;
 
 use std::sync::Arc;

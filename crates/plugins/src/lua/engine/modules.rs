@@ -104,6 +104,13 @@ pub(crate) fn source(file: &Path) -> io::Result<Arc<[u8]>> {
     Ok(source)
 }
 
+/// Returns the files that have changed or disappeared since they were first read.
+pub(crate) fn changed_files() -> Vec<PathBuf> {
+    let mut sources = SOURCES.locked().clone();
+    sources.retain(|file, source| !fs::read(file).is_ok_and(|current| current[..] == source[..]));
+    sources.into_keys().collect()
+}
+
 /// Returns the compiled file of a module, or else a text that says why there is none.
 fn load_file(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     let (name, path) = (arguments.text(0, "name")?, arguments.text(1, "package.path")?);

@@ -1,0 +1,165 @@
+//! Reads the settings of a running node again, and finds the changes that need a restart.
+//!
+//! As in Kong, the node keeps its file and its variables unless the command has others. So a reload from another shell, or
+//! from cron, changes no setting.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fs, io};
+
+use aws_lc_rs::digest::{SHA256, digest};
+use tidegate_plugins::lua;
+
+use crate::node::process::control::ReloadRequest;
+use crate::settings::Settings;
+use crate::settings::database::{Database, DeclarativeSettings};
+use crate::settings::raw::{self, SettingsSources};
+use crate::settings::value::SettingValue;
+
+/// The settings that a reload applies.
+const APPLIED: [&str; 2] = ["declarative_config", "declarative_config_string"];
+
+/// The settings with files that a node reads only once.
+const READ_ONCE: [&str; 10] = [
+    "client_ssl_cert",
+    "client_ssl_cert_key",
+    "dns_hostsfile",
+    "lua_ssl_trusted_certificate",
+    "nginx_admin_ssl_client_certificate",
+    "nginx_proxy_proxy_ssl_trusted_certificate",
+    "nginx_sproxy_proxy_ssl_trusted_certificate",
+    "pg_ssl_cert",
+    "pg_ssl_cert_key",
+    "resolver_hosts_file",
+];
+/// Platforms rewrite this file for their own purposes, which must not fail a reload.
+const SYSTEM_HOSTS: &str = "/etc/hosts";
+
+const WAY_OUT: &str = "restart the node, as with `tidegate restart`, or take the change back";
+
+type Variables = BTreeMap<String, String>;
+
+/// The places from which a node reads its settings.
+#[derive(Clone)]
+pub(super) struct ReloadSources {
+    file: Option<PathBuf>,
+    environment: Variables,
+    started: Arc<StartState>,
+}
+
+/// The result of reading the settings again.
+pub(super) struct RereadSettings {
+    /// `None` for a node with a database.
+    pub declarative: Option<DeclarativeSettings>,
+    /// Sentences about the changes that need a restart. They contain no values.
+    pub unapplied: Vec<String>,
+    /// The sources for later reloads, so that these do not return to an earlier declarative file.
+    pub next: ReloadSources,
+}
+
+/// What a node has started with.
+struct StartState {
+    prefix: String,
+    is_declarative: bool,
+    values: BTreeMap<&'static str, SettingValue>,
+    /// The hashes of the files of each setting in `READ_ONCE`.
+    file_hashes: BTreeMap<&'static str, Vec<Vec<u8>>>,
+}
+
+impl ReloadSources {
+    pub(super) fn of_process(settings: &Settings) -> Self {
+        let started = StartState {
+            prefix: settings.node.prefix.display().to_string(),
+            is_declarative: matches!(settings.database, Database::Off(_)),
+            values: settings.values.clone(),
+            file_hashes: READ_ONCE.map(|name| (name, file_hashes(settings.values.get(name)))).into(),
+        };
+        Self { file: settings.file.clone(), environment: raw::environment().0, started: Arc::new(started) }
+    }
+
+    /// Reads the settings with the file and the variables of a command. Blocks the calling thread.
+    pub(super) fn read(mut self, request: ReloadRequest) -> Result<RereadSettings, String> {
+        let sources = SettingsSources {
+            environment: overlay(&self.environment, request.environment, &request.working_directory),
+            file: request.file.map(|file| request.working_directory.join(file)).or(self.file.clone()),
+            prefix: Some(self.started.prefix.clone()),
+            read_file: &read_again,
+        };
+        let settings = Settings::load(&sources).map_err(|problems| {
+            format!("the settings are invalid, so the node keeps its configuration: {}", problems.join("; "))
+        })?;
+
+        let unapplied = self.started.unapplied(&settings);
+        let declarative = match settings.database {
+            Database::Off(declarative) => self.started.is_declarative.then_some(declarative),
+            Database::Embedded | Database::Postgres(_) => None,
+        };
+
+        let is_applied =
+            |variable: &str| raw::setting_of_variable(variable).is_some_and(|name| APPLIED.contains(&name));
+        self.environment.retain(|variable, _| !is_applied(variable));
+        self.environment.extend(sources.environment.into_iter().filter(|(variable, _)| is_applied(variable)));
+        self.file = sources.file;
+        Ok(RereadSettings { declarative, unapplied, next: self })
+    }
+}
+
+impl StartState {
+    fn unapplied(&self, settings: &Settings) -> Vec<String> {
+        let mut changed = Vec::new();
+        for (name, value) in self.values.iter().filter(|(name, _)| !APPLIED.contains(name)) {
+            if settings.values.get(name) != Some(value) {
+                changed.push((*name).to_owned());
+            } else if self.file_hashes.get(name).is_some_and(|hashes| *hashes != file_hashes(Some(value))) {
+                changed.push(format!("{name} (the content of its file)"));
+            }
+        }
+        let code = Vec::from_iter(lua::changed_files().iter().map(|path| path.display().to_string()));
+
+        let lists = [("settings", changed), ("code of plugins", code)].into_iter().filter(|(_, list)| !list.is_empty());
+        lists.map(|(what, list)| format!("cannot apply changed {what}: {}: {WAY_OUT}", list.join(", "))).collect()
+    }
+}
+
+/// Reads a file, but not a pipe: that yields its content only once, and may block forever.
+pub(super) fn read_again(path: &Path) -> io::Result<Vec<u8>> {
+    let kind = fs::metadata(path)?.file_type();
+    if kind.is_fifo() || kind.is_socket() || (kind.is_char_device() && path != Path::new("/dev/null")) {
+        return Err(io::Error::other("only a regular file can be read again"));
+    }
+    fs::read(path)
+}
+
+pub(super) fn hash(content: &[u8]) -> Vec<u8> {
+    digest(&SHA256, content).as_ref().to_vec()
+}
+
+/// Returns the hashes of the files that a value names. Items that are no paths, such as PEM text, have none.
+fn file_hashes(value: Option<&SettingValue>) -> Vec<Vec<u8>> {
+    let items = match value {
+        Some(SettingValue::Text(item)) => std::slice::from_ref(item),
+        Some(SettingValue::List(items)) => items.as_slice(),
+        Some(SettingValue::Unset | SettingValue::Flag(_) | SettingValue::Number(_)) | None => &[],
+    };
+    let paths = items.iter().filter(|item| *item != SYSTEM_HOSTS).map(Path::new);
+    paths.filter_map(|path| read_again(path).ok()).map(|content| hash(&content)).collect()
+}
+
+/// Returns the variables of a node with those of a command that runs in `folder`. If the command has a new value for a
+/// setting, only its variables for that setting count, whatever their precedence.
+fn overlay(of_node: &Variables, mut of_command: Variables, folder: &Path) -> Variables {
+    let mut merged = of_node.clone();
+    for (variable, value) in &mut of_command {
+        let is_new = of_node.get(variable) != Some(&*value);
+        let Some(setting) = raw::setting_of_variable(variable).filter(|_| is_new) else { continue };
+        merged.retain(|other, _| raw::setting_of_variable(other) != Some(setting));
+
+        if setting == "declarative_config" && folder.join(&*value).is_file() {
+            *value = folder.join(&*value).display().to_string();
+        }
+    }
+    merged.extend(of_command);
+    merged
+}
