@@ -81,6 +81,10 @@ impl ReloadSources {
 
     /// Reads the settings with the file and the variables of a command. Blocks the calling thread.
     pub(super) fn read(mut self, request: ReloadRequest) -> Result<RereadSettings, String> {
+        if request.file.is_some() {
+            // The variables of earlier commands would override the file that this one names.
+            self.environment = raw::environment().0;
+        }
         let sources = SettingsSources {
             environment: overlay(&self.environment, request.environment, &request.working_directory),
             file: request.file.map(|file| request.working_directory.join(file)).or(self.file.clone()),

@@ -161,6 +161,17 @@ fn later_reloads_keep_to_the_file_that_a_command_has_named() {
 }
 
 #[test]
+fn a_named_file_of_settings_replaces_the_variables_of_earlier_reloads() {
+    let node = Node::started([("database", "off")]);
+    reload(&node, &[("KONG_DECLARATIVE_CONFIG", &write(&node, "once.yml", accepting("old")))]).unwrap();
+
+    let file = write(&node, "kong.yml", accepting("new"));
+    write(&node, "other.conf", format!("declarative_config = {file}"));
+    check(&node, "reload -c other.conf", 0, "kong.yml", "");
+    assert_eq!(accepted_keys(&node), ["new"]);
+}
+
+#[test]
 fn a_posted_configuration_stays_until_the_file_is_changed_or_named() {
     let node = declarative_node().into_ready();
     node.admin_ok("POST", "/config", &accepting("posted"));
