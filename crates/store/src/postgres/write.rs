@@ -24,15 +24,6 @@ use crate::{StoreError, StoreUpdates, Transaction};
 /// Maximum number of changes in the log. A reader that lacks more gets the complete contents.
 const LOG_MAX: i64 = 100_000;
 
-/// Gives their current state to the logged API keys that `overwrite_clear_keys` does not find by their id: those in
-/// rollouts, and those of deleted credentials. `CASE` keeps the server from looking up all other rows.
-const OVERWRITE_KEY_COPIES: &str = "UPDATE changes AS logged \
-    SET doc = (SELECT doc FROM entities WHERE kind = logged.kind AND id = logged.id) \
-    WHERE CASE WHEN (kind = 'rollout_changes' AND doc ->> 'kind' = 'keyauth_credentials') \
-        OR (kind = 'keyauth_credentials' AND doc IS NOT NULL \
-            AND id IN (SELECT id FROM changes WHERE kind = 'keyauth_credentials' AND doc IS NULL)) \
-    THEN doc IS DISTINCT FROM (SELECT doc FROM entities WHERE kind = logged.kind AND id = logged.id) END";
-
 /// Mode of writing transactions. The server probes a silent connection, because all other writers wait for it.
 const WRITING: &str = "ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 60000; \
     SET LOCAL tcp_keepalives_idle = 2; SET LOCAL tcp_keepalives_interval = 1; SET LOCAL tcp_keepalives_count = 2";
@@ -290,9 +281,7 @@ async fn write(
             statements.extend(phase.statements(part, number));
         }
     }
-    if changes.iter().any(outdates_clear_keys) {
-        statements.push(Statement::new(OVERWRITE_KEY_COPIES));
-    }
+    statements.extend(overwrite_key_copies(changes, number));
     statements.extend(advance_revision(number));
     let writing = try_join_all(statements.iter().map(|statement| statement.run(client)));
     let (_, are_new, fingerprint) =
@@ -431,6 +420,25 @@ fn overwrite_clear_keys(changes: &[Change]) -> Option<Statement> {
          WHERE kind = 'keyauth_credentials' AND changes.id = new.id AND changes.doc -> 'key' <> new.doc::jsonb -> 'key'",
     );
     (!ids.is_empty()).then(|| update.with(ids, Type::UUID_ARRAY).with(texts, Type::TEXT_ARRAY))
+}
+
+/// Returns the statement that gives their current state to the logged API keys that `overwrite_clear_keys` does not find by
+/// their id: those in rollouts, and those of deleted credentials. It reads the whole log, so the creation of a key skips
+/// that. `CASE` keeps the server from looking up the entities of all other rows.
+fn overwrite_key_copies(changes: &[Change], number: i64) -> Option<Statement> {
+    let outdating: Vec<_> = changes.iter().filter(|change| outdates_clear_keys(change)).collect();
+    let is_of_rollout = outdating.iter().any(|change| !change.kind.has_hashable_key());
+    let ids: Vec<_> = outdating.iter().map(|change| change.id).collect();
+    let update = Statement::new(
+        "UPDATE changes AS logged SET doc = (SELECT doc FROM entities WHERE kind = logged.kind AND id = logged.id) \
+         WHERE ($1 OR (SELECT count(*) FROM changes WHERE kind = 'keyauth_credentials' AND id = ANY ($2) AND number < $3) > 0) \
+         AND CASE WHEN (kind = 'rollout_changes' AND doc ->> 'kind' = 'keyauth_credentials') \
+             OR (kind = 'keyauth_credentials' AND doc IS NOT NULL \
+                 AND id IN (SELECT id FROM changes WHERE kind = 'keyauth_credentials' AND doc IS NULL)) \
+         THEN doc IS DISTINCT FROM (SELECT doc FROM entities WHERE kind = logged.kind AND id = logged.id) END",
+    );
+    (!ids.is_empty())
+        .then(|| update.with(is_of_rollout, Type::BOOL).with(ids, Type::UUID_ARRAY).with(number, Type::INT8))
 }
 
 /// Returns the statement that appends the changes to the log.
