@@ -162,8 +162,11 @@ fn later_reloads_keep_to_the_file_that_a_command_has_named() {
 
 #[test]
 fn a_named_file_of_settings_replaces_the_variables_of_earlier_reloads() {
-    let node = Node::started([("database", "off")]);
+    let mut node = Node::new([("database", "off")]);
+    node.start();
+    node.wait_for("the node does not answer", START_LIMIT, |node| node.get(node.admin, "/").is_ok());
     reload(&node, &[("KONG_DECLARATIVE_CONFIG", &write(&node, "once.yml", accepting("old")))]).unwrap();
+    node.wait_ready(START_LIMIT);
 
     let file = write(&node, "kong.yml", accepting("new"));
     write(&node, "other.conf", format!("declarative_config = {file}"));
