@@ -23,8 +23,12 @@ fn node(url: &str, settings: &[(&str, &str)]) -> Node {
 fn backend() -> Backend {
     Backend::with_handler(|mut stream| {
         let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while read_head(&mut reader).is_some() {
-            let head = "Content-Type: text/html\r\nX-Own: 1\r\nX-Own: 2\r\nSet-Cookie: a=1\r\nSet-Cookie: id=7; Path=/";
+        while let Some(request) = read_head(&mut reader) {
+            let mut head = "Content-Type: text/html\r\nX-Own: 1\r\nX-Own: 2".to_owned();
+            // The cache reuses no response that sets a cookie.
+            if !request.text.contains("case=MISS") {
+                head += "\r\nSet-Cookie: a=1\r\nSet-Cookie: id=7; Path=/";
+            }
             let _ = write!(stream, "HTTP/1.1 200 OK\r\n{head}\r\nContent-Length: {BODY_BYTES}\r\n\r\n");
             let _ = stream.write_all(&[b'x'; BODY_BYTES]);
         }
