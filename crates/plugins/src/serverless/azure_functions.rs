@@ -12,6 +12,7 @@ use tidegate_core::entity::declare::fields::PROTOCOLS;
 use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::entity::syntax::path;
+use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, RemoteServer, secret_header_value};
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
@@ -123,6 +124,7 @@ impl Plugin for AzureFunction {
             call.target.extend(["?", &path::escape(exchange.query())]);
         }
         let (started, reply) = (Instant::now(), self.outbound.http(call));
+        HeldCounts::count_forwarded(exchange);
         Step::wait_for(async move {
             Step::Respond(match reply.await {
                 Ok(mut reply) => {

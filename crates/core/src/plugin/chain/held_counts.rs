@@ -34,6 +34,11 @@ impl HeldCounts {
         }
     }
 
+    /// Counts the request because a plugin forwards it in place of the proxy. A failure of that call is no refusal.
+    pub fn count_forwarded(exchange: &mut Exchange<'_>) {
+        Self::settle(exchange, &Step::Continue);
+    }
+
     /// Counts the request, unless `step` refuses it.
     #[inline]
     pub(crate) fn settle(exchange: &mut Exchange<'_>, step: &Step) {

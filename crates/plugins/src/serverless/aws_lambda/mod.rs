@@ -19,6 +19,7 @@ use tidegate_core::entity::declare::format;
 use tidegate_core::entity::declare::rules;
 use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpProxy, Outbound, RemoteServer};
 use tidegate_core::plugin::{
@@ -268,6 +269,7 @@ impl Plugin for AwsLambda {
         }
         let payload = payload(exchange, body.filter(|body| !body.is_empty()), self.payload);
         let (function, now_s) = (Arc::clone(&self.function), exchange.now_s);
+        HeldCounts::count_forwarded(exchange);
         Step::wait_for(async move {
             match function.invoke(payload.into(), now_s).await {
                 Ok(response) => Step::Respond(response),
