@@ -10,4 +10,9 @@ pub mod settings;
 pub use tidegate_core::version::{KONG_VERSION, VERSION};
 
 #[doc(hidden)]
-pub use crate::compat::*;
+pub use tidegate_core::counter;
+
+#[doc(hidden)]
+pub use crate::compat::{
+    admin, balancer, cluster, entity, http1, listen, pace, plugin, proxy, router, snapshot, store, traffic,
+};

@@ -511,7 +511,7 @@ macro_rules! methods {
 
 /// Compiles a file of paths with `released` standing for a crate.
 macro_rules! paths_of {
-    ($module:ident, $released:ident, $file:literal) => {
+    ($module:ident, $released:path, $file:literal) => {
         mod $module {
             use $released as released;
             include!($file);
@@ -536,4 +536,17 @@ mod cc4bbc6f {
     paths_of!(proxy_crate, tidegate_proxy, "releases/cc4bbc6f/paths/proxy.rs.in");
     paths_of!(snapshot_crate, tidegate_snapshot, "releases/cc4bbc6f/paths/snapshot.rs.in");
     paths_of!(store_crate, tidegate_store, "releases/cc4bbc6f/paths/store.rs.in");
+
+    paths_of!(admin_through_the_program, tidegate::admin, "releases/cc4bbc6f/paths/admin.rs.in");
+    paths_of!(cluster_through_the_program, tidegate::cluster, "releases/cc4bbc6f/paths/cluster.rs.in");
+    paths_of!(proxy_through_the_program, tidegate::proxy, "releases/cc4bbc6f/paths/proxy.rs.in");
+    paths_of!(snapshot_through_the_program, tidegate::snapshot, "releases/cc4bbc6f/paths/snapshot.rs.in");
+    paths_of!(store_through_the_program, tidegate::store, "releases/cc4bbc6f/paths/store.rs.in");
+    paths_of!(core_through_the_program, crate::cc4bbc6f::core_modules, "releases/cc4bbc6f/paths/core.rs.in");
+
+    /// The modules of `tidegate-core`, by their paths in the program where it has one.
+    mod core_modules {
+        pub use tidegate::{balancer, counter, entity, http1, listen, pace, plugin, router, traffic};
+        pub use tidegate_core::*;
+    }
 }

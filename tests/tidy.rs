@@ -455,7 +455,7 @@ fn generic_code_names_no_entity_kind() {
 #[test]
 fn only_the_exchange_runs_plugin_chains() {
     let allowed = [
-        "crates/core/src/compat.rs",
+        "crates/core/src/compat/",
         "crates/core/src/plugin/",
         "crates/snapshot/src/",
         "crates/proxy/src/exchange/",

@@ -1,28 +1,530 @@
-//! The entities of `tidegate-core`, also under the paths of earlier releases.
+//! The released names in `tidegate::entity`.
 
-pub use tidegate_core::entity::*;
+pub use tidegate_core::entity::{Change, Doc, Entity, Kind, Reference, StampedChange};
 
-#[doc(hidden)]
-pub use tidegate_core::entity::declarative::kong_import;
-#[doc(hidden)]
-pub use tidegate_core::entity::declare::{check, fields, format, rules, violations};
-#[doc(hidden)]
-pub use tidegate_core::entity::kind::{plugin_declaration, unknown_kind};
-#[doc(hidden)]
-pub use tidegate_core::entity::kinds::credentials::{
-    acl, basicauth_credential, hmacauth_credential, jwt_secret, keyauth_credential, oauth2_authorization_code,
-    oauth2_credential, oauth2_token, session,
-};
-#[doc(hidden)]
-pub use tidegate_core::entity::kinds::{
-    acme_storage, ca_certificate, cache_purge, certificate, consumer, consumer_group, consumer_group_consumer,
-    filter_chain, key, key_set, plugin, route, service, sni, strict_weights, target, upstream, upstream_tags, vault,
-};
-#[doc(hidden)]
-pub use tidegate_core::entity::stored::{batch, checked};
-#[doc(hidden)]
-pub use tidegate_core::entity::syntax::{bounded_regex, bounded_tree, lua_table, path, url, x509};
-#[doc(hidden)]
-pub use tidegate_core::entity::validate::{form, recheck, rejection, shorthand};
-#[doc(hidden)]
-pub use tidegate_core::entity::write::{child_list, foreign};
+pub mod acl {
+    pub use tidegate_core::entity::kinds::credentials::acl::{AclMembership, DECLARATION};
+}
+pub mod acme_storage {
+    pub use tidegate_core::entity::kinds::acme_storage::DECLARATION;
+}
+pub mod basicauth_credential {
+    pub use tidegate_core::entity::kinds::credentials::basicauth_credential::{
+        BasicauthCredential, DECLARATION, password_digest, password_hash,
+    };
+}
+pub mod batch {
+    pub use tidegate_core::entity::stored::batch::EntityBatch;
+}
+pub mod bounded_regex {
+    pub use tidegate_core::entity::syntax::bounded_regex::{BoundedRegex, SearchBudget};
+
+    pub mod pcre {
+        pub use tidegate_core::entity::syntax::bounded_regex::pcre::{
+            PatternError, PcrePattern, classify, is_linear, translate,
+        };
+    }
+}
+pub mod bounded_tree {
+    pub use tidegate_core::entity::syntax::bounded_tree::{LIST_BYTES_PER_BYTE, TreeReader, repeated_member};
+}
+pub mod ca_certificate {
+    pub use tidegate_core::entity::kinds::ca_certificate::{CaCertificate, DECLARATION};
+}
+pub mod cache_purge {
+    pub use tidegate_core::entity::kinds::cache_purge::{DECLARATION, TTL_S};
+}
+pub mod catalog {
+    pub use tidegate_core::entity::catalog::{Catalog, CatalogPage, ListFilter, TagFilter, references, unique_keys};
+
+    pub mod conflicts {
+        pub use tidegate_core::entity::catalog::conflicts::{DanglingReference, EntitiesInForce, KeyConflict};
+    }
+    pub mod draft {
+        pub use tidegate_core::entity::catalog::draft::{Draft, EntityEdit};
+    }
+    pub mod journal {
+        pub use tidegate_core::entity::catalog::journal::JournalPosition;
+    }
+    pub mod lookup {
+        pub use tidegate_core::entity::catalog::lookup::Lookup;
+    }
+}
+pub mod certificate {
+    pub use tidegate_core::entity::kinds::certificate::{CertificatePairs, DECLARATION};
+}
+pub mod check {
+    pub use tidegate_core::entity::declare::check::{REQUIRED, UNKNOWN, all, integer, is_nonempty, matches, one, uuid};
+}
+pub mod checked {
+    pub use tidegate_core::entity::stored::checked::{Checked, expired};
+}
+pub mod child_list {
+    pub use tidegate_core::entity::write::child_list::{
+        RequestedChildren, add, check, find_parent, replace, show, take,
+    };
+}
+pub mod consumer {
+    pub use tidegate_core::entity::kinds::consumer::{Consumer, DECLARATION};
+}
+pub mod consumer_group {
+    pub use tidegate_core::entity::kinds::consumer_group::{ConsumerGroup, DECLARATION};
+}
+pub mod consumer_group_consumer {
+    pub use tidegate_core::entity::kinds::consumer_group_consumer::{DECLARATION, GroupMembership};
+}
+pub mod declarative {
+    pub use tidegate_core::entity::declarative::{
+        ConfigErrors, JsonProblem, LoadedConfig, Outline, check, export, load, parse,
+    };
+
+    pub mod kong_import {
+        pub use tidegate_core::entity::declarative::kong_import::{KongImport, RefusedRow, SkippedRows};
+    }
+}
+pub mod declare {
+    pub use tidegate_core::entity::declare::{
+        Auto, Check, ChildList, CrossEntityCheck, Declaration, DeletionCheck, DescribedCheck, DocumentRule,
+        EntityLookup, Field, FieldDeprecation, FieldMatch, FieldType, ForbiddenValue, HashSecrets, KindEndpoint,
+        LinkedList, Literal, Nesting, OnDelete, OnKeyConflict, Override, PluginFields, ProposedWrite, RecordSchema,
+        Replacement, Rewrite, Shorthand, StringFormat, Variant, Variants, Violation,
+    };
+
+    pub mod check {
+        pub use tidegate_core::entity::declare::check::{
+            REQUIRED, UNKNOWN, all, integer, is_nonempty, matches, one, uuid,
+        };
+    }
+    pub mod fields {
+        pub use tidegate_core::entity::declare::fields::{
+            CREATED_AT, ID, NAME, PROTOCOL, PROTOCOLS, TAGS, UPDATED_AT, timeout,
+        };
+    }
+    pub mod format {
+        pub use tidegate_core::entity::declare::format::{
+            COOKIE_NAME, HEADER_NAME, HOST, HOST_WITH_OPTIONAL_PORT, HTTP_METHOD, IP_OR_CIDR, PATH, ROUTE_HEADER_NAME,
+            ROUTE_HOST, ROUTER_PATH, SNI, TAG, UPSTREAM_NAME, URL, UTF8_NAME, WILDCARD_HOST,
+        };
+    }
+    pub mod inert {
+        pub use tidegate_core::entity::declare::inert::{InertFields, InertValues, is_blank};
+    }
+    pub mod rules {
+        pub use tidegate_core::entity::declare::rules::{is_vault_reference, run, value_at};
+    }
+    pub mod violations {
+        pub use tidegate_core::entity::declare::violations::{Violation, Violations};
+    }
+}
+pub mod descriptions {
+    pub use tidegate_core::entity::descriptions::{Descriptions, nested_fields, of_kind};
+}
+pub mod doc {
+    pub use tidegate_core::entity::doc::{Doc, Reference};
+}
+pub mod fields {
+    pub use tidegate_core::entity::declare::fields::{
+        CREATED_AT, ID, NAME, PROTOCOL, PROTOCOLS, TAGS, UPDATED_AT, timeout,
+    };
+}
+pub mod filter_chain {
+    pub use tidegate_core::entity::kinds::filter_chain::DECLARATION;
+}
+pub mod foreign {
+    pub use tidegate_core::entity::write::foreign::resolve;
+}
+pub mod form {
+    pub use tidegate_core::entity::validate::form::{ARGUMENTS_MAX, FormPairs, coerce, coerce_booleans, expand};
+}
+pub mod format {
+    pub use tidegate_core::entity::declare::format::{
+        COOKIE_NAME, HEADER_NAME, HOST, HOST_WITH_OPTIONAL_PORT, HTTP_METHOD, IP_OR_CIDR, PATH, ROUTE_HEADER_NAME,
+        ROUTE_HOST, ROUTER_PATH, SNI, TAG, UPSTREAM_NAME, URL, UTF8_NAME, WILDCARD_HOST,
+    };
+}
+pub mod history {
+    pub use tidegate_core::entity::history::{of_replacement, placed, record, record_as, record_import};
+
+    pub mod format {
+        pub use tidegate_core::entity::history::format::{HistoryAuthor, HistoryEntry, StoredHistory};
+    }
+    pub mod going_back {
+        pub use tidegate_core::entity::history::going_back::{
+            GoingBack, HistoryRefusal, HistoryTarget, LeftOutReason, NamedChange, WentBack,
+        };
+    }
+    pub mod lines {
+        pub use tidegate_core::entity::history::lines::{ChangeLine, ChangeNames, of_edits};
+    }
+    pub mod retention {
+        pub use tidegate_core::entity::history::retention::{HistoryLimits, size, trim};
+    }
+}
+pub mod hmacauth_credential {
+    pub use tidegate_core::entity::kinds::credentials::hmacauth_credential::{DECLARATION, HmacauthCredential};
+}
+pub mod jwt_secret {
+    pub use tidegate_core::entity::kinds::credentials::jwt_secret::{DECLARATION, JwtSecret, public_key};
+}
+pub mod key {
+    pub use tidegate_core::entity::kinds::key::DECLARATION;
+}
+pub mod key_set {
+    pub use tidegate_core::entity::kinds::key_set::DECLARATION;
+}
+pub mod keyauth_credential {
+    pub use tidegate_core::entity::kinds::credentials::keyauth_credential::{
+        DECLARATION, HASH_KEY, KeyauthCredential, LAST_USED_AT, is_hashed, key_of,
+    };
+}
+pub mod kind {
+    pub use tidegate_core::entity::kind::Kind;
+
+    pub mod plugin_declaration {
+        pub use tidegate_core::entity::kind::plugin_declaration::{
+            ConfigNotice, ConfigReview, EntityReview, PluginDeclaration, Plugins, SchemaProgram, UnsupportedPlugins,
+        };
+    }
+    pub mod unknown_kind {}
+}
+pub mod kinds {
+    pub mod acme_storage {
+        pub use tidegate_core::entity::kinds::acme_storage::DECLARATION;
+    }
+    pub mod automatic_weights {
+        pub use tidegate_core::entity::kinds::automatic_weights::{AutomaticWeights, DECLARATION, ENTITY_ID};
+    }
+    pub mod billing_tags {
+        pub use tidegate_core::entity::kinds::billing_tags::{COST_MAX, parse_cost};
+    }
+    pub mod ca_certificate {
+        pub use tidegate_core::entity::kinds::ca_certificate::{CaCertificate, DECLARATION};
+    }
+    pub mod cache_purge {
+        pub use tidegate_core::entity::kinds::cache_purge::{DECLARATION, TTL_S};
+    }
+    pub mod certificate {
+        pub use tidegate_core::entity::kinds::certificate::{CertificatePairs, DECLARATION};
+    }
+    pub mod consumer {
+        pub use tidegate_core::entity::kinds::consumer::{Consumer, DECLARATION};
+    }
+    pub mod consumer_group {
+        pub use tidegate_core::entity::kinds::consumer_group::{ConsumerGroup, DECLARATION};
+    }
+    pub mod consumer_group_consumer {
+        pub use tidegate_core::entity::kinds::consumer_group_consumer::{DECLARATION, GroupMembership};
+    }
+    pub mod credentials {
+        pub mod acl {
+            pub use tidegate_core::entity::kinds::credentials::acl::{AclMembership, DECLARATION};
+        }
+        pub mod admin_token {
+            pub use tidegate_core::entity::kinds::credentials::admin_token::{DECLARATION, ROLES};
+        }
+        pub mod basicauth_credential {
+            pub use tidegate_core::entity::kinds::credentials::basicauth_credential::{
+                BasicauthCredential, DECLARATION, password_digest, password_hash,
+            };
+        }
+        pub mod hmacauth_credential {
+            pub use tidegate_core::entity::kinds::credentials::hmacauth_credential::{DECLARATION, HmacauthCredential};
+        }
+        pub mod jwt_secret {
+            pub use tidegate_core::entity::kinds::credentials::jwt_secret::{DECLARATION, JwtSecret, public_key};
+        }
+        pub mod keyauth_credential {
+            pub use tidegate_core::entity::kinds::credentials::keyauth_credential::{
+                DECLARATION, HASH_KEY, KeyauthCredential, LAST_USED_AT, is_hashed, key_of,
+            };
+        }
+        pub mod mtls_auth_credential {
+            pub use tidegate_core::entity::kinds::credentials::mtls_auth_credential::{
+                DECLARATION, MtlsAuthCredential,
+            };
+        }
+        pub mod oauth2_authorization_code {
+            pub use tidegate_core::entity::kinds::credentials::oauth2_authorization_code::{
+                DECLARATION, Oauth2AuthorizationCode,
+            };
+        }
+        pub mod oauth2_credential {
+            pub use tidegate_core::entity::kinds::credentials::oauth2_credential::{
+                ClientType, DECLARATION, Oauth2Credential, verify_secret,
+            };
+        }
+        pub mod oauth2_token {
+            pub use tidegate_core::entity::kinds::credentials::oauth2_token::{DECLARATION, Oauth2Token};
+        }
+        pub mod session {
+            pub use tidegate_core::entity::kinds::credentials::session::{DECLARATION, StoredSession};
+        }
+    }
+    pub mod filter_chain {
+        pub use tidegate_core::entity::kinds::filter_chain::DECLARATION;
+    }
+    pub mod key {
+        pub use tidegate_core::entity::kinds::key::DECLARATION;
+    }
+    pub mod key_set {
+        pub use tidegate_core::entity::kinds::key_set::DECLARATION;
+    }
+    pub mod plugin {
+        pub use tidegate_core::entity::kinds::plugin::{DECLARATION, PluginInstance, is_for_streams_only};
+    }
+    pub mod route {
+        pub use tidegate_core::entity::kinds::route::{
+            DECLARATION, Route, RouteAddress, SNIS_NEED_TLS, WITH_EXPRESSIONS,
+        };
+    }
+    pub mod service {
+        pub use tidegate_core::entity::kinds::service::{DECLARATION, Service, TlsSans};
+    }
+    pub mod service_tags {
+        pub use tidegate_core::entity::kinds::service_tags::{KeepaliveTags, RegionTags, selects_http2};
+    }
+    pub mod sni {
+        pub use tidegate_core::entity::kinds::sni::{DECLARATION, Sni};
+    }
+    pub mod streams {
+        pub use tidegate_core::entity::kinds::streams::{
+            ProxyProtocol, STREAM_MARKERS, STREAM_PROTOCOLS, has_stream_protocol, runs_for_streams,
+        };
+    }
+    pub mod strict_weights {
+        pub use tidegate_core::entity::kinds::strict_weights::{DECLARATION, NODES_MAX, StrictWeights};
+    }
+    pub mod target {
+        pub use tidegate_core::entity::kinds::target::{DECLARATION, Target, normalised};
+    }
+    pub mod upstream {
+        pub use tidegate_core::entity::kinds::upstream::{
+            ActiveChecks, DECLARATION, HealthChecks, HealthyRule, PassiveChecks, UnhealthyRule, Upstream,
+            tcp_checks_notice,
+        };
+    }
+    pub mod upstream_tags {
+        pub use tidegate_core::entity::kinds::upstream_tags::{LocalityTag, UpstreamTags};
+    }
+    pub mod vault {
+        pub use tidegate_core::entity::kinds::vault::{DECLARATION, ENVIRONMENT, VAULTS, Vault, VaultConfig};
+    }
+}
+pub mod kong_import {
+    pub use tidegate_core::entity::declarative::kong_import::{KongImport, RefusedRow, SkippedRows};
+}
+pub mod lua_table {
+    pub use tidegate_core::entity::syntax::lua_table::{block, line, sorted};
+}
+pub mod oauth2_authorization_code {
+    pub use tidegate_core::entity::kinds::credentials::oauth2_authorization_code::{
+        DECLARATION, Oauth2AuthorizationCode,
+    };
+}
+pub mod oauth2_credential {
+    pub use tidegate_core::entity::kinds::credentials::oauth2_credential::{
+        ClientType, DECLARATION, Oauth2Credential, verify_secret,
+    };
+}
+pub mod oauth2_token {
+    pub use tidegate_core::entity::kinds::credentials::oauth2_token::{DECLARATION, Oauth2Token};
+}
+pub mod path {
+    pub use tidegate_core::entity::syntax::path::{
+        decode_unreserved, escape, escape_into, is_rejected, needs_escapes, normalise,
+    };
+}
+pub mod plugin {
+    pub use tidegate_core::entity::kinds::plugin::{DECLARATION, PluginInstance, is_for_streams_only};
+}
+pub mod plugin_declaration {
+    pub use tidegate_core::entity::kind::plugin_declaration::{
+        ConfigNotice, ConfigReview, EntityReview, PluginDeclaration, Plugins, SchemaProgram, UnsupportedPlugins,
+    };
+}
+pub mod recheck {
+    pub use tidegate_core::entity::validate::recheck::recheck;
+}
+pub mod rejection {
+    pub use tidegate_core::entity::validate::rejection::Rejection;
+}
+pub mod rollout {
+    pub use tidegate_core::entity::rollout::{OPEN_MAX, StoredRollout, abort_concerned, trim};
+
+    pub mod changes {
+        pub use tidegate_core::entity::rollout::changes::{
+            CHANGES_MAX, apply, count, digest, edits, label, states, store,
+        };
+    }
+    pub mod concerned {
+        pub use tidegate_core::entity::rollout::concerned::routes;
+    }
+}
+pub mod route {
+    pub use tidegate_core::entity::kinds::route::{DECLARATION, Route, RouteAddress, SNIS_NEED_TLS, WITH_EXPRESSIONS};
+}
+pub mod rules {
+    pub use tidegate_core::entity::declare::rules::{is_vault_reference, run, value_at};
+}
+pub mod schema {
+    pub use tidegate_core::entity::schema::{of_config, of_kind, of_plugin, of_required_record};
+}
+pub mod secrets {
+    pub use tidegate_core::entity::secrets::Secrets;
+}
+pub mod service {
+    pub use tidegate_core::entity::kinds::service::{DECLARATION, Service, TlsSans};
+}
+pub mod session {
+    pub use tidegate_core::entity::kinds::credentials::session::{DECLARATION, StoredSession};
+}
+pub mod shorthand {
+    pub use tidegate_core::entity::validate::shorthand::{add_aliases, expand};
+}
+pub mod sni {
+    pub use tidegate_core::entity::kinds::sni::{DECLARATION, Sni};
+}
+pub mod stored {
+    pub use tidegate_core::entity::stored::{Change, Entity, StampedChange};
+
+    pub mod batch {
+        pub use tidegate_core::entity::stored::batch::EntityBatch;
+    }
+    pub mod checked {
+        pub use tidegate_core::entity::stored::checked::{Checked, expired};
+    }
+}
+pub mod strict_weights {
+    pub use tidegate_core::entity::kinds::strict_weights::{DECLARATION, NODES_MAX, StrictWeights};
+}
+pub mod syntax {
+    pub mod bounded_regex {
+        pub use tidegate_core::entity::syntax::bounded_regex::{BoundedRegex, SearchBudget};
+
+        pub mod pcre {
+            pub use tidegate_core::entity::syntax::bounded_regex::pcre::{
+                PatternError, PcrePattern, classify, is_linear, translate,
+            };
+        }
+    }
+    pub mod bounded_tree {
+        pub use tidegate_core::entity::syntax::bounded_tree::{LIST_BYTES_PER_BYTE, TreeReader, repeated_member};
+    }
+    pub mod excerpt {
+        pub use tidegate_core::entity::syntax::excerpt::{shorten, shorten_tree};
+    }
+    pub mod fly_names {
+        pub use tidegate_core::entity::syntax::fly_names::{app_of, is_proxied};
+    }
+    pub mod fly_replay {
+        pub use tidegate_core::entity::syntax::fly_replay::{Replay, json_without_caching};
+    }
+    pub mod invisible {
+        pub use tidegate_core::entity::syntax::invisible::{name, reveal};
+    }
+    pub mod key_hash {
+        pub use tidegate_core::entity::syntax::key_hash::{PREFIX, hash, is_stored_form, stored_form};
+    }
+    pub mod lua_table {
+        pub use tidegate_core::entity::syntax::lua_table::{block, line, sorted};
+    }
+    pub mod misspelling {
+        pub use tidegate_core::entity::syntax::misspelling::{distance, nearest};
+    }
+    pub mod path {
+        pub use tidegate_core::entity::syntax::path::{
+            decode_unreserved, escape, escape_into, is_rejected, needs_escapes, normalise,
+        };
+    }
+    pub mod path_readings {
+        pub use tidegate_core::entity::syntax::path_readings::{
+            decoded_path, other_readings, request_path, without_dot_segment,
+        };
+    }
+    pub mod pem {
+        pub use tidegate_core::entity::syntax::pem::{certificates, private_key};
+    }
+    pub mod saved_text {
+        pub use tidegate_core::entity::syntax::saved_text::{decode, read};
+    }
+    pub mod url {
+        pub use tidegate_core::entity::syntax::url::UrlParts;
+    }
+    pub mod x509 {
+        pub use tidegate_core::entity::syntax::x509::{
+            CertificateSummary, PublicKeyValue, certificate, certificate_count, check_certificate, check_private_key,
+            hex, private_key, public_key,
+        };
+
+        pub mod name {
+            pub use tidegate_core::entity::syntax::x509::name::{ComparableName, attribute_text, attribute_type};
+        }
+    }
+}
+pub mod target {
+    pub use tidegate_core::entity::kinds::target::{DECLARATION, Target, normalised};
+}
+pub mod unknown_kind {}
+pub mod upstream {
+    pub use tidegate_core::entity::kinds::upstream::{
+        ActiveChecks, DECLARATION, HealthChecks, HealthyRule, PassiveChecks, UnhealthyRule, Upstream, tcp_checks_notice,
+    };
+}
+pub mod upstream_tags {
+    pub use tidegate_core::entity::kinds::upstream_tags::{LocalityTag, UpstreamTags};
+}
+pub mod url {
+    pub use tidegate_core::entity::syntax::url::UrlParts;
+}
+pub mod validate {
+    pub use tidegate_core::entity::validate::{
+        EffectiveSchema, foreign_id, foreign_key, merge_and_check, validate_value,
+    };
+
+    pub mod form {
+        pub use tidegate_core::entity::validate::form::{ARGUMENTS_MAX, FormPairs, coerce, coerce_booleans, expand};
+    }
+    pub mod recheck {
+        pub use tidegate_core::entity::validate::recheck::recheck;
+    }
+    pub mod rejection {
+        pub use tidegate_core::entity::validate::rejection::Rejection;
+    }
+    pub mod shorthand {
+        pub use tidegate_core::entity::validate::shorthand::{add_aliases, expand};
+    }
+}
+pub mod vault {
+    pub use tidegate_core::entity::kinds::vault::{DECLARATION, ENVIRONMENT, VAULTS, Vault, VaultConfig};
+}
+pub mod violations {
+    pub use tidegate_core::entity::declare::violations::{Violation, Violations};
+}
+pub mod write {
+    pub use tidegate_core::entity::write::{
+        Intent, input_warnings, link_warning, may_have_warnings, notices, prepare, prepare_standalone, present,
+        present_for_export, random_secret, supported, warnings,
+    };
+
+    pub mod child_list {
+        pub use tidegate_core::entity::write::child_list::{
+            RequestedChildren, add, check, find_parent, replace, show, take,
+        };
+    }
+    pub mod foreign {
+        pub use tidegate_core::entity::write::foreign::resolve;
+    }
+    pub mod placeholders {
+        pub use tidegate_core::entity::write::placeholders::is_placeholder;
+    }
+}
+pub mod x509 {
+    pub use tidegate_core::entity::syntax::x509::{
+        CertificateSummary, PublicKeyValue, certificate, certificate_count, check_certificate, check_private_key, hex,
+        private_key, public_key,
+    };
+
+    pub mod name {
+        pub use tidegate_core::entity::syntax::x509::name::{ComparableName, attribute_text, attribute_type};
+    }
+}

@@ -1,12 +1,17 @@
 //! The paths under which earlier releases offered the modules that are now in libraries.
+//!
+//! These lists are closed: a new item of a library gets no second path.
 
+pub mod admin;
+pub mod balancer;
+pub mod cluster;
 pub mod entity;
+pub mod http1;
+pub mod listen;
+pub mod pace;
 pub mod plugin;
-
-#[doc(hidden)]
-pub use tidegate_core::{balancer, counter, http1, listen, pace, router, traffic};
-#[doc(hidden)]
-pub use {
-    tidegate_admin as admin, tidegate_cluster as cluster, tidegate_proxy as proxy, tidegate_snapshot as snapshot,
-    tidegate_store as store,
-};
+pub mod proxy;
+pub mod router;
+pub mod snapshot;
+pub mod store;
+pub mod traffic;

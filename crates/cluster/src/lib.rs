@@ -4,6 +4,7 @@
 //! `membership` discovers peers, and `driver` runs the state machines with sockets and clocks. This module does not
 //! depend on `store`; it reads and writes entities through the trait `ReplicaStorage`.
 
+mod compat;
 pub mod core;
 pub mod driver;
 pub mod membership;

@@ -20,5 +20,4 @@ pub mod traffic;
 pub mod version;
 
 #[doc(hidden)]
-pub use tidegate_limits::counter;
-pub use tidegate_limits::lock;
+pub use crate::compat::moved::{counter, lock};

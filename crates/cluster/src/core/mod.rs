@@ -27,6 +27,4 @@ pub mod weights_entity;
 pub mod writer;
 
 #[doc(hidden)]
-pub use tidegate_core::problems;
-#[doc(hidden)]
-pub use tidegate_limits::{books as count_book, rights, tally};
+pub use crate::compat::moved::{count_book, problems, rights, tally};

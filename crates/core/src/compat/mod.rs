@@ -1,5 +1,7 @@
 //! Items of earlier releases that the program no longer uses.
 
+pub mod moved;
+
 use std::borrow::Cow;
 use std::io;
 use std::net::IpAddr;

@@ -1,0 +1,3 @@
+//! Items of earlier releases that the program no longer uses.
+
+pub mod moved;
