@@ -7,7 +7,7 @@ mod compat;
 pub mod node;
 pub mod settings;
 
-pub use tidegate_core::version::{KONG_VERSION, VERSION};
+pub use tidegate_base::version::{KONG_VERSION, VERSION};
 
 #[doc(hidden)]
 pub use tidegate_core::counter;

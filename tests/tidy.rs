@@ -48,7 +48,7 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("tokio_postgres_rustls", "crates/store/src/postgres"),
     ("redb", "crates/store/src/embedded"),
     ("multer", "crates/admin/src/"),
-    ("serde_saphyr", "crates/core/src/entity/declarative/"),
+    ("serde_saphyr", "crates/entity/src/declarative/"),
     ("hickory_resolver", "crates/proxy/src/upstream/"),
     ("rcgen", "crates/core/src/listen/tls"),
     ("rcgen", "crates/cluster/src/transport/auth/identity"),
@@ -432,9 +432,9 @@ fn the_data_plane_uses_json_only_in_plugins() {
 
 #[test]
 fn generic_code_names_no_entity_kind() {
-    let generic = ["crates/core/src/entity/", "crates/store/src/", "crates/admin/src/entities/"];
+    let generic = ["crates/entity/src/", "crates/store/src/", "crates/admin/src/entities/"];
     // `kind/mod.rs` has the table of all kinds, and the history and rollouts are stored in kinds of their own.
-    let own = ["kind/mod.rs", "kinds/", "history/", "rollout/"].map(|path| format!("crates/core/src/entity/{path}"));
+    let own = ["kind/mod.rs", "kinds/", "history/", "rollout/"].map(|path| format!("crates/entity/src/{path}"));
     let is_kinds_own_file = |path: &str| own.iter().any(|own| path.starts_with(own));
     let constant = |rest: &str| rest.chars().take(2).filter(char::is_ascii_uppercase).count() == 2;
     let named = ["\"services\"", "\"routes\"", "\"consumers\"", "\"plugins\"", "\"config\""];

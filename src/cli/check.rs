@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use tidegate_core::entity::syntax::excerpt::shorten;
-use tidegate_core::entity::syntax::pem;
 use tidegate_core::listen::certificate_verifier::read_bundles;
 use tidegate_core::listen::tls;
+use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_entity::syntax::pem;
 use tidegate_store::postgres::PostgresStore;
 
 use crate::cli::arguments::GlobalOptions;

@@ -1,7 +1,7 @@
 //! Access to the store for commands that run without a node.
 
 use futures_util::FutureExt;
-use tidegate_core::entity::history::format::HistoryAuthor;
+use tidegate_entity::history::format::HistoryAuthor;
 use tidegate_store::ledger::Ledger;
 
 use crate::cli::failure::CommandFailure;

@@ -8,11 +8,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::declarative::kong_import::{KongImport, SkippedRows};
-use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_core::entity::{Change, Entity, Kind, history};
+use tidegate_base::clock::unix_s;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::declarative::kong_import::{KongImport, SkippedRows};
+use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_entity::{Change, Entity, Kind, history};
 use tidegate_plugins::installed;
 use tidegate_proto::Revision;
 use tidegate_store::postgres::{self, KongTables, PostgresAccess, PostgresStore};

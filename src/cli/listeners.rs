@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use tidegate_core::durable_file;
+use tidegate_base::durable_file;
 
 use crate::cli::ports::NodeSocket;
 use crate::node::process::pid_file;

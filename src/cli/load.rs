@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use tidegate_core::entity::syntax::excerpt::shorten;
+use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_proxy::upstream::node_resolver;
 
 use crate::cli::arguments::GlobalOptions;

@@ -139,14 +139,14 @@ fn run_demo_node(folder: &str) -> Result<(), String> {
 /// Prints the version with the build. Under the name `kong` the first line has only numbers and dots, as in Kong.
 fn print_version(all: bool) {
     let is_kong = std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with("kong"));
-    print(&format!("{}\n", if is_kong { tidegate_core::version::VERSION } else { build_id::version_with_build() }));
+    print(&format!("{}\n", if is_kong { tidegate_base::version::VERSION } else { build_id::version_with_build() }));
     if all {
         print(&format!(
             "Tidegate: {}\nKong: {} (the Admin API and behaviour)\n",
-            tidegate_core::version::VERSION,
-            tidegate_core::version::KONG_VERSION
+            tidegate_base::version::VERSION,
+            tidegate_base::version::KONG_VERSION
         ));
-        let (_, build) = tidegate_core::version::split_build(build_id::version_with_build());
+        let (_, build) = tidegate_base::version::split_build(build_id::version_with_build());
         print(&format!("Build: {}\n", build.unwrap_or("unknown")));
     }
 }

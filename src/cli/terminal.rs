@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal, Write};
 
 use serde_json::Value;
-use tidegate_core::entity::syntax::excerpt::shorten;
+use tidegate_entity::syntax::excerpt::shorten;
 
 /// Maximum length in bytes of a line on stderr that stays whole. A line may list all errors of an entity.
 const LINE_BYTES_MAX: usize = 2_000;

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use clap::ValueEnum;
 use serde_json::Value;
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 
 use crate::cli::terminal::{elements, printable, table};
 

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_plugins::bundled;
 use tidegate_store::ledger::Ledger;
 
@@ -92,7 +92,7 @@ fn is_quota(plugin: &Entity) -> bool {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
-    use tidegate_core::entity::write::{Intent, prepare_standalone};
+    use tidegate_entity::write::{Intent, prepare_standalone};
 
     use super::*;
 

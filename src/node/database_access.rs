@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tidegate_base::clock::until_next;
+use tidegate_base::lock::Lock;
 use tidegate_cluster::core::database_distance::{self, Candidate};
 use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
-use tidegate_core::clock::until_next;
-use tidegate_core::lock::Lock;
 use tidegate_proto::call::CallError;
 use tidegate_store::ledger::Ledger;
 use tidegate_store::ledger::near_peers::{NearPeer, NearPeers, WRITE};

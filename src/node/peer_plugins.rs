@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists, lacking_hashes};
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::entity::kind::plugin_declaration::{ConfigReview, EntityReview, Plugins};
-use tidegate_core::entity::kinds::credentials::keyauth_credential::is_hashed;
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::kind::plugin_declaration::{ConfigReview, EntityReview, Plugins};
+use tidegate_entity::kinds::credentials::keyauth_credential::is_hashed;
+use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::installed;
 use tidegate_plugins::lua::custom::registry;
 

@@ -17,13 +17,13 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use tidegate_admin::readiness::Readiness;
+use tidegate_base::lock::Lock;
+use tidegate_base::problems::ProblemBoard;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::refusal::{HandshakeRefusal, RefusalCause};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_cluster::membership::seeds::look_up;
 use tidegate_cluster::transport::Identity;
-use tidegate_core::lock::Lock;
-use tidegate_core::problems::ProblemBoard;
-use tidegate_core::supervisor::Supervisor;
 use tidegate_store::ledger::Ledger;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;

@@ -13,6 +13,8 @@ use futures_util::future::{Fuse, FusedFuture};
 use tidegate_admin::endpoints::info::uuid_of_node;
 use tidegate_admin::handles::node_queries::NodeQueries;
 use tidegate_admin::{Admin, AdminHandles};
+use tidegate_base::supervisor::Supervisor;
+use tidegate_base::version::split_build;
 use tidegate_cluster::core::calls::{CallTable, Handlers};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
@@ -22,9 +24,7 @@ use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
-use tidegate_core::supervisor::Supervisor;
 use tidegate_core::traffic::Traffic;
-use tidegate_core::version::split_build;
 use tidegate_limits::counter::{CounterOptions, Counters};
 use tidegate_proto::Revision;
 use tidegate_proto::call::topics::ACME;
@@ -427,7 +427,7 @@ impl Node {
             console = console_places(&self.settings),
             status = listed(&self.settings.admin.status_listen),
             "tidegate {} serves",
-            tidegate_core::version::VERSION
+            tidegate_base::version::VERSION
         );
         Ok(())
     }

@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::declarative::{self, LoadedConfig};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::stored::batch::EntityBatch;
-use tidegate_core::entity::syntax::excerpt::shorten;
+use tidegate_base::clock::unix_s;
+use tidegate_entity::Entity;
+use tidegate_entity::declarative::{self, LoadedConfig};
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::stored::batch::EntityBatch;
+use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_proto::Revision;
 use tidegate_store::declarative::DeclarativeStore;
 use tidegate_store::embedded::EmbeddedStore;

@@ -1,6 +1,6 @@
 //! Finds settings that are meant to protect the Admin API or the cluster, but do not.
 
-use tidegate_core::entity::write::placeholders::is_placeholder;
+use tidegate_entity::write::placeholders::is_placeholder;
 
 use crate::settings::edge::{AdminSettings, ClientCertificates};
 use crate::settings::listen::ListenEntry;

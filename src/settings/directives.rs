@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 
 /// Contexts whose directives apply to the proxy, from the outermost to the innermost.
 const PROXY_CONTEXTS: [&str; 3] = ["http", "proxy", "location"];

@@ -5,15 +5,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::history::retention::HistoryLimits;
-use tidegate_core::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
-use tidegate_core::entity::secrets::Secrets;
 use tidegate_core::listen::access_log::variable::DeclaredVariables;
 use tidegate_core::listen::access_log::{LogFormat, LogTarget};
 use tidegate_core::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
 use tidegate_core::plugin::trace::sampling::TraceSettings;
 use tidegate_core::router::flavor::RouterFlavor;
+use tidegate_entity::Kind;
+use tidegate_entity::history::retention::HistoryLimits;
+use tidegate_entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
+use tidegate_entity::secrets::Secrets;
 use tidegate_plugins::installed;
 
 use crate::settings::log_target;

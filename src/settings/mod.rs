@@ -38,14 +38,13 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use tidegate_core::entity::syntax::invisible;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_entity::syntax::invisible;
 use tidegate_plugins::installed;
 use tidegate_plugins::lua::node::{LuaNode, LuaSharedOptions};
 use tidegate_proxy::next_upstream::NextUpstreamOptions;
 use tidegate_store::postgres::ConnectionParameters;
-
-use tidegate_core::entity::syntax::excerpt::shorten;
 
 use crate::settings::raw::{RawSettings, SettingsSources};
 use crate::settings::reader::SettingsReader;

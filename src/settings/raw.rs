@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use tidegate_core::entity::syntax::{invisible, saved_text};
+use tidegate_entity::syntax::{invisible, saved_text};
 
 use crate::settings::conf_file::{self, ConfPair};
 use crate::settings::property::{Effect, Property};

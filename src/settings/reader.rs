@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::entity::secrets::Secrets;
+use tidegate_entity::secrets::Secrets;
 
 use crate::settings::property::{Effect, Property};
 use crate::settings::raw::{RawSettings, is_guard};

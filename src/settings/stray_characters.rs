@@ -2,7 +2,7 @@
 //!
 //! Where they could be part of the value, as in a password, they stay and cause a warning.
 
-use tidegate_core::entity::syntax::invisible;
+use tidegate_entity::syntax::invisible;
 
 use crate::settings::property::Property;
 use crate::settings::value::ValueType;

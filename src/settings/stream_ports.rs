@@ -1,10 +1,10 @@
 //! Warns about entities for streams that no listener of this node serves.
 
 use serde_json::Value;
-use tidegate_core::entity::kind::plugin_declaration::EntityReview;
-use tidegate_core::entity::kinds::streams::has_stream_protocol;
-use tidegate_core::entity::kinds::upstream::tcp_checks_notice;
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::kind::plugin_declaration::EntityReview;
+use tidegate_entity::kinds::streams::has_stream_protocol;
+use tidegate_entity::kinds::upstream::tcp_checks_notice;
+use tidegate_entity::{Doc, Kind};
 
 use crate::settings::streams::StreamEntry;
 

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use socket2::TcpKeepalive;
-use tidegate_core::entity::kinds::streams::ProxyProtocol;
 use tidegate_core::listen::access_log::{LogFormat, LogTarget};
+use tidegate_entity::kinds::streams::ProxyProtocol;
 use tidegate_proxy::stream::options::StreamAddress;
 use tidegate_proxy::upstream::options::UpstreamTlsDefaults;
 

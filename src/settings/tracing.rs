@@ -1,8 +1,8 @@
 //! Settings of traces. Errors have Kong's wording.
 
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
 use tidegate_core::plugin::trace::sampling::{SpanSelection, TraceSettings};
+use tidegate_entity::Doc;
+use tidegate_entity::kind::plugin_declaration::ConfigReview;
 
 use crate::settings::reader::SettingsReader;
 

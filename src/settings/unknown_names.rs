@@ -1,6 +1,6 @@
 //! Decides what to say about a name that is not a setting. Kong ignores such names, so a typo can turn off a guard.
 
-use tidegate_core::entity::syntax::misspelling;
+use tidegate_entity::syntax::misspelling;
 
 use crate::settings::directives;
 use crate::settings::table::PROPERTIES;

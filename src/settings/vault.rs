@@ -3,7 +3,7 @@
 //!
 //! Only Kong's bundled vault `env` is available, because the entities are not loaded yet.
 
-use tidegate_core::entity::secrets::Secrets;
+use tidegate_entity::secrets::Secrets;
 
 /// Whether `text` is a reference to a secret.
 pub fn is_reference(text: &str) -> bool {

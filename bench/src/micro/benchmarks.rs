@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use http::header::HeaderMap;
+use tidegate_bench::BenchResult;
 use tidegate_bench::random;
-use tidegate_core::entity::Doc;
 use tidegate_core::http1::request::{HeadScan, RequestHead};
 use tidegate_core::http1::{HeadLimits, ParsedHead};
 use tidegate_core::plugin::chain::ChainRun;
@@ -16,6 +16,7 @@ use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::trace::recorder::TraceRecorder;
 use tidegate_core::plugin::{Exchange, Step};
 use tidegate_core::router::{RouteQuery, Router};
+use tidegate_entity::Doc;
 use tidegate_limits::counter::strict::ShareSchedule;
 use tidegate_limits::counter::strict::share::Share;
 use tidegate_limits::counter::{Consistency, CounterName, CounterOptions, Counters, Limit, Period};
@@ -26,7 +27,6 @@ use uuid::Uuid;
 
 use crate::configuration::{self, ChangingConfiguration};
 use crate::requests::{self, RoutedRequest};
-use tidegate_bench::BenchResult;
 
 pub struct Microbenchmark {
     pub name: &'static str,

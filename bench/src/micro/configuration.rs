@@ -3,15 +3,14 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::journal::JournalPosition;
-use tidegate_core::entity::{Change, Entity, Kind};
+use tidegate_bench::BenchResult;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::journal::JournalPosition;
+use tidegate_entity::{Change, Entity, Kind};
 use tidegate_proto::Revision;
 use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::compiled::{EntityList, Snapshot};
 use uuid::Uuid;
-
-use tidegate_bench::BenchResult;
 
 /// API key of the consumer in [`limited`].
 pub const KEY: &str = "a-key-of-somebody";

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
-use tidegate_core::clock::{unix_ms, unix_s};
+use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_plugins::lua::custom::admin_calls;
 use tidegate_plugins::lua::custom::admin_route::AdminRoute;
 use tokio::sync::Semaphore;
@@ -178,7 +178,7 @@ impl AdminService for AdminApi {
         };
         let fields = if is_audited { request.body.field_names() } else { Vec::new() };
         let subject = is_audited.then(|| AuditSubject::of(&self.handles, &path, target.entities()));
-        let strict_write_s = (is_audited && strict::is_mentioned(&body)).then(tidegate_core::clock::unix_s);
+        let strict_write_s = (is_audited && strict::is_mentioned(&body)).then(tidegate_base::clock::unix_s);
         let entities = self.entities(&caller);
         let reply = match &target {
             Target::Fixed(endpoint, keys) => {

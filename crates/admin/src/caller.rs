@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
-use tidegate_core::entity::catalog::draft::{Draft, EntityEdit};
-use tidegate_core::entity::history::format::HistoryAuthor;
-use tidegate_core::entity::{Change, Entity, Kind};
+use tidegate_entity::catalog::draft::{Draft, EntityEdit};
+use tidegate_entity::history::format::HistoryAuthor;
+use tidegate_entity::{Change, Entity, Kind};
 use uuid::Uuid;
 
 use crate::access::edits;

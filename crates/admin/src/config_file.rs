@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tidegate_core::lock::Lock;
-use tidegate_core::pace;
+use tidegate_base::lock::Lock;
+use tidegate_base::pace;
 use tidegate_proto::Revision;
 
 use crate::endpoints::config::ConfigLoader;

@@ -9,9 +9,9 @@
 use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::{FieldType, KindEndpoint};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::Kind;
+use tidegate_entity::declare::{FieldType, KindEndpoint};
+use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_plugins::bundled;
 
 /// A percent-decoded path segment that identifies something, such as an entity by its id or name.

@@ -1,7 +1,7 @@
 //! The targets of requests to the Admin API and the console, in the form in which logs get them: without secrets.
 
-use tidegate_core::entity::Kind;
 use tidegate_core::traffic::redaction::{REDACTED, admin_path};
+use tidegate_entity::Kind;
 use uuid::Uuid;
 
 use crate::handles::AdminHandles;

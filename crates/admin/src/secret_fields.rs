@@ -1,10 +1,10 @@
 //! Which fields of entities and of the configs of plugins hold secrets, and documents without them.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::rules::is_vault_reference;
-use tidegate_core::entity::declare::{Auto, Field, FieldType};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::declare::rules::is_vault_reference;
+use tidegate_entity::declare::{Auto, Field, FieldType};
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::{Doc, Kind};
 
 /// Stands for a secret in JSON, as in the settings of `GET /`.
 pub(crate) const MASKED: &str = "******";

@@ -14,7 +14,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 use crate::access::right::Right;
 use crate::console::service::Console;

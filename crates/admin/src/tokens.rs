@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use tidegate_core::entity::catalog::ListFilter;
-use tidegate_core::entity::declare::check::UNKNOWN;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::declare::violations::Violations;
-use tidegate_core::entity::stored::checked::expired;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_entity::catalog::ListFilter;
+use tidegate_entity::declare::check::UNKNOWN;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::declare::violations::Violations;
+use tidegate_entity::stored::checked::expired;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::access::identity::RESERVED_NAMES;
@@ -104,7 +104,7 @@ fn plan_creation(entities: EntityApi<'_>, mut input: Doc, is_open: bool) -> Resu
 
 /// Returns a token without the values that are derived from its secret.
 fn shown(entities: &EntityApi<'_>, token: &Entity) -> Value {
-    let doc = tidegate_core::entity::write::present(TOKENS, token.doc(), entities.plugins, entities.now_s);
+    let doc = tidegate_entity::write::present(TOKENS, token.doc(), entities.plugins, entities.now_s);
     let members = ["id", "name", "role", "scope", "ttl", "created_at"];
     members.into_iter().map(|name| (name, json!(value_at(&doc, name)))).collect()
 }

@@ -2,6 +2,10 @@
 //!
 //! Most of them are the forms for a `Period` of the calendar of functions that take any period.
 
+pub mod lock {
+    pub use tidegate_base::lock::Lock;
+}
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;

@@ -9,7 +9,6 @@ pub mod books;
 mod compat;
 pub mod counter;
 pub mod keeper;
-pub mod lock;
 pub mod meter;
 pub mod metering;
 pub mod places;
@@ -17,3 +16,6 @@ mod record;
 pub mod report;
 pub mod rights;
 pub mod tally;
+
+#[doc(hidden)]
+pub use crate::compat::lock;

@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::kinds::plugin::PluginInstance;
-use tidegate_core::entity::{Doc, Entity, Reference};
 use tidegate_core::plugin::directory::tickets::TicketKind;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildContext, PluginDefinition, Scope};
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::kinds::plugin::PluginInstance;
+use tidegate_entity::{Doc, Entity, Reference};
 use tidegate_limits::counter::strict::ConfiguredLimit;
 
 use crate::ai::{

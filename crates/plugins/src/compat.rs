@@ -2,8 +2,8 @@
 
 use std::cell::Ref;
 
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::declare::rules::value_at;
+use tidegate_entity::Entity;
+use tidegate_entity::declare::rules::value_at;
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use uuid::Uuid;
 

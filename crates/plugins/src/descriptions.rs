@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use tidegate_core::entity::descriptions::Descriptions;
+use tidegate_entity::descriptions::Descriptions;
 
 use crate::lua::custom::registry;
 
@@ -32,7 +32,7 @@ pub fn of_plugin(plugin_name: &str, path: &str) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_core::entity::descriptions::nested_fields;
+    use tidegate_entity::descriptions::nested_fields;
 
     use super::*;
     use crate::bundled::PLUGINS;

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::syntax::misspelling;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::syntax::misspelling;
 
 use crate::bundled;
 use crate::lua::custom::registry::{self, CustomPlugin};

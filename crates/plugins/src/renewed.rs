@@ -4,7 +4,7 @@ use std::sync::Mutex;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 /// Fetches a value, and returns it with the Unix time in seconds at which it is due for renewal.
 type Renewal<T> = BoxFuture<'static, Result<(T, u64), String>>;

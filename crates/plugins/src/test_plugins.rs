@@ -11,14 +11,14 @@ use http::HeaderName;
 use http::HeaderValue;
 use http::StatusCode;
 use http::header::CONTENT_LENGTH;
-use tidegate_core::entity::declare::RecordSchema;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::outbound::{Outbound, RemoteServer, TcpSend};
 use tidegate_core::plugin::{
     BodyFilter, BuildContext, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, PluginState, Resume, Step,
 };
+use tidegate_entity::declare::RecordSchema;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::delivery::queue::driver::{DeliveryQueue, Sink};
 use crate::delivery::queue::options::QueueOptions;

@@ -9,12 +9,12 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use http::Version;
 use http::header::HeaderValue;
-use tidegate_core::entity::syntax::path;
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::http1::fields::{HopByHop, RequestFields};
 use tidegate_core::http1::request::{HeadScan, RequestHead};
 use tidegate_core::http1::write::write_request_line;
 use tidegate_core::http1::{HeadLimits, ParsedHead};
+use tidegate_entity::syntax::path;
 use tidegate_snapshot::upstream_path::{self, RequestPath, UpstreamPath};
 
 use crate::exchange::request::admission::admit;

@@ -10,10 +10,10 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use bytes::Bytes;
-use tidegate_core::entity::syntax::excerpt::shorten;
 use tidegate_core::plugin::chain::{Instance, Selected};
 use tidegate_core::plugin::{PluginResponse, Step};
 use tidegate_core::traffic::cause::{RequestCause, Responder, ShownTry, message_in};
+use tidegate_entity::syntax::excerpt::shorten;
 
 /// Maximum number of tries that are noted before the last one. Services can have thousands of retries.
 const EARLIER_TRIES_MAX: usize = 9;

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use futures_util::future::BoxFuture;
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
-use tidegate_core::entity::syntax::pem;
+use tidegate_entity::syntax::pem;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Connects the task to those that use it.

@@ -6,19 +6,19 @@
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::kinds::ca_certificate::CaCertificate;
-use tidegate_core::entity::kinds::certificate::CertificatePairs;
-use tidegate_core::entity::kinds::sni::Sni;
-use tidegate_core::entity::secrets::Secrets;
-use tidegate_core::entity::syntax::{pem, x509};
+use tidegate_base::clock::unix_s;
+use tidegate_base::pace;
 use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::listen::tls::certificate_set::sort_by_cost;
 use tidegate_core::listen::tls::certified_key;
 use tidegate_core::listen::tls::stored_certificate::{ParsedCertificate, ParsedCertificates, StoredCertificate};
-use tidegate_core::pace;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::Entity;
+use tidegate_entity::kinds::ca_certificate::CaCertificate;
+use tidegate_entity::kinds::certificate::CertificatePairs;
+use tidegate_entity::kinds::sni::Sni;
+use tidegate_entity::secrets::Secrets;
+use tidegate_entity::syntax::{pem, x509};
 use uuid::Uuid;
 
 use crate::compile_cache::{CompileCache, CompileOutput};

@@ -1,6 +1,6 @@
 //! Items of earlier releases that the program no longer uses.
 
-use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
+use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_proto::Revision;
 
 use crate::build::SnapshotBuilder;

@@ -5,16 +5,6 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
-use tidegate_core::entity::kinds::consumer::Consumer;
-use tidegate_core::entity::kinds::plugin::{PluginInstance, is_for_streams_only};
-use tidegate_core::entity::kinds::route::Route;
-use tidegate_core::entity::kinds::service::Service;
-use tidegate_core::entity::kinds::service_tags::RegionTags;
-use tidegate_core::entity::kinds::streams::{ProxyProtocol, STREAM_MARKERS, STREAM_PROTOCOLS, runs_for_streams};
-use tidegate_core::entity::validate::recheck::recheck;
-use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::plugin::chain::{Instance, PluginChain};
 use tidegate_core::plugin::directory::{CredentialData, Principal};
 use tidegate_core::plugin::tools::Tools;
@@ -24,6 +14,16 @@ use tidegate_core::router::expression::compile::ExpressionRule;
 use tidegate_core::router::flavor::RouterFlavor;
 use tidegate_core::router::stream::StreamRule;
 use tidegate_core::router::{RouteRule, expression};
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
+use tidegate_entity::kinds::consumer::Consumer;
+use tidegate_entity::kinds::plugin::{PluginInstance, is_for_streams_only};
+use tidegate_entity::kinds::route::Route;
+use tidegate_entity::kinds::service::Service;
+use tidegate_entity::kinds::service_tags::RegionTags;
+use tidegate_entity::kinds::streams::{ProxyProtocol, STREAM_MARKERS, STREAM_PROTOCOLS, runs_for_streams};
+use tidegate_entity::validate::recheck::recheck;
+use tidegate_entity::{Doc, Entity};
 use tidegate_plugins::broken;
 use tidegate_plugins::bundled::definition;
 use tidegate_plugins::lua::custom::configs::InstanceConfig;
@@ -277,7 +277,7 @@ fn build(
     tools: &Tools,
     unsupported: UnsupportedPlugins,
 ) -> Result<CompiledPlugin, ((Scope, String), Box<str>)> {
-    let id = |reference: Option<tidegate_core::entity::Reference>| reference.map(|reference| reference.id);
+    let id = |reference: Option<tidegate_entity::Reference>| reference.map(|reference| reference.id);
     let scope = Scope { route: id(plugin.route), service: id(plugin.service), consumer: id(plugin.consumer) };
     let failed = |reason: String| ((scope, plugin.name.clone()), reason.into_boxed_str());
     let (declaration, code) = match (registry::named(&plugin.name), definition(&plugin.name)) {

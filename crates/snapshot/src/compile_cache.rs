@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tidegate_core::entity::{Change, Entity};
-use tidegate_core::pace;
+use tidegate_base::pace;
+use tidegate_entity::{Change, Entity};
 use uuid::Uuid;
 
 /// The compiled form of an entity, and the error if it cannot be compiled. Neither: the entity is skipped. Both: the
@@ -196,7 +196,7 @@ fn sort_by_id(entities: &mut Vec<Arc<Entity>>) {
 mod tests {
     use std::cell::RefCell;
 
-    use tidegate_core::entity::Kind;
+    use tidegate_entity::Kind;
 
     use super::*;
 

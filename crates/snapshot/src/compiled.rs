@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::plugin::chain::PluginChain;
 use tidegate_core::plugin::directory::Directory;
@@ -14,6 +13,7 @@ use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::router::chunked_vec::ChunkedVec;
 use tidegate_core::router::compiled::PathCaptures;
 use tidegate_core::router::{RouteMatch, RouteQuery, Router};
+use tidegate_entity::{Entity, Kind};
 use tidegate_plugins::lua::custom::configs::CustomInstances;
 use tidegate_proto::Revision;
 use uuid::Uuid;

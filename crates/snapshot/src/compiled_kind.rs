@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
-use tidegate_core::entity::{Change, Entity, Kind};
-use tidegate_core::pace;
+use tidegate_base::pace;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::catalog::conflicts::EntitiesInForce;
+use tidegate_entity::{Change, Entity, Kind};
 use uuid::Uuid;
 
 use crate::compile_cache::{CompileCache, CompileOutput, Recompiled};

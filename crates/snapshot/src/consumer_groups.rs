@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
-use tidegate_core::entity::kinds::consumer_group::ConsumerGroup;
-use tidegate_core::entity::kinds::consumer_group_consumer::GroupMembership;
-use tidegate_core::entity::kinds::credentials::acl::AclMembership;
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::pace;
+use tidegate_base::pace;
 use tidegate_core::plugin::directory::groups::{GroupDirectory, GroupList};
 use tidegate_core::plugin::directory::sharded_map::ShardedMap;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::kinds::consumer_group::ConsumerGroup;
+use tidegate_entity::kinds::consumer_group_consumer::GroupMembership;
+use tidegate_entity::kinds::credentials::acl::AclMembership;
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::compile_cache::{CompileOutput, compile_output};

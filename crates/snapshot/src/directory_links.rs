@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidegate_core::pace;
+use tidegate_base::pace;
 use tidegate_core::plugin::directory::tickets::TicketData;
 use tidegate_core::plugin::directory::{Credential, Directory, Principal};
 use uuid::Uuid;
@@ -126,8 +126,8 @@ pub(crate) fn update_tickets(directory: &mut Directory, tickets: &CompiledKind<T
 mod tests {
     use proptest::prelude::*;
     use serde_json::{Value, json};
-    use tidegate_core::entity::catalog::Catalog;
-    use tidegate_core::entity::{Change, Entity, Kind};
+    use tidegate_entity::catalog::Catalog;
+    use tidegate_entity::{Change, Entity, Kind};
     use tidegate_proto::Revision;
 
     use super::*;

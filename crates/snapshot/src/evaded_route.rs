@@ -3,9 +3,9 @@
 //! nginx serves `/%2Fadmin` as `/admin`, while the router selects the route of `/`. Paths such as `/projects/a%2Fb/issues`
 //! are also ordinary for some APIs, so a request is refused only if that would skip a plugin.
 
-use tidegate_core::entity::syntax::path_readings::other_readings;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::router::RouteQuery;
+use tidegate_entity::syntax::path_readings::other_readings;
 
 use crate::compiled::{MatchedRoute, Snapshot};
 use crate::plan::RoutePlan;

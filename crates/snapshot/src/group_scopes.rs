@@ -10,12 +10,12 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use tidegate_core::entity::kinds::consumer_group::ConsumerGroup;
-use tidegate_core::entity::kinds::consumer_group_consumer::GroupMembership;
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_core::plugin::Scope;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::groups::ClaimedGroups;
+use tidegate_entity::kinds::consumer_group::ConsumerGroup;
+use tidegate_entity::kinds::consumer_group_consumer::GroupMembership;
 use uuid::Uuid;
 
 use crate::compile::RunningPlugin;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Mutex;
 
-use tidegate_core::entity::Entity;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
+use tidegate_entity::Entity;
 
 /// The warnings that this process has logged. Each text is logged once, with the first entity that it applies to.
 static LOGGED: Mutex<BTreeSet<&'static str>> = Mutex::new(BTreeSet::new());

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::kinds::service_tags;
 use tidegate_core::plugin::chain::PluginChain;
+use tidegate_entity::Entity;
+use tidegate_entity::kinds::service_tags;
 use uuid::Uuid;
 
 use crate::upstream_group::UpstreamGroup;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
-use tidegate_core::entity::kinds::plugin::PluginInstance;
-use tidegate_core::entity::kinds::vault::Vault;
-use tidegate_core::entity::secrets::Secrets;
-use tidegate_core::entity::validate::recheck::recheck;
-use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use tidegate_entity::kinds::plugin::PluginInstance;
+use tidegate_entity::kinds::vault::Vault;
+use tidegate_entity::secrets::Secrets;
+use tidegate_entity::validate::recheck::recheck;
+use tidegate_entity::{Doc, Entity};
 
 use crate::compile_cache::CompileOutput;
 

@@ -9,10 +9,10 @@ use tidegate_core::balancer::checks::{CheckRules, ProbeOptions};
 use tidegate_core::balancer::health::HealthLimits;
 use tidegate_core::balancer::pool::PoolTarget;
 use tidegate_core::balancer::region::region_of;
-use tidegate_core::entity::kinds::service_tags::RegionTags;
-use tidegate_core::entity::kinds::upstream::Upstream;
-use tidegate_core::entity::kinds::upstream_tags::LocalityTag;
-use tidegate_core::entity::syntax::fly_names::app_of;
+use tidegate_entity::kinds::service_tags::RegionTags;
+use tidegate_entity::kinds::upstream::Upstream;
+use tidegate_entity::kinds::upstream_tags::LocalityTag;
+use tidegate_entity::syntax::fly_names::app_of;
 use uuid::Uuid;
 
 use crate::compile::CompiledService;
@@ -48,7 +48,7 @@ impl ServiceNeeds {
     pub(crate) fn update<'a>(&mut self, services: impl Iterator<Item = &'a CompiledService>) -> bool {
         let mut needs = Self { own_region: Arc::clone(&self.own_region), ..Self::default() };
         for service in services {
-            tidegate_core::pace::yield_point();
+            tidegate_base::pace::yield_point();
             let ServiceBackend::Host { host, port } = &service.own_backend else { continue };
             if service.stream.is_some() {
                 needs.stream_hosts.insert(host.clone());

@@ -39,7 +39,7 @@ impl StreamRoutes {
     ) -> Self {
         let mut chains = HashMap::new();
         let link = |route: &mut CompiledRoute| {
-            tidegate_core::pace::yield_point();
+            tidegate_base::pace::yield_point();
             let RouteConditions::Stream { rule, is_passthrough } = &route.rule else { return None };
             let (linked, error) = destination(route.service, services)?;
             let scope = instances.route_scope(Some(route.plan.route_id), route.service);

@@ -5,17 +5,17 @@ use std::time::Instant;
 
 use foldhash::fast::RandomState;
 use hashbrown::{HashMap, HashSet};
+use tidegate_base::order::Order;
 use tidegate_core::balancer::checks::ProbeKind;
 use tidegate_core::balancer::pool::PoolTarget;
 use tidegate_core::balancer::region::region_of;
 use tidegate_core::balancer::shared_pool::SharedPool;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::kinds::service::TlsSans;
-use tidegate_core::entity::kinds::target::Target;
-use tidegate_core::entity::kinds::upstream::Upstream;
 use tidegate_core::listen::tls::stored_certificate::StoredCertificate;
-use tidegate_core::order::Order;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::Entity;
+use tidegate_entity::kinds::service::TlsSans;
+use tidegate_entity::kinds::target::Target;
+use tidegate_entity::kinds::upstream::Upstream;
 use uuid::Uuid;
 
 use crate::compile_cache::{CompileCache, CompileOutput};

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_proto::rollout::{GuardFigures, RolloutQuery, RolloutReport};
 use uuid::Uuid;
 

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use tidegate_core::entity::Entity;
-use tidegate_core::pace;
+use tidegate_base::pace;
 use tidegate_core::router::RouteQuery;
+use tidegate_entity::Entity;
 
 use crate::compile::{self, RouteConditions};
 use crate::compiled::Snapshot;

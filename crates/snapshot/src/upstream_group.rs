@@ -10,8 +10,8 @@ use tidegate_core::balancer::health::HealthLimits;
 use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_core::balancer::pool::{Algorithm, Locality, PoolOptions, PoolTarget};
 use tidegate_core::balancer::shared_pool::SharedPool;
-use tidegate_core::entity::kinds::upstream::{ActiveChecks, HealthyRule, UnhealthyRule, Upstream};
-use tidegate_core::entity::kinds::upstream_tags::{LocalityTag, UpstreamTags};
+use tidegate_entity::kinds::upstream::{ActiveChecks, HealthyRule, UnhealthyRule, Upstream};
+use tidegate_entity::kinds::upstream_tags::{LocalityTag, UpstreamTags};
 use uuid::Uuid;
 
 use crate::upstream_tls::UpstreamTls;

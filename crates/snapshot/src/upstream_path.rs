@@ -4,8 +4,8 @@
 //! Only `path_handling = v0` is implemented. Kong's default router accepts `v1` as well but treats it as `v0`. The
 //! query is forwarded unchanged; an empty one keeps its `?`.
 
-use tidegate_core::entity::syntax::path;
-use tidegate_core::entity::syntax::path_readings::without_dot_segment;
+use tidegate_entity::syntax::path;
+use tidegate_entity::syntax::path_readings::without_dot_segment;
 
 /// A request's path and query.
 #[derive(Clone, Copy, Debug)]

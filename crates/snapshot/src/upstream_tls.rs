@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use rustls::pki_types::CertificateDer;
-use tidegate_core::entity::kinds::service::{Service, TlsSans};
 use tidegate_core::listen::tls::stored_certificate::StoredCertificate;
+use tidegate_entity::kinds::service::{Service, TlsSans};
 use uuid::Uuid;
 
 use crate::certificates::CompiledAuthority;

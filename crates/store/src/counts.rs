@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use tidegate_core::durable_file;
+use tidegate_base::durable_file;
 use tidegate_limits::books::CountBook;
 
 /// The first bytes of the file, with the version of its format.

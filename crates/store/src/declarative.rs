@@ -8,9 +8,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
-use tidegate_core::entity::Entity;
-use tidegate_core::lock::Lock;
-use tidegate_core::pace;
+use tidegate_base::lock::Lock;
+use tidegate_base::pace;
+use tidegate_entity::Entity;
 use tidegate_proto::Revision;
 
 use crate::local_snapshot::LocalSnapshot;

@@ -25,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tidegate_core::entity::{Change, Entity, StampedChange};
+use tidegate_entity::{Change, Entity, StampedChange};
 use tidegate_limits::metering::message::{UsageAnswer, UsageQuestion};
 use tidegate_proto::call::messages::KeyUse;
 use tidegate_proto::{Revision, VersionVector};

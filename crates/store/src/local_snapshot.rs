@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use aws_lc_rs::digest;
-use tidegate_core::durable_file;
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::pace;
+use tidegate_base::durable_file;
+use tidegate_base::pace;
+use tidegate_entity::{Entity, Kind};
 use tidegate_proto::{Revision, SNAPSHOT_LEN_MAX, Snapshot, SnapshotRecord, SnapshotWriter};
 use uuid::Uuid;
 

@@ -4,7 +4,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use tidegate_core::durable_file;
+use tidegate_base::durable_file;
 use tidegate_limits::metering::files::{PartSource, UsageFiles};
 use tidegate_limits::metering::part::PartId;
 

@@ -6,7 +6,7 @@ use clap::Command;
 use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 
 use crate::cli::arguments::CompletedShell;
 use crate::settings::raw::DEFAULT_FILES;

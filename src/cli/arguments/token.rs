@@ -1,7 +1,7 @@
 //! The options of `tidegate token`.
 
 use clap::{Args, Subcommand};
-use tidegate_core::entity::kinds::credentials::admin_token::ROLES;
+use tidegate_entity::kinds::credentials::admin_token::ROLES;
 
 use crate::cli::arguments::remote::RemoteOptions;
 

@@ -7,8 +7,8 @@ use std::io::{self, Read, Write};
 use std::time::Duration;
 
 use http::StatusCode;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::{declarative, history};
+use tidegate_base::clock::unix_s;
+use tidegate_entity::{declarative, history};
 use tidegate_plugins::bundled;
 use tidegate_store::embedded::STORE_FILE;
 use tidegate_store::ledger::WriteError;

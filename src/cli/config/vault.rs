@@ -5,8 +5,8 @@ use std::sync::Arc;
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
-use tidegate_core::entity::kinds::vault::VAULTS;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_entity::kinds::vault::VAULTS;
+use tidegate_entity::{Entity, Kind};
 use tidegate_store::embedded::STORE_FILE;
 
 use crate::cli::arguments::GlobalOptions;

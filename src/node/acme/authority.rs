@@ -13,7 +13,7 @@ use http_body_util::{BodyExt, Full};
 use instant_acme::{BodyWrapper, BytesResponse, CertificateIdentifier, Error, HttpClient, Problem};
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound};
 use tidegate_plugins::security::issuance::config::authority_base;

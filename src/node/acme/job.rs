@@ -10,9 +10,9 @@ use instant_acme::{
 };
 use rcgen::{CertificateParams, DistinguishedName, KeyPair, PKCS_RSA_SHA256, RsaKeySize};
 use serde_json::json;
-use tidegate_core::clock::unix_s;
+use tidegate_base::clock::unix_s;
+use tidegate_base::supervisor::retry_pauses;
 use tidegate_core::listen::tls::certified_key;
-use tidegate_core::supervisor::retry_pauses;
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::records::{
     NameRecord, OrderClaim, PendingOrder, RenewalAdvice, account_key, account_keys,

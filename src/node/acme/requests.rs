@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tidegate_core::clock::unix_s;
+use tidegate_base::clock::unix_s;
 use tidegate_plugins::security::issuance::records::{CHALLENGE_PATH, NameRecord};
 use tidegate_plugins::security::issuance::schedule::{LEASE_S, WantedName};
 use tidegate_snapshot::acme::{AcmeOrders, NameReport, OrderRefusal};

@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use serde_json::json;
+use tidegate_base::clock::{unix_ms, unix_s};
+use tidegate_base::durable_file;
+use tidegate_base::lock::Lock;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::clock::{unix_ms, unix_s};
-use tidegate_core::durable_file;
-use tidegate_core::lock::Lock;
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::records::challenge_token;
 use tidegate_proto::call::CallError;

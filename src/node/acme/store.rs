@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidegate_base::clock::unix_s;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::kinds::sni::Sni;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::{Intent, prepare};
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::kinds::sni::Sni;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::{Intent, prepare};
+use tidegate_entity::{Entity, Kind};
 use tidegate_plugins::security::issuance::config::AcmeConfig;
 use tidegate_plugins::security::issuance::records::{
     AcmeEntry, NameRecord, OrderFailure, challenge_key, name_key, pause_key,

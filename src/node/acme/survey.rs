@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
-use tidegate_core::entity::kinds::route::Route;
-use tidegate_core::entity::kinds::sni::Sni;
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::listen::tls::certified_key;
+use tidegate_entity::kinds::route::Route;
+use tidegate_entity::kinds::sni::Sni;
+use tidegate_entity::{Entity, Kind};
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::config::AcmeConfig;
 use tidegate_plugins::security::issuance::records::{

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use tidegate_base::clock::unix_s;
 use tidegate_cluster::core::view::{ClusterView, MemberState};
-use tidegate_core::clock::unix_s;
 use tidegate_core::plugin::tools::outbound::Outbound;
 use tidegate_plugins::security::issuance::schedule::{AcmeJob, AcmeScheduler, IssuerPeers, WantedName};
 use tokio::sync::watch;

@@ -7,9 +7,9 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
+use tidegate_base::durable_file;
+use tidegate_base::order::Order;
 use tidegate_cluster::core::view::{ClusterView, Member, MemberState};
-use tidegate_core::durable_file;
-use tidegate_core::order::Order;
 
 /// Maximum number of peers in the file. One that responds is enough.
 const PEERS_MAX: usize = 64;

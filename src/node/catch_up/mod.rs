@@ -8,8 +8,8 @@ mod task;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::supervisor::Supervisor;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::oneshot;
 

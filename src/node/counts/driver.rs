@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidegate_base::clock::unix_ms;
+use tidegate_base::lock::Lock;
 use tidegate_cluster::core::databases::ReadStatus;
-use tidegate_core::clock::unix_ms;
-use tidegate_core::lock::Lock;
 use tidegate_limits::books::CountBook;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::keeper::{BookQuestion, DatabaseReach, Keeper, KeeperInput, KeeperStatus, KeeperTask};

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
+use tidegate_base::problems::ProblemBoard;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::problems::ProblemBoard;
 use tidegate_limits::books::CountBook;
 use tidegate_limits::keeper::KeeperHost;
 use tidegate_store::counts::CountFile;

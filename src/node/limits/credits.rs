@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use serde_json::json;
 use tidegate_admin::endpoints::usage::credits::store;
+use tidegate_base::clock::{unix_ms, unix_s};
+use tidegate_base::durable_file;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
-use tidegate_core::clock::{unix_ms, unix_s};
-use tidegate_core::durable_file;
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::supervisor::Supervisor;
+use tidegate_entity::{Entity, Kind};
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::usage::credits::CreditRecord;
 use tidegate_proto::call::{Call, topics};

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream, FuturesUnordered};
 use futures_util::{FutureExt, StreamExt};
+use tidegate_base::clock::unix_ms;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::supervisor::Supervisor;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::places::{PeerPlaces, PlaceReport};
 use tidegate_proto::call::CallError;

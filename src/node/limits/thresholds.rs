@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tidegate_core::clock::{unix_ms, unix_s, until_next};
+use tidegate_base::clock::{unix_ms, unix_s, until_next};
+use tidegate_base::problems::ProblemBoard;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::Outbound;
-use tidegate_core::problems::ProblemBoard;
-use tidegate_core::supervisor::Supervisor;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::usage::thresholds::{CHECK_MS, OutboxPoll};
 use tidegate_plugins::traffic::quota::{NotifyingPlans, PLUGIN};

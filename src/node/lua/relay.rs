@@ -9,10 +9,10 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
+use tidegate_base::lock::Lock;
+use tidegate_base::supervisor::{Supervisor, retry_pauses};
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::lock::Lock;
-use tidegate_core::supervisor::{Supervisor, retry_pauses};
 use tidegate_plugins::lua::node::LuaNode;
 use tidegate_plugins::lua::node::events::LuaClusterEvent;
 use tidegate_proto::call::messages::EventBatch;

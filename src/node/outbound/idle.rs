@@ -4,9 +4,9 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use tidegate_core::clock::suspended_ms;
+use tidegate_base::clock::suspended_ms;
+use tidegate_base::lock::Lock;
 use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
-use tidegate_core::lock::Lock;
 use tidegate_core::plugin::tools::outbound::RemoteServer;
 use tokio::time::Instant;
 

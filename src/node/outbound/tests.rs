@@ -111,7 +111,7 @@ async fn request_is_sent_unchanged() {
     assert_eq!(lines.remove(0), "POST /log?a=%20b HTTP/1.1");
     lines.sort();
     let host = format!("host: 127.0.0.1:{}", server.address.port());
-    let agent = format!("user-agent: tidegate/{}", tidegate_core::version::VERSION);
+    let agent = format!("user-agent: tidegate/{}", tidegate_base::version::VERSION);
     assert_eq!(lines, ["content-length: 3", &host, &agent, "x-key: v"]);
     assert_eq!(body, "{}!");
 }

@@ -8,7 +8,7 @@ use std::io::{self, Read};
 use std::sync::LazyLock;
 
 use aws_lc_rs::digest::{Context, SHA256};
-use tidegate_core::hex::hex;
+use tidegate_base::hex::hex;
 
 /// Number of bytes of the id that are shown.
 const ID_BYTES: usize = 4;
@@ -33,9 +33,9 @@ pub(crate) fn version_with_build() -> &'static str {
 fn join(commit: &str, id: &str) -> String {
     let commit: String = commit.chars().filter(char::is_ascii_alphanumeric).take(COMMIT_CHARS_MAX).collect();
     match (commit.as_str(), id) {
-        ("", "") => tidegate_core::version::VERSION.to_owned(),
-        (only, "") | ("", only) => format!("{}+{only}", tidegate_core::version::VERSION),
-        (commit, id) => format!("{}+{commit}.{id}", tidegate_core::version::VERSION),
+        ("", "") => tidegate_base::version::VERSION.to_owned(),
+        (only, "") | ("", only) => format!("{}+{only}", tidegate_base::version::VERSION),
+        (commit, id) => format!("{}+{commit}.{id}", tidegate_base::version::VERSION),
     }
 }
 
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn the_build_follows_the_version() {
-        let build = |commit, id| join(commit, id).strip_prefix(tidegate_core::version::VERSION).unwrap().to_owned();
+        let build = |commit, id| join(commit, id).strip_prefix(tidegate_base::version::VERSION).unwrap().to_owned();
         assert_eq!([build("", ""), build("", "0b"), build("bd12468\n", "0b")], ["", "+0b", "+bd12468.0b"]);
         assert_eq!(build(&"a".repeat(40), ""), "+aaaaaaaaaaaa");
     }

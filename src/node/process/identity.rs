@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use tidegate_core::durable_file;
+use tidegate_base::durable_file;
 use uuid::Uuid;
 
 /// Returns the id of this node, a UUID that is stored in `prefix`. Creates it at the first start.

@@ -1,7 +1,7 @@
 //! Loads the declarative configuration of a running node again.
 
 use tidegate_admin::config_file::ConfigFileLoader;
-use tidegate_core::pace;
+use tidegate_base::pace;
 
 use crate::node::reload::sources::{hash, read_again};
 use crate::settings::database::{Database, DeclarativeSettings};

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use tidegate_admin::config_file::ConfigFileLoader;
 use tidegate_admin::readiness::Readiness;
+use tidegate_base::pace;
+use tidegate_base::problems::ProblemBoard;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::pace;
-use tidegate_core::problems::ProblemBoard;
-use tidegate_core::supervisor::Supervisor;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::node::listener_resources::ListenerResources;

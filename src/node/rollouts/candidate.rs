@@ -3,14 +3,14 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex};
 
+use tidegate_base::clock::unix_s;
+use tidegate_base::lock::Lock;
 use tidegate_cluster::core::rollout::node::ServedStage;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Change;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::rollout::{changes, concerned};
-use tidegate_core::lock::Lock;
+use tidegate_entity::Change;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::conflicts::EntitiesInForce;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::rollout::{changes, concerned};
 use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::build::candidate::CandidateBuilder;
 use tidegate_snapshot::compiled::Snapshot;

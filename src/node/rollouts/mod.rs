@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use tidegate_admin::AdminHandles;
 use tidegate_admin::rollouts::ending;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
-use tidegate_core::supervisor::Supervisor;
 use tidegate_proto::call::topics::ROLLOUT;
 use tidegate_snapshot::trial::RolloutMember;
 use tokio::task::spawn_blocking;

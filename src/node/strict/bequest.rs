@@ -7,7 +7,7 @@ use std::io::Read;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_limits::rights::Estate;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BequestPart;

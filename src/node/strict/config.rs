@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidegate_cluster::driver::strict::StrictConfig;
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::rights::RightsInput;
 use tidegate_plugins::bundled::strict_limits;

@@ -10,11 +10,11 @@ mod weights;
 
 use std::sync::{Arc, Mutex};
 
+use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_cluster::driver::rights_handle::RightsHandle;
 use tidegate_cluster::driver::strict::StrictConfig;
-use tidegate_core::supervisor::Supervisor;
 use tidegate_limits::counter::Counters;
 use tidegate_proto::call::topics::STRICT_BEQUEST;
 use tidegate_store::ledger::Ledger;

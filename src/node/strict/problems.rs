@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_limits::rights::{StrictFacts, Surroundings};
 use tokio::time::Instant;
 

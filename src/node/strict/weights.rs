@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use tidegate_base::clock::unix_s;
+use tidegate_base::lock::Lock;
 use tidegate_cluster::core::weights_entity;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
-use tidegate_core::lock::Lock;
+use tidegate_entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_limits::rights::Roster;
 use tidegate_store::ledger::WriteError;
 use tokio::time::{Instant, sleep, sleep_until};

@@ -4,9 +4,9 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
+use tidegate_entity::{Entity, Kind};
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 

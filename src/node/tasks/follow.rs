@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backon::BackoffBuilder;
+use tidegate_base::supervisor::{Supervisor, retry_pauses};
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::supervisor::{Supervisor, retry_pauses};
 use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::{oneshot, watch};

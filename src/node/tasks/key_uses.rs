@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_base::clock::unix_ms;
+use tidegate_base::durable_file;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::durable_file;
-use tidegate_core::entity::Kind;
-use tidegate_core::supervisor::Supervisor;
 use tidegate_core::traffic::key_uses::{KEY_USES, decode_file, encode_file, hour_of};
+use tidegate_entity::Kind;
 use tidegate_limits::keeper::PeerPresence;
 use tidegate_proto::call::messages::{KeyUse, KeyUseQuery};
 use tidegate_proto::call::{CallError, topics};

@@ -12,11 +12,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::entity::catalog::journal::JournalPosition;
-use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_core::pace;
+use tidegate_base::pace;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::router::flavor::RouterFlavor;
+use tidegate_entity::catalog::journal::JournalPosition;
+use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
 use tidegate_plugins::lua::node::LuaNode;
 use tidegate_proto::Revision;
 use tidegate_snapshot::build::SnapshotBuilder;
@@ -228,7 +228,7 @@ impl Publisher {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_core::entity::{Entity, Kind};
+    use tidegate_entity::{Entity, Kind};
     use tidegate_store::declarative::DeclarativeStore;
     use tidegate_store::{StoreContents, StoreUpdates};
 

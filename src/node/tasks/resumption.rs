@@ -6,8 +6,8 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join;
+use tidegate_base::clock::{self, unix_ms, until_next};
 use tidegate_cluster::core::view::{Cluster, ClusterView, Member, MemberState};
-use tidegate_core::clock::{self, unix_ms, until_next};
 use tidegate_store::ledger::Ledger;
 use tokio::time::{sleep, timeout};
 

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use tidegate_base::version::split_build;
 use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
-use tidegate_core::version::split_build;
 use tidegate_store::ledger::Ledger;
 
 /// Pause between two checks.
@@ -35,7 +35,7 @@ fn is_responsible(view: &ClusterView) -> bool {
     let members = || view.nodes.iter().filter(|member| member.state != MemberState::Left);
     let alive = members().filter(|member| member.state == MemberState::Alive);
     view.converged
-        && members().all(|member| split_build(&member.version).0 == tidegate_core::version::VERSION)
+        && members().all(|member| split_build(&member.version).0 == tidegate_base::version::VERSION)
         && alive.map(|member| &member.node_id).min() == Some(&view.me)
 }
 
@@ -63,14 +63,14 @@ mod tests {
             draining: false,
         };
         let nodes =
-            [(me, MemberState::Alive, tidegate_core::version::VERSION)].iter().chain(others).map(member).collect();
+            [(me, MemberState::Alive, tidegate_base::version::VERSION)].iter().chain(others).map(member).collect();
         ClusterView { cluster_id: String::new(), me: me.to_owned(), vector: VersionVector::default(), converged, nodes }
     }
 
     #[test]
     fn one_node_of_a_converged_cluster_with_one_version_retires_origins() {
         let (alive, dead, left) = (MemberState::Alive, MemberState::Dead, MemberState::Left);
-        let own = tidegate_core::version::VERSION;
+        let own = tidegate_base::version::VERSION;
         assert!(is_responsible(&view("b", &[], true)));
         assert!(is_responsible(&view("b", &[("a", dead, own), ("c", alive, own), ("d", left, "0")], true)));
         assert!(is_responsible(&view("b", &[("c", alive, &format!("{own}+0b5d4c58"))], true)));

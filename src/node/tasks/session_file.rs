@@ -9,12 +9,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use tidegate_core::clock::unix_ms;
-use tidegate_core::durable_file;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::durable_file;
+use tidegate_base::problems::ProblemBoard;
 use tidegate_core::plugin::tools::sessions::file::{HEADER, append};
 use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
 use tidegate_core::plugin::tools::sessions::peers::SessionPeers;
-use tidegate_core::problems::ProblemBoard;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

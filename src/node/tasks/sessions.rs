@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join3};
+use tidegate_base::clock::{unix_ms, until_next};
+use tidegate_base::problems::ProblemBoard;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::clock::{unix_ms, until_next};
 use tidegate_core::plugin::tools::sessions::keeper::{SessionKeeper, SessionOptions};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
-use tidegate_core::problems::ProblemBoard;
-use tidegate_core::supervisor::Supervisor;
 use tidegate_limits::keeper::PeerPresence;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, SessionQuery};

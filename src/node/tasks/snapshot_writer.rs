@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::history::retention;
-use tidegate_core::entity::rollout::keys::may_have_key;
-use tidegate_core::entity::syntax::key_hash;
-use tidegate_core::pace;
+use tidegate_base::pace;
+use tidegate_entity::Entity;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::history::retention;
+use tidegate_entity::rollout::keys::may_have_key;
+use tidegate_entity::syntax::key_hash;
 use tidegate_proto::Revision;
 use tidegate_store::ledger::Ledger;
 use tidegate_store::local_snapshot::LocalSnapshot;

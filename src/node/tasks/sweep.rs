@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::clock::{unix_ms, unix_s};
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::history::retention;
-use tidegate_core::entity::stored::checked::expired;
-use tidegate_core::entity::{Kind, rollout};
-use tidegate_core::pace;
+use tidegate_base::clock::{unix_ms, unix_s};
+use tidegate_base::pace;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::history::retention;
+use tidegate_entity::stored::checked::expired;
+use tidegate_entity::{Kind, rollout};
 use tidegate_store::ledger::{Ledger, WriteError};
 use uuid::Uuid;
 
@@ -75,8 +75,8 @@ fn find_expired(ledger: &Ledger, now_s: i64) -> Vec<(Kind, Uuid)> {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_core::entity::catalog::draft::EntityEdit;
-    use tidegate_core::entity::{Entity, history};
+    use tidegate_entity::catalog::draft::EntityEdit;
+    use tidegate_entity::{Entity, history};
     use tidegate_store::Store;
     use tidegate_store::embedded::EmbeddedStore;
 

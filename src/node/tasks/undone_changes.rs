@@ -6,10 +6,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tidegate_core::durable_file;
-use tidegate_core::entity::{Entity, declarative};
-use tidegate_core::pace;
-use tidegate_core::supervisor::Supervisor;
+use tidegate_base::durable_file;
+use tidegate_base::pace;
+use tidegate_base::supervisor::Supervisor;
+use tidegate_entity::{Entity, declarative};
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
 use tidegate_store::StoreContents;
@@ -133,7 +133,7 @@ fn remove_old_files(prefix: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use tidegate_core::entity::Kind;
+    use tidegate_entity::Kind;
     use uuid::Uuid;
 
     use super::*;

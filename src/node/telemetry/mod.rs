@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidegate_admin::LogLevel;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_core::plugin::tools::log_feed::LogFeed;
 use tokio::runtime::Handle;
 use tracing::level_filters::LevelFilter;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::declarative::parse;
+use tidegate_entity::declarative::parse;
 use uuid::Uuid;
 
 use crate::counterparts::openid::provider::basic;

@@ -1,6 +1,6 @@
 //! The wall clock of nodes, which a test can move forward instead of waiting for the next window of a limit.
 //!
-//! Only debug builds have this offset (`tidegate_core::clock`); with other builds the test waits. PostgreSQL, TLS and
+//! Only debug builds have this offset (`tidegate_base::clock`); with other builds the test waits. PostgreSQL, TLS and
 //! counterparts keep the real time. Nodes of one cluster share a clock, unless a test needs a wrong one.
 
 use std::path::Path;

@@ -163,7 +163,7 @@ fn a_refusal_that_concerns_all_names_holds_them_all() {
         let authority = order_from(&node, path, 30, &[refusal]);
         let names = names_when(&mut node, has_error(error));
         let soonest_s = names.iter().filter_map(|name| name["next_attempt_at"].as_u64()).min().unwrap();
-        assert!(soonest_s > tidegate_core::clock::unix_s().unsigned_abs() + refusal.2.max(300) - 100, "{names:?}");
+        assert!(soonest_s > tidegate_base::clock::unix_s().unsigned_abs() + refusal.2.max(300) - 100, "{names:?}");
         authorities.push((authority, refused));
     }
     node.restart_with("log_level", "info");

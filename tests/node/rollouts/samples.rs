@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::rollout::{self, StoredRollout};
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::rollout::{self, StoredRollout};
+use tidegate_entity::{Entity, Kind};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::RolloutMemory;
 

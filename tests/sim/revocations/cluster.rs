@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tidegate_cluster::core::catch_up::{DatabaseProgress, StartEvidence, StartVerdict};
 use tidegate_cluster::core::replica::ReplicaInput;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::revocation::AccessChange;
+use tidegate_entity::Entity;
+use tidegate_entity::revocation::AccessChange;
 use tidegate_proto::frame::EntityChange;
 
 use crate::replication::connected_cluster;

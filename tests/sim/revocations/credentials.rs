@@ -1,8 +1,8 @@
 //! The credentials of the simulation, the writes to them, and what each write revokes.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::syntax::key_hash::stored_form;
+use tidegate_entity::Kind;
+use tidegate_entity::syntax::key_hash::stored_form;
 use uuid::Uuid;
 
 use crate::node::{Disk, EntityKey};

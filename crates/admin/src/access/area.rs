@@ -1,10 +1,10 @@
 //! The requests that a route can match, compared with the hosts and paths of a scope and with other routes.
 
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::kinds::streams::has_stream_protocol;
 use tidegate_core::router::RouteRule;
 use tidegate_core::router::ranked_paths::{self, RankedPath};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::kinds::streams::has_stream_protocol;
 
 use crate::access::token::TokenScope;
 

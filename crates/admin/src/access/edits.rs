@@ -1,10 +1,10 @@
 //! Whether a token may make the edits of a transaction. Each entity must be the token's to write, before and after.
 
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::catalog::draft::{Draft, EntityEdit};
-use tidegate_core::entity::stored::checked::expired;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_base::clock::unix_s;
 use tidegate_core::traffic::redaction::ADDRESSED_BY_SECRET;
+use tidegate_entity::catalog::draft::{Draft, EntityEdit};
+use tidegate_entity::stored::checked::expired;
+use tidegate_entity::{Entity, Kind};
 
 use crate::access::right::Right;
 use crate::access::scope::{EntityStates, ScopeView, owners};

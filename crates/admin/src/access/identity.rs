@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_base::clock::unix_s;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::{Entity, Kind};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;

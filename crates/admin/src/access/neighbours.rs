@@ -3,10 +3,10 @@
 //! The reasons name no entity outside the scope.
 
 use serde_json::Value;
-use tidegate_core::entity::catalog::references;
-use tidegate_core::entity::declare::EntityLookup;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_entity::catalog::references;
+use tidegate_entity::declare::EntityLookup;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::{Doc, Entity, Kind};
 
 use crate::access::area::{RouteArea, has_host, strings};
 use crate::access::scope::{Outside, ScopeView};

@@ -1,9 +1,9 @@
 //! What only the role `admin` writes, because it has the rights of the node itself: code, files, secrets of the
 //! environment, and plugins for all requests.
 
-use tidegate_core::entity::catalog::references;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_entity::catalog::references;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_plugins::bundled;
 use tidegate_plugins::lua::custom::registry;
 

@@ -1,6 +1,6 @@
 //! The right that an endpoint needs: which roles may read and write it, and whether tokens with a scope may.
 
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 
 use crate::access::token::Role::{self, Consumers, Read, Write};
 

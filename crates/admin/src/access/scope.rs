@@ -7,11 +7,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::catalog::references;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::declare::{Field, FieldType, OnDelete};
-use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::catalog::references;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::declare::{Field, FieldType, OnDelete};
+use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::access::area::{RouteArea, has_host, strings};

@@ -3,10 +3,10 @@
 //! URLs, and the configs of custom plugins.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::rules::{is_vault_reference, value_at};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::traffic::requests::suggests_secret;
+use tidegate_entity::declare::rules::{is_vault_reference, value_at};
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::bundled;
 use tidegate_plugins::lua::custom::registry;
 

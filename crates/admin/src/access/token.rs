@@ -5,9 +5,9 @@ use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Deserializer, Serialize};
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::syntax::key_hash;
-use tidegate_core::entity::write::random_secret;
+use tidegate_entity::Entity;
+use tidegate_entity::syntax::key_hash;
+use tidegate_entity::write::random_secret;
 use uuid::Uuid;
 
 /// The beginning of each secret. Scanners for leaked secrets can search for it.
@@ -124,9 +124,9 @@ fn list_or_null<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<String>, D::E
 #[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::{Value, json};
-    use tidegate_core::entity::Kind;
-    use tidegate_core::entity::kind::plugin_declaration::Plugins;
-    use tidegate_core::entity::validate::recheck::recheck;
+    use tidegate_entity::Kind;
+    use tidegate_entity::kind::plugin_declaration::Plugins;
+    use tidegate_entity::validate::recheck::recheck;
 
     use super::*;
 

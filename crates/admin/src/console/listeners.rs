@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Request;
 use http::request::Parts;
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 use uuid::Uuid;
 
 use crate::console::response;

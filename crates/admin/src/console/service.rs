@@ -10,7 +10,7 @@ use http::request::Parts;
 use http::{Method, StatusCode, Uri};
 use maud::Markup;
 use percent_encoding::percent_decode_str;
-use tidegate_core::clock::unix_s;
+use tidegate_base::clock::unix_s;
 use tokio::sync::Semaphore;
 
 use crate::access::token::TokenSecret;

@@ -11,7 +11,7 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 use http::HeaderMap;
 use http::header::COOKIE;
-use tidegate_core::hex::hex;
+use tidegate_base::hex::hex;
 use uuid::Uuid;
 
 use crate::access::identity::{Identity, NamedTokens};

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
-use tidegate_core::lock::Lock;
-use tidegate_core::pace::thread_cpu_time;
+use tidegate_base::lock::Lock;
+use tidegate_base::pace::thread_cpu_time;
 use tokio::time::Instant;
 
 use crate::console::page::ApiAnswer;

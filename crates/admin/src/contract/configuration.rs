@@ -1,6 +1,6 @@
 //! The operations on the configuration as a whole: batches, declarative files, the audit log, tags and schemas.
 
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 
 use crate::contract::cluster::MISSING;
 use crate::contract::operation::{ApiOperation, PathOperations, empty, json};

@@ -1,6 +1,6 @@
 //! The operations that single kinds of entities have in addition to those of all kinds.
 
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 
 use crate::contract::configuration::SCHEMA;
 use crate::contract::operation::{ApiOperation, PathOperations, empty, json};

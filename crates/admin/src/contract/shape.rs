@@ -1,6 +1,6 @@
 //! The structure of a JSON value in a request or response.
 
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 
 /// The structure of a JSON value.
 #[derive(Clone, Copy)]

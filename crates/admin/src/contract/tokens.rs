@@ -1,6 +1,6 @@
 //! The operations on named tokens.
 
-use tidegate_core::entity::kinds::credentials::admin_token::ROLES;
+use tidegate_entity::kinds::credentials::admin_token::ROLES;
 
 use crate::contract::operation::{ApiOperation, PathOperations, empty, json};
 use crate::contract::shape::JsonShape::{Integer, List, Named, Nullable, Object, Page, Text, Uuid, Word};

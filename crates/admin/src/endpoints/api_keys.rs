@@ -4,13 +4,13 @@
 
 use http::StatusCode;
 use serde_json::json;
+use tidegate_base::pace;
 use tidegate_cluster::core::plugin_lists::lacking_hashes;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, is_hashed};
-use tidegate_core::entity::rollout::{self, StoredRollout};
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::{Doc, Kind};
-use tidegate_core::pace;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, is_hashed};
+use tidegate_entity::rollout::{self, StoredRollout};
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
 
 use crate::entities::EntityApi;

@@ -11,11 +11,11 @@ use std::net::IpAddr;
 
 use http::Method;
 use serde::Deserialize;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::order::Order;
+use tidegate_base::clock::unix_s;
+use tidegate_base::order::Order;
 use tidegate_core::traffic::redaction::{ADDRESSED_BY_SECRET, admin_path};
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
 use uuid::Uuid;
 
 use crate::entities::address::EntityAddress;

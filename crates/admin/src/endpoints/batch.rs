@@ -6,11 +6,11 @@
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::syntax::bounded_tree::LIST_BYTES_PER_BYTE;
-use tidegate_core::entity::syntax::excerpt::shorten;
-use tidegate_core::pace;
+use tidegate_base::pace;
+use tidegate_entity::Doc;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::syntax::bounded_tree::LIST_BYTES_PER_BYTE;
+use tidegate_entity::syntax::excerpt::shorten;
 
 use crate::endpoints::kind_endpoints;
 use crate::entities::conditional::RequestConditions;

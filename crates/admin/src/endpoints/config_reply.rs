@@ -10,10 +10,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::header::CONTENT_LENGTH;
 use serde_json::Value;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::write::present_for_export;
-use tidegate_core::pace;
+use tidegate_base::pace;
+use tidegate_entity::Entity;
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::write::present_for_export;
 
 use crate::message::reply::{self, Reply};
 use crate::message::reply_stream::ReplyStream;
@@ -71,7 +71,7 @@ impl ListedEntities {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_core::entity::Kind;
+    use tidegate_entity::Kind;
     use tidegate_plugins::bundled;
     use uuid::Uuid;
 

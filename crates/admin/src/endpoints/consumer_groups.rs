@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use tidegate_core::entity::catalog::ListFilter;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::validate::{foreign_id, foreign_key};
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_entity::catalog::ListFilter;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::validate::{foreign_id, foreign_key};
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::entities::address::EntityAddress;

@@ -4,9 +4,9 @@
 
 use http::Method;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::declare::KindEndpoint;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::declare::KindEndpoint;
 use uuid::Uuid;
 
 use crate::access::right::Right;

@@ -6,8 +6,8 @@
 
 use serde::Serialize;
 use serde_json::{Value, json};
+use tidegate_base::order::Order;
 use tidegate_cluster::core::view::{ClusterView, CounterUsage, LimitStats, Member, MemberState};
-use tidegate_core::order::Order;
 use tidegate_limits::counter::{AnyPeriod, Window};
 
 use crate::endpoints::overview::counters;

@@ -4,11 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::order::Order;
+use tidegate_base::clock::unix_s;
+use tidegate_base::order::Order;
 use tidegate_core::traffic::models::{HOURS_MAX, ModelTotals, ModelUse};
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
 use uuid::Uuid;
 
 use crate::handles::node_queries::MODELS;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Request, StatusCode};
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 use tidegate_plugins::bundled;
 use tidegate_plugins::lua::custom::admin_calls::{self, AdminRouteCall, AdminRouteFailure};
 use tidegate_plugins::lua::custom::admin_route::AdminRoute;

@@ -1,9 +1,9 @@
 //! Executes the endpoints that plugins bring.
 
 use http::StatusCode;
-use tidegate_core::entity::write::{Intent, prepare};
-use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::endpoint::{EndpointOutcome, PluginCall, PluginEndpoint};
+use tidegate_entity::write::{Intent, prepare};
+use tidegate_entity::{Doc, Kind};
 use tidegate_store::StoreError;
 use tidegate_store::ledger::WriteError;
 

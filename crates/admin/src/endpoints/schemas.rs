@@ -2,14 +2,14 @@
 
 use http::StatusCode;
 use serde_json::{Value, json};
-use tidegate_core::entity::descriptions;
-use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
-use tidegate_core::entity::kinds::vault;
-use tidegate_core::entity::stored::checked::Checked;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::child_list;
-use tidegate_core::entity::write::{Intent, input_warnings, prepare_standalone, supported, warnings};
-use tidegate_core::entity::{Doc, Kind, schema};
+use tidegate_entity::descriptions;
+use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use tidegate_entity::kinds::vault;
+use tidegate_entity::stored::checked::Checked;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::child_list;
+use tidegate_entity::write::{Intent, input_warnings, prepare_standalone, supported, warnings};
+use tidegate_entity::{Doc, Kind, schema};
 use tidegate_plugins::descriptions::of_plugin as plugin_description;
 use tidegate_plugins::lua::custom::registry;
 

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::Serialize;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::order::Order;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::clock::unix_ms;
-use tidegate_core::order::Order;
 use tidegate_limits::counter::ShadowedSubject;
 use tidegate_proto::call::messages::ShadowRow;
 use tidegate_proto::call::topics::SHADOW;

@@ -7,11 +7,11 @@ use http::StatusCode;
 use serde_json::Value;
 use tidegate_cluster::core::view::MemberState;
 use tidegate_cluster::core::weights_entity;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::declare::EntityLookup;
-use tidegate_core::entity::kinds::automatic_weights::AutomaticWeights;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::declare::EntityLookup;
+use tidegate_entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_limits::counter::Window;
 use tidegate_plugins::bundled::strict_limits;
 

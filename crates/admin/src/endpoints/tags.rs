@@ -1,10 +1,10 @@
 //! `/tags`: read-only lists of the tags of all entities.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::check;
-use tidegate_core::entity::declare::violations::Violations;
-use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_entity::Kind;
+use tidegate_entity::declare::check;
+use tidegate_entity::declare::violations::Violations;
+use tidegate_entity::validate::rejection::Rejection;
 use uuid::Uuid;
 
 use crate::entities::{AdminRequest, EntityApi, list};

@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_base::clock::unix_s;
 use tidegate_core::traffic::history::{RouteTraffic, SECONDS_MAX};
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
 use tidegate_proto::call::messages::{NodeTraffic, TrafficQuery};
 use uuid::Uuid;
 

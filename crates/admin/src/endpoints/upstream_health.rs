@@ -6,13 +6,13 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
+use tidegate_base::clock::unix_ms;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_core::balancer::places::Place;
 use tidegate_core::balancer::pool::{AddressPool, PoolAddress, TargetResolution};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
 use uuid::Uuid;
 

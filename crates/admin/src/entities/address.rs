@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::declare::check;
-use tidegate_core::entity::declare::{ChildList, Field};
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::child_list;
-use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::declare::check;
+use tidegate_entity::declare::{ChildList, Field};
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::child_list;
+use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 /// How a path segment identifies an entity.

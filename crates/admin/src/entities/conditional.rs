@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use http::header::{ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use http::{Method, StatusCode};
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::{Entity, Kind};
 
 use crate::access::token::Role;
 use crate::caller::Caller;

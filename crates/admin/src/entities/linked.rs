@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::validate::foreign_id;
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 /// Returns the entities that are linked to the entity of `kind` with this id, as `Declaration::linked` describes. They

@@ -1,10 +1,10 @@
 //! Query arguments of lists: page size and offset, tag filter, and lookup by a unique field.
 
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::TagFilter;
-use tidegate_core::entity::declare::check;
-use tidegate_core::entity::declare::{Field, FieldType};
-use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::TagFilter;
+use tidegate_entity::declare::check;
+use tidegate_entity::declare::{Field, FieldType};
+use tidegate_entity::validate::rejection::Rejection;
 use uuid::Uuid;
 
 use crate::message::query::{QueryArguments, encode_offset, link};
@@ -113,7 +113,7 @@ fn parse_tags(text: &str, element: &Field) -> Result<TagFilter, Rejection> {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_core::entity::declare::Check;
+    use tidegate_entity::declare::Check;
 
     use super::*;
 

@@ -4,14 +4,14 @@
 //! write, tries it out (`?dry_run=1`), and combines several writes (`POST /batch`).
 
 use http::{Method, StatusCode};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::catalog::draft::{Draft, EntityEdit};
-use tidegate_core::entity::declare::Nesting;
-use tidegate_core::entity::revocation::AccessChange;
-use tidegate_core::entity::rollout::{self, StoredRollout, changes};
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::{link_warning, may_have_warnings, warnings};
-use tidegate_core::entity::{Doc, Kind, history};
+use tidegate_base::clock::unix_ms;
+use tidegate_entity::catalog::draft::{Draft, EntityEdit};
+use tidegate_entity::declare::Nesting;
+use tidegate_entity::revocation::AccessChange;
+use tidegate_entity::rollout::{self, StoredRollout, changes};
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::{link_warning, may_have_warnings, warnings};
+use tidegate_entity::{Doc, Kind, history};
 use tidegate_proto::rollout::RolloutState;
 
 use crate::caller::OpenRollout;

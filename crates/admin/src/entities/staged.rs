@@ -3,10 +3,10 @@
 //! The deletion would find nothing and succeed, while the stage accepts the credential and the commit stores it.
 
 use http::StatusCode;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::rollout::{StoredRollout, changes};
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::rollout::{StoredRollout, changes};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::RolloutState;
 

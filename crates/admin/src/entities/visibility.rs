@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::catalog::{CatalogPage, ListFilter, TagFilter};
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::traffic::redaction::ADDRESSED_BY_SECRET;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::catalog::{CatalogPage, ListFilter, TagFilter};
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::access::scope::is_part;

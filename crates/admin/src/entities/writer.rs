@@ -6,13 +6,13 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::stored::checked::Checked;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::child_list::{self, RequestedChildren};
-use tidegate_core::entity::write::{Intent, prepare};
-use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::stored::checked::Checked;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::child_list::{self, RequestedChildren};
+use tidegate_entity::write::{Intent, prepare};
+use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::entities::address::EntityAddress;

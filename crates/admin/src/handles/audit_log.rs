@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard};
 
 use serde::{Deserialize, Serialize};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 /// Number of entries that a node keeps.
 const ENTRIES_MAX: usize = 1_000;

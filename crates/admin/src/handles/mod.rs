@@ -9,11 +9,11 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
 use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
 use tidegate_core::plugin::tools::queue_totals::QueueDirectory;
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::traffic::Traffic;
+use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use tokio_util::sync::CancellationToken;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
+use tidegate_base::clock::unix_s;
 use tidegate_cluster::core::calls::{CallTable, Handlers};
 use tidegate_cluster::core::view::QueryResponder;
-use tidegate_core::clock::unix_s;
 use tidegate_core::traffic::Traffic;
 use tidegate_core::traffic::failures::FailureQuery;
 use tidegate_core::traffic::history::RouteTraffic;

@@ -3,17 +3,17 @@
 use http::StatusCode;
 use serde::Serialize;
 use serde_json::{Value, json};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::catalog::draft::{Draft, EntityEdit};
-use tidegate_core::entity::history::format::StoredHistory;
-use tidegate_core::entity::history::going_back::{
+use tidegate_base::clock::unix_ms;
+use tidegate_entity::Entity;
+use tidegate_entity::catalog::draft::{Draft, EntityEdit};
+use tidegate_entity::history::format::StoredHistory;
+use tidegate_entity::history::going_back::{
     GoingBack, HistoryRefusal, HistoryTarget, LeftOutReason, NamedChange, WentBack,
 };
-use tidegate_core::entity::history::lines::{self, ChangeLine};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::{may_have_warnings, warnings};
+use tidegate_entity::history::lines::{self, ChangeLine};
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::{may_have_warnings, warnings};
 use uuid::Uuid;
 
 use crate::access::right::Right;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use serde::Serialize;
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::history::format::{HistoryEntry, StoredHistory};
-use tidegate_core::entity::history::lines::ChangeLine;
-use tidegate_core::entity::history::retention::HistoryLimits;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::pace;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::pace;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::history::format::{HistoryEntry, StoredHistory};
+use tidegate_entity::history::lines::ChangeLine;
+use tidegate_entity::history::retention::HistoryLimits;
+use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 

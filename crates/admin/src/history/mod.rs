@@ -1,4 +1,4 @@
-//! `/history`: who changed what, and going back. `tidegate_core::entity::history` has the rules.
+//! `/history`: who changed what, and going back. `tidegate_entity::history` has the rules.
 
 pub(crate) mod going_back;
 pub(crate) mod list;

@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 use serde_json::Value;
-use tidegate_core::entity::history::format::HistoryEntry;
-use tidegate_core::entity::history::lines::{ChangeLine, ChangeNames};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::kinds::credentials::keyauth_credential::HASH_KEY;
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::history::format::HistoryEntry;
+use tidegate_entity::history::lines::{ChangeLine, ChangeNames};
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::kinds::credentials::keyauth_credential::HASH_KEY;
+use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
 
 use crate::access::secrets::masked;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::history::format::{HistoryEntry, StoredHistory};
-use tidegate_core::entity::history::lines::ChangeLine;
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::pace;
+use tidegate_base::clock::unix_s;
+use tidegate_base::pace;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::history::format::{HistoryEntry, StoredHistory};
+use tidegate_entity::history::lines::ChangeLine;
+use tidegate_entity::{Entity, Kind};
 use tidegate_store::ledger::Ledger;
 
 use crate::access::right::Right;

@@ -9,8 +9,8 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tidegate_core::entity::syntax::misspelling;
-use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_entity::syntax::misspelling;
+use tidegate_entity::validate::rejection::Rejection;
 
 /// Maximum number of arguments in a query string or form.
 pub(crate) const ARGUMENTS_MAX: usize = 1000;

@@ -8,8 +8,8 @@ use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, WARNING, WW
 use http::{Response, StatusCode};
 use serde::Serialize;
 use serde_json::{Value, json};
-use tidegate_core::entity::syntax::excerpt::shorten_tree;
-use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_entity::syntax::excerpt::shorten_tree;
+use tidegate_entity::validate::rejection::Rejection;
 use tidegate_proto::Revision;
 use tidegate_store::StoreError;
 use tidegate_store::ledger::WriteError;

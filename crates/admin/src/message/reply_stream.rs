@@ -13,7 +13,7 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::Full;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 /// The parts of a body, in the extensions of a response. They replace the body of the response itself.
 #[derive(Clone)]

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tidegate_core::entity::syntax::excerpt::shorten;
-use tidegate_core::entity::validate::foreign_id;
+use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_entity::validate::foreign_id;
 use uuid::Uuid;
 
 use crate::message::reply::{self, Reply};

@@ -1,8 +1,8 @@
 //! Declares the operations that follow from the kinds of entities: those of the paths in `admin::paths`.
 
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::Nesting;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::Kind;
+use tidegate_entity::declare::Nesting;
+use tidegate_entity::kind::plugin_declaration::Plugins;
 
 use crate::access::right::Right;
 use crate::contract::operation::{ApiOperation, empty, json};

@@ -4,9 +4,9 @@
 //! that the schema accepts.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
-use tidegate_core::entity::validate::validate_value;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
+use tidegate_entity::validate::validate_value;
 
 use crate::contract::shape::EntityForm;
 

@@ -8,10 +8,10 @@ mod paths;
 mod schemas;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_base::version::VERSION;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
-use tidegate_core::version::VERSION;
+use tidegate_entity::Kind;
+use tidegate_entity::kind::plugin_declaration::Plugins;
 
 use crate::access::right::Right;
 use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, empty, json};

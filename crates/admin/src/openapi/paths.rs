@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::{Doc, Kind};
 
 use crate::access::right::Right;
 use crate::contract::operation::{ApiOperation, ApiResponse, ResponseContent};

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::declare::{Field, FieldType, PluginFields, Variants};
-use tidegate_core::entity::descriptions::of_kind;
-use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
-use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::declare::{Field, FieldType, PluginFields, Variants};
+use tidegate_entity::descriptions::of_kind;
+use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
+use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::descriptions::of_plugin;
 
 use crate::contract::shape::{EntityForm, JsonMember, JsonShape};

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::node::{COMMIT_WITHIN_MS, RolloutDuty};
 use tidegate_cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
-use tidegate_core::clock::{unix_ms, unix_s};
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::history::{self, format::HistoryAuthor};
-use tidegate_core::entity::rollout::{self, StoredRollout, changes};
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::history::{self, format::HistoryAuthor};
+use tidegate_entity::rollout::{self, StoredRollout, changes};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutEvent, RolloutQuery, RolloutState};
 use tidegate_store::StoreError;

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::ListFilter;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::rollout::changes;
-use tidegate_core::entity::syntax::misspelling;
-use tidegate_core::pace;
+use tidegate_base::clock::unix_s;
+use tidegate_base::pace;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::ListFilter;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::rollout::changes;
+use tidegate_entity::syntax::misspelling;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_store::StoreContents;
 use tidegate_store::ledger::Ledger;

@@ -1,4 +1,4 @@
-//! `/rollouts` and the header `Tidegate-Rollout`. `tidegate_core::entity::rollout` has the stored form, and
+//! `/rollouts` and the header `Tidegate-Rollout`. `tidegate_entity::rollout` has the stored form, and
 //! `tidegate_cluster::core::rollout` the decisions.
 
 pub mod ending;

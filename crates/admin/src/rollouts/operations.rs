@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use serde_json::Value;
+use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::node::HOLD_MS;
-use tidegate_core::clock::{unix_ms, unix_s};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::rollout::{self, OPEN_MAX, StoredRollout, changes};
+use tidegate_entity::Doc;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::rollout::{self, OPEN_MAX, StoredRollout, changes};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutEvent, RolloutQuery, RolloutStart, RolloutState};
 use tokio::time::{Instant, sleep};

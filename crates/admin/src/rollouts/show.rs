@@ -1,13 +1,13 @@
 //! `GET /rollouts` and `GET /rollouts/{name}`.
 
 use http::StatusCode;
+use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
-use tidegate_core::clock::{unix_ms, unix_s};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::history::lines::{self, ChangeLine};
-use tidegate_core::entity::rollout::{StoredRollout, changes};
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::history::lines::{self, ChangeLine};
+use tidegate_entity::rollout::{StoredRollout, changes};
 use tidegate_proto::rollout::{RolloutEvent, RolloutReport, RolloutState};
 
 use crate::access::right::Right;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_core::entity::catalog::draft::EntityEdit;
-use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
-use tidegate_core::entity::rollout::changes::label;
-use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_entity::catalog::draft::EntityEdit;
+use tidegate_entity::kinds::streams::STREAM_PROTOCOLS;
+use tidegate_entity::rollout::changes::label;
+use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_plugins::bundled::strict_limits;
 use tidegate_proto::rollout::RolloutStage;
 

@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tokio_util::sync::CancellationToken;
 
 /// The memory that the requests of a listener may take.

@@ -14,7 +14,7 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 use uuid::Uuid;
 
 use crate::message::reply::{self, Reply};

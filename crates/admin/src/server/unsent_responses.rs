@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::{Buf, Bytes};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tokio_util::sync::CancellationToken;
 
 /// The responses of a listener that are being sent.

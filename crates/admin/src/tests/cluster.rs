@@ -10,8 +10,8 @@ use tidegate_cluster::core::view::{
     Cluster, ClusterStats, ClusterView, CounterUsage, LimitStats, Member, MemberState, Reachability,
 };
 use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_core::entity::{Change, Entity, Kind, StampedChange};
 use tidegate_core::listen::bind::ListenAddress;
+use tidegate_entity::{Change, Entity, Kind, StampedChange};
 use tidegate_limits::counter::{CounterName, Period};
 use tidegate_proto::{Revision, Stamp, VersionVector};
 use tidegate_store::{ReplicatedContents, StoreContents};

@@ -6,10 +6,10 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use tidegate_core::entity::declare::{Check, Field, FieldType};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::declare::{Check, Field, FieldType};
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
+use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::bundled;
 
 use crate::tests::{AdminTestNode, AdminTestResponse, request};

@@ -2,8 +2,8 @@
 //! endpoints.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_core::entity::syntax::x509::test_keys::{CA_CERTIFICATE, CA_KEY, EC_CERTIFICATE, EC_KEY};
+use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_entity::syntax::x509::test_keys::{CA_CERTIFICATE, CA_KEY, EC_CERTIFICATE, EC_KEY};
 use tidegate_plugins::bundled;
 
 use crate::tests::AdminTestNode;
@@ -235,7 +235,7 @@ async fn every_field_of_every_schema_has_a_description() {
         found
     }
     let node = AdminTestNode::new();
-    let kinds = tidegate_core::entity::Kind::all().iter().map(|kind| kind.name).chain(["tags", "vaults/env"]);
+    let kinds = tidegate_entity::Kind::all().iter().map(|kind| kind.name).chain(["tags", "vaults/env"]);
     let plugins = tidegate_plugins::bundled::PLUGINS.iter().map(|plugin| plugin.declaration.name);
     let plugins = plugins.flat_map(|name| [format!("/schemas/plugins/{name}"), format!("/plugins/schema/{name}")]);
     for path in kinds.map(|name| format!("/schemas/{name}")).chain(plugins) {

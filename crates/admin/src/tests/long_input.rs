@@ -1,8 +1,8 @@
 //! No error repeats more than a line of its input, whichever part of a request is long.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::{Field, FieldType};
+use tidegate_entity::Kind;
+use tidegate_entity::declare::{Field, FieldType};
 use tidegate_plugins::bundled;
 
 use crate::tests::{AdminTestNode, AdminTestResponse};

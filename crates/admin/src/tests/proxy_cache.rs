@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
 use tidegate_core::plugin::tools::response_cache::{CacheContent, StoredResponse};
+use tidegate_entity::Kind;
 
 use crate::tests::AdminTestNode;
 

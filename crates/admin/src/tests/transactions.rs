@@ -1,7 +1,7 @@
 //! Tests of conditional requests, dry runs and batches.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
+use tidegate_entity::syntax::x509::test_keys::{EC_CERTIFICATE, EC_KEY};
 
 use crate::tests::{AdminTestNode, AdminTestResponse, request};
 

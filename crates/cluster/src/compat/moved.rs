@@ -7,7 +7,7 @@ pub mod count_book {
     };
 }
 pub mod problems {
-    pub use tidegate_core::problems::ProblemBoard;
+    pub use tidegate_base::problems::ProblemBoard;
 }
 pub mod rights {
     pub use tidegate_limits::rights::{

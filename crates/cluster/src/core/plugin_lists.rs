@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_core::version::split_build;
+use tidegate_base::version::split_build;
 
 use crate::core::view::{Cluster, ClusterView, Member, MemberState};
 

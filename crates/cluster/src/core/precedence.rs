@@ -10,7 +10,7 @@
 //! The counter of an edit's timestamp holds the time since the replaced version on a logarithmic scale. So the later one
 //! of two equal edits wins, unless they are less than a thousandth of that time apart.
 
-use tidegate_core::entity::revocation::AccessChange;
+use tidegate_entity::revocation::AccessChange;
 
 use crate::core::hybrid_clock::{HybridClock, timestamp_at, unix_ms_of};
 use crate::core::plausibility;

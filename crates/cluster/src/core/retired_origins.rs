@@ -17,7 +17,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::Span;
 use uuid::Uuid;

@@ -1,12 +1,12 @@
 //! Reads and writes the only entity of the kind `automatic_weights`.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::kinds::automatic_weights::{AutomaticWeights, ENTITY_ID};
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::{Intent, prepare_standalone};
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::kinds::automatic_weights::{AutomaticWeights, ENTITY_ID};
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::{Intent, prepare_standalone};
+use tidegate_entity::{Doc, Kind};
 
 pub fn read(draft: &Draft<'_>) -> Option<AutomaticWeights> {
     serde_json::from_value(Value::Object(draft.get(Kind::AUTOMATIC_WEIGHTS, ENTITY_ID)?.doc())).ok()
@@ -22,7 +22,7 @@ pub fn write(draft: &mut Draft<'_>, weights: &AutomaticWeights, now_s: i64) -> R
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use tidegate_core::entity::catalog::Catalog;
+    use tidegate_entity::catalog::Catalog;
 
     use super::*;
 

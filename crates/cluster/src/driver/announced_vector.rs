@@ -58,8 +58,8 @@ impl AnnouncedVector {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
     use tidegate_core::plugin::tools::Tools;
+    use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
     use tidegate_snapshot::build::SnapshotBuilder;
 
     use super::*;

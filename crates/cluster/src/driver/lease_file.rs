@@ -6,8 +6,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Mutex;
 
-use tidegate_core::durable_file;
-use tidegate_core::lock::Lock;
+use tidegate_base::durable_file;
+use tidegate_base::lock::Lock;
 use tidegate_limits::rights::{LeaseOutcome, LeaseWrite, Now, Rights, StoredLeases};
 use tokio::sync::Notify;
 

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use tidegate_core::clock::unix_ms;
-use tidegate_core::lock::Lock;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::lock::Lock;
 use tidegate_limits::counter::{AnyPeriod, Counters};
 use tidegate_limits::rights;
 use tidegate_limits::rights::{Now, Promise, Rights};

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::clock::until_next;
+use tidegate_base::clock::until_next;
 use tidegate_limits::rights;
 use tidegate_limits::tally::{TallyInput, TallyOutput};
 use tidegate_proto::frame::Frame;

@@ -24,8 +24,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_base::supervisor::Supervisor;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
-use tidegate_core::supervisor::Supervisor;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::tally;
 use tidegate_proto::frame::Span;

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use tidegate_core::clock::unix_ms;
-use tidegate_core::durable_file;
-use tidegate_core::lock::Lock;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::durable_file;
+use tidegate_base::lock::Lock;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::rights::{
     Now, PersistedShares, Rights, RightsIdentity, RightsInput, RightsOutput, ShareAssignment, StrictStatus,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use chitchat::{ChitchatId, NodeState};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tokio::sync::watch;
 
 /// Maximum length of a key and its value in bytes, and maximum number of keys of a node. Others are ignored.

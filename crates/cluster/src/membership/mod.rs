@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, NodeState};
-use tidegate_core::supervisor::Supervisor;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_proto::frame::Hello;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;

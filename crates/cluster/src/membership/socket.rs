@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use chitchat::ChitchatMessage;
 use chitchat::transport::{Socket, Transport};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_proto::frame::{Frame, Gossip};
 use tokio::sync::mpsc;
 

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quinn::ConnectionStats;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_proto::kind::FrameKind;
 
 use crate::core::view::ClusterStats;

@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use quinn::VarInt;
-use tidegate_core::supervisor::Supervisor;
+use tidegate_base::supervisor::Supervisor;
 use tidegate_proto::call::{CallError, Extent, Topic};
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Chunk, Counts, Fetch, Frame, Hello, Query};

@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
 
 use bytes::Bytes;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_proto::kind::FrameKind;
 use tokio::sync::Notify;
 

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 use crate::core::refusal::{HandshakeRefusal, RefusalCause, RefusalTable};
 

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use arc_swap::ArcSwap;
 use quinn::Endpoint;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Frame, Hello};
 use tokio::sync::Semaphore;

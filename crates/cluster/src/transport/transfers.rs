@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quinn::SendStream;
-use tidegate_core::pace;
+use tidegate_base::pace;
 use tidegate_proto::VersionVector;
 use tidegate_proto::close::CloseReason;
 use tidegate_proto::frame::{Busy, Chunk, FRAME_LEN_MAX, Fetch, Frame, Records};

@@ -5,9 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use tidegate_base::lock::Lock;
+
 use crate::balancer::circuit_breaker::CircuitBreaker;
 use crate::balancer::health::{HealthEvent, HealthLimits, HealthState};
-use crate::lock::Lock;
 
 /// Health of one address of an upstream. All worker threads read and change it.
 #[derive(Debug)]

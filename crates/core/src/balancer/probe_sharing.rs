@@ -10,9 +10,8 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard};
 
 use siphasher::sip::SipHasher13;
+use tidegate_base::lock::Lock;
 use uuid::Uuid;
-
-use crate::lock::Lock;
 
 /// Number of nodes per region that check an address regularly.
 const PROBERS: usize = 2;

@@ -1,10 +1,11 @@
 //! The order of regions by distance, for upstreams whose requests stay in the node's region or go to the nearest other
 //! one (tags `locality:nearest` and `locality:region`).
 
+use tidegate_base::order::Order;
+use tidegate_entity::syntax::fly_names::is_region;
+
 use crate::balancer::places::Place;
 use crate::balancer::pool::{Algorithm, Locality, PoolAddress, PoolOptions, PoolTarget, UNUSED};
-use crate::entity::syntax::fly_names::is_region;
-use crate::order::Order;
 
 /// Connect times are rounded to powers of this factor before they are compared, so that the order of the regions does
 /// not change with every measurement.

@@ -7,11 +7,12 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use tidegate_base::order::Order;
+use tidegate_entity::syntax::fly_names::{app_of, area_includes};
+use tidegate_entity::syntax::fly_replay::{Fallback, Replay};
+
 use crate::balancer::pool::{AddressPool, PoolAddress, UNUSED};
 use crate::balancer::xxhash32::xxhash32;
-use crate::entity::syntax::fly_names::{app_of, area_includes};
-use crate::entity::syntax::fly_replay::{Fallback, Replay};
-use crate::order::Order;
 
 /// Maximum number of replays of one request, as on Fly.io.
 const REPLAYS_MAX: usize = 10;

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use hashbrown::HashMap;
+use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
 use crate::balancer::address_health::AddressHealth;
@@ -22,7 +23,6 @@ use crate::balancer::pool::{AddressPool, PoolAddress, PoolOptions, PoolTarget};
 use crate::balancer::region;
 use crate::balancer::resolved_hosts::{HostResult, PoolSources, SourceAddress};
 use crate::balancer::retry_budget::RetryRecord;
-use crate::lock::Lock;
 
 /// Time for which the health of an address is kept after the address has left the pool, as in Kong.
 const KEPT_UNUSED: Duration = Duration::from_secs(300);

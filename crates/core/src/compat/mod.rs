@@ -1,5 +1,6 @@
 //! Items of earlier releases that the program no longer uses.
 
+pub mod entity;
 pub mod moved;
 
 use std::borrow::Cow;
@@ -10,10 +11,9 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use x509_parser::prelude::X509Certificate;
 
-use crate::entity::kind::plugin_declaration::PluginDeclaration;
-use crate::entity::syntax::bounded_tree::TreeReader;
 use crate::http1::added::{AddedHeaders, AddedValue, append_to_values};
 use crate::http1::body::{BodyDecoder, Remaining};
 use crate::http1::edits::HeaderEdits;
@@ -299,14 +299,6 @@ impl Router {
     /// Builds a router of the flavor `traditional_compatible`. `RouteMatch::rule` is the position in `rules`.
     pub fn build(rules: &[Arc<CompiledRule>]) -> Router {
         Router::default().rebuild(rules.iter().cloned().enumerate())
-    }
-}
-
-#[doc(hidden)]
-impl TreeReader {
-    /// Returns the names that occur more than once in the root object.
-    pub fn into_repeated(self) -> Vec<String> {
-        self.repeated.into_inner()
     }
 }
 

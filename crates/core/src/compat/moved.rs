@@ -48,5 +48,32 @@ pub mod counter {
     }
 }
 pub mod lock {
-    pub use tidegate_limits::lock::Lock;
+    pub use tidegate_base::lock::Lock;
+}
+pub mod clock {
+    pub use tidegate_base::clock::{add_suspension, aging_now, now, suspended_ms, unix_ms, unix_s, until_next};
+}
+pub mod durable_file {
+    pub use tidegate_base::durable_file::{replace, replace_with};
+}
+pub mod hex {
+    pub use tidegate_base::hex::hex;
+}
+pub mod order {
+    pub use tidegate_base::order::Order;
+}
+pub mod pace {
+    pub use tidegate_base::pace::{
+        clone_all, drop_all, run_async_in_background, run_in_background, thread_cpu_time, yield_if_due, yield_point,
+        yielding_reader, yielding_writer,
+    };
+}
+pub mod problems {
+    pub use tidegate_base::problems::ProblemBoard;
+}
+pub mod supervisor {
+    pub use tidegate_base::supervisor::{Supervisor, retry_pauses};
+}
+pub mod version {
+    pub use tidegate_base::version::{KONG_VERSION, VERSION, split_build};
 }

@@ -14,13 +14,13 @@ use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
+use tidegate_entity::kinds::service::TlsSans;
+use tidegate_entity::syntax::pem;
+use tidegate_entity::syntax::x509::name::attribute_text;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
 
-use crate::entity::kinds::service::TlsSans;
-use crate::entity::syntax::pem;
-use crate::entity::syntax::x509::name::attribute_text;
 use crate::listen::chain::extensions::ChainPurpose;
 use crate::listen::chain::path::{ChainRules, tls_error};
 use crate::listen::chain::signatures::{parse, verify_tls12, verify_tls13};

@@ -6,10 +6,10 @@
 use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
+use tidegate_base::lock::Lock;
 use tokio::sync::Notify;
 
 use crate::listen::log_interval::LogInterval;
-use crate::lock::Lock;
 
 /// Number of variants of `SocketUse`.
 const USES: usize = 5;

@@ -5,9 +5,9 @@ use std::borrow::Cow;
 
 use http::Method;
 use serde_json::Value;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::{Doc, Kind};
 
-use crate::entity::catalog::Catalog;
-use crate::entity::{Doc, Kind};
 use crate::plugin::tools::response_cache::ResponseCache;
 
 /// An endpoint of a plugin.

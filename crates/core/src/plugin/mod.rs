@@ -44,8 +44,9 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::{StreamSession, may_hide_any, may_hide_fields};
-use crate::entity::Doc;
-use crate::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::Doc;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+
 use crate::http1::header_name::StaticHeaderName;
 use crate::http1::request::RequestHead;
 use crate::http1::response::ResponseHead;

@@ -4,10 +4,10 @@
 use std::ops::Range;
 
 use smallvec::SmallVec;
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+use tidegate_entity::syntax::bounded_regex::route::RouteRegex;
 use uuid::Uuid;
 
-use crate::entity::syntax::bounded_regex::SearchBudget;
-use crate::entity::syntax::bounded_regex::route::RouteRegex;
 use crate::router::condition::Condition;
 use crate::router::header::HeaderCondition;
 use crate::router::host::HostPattern;

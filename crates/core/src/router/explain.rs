@@ -4,9 +4,10 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use crate::entity::syntax::bounded_regex::SearchBudget;
-use crate::order::Order;
-use crate::pace;
+use tidegate_base::order::Order;
+use tidegate_base::pace;
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+
 use crate::router::Router;
 use crate::router::compiled::{CompiledRule, MethodSet, PathGroup};
 use crate::router::condition::EvaluatedRequest;

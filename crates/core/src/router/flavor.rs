@@ -1,12 +1,13 @@
 //! The router flavors, and the declaration of routes that belongs to each.
 
-use crate::entity::Kind;
-use crate::entity::declare::check;
-use crate::entity::declare::rules::value_at;
-use crate::entity::declare::{Declaration, DocumentRule, Violation};
-use crate::entity::doc::Doc;
-use crate::entity::kinds::route;
-use crate::entity::kinds::streams::has_stream_protocol;
+use tidegate_entity::Kind;
+use tidegate_entity::declare::check;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::declare::{Declaration, DocumentRule, Violation};
+use tidegate_entity::doc::Doc;
+use tidegate_entity::kinds::route;
+use tidegate_entity::kinds::streams::has_stream_protocol;
+
 use crate::router::expression;
 
 /// Kong's `router_flavor`.

@@ -6,9 +6,8 @@
 use http::HeaderMap;
 use http::HeaderName;
 use smallvec::SmallVec;
-
-use crate::entity::syntax::bounded_regex::SearchBudget;
-use crate::entity::syntax::bounded_regex::route::{RouteRegex, RouteRegexError};
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+use tidegate_entity::syntax::bounded_regex::route::{RouteRegex, RouteRegexError};
 
 /// A header name of a route and the values that it accepts.
 #[derive(Debug)]
@@ -117,8 +116,9 @@ fn equals_with_underscores(other: &HeaderName, name: &HeaderName) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::*;
     use http::HeaderValue;
+
+    use super::*;
 
     fn headers(lines: &[(&str, &str)]) -> HeaderMap {
         let mut headers = HeaderMap::new();

@@ -6,8 +6,8 @@
 use hashbrown::HashMap;
 use hashbrown::HashTable;
 use hashbrown::hash_map::Entry;
+use tidegate_base::pace;
 
-use crate::pace;
 use crate::router::compiled::CompiledRule;
 use crate::router::header;
 use crate::router::host::NamePattern;

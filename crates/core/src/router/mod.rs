@@ -45,8 +45,9 @@ mod tests;
 
 use std::sync::Arc;
 
-use crate::entity::syntax::bounded_regex::SearchBudget;
-use crate::pace;
+use tidegate_base::pace;
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+
 use crate::router::compiled::CompiledRule;
 use crate::router::compiled::MethodSet;
 use crate::router::compiled::PathCaptures;

@@ -13,10 +13,10 @@ use std::sync::Arc;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use http::HeaderMap;
+use tidegate_entity::kinds::route::{Route, RouteAddress};
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use uuid::Uuid;
 
-use crate::entity::kinds::route::{Route, RouteAddress};
-use crate::entity::syntax::bounded_regex::SearchBudget;
 use crate::router::condition::{Condition, EvaluatedRequest};
 use crate::router::expression::compile::{address_conditions, compile_for_streams};
 use crate::router::host::NamePattern;

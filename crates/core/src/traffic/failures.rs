@@ -12,11 +12,11 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tidegate_base::lock::Lock;
+use tidegate_base::order::Order;
+use tidegate_entity::syntax::excerpt::shorten;
 use uuid::Uuid;
 
-use crate::entity::syntax::excerpt::shorten;
-use crate::lock::Lock;
-use crate::order::Order;
 use crate::traffic::cause::RequestCause;
 use crate::traffic::requests::{FinishedRequest, NamedId, ReportedRequest, RequestFilter};
 

@@ -12,11 +12,11 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
+use tidegate_base::clock::unix_s;
+use tidegate_base::lock::Lock;
 use tidegate_proto::rollout::OutcomeCounts;
 use uuid::Uuid;
 
-use crate::clock::unix_s;
-use crate::lock::Lock;
 use crate::traffic::connection_waits::ConnectionWaits;
 use crate::traffic::durations::{self, BUCKETS, Durations};
 use crate::traffic::failures::RecentFailures;

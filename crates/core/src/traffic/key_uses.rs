@@ -10,11 +10,10 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{LazyLock, Mutex};
 
+use tidegate_base::lock::Lock;
 use tidegate_proto::call::messages::KeyUse;
 use tokio::sync::watch;
 use uuid::Uuid;
-
-use crate::lock::Lock;
 
 /// The table of this process.
 pub static KEY_USES: LazyLock<KeyUses> = LazyLock::new(KeyUses::default);

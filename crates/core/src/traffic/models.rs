@@ -5,9 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use foldhash::fast::RandomState;
 use serde::{Deserialize, Serialize};
+use tidegate_base::lock::Lock;
 use uuid::Uuid;
-
-use crate::lock::Lock;
 
 /// Number of hours that are kept, with the current one.
 pub const HOURS_MAX: u64 = 24;

@@ -6,9 +6,8 @@
 use std::borrow::Cow;
 
 use percent_encoding::percent_decode_str;
+use tidegate_entity::Kind;
 use uuid::Uuid;
-
-use crate::entity::Kind;
 
 /// What logs show in place of a secret.
 pub const REDACTED: &str = "REDACTED";

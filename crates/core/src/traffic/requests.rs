@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use serde::{Deserialize, Serialize};
+use tidegate_base::lock::Lock;
 use tokio::sync::mpsc;
 use uuid::Uuid;
 
-use crate::lock::Lock;
 use crate::traffic::cause::RequestCause;
 
 /// Maximum number of requests per second that a watcher gets from this node.

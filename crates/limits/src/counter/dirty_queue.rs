@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering::Acquire;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::Ordering::SeqCst;
 
-use crate::lock::Lock;
+use tidegate_base::lock::Lock;
 
 pub(crate) struct DirtyQueue {
     /// The upper half of a cell is the position of its push plus one (the low 32 bits), the lower half the number of a
@@ -116,8 +116,9 @@ fn sequence(position: u64) -> u32 {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::sync::atomic::AtomicUsize;
+
+    use super::*;
 
     fn drained(changes: &DirtyQueue, max: usize) -> (Vec<u32>, bool) {
         let mut entries = Vec::new();

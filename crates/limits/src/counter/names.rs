@@ -8,8 +8,9 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::sync::MutexGuard;
 
+use tidegate_base::lock::Lock;
+
 use crate::counter::view::CounterName;
-use crate::lock::Lock;
 
 const NAMES_MAX: usize = 4_096;
 

@@ -6,10 +6,10 @@
 use std::sync::Mutex;
 use std::sync::OnceLock;
 
+use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
 use crate::counter::view::CounterName;
-use crate::lock::Lock;
 
 const SETS: usize = 512;
 const ENTRIES_PER_SET: usize = 8;

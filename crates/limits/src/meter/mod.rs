@@ -11,8 +11,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
 use foldhash::fast::RandomState;
+use tidegate_base::lock::Lock;
 
-use crate::lock::Lock;
 use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageEntry, UsageKey, UsageNames};
 
 /// Number of tables. Each thread uses one, so that workers do not wait for each other.

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::io::{self, Cursor, Read, Seek};
 use std::sync::{Arc, Mutex};
 
-use crate::lock::Lock;
+use tidegate_base::lock::Lock;
+
 use crate::metering::part::PartId;
 
 /// Maximum number of bytes in memory. Beyond it, writes fail.

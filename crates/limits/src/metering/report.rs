@@ -10,9 +10,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
-use crate::lock::Lock;
 use crate::meter::day_of;
 use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageEntry, UsageNames};
 use crate::metering::files::UsageFiles;

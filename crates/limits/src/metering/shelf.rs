@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Cursor};
 use std::sync::{Arc, Mutex};
 
-use crate::lock::Lock;
+use tidegate_base::lock::Lock;
+
 use crate::metering::files::{BufferedFiles, PartSource, UsageFiles};
 use crate::metering::message::UsagePiece;
 use crate::metering::part::{Increment, PartHead, PartId, PartReader, PartWriter, damage, is_damage};

@@ -23,7 +23,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub use crate::places::share::PlaceReport;
 
-use crate::lock::Lock;
+use tidegate_base::lock::Lock;
+
 use crate::places::share::Lottery;
 use crate::places::subject::SubjectPlaces;
 

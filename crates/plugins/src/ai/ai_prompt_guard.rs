@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
-use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
 use tokio::sync::Semaphore;
 
 use crate::ai::client::body::{BodyLimit, Undecorated};

@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_core::entity::declare::{Field, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{Field, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::ai::client::body::BodyLimit;
 use crate::ai::client::error::{ClientFormat, Refusal};

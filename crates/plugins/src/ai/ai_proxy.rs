@@ -2,9 +2,9 @@
 //! gateway's credentials. `call` does the work; docs/ai.md lists the departures from Kong.
 
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, DocumentRule, FieldMatch, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
+use tidegate_entity::declare::{Check, DocumentRule, FieldMatch, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::ai::call::proxy;
 use crate::ai::llm;

@@ -5,11 +5,9 @@
 use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::balancer::xxhash32::xxhash32;
-use tidegate_core::entity::declare::{
-    Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format,
-};
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::ai::call::balancer::{BalancedTarget, Balancer, BalancerConfig};
 use crate::ai::call::proxy;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use http::header::CONTENT_ENCODING;
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::ai::call::ask::Rewriter;
 use crate::ai::client::body::BodyLimit;

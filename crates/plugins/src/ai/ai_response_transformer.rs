@@ -8,12 +8,12 @@ use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, ETAG};
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
 use serde_json::{Map, Value};
-use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::exchange::response_control::{
     BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, ResponseBuffering, ResponseInPhase,
 };
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_entity::declare::{Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::ai::call::ask::Rewriter;
 use crate::ai::call::proxy::ReadAnswer;

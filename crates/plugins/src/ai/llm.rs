@@ -1,9 +1,9 @@
 //! Declares the settings of a language model, which the proxies and the transformers share.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::rules;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::rules;
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
 
 use crate::fields::{TEXT, flag};
 use crate::limiting::checks::check_not_negative;

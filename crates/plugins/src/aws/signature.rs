@@ -6,7 +6,7 @@ use aws_lc_rs::hmac::{HMAC_SHA256, Key, sign as hmac};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, HeaderName, HeaderValue};
 use jiff::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use tidegate_core::hex::hex;
+use tidegate_base::hex::hex;
 use tidegate_core::plugin::tools::outbound::{HttpCall, secret_header_value};
 
 use crate::aws::credentials::AwsCredentials;

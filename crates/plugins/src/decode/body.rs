@@ -10,10 +10,10 @@ use bytes::Bytes;
 use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use memchr::memmem;
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::entry::document::LoggedArguments;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without};
+use tidegate_entity::Doc;
 
 use crate::decode::content_coding::ContentCoding;
 use crate::decode::json_object::{JsonObject, has_json_suffix};

@@ -402,7 +402,7 @@ mod tests {
         fn a_removal_agrees_with_a_full_parser(
             text in r#"\{( ?"(a|b|\\u0061)" ?: ?(1|"[a,}]"|"\\""|\[1, ?\{\}\]|\{"a":null\}|\]),){0,4}"[ab]":2\}"#,
         ) {
-            let expected = serde_json::from_str::<tidegate_core::entity::Doc>(&text).ok().map(|mut doc| {
+            let expected = serde_json::from_str::<tidegate_entity::Doc>(&text).ok().map(|mut doc| {
                 doc.shift_remove("a");
                 doc
             });

@@ -9,9 +9,9 @@ use futures_util::future::BoxFuture;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, StatusCode};
 use serde::Deserialize;
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError};
+use tidegate_entity::Doc;
 
 use crate::delivery::log_plugin::timeout_ms;
 use crate::delivery::queue::driver::{DeliveryOutcome, Sink};

@@ -1,8 +1,8 @@
 //! The declaration of the record `redis` in the plugins of Kong's Enterprise edition. Tidegate contacts no Redis server.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand, format};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand, format};
 
 use crate::fields::{TEXT, flag, port, timeout};
 

@@ -1,7 +1,7 @@
 //! The fields that bundled plugins have in Kong's Enterprise edition up to version 3.15, and not here.
 
-use tidegate_core::entity::declare::inert::InertValues::{Any, Declared, Elements, Unset, When};
-use tidegate_core::entity::declare::inert::{InertFields, InertValues, is_blank};
+use tidegate_entity::declare::inert::InertValues::{Any, Declared, Elements, Unset, When};
+use tidegate_entity::declare::inert::{InertFields, InertValues, is_blank};
 
 type Places = &'static [(&'static str, &'static str)];
 

@@ -6,9 +6,9 @@ pub mod redis;
 
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, DescribedCheck, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::{Check, DescribedCheck, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 
 use crate::lua;
 

@@ -1,7 +1,7 @@
 //! The declaration of the record `redis` in the configs of several plugins. Tidegate contacts no Redis server.
 
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 
 use crate::fields::{flag, host, port, timeout};
 
@@ -31,9 +31,9 @@ macro_rules! redis_aliases {
     ($plugin:literal) => {{
         macro_rules! alias {
             ($old:literal, $new:literal, $kind:ident) => {
-                tidegate_core::entity::declare::Shorthand::alias(
+                tidegate_entity::declare::Shorthand::alias(
                     $old,
-                    tidegate_core::entity::declare::FieldType::$kind,
+                    tidegate_entity::declare::FieldType::$kind,
                     &["redis", $new],
                     concat!($plugin, ": config.", $old, " is deprecated, please use config.redis.", $new, " instead"),
                 )
@@ -42,7 +42,7 @@ macro_rules! redis_aliases {
         &[
             alias!("redis_host", "host", String),
             alias!("redis_port", "port", Integer),
-            alias!("redis_password", "password", String).checks(&[tidegate_core::entity::declare::Check::LenMin(0)]),
+            alias!("redis_password", "password", String).checks(&[tidegate_entity::declare::Check::LenMin(0)]),
             alias!("redis_username", "username", String),
             alias!("redis_ssl", "ssl", Boolean),
             alias!("redis_ssl_verify", "ssl_verify", Boolean),

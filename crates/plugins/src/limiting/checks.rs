@@ -1,7 +1,7 @@
 //! Checks of the fields that several plugins with limits have.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::{DescribedCheck, Literal, format};
+use tidegate_entity::declare::{DescribedCheck, Literal, format};
 use tidegate_limits::counter::AnyPeriod;
 
 /// Minimum limit per second for `guarantee: strict`. A strict limit is divided among the nodes before requests arrive.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Mutex;
 
 use http::HeaderName;
+use tidegate_base::lock::Lock;
 use tidegate_core::http1::header_name::{StaticHeaderName, bloom_bit, capitalise};
-use tidegate_core::lock::Lock;
 
 /// Maximum number of pairs of names in one process. The names are never freed.
 const PAIRS_MAX: usize = 2_048;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use tidegate_core::entity::declare::{Check, Field};
+use tidegate_entity::declare::{Check, Field};
 use uuid::Uuid;
 
 pub(crate) const GUARANTEE_FIELD: Field =

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use http::HeaderName;
 use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION};
 use smallvec::SmallVec;
-use tidegate_core::entity::syntax::path_readings::other_readings;
 use tidegate_core::plugin::Exchange;
+use tidegate_entity::syntax::path_readings::other_readings;
 use uuid::Uuid;
 
 use crate::decode::header_config::header_name;

@@ -4,13 +4,13 @@ use std::sync::LazyLock;
 
 use http::{HeaderName, StatusCode};
 use serde::Deserialize;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::{Check, Field, format};
-use tidegate_core::entity::kinds::billing_tags::{self, COST_MAX};
-use tidegate_core::entity::syntax::excerpt::shorten;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::listen::log_interval::LogInterval;
 use tidegate_core::plugin::Exchange;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::{Check, Field, format};
+use tidegate_entity::kinds::billing_tags::{self, COST_MAX};
+use tidegate_entity::syntax::excerpt::shorten;
 
 use crate::decode::header_config::changeable_response_header;
 

@@ -11,13 +11,13 @@ use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_base::lock::Lock;
 use tidegate_core::listen::access_log::{LogOutput, LogTarget};
-use tidegate_core::lock::Lock;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tokio::task::spawn_blocking;
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, without_retries};

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use jiff::Timestamp;
 use serde::Deserialize;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::outbound::Outbound;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, without_retries};
 use crate::delivery::queue::driver::Sink;

@@ -8,12 +8,12 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use jiff::Zoned;
 use serde::Deserialize;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tokio::net::UnixDatagram;
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, without_retries};

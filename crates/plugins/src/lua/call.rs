@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use http::header::HeaderMap;
-use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::{Exchange, PluginResponse};
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use uuid::Uuid;
 
 /// One run of the Lua code that a plugin instance has for a phase.

@@ -8,10 +8,10 @@ use http::header::{HeaderMap, SET_COOKIE};
 #[cfg(feature = "lua")]
 use mlua::{Lua, RegistryKey, Table, WeakLua};
 use serde_json::Value;
-use tidegate_core::entity::Doc;
 use tidegate_core::http1::edits::HeaderEdits;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::extensions::Extensions;
+use tidegate_entity::Doc;
 
 #[cfg(feature = "lua")]
 use crate::lua::engine::state::StateData;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_core::plugin::tools::lua_policy::LuaPolicy;
 
 /// The places that are searched after those of the settings: the working directory, and where LuaRocks installs.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::HeaderValue;
-use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::Exchange;
@@ -18,6 +17,7 @@ use tidegate_core::plugin::exchange::response_control::{BufferedResponse, Respon
 use tidegate_core::plugin::exchange::variables::{StoredVariables, VariableEdits, VariableSource};
 use tidegate_core::plugin::trace::recorder::TraceRecorder;
 use tidegate_core::router::compiled::PathCaptures;
+use tidegate_entity::{Doc, Entity};
 use tidegate_limits::counter::Counters;
 
 use crate::identity::{VerifiedJwt, verified_jwt};
@@ -124,7 +124,7 @@ impl StoredExchange {
             request,
             body: Some(body),
             client_ip: client,
-            now_ms: tidegate_core::clock::unix_ms(),
+            now_ms: tidegate_base::clock::unix_ms(),
             consumer: None,
             credential: None,
             request_edits: RequestEdits::default(),

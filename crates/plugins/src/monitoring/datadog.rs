@@ -7,13 +7,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kinds::consumer::Consumer;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::outbound::{Outbound, UdpSend};
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::consumer::Consumer;
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin};
 use crate::delivery::queue;
@@ -197,7 +197,7 @@ fn tag(name: &str, value: &str) -> String {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::json;
-    use tidegate_core::entity::Kind;
+    use tidegate_entity::Kind;
 
     use super::*;
     use crate::testing::log::{logged_entity, proxied_entry};

@@ -5,15 +5,15 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
-use tidegate_core::entity::declare::RecordSchema;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::exchange::summary::ExchangeSummary;
 use tidegate_core::plugin::tools::exchange_metrics::selection::MetricSelection;
 use tidegate_core::plugin::tools::exchange_metrics::{ActiveInstance, ExchangeMetrics};
 use tidegate_core::plugin::{BuildContext, BuildResult, Phases, Plugin, PluginDefinition};
 use tidegate_core::traffic::models::ModelCall;
+use tidegate_entity::declare::RecordSchema;
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::fields::flag;
 

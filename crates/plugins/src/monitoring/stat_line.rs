@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use serde::Deserialize;
-use tidegate_core::entity::kinds::consumer::Consumer;
 use tidegate_core::plugin::entry::LoggedHttp;
+use tidegate_entity::kinds::consumer::Consumer;
 use uuid::Uuid;
 
 /// The type of a metric.

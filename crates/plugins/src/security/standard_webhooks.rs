@@ -12,9 +12,9 @@ use base64::prelude::BASE64_STANDARD;
 use http::StatusCode;
 use http::header::HeaderName;
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::decode::lenient_base64::STANDARD;
 use crate::decode::request_headers::forward_only_first;

@@ -8,15 +8,15 @@ use http::header::{CONTENT_LENGTH, EXPECT, HOST, HeaderName, HeaderValue};
 use http::{HeaderMap, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::syntax::path;
 use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, RemoteServer, secret_header_value};
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
 };
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::syntax::path;
 use tokio::time::Instant;
 
 use crate::decode::body::forwarded_body;

@@ -1,9 +1,9 @@
 //! The plugin `pre-function`: runs Lua code before all other plugins.
 
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Check, Field, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::PluginDefinition;
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Check, Field, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::serverless::functions;
 use crate::serverless::functions::{AT_LEAST_ONE_PHASE, check_code, phase_fields};

@@ -7,12 +7,12 @@ pub mod trace;
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_core::entity::declare::{Field, Literal};
-use tidegate_core::entity::write::{Intent, prepare_standalone};
-use tidegate_core::entity::{Doc, Entity, Kind};
 use tidegate_core::plugin::directory::{Credential, CredentialIndex, Directory, Principal};
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildContext, BuildResult, Scope};
+use tidegate_entity::declare::{Field, Literal};
+use tidegate_entity::write::{Intent, prepare_standalone};
+use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::bundled::{PLUGINS, declarations, definition};

@@ -7,8 +7,6 @@ use bytes::Bytes;
 use futures_util::future::{self, BoxFuture};
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
-use tidegate_core::entity::write::{Intent, prepare_standalone};
-use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
 use tidegate_core::plugin::tools::outbound::{
@@ -16,6 +14,8 @@ use tidegate_core::plugin::tools::outbound::{
 };
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::{BuildContext, Plugin, PluginState, Scope};
+use tidegate_entity::write::{Intent, prepare_standalone};
+use tidegate_entity::{Doc, Kind};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use uuid::Uuid;

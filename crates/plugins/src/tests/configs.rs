@@ -1,7 +1,7 @@
 //! Configs that the plugins' declarations accept and reject, with Kong's error texts.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_entity::validate::rejection::Rejection;
 
 use super::prepare;
 

@@ -1,11 +1,11 @@
 //! Plugins as Kong's Enterprise edition exports them: with inert values, and with old names of fields.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::declare::inert::InertValues;
-use tidegate_core::entity::declare::{FieldType, RecordSchema};
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::{Intent, prepare_standalone, present};
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::declare::inert::InertValues;
+use tidegate_entity::declare::{FieldType, RecordSchema};
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::{Intent, prepare_standalone, present};
+use tidegate_entity::{Doc, Kind};
 
 use crate::bundled::{declarations, definition};
 use crate::fields::inert::FIELDS;

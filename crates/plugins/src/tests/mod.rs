@@ -6,13 +6,13 @@ mod properties;
 mod schemas;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::{Intent, prepare_standalone, present};
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildContext, Scope};
+use tidegate_entity::Doc;
+use tidegate_entity::Kind;
+use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::{Intent, prepare_standalone, present};
 use uuid::Uuid;
 
 use crate::bundled::{PLUGINS, declarations, definition};
@@ -78,7 +78,7 @@ fn a_tidegate_only_field_is_returned_only_if_it_was_set() {
     check(strict.clone(), None, Some("strict"));
     check(json!({"minute": 8}), Some(strict.clone()), Some("strict"));
     check(json!({"guarantee": null}), Some(strict), None);
-    let schema = tidegate_core::entity::schema::of_config(&definition("rate-limiting").unwrap().declaration.config);
+    let schema = tidegate_entity::schema::of_config(&definition("rate-limiting").unwrap().declaration.config);
     assert!(
         !schema.to_string().contains("guarantee"),
         "decK expects every field of the schema in each response: {schema}"

@@ -3,10 +3,10 @@
 
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
-use tidegate_core::entity::declare::{Check, Field, FieldType, RecordSchema};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildContext, Scope};
+use tidegate_entity::declare::{Check, Field, FieldType, RecordSchema};
 
 use super::prepare;
 use crate::bundled::{PLUGINS, definition};

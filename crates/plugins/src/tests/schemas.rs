@@ -1,10 +1,10 @@
 //! Compares the schema of each plugin with the expectation in `schemas.txt`, which describes the notation.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
-use tidegate_core::entity::{Doc, Kind, schema};
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::streams::STREAM_PROTOCOLS;
+use tidegate_entity::{Doc, Kind, schema};
 
 use crate::bundled::declarations;
 

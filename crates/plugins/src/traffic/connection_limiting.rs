@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kinds::streams::STREAM_PROTOCOLS;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Scope, Step};
+use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::streams::STREAM_PROTOCOLS;
 use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit, LimitHit};

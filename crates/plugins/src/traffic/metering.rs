@@ -6,13 +6,13 @@
 //! preflight request, is no use of the service.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::RecordSchema;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::extensions::Extensions;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_core::traffic::models::ModelCall;
+use tidegate_entity::declare::RecordSchema;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_limits::meter::MeteredRequest;
 use tidegate_limits::meter::entry::{COST_SCALE, UsageCounts, UsageKey};
 

@@ -4,12 +4,12 @@ use std::cell::Cell;
 
 use http::header::{HeaderName, HeaderValue};
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::uuid_header;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use uuid::Uuid;
 
 use crate::decode::header_config::{changeable_response_header, header_name};

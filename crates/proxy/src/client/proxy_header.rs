@@ -6,7 +6,7 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 
-use tidegate_core::entity::kinds::streams::ProxyProtocol;
+use tidegate_entity::kinds::streams::ProxyProtocol;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::exchange::request::client_address::canonical;

@@ -7,14 +7,14 @@
 
 use bytes::Bytes;
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE};
-use tidegate_core::entity::kinds::service_tags::RegionTags;
-use tidegate_core::entity::syntax::fly_replay::{Replay, json_without_caching};
 use tidegate_core::http1::field_list::FieldLine;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
 use tidegate_core::http1::header_name::{NameSet, bloom_bit};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::traffic::cause::Responder;
+use tidegate_entity::kinds::service_tags::RegionTags;
+use tidegate_entity::syntax::fly_replay::{Replay, json_without_caching};
 
 use crate::cause_notes::NotedReason;
 use crate::exchange::client::ClientExchange;

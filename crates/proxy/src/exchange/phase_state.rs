@@ -5,13 +5,13 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use http::header::HeaderValue;
-use tidegate_core::entity::Doc;
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::chain::ChainRun;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::exchange::extensions::Extensions;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::trace::recorder::TraceRecorder;
+use tidegate_entity::Doc;
 use uuid::Uuid;
 
 /// Maximum number of pooled states; further ones are freed.

@@ -10,11 +10,11 @@ use std::rc::Rc;
 
 use http::StatusCode;
 use tidegate_core::balancer::selector::TargetLease;
-use tidegate_core::entity::syntax::path_readings::request_path;
 use tidegate_core::http1::fields::{HopByHop, RequestFields};
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_entity::syntax::path_readings::request_path;
 use tidegate_snapshot::affinity::AffinityRequest;
 use tidegate_snapshot::compiled::MatchedRoute;
 use tidegate_snapshot::live::SnapshotHandle;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::{Instant, UNIX_EPOCH};
 
 use http::{HeaderValue, StatusCode};
+use tidegate_base::clock;
 use tidegate_core::balancer::pool::AddressPool;
 use tidegate_core::balancer::replay::{ReplayChain, ReplayPlan};
 use tidegate_core::balancer::xxhash32::xxhash32;
-use tidegate_core::clock;
-use tidegate_core::entity::syntax::fly_replay::Replay;
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::diversion::TryOutcome;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_entity::syntax::fly_replay::Replay;
 use tidegate_snapshot::plan::ServiceBackend;
 
 use crate::exchange::buffered_body::BufferedBody;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use http::Version;
 use rustls::pki_types::CertificateDer;
-use tidegate_core::entity::Entity;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 use tidegate_core::plugin::exchange::details::{ExchangeDetails, ResponseSource};
@@ -14,6 +13,7 @@ use tidegate_core::plugin::exchange::external_consumers::ExternalConsumers;
 use tidegate_core::plugin::exchange::variables::VariableSource;
 use tidegate_core::router::RouteMatch;
 use tidegate_core::router::compiled::PathCaptures;
+use tidegate_entity::Entity;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::{RoutePlan, ServiceBackend};
 use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath};

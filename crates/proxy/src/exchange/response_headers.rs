@@ -193,7 +193,7 @@ mod tests {
         let started = Instant::now();
         let mut headers = map(&[("via", "1.1 origin"), ("server", "theirs")]);
         add_proxied(&mut headers, &ALL, started);
-        assert_eq!(headers["via"], format!("1.1 origin, 1.1 tidegate/{}", tidegate_core::version::VERSION));
+        assert_eq!(headers["via"], format!("1.1 origin, 1.1 tidegate/{}", tidegate_base::version::VERSION));
         assert_eq!(headers["server"], "theirs");
         assert_eq!(headers["x-kong-proxy-latency"], "3");
         assert_eq!(headers["x-kong-upstream-latency"], "1234");
@@ -207,7 +207,7 @@ mod tests {
         let (identity, mut added) = (IdentityHeaders::new(), AddedHeaders::default());
         add_local_headers(&mut added, &ALL, &identity, Duration::from_millis(15));
         added.drain_into(&mut headers);
-        assert_eq!(headers["server"], format!("tidegate/{}", tidegate_core::version::VERSION));
+        assert_eq!(headers["server"], format!("tidegate/{}", tidegate_base::version::VERSION));
         assert_eq!(headers["x-kong-response-latency"], "15");
         assert!(!headers.contains_key("via"));
     }

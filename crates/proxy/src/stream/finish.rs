@@ -3,7 +3,7 @@
 use std::time::{Instant, SystemTime};
 
 use http::{Method, Version};
-use tidegate_core::clock::unix_ms;
+use tidegate_base::clock::unix_ms;
 use tidegate_core::listen::access_log::values::{ExchangeValue, LineValues};
 use tidegate_core::listen::access_log::{AccessDetails, AccessLine, UpstreamTry};
 use tidegate_core::plugin::entry::{HttpLatencies, LogEntry, LogSource, LoggedSession, LoggedTraffic};

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use socket2::TcpKeepalive;
-use tidegate_core::entity::kinds::streams::ProxyProtocol;
 use tidegate_core::listen::access_log::AccessLog;
 use tidegate_core::listen::bind::ListenAddress;
+use tidegate_entity::kinds::streams::ProxyProtocol;
 
 use crate::upstream::options::UpstreamTlsDefaults;
 

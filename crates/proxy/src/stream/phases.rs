@@ -3,8 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::Entity;
+use tidegate_base::clock::unix_ms;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::chain::{ChainRun, Instance, PluginChain};
 use tidegate_core::plugin::entry::LogEntry;
@@ -13,6 +12,7 @@ use tidegate_core::plugin::exchange::summary::ExchangeSummary;
 use tidegate_core::plugin::{Exchange, Resume, Step};
 use tidegate_core::router::compiled::PathCaptures;
 use tidegate_core::router::stream::StreamProtocol;
+use tidegate_entity::Entity;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::stream_routes::StreamPlan;
 

@@ -8,13 +8,13 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::kinds::streams::ProxyProtocol;
+use tidegate_base::clock::unix_ms;
 use tidegate_core::plugin::entry::tls::LoggedTls;
 use tidegate_core::plugin::trace::report::{ExchangeClock, TryRecord};
 use tidegate_core::plugin::{PluginResponse, Step};
 use tidegate_core::router::stream::{StreamProtocol, StreamQuery};
 use tidegate_core::traffic::streams::SessionCounts;
+use tidegate_entity::kinds::streams::ProxyProtocol;
 use tidegate_snapshot::affinity::{TargetKey, stream_key};
 use tidegate_snapshot::plan::ServiceBackend;
 
@@ -99,7 +99,7 @@ impl StreamRecord {
             facts,
             phases,
             open,
-            clock: ExchangeClock { started: Instant::now(), started_at: tidegate_core::clock::now() },
+            clock: ExchangeClock { started: Instant::now(), started_at: tidegate_base::clock::now() },
             proxied: None,
             tls: None,
             status: Cell::new(499),

@@ -1,7 +1,7 @@
 //! Successful exchanges: forwarded heads and bodies, connection reuse, and access log lines.
 
 use serde_json::json;
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 
 use crate::benchmark::HeadRewriter;
 use crate::tests::backend::TestBackend;

@@ -7,13 +7,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use tidegate_core::entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::http1::HeadLimits;
 use tidegate_core::listen::access_log::{AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};
 use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::traffic::Traffic;
+use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
+use tidegate_entity::{Entity, Kind};
 use tidegate_limits::counter::Counters;
 use tidegate_proto::Revision;
 use tidegate_snapshot::build::SnapshotBuilder;

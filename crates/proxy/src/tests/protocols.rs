@@ -13,10 +13,10 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
 use tidegate_core::listen::no_verification::NoCertificateVerification;
 use tidegate_core::listen::tls::options::ServerTlsOptions;
 use tidegate_core::listen::tls::{CertificateSources, Certificates};
+use tidegate_entity::Kind;
 use tokio::net::TcpStream;
 use uuid::Uuid;
 

@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, Empty};
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 use tokio::net::TcpStream;
 
 use crate::tests::backend::TestBackend;

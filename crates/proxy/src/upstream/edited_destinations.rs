@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashTable;
-use tidegate_core::entity::kinds::service::TlsSans;
 use tidegate_core::plugin::exchange::request_edits::{DestinationEdits, TargetEdit};
+use tidegate_entity::kinds::service::TlsSans;
 use tidegate_snapshot::plan::{Destination, ServiceBackend};
 use tidegate_snapshot::target_groups::TargetGroups;
 use tidegate_snapshot::upstream_tls::UpstreamTls;

@@ -18,7 +18,7 @@ use tidegate_core::balancer::pool::PoolTarget;
 use tidegate_core::balancer::resolved_hosts::HostAddress;
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::balancer::{AddressSequence, RoundRobin};
-use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
+use tidegate_entity::kinds::service_tags::KeepaliveTags;
 use tidegate_snapshot::affinity::TargetKey;
 use tidegate_snapshot::live::service_version::ServiceVersion;
 use tidegate_snapshot::plan::{Destination, ServiceBackend};
@@ -454,7 +454,7 @@ fn tls_name(host: &[u8]) -> Box<str> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use tidegate_core::entity::Kind;
+    use tidegate_entity::Kind;
     use tidegate_plugins::testing::empty_entity;
 
     use super::*;

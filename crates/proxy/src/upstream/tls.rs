@@ -16,9 +16,9 @@ use rustls::ClientConfig;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::sign::SingleCertAndKey;
-use tidegate_core::entity::kinds::service::TlsSans;
 use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use tidegate_core::listen::no_verification::NoCertificateVerification;
+use tidegate_entity::kinds::service::TlsSans;
 use tidegate_snapshot::upstream_tls::UpstreamTls;
 
 use crate::upstream::options::UpstreamTlsDefaults;

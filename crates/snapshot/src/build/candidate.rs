@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
-use tidegate_core::entity::{Change, Kind};
+use tidegate_entity::catalog::conflicts::EntitiesInForce;
+use tidegate_entity::{Change, Kind};
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
@@ -51,7 +51,7 @@ impl CandidateBuilder {
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
-    use tidegate_core::entity::Entity;
+    use tidegate_entity::Entity;
 
     use super::*;
 

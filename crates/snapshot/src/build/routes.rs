@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use tidegate_core::pace;
+use tidegate_base::pace;
 use tidegate_core::router::compiled::CompiledRule;
 
 use crate::build::{Chains, SnapshotBuilder};

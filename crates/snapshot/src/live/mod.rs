@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use arc_swap::cache::Cache;
-use tidegate_core::entity::Change;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
+use tidegate_entity::Change;
 use tidegate_limits::metering::report::UsageArchive;
 use tidegate_proto::Revision;
 use tokio::sync::{mpsc, oneshot, watch};

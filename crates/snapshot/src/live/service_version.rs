@@ -3,8 +3,8 @@
 use std::ptr;
 use std::sync::{Arc, Weak};
 
-use tidegate_core::entity::Entity;
 use tidegate_core::listen::tls::stored_certificate::StoredCertificate;
+use tidegate_entity::Entity;
 use uuid::Uuid;
 
 use crate::compiled::Snapshot;

@@ -15,8 +15,8 @@ use redb::{
     WriteTransaction,
 };
 use tidegate_cluster::core::writer;
-use tidegate_core::entity::rollout::keys::{has_clear_key, may_have_key, outdates_clear_keys};
-use tidegate_core::entity::{Change, Entity, Kind, StampedChange};
+use tidegate_entity::rollout::keys::{has_clear_key, may_have_key, outdates_clear_keys};
+use tidegate_entity::{Change, Entity, Kind, StampedChange};
 use tidegate_proto::{Revision, Stamp, VersionVector};
 use uuid::Uuid;
 

@@ -11,7 +11,7 @@ use std::path::Path;
 
 use redb::backends::{FileBackend, InMemoryBackend};
 use redb::{Builder, Database, StorageBackend};
-use tidegate_core::durable_file;
+use tidegate_base::durable_file;
 
 use crate::StoreError;
 

@@ -20,7 +20,7 @@ use std::thread;
 
 use futures_util::future::BoxFuture;
 use redb::Database;
-use tidegate_core::entity::Change;
+use tidegate_entity::Change;
 use tidegate_proto::Revision;
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc, oneshot};
 
@@ -177,7 +177,7 @@ mod tests {
 
     use redb::StorageBackend;
     use redb::backends::FileBackend;
-    use tidegate_core::entity::{Entity, Kind};
+    use tidegate_entity::{Entity, Kind};
     use uuid::Uuid;
 
     use super::*;

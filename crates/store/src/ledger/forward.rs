@@ -11,10 +11,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::{Change, history};
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::{Change, history};
 use tidegate_proto::Revision;
 use tokio::time::{Instant, timeout, timeout_at};
 use uuid::Uuid;

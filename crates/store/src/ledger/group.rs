@@ -11,8 +11,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::entity::Change;
-use tidegate_core::pace;
+use tidegate_base::pace;
+use tidegate_entity::Change;
 use tidegate_proto::Revision;
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tokio::time::{Instant, timeout_at};

@@ -13,8 +13,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
+use tidegate_base::pace;
 use tidegate_cluster::core::databases::{INSTANCES_MAX, OwnDatabase, ReadStatus};
-use tidegate_core::pace;
 use tokio::sync::{broadcast, watch};
 
 use crate::ledger::replacement::{Replacement, differences, has_same_document};

@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-use tidegate_core::clock::unix_ms;
-use tidegate_core::lock::Lock;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::lock::Lock;
 use tidegate_proto::frame::Span;
 
 /// Maximum number of transactions whose sender is stored. Log messages do not name the senders of older ones.

@@ -3,14 +3,14 @@
 use std::sync::Mutex;
 
 use serde::{Deserialize, Serialize};
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::catalog::lookup::Lookup;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::validate::recheck::recheck;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::{Change, Kind};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::catalog::lookup::Lookup;
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::validate::recheck::recheck;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::{Change, Kind};
 use tidegate_proto::Revision;
 use uuid::Uuid;
 

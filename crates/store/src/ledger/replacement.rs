@@ -3,9 +3,9 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::pace;
+use tidegate_base::pace;
+use tidegate_entity::Entity;
+use tidegate_entity::catalog::Catalog;
 
 use crate::StoreContents;
 
@@ -66,7 +66,7 @@ pub(super) fn has_same_document(one: Option<&Arc<Entity>>, other: Option<&Arc<En
 
 #[cfg(test)]
 mod tests {
-    use tidegate_core::entity::Kind;
+    use tidegate_entity::Kind;
     use uuid::Uuid;
 
     use super::*;

@@ -6,10 +6,10 @@
 
 use std::sync::Arc;
 
+use tidegate_base::pace;
 use tidegate_cluster::core::registers::{Presence, Registers};
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::pace;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_plugins::installed;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};

@@ -10,10 +10,10 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
+use tidegate_base::pace;
 use tidegate_cluster::core::databases::OwnDatabase;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::{Change, Kind};
-use tidegate_core::pace;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::{Change, Kind};
 use tidegate_proto::frame::Span;
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::{broadcast, watch};

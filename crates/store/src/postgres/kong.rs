@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 use tokio_postgres::types::{ToSql, Type};
 
 use crate::StoreError;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use uuid::Uuid;
 

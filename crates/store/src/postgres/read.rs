@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::TryStreamExt;
 use futures_util::future::try_join5;
-use tidegate_core::entity::{Change, Entity};
+use tidegate_entity::{Change, Entity};
 use tidegate_proto::Revision;
 use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};

@@ -3,7 +3,7 @@
 //! The schema may also have tables of Kong or of the user. So each object is dropped by its name and without `CASCADE`:
 //! if an object of the user depends on one, nothing is dropped.
 
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 use tokio_postgres::Client;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::types::Type;

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use tidegate_core::entity::{Change, Entity, Kind};
+use tidegate_entity::{Change, Entity, Kind};
 use uuid::Uuid;
 
 /// Decodes an entity. `jsonb` does not keep the order of members, so the order of the declaration is restored. Returns
 /// `None` if the kind name or the document is not valid.
 pub fn entity(kind: &str, text: &str) -> Option<Arc<Entity>> {
     let kind = Kind::named_or_unknown(kind)?;
-    let mut doc = serde_json::from_str::<tidegate_core::entity::Doc>(text).ok()?;
+    let mut doc = serde_json::from_str::<tidegate_entity::Doc>(text).ok()?;
     let declared = kind.fields.iter().filter_map(|field| doc.shift_remove_entry(field.name)).collect::<Vec<_>>();
     let ordered = declared.into_iter().chain(doc).collect();
     Entity::from_doc(kind, &ordered).map(Arc::new)

@@ -1,7 +1,7 @@
 //! The migrations of this program, and their comparison with those of a database.
 
 use aws_lc_rs::digest;
-use tidegate_core::hex::hex;
+use tidegate_base::hex::hex;
 use tokio_postgres::Client;
 use tokio_postgres::types::Type;
 

@@ -10,9 +10,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tidegate_base::lock::Lock;
+use tidegate_base::order::Order;
 use tidegate_core::listen::resolver;
-use tidegate_core::lock::Lock;
-use tidegate_core::order::Order;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 use tokio_postgres::error::SqlState;
 use tokio_postgres::tls::MakeTlsConnect;

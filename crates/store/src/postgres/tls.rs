@@ -10,9 +10,9 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
-use tidegate_core::entity::syntax::pem;
 use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use tidegate_core::listen::chain::signatures::{parse, verify_tls12, verify_tls13};
+use tidegate_entity::syntax::pem;
 use x509_parser::prelude::X509Certificate;
 
 use crate::postgres::options::PostgresAccess;

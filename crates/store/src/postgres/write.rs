@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use aws_lc_rs::digest;
 use futures_util::future::{BoxFuture, try_join, try_join_all, try_join3};
-use tidegate_core::entity::catalog::{references, unique_keys};
-use tidegate_core::entity::declare::{FieldType, OnDelete};
-use tidegate_core::entity::kinds::credentials::keyauth_credential::is_hashed;
-use tidegate_core::entity::rollout::keys::outdates_clear_keys;
-use tidegate_core::entity::{Change, Doc, Kind};
-use tidegate_core::hex::hex;
+use tidegate_base::hex::hex;
+use tidegate_entity::catalog::{references, unique_keys};
+use tidegate_entity::declare::{FieldType, OnDelete};
+use tidegate_entity::kinds::credentials::keyauth_credential::is_hashed;
+use tidegate_entity::rollout::keys::outdates_clear_keys;
+use tidegate_entity::{Change, Doc, Kind};
 use tidegate_proto::Revision;
 use tokio_postgres::Client;
 use tokio_postgres::types::{ToSql, Type};

@@ -1,11 +1,11 @@
 //! docs/reference/plugins.md and one page for each category, from the declarations and descriptions of the plugins.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement};
-use tidegate_core::entity::descriptions::nested_fields;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::PluginDefinition;
 use tidegate_core::plugin::tools::response_cache::{BODY_BYTES_MAX, CACHE_BYTES_MAX};
+use tidegate_entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement};
+use tidegate_entity::descriptions::nested_fields;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_plugins::bundled::PLUGINS;
 use tidegate_plugins::descriptions::of_plugin;
 

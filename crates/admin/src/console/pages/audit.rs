@@ -1,8 +1,8 @@
 //! The pages beside the history: the last calls that have written through any node, and writes that contradict each other.
 
 use maud::{Markup, html};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::validate::foreign_id;
+use tidegate_entity::Kind;
+use tidegate_entity::validate::foreign_id;
 use uuid::Uuid;
 
 use crate::access::right::Right;

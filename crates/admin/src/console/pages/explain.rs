@@ -1,7 +1,7 @@
 //! The page Explain: what the gateway would do with a request, as a chain of steps.
 
 use maud::{Markup, html};
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::config::route_cards::plugin_table;

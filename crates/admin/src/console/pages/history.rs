@@ -3,7 +3,7 @@
 use http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 use uuid::Uuid;
 
 use crate::access::right::Right;

@@ -3,7 +3,7 @@
 use http::{Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::{Value, json};
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 
 use crate::access::token::Role;
 use crate::console::page::{Outcome, Page, Section};

@@ -3,7 +3,7 @@
 use futures_util::future::try_join;
 use http::StatusCode;
 use maud::{Markup, html};
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::chart::{self, ChartLayer};

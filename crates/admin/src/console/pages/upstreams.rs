@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures_util::future::join;
 use http::Method;
 use maud::{Markup, html};
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_core::traffic::cause::Responder;
 use tidegate_proto::call::messages::TargetProblem;
 use uuid::Uuid;

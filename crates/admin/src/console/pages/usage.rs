@@ -7,7 +7,7 @@ use jiff::civil::Date;
 use jiff::tz::Offset;
 use jiff::{Span, ToSpan};
 use maud::{Markup, html};
-use tidegate_core::clock::unix_s;
+use tidegate_base::clock::unix_s;
 use tidegate_limits::meter::entry::UsageCounts;
 use uuid::Uuid;
 

@@ -1,10 +1,10 @@
 //! Finds the consumer of an explained request: the one that the caller names, or else the owner of its API key.
 
 use serde_json::Value;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_base::clock::unix_s;
 use tidegate_core::plugin::directory::Principal;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
 use tidegate_plugins::auth::key_auth::consumer_with_key;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;

@@ -4,9 +4,9 @@ use std::net::IpAddr;
 
 use http::uri::Scheme;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
-use tidegate_core::entity::syntax::path;
-use tidegate_core::entity::syntax::path_readings::request_path;
 use tidegate_core::router::{RequestOrigin, RouteQuery};
+use tidegate_entity::syntax::path;
+use tidegate_entity::syntax::path_readings::request_path;
 
 use crate::message::query::QueryArguments;
 use crate::message::typed::InvalidArgument;

@@ -23,11 +23,11 @@ use futures_util::StreamExt;
 use futures_util::stream;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
+use tidegate_base::version::KONG_VERSION;
+use tidegate_base::version::VERSION;
 use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
 use tidegate_core::plugin::tools::exchange_metrics::families::{MetricFamily, MetricSample};
 use tidegate_core::plugin::tools::queue_totals::QueueTotals;
-use tidegate_core::version::KONG_VERSION;
-use tidegate_core::version::VERSION;
 
 use crate::endpoints::info::NodeInfo;
 use crate::endpoints::metrics::page::{MetricsFormat, MetricsPage, escaped};

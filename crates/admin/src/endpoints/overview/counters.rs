@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use serde::Serialize;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::order::Order;
 use tidegate_cluster::core::view::{Cluster, CounterUsage};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::order::Order;
 use tidegate_limits::counter::strict::StrictCounters;
 use tidegate_limits::counter::{AnyPeriod, Consistency, Counters, ScanCursor, Window};
 use tidegate_limits::report::keep_most_used;

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_core::traffic::failures::FailureQuery;
 use tidegate_core::traffic::requests::{ReportedRequest, RequestFilter};
 use tidegate_proto::call::messages::NodeEvent;

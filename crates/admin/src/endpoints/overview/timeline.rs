@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use serde::Serialize;
-use tidegate_core::clock::unix_s;
+use tidegate_base::clock::unix_s;
 use tidegate_core::traffic::Traffic;
 use tidegate_core::traffic::history::{Timeline, TimelineStep};
 use tidegate_proto::call::messages::TrafficQuery;

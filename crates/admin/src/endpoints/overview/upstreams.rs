@@ -6,10 +6,10 @@
 use std::collections::HashMap;
 
 use serde::Serialize;
+use tidegate_base::clock::unix_s;
+use tidegate_base::lock::Lock;
 use tidegate_core::balancer::health::HealthState;
 use tidegate_core::balancer::pool::{PoolTarget, TargetResolution};
-use tidegate_core::clock::unix_s;
-use tidegate_core::lock::Lock;
 use tidegate_proto::call::messages::{RetryFigures, TargetProblem, UpstreamFinding};
 use tidegate_proto::call::topics::UPSTREAM_STATES;
 use tidegate_snapshot::live::LiveSnapshot;

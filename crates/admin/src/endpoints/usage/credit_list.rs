@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 
 use serde::Serialize;
-use tidegate_core::clock::unix_ms;
-use tidegate_core::order::Order;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::order::Order;
 use tidegate_limits::counter::usage::credits::CreditRecord;
 use tidegate_limits::counter::{AnyWindow, Counters};
 use uuid::Uuid;

@@ -9,11 +9,11 @@ use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_base::clock::unix_ms;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::chain::Instance;
+use tidegate_entity::validate::foreign_id;
+use tidegate_entity::{Entity, Kind};
 use tidegate_limits::counter::strict::StrictCounters;
 use tidegate_limits::counter::{AnyPeriod, Consistency, Counters};
 use tidegate_plugins::bundled;

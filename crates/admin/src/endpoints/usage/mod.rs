@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use serde_json::{Value, json};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::syntax::excerpt::shorten;
+use tidegate_base::clock::unix_ms;
+use tidegate_entity::Kind;
+use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit, CreditRecord, Credits};
 

@@ -7,14 +7,14 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use tidegate_core::clock::{unix_ms, unix_s};
-use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_base::clock::{unix_ms, unix_s};
+use tidegate_base::order::Order;
 use tidegate_core::http1::request::RequestHead;
-use tidegate_core::order::Order;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::exchange::details::WithoutConnection;
+use tidegate_entity::catalog::draft::Draft;
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{AnyPeriod, Counters};
 use tidegate_snapshot::compiled::Snapshot;

@@ -4,10 +4,10 @@ use std::net::IpAddr;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::Value;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::syntax::path;
-use tidegate_core::entity::validate::foreign_id;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::syntax::path;
+use tidegate_entity::validate::foreign_id;
 use tidegate_limits::counter::{AnyPeriod, Period};
 use tidegate_plugins::bundled;
 use uuid::Uuid;

@@ -1,6 +1,6 @@
 //! What a node reports about its database, and the encoding in `Hello` and `Heartbeat` frames.
 
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_proto::frame::{Extensions, extension};
 
 /// Extension number in `Hello::extensions`: hash of the configured address of the sender's database. A node without

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_core::version::split_build;
+use tidegate_base::version::split_build;
 
 use crate::core::members::Members;
 use crate::core::members::removals::Removal;

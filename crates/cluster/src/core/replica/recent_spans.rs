@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::Span;
 

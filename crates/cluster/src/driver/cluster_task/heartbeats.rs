@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_proto::frame::Frame;
 
 use crate::core::clock_sync::CLOCK_CLAIM;

@@ -26,8 +26,8 @@ use rustls::RootCertStore;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use rustls::sign::CertifiedKey;
-use tidegate_core::entity::syntax::pem;
 use tidegate_core::listen::chain::trusted::TrustedCertificates;
+use tidegate_entity::syntax::pem;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 

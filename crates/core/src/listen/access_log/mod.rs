@@ -20,10 +20,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use tidegate_base::lock::Lock;
+
 use crate::listen::access_log::batch::{Batch, FormattedLines};
 use crate::listen::access_log::formatter::Formatter;
 use crate::listen::access_log::values::LineValues;
-use crate::lock::Lock;
 
 pub use crate::listen::access_log::format::LogFormat;
 pub use crate::listen::access_log::line::{AccessDetails, AccessLine, BorrowedLine, UpstreamTry};
@@ -283,9 +284,11 @@ fn append_to(path: &Path) -> io::Result<File> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::*;
-    use http::{Method, Version};
     use std::time::SystemTime;
+
+    use http::{Method, Version};
+
+    use super::*;
 
     const WAIT_LIMIT: Duration = Duration::from_secs(10);
 

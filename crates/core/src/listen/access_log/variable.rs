@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use http::HeaderName;
+use tidegate_base::version::VERSION;
 
 use crate::listen::access_log::values::ExchangeValue;
 use crate::listen::directive;
-use crate::version::VERSION;
 
 /// A variable, by the source of its value.
 #[derive(Clone, Debug)]

@@ -1,5 +1,6 @@
 //! Refuses damaged certificates that x509-parser reads nevertheless, by skipping the damaged parts.
 
+use tidegate_entity::syntax::x509::name::attribute_text;
 use x509_parser::asn1_rs::{Any, Tag};
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::oid_registry::{
@@ -8,8 +9,6 @@ use x509_parser::oid_registry::{
     OID_X509_EXT_SUBJECT_ALT_NAME, OID_X509_EXT_SUBJECT_KEY_IDENTIFIER,
 };
 use x509_parser::prelude::{FromDer, X509Certificate, X509Extension, X509Version};
-
-use crate::entity::syntax::x509::name::attribute_text;
 
 pub(super) const UNREADABLE_EXTENSION: &str = "an extension of a certificate cannot be read";
 

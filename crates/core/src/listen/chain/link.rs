@@ -1,13 +1,13 @@
 //! One certificate of a chain, and whether another one has issued it.
 
 use rustls::pki_types::SignatureVerificationAlgorithm;
+use tidegate_entity::syntax::x509::name::ComparableName;
 use x509_parser::asn1_rs::{Any, Oid};
 use x509_parser::extensions::{AuthorityKeyIdentifier, GeneralName, KeyIdentifier, ParsedExtension};
 use x509_parser::oid_registry::OID_PKCS1_RSASSAPSS;
 use x509_parser::prelude::{AlgorithmIdentifier, FromDer, X509Certificate};
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 
-use crate::entity::syntax::x509::name::ComparableName;
 use crate::listen::chain::signatures::{is_signed_by, parse};
 
 pub(super) const WRONG_SIGNATURE: &str = "a signature is wrong, or its key is too short or of an unsupported type";

@@ -5,11 +5,11 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use tidegate_entity::syntax::x509::name::{ComparableName, attribute_text};
 use x509_parser::asn1_rs::{Any, Class, Tag};
 use x509_parser::oid_registry::OID_X509_EXT_NAME_CONSTRAINTS;
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, GeneralName, X509Certificate};
 
-use crate::entity::syntax::x509::name::{ComparableName, attribute_text};
 use crate::listen::chain::encoding::{UNREADABLE_EXTENSION, members};
 use crate::listen::chain::extensions::ChainPurpose;
 

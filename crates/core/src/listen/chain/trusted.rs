@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use rustls::pki_types::CertificateDer;
+use tidegate_entity::syntax::x509::name::ComparableName;
 
-use crate::entity::syntax::x509::name::ComparableName;
 use crate::listen::chain::link::ChainLink;
 
 /// The certificate authorities of the system. Read once for all threads, because there are hundreds of files.

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use rustls::sign::CertifiedKey;
 use rustls::{SignatureAlgorithm, SignatureScheme};
-
-use crate::order::Order;
+use tidegate_base::order::Order;
 
 /// Alternative certificates for the same names, one per key type, ordered by the cost of a signature, cheapest first.
 pub type CertificateSet = Vec<Arc<CertifiedKey>>;

@@ -7,8 +7,8 @@ use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use tidegate_entity::syntax::pem::certificates;
 
-use crate::entity::syntax::pem::certificates;
 use crate::listen::chain::extensions::ChainPurpose;
 use crate::listen::chain::path::{ChainRules, tls_error};
 use crate::listen::chain::signatures::{parse, verify_tls12, verify_tls13};

@@ -25,8 +25,8 @@ use rustls::ServerConfig;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
+use tidegate_entity::syntax::pem::{certificates, private_key};
 
-use crate::entity::syntax::pem::{certificates, private_key};
 use crate::listen::tls::certificate_set::{CertificateSet, choose_for_client, sort_by_cost};
 use crate::listen::tls::options::ServerTlsOptions;
 use crate::listen::tls::session_tickets::SessionTickets;

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{CipherSuite, NamedGroup, SupportedCipherSuite, SupportedProtocolVersion, version};
-
-use crate::order::Order;
+use tidegate_base::order::Order;
 
 /// What the listeners accept in TLS handshakes.
 #[derive(Clone, Debug, PartialEq, Eq)]

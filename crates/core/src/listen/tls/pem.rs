@@ -7,8 +7,8 @@ use std::path::Path;
 use base64::Engine;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
+use tidegate_entity::syntax::pem::{certificates, is_pem, private_key};
 
-use crate::entity::syntax::pem::{certificates, is_pem, private_key};
 use crate::listen::chain::signatures::parse;
 
 /// Returns the PEM text that `value` contains or refers to.

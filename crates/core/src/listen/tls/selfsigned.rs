@@ -9,8 +9,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 
 use rustls::sign::CertifiedKey;
+use tidegate_base::durable_file;
 
-use crate::durable_file;
 use crate::listen::tls::pem;
 
 /// Returns the certificate and key in `prefix/ssl/NAME-default.{crt,key}`. Creates both if either file is missing.

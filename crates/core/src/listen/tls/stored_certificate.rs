@@ -10,9 +10,9 @@ use std::sync::{Arc, Mutex, Weak};
 use arc_swap::ArcSwapOption;
 use aws_lc_rs::digest::{Context, SHA256};
 use rustls::sign::CertifiedKey;
+use tidegate_base::lock::Lock;
 
 use crate::listen::tls::certificate_set::CertificateSet;
-use crate::lock::Lock;
 
 /// Maximum number of certificates that are kept in parsed form.
 const PARSED_MAX: usize = 1_024;

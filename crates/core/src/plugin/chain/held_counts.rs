@@ -1,9 +1,9 @@
 //! The counts of limits that have admitted a request, while a later plugin may still refuse it.
 
 use smallvec::SmallVec;
+use tidegate_base::clock::unix_ms;
 use tidegate_limits::counter::attempt::CountHold;
 
-use crate::clock::unix_ms;
 use crate::plugin::{Exchange, PluginResponse, Step};
 
 /// In `Exchange::extensions` until the chain settles it. If the exchange ends before, the request counts, because a

@@ -3,8 +3,9 @@
 
 use std::sync::OnceLock;
 
-use crate::entity::Kind;
-use crate::entity::syntax::key_hash::hash;
+use tidegate_entity::Kind;
+use tidegate_entity::syntax::key_hash::hash;
+
 use crate::plugin::directory::{CredentialRef, Directory};
 use crate::traffic::key_uses::UseMark;
 

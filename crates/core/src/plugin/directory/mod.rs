@@ -13,10 +13,10 @@ use std::any::Any;
 use std::sync::Arc;
 
 use http::HeaderValue;
+use tidegate_entity::kinds::consumer::Consumer;
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
-use crate::entity::kinds::consumer::Consumer;
-use crate::entity::{Entity, Kind};
 use crate::plugin::directory::groups::GroupDirectory;
 use crate::plugin::directory::sharded_map::ShardedMap;
 use crate::plugin::directory::tickets::TicketIndex;

@@ -5,7 +5,8 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use crate::entity::{Entity, Kind};
+use tidegate_entity::{Entity, Kind};
+
 use crate::plugin::directory::sharded_map::ShardedMap;
 
 /// A kind of tickets, declared by the plugin that creates them.

@@ -6,8 +6,8 @@ use http::header::{AUTHORIZATION, PROXY_AUTHORIZATION};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 use serde_json::{Value, json};
+use tidegate_entity::{Doc, Entity};
 
-use crate::entity::{Doc, Entity};
 use crate::plugin::entry::tls::LoggedTls;
 use crate::plugin::entry::{
     LogEntry, LogSource, LoggedCredential, LoggedHttp, LoggedRequest, LoggedResponse, LoggedSession, LoggedTraffic,

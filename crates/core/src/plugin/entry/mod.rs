@@ -18,9 +18,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Method;
 use serde_json::Value;
+use tidegate_entity::{Doc, Entity};
 use uuid::Uuid;
 
-use crate::entity::{Doc, Entity};
 use crate::plugin::entry::tls::LoggedTls;
 use crate::plugin::values::header_lines::HeaderLines;
 

@@ -3,7 +3,8 @@
 
 use std::borrow::Cow;
 
-use crate::entity::Kind;
+use tidegate_entity::Kind;
+
 use crate::http1::request::RequestHead;
 use crate::http1::target::RequestTarget;
 use crate::plugin::directory::api_keys::HashedKey;

@@ -2,9 +2,9 @@
 
 use http::{HeaderMap, HeaderValue};
 use serde_json::json;
+use tidegate_entity::Kind;
 
 use super::*;
-use crate::entity::Kind;
 
 fn headers(lines: &[(&'static str, &[u8])]) -> HeaderLines {
     let mut headers = HeaderMap::new();

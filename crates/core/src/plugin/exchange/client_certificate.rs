@@ -7,10 +7,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use rustls::pki_types::CertificateDer;
+use tidegate_base::hex::hex;
+use tidegate_entity::syntax::x509::name::{legacy, rfc_2253};
 use x509_parser::prelude::{FromDer, X509Certificate, X509Name};
 
-use crate::entity::syntax::x509::name::{legacy, rfc_2253};
-use crate::hex::hex;
 use crate::plugin::exchange::extensions::Extensions;
 
 /// The characters that nginx escapes in a component of a URI.

@@ -5,9 +5,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
+use tidegate_entity::Entity;
 use uuid::Uuid;
 
-use crate::entity::Entity;
 use crate::plugin::exchange::client_certificate::ClientCertificate;
 use crate::plugin::exchange::external_consumers::ExternalConsumers;
 use crate::plugin::exchange::variables::VariableSource;

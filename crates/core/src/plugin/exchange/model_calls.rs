@@ -2,7 +2,8 @@
 
 use std::rc::Rc;
 
-use crate::entity::Doc;
+use tidegate_entity::Doc;
+
 use crate::traffic::models::ModelCall;
 
 /// In `Exchange::extensions`. The proxy finishes the calls when the exchange ends, before the phases `measure` and `log`.

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use http::header::HOST;
 use http::{HeaderMap, HeaderValue, Method};
+use tidegate_entity::syntax::path;
 
-use crate::entity::syntax::path;
 use crate::http1::edits::HeaderEdits;
 use crate::http1::header_name::bloom_bit;
 use crate::http1::request::RequestHead;

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::entity::Entity;
+use tidegate_entity::Entity;
+
 use crate::plugin::entry::{HttpLatencies, LogSource};
 use crate::plugin::values::trace_ids::TraceId;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method};
 use serde_json::{Value, json};
+use tidegate_entity::{Entity, Kind};
 
-use crate::entity::{Entity, Kind};
 use crate::plugin::Plugin;
 use crate::plugin::entry::{
     HttpLatencies, LogEntry, LogSource, LoggedHttp, LoggedRequest, LoggedResponse, LoggedTraffic,

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::HeaderValue;
 use http::{HeaderName, Version};
+use tidegate_entity::kinds::consumer::Consumer;
+use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_limits::counter::{CounterOptions, Counters};
 use uuid::Uuid;
 
-use crate::entity::kinds::consumer::Consumer;
-use crate::entity::{Doc, Entity, Kind};
 use crate::http1::header_name::StaticHeaderName;
 use crate::http1::request::RequestHead;
 use crate::http1::target::RequestTarget;

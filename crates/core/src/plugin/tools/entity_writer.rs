@@ -3,10 +3,9 @@
 use std::fmt;
 
 use futures_util::future::BoxFuture;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
-
-use crate::entity::validate::rejection::Rejection;
-use crate::entity::{Doc, Kind};
 
 /// Writes entities, with the validation of the Admin API. When a write's future completes, the write is durable and
 /// this node has applied it, unless building the configuration takes longer than the Admin API would wait. Other nodes

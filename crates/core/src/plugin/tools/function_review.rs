@@ -4,9 +4,9 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 use serde_json::Value;
+use tidegate_entity::Doc;
+use tidegate_entity::kind::plugin_declaration::ConfigReview;
 
-use crate::entity::Doc;
-use crate::entity::kind::plugin_declaration::ConfigReview;
 use crate::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
 
 /// A call of `require` with a literal, in a line that is not a comment up to there.

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::STANDARD;
 use http::HeaderValue;
 use http::uri::Authority;
 use percent_encoding::percent_decode_str;
+use tidegate_entity::syntax::path;
 
-use crate::entity::syntax::path;
 use crate::plugin::tools::outbound::RemoteServer;
 
 /// An `http` or `https` URL, in the parts that a call needs.

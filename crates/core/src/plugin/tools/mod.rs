@@ -21,10 +21,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{self, BoxFuture};
+use tidegate_entity::secrets::Secrets;
+use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
 
-use crate::entity::secrets::Secrets;
-use crate::entity::{Doc, Kind};
 use crate::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
 use crate::plugin::tools::exchange_metrics::ExchangeMetrics;
 use crate::plugin::tools::log_feed::LogFeed;

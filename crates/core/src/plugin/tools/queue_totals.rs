@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use crate::lock::Lock;
+use tidegate_base::lock::Lock;
 
 /// Numbers of entries since the queue started. `pushed` is the sum of the other numbers and of the entries that the
 /// queue still holds.

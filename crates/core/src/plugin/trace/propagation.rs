@@ -7,8 +7,8 @@
 use http::{HeaderMap, HeaderName};
 use serde::Deserialize;
 use serde_json::Value;
+use tidegate_entity::Doc;
 
-use crate::entity::Doc;
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::trace::context::{ReceivedContext, SentContext};
 use crate::plugin::trace::request_headers::RequestHeaders;

@@ -9,9 +9,9 @@ use std::cmp::Ordering;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
+use tidegate_entity::syntax::bounded_regex::BoundedRegex;
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
 
-use crate::entity::syntax::bounded_regex::BoundedRegex;
-use crate::entity::syntax::bounded_regex::SearchBudget;
 use crate::router::condition::field::RequestField;
 use crate::router::header;
 use crate::router::rule::PathHit;

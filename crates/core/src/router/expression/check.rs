@@ -5,7 +5,8 @@
 
 use std::cmp::Ordering;
 
-use crate::entity::syntax::bounded_regex::BoundedRegex;
+use tidegate_entity::syntax::bounded_regex::BoundedRegex;
+
 use crate::router::condition::Condition;
 use crate::router::condition::Predicate;
 use crate::router::condition::ValueTest;

@@ -4,10 +4,10 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 use smallvec::SmallVec;
+use tidegate_entity::kinds::route::RouteAddress;
+use tidegate_entity::syntax::bounded_regex::route::RouteRegex;
 use uuid::Uuid;
 
-use crate::entity::kinds::route::RouteAddress;
-use crate::entity::syntax::bounded_regex::route::RouteRegex;
 use crate::router::compiled::CompiledRule;
 use crate::router::compiled::MethodSet;
 use crate::router::compiled::PathGroup;

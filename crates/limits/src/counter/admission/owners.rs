@@ -5,9 +5,9 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Mutex, MutexGuard};
 
 use foldhash::fast::FixedState;
+use tidegate_base::lock::Lock;
 
 use crate::counter::admission::held::HeldAmounts;
-use crate::lock::Lock;
 
 /// Number of locks, so that two threads seldom need the same one.
 const SHARDS: usize = 32;

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use tidegate_base::lock::Lock;
 use tokio::sync::Notify;
 
 use crate::counter::any_period::AnyPeriod;
@@ -16,7 +17,6 @@ use crate::counter::strict::StrictCounters;
 use crate::counter::strict::account::WindowRights;
 use crate::counter::strict::saved::{InheritedShare, LostWindows, SavedRights, SavedWindow};
 use crate::counter::strict::shard::{ShardLeases, StrictCounter, StrictShard, inherited_rights};
-use crate::lock::Lock;
 
 /// A lease is the limit divided by this, and at least 1.
 const LEASE_DIVISOR: u64 = 100;

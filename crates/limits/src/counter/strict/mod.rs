@@ -62,6 +62,8 @@ pub use crate::counter::strict::saved::SavedWindow;
 pub use crate::counter::strict::wait::ReservationWait;
 pub use crate::counter::strict::wait::RightWait;
 
+use tidegate_base::lock::Lock;
+
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::Window;
 use crate::counter::estimated::EstimatedCounters;
@@ -73,7 +75,6 @@ use crate::counter::strict::shard::StrictShard;
 use crate::counter::strict::share::Share;
 use crate::counter::strict::succession::ShardWindows;
 use crate::counter::view::CounterName;
-use crate::lock::Lock;
 
 /// Number of shards. A lock is held for tens of nanoseconds, so with 64 shards two threads seldom need the same one.
 const SHARDS: usize = 64;

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use smallvec::SmallVec;
+use tidegate_base::lock::Lock;
 use tokio::time::Instant;
 
 use crate::counter::any_period::AnyPeriod;
@@ -16,7 +17,6 @@ use crate::counter::strict::account::{RightProspect, STRICT_LIMIT_MAX, WindowRig
 use crate::counter::strict::decision::{StrictHitOutcome, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::wait::{RECORD_WAIT, RightWait};
-use crate::lock::Lock;
 
 impl StrictCounters {
     /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit_any`].

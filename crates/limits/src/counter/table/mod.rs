@@ -31,6 +31,8 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
+use tidegate_base::lock::Lock;
+
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
@@ -45,7 +47,6 @@ use crate::counter::table::recall::{Recall, StoredCount};
 use crate::counter::view::ChangeMarks;
 use crate::counter::view::CounterHandle;
 use crate::counter::view::ScanCursor;
-use crate::lock::Lock;
 
 /// Maximum number of shards.
 const SHARDS_MAX: usize = 64;

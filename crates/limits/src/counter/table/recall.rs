@@ -7,11 +7,11 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwapOption;
 use foldhash::fast::FixedState;
+use tidegate_base::lock::Lock;
 
 use crate::counter::calendar::AnyWindow;
 use crate::counter::period::Consistency;
 use crate::counter::view::AnyReading;
-use crate::lock::Lock;
 
 /// Maximum number of evicted counters that wait for the book. Further ones lose what it lacks.
 const EVICTED_MAX: usize = 1 << 17;

@@ -15,13 +15,13 @@ use std::sync::{Arc, Mutex};
 use arc_swap::ArcSwap;
 use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
+use tidegate_base::lock::Lock;
 use tokio::sync::Notify;
 use uuid::Uuid;
 
 use crate::counter::calendar::AnyWindow;
 use crate::counter::keys::key_of;
 use crate::counter::sliding::WindowCounts;
-use crate::lock::Lock;
 
 /// Maximum number of credits and resets in current windows. As many revocations can be added.
 pub const CREDITS_MAX: usize = 100_000;

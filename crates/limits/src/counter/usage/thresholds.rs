@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use tidegate_base::lock::Lock;
 use tokio::sync::Notify;
 use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
@@ -17,7 +18,6 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::period::{Consistency, Period};
-use crate::lock::Lock;
 
 /// Number of attempts of all nodes after which a message is given up: about three days.
 const ATTEMPTS_MAX: u64 = 100;

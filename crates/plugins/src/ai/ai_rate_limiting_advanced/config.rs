@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_core::plugin::Scope;
 use tidegate_limits::counter::strict::STRICT_LIMIT_MAX;
 use tidegate_limits::counter::{AnyPeriod, Consistency, Limit, Period};

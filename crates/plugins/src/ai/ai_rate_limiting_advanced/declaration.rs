@@ -1,12 +1,10 @@
 //! The declaration of `ai-rate-limiting-advanced`: its config and the rules for it.
 
 use serde::Deserialize;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::{
-    Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format,
-};
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_core::plugin::Scope;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use uuid::Uuid;
 
 use crate::ai::ai_rate_limiting_advanced::config::{BudgetConfig, ERROR_MESSAGE};

@@ -6,11 +6,11 @@ use http::{HeaderName, HeaderValue};
 use ipnet::IpNet;
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::entity::syntax::path_readings::other_readings;
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{ClaimedGroups, GroupList};
 use tidegate_core::traffic::models::TokenCounts;
+use tidegate_entity::syntax::path_readings::other_readings;
 use tidegate_limits::counter::AnyLimit;
 use uuid::Uuid;
 

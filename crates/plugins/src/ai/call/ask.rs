@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
-use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpProxy, HttpReply, Outbound, OutboundError, Security};
 use tidegate_core::plugin::{BodyFilter, BuildContext, Exchange, Resume, Step};
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
 
 use crate::ai::call::answer::{ANSWER_BYTES_MAX, AnswerFilter, AnswerPlan};
 use crate::ai::call::prepare::{Draft, PreparedCall};

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use http::HeaderName;
 use serde::Deserialize;
 use smallvec::SmallVec;
+use tidegate_base::order::Order;
 use tidegate_core::balancer::wheel;
 use tidegate_core::balancer::xxhash32::xxhash32;
-use tidegate_core::order::Order;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::diversion::TryOutcome;
 

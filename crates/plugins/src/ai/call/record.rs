@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::exchange::model_calls::OpenModelCall;
 use tidegate_core::traffic::models::{ModelCall, TokenCounts, quarter_tokens};
+use tidegate_entity::Doc;
 use tokio::time::Instant;
 use uuid::Uuid;
 

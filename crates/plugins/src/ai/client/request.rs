@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 use crate::ai::client::billing;
 use crate::ai::client::error::ClientFormat;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
-use tidegate_core::entity::syntax::path;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
+use tidegate_entity::syntax::path;
 
 use crate::ai::client::error::ANTHROPIC_VERSION;
 use crate::ai::client::request::{Api, ModelRequest};

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use serde_json::Value;
-use tidegate_core::entity::syntax::excerpt::shorten;
+use tidegate_entity::syntax::excerpt::shorten;
 
 use self::Treatment::{Carried as C, Fitted as F, Harmless as H, Named as N, Refused as R};
 use crate::ai::chat::dropped::DroppedMembers;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::HeaderValue;
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kinds::credentials::basicauth_credential::{BasicauthCredential, password_digest};
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::credentials::basicauth_credential::{BasicauthCredential, password_digest};
+use tidegate_entity::{Entity, Kind};
 
 use crate::auth::authentication::{
     self, AUTHORIZATION_HEADERS, challenge, named_credential, set_consumer, unauthorized,

@@ -4,8 +4,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use tidegate_core::entity::kinds::credentials::basicauth_credential::password_hash;
 use tidegate_core::plugin::{PluginResponse, Scope};
+use tidegate_entity::kinds::credentials::basicauth_credential::password_hash;
 
 use super::*;
 use crate::testing::{ExchangeFixture, build, describe, directory_of, principal};

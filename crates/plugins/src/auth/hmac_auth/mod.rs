@@ -13,12 +13,12 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use http::{HeaderName, HeaderValue, header};
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kinds::credentials::hmacauth_credential::HmacauthCredential;
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind, VerificationData};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::credentials::hmacauth_credential::HmacauthCredential;
+use tidegate_entity::{Entity, Kind};
 
 use crate::auth::authentication::{
     self, AUTHORIZATION_HEADERS, challenge, named_credential, set_consumer, unauthorized,

@@ -14,13 +14,13 @@ use http::header::{AUTHORIZATION, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kinds::credentials::jwt_secret::JwtSecret;
-use tidegate_core::entity::{Doc, Entity, Kind};
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind, Directory};
 use tidegate_core::plugin::values::parameter::arguments;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::credentials::jwt_secret::JwtSecret;
+use tidegate_entity::{Doc, Entity, Kind};
 
 use crate::auth::authentication::{self, challenge, json_response, named_credential, set_consumer};
 use crate::auth::jwt::token::{JsonWebToken, TokenTimes};

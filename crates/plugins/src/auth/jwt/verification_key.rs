@@ -12,8 +12,8 @@ use aws_lc_rs::signature::{
     RSA_PSS_2048_8192_SHA256, RSA_PSS_2048_8192_SHA384, RSA_PSS_2048_8192_SHA512, RsaParameters,
     RsaPublicKeyComponents,
 };
-use tidegate_core::entity::kinds::credentials::jwt_secret::{self, JwtSecret};
-use tidegate_core::entity::syntax::x509::PublicKeyValue;
+use tidegate_entity::kinds::credentials::jwt_secret::{self, JwtSecret};
+use tidegate_entity::syntax::x509::PublicKeyValue;
 
 use crate::decode::lenient_base64::{self, URL_SAFE};
 

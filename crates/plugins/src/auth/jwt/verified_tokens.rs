@@ -10,8 +10,8 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
-use tidegate_core::entity::Kind;
 use tidegate_core::plugin::directory::{Credential, Directory, VerificationData};
+use tidegate_entity::Kind;
 
 use crate::auth::jwt::token::TokenTimes;
 

@@ -8,14 +8,14 @@ use std::hash::BuildHasher;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
-use tidegate_core::entity::kinds::credentials::keyauth_credential::KeyauthCredential;
-use tidegate_core::entity::syntax::key_hash::{hash, is_stored_form};
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::api_keys::{ClearKey, HashedKey};
 use tidegate_core::plugin::directory::{
     Credential, CredentialData, CredentialIndex, CredentialKind, VerificationData, uuid_header,
 };
 use tidegate_core::traffic::key_uses::UseMark;
+use tidegate_entity::kinds::credentials::keyauth_credential::KeyauthCredential;
+use tidegate_entity::syntax::key_hash::{hash, is_stored_form};
+use tidegate_entity::{Entity, Kind};
 
 use crate::auth::recently_used::RecentlyUsed;
 

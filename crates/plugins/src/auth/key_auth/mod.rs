@@ -8,12 +8,12 @@ mod keys;
 
 use http::{HeaderName, HeaderValue, Method};
 use serde::Deserialize;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::directory::{Directory, Principal};
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without, text_value};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::auth::authentication::{self, challenge, set_consumer, unauthorized};
 use crate::auth::key_auth::keys::{CREDENTIALS, FoundKey};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use tidegate_core::entity::syntax::key_hash::hash;
 use tidegate_core::plugin::{PluginResponse, Scope};
+use tidegate_entity::syntax::key_hash::hash;
 
 use super::*;
 use crate::testing::{ExchangeFixture, NOW_S, build, describe, directory, principal};

@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 use crate::auth::recently_used::RecentlyUsed;
 

@@ -15,11 +15,11 @@ use std::time::Duration;
 use http::HeaderValue;
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::entity::declare::{DocumentRule, Field, FieldMatch, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::tools::outbound::{Outbound, RemoteServer, StartTls, TcpCall};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Resume, Step};
+use tidegate_entity::declare::{DocumentRule, Field, FieldMatch, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use uuid::Uuid;
 
 use crate::auth::authentication::{

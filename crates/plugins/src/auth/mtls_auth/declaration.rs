@@ -1,8 +1,8 @@
 //! The config of `mtls-auth`.
 
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use uuid::Uuid;
 
 use crate::fields::{TEXT, flag, host, port};

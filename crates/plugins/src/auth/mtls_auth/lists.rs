@@ -9,8 +9,8 @@ use aws_lc_rs::signature::{
 use memchr::memmem;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
-use tidegate_core::entity::syntax::x509::name::ComparableName;
 use tidegate_core::listen::chain::signatures::is_signed_by;
+use tidegate_entity::syntax::x509::name::ComparableName;
 use webpki::ALL_VERIFICATION_ALGS;
 use x509_parser::der_parser::der::parse_der_integer;
 use x509_parser::extensions::ParsedExtension;

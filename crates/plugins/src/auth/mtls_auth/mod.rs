@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 use http::{HeaderName, StatusCode};
 use serde::Deserialize;
-use tidegate_core::entity::kinds::credentials::mtls_auth_credential::MtlsAuthCredential;
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, GroupList};
 use tidegate_core::plugin::directory::{CredentialData, CredentialKind, CredentialRef, Directory, Principal};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginState, Step};
+use tidegate_entity::kinds::credentials::mtls_auth_credential::MtlsAuthCredential;
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::auth::authentication::{continue_as_anonymous, named_credential, set_consumer, set_identity};

@@ -10,7 +10,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tidegate_core::durable_file;
+use tidegate_base::durable_file;
 use x509_parser::num_bigint::BigUint;
 
 use crate::auth::mtls_auth::lists::{LIST_BYTES_MAX, ListEdition, RevocationList};

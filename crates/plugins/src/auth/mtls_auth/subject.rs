@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::net::IpAddr;
 
 use http::HeaderValue;
-use tidegate_core::entity::syntax::x509::name::{attribute_text, attribute_type};
 use tidegate_core::listen::chain::name_constraints::IssuableNames;
 use tidegate_core::plugin::exchange::client_certificate::distinguished_name;
+use tidegate_entity::syntax::x509::name::{attribute_text, attribute_type};
 use uuid::Uuid;
 use x509_parser::objects::{oid_registry, oid2abbrev, oid2sn};
 use x509_parser::prelude::{AttributeTypeAndValue, GeneralName, X509Certificate};

@@ -8,10 +8,10 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::StatusCode;
 use serde_json::{Value, json};
 use smallvec::SmallVec;
-use tidegate_core::entity::kinds::credentials::oauth2_credential::Oauth2Credential;
-use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::values::parameter::ParameterValue;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
+use tidegate_entity::kinds::credentials::oauth2_credential::Oauth2Credential;
+use tidegate_entity::{Doc, Kind};
 
 use crate::auth::oauth2::error::{INVALID_CLIENT, INVALID_REDIRECT_URI, OauthError};
 use crate::auth::oauth2::issue::{Grant, TokenIssue, token_members, write_failed};

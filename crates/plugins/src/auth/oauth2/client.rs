@@ -1,9 +1,9 @@
 //! The authentication of clients at the token endpoint (RFC 6749 §2.3).
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
-use tidegate_core::entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential, verify_secret};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::values::parameter::decode;
+use tidegate_entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential, verify_secret};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use http::StatusCode;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 /// An error that a client receives.
 #[derive(Clone, Debug, PartialEq, Eq)]

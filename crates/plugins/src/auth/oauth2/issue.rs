@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
 use tidegate_core::plugin::{PluginResponse, Step};
+use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
 
 use crate::auth::oauth2::error::{OauthError, STORE_UNAVAILABLE};

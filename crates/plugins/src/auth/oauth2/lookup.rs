@@ -3,12 +3,12 @@
 use std::any::Any;
 use std::sync::Arc;
 
-use tidegate_core::entity::kinds::credentials::oauth2_authorization_code::Oauth2AuthorizationCode;
-use tidegate_core::entity::kinds::credentials::oauth2_credential::Oauth2Credential;
-use tidegate_core::entity::kinds::credentials::oauth2_token::Oauth2Token;
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
 use tidegate_core::plugin::directory::{CredentialData, Directory};
+use tidegate_entity::kinds::credentials::oauth2_authorization_code::Oauth2AuthorizationCode;
+use tidegate_entity::kinds::credentials::oauth2_credential::Oauth2Credential;
+use tidegate_entity::kinds::credentials::oauth2_token::Oauth2Token;
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::auth::authentication::named_credential;

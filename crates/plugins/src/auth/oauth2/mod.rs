@@ -20,11 +20,11 @@ use std::sync::Arc;
 use http::{HeaderName, Method};
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_core::entity::declare::{Auto, Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::directory::CredentialKind;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{Auto, Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::{Doc, Kind};
 
 use crate::auth::authentication::challenge;
 use crate::auth::oauth2::config::Oauth2Config;

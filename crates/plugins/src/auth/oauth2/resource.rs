@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 
 use http::{HeaderValue, Method, StatusCode};
-use tidegate_core::entity::kinds::credentials::oauth2_token::Oauth2Token;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_without};
 use tidegate_core::plugin::{Exchange, Step};
+use tidegate_entity::kinds::credentials::oauth2_token::Oauth2Token;
 
 use crate::auth::authentication::{self, set_consumer};
 use crate::auth::oauth2::error::OauthError;

@@ -7,11 +7,11 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use http::header::{CACHE_CONTROL, PRAGMA, WWW_AUTHENTICATE};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential};
 use tidegate_core::plugin::tools::entity_writer::EntityWriter;
 use tidegate_core::plugin::values::parameter::ParameterValue;
 use tidegate_core::plugin::{Exchange, PluginResponse};
+use tidegate_entity::Doc;
+use tidegate_entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential};
 use uuid::Uuid;
 
 use crate::auth::authentication::json_response;

@@ -6,12 +6,12 @@ use futures_util::FutureExt;
 use futures_util::future::{self, BoxFuture};
 use http::StatusCode;
 use serde_json::json;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::write::{Intent, prepare_standalone};
 use tidegate_core::plugin::PluginResponse;
 use tidegate_core::plugin::directory::tickets::TicketIndex;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
+use tidegate_entity::Entity;
+use tidegate_entity::write::{Intent, prepare_standalone};
 use uuid::Uuid;
 
 use super::*;

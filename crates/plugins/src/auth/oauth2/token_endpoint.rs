@@ -8,12 +8,12 @@ use aws_lc_rs::digest;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::StatusCode;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::kinds::credentials::oauth2_authorization_code::Oauth2AuthorizationCode;
-use tidegate_core::entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential};
-use tidegate_core::entity::write::random_secret;
 use tidegate_core::plugin::values::parameter::ParameterValue;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
+use tidegate_entity::Kind;
+use tidegate_entity::kinds::credentials::oauth2_authorization_code::Oauth2AuthorizationCode;
+use tidegate_entity::kinds::credentials::oauth2_credential::{ClientType, Oauth2Credential};
+use tidegate_entity::write::random_secret;
 
 use crate::auth::oauth2::client::{ClientLogin, hash_matches};
 use crate::auth::oauth2::error::{INVALID_CLIENT, INVALID_CODE, INVALID_REDIRECT_URI, OauthError};

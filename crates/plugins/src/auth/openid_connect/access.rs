@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use http::Method;
 use regex::bytes::RegexSet;
-use tidegate_core::entity::syntax::path_readings::other_readings;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::{Exchange, Resume, Step};
+use tidegate_entity::syntax::path_readings::other_readings;
 
 use crate::auth::authentication::continue_as_anonymous;
 use crate::auth::digest::digest;

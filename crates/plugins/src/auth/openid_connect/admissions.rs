@@ -9,7 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 use crate::auth::openid_connect::config::AuthMethod;
 use crate::auth::openid_connect::headers::HeaderValues;

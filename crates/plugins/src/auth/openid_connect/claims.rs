@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::HeaderValue;
 use serde_json::Value;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 /// The documents with verified claims.
 #[derive(Default)]

@@ -6,7 +6,7 @@ use http::HeaderName;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 use crate::auth::openid_connect::schema::fields::FIELDS;
 

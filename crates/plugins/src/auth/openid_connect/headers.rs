@@ -6,8 +6,8 @@ use http::header::AUTHORIZATION;
 use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::Exchange;
+use tidegate_entity::Doc;
 
 use crate::auth::login::strip_scheme;
 use crate::auth::openid_connect::claims::claim_header;

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use tidegate_core::entity::Doc;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildResult, Exchange, Phases, Plugin, Step};
+use tidegate_entity::Doc;
 
 use crate::auth::openid_connect::access;
 use crate::auth::openid_connect::browser::login::BrowserLogin;

@@ -3,7 +3,7 @@
 
 use serde_json::Value;
 use smallvec::SmallVec;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 use crate::decode::lenient_base64::{self, URL_SAFE};
 

@@ -1,8 +1,8 @@
 //! Warns about valid configs of `openid-connect` and `oidc` that cannot work as their author expects.
 
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::kind::plugin_declaration::ConfigReview;
 
 use crate::auth::openid_connect::config::EngineConfig;
 use crate::auth::openid_connect::provider::issuers::TrustedIssuers;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use aws_lc_rs::hmac;
 use serde_json::Value;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 use crate::auth::jwt::verification_key::{PUBLIC_KEY_ALGORITHMS, hmac_algorithm};
 use crate::auth::openid_connect::config::EngineConfig;

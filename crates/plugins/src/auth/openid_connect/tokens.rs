@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 use crate::auth::jwt::token::JsonWebToken;
 

@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 use crate::auth::openid_connect::claims::{VerifiedClaims, has_audience};
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig};

@@ -1,10 +1,10 @@
 //! The fields of the plugin `session`.
 
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::auth::session::property::SESSION_PROPERTY;
 use crate::fields::{flag, set_from_old_name};

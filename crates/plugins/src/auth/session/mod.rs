@@ -23,8 +23,6 @@ use http::header::{RETRY_AFTER, SET_COOKIE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_core::entity::kinds::credentials::session::StoredSession;
-use tidegate_core::entity::{Doc, Entity, Kind};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
 use tidegate_core::plugin::directory::{CredentialRef, Principal, uuid_header};
@@ -35,6 +33,8 @@ use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, for
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
 };
+use tidegate_entity::kinds::credentials::session::StoredSession;
+use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::auth::authentication::set_identity;

@@ -2,7 +2,7 @@
 
 use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, Field};
+use tidegate_entity::declare::{Check, Field};
 
 use crate::auth::session::ticket::{SessionTicket, Timeouts};
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 
 /// The declaration of the member `queue` of a plugin config, with the fields and defaults of Kong 3.9. Plugins refer to
 /// it with `Field::record("queue", &RECORD).required()`.
@@ -131,9 +131,9 @@ fn retry_delay(value: &Value) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use tidegate_core::entity::Kind;
-    use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
-    use tidegate_core::entity::write::{Intent, prepare_standalone};
+    use tidegate_entity::Kind;
+    use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
+    use tidegate_entity::write::{Intent, prepare_standalone};
 
     use super::*;
 

@@ -8,8 +8,8 @@ use std::sync::Mutex;
 
 use bytes::Bytes;
 use http::{Request, Response};
-use tidegate_core::entity::Doc;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
+use tidegate_entity::Doc;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::lua::custom::admin_route::AdminRoute;

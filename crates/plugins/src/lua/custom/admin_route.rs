@@ -1,7 +1,7 @@
 //! A path that the `api.lua` of a plugin adds to the Admin API.
 
 use regex::Regex;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 /// A path of the Admin API with the methods that a plugin has for it.
 #[derive(Debug)]

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::BuildContext;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::entry::WORKSPACE;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::Doc;
 use uuid::Uuid;
 
 use crate::lua::custom::registry::{self, CustomPlugin};

@@ -4,11 +4,11 @@
 //! checks run in Lua. Declarations are `'static`, so their parts are leaked: plugins are loaded once per process.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{
     Auto, Check, Field, FieldType, Literal, OnDelete, RecordSchema, Replacement, Shorthand, check,
 };
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 /// A mistake in a schema.
 #[derive(Debug, serde::Deserialize)]

@@ -6,10 +6,10 @@ use std::path::Path;
 use mlua::{Lua, Value as LuaValue};
 use regex::bytes::Regex;
 use serde_json::{Value, json};
-use tidegate_core::entity::declare::{FieldMatch, check};
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
-use tidegate_core::entity::syntax::misspelling;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::declare::{FieldMatch, check};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_entity::syntax::misspelling;
 
 use crate::lua::custom::admin_worker::read_routes;
 use crate::lua::custom::declaration::{DeclaredSchema, SchemaMistake, declare};

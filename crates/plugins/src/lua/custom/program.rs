@@ -5,10 +5,10 @@ use std::panic::AssertUnwindSafe;
 
 use mlua::{FromLuaMulti, Function, IntoLuaMulti, Lua, Table, Value as LuaValue};
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::violations::Violations;
-use tidegate_core::entity::kind::plugin_declaration::SchemaProgram;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::violations::Violations;
+use tidegate_entity::kind::plugin_declaration::SchemaProgram;
 use uuid::Uuid;
 
 use crate::lua::engine::arguments::{LuaResult, failure};

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use serde_json::Value;
-use tidegate_core::entity::kind::plugin_declaration::{PluginDeclaration, SchemaProgram};
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
+use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, SchemaProgram};
 
 use crate::lua::custom::admin_route::AdminRoute;
 

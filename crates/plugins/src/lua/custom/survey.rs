@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use mlua::Lua;
 use regex::Regex;
-use tidegate_core::entity::declare::{Check, Field, Literal};
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::declare::{Check, Field, Literal};
 
 use crate::lua::custom::admin_worker::read_routes;
 use crate::lua::custom::files::{below, library_file, reachable};

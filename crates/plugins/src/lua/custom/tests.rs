@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::write::{Intent, prepare_standalone, present};
 use tidegate_core::plugin::{BuildContext, Plugin, Scope};
+use tidegate_entity::Kind;
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::write::{Intent, prepare_standalone, present};
 use uuid::Uuid;
 
 use super::*;

@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use mlua::chunk::ChunkMode;
 use mlua::{Function, Lua, Table, Value};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, one};
 use crate::lua::engine::current::{Origin, Phase};

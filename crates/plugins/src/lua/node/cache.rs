@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use hashbrown::HashMap;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tokio::sync::watch;
 
 use crate::lua::node::bounded::{BoundedMap, HeapSize};

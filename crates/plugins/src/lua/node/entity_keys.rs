@@ -2,9 +2,9 @@
 //! by colons.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::declare::FieldType;
-use tidegate_core::entity::{Doc, Entity, Kind};
 use tidegate_core::plugin::entry::WORKSPACE;
+use tidegate_entity::declare::FieldType;
+use tidegate_entity::{Doc, Entity, Kind};
 
 const VALUES: usize = 5;
 

@@ -5,9 +5,9 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
-use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
-use tidegate_core::entity::catalog::{Catalog, unique_keys};
-use tidegate_core::entity::{Change, Entity, Kind};
+use tidegate_entity::catalog::conflicts::EntitiesInForce;
+use tidegate_entity::catalog::{Catalog, unique_keys};
+use tidegate_entity::{Change, Entity, Kind};
 
 use crate::lua::node::entity_keys;
 

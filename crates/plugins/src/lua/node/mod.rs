@@ -19,10 +19,10 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
-use tidegate_core::entity::catalog::journal::JournalPosition;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::conflicts::EntitiesInForce;
+use tidegate_entity::catalog::journal::JournalPosition;
 use tidegate_limits::counter::Counters;
 
 use crate::lua::node::cache::NodeCache;

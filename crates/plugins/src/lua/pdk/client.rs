@@ -10,10 +10,10 @@ use aws_lc_rs::digest::{SHA256, digest};
 use ipnet::IpNet;
 use mlua::{IntoLuaMulti, Lua, Table, Value};
 use serde_json::json;
-use tidegate_core::entity::kinds::consumer::Consumer;
-use tidegate_core::entity::{Doc, Entity, Kind};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::{CredentialRef, Principal};
+use tidegate_entity::kinds::consumer::Consumer;
+use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::identity::{CredentialOwner, remove_forged_headers};

@@ -1,7 +1,7 @@
 //! The constants of `ngx`.
 
 use mlua::{Table, Value};
-use tidegate_core::version::KONG_VERSION;
+use tidegate_base::version::KONG_VERSION;
 
 use crate::lua::engine::arguments::LuaResult;
 

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD
 use md5::{Digest, Md5};
 use mlua::Value;
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
-use tidegate_core::hex::hex;
+use tidegate_base::hex::hex;
 use tidegate_core::plugin::values::parameter::{ENCODED_ARGUMENT, decode};
 
 use crate::decode::lenient_base64;

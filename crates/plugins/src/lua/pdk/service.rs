@@ -6,12 +6,12 @@ use std::net::Ipv6Addr;
 use http::Method;
 use http::header::{CONTENT_TYPE, HOST, HeaderName};
 use mlua::{Lua, Value};
-use tidegate_core::entity::syntax::path;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::body_members::MembersRead;
 use tidegate_core::plugin::exchange::request_edits::{DestinationEdits, TargetEdit};
 use tidegate_core::plugin::exchange::response_control::ResponseBuffering;
 use tidegate_core::plugin::values::parameter::decode;
+use tidegate_entity::syntax::path;
 
 use crate::decode::header_config::is_changeable;
 use crate::lua::context::LuaContext;

@@ -5,7 +5,7 @@ use jiff::fmt::strtime;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
 use mlua::Lua;
-use tidegate_core::clock::unix_ms;
+use tidegate_base::clock::unix_ms;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nothing, one};
 use crate::lua::engine::host_function::{HostFunction, plain};

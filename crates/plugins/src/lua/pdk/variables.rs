@@ -4,9 +4,7 @@ use std::borrow::Cow;
 
 use http::header::{AUTHORIZATION, COOKIE, HOST, HeaderName};
 use mlua::Lua;
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::syntax::path_readings::decoded_path;
+use tidegate_base::clock::unix_ms;
 use tidegate_core::listen::access_log::UpstreamTry;
 use tidegate_core::listen::access_log::values::{
     ExchangeValue, basic_user, joined_header, query_argument, request_cookie, response_cookie,
@@ -16,6 +14,8 @@ use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::body_members::MembersRead;
 use tidegate_core::plugin::exchange::request_edits::TargetEdit;
 use tidegate_core::plugin::exchange::variables::VariableEdits;
+use tidegate_entity::Entity;
+use tidegate_entity::syntax::path_readings::decoded_path;
 
 use crate::lua::call::LuaCall;
 use crate::lua::context::LuaContext;

@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 use ipnet::Ipv4Net;
 use mlua::Lua;
 use serde_json::Value;
-use tidegate_core::entity::declare::{Check, StringFormat, check, format};
-use tidegate_core::entity::syntax::x509;
+use tidegate_entity::declare::{Check, StringFormat, check, format};
+use tidegate_entity::syntax::x509;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, nil_and, one};
 use crate::lua::engine::host_function::plain;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mlua::{BorrowedBytes, IntoLuaMulti, Lua, MultiValue, UserData, UserDataMethods, Value};
-use tidegate_core::clock::unix_ms;
+use tidegate_base::clock::unix_ms;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nothing, one};
 use crate::lua::engine::current::{Held, check_may_wait, hold};

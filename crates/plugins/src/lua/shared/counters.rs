@@ -2,7 +2,7 @@
 //! The node decides from what it knows, so no method waits.
 
 use mlua::{Lua, LuaString, Table, UserData, UserDataMethods, Value};
-use tidegate_core::clock::unix_ms;
+use tidegate_base::clock::unix_ms;
 use tidegate_limits::counter::{AnyLimit, AnyPeriod, Charge, Consistency, CounterName, Counters};
 use uuid::Uuid;
 

@@ -4,18 +4,18 @@ use std::sync::Arc;
 
 use mlua::{IntoLuaMulti, Lua, Table, Value};
 use serde_json::json;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::catalog::{Catalog, ListFilter, TagFilter};
-use tidegate_core::entity::declare::{Field, FieldType};
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
-use tidegate_core::entity::kinds::credentials::keyauth_credential::key_of;
-use tidegate_core::entity::stored::checked::expired;
-use tidegate_core::entity::syntax::key_hash::{hash, is_stored_form};
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::present;
-use tidegate_core::entity::{Doc, Entity, Kind};
+use tidegate_base::clock::unix_s;
 use tidegate_core::plugin::entry::WORKSPACE;
 use tidegate_core::plugin::tools::entity_writer::EntityWriteError;
+use tidegate_entity::catalog::{Catalog, ListFilter, TagFilter};
+use tidegate_entity::declare::{Field, FieldType};
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::kinds::credentials::keyauth_credential::key_of;
+use tidegate_entity::stored::checked::expired;
+use tidegate_entity::syntax::key_hash::{hash, is_stored_form};
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::present;
+use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nil_and, nothing, one};

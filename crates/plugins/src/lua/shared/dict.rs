@@ -4,8 +4,8 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use mlua::{IntoLua, IntoLuaMulti, Lua, LuaString, Value};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::lock::Lock;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::lock::Lock;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, nil_and, nothing, one};
 use crate::lua::engine::host_function::{HostFunction, plain};

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mlua::{Function, IntoLua, IntoLuaMulti, Lua, MultiValue, Value};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::entity::Entity;
-use tidegate_core::lock::Lock;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::lock::Lock;
+use tidegate_entity::Entity;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
 use mlua::{Lua, UserData, UserDataMethods};
-use tidegate_core::clock::unix_ms;
-use tidegate_core::lock::Lock;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::lock::Lock;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, nil_and, one};
 use crate::lua::engine::current::{Held, hold};

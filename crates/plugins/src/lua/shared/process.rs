@@ -1,9 +1,9 @@
 //! What Lua code can learn about its node: the settings, the secrets, and the workers.
 
 use mlua::{IntoLuaMulti, Lua, Value};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::kinds::vault::Vault;
 use tidegate_core::plugin::tools::lua_policy::UntrustedLua;
+use tidegate_entity::Kind;
+use tidegate_entity::kinds::vault::Vault;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, nil_and, one};
 use crate::lua::engine::current::tools;

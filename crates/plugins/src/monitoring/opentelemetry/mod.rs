@@ -20,12 +20,7 @@ use http::header::{HeaderName, HeaderValue};
 use prost::Message;
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{
-    Check, DocumentRule, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand,
-};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_base::version::KONG_VERSION;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::trace::context::{ReceivedContext, SentContext};
 use tidegate_core::plugin::trace::propagation::Propagation;
@@ -34,7 +29,10 @@ use tidegate_core::plugin::trace::request_headers::RequestHeaders;
 use tidegate_core::plugin::trace::sampling::{SpanSelection, TraceSettings, is_sampled};
 use tidegate_core::plugin::values::trace_ids::{SpanId, TraceId};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginState, Step};
-use tidegate_core::version::KONG_VERSION;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::decode::header_config::{changeable_response_header, header_name};
 use crate::delivery::export_sink::{ExportSink, call_to};

@@ -6,8 +6,8 @@
 
 use bytes::Bytes;
 use prost::Message;
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::values::trace_ids::{SpanId, TraceId};
+use tidegate_entity::Doc;
 
 /// Name and version of Kong's instrumentation, by which backends recognise its data.
 const SCOPE: (&str, &str) = ("kong-internal", "0.1.0");

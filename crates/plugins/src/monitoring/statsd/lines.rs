@@ -1,8 +1,8 @@
 //! The lines that the plugin `statsd` sends for one exchange.
 
 use serde::Deserialize;
-use tidegate_core::entity::kinds::consumer::Consumer;
 use tidegate_core::plugin::entry::{LogEntry, LoggedHttp, WORKSPACE};
+use tidegate_entity::kinds::consumer::Consumer;
 
 use crate::monitoring::stat_line::{
     ConsumerIdentifier, ExchangeFigure, ServiceIdentity, StatType, value_and_type, without_delimiters,
@@ -248,7 +248,7 @@ impl TagStyle {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use serde_json::{Value, json};
-    use tidegate_core::entity::Kind;
+    use tidegate_entity::Kind;
 
     use super::*;
     use crate::testing::log::{log_entry, logged_entity, proxied_entry};

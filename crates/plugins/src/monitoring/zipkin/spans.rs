@@ -9,13 +9,13 @@ use std::time::Instant;
 
 use http::Version;
 use serde_json::{Value, json};
-use tidegate_core::entity::{Doc, Entity};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::entry::TryFailureKind;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use tidegate_core::plugin::trace::report::TraceReport;
 use tidegate_core::plugin::values::trace_ids::SpanId;
 use tidegate_core::traffic::redaction::proxy_path;
+use tidegate_entity::{Doc, Entity};
 
 use crate::monitoring::zipkin::config::{PhaseFlavor, SpanName, ZipkinConfig};
 

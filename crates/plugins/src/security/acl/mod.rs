@@ -9,10 +9,10 @@ use foldhash::fast::RandomState;
 use hashbrown::HashSet;
 use http::{HeaderName, HeaderValue, StatusCode};
 use serde::Deserialize;
-use tidegate_core::entity::declare::{DocumentRule, Field, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, ClaimedGroups, GroupList};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{DocumentRule, Field, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::fields::{TEXT, flag};
 use crate::identity::{AUTHENTICATED_GROUPS, CONSUMER_GROUPS, consumer_or_owner, remove_forged_headers};

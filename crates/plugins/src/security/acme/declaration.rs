@@ -1,11 +1,11 @@
 //! The config of `acme`.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::{
     Check, DescribedCheck, DocumentRule, Field, FieldMatch, FieldType, Literal, RecordSchema, Shorthand,
 };
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::fields::redis;
 use crate::fields::{flag, host, port};

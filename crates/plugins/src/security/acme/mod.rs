@@ -10,11 +10,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode};
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, PluginState, Step,
 };
+use tidegate_entity::{Entity, Kind};
 
 use crate::security::issuance::AcmeInstance;
 use crate::security::issuance::config::AcmeConfig;

@@ -9,11 +9,11 @@ use http::StatusCode;
 use http::header::USER_AGENT;
 use regex::bytes::Regex;
 use serde::Deserialize;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
-use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
 
 use crate::decode::request_headers::spelled_values;
 use crate::steps::refuse;

@@ -15,9 +15,6 @@ use http::header::{
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
 use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::http1::response::ResponseHead;
@@ -25,6 +22,9 @@ use tidegate_core::plugin::values::short_value::text_of;
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
 };
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
 
 use crate::decode::header_config::header_value;
 use crate::fields::{TEXT, flag};

@@ -1,9 +1,9 @@
 //! The option `origins` of the plugin `cors`: which web sites may read responses.
 
 use http::HeaderValue;
-use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
-use tidegate_core::entity::syntax::bounded_regex::pcre::{PatternError, PcrePattern};
 use tidegate_core::plugin::values::short_value::text_of;
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+use tidegate_entity::syntax::bounded_regex::pcre::{PatternError, PcrePattern};
 
 use crate::decode::header_config::header_value;
 

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use http::StatusCode;
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use serde::Deserialize;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::{Check, DocumentRule, Field, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::steps::refuse;
 

@@ -6,9 +6,9 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
+use tidegate_entity::Doc;
+use tidegate_entity::kind::plugin_declaration::ConfigReview;
 
 /// Maximum length of a domain name in bytes.
 const NAME_LEN_MAX: usize = 253;

@@ -11,7 +11,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 use crate::security::issuance::config::AcmeConfig;
 

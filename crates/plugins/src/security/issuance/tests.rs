@@ -1,5 +1,5 @@
 use serde_json::{Value, json};
-use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
+use tidegate_entity::kind::plugin_declaration::ConfigReview;
 
 use crate::security::issuance::config::{AcmeConfig, AcmeReview};
 use crate::security::issuance::records::{NameRecord, OrderClaim, RenewalAdvice, account_key, account_keys, pause_key};

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use http::Version;
 use jiff::Timestamp;
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::entry::document::{LoggedArguments, LoggedHeaders};
+use tidegate_entity::Doc;
 
 /// Returns the event for a request. `body`: the request body, `None` if it is empty or is left out; `encodes_body`:
 /// whether the event has the body in base64.

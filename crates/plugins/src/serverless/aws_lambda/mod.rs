@@ -15,16 +15,16 @@ use bytes::Bytes;
 use http::{HeaderName, StatusCode};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 use serde::Deserialize;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::rules;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpProxy, Outbound, RemoteServer};
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
 };
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::rules;
+use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tokio::time::Instant;
 
 use crate::aws::aws_host;

@@ -12,9 +12,9 @@ use http::header::CONTENT_TYPE;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::entry::document::{LoggedArguments, LoggedHeaders};
+use tidegate_entity::Doc;
 
 use crate::decode::body::BodyFields;
 use crate::fields::null_as_default;

@@ -2,8 +2,8 @@
 
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue};
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::tools::outbound::HttpReply;
+use tidegate_entity::Doc;
 
 use super::*;
 use crate::testing::tools::{FakeTools, ToolCall, ToolScript, build_with, reply};

@@ -11,13 +11,13 @@ mod phase_functions;
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_core::entity::declare::{DocumentRule, Field};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::exchange::body_members::MemberUse;
 use tidegate_core::plugin::exchange::response_control::ResponseOverride;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, Step};
+use tidegate_entity::declare::{DocumentRule, Field};
 
 use crate::fields::list;
 use crate::lua;

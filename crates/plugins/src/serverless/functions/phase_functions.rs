@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use serde_json::Value;
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_core::plugin::{BuildContext, Exchange, Step};
+use tidegate_entity::Doc;
 use uuid::Uuid;
 
 use crate::lua;

@@ -4,12 +4,12 @@
 
 use http::{HeaderMap, Method};
 use serde_json::{Value, json};
-use tidegate_core::entity::kinds::cache_purge;
-use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::http1::header_name::capitalise;
 use tidegate_core::plugin::endpoint::{EndpointOutcome, PluginCall, PluginEndpoint};
 use tidegate_core::plugin::tools::response_cache::StoredResponse;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
+use tidegate_entity::kinds::cache_purge;
+use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
 
 pub(crate) static ALL: PluginEndpoint = PluginEndpoint {

@@ -28,9 +28,6 @@ use bytes::Bytes;
 use http::header::{AGE, CONTENT_TYPE, HeaderName, HeaderValue, UPGRADE};
 use http::{Method, StatusCode};
 use serde::Deserialize;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Check, Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::fields::list_contains;
 use tidegate_core::http1::framing::is_bodiless;
 use tidegate_core::http1::response::ResponseHead;
@@ -47,6 +44,9 @@ use tidegate_core::plugin::tools::response_cache::{
 use tidegate_core::plugin::{
     BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
 };
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tokio::time::Instant;
 
 use crate::decode::header_config;

@@ -10,8 +10,8 @@ use std::sync::{Arc, Weak};
 use foldhash::fast::FixedState;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use tidegate_core::entity::Entity;
-use tidegate_core::entity::syntax::excerpt::shorten;
+use tidegate_entity::Entity;
+use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_limits::counter::{AnyPeriod, Period, Window};
 
 /// Number of periods that a thread keeps, each in the one slot that its hash selects: about 200 KB.

@@ -1,10 +1,10 @@
 //! The declaration of `quota`: its config and the rules for it.
 
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation, format};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::syntax::excerpt::shorten;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation, format};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::syntax::excerpt::shorten;
 
 use crate::fields::flag;
 use crate::limiting::checks::PATH;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use tidegate_core::entity::Entity;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::chain::held_counts::{HeldCounts, HeldUnits};
+use tidegate_entity::Entity;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::quota::QuotaHold;
 

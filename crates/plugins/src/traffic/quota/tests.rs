@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
-use tidegate_core::entity::kinds::consumer::Consumer;
-use tidegate_core::entity::write::{Intent, prepare_standalone, warnings};
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::{Exchange, Plugin};
+use tidegate_entity::kinds::consumer::Consumer;
+use tidegate_entity::write::{Intent, prepare_standalone, warnings};
+use tidegate_entity::{Entity, Kind};
 use tidegate_limits::counter::strict::ShareSchedule;
 use tidegate_limits::counter::strict::share::Share;
 use tidegate_limits::counter::usage::UsageQuery;

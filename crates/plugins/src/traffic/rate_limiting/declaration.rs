@@ -4,10 +4,10 @@
 //! in. Here the nodes hold the counters, so the policy is accepted with every database setting.
 
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_limits::counter::Period;
 
 use crate::fields::redis::{self, redis_aliases};

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use smallvec::SmallVec;
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_limits::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
 use uuid::Uuid;
 

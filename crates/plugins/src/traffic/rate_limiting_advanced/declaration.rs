@@ -4,11 +4,9 @@
 //! without one counts by its own id. The strategy `cluster` is accepted with every database setting.
 
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::{
-    Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format,
-};
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::fields::{TEXT, enterprise_redis, flag};
 use crate::limiting::checks::{

@@ -1,11 +1,11 @@
 //! Configs, identifiers, headers, throttling, shadow mode and counting by outcome.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::validate::rejection::Rejection;
-use tidegate_core::entity::write::{Intent, prepare_standalone};
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::Kind;
+use tidegate_entity::validate::rejection::Rejection;
+use tidegate_entity::write::{Intent, prepare_standalone};
 use tidegate_limits::counter::{AdmissionMode, AnyPeriod, PeerUsage};
 
 use super::*;

@@ -4,12 +4,12 @@
 use std::borrow::Cow;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::entry::document::{LoggedArguments, LoggedEntity, LoggedHeaders};
 use tidegate_core::plugin::exchange::details::ExchangeDetails;
 use tidegate_core::plugin::tools::NodeIdentity;
+use tidegate_entity::Doc;
 
 use crate::decode::body::{BodyFields, forwarded_body};
 

@@ -9,17 +9,17 @@ use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::check;
-use tidegate_core::entity::declare::format;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::plugin::exchange::body_members::{MemberUse, RestrictedNames};
 use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value};
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Step,
 };
+use tidegate_entity::Doc;
+use tidegate_entity::declare::check;
+use tidegate_entity::declare::format;
+use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::decode::header_config::{final_status, header_name, header_value};
 use crate::decode::request_headers::spelled_values;

@@ -10,13 +10,13 @@ use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, H
 use serde::Deserialize;
 use serde_json::Value;
 use smallvec::SmallVec;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::response_control::ReplayedResponse;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit};

@@ -8,13 +8,13 @@
 use std::sync::Arc;
 
 use http::{HeaderValue, Method};
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Field, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::body_members::MemberUse;
 use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Field, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::transform::transcoding::cors::{self, ALLOW_ORIGIN, Preflight};
 use crate::transform::transcoding::frames::MESSAGE_BYTES_MAX;

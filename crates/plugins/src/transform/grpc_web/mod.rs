@@ -13,13 +13,13 @@ use http::header::{CONTENT_TYPE, ORIGIN};
 use http::{HeaderValue, Method};
 use prost_reflect::MethodDescriptor;
 use serde_json::Value;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Field, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::body_members::{MemberEdits, MemberUse};
 use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::transform::grpc_web::format::{TEXT_BYTES_MAX, WebFormat};
 use crate::transform::grpc_web::response::WebResponse;

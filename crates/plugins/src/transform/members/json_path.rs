@@ -1,8 +1,8 @@
 //! `JsonPath`: how a transformer names members, such as `customers[*].info.phone` with `dots_in_keys: false`.
 
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::Violation;
-use tidegate_core::entity::declare::rules::{is_vault_reference, value_at};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::Violation;
+use tidegate_entity::declare::rules::{is_vault_reference, value_at};
 
 use crate::fields::split_pair;
 

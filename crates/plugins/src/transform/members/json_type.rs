@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use serde_json::{Number, Value};
-use tidegate_core::entity::declare::{Check, Field};
+use tidegate_entity::declare::{Check, Field};
 
 use crate::fields::list;
 

@@ -1,8 +1,8 @@
 //! What `request-transformer-advanced` adds: allow lists, paths and types.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::write::{Intent, prepare_standalone};
+use tidegate_entity::Kind;
+use tidegate_entity::write::{Intent, prepare_standalone};
 
 use super::*;
 use crate::bundled::declarations;

@@ -1,9 +1,9 @@
 //! The declarations of `request-transformer` and `request-transformer-advanced`.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::fields::PROTOCOLS;
-use tidegate_core::entity::declare::{Check, DescribedCheck, DocumentRule, Field, Literal, RecordSchema, format};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::declare::fields::PROTOCOLS;
+use tidegate_entity::declare::{Check, DescribedCheck, DocumentRule, Field, Literal, RecordSchema, format};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::fields::{IS_PAIR, RENAMED_HEADER, TEXT, check_header_name, flag, list, split_pair};
 use crate::lua;

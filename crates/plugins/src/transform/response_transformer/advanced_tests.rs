@@ -1,8 +1,8 @@
 //! What `response-transformer-advanced` adds: conditions, allow lists, paths, values of headers, and a new body.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::write::{Intent, prepare_standalone};
+use tidegate_entity::Kind;
+use tidegate_entity::write::{Intent, prepare_standalone};
 
 use super::*;
 use crate::bundled::declarations;

@@ -1,11 +1,11 @@
 //! The declarations of `response-transformer` and `response-transformer-advanced`.
 
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::check::is_nonempty;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::declare::{Check, DocumentRule, Field, RecordSchema, Violation};
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::check::is_nonempty;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::declare::{Check, DocumentRule, Field, RecordSchema, Violation};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 
 use crate::fields::{PAIR, RENAMED_HEADER, TEXT, flag, list, split_pair};
 use crate::transform::members::json_path;

@@ -2,8 +2,8 @@
 
 use http::header::{HeaderMap, HeaderName, HeaderValue, SET_COOKIE};
 use smallvec::SmallVec;
-use tidegate_core::entity::syntax::bounded_regex::SearchBudget;
-use tidegate_core::entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
 
 use crate::decode::header_config::{changeable_response_header, header_value};
 use crate::fields::split_pair;

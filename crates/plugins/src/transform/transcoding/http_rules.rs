@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use http::Method;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MethodDescriptor};
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_core::plugin::Exchange;
 
 use crate::transform::transcoding::builtin_imports::HTTP_RULE_OPTION;

@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 
 use percent_encoding::percent_decode;
 use regex::bytes::{Regex, RegexBuilder};
-use tidegate_core::entity::syntax::path;
+use tidegate_entity::syntax::path;
 
 /// A compiled template.
 pub(super) struct PathTemplate {

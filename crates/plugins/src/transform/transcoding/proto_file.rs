@@ -5,9 +5,9 @@ use std::sync::{Arc, Mutex};
 
 use prost_reflect::{FileDescriptor, MethodDescriptor};
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
+use tidegate_entity::Doc;
+use tidegate_entity::kind::plugin_declaration::ConfigReview;
 
 use crate::transform::transcoding::compile::{Sources, compile};
 use crate::transform::transcoding::http_rules::HttpRules;

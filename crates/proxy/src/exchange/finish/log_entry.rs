@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tidegate_core::entity::Doc;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::entry::redaction::RequestRedaction;
 use tidegate_core::plugin::entry::{
@@ -15,6 +14,7 @@ use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::exchange::summary::ExchangeSummary;
 use tidegate_core::plugin::trace::report::{ExchangeClock, TryRecord, nanoseconds};
 use tidegate_core::plugin::values::header_lines::HeaderLines;
+use tidegate_entity::Doc;
 
 use crate::exchange::connection::TlsSession;
 use crate::exchange::record::ExchangeRecord;

@@ -3,9 +3,9 @@
 
 use http::header::{HOST, HeaderMap, HeaderValue};
 use http::{Method, Version};
-use tidegate_core::entity::syntax::path;
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::http1::{FIELDS_MAX, HeadLimits, InvalidHead};
+use tidegate_entity::syntax::path;
 
 /// Why a request is rejected before routing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

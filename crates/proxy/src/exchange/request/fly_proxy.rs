@@ -6,11 +6,11 @@
 //! plugins, logs and services all get the same values.
 
 use http::{HeaderName, HeaderValue};
-use tidegate_core::entity::syntax::fly_names::is_proxied;
 use tidegate_core::http1::fields::RequestFields;
 use tidegate_core::http1::head_fields::HeadFieldsMut;
 use tidegate_core::http1::header_name::{NameSet, StaticHeaderName};
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_entity::syntax::fly_names::is_proxied;
 use tidegate_snapshot::plan::ServiceBackend;
 
 use crate::header_names::{

@@ -14,7 +14,7 @@ pub struct IdentityHeaders {
 impl IdentityHeaders {
     pub fn new() -> Self {
         let value = |prefix: &str| {
-            let text = format!("{prefix}tidegate/{}", tidegate_core::version::VERSION);
+            let text = format!("{prefix}tidegate/{}", tidegate_base::version::VERSION);
             HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static("tidegate"))
         };
         Self { server: value(""), via: [value("1 "), value("1.1 "), value("2 ")] }

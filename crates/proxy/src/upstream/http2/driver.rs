@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use h2::client::{Builder, Connection, SendRequest};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tokio::time::{Instant, timeout};
 
 use crate::io::deadline::Deadline;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 use crate::io::receive_window::WindowBudget;
 use crate::upstream::connection_count::UpstreamPermit;

@@ -9,8 +9,8 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
+use tidegate_entity::kinds::service_tags::KeepaliveTags;
 
 use crate::upstream::keepalive::demand::Demand;
 use crate::upstream::keepalive::times::{ConnectTime, ServerTimes, SharedTimes};

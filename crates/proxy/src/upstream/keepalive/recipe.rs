@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tidegate_core::balancer::address_health::AddressHealth;
-use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
+use tidegate_entity::kinds::service_tags::KeepaliveTags;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::live::service_version::ServiceVersion;
 

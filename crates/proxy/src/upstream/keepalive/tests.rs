@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::{Duration, Instant};
 
-use tidegate_core::entity::kinds::service_tags::KeepaliveTags;
+use tidegate_entity::kinds::service_tags::KeepaliveTags;
 
 use crate::upstream::keepalive::address_pool::{
     AddressPool, FirstResponse, IdleSpell, PoolLimits, ResponseTimes, SweepRoom,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 
 /// A server is far if connecting to it takes longer than this.
 const FAR: Duration = Duration::from_millis(20);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use tidegate_core::clock::suspended_ms;
+use tidegate_base::clock::suspended_ms;
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;

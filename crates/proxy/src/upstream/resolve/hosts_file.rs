@@ -5,7 +5,7 @@ use std::path::Path;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
-use tidegate_core::entity::syntax::saved_text;
+use tidegate_entity::syntax::saved_text;
 
 /// Addresses by host name in lower case.
 #[derive(Default)]

@@ -19,10 +19,10 @@ use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidegate_base::clock::aging_now;
+use tidegate_base::lock::Lock;
 use tidegate_core::balancer::places::AppPlaces;
 use tidegate_core::balancer::resolved_hosts::HostAddress;
-use tidegate_core::clock::aging_now;
-use tidegate_core::lock::Lock;
 use tokio::sync::watch;
 
 use crate::upstream::dns_options::{CacheTimes, DnsOptions};

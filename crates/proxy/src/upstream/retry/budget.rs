@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
+use tidegate_base::clock::unix_s;
+use tidegate_base::lock::Lock;
 use tidegate_core::balancer::retry_budget::RetryBudget;
 use tidegate_core::balancer::shared_pool::SharedPool;
-use tidegate_core::clock::unix_s;
-use tidegate_core::lock::Lock;
 use tidegate_core::traffic::Traffic;
 use tidegate_snapshot::plan::{Destination, ServiceBackend};
 use uuid::Uuid;

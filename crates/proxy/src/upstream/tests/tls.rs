@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, KeyUsagePurpose};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
-use tidegate_core::entity::kinds::service::TlsSans;
 use tidegate_core::listen::tls::stored_certificate::{ParsedCertificate, ParsedCertificates, StoredCertificate};
+use tidegate_entity::kinds::service::TlsSans;
 use tidegate_snapshot::upstream_tls::UpstreamTls;
 
 use crate::upstream::tests::backend::{BackendConnection, OK, ScriptedBackend};

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use tidegate_base::pace::thread_cpu_time;
 use tidegate_cluster::core::retired_origins;
-use tidegate_core::entity::catalog::conflicts::KeyConflict;
-use tidegate_core::pace::thread_cpu_time;
+use tidegate_entity::catalog::conflicts::KeyConflict;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityChange, EntityRecord, Span};
 use tokio::sync::broadcast;

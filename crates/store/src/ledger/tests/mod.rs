@@ -9,8 +9,8 @@ use std::sync::atomic::AtomicUsize;
 
 use futures_util::future::{BoxFuture, pending};
 use serde_json::json;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::stored::checked::Checked;
+use tidegate_entity::Doc;
+use tidegate_entity::stored::checked::Checked;
 use tokio::sync::Notify;
 use uuid::Uuid;
 

@@ -2,7 +2,7 @@
 
 use tidegate_cluster::core::hybrid_clock::timestamp_at;
 use tidegate_cluster::core::registers::{Presence, TOMBSTONE_AGE_MS, TOMBSTONES_MAX};
-use tidegate_core::entity::StampedChange;
+use tidegate_entity::StampedChange;
 use tidegate_proto::{Stamp, VersionVector};
 
 use super::*;

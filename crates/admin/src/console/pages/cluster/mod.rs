@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 
 use http::Method;
 use maud::{Markup, html};
+use tidegate_base::order::Order;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{MemberState, Reachability};
-use tidegate_core::order::Order;
 use tidegate_proto::Revision;
 
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};

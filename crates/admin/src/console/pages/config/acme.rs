@@ -1,7 +1,7 @@
 //! The names of the plugin `acme`, above the list of certificates.
 
 use maud::{Markup, html};
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
 use tidegate_snapshot::acme::NameState;
 
 use crate::access::right::Right;

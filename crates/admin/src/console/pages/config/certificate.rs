@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::entity::syntax::pem;
+use tidegate_entity::syntax::pem;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 use crate::console::parts::{self, Tone, units};

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use http::{Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::validate::rejection::Rejection;
+use tidegate_base::clock::unix_s;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::validate::foreign_id;
+use tidegate_entity::validate::rejection::Rejection;
 use uuid::Uuid;
 
 use crate::console::page::{Outcome, Page};

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::rules::is_vault_reference;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::write::warnings;
-use tidegate_core::order::Order;
+use tidegate_base::clock::unix_s;
+use tidegate_base::order::Order;
+use tidegate_entity::Kind;
+use tidegate_entity::declare::rules::is_vault_reference;
+use tidegate_entity::validate::foreign_id;
+use tidegate_entity::write::warnings;
 use tidegate_plugins::descriptions::of_plugin;
 
 use crate::access::right::Right;

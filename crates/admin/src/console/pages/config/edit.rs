@@ -8,12 +8,12 @@
 use http::{HeaderMap, Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::descriptions::of_kind;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kinds::credentials::keyauth_credential::HASH_KEY;
-use tidegate_core::entity::syntax::key_hash::is_stored_form;
-use tidegate_core::entity::validate::{foreign_id, foreign_key};
+use tidegate_entity::Kind;
+use tidegate_entity::descriptions::of_kind;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::credentials::keyauth_credential::HASH_KEY;
+use tidegate_entity::syntax::key_hash::is_stored_form;
+use tidegate_entity::validate::{foreign_id, foreign_key};
 use tidegate_plugins::descriptions::of_plugin;
 use uuid::Uuid;
 

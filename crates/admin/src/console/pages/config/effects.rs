@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_entity::validate::foreign_id;
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::console::pages::config::kinds::KindView;

@@ -1,9 +1,9 @@
 //! How the console presents each kind of entity: its names, and the fields that matter most.
 
 use serde_json::Value;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::declare::FieldType;
-use tidegate_core::entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::Kind;
+use tidegate_entity::declare::FieldType;
+use tidegate_entity::kind::plugin_declaration::Plugins;
 use uuid::Uuid;
 
 use crate::console::parts::segment;

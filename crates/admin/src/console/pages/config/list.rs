@@ -1,8 +1,8 @@
 //! The overview of all kinds with a search through them, and the list of one kind.
 
 use maud::{Markup, html};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::descriptions::of_kind as description;
+use tidegate_entity::Kind;
+use tidegate_entity::descriptions::of_kind as description;
 use uuid::Uuid;
 
 use crate::access::right::Right;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use http::StatusCode;
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
-use tidegate_core::entity::stored::checked::expired;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::{Entity, Kind};
-use tidegate_core::pace;
+use tidegate_base::clock::unix_s;
+use tidegate_base::pace;
+use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT};
+use tidegate_entity::stored::checked::expired;
+use tidegate_entity::validate::foreign_id;
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::console::page::ApiAnswer;

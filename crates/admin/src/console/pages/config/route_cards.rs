@@ -1,7 +1,7 @@
 //! What the page of a route shows besides its settings: whether it is served, its last failures, and all its plugins.
 
 use maud::{Markup, html};
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 use uuid::Uuid;
 
 use crate::console::pages::config::stored::StoredEntities;

@@ -6,11 +6,11 @@ use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::catalog::draft::Draft;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::validate::foreign_id;
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_base::clock::unix_s;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::validate::foreign_id;
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::access::right::Right;

@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::clock::unix_s;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::draft::Draft;
+use tidegate_base::clock::unix_s;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
 use uuid::Uuid;
 
 use crate::console::parts::units::{self, part};

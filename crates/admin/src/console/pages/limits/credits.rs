@@ -2,7 +2,7 @@
 
 use http::Method;
 use maud::{Markup, html};
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 
 use crate::console::page::Outcome;
 use crate::console::pages::limits::cells::{self, PATH};

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 
 use futures_util::future::{OptionFuture, join3, try_join3};
 use maud::{Markup, html};
-use tidegate_core::entity::Kind;
-use tidegate_core::order::Order;
+use tidegate_base::order::Order;
+use tidegate_entity::Kind;
 
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::pages::limits::search::ClientSearch;

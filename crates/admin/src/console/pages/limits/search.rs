@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use maud::{Markup, html};
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 use uuid::Uuid;
 
 use crate::console::page::Page;

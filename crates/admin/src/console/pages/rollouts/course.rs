@@ -1,7 +1,7 @@
 //! The course of a started rollout: its stages, the regions on the map, and the figures of the guard.
 
 use maud::{Markup, html};
-use tidegate_core::clock::unix_s;
+use tidegate_base::clock::unix_s;
 use tidegate_proto::rollout::{GuardFigures, OutcomeCounts, RolloutState};
 
 use crate::console::pages::cluster;

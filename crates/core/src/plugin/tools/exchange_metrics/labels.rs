@@ -4,9 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
-
-use crate::entity::kinds::consumer::Consumer;
-use crate::entity::{Doc, Entity};
+use tidegate_entity::kinds::consumer::Consumer;
+use tidegate_entity::{Doc, Entity};
 
 /// Maximum number of pairs of a service and a route with series of their own. Further pairs share the labels `other`.
 pub(super) const ROUTES_MAX: usize = 50_000;

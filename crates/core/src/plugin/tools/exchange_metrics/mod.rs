@@ -18,9 +18,9 @@ use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
+use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
-use crate::lock::Lock;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::exchange_metrics::families::{MetricFamily, families};
 use crate::plugin::tools::exchange_metrics::labels::{LabelId, LabelSets, Labels};

@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
 use foldhash::fast::RandomState;
+use tidegate_base::lock::Lock;
+use tidegate_entity::Entity;
 use uuid::Uuid;
 
-use crate::entity::Entity;
-use crate::lock::Lock;
 use crate::plugin::entry::{HttpLatencies, LogSource};
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::exchange_metrics::histogram::{Exemplar, Histogram};

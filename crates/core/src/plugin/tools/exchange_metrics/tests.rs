@@ -1,9 +1,9 @@
 //! The series that result from counted exchanges.
 
 use serde_json::json;
+use tidegate_entity::{Entity, Kind};
 
 use super::*;
-use crate::entity::{Entity, Kind};
 use crate::plugin::entry::{LogEntry, LoggedTraffic};
 use crate::plugin::testing::log::{log_entry, logged_entity, proxied_entry, summary};
 use crate::plugin::tools::exchange_metrics::families::MetricSample;

@@ -18,9 +18,9 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use http::StatusCode;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
+use tidegate_base::lock::Lock;
 use tokio::sync::watch;
 
-use crate::lock::Lock;
 use crate::plugin::tools::response_cache::fetches::{FetchTable, FetchTurn};
 use crate::plugin::tools::response_cache::key::CacheKey;
 use crate::plugin::tools::response_cache::versions::ResourceVersions;

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tidegate_base::lock::Lock;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{SessionAnswer, SessionHead, SessionQuery};
 use tokio::sync::watch;
@@ -12,7 +13,6 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use crate::http1::HeadLimits;
-use crate::lock::Lock;
 use crate::plugin::tools::sessions::catch_up::{JOINING, LogoutCatchUp};
 use crate::plugin::tools::sessions::file;
 use crate::plugin::tools::sessions::marks::SessionLifetime;

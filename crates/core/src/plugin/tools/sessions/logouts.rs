@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
+use tidegate_base::lock::Lock;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionHead, SessionQuery};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::lock::Lock;
 use crate::plugin::tools::sessions::catch_up::{JOINING, PeerContact};
 use crate::plugin::tools::sessions::keeper::{PeerUnreachable, SessionKeeper};
 use crate::plugin::tools::sessions::marks::{LoginStamp, SessionLifetime, SessionLogin};

@@ -1,8 +1,8 @@
 //! The plugin's cookies: their attributes and their key.
 
 use http::header::SET_COOKIE;
-use tidegate_core::entity::write::random_secret;
 use tidegate_core::plugin::Exchange;
+use tidegate_entity::write::random_secret;
 
 use crate::auth::digest::digest_text;
 use crate::auth::openid_connect::config::EngineConfig;

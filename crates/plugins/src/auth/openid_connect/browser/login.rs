@@ -9,10 +9,10 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Method;
 use serde::{Deserialize, Serialize};
-use tidegate_core::entity::write::random_secret;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value};
 use tidegate_core::plugin::{Exchange, Step};
+use tidegate_entity::write::random_secret;
 
 use crate::auth::digest::digest_text;
 use crate::auth::openid_connect::browser::cookies::{CookieAttributes, sealer};

@@ -4,10 +4,10 @@ use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::syntax::path;
 use tidegate_core::plugin::values::parameter::form_without;
 use tidegate_core::plugin::{Exchange, Step};
+use tidegate_entity::Doc;
+use tidegate_entity::syntax::path;
 
 use crate::auth::authentication::json_response;
 use crate::auth::openid_connect::admissions::Admission;

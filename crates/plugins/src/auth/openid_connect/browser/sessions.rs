@@ -15,12 +15,12 @@ use std::sync::Arc;
 use http::HeaderValue;
 use http::header::USER_AGENT;
 use serde::{Deserialize, Serialize};
-use tidegate_core::entity::{Doc, Kind};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
 use tidegate_core::plugin::tools::sessions::logouts::SessionStanding;
 use tidegate_core::plugin::values::parameter::cookie_value;
+use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
 
 use crate::auth::digest::digest_text;

@@ -3,11 +3,11 @@
 mod lua_pattern;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::rules::value_at;
-use tidegate_core::entity::declare::{Check, Field, FieldMatch, Literal, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::declare::{Check, Field, FieldMatch, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 use crate::auth::openid_connect::instance;
 use crate::auth::openid_connect::schema::fields::{REFERENCEABLE, SET_HEADER, header, text};

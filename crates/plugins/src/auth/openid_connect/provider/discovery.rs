@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::Outbound;
 use tidegate_core::plugin::tools::tasks::Tasks;

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use serde::Deserialize;
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::{HttpCall, secret_header_value};
+use tidegate_entity::Doc;
 
 use crate::auth::openid_connect::clock::RequestClock;
 use crate::auth::openid_connect::config::{AuthMethod, EngineConfig};

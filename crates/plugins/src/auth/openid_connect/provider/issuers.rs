@@ -7,8 +7,8 @@ use std::sync::Once;
 
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
-use tidegate_core::entity::Doc;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
+use tidegate_entity::Doc;
 use uuid::Uuid;
 
 use crate::auth::openid_connect::config::EngineConfig;

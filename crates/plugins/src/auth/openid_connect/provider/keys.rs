@@ -4,8 +4,8 @@
 //! are never read.
 
 use serde_json::Value;
-use tidegate_core::entity::kinds::credentials::jwt_secret;
-use tidegate_core::entity::syntax::x509::PublicKeyValue;
+use tidegate_entity::kinds::credentials::jwt_secret;
+use tidegate_entity::syntax::x509::PublicKeyValue;
 use uuid::Uuid;
 
 use crate::auth::jwt::verification_key::public_key;

@@ -9,11 +9,11 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use http::StatusCode;
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, OutboundError};
 use tidegate_core::plugin::tools::tasks::Tasks;
+use tidegate_entity::Doc;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 

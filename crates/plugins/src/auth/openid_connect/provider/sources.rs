@@ -6,9 +6,9 @@ use futures_util::future::join_all;
 use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::hex::hex;
+use tidegate_base::hex::hex;
 use tidegate_core::plugin::tools::outbound::{Outbound, OutboundError};
+use tidegate_entity::Doc;
 
 use crate::auth::digest::digest;
 use crate::auth::openid_connect::config::EngineConfig;

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use tidegate_core::durable_file;
+use tidegate_base::durable_file;
 
 use crate::auth::openid_connect::provider::sources::ProviderDocuments;
 

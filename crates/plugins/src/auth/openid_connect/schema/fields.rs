@@ -1,7 +1,7 @@
 //! The fields of the config of `openid-connect`.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::{Auto, Check, Field, Literal, RecordSchema, format};
+use tidegate_entity::declare::{Auto, Check, Field, Literal, RecordSchema, format};
 
 use crate::auth::openid_connect::schema::records::{CERTIFICATE_HEADER, CLIENT_JWK, PRINCIPALS, TOKEN_EXCHANGE};
 use crate::auth::session::property::SESSION_PROPERTY;

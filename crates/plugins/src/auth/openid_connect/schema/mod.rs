@@ -4,8 +4,8 @@ pub(crate) mod fields;
 mod records;
 pub(crate) mod unsupported;
 
-use tidegate_core::entity::declare::{DocumentRule, FieldMatch, RecordSchema};
-use tidegate_core::entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_entity::declare::{DocumentRule, FieldMatch, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 
 pub(crate) static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "openid-connect",

@@ -1,8 +1,8 @@
 //! The records in the config of `openid-connect` that are only stored, and the names of fields in earlier versions.
 
 use serde_json::Value;
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
+use tidegate_entity::Doc;
+use tidegate_entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
 
 use crate::fields::{TEXT, flag, port, set_from_old_name};
 

@@ -1,9 +1,9 @@
 //! The values in Kong's schema that tidegate cannot follow. They are refused, because most of them restrict access.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Doc;
-use tidegate_core::entity::declare::Violation;
-use tidegate_core::entity::declare::rules::value_at;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::Violation;
+use tidegate_entity::declare::rules::value_at;
 
 use crate::auth::openid_connect::schema::fields::ALL_METHODS;
 

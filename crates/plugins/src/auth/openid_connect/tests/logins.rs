@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join;
 use http::Method;
 use serde_json::{Value, json};
-use tidegate_core::entity::{Entity, Kind};
+use tidegate_entity::{Entity, Kind};
 use tokio::time::sleep;
 
 use crate::auth::openid_connect::tests::gateway::{TestBrowser, TestGateway};

@@ -10,8 +10,8 @@ use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPai
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};
-use tidegate_core::entity::write::random_secret;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, OutboundError};
+use tidegate_entity::write::random_secret;
 use tokio::time::Instant;
 
 use crate::auth::login::Login;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use http::Method;
 use serde_json::{Value, json};
-use tidegate_core::entity::declarative::parse;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
+use tidegate_entity::declarative::parse;
 use tokio::time::sleep;
 
 use crate::auth::openid_connect::tests::gateway::{TestBrowser, TestGateway, basic};

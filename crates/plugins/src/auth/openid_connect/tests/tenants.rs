@@ -1,7 +1,7 @@
 //! A provider that serves all tenants of Entra ID admits only the listed ones, by every method of both plugins.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::kind::plugin_declaration::ConfigReview;
+use tidegate_entity::kind::plugin_declaration::ConfigReview;
 
 use crate::auth::openid_connect::review::OpenidReview;
 use crate::auth::openid_connect::tests::gateway::{TestBrowser, TestGateway, basic};

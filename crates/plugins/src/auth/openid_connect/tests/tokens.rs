@@ -6,8 +6,8 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use http::Method;
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::write::{Intent, prepare_standalone};
+use tidegate_entity::Kind;
+use tidegate_entity::write::{Intent, prepare_standalone};
 use uuid::Uuid;
 
 use crate::auth::openid_connect::tests::gateway::{TestGateway, bearer};

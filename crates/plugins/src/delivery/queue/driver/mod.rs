@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_core::plugin::tools::queue_totals::{CountedQueue, QueueTotals};
 use tidegate_core::plugin::tools::tasks::Tasks;
 use tokio::sync::Notify;

@@ -1,10 +1,10 @@
 //! The fields of X.509 certificates, and their verification.
 
 use mlua::{BString, IntoLua, Lua, Value};
-use tidegate_core::clock;
-use tidegate_core::entity::syntax::pem;
-use tidegate_core::entity::syntax::x509::name::{attribute_text, attribute_type};
+use tidegate_base::clock;
 use tidegate_core::listen::chain::path::{self, ChainRules};
+use tidegate_entity::syntax::pem;
+use tidegate_entity::syntax::x509::name::{attribute_text, attribute_type};
 use webpki::ALL_VERIFICATION_ALGS;
 use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate, X509Name};

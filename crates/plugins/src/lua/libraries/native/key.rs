@@ -9,8 +9,8 @@ use aws_lc_rs::signature::{
     RsaKeyPair,
 };
 use mlua::{BString, FromLua, IntoLua, Lua, Value};
-use tidegate_core::entity::syntax::pem;
-use tidegate_core::entity::syntax::x509::{self, PublicKeyValue};
+use tidegate_entity::syntax::pem;
+use tidegate_entity::syntax::x509::{self, PublicKeyValue};
 use x509_parser::der_parser::der::parse_der;
 
 /// The numbers of an RSA private key in the order of PKCS #1.

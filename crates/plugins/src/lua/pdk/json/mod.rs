@@ -13,7 +13,7 @@ use std::rc::Rc;
 
 use mlua::{IntoLuaMulti, Lua, MultiValue, Table, Value as LuaValue};
 use serde_json::Value;
-use tidegate_core::entity::Doc;
+use tidegate_entity::Doc;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, bytes, failure, nil_and, one};
 use crate::lua::engine::current::worker_data;

@@ -7,7 +7,7 @@ use std::cell::OnceCell;
 use std::ops::Range;
 
 use fancy_regex::{Captures, Expr, Regex, RegexBuilder};
-use tidegate_core::entity::syntax::bounded_regex::pcre::{PatternError, classify};
+use tidegate_entity::syntax::bounded_regex::pcre::{PatternError, classify};
 
 /// The positions of the groups of a match, from the whole match on; `None` for a group that took no part in it.
 pub(super) type MatchedGroups = Vec<Option<Range<usize>>>;

@@ -13,7 +13,7 @@ use std::rc::Rc;
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use mlua::{IntoLuaMulti, Lua, Table, Value};
-use tidegate_core::entity::syntax::bounded_regex::pcre::PatternError;
+use tidegate_entity::syntax::bounded_regex::pcre::PatternError;
 
 use crate::lua::engine::arguments::{LuaArguments, LuaResult, failure, one};
 use crate::lua::engine::current::worker_data;

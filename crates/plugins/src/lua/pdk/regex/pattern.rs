@@ -1,8 +1,8 @@
 //! A compiled pattern of `ngx.re`, and its options.
 
 use mlua::Lua;
-use tidegate_core::entity::syntax::bounded_regex::BoundedRegex;
-use tidegate_core::entity::syntax::bounded_regex::pcre::{PatternError, is_linear, translate};
+use tidegate_entity::syntax::bounded_regex::BoundedRegex;
+use tidegate_entity::syntax::bounded_regex::pcre::{PatternError, is_linear, translate};
 
 use crate::lua::engine::arguments::{LuaResult, failure};
 use crate::lua::engine::limits::timed;

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use serde_json::json;
-use tidegate_core::entity::{Entity, Kind};
 use tidegate_core::plugin::directory::Directory;
 use tidegate_core::plugin::exchange::request_edits::TargetEdit;
 use tidegate_core::plugin::testing::principal;
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::identity::{JwtInAuthorization, VerifiedJwt};

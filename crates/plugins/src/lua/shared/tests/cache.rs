@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use futures_util::FutureExt;
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::Catalog;
 
 use crate::lua::call::{LuaCall, LuaPhase};
 use crate::lua::engine::current::Phase;
@@ -172,7 +172,7 @@ fn a_change_invalidates_the_keys_of_the_old_and_the_new_entity() {
 
 #[test]
 fn code_finds_no_api_key_through_a_hash() {
-    use tidegate_core::entity::syntax::key_hash::hash;
+    use tidegate_entity::syntax::key_hash::hash;
 
     let node = start();
     node.write(Kind::KEYAUTH_CREDENTIALS, 2, json!({"key": "clear", "consumer": {"id": id(1)}}));

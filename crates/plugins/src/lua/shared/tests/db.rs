@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use serde_json::json;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::secrets::Secrets;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_entity::Kind;
+use tidegate_entity::secrets::Secrets;
 
 use crate::lua::shared::tests::{TestNode, check_all, id, run};
 use crate::lua::testing::{block_on, check_error, evaluate_in, request};

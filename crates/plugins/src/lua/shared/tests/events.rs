@@ -3,8 +3,8 @@
 use std::sync::Barrier;
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
+use tidegate_entity::Kind;
 
 use crate::lua::node::events::{LuaClusterEvent, NodeEvent};
 use crate::lua::shared::tests::{TestNode, check_all, run};

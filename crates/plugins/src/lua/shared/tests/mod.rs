@@ -8,11 +8,11 @@ mod events;
 use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
-use tidegate_core::entity::catalog::Catalog;
-use tidegate_core::entity::catalog::conflicts::EntitiesInForce;
-use tidegate_core::entity::catalog::journal::JournalPosition;
-use tidegate_core::entity::{Change, Entity, Kind};
-use tidegate_core::lock::Lock;
+use tidegate_base::lock::Lock;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::catalog::conflicts::EntitiesInForce;
+use tidegate_entity::catalog::journal::JournalPosition;
+use tidegate_entity::{Change, Entity, Kind};
 use tidegate_limits::counter::{CounterOptions, Counters};
 use uuid::Uuid;
 

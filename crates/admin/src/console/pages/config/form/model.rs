@@ -1,12 +1,12 @@
 //! The model of a form: the control with which each declared field is edited.
 
 use serde_json::Value;
-use tidegate_core::entity::declare::rules::is_vault_reference;
-use tidegate_core::entity::declare::{Auto, Check, Field, FieldType, Literal, Variants};
-use tidegate_core::entity::descriptions::of_kind;
-use tidegate_core::entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_core::entity::kinds::credentials::keyauth_credential::HASH_KEY;
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::declare::rules::is_vault_reference;
+use tidegate_entity::declare::{Auto, Check, Field, FieldType, Literal, Variants};
+use tidegate_entity::descriptions::of_kind;
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::kinds::credentials::keyauth_credential::HASH_KEY;
+use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::descriptions::of_plugin;
 
 use crate::secret_fields::is_secret;

@@ -1,8 +1,8 @@
 //! The field `url` of a service's form. It is not stored, but fills in the fields for the parts of the URL.
 
-use tidegate_core::entity::declare::Replacement;
-use tidegate_core::entity::descriptions::of_kind;
-use tidegate_core::entity::{Doc, Kind};
+use tidegate_entity::declare::Replacement;
+use tidegate_entity::descriptions::of_kind;
+use tidegate_entity::{Doc, Kind};
 
 use crate::console::pages::config::form::entries::{FormEntries, text_of};
 use crate::console::pages::config::form::model::{FormControl, FormField, ScalarType};

@@ -1,7 +1,7 @@
 //! Conversions between documents and entries. `tests/counterparts/console` sends every form through a browser.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
+use tidegate_entity::Kind;
 use tidegate_plugins::bundled;
 
 use crate::console::pages::config::form::entries::FormEntries;

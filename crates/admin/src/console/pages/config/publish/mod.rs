@@ -7,8 +7,8 @@ mod plan;
 use http::{Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::validate::foreign_id;
+use tidegate_entity::Kind;
+use tidegate_entity::validate::foreign_id;
 
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::pages::config::form::controls::FormView;

@@ -1,8 +1,8 @@
 //! The fields of the form that publishes a service, the writes that follow from them, and the fields that errors are about.
 
 use serde_json::{Value, json};
-use tidegate_core::entity::Kind;
-use tidegate_core::entity::syntax::url::UrlParts;
+use tidegate_entity::Kind;
+use tidegate_entity::syntax::url::UrlParts;
 use uuid::Uuid;
 
 use crate::console::pages::config::form::entries::{FormEntries, text_of};

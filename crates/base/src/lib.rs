@@ -1,0 +1,11 @@
+//! What all parts of a node share: the clock, durable files, supervised tasks, and the board of problems.
+
+pub mod clock;
+pub mod durable_file;
+pub mod hex;
+pub mod lock;
+pub mod order;
+pub mod pace;
+pub mod problems;
+pub mod supervisor;
+pub mod version;

@@ -1,0 +1,193 @@
+//! Conflicts between writes that nodes accepted independently: several entities with the same unique key, and
+//! references to deleted entities.
+//!
+//! The entity with the greatest (stamp, id), which is the one written last, owns the key; all nodes decide this in the
+//! same way. The other entities remain available in lists and by id. When the owner is deleted or renamed, the next
+//! entity gets the key. A reference to a deleted entity has no effect.
+//!
+//! Newer writes take precedence, because users expect their latest change to take effect.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use uuid::Uuid;
+
+use crate::catalog::journal::JournalPosition;
+use crate::catalog::{Catalog, KindTable, foreign_keys, index_keys};
+use crate::declare::OnKeyConflict;
+use crate::doc::Doc;
+use crate::kind::Kind;
+use crate::stored::{Change, Entity};
+
+/// A unique key that several entities have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyConflict {
+    pub kind: Kind,
+    /// The members that form the key: `{"name": "x"}`.
+    pub key: Doc,
+    /// The entity that owns the key.
+    pub winner: Uuid,
+    /// The other entities with the key, in ascending order.
+    pub losers: Vec<Uuid>,
+}
+
+/// The entities that the data plane uses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum EntitiesInForce {
+    /// All of them.
+    All(Vec<Arc<Entity>>),
+    /// Those that changed since the previous reading, in ascending order of kind and id.
+    Changes(Vec<Change>),
+}
+
+/// A foreign key that refers to a deleted entity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DanglingReference {
+    pub kind: Kind,
+    pub id: Uuid,
+    pub field: &'static str,
+    /// Name of the referenced kind.
+    pub to_kind: &'static str,
+    pub to_id: Uuid,
+}
+
+impl Catalog {
+    /// Returns all unique keys that several entities have, in order of kind and key. Empty when one database checks all
+    /// writes.
+    pub fn conflicts(&self) -> Vec<KeyConflict> {
+        let tables = self.tables.values();
+        tables.flat_map(|table| table.contested.keys().filter_map(|key| table.conflict(key))).collect()
+    }
+
+    /// Returns all references to deleted entities, in order of kind and id. Reads every document, so it is slow.
+    pub fn dangling(&self) -> Vec<DanglingReference> {
+        self.everything().flat_map(|entity| self.dangling_of(entity)).collect()
+    }
+
+    /// Returns the entities as the data plane uses them, or only those that changed after `position`, and the position
+    /// after them. An entity that has a unique key without owning it is left out or changed, depending on
+    /// `Declaration::on_key_conflict`.
+    pub fn in_force_since(&self, position: Option<&JournalPosition>) -> (EntitiesInForce, JournalPosition) {
+        let entities = match position.and_then(|position| self.journal.since(position)) {
+            Some(changed) => EntitiesInForce::Changes(self.changes_in_force(changed)),
+            None => EntitiesInForce::All(self.in_force()),
+        };
+        (entities, self.journal.position())
+    }
+
+    fn in_force(&self) -> Vec<Arc<Entity>> {
+        let losers = self.losers();
+        if losers.is_empty() {
+            return self.everything().cloned().collect();
+        }
+        let lost = |entity: &Entity| losers.contains(&(entity.kind(), entity.id()));
+        self.everything()
+            .filter_map(|entity| if lost(entity) { self.without_lost_keys(entity) } else { Some(entity.clone()) })
+            .collect()
+    }
+
+    fn changes_in_force(&self, changed: BTreeSet<(Kind, Uuid)>) -> Vec<Change> {
+        let in_force = |kind: Kind, id: Uuid| {
+            let table = self.table(kind)?;
+            let entity = table.entities.get(&id)?;
+            if table.contested.is_empty() { Some(entity.clone()) } else { self.without_lost_keys(entity) }
+        };
+        changed.into_iter().map(|(kind, id)| Change { kind, id, entity: in_force(kind, id) }).collect()
+    }
+
+    /// Returns all entities with a unique key. The owner of the key comes first.
+    pub(super) fn entities_with_key(&self, kind: Kind, key: &str) -> impl Iterator<Item = &Arc<Entity>> {
+        self.table(kind).into_iter().flat_map(move |table| {
+            let winner = table.keys.get(key).copied();
+            let others = table.contested.get(key).into_iter().flatten().copied().filter(move |id| Some(*id) != winner);
+            winner.into_iter().chain(others).filter_map(|id| table.entities.get(&id))
+        })
+    }
+
+    /// Returns the entities that have a unique key without owning it.
+    fn losers(&self) -> BTreeSet<(Kind, Uuid)> {
+        self.tables.values().flat_map(|table| table.losers().map(|id| (table.kind, id))).collect()
+    }
+
+    /// Returns the form in which the data plane uses an entity: if it has unique keys without owning them, they are set
+    /// to null, or the entity is left out.
+    fn without_lost_keys(&self, entity: &Arc<Entity>) -> Option<Arc<Entity>> {
+        let (kind, mut doc) = (entity.kind(), entity.doc());
+        let is_lost = |key: &str| self.by_key_text(kind, key).is_none_or(|owner| owner.id() != entity.id());
+        let mut lost = index_keys(kind, &doc).into_iter().filter(|(key, _)| is_lost(key)).peekable();
+        if lost.peek().is_none() {
+            return Some(entity.clone());
+        }
+        if kind.on_key_conflict == OnKeyConflict::Exclude {
+            return None;
+        }
+        for (_, members) in lost {
+            members.keys().for_each(|name| drop(doc.insert(name.clone(), serde_json::Value::Null)));
+        }
+        Entity::from_doc(kind, &doc).map(Arc::new)
+    }
+
+    fn dangling_of(&self, entity: &Entity) -> Vec<DanglingReference> {
+        let (kind, id, doc) = (entity.kind(), entity.id(), entity.doc());
+        let exists = |kind: &str, id| self.tables.get(kind).is_some_and(|table| table.entities.contains_key(&id));
+        let dangling = foreign_keys(kind, &doc).filter(|key| !exists(key.kind, key.id));
+        dangling.map(|key| DanglingReference { kind, id, field: key.field, to_kind: key.kind, to_id: key.id }).collect()
+    }
+}
+
+impl KindTable {
+    /// Registers `id` as an entity with a unique key. The stamp of the entity must be set before.
+    pub(super) fn add_key(&mut self, key: Box<str>, id: Uuid) {
+        let Some(owner) = self.keys.insert(key.clone(), id).filter(|owner| *owner != id) else { return };
+        self.contested.entry(key.clone()).or_default().extend([owner, id]);
+        self.assign_owner(&key);
+    }
+
+    /// Returns the entities with a unique key if there are several.
+    pub(super) fn contenders(&self, key: &str) -> impl Iterator<Item = Uuid> {
+        self.contested.get(key).into_iter().flatten().copied()
+    }
+
+    /// Removes `id` from the entities with a unique key.
+    pub(super) fn remove_key(&mut self, key: &str, id: Uuid) {
+        let Some(entities) = self.contested.get_mut(key) else {
+            // An earlier change of the same transaction may have given the key to another entity.
+            if self.keys.get(key) == Some(&id) {
+                self.keys.remove(key);
+            }
+            return;
+        };
+        entities.remove(&id);
+        self.assign_owner(key);
+    }
+
+    /// Assigns a contested key to the entity with the greatest (stamp, id).
+    fn assign_owner(&mut self, key: &str) {
+        let Some(entities) = self.contested.get(key) else { return };
+        let winner = entities.iter().max_by_key(|id| (self.stamps.of(**id), **id)).copied();
+        if entities.len() < 2 {
+            self.contested.remove(key);
+        }
+        match winner {
+            Some(winner) => drop(self.keys.insert(key.into(), winner)),
+            None => drop(self.keys.remove(key)),
+        }
+    }
+
+    /// Returns the entities of this kind that have a unique key without owning it.
+    fn losers(&self) -> impl Iterator<Item = Uuid> {
+        self.contested.iter().flat_map(|(key, entities)| {
+            let winner = self.keys.get(key).copied();
+            entities.iter().copied().filter(move |id| Some(*id) != winner)
+        })
+    }
+
+    /// Returns the conflict about a contested key.
+    fn conflict(&self, key: &str) -> Option<KeyConflict> {
+        let winner = *self.keys.get(key)?;
+        let doc = self.entities.get(&winner)?.doc();
+        let (_, members) = index_keys(self.kind, &doc).into_iter().find(|(text, _)| text == key)?;
+        let losers = self.contested.get(key)?.iter().copied().filter(|id| *id != winner).collect();
+        Some(KeyConflict { kind: self.kind, key: members, winner, losers })
+    }
+}

@@ -1,0 +1,96 @@
+//! The warnings about the entities of a configuration. Each appears once, and names its entities.
+
+use std::cell::LazyCell;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use tidegate_base::pace;
+use uuid::Uuid;
+
+use crate::declarative::places::NAME_FIELDS;
+use crate::declare::FieldType;
+use crate::doc::Doc;
+use crate::kind::Kind;
+use crate::kind::plugin_declaration::Plugins;
+use crate::stored::Entity;
+use crate::stored::checked::Checked;
+use crate::syntax::excerpt::shorten;
+use crate::validate::foreign_id;
+use crate::write;
+
+/// Maximum number of different warnings.
+const WARNINGS_MAX: usize = 100;
+/// Maximum number of entities that a warning names.
+const NAMED_MAX: usize = 20;
+
+/// A warning, and the entities to which it applies.
+struct SharedWarning {
+    kind: Kind,
+    text: String,
+    /// Each name with the places of its entities, because the instances of a plugin share its name.
+    names: Vec<(String, Vec<String>)>,
+    count: usize,
+}
+
+pub(super) fn of_entities(all: &[Checked], plugins: &Plugins) -> Vec<String> {
+    let mut found: Vec<SharedWarning> = Vec::new();
+    let by_id = LazyCell::new(|| {
+        let all = all.iter().inspect(|_| pace::yield_point());
+        all.map(|checked| ((checked.kind().name, checked.id()), checked.entity())).collect::<HashMap<_, _>>()
+    });
+    let find = |kind: Kind, id| by_id.get(&(kind.declaration().name, id)).copied().cloned();
+    for checked in all.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
+        pace::yield_point();
+        let (kind, doc) = (checked.kind(), checked.doc());
+        for text in
+            write::warnings(kind, &doc, plugins).into_iter().chain(write::parent_warning(checked.entity(), find))
+        {
+            let at = found.iter().position(|other| other.kind == kind && other.text == text).unwrap_or(found.len());
+            if at == found.len() && at < WARNINGS_MAX {
+                found.push(SharedWarning { kind, text, names: Vec::new(), count: 0 });
+            }
+            if let Some(warning) = found.get_mut(at) {
+                warning.add(&doc, find);
+            }
+        }
+    }
+    found.iter().map(SharedWarning::line).collect()
+}
+
+impl SharedWarning {
+    fn add(&mut self, doc: &Doc, find: impl Fn(Kind, Uuid) -> Option<Arc<Entity>>) {
+        self.count += 1;
+        if self.count > NAMED_MAX {
+            return;
+        }
+        let scope = |field: &&str| {
+            let FieldType::Foreign { kind, .. } = self.kind.field(field)?.field_type else { return None };
+            Some(format!("{field} {}", quoted_name(&find(Kind::named(kind)?, foreign_id(doc.get(*field)?)?)?.doc())))
+        };
+        let scopes: Vec<String> = self.kind.plugin_fields().iter().flat_map(|it| it.scopes).filter_map(scope).collect();
+        let (name, place) = (quoted_name(doc), scopes.join(" and "));
+        match self.names.iter_mut().find(|(other, _)| *other == name) {
+            Some((_, places)) => places.push(place),
+            None => self.names.push((name, vec![place])),
+        }
+    }
+
+    fn line(&self) -> String {
+        let named = |(name, places): &(String, Vec<String>)| match &places[..] {
+            [_] => name.clone(),
+            _ if self.kind.plugin_fields().is_none() => format!("{name} ({} times)", places.len()),
+            _ => {
+                let places: Vec<&str> = places.iter().map(|it| if it.is_empty() { "global" } else { it }).collect();
+                format!("{name} ({})", places.join(", "))
+            }
+        };
+        let names: Vec<String> = self.names.iter().map(named).collect();
+        let more = if self.count > NAMED_MAX { format!(" and {} more", self.count - NAMED_MAX) } else { String::new() };
+        format!("{} {}{more}: {}", self.kind, names.join(", "), self.text)
+    }
+}
+
+fn quoted_name(doc: &Doc) -> String {
+    let name = NAME_FIELDS.iter().chain(&["id"]).find_map(|field| doc.get(*field)?.as_str());
+    format!("'{}'", shorten(name.unwrap_or_default()))
+}

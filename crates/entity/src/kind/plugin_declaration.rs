@@ -1,0 +1,260 @@
+//! `PluginDeclaration`: a plugin's name, priority and configuration fields. Entities of the kind `plugins` are
+//! validated against the declaration of the plugin that they name.
+
+use std::fmt;
+use std::sync::Arc;
+
+use crate::declare::check;
+use crate::declare::inert::InertFields;
+use crate::declare::rules;
+use crate::declare::violations::Violations;
+use crate::declare::{DocumentRule, FieldMatch, RecordSchema};
+use crate::doc::Doc;
+use crate::kind::Kind;
+
+/// Static description of a plugin, from which its entities are validated and its schema is shown.
+#[derive(Debug)]
+pub struct PluginDeclaration {
+    pub name: &'static str,
+    /// Plugins with a higher priority run first.
+    pub priority: i32,
+    /// Fields of the entity's `config`.
+    pub config: RecordSchema,
+    /// Rules over several fields. Paths start at the entity: `config.minute`.
+    pub rules: &'static [DocumentRule],
+    /// Foreign keys that may limit the plugin to a route, service or consumer. A plugin without any of them is global,
+    /// which is always allowed.
+    pub scopes: &'static [&'static str],
+    /// Values that the entity's `protocols` may contain.
+    pub protocols: &'static [&'static str],
+    /// Default of the entity's `protocols`.
+    pub default_protocols: &'static [&'static str],
+    /// Warnings about valid configurations.
+    pub notices: &'static [ConfigNotice],
+}
+
+/// A warning about a valid plugin configuration. The response to the write contains it, and each node that runs the
+/// plugin logs it.
+#[derive(Debug)]
+pub struct ConfigNotice {
+    /// Dotted path of a field in `config`.
+    pub field: &'static str,
+    /// Condition on the field under which the warning applies.
+    pub when: FieldMatch,
+    /// Printable ASCII without quotation marks, because the text is sent in a `Warning` header.
+    pub text: &'static str,
+}
+
+impl PluginDeclaration {
+    /// The declaration of a plugin without options, for struct update syntax: any scope, HTTP only.
+    pub const EMPTY: Self = Self {
+        name: "",
+        priority: 0,
+        config: RecordSchema::EMPTY,
+        rules: &[],
+        scopes: Self::ANY_SCOPE,
+        protocols: Self::HTTP,
+        default_protocols: Self::HTTP,
+        notices: &[],
+    };
+    /// `protocols` of a plugin that only handles HTTP and gRPC requests.
+    pub const HTTP: &'static [&'static str] = &["grpc", "grpcs", "http", "https"];
+    /// `scopes` of a plugin without restrictions.
+    pub const ANY_SCOPE: &'static [&'static str] = &["route", "service", "consumer", "consumer_group"];
+    /// `scopes` of an authentication plugin, which runs before the consumer of a request is identified.
+    pub const NO_CONSUMER: &'static [&'static str] = &["route", "service"];
+    /// `scopes` of a plugin that only exists globally.
+    pub const GLOBAL_ONLY: &'static [&'static str] = &[];
+
+    /// Returns the texts of the warnings that apply to `config`.
+    pub fn notices(&self, config: &Doc) -> impl Iterator<Item = &'static str> {
+        let applies =
+            |notice: &&ConfigNotice| check::matches(&notice.when, rules::value_at(config, notice.field)).is_ok();
+        self.notices.iter().filter(applies).map(|notice| notice.text)
+    }
+}
+
+/// What happens to enabled entities of a plugin that this version cannot run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum UnsupportedPlugins {
+    /// Writes are rejected. Requests that an already stored entity applies to fail.
+    #[default]
+    Refuse,
+    /// The entities are stored without effect.
+    Store,
+}
+
+/// The declarations of the plugins that are enabled on this node, and of kinds that depend on the node's settings.
+#[derive(Clone, Debug, Default)]
+pub struct Plugins {
+    declarations: Vec<&'static PluginDeclaration>,
+    /// Names of the declared plugins that this version cannot run.
+    unsupported: Vec<&'static str>,
+    /// What happens to entities of the plugins in `unsupported`.
+    policy: UnsupportedPlugins,
+    /// Kinds whose declaration depends on the settings of this node, such as `routes` on the router flavor.
+    kinds: Vec<Kind>,
+    /// Names in the setting `plugins` for which the node has found no code.
+    absent: Vec<String>,
+    /// The code in the schemas of custom plugins, by the name of the plugin.
+    programs: Vec<(&'static str, &'static dyn SchemaProgram)>,
+    config_reviews: Vec<Arc<dyn ConfigReview>>,
+    entity_reviews: Vec<Arc<dyn EntityReview>>,
+    /// The fields that the bundled plugins have only in other editions of Kong.
+    inert_fields: &'static [InertFields],
+}
+
+/// Finds valid entities that the settings of the node keep from working.
+pub trait EntityReview: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
+    fn notice(&self, kind: Kind, doc: &Doc) -> Option<&'static str>;
+}
+
+/// Finds the parts of valid plugin configs that the settings of the node keep from working.
+pub trait ConfigReview: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
+    fn warnings(&self, plugin: &str, config: &Doc) -> Vec<String>;
+}
+
+/// The parts of a plugin's schema that a `PluginDeclaration` cannot express, because they are code.
+pub trait SchemaProgram: fmt::Debug + Send + Sync + std::panic::RefUnwindSafe {
+    /// Replaces the shorthands in a client's input for an entity.
+    fn expand(&self, input: &mut Doc) -> Result<(), Violations>;
+
+    /// Adds the violations of a complete entity to those that the declaration has found. Returns the entity if the code
+    /// has changed it.
+    fn check(&self, entity: &Doc, updating: bool, violations: &mut Violations) -> Option<Doc>;
+}
+
+impl Plugins {
+    /// Notice about an entity that `UnsupportedPlugins::Store` accepted.
+    const WITHOUT_EFFECT: &'static str = "this version of tidegate cannot run the plugin, it is stored without effect";
+
+    pub fn new(declarations: impl IntoIterator<Item = &'static PluginDeclaration>) -> Self {
+        Self { declarations: declarations.into_iter().collect(), ..Self::default() }
+    }
+
+    /// Marks the plugins with these names as not supported by this version.
+    #[must_use]
+    pub fn with_unsupported(self, names: impl IntoIterator<Item = &'static str>) -> Self {
+        Self { unsupported: names.into_iter().collect(), ..self }
+    }
+
+    #[must_use]
+    pub fn with_policy(self, policy: UnsupportedPlugins) -> Self {
+        Self { policy, ..self }
+    }
+
+    /// Removes all plugins except those with these names.
+    #[must_use]
+    pub fn only(mut self, names: &[String]) -> Self {
+        self.declarations.retain(|plugin| names.iter().any(|name| name == plugin.name));
+        self
+    }
+
+    /// Replaces the declaration of the kind with the same name, for validation, forms and `/schemas/*`.
+    pub fn with_kind(mut self, kind: Kind) -> Self {
+        self.kinds.retain(|other| *other != kind);
+        self.kinds.push(kind);
+        self
+    }
+
+    /// Adds a plugin that was loaded at the start. It replaces a plugin of the same name.
+    #[must_use]
+    pub fn with_custom(self, declaration: &'static PluginDeclaration, program: &'static dyn SchemaProgram) -> Self {
+        let mut plugins = self.without(declaration.name);
+        plugins.declarations.push(declaration);
+        plugins.programs.push((declaration.name, program));
+        plugins
+    }
+
+    /// Sets the names that the setting `plugins` lists although the node has found no code for them.
+    #[must_use]
+    pub fn with_absent(self, absent: Vec<String>) -> Self {
+        Self { absent, ..self }
+    }
+
+    /// Returns the error text for a plugin of `with_absent`.
+    pub(crate) fn absence(&self, name: &str) -> Option<String> {
+        self.absent.iter().any(|absent| absent == name).then(|| {
+            format!(
+                "plugin '{name}' not enabled; the setting 'plugins' lists it, but it is not installed on this node: \
+                 'tidegate check' lists the places that were searched"
+            )
+        })
+    }
+
+    /// Removes the plugin with this name.
+    #[must_use]
+    pub fn without(mut self, name: &str) -> Self {
+        self.declarations.retain(|plugin| plugin.name != name);
+        self.unsupported.retain(|other| *other != name);
+        self.programs.retain(|(other, _)| *other != name);
+        self
+    }
+
+    /// Adds a source of the warnings that `review` returns.
+    pub fn with_review(mut self, review: Arc<dyn ConfigReview>) -> Self {
+        self.config_reviews.push(review);
+        self
+    }
+
+    /// Adds a source of warnings about entities of any kind.
+    pub fn with_entity_review(mut self, review: Arc<dyn EntityReview>) -> Self {
+        self.entity_reviews.push(review);
+        self
+    }
+
+    /// Sets the fields that the configs of bundled plugins accept although they do not declare them.
+    #[must_use]
+    pub fn with_inert_fields(self, inert_fields: &'static [InertFields]) -> Self {
+        Self { inert_fields, ..self }
+    }
+
+    pub(crate) fn inert_fields(&self) -> &'static [InertFields] {
+        self.inert_fields
+    }
+
+    /// Returns the warnings of `with_entity_review` that apply to an entity.
+    pub(crate) fn entity_notices(&self, kind: Kind, doc: &Doc) -> impl Iterator<Item = &'static str> {
+        self.entity_reviews.iter().filter_map(move |review| review.notice(kind, doc))
+    }
+
+    /// Returns the code in the schema of a custom plugin.
+    pub(crate) fn program(&self, name: &str) -> Option<&'static dyn SchemaProgram> {
+        self.programs.iter().find(|(other, _)| *other == name).map(|(_, program)| *program)
+    }
+
+    /// Returns the warnings about a valid config that depend on the settings of the node.
+    pub fn review(&self, name: &str, config: &Doc) -> Vec<String> {
+        self.config_reviews.iter().flat_map(|review| review.warnings(name, config)).collect()
+    }
+
+    /// Returns `kind` with the declaration that this node uses.
+    pub fn declared(&self, kind: Kind) -> Kind {
+        self.kinds.iter().copied().find(|other| *other == kind).unwrap_or(kind)
+    }
+
+    pub fn named(&self, name: &str) -> Option<&'static PluginDeclaration> {
+        self.declarations.iter().copied().find(|plugin| plugin.name == name)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &'static PluginDeclaration> + '_ {
+        self.declarations.iter().copied()
+    }
+
+    /// Returns the error text for an enabled entity of the plugin `name` that must not be stored.
+    pub fn refusal(&self, name: &str) -> Option<String> {
+        let is_refused = self.policy == UnsupportedPlugins::Refuse && self.unsupported.contains(&name);
+        is_refused.then(|| {
+            format!(
+                "this version of tidegate cannot run the plugin '{name}'; disable it with 'enabled: false', or set \
+                 'unsupported_plugins = store' to store such plugins without effect"
+            )
+        })
+    }
+
+    /// Returns the notice for an enabled entity of the plugin `name` that is stored without effect.
+    pub fn without_effect(&self, name: &str) -> Option<&'static str> {
+        let is_stored = self.policy == UnsupportedPlugins::Store && self.unsupported.contains(&name);
+        is_stored.then_some(Self::WITHOUT_EFFECT)
+    }
+}

@@ -1,0 +1,88 @@
+//! The kind `jwt_secrets`: secrets and public keys with which the plugin `jwt` verifies tokens.
+
+use serde_json::Value;
+
+use crate::declare::fields::{CREATED_AT, ID, TAGS};
+use crate::declare::rules::value_at;
+use crate::declare::{Auto, Check, Declaration, DocumentRule, Field, FieldMatch, Literal, OnDelete};
+use crate::doc::{Doc, Reference};
+use crate::syntax::jwk;
+use crate::syntax::x509::{self, PublicKeyValue};
+
+pub static DECLARATION: Declaration = Declaration {
+    name: "jwt_secrets",
+    path: Some("jwts"),
+    nested_path: "jwt",
+    endpoint_key: Some("key"),
+    plugin: Some("jwt"),
+    fields: &[
+        ID,
+        CREATED_AT,
+        Field::foreign("consumer", "consumers", OnDelete::Cascade).required(),
+        Field::string("key").unique().auto(Auto::Secret),
+        Field::string("secret").auto(Auto::Secret),
+        Field::string("rsa_public_key"),
+        Field::string("algorithm").default(Literal::Str("HS256")).checks(&[Check::OneOf(ALGORITHMS)]),
+        TAGS,
+    ],
+    rules: &[
+        DocumentRule::when("algorithm", WITH_PUBLIC_KEY, "rsa_public_key", FieldMatch::Required),
+        DocumentRule::when("algorithm", WITH_PUBLIC_KEY, "rsa_public_key", FieldMatch::Is(Check::Custom(check_key))),
+    ],
+    cache_key: &["key"],
+    notices: Some(notices),
+    ..Declaration::EMPTY
+};
+
+/// The fields of a credential that the data plane uses.
+#[derive(Clone, serde::Deserialize)]
+pub struct JwtSecret {
+    pub consumer: Reference,
+    pub key: String,
+    pub secret: Option<String>,
+    /// A key of any type, in a form that `public_key` reads.
+    pub rsa_public_key: Option<String>,
+    pub algorithm: Option<String>,
+}
+
+const ALGORITHMS: &[&str] = &[
+    "HS256", "HS384", "HS512", "RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA",
+];
+
+/// The algorithms whose public key is checked. As in Kong, the key for ES256, ES384 and ES512 is not.
+const WITH_PUBLIC_KEY: FieldMatch =
+    FieldMatch::Is(Check::OneOf(&["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "EdDSA"]));
+
+/// Minimum size of the RSA keys that can verify tokens, in bytes: 2,048 bits.
+const RSA_BYTES_MIN: usize = 256;
+
+/// Reads the value of `rsa_public_key`: a PEM text with a key or a certificate, or a JSON Web Key.
+pub fn public_key(text: &str) -> Option<PublicKeyValue> {
+    let of_certificate = || Some(x509::certificate(text).ok()?.public_key);
+    x509::public_key(text).ok().or_else(of_certificate).or_else(|| jwk::public_key(text.trim_start_matches('\u{feff}')))
+}
+
+fn check_key(value: &Value) -> Result<(), String> {
+    value.as_str().and_then(public_key).map(drop).ok_or_else(|| "invalid key".to_owned())
+}
+
+/// Warns of a credential that Kong accepts although its key cannot verify any token.
+fn notices(doc: &Doc) -> Vec<&'static str> {
+    let algorithm = value_at(doc, "algorithm").as_str().unwrap_or("HS256");
+    let key = || value_at(doc, "rsa_public_key").as_str().and_then(public_key);
+    let is_usable = algorithm.starts_with("HS")
+        || match (algorithm, key()) {
+            (_, Some(PublicKeyValue::Rsa { modulus, .. })) => {
+                algorithm.starts_with(['R', 'P']) && modulus.len() >= RSA_BYTES_MIN
+            }
+            // The lengths of uncompressed points.
+            (_, Some(PublicKeyValue::EllipticCurve(point))) => {
+                matches!((algorithm, point.len()), ("ES256", 65) | ("ES384", 97) | ("ES512", 133))
+            }
+            ("EdDSA", Some(PublicKeyValue::Ed25519(_))) => true,
+            _ => false,
+        };
+    let text = "all tokens are rejected, because rsa_public_key is not a key for the algorithm: use a public key or \
+                certificate in PEM, or a JWK; RSA keys need at least 2048 bits";
+    Vec::from_iter((!is_usable).then_some(text))
+}

@@ -1,0 +1,98 @@
+//! What routes, services and plugins have to do with TCP, TLS and UDP streams.
+
+use serde_json::Value;
+
+use crate::declare::rules::value_at;
+use crate::doc::Doc;
+
+/// The protocols of streams. All others are those of HTTP requests.
+pub const STREAM_PROTOCOLS: &[&str] = &["tcp", "tls", "tls_passthrough", "udp"];
+/// Texts of which the JSON of an entity with one of these protocols contains one.
+pub const STREAM_MARKERS: &[&str] = &["\"tcp", "\"tls", "\"udp"];
+
+/// The plugins that accept the protocols of streams, as in Kong, but do not run for streams. None restricts access.
+const PLUGINS_WITHOUT_STREAMS: &[&str] = &[
+    "azure-functions",
+    "datadog",
+    "grpc-gateway",
+    "grpc-web",
+    "proxy-cache",
+    "request-transformer",
+    "session",
+    "statsd",
+    "zipkin",
+];
+
+/// The header with which a connection to a service begins, to state the address of the client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ProxyProtocol {
+    Off,
+    /// A line of text.
+    V1,
+    /// A binary block.
+    V2,
+}
+
+impl ProxyProtocol {
+    /// Returns the value of a service's tag `proxy-protocol`, if it has a valid one.
+    pub fn of_service(service: &Doc) -> Option<Self> {
+        match proxy_protocol_tag(service)? {
+            "off" => Some(Self::Off),
+            "v1" => Some(Self::V1),
+            "v2" => Some(Self::V2),
+            _ => None,
+        }
+    }
+}
+
+/// Whether `protocols` of a route or a plugin contains one of streams.
+pub fn has_stream_protocol(entity: &Doc) -> bool {
+    strings(entity, "protocols").any(|protocol| STREAM_PROTOCOLS.contains(&protocol))
+}
+
+/// Whether a plugin entity runs for streams. As in Kong, one protocol of streams selects all of them.
+pub fn runs_for_streams(plugin: &Doc) -> bool {
+    let name = value_at(plugin, "name").as_str().unwrap_or_default();
+    has_stream_protocol(plugin) && !PLUGINS_WITHOUT_STREAMS.contains(&name)
+}
+
+/// Returns the warning about a service whose tag `proxy-protocol` has no effect.
+pub(crate) fn service_notice(service: &Doc) -> Option<&'static str> {
+    proxy_protocol_tag(service)?;
+    if !matches!(value_at(service, "protocol").as_str(), Some("tcp" | "tls" | "tls_passthrough")) {
+        return Some("the tag proxy-protocol has an effect only on tcp and tls services");
+    }
+    ProxyProtocol::of_service(service).is_none().then_some("the tag proxy-protocol must have the value v1, v2 or off")
+}
+
+fn proxy_protocol_tag(service: &Doc) -> Option<&str> {
+    strings(service, "tags").find_map(|tag| tag.strip_prefix("proxy-protocol:"))
+}
+
+/// Returns the elements of a set of strings.
+pub(super) fn strings<'a>(doc: &'a Doc, field: &str) -> impl Iterator<Item = &'a str> {
+    doc.get(field).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_tag_selects_the_proxy_protocol_or_causes_a_warning() {
+        for (protocol, tag, version, warns) in [
+            ("tcp", "proxy-protocol:v2", Some(ProxyProtocol::V2), false),
+            ("tls", "proxy-protocol:off", Some(ProxyProtocol::Off), false),
+            ("tcp", "proxy-protocol:on", None, true),
+            ("udp", "proxy-protocol:v1", Some(ProxyProtocol::V1), true),
+            ("http", "team:a", None, false),
+        ] {
+            let service = json!({"protocol": protocol, "tags": [tag]});
+            let service = service.as_object().unwrap();
+            assert_eq!((ProxyProtocol::of_service(service), service_notice(service).is_some()), (version, warns));
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! How much access a write takes away.
+
+use std::borrow::Cow;
+
+use crate::declare::rules::value_at;
+use crate::doc::Doc;
+use crate::kind::Kind;
+use crate::kinds::credentials::keyauth_credential::key_of;
+use crate::stored::Entity;
+use crate::stored::checked::{expired, expires_at};
+use crate::syntax::key_hash::stored_form;
+
+/// The fields against which the proof of a client is checked. An API key has two forms, and is compared apart.
+const SECRETS: [&str; 11] = [
+    "access_token",
+    "cert",
+    "client_secret",
+    "code",
+    "hash",
+    "password",
+    "refresh_token",
+    "rsa_public_key",
+    "secret",
+    "session_id",
+    "subject_name",
+];
+
+/// The fields that have no effect on whom an entity admits. `expires` and `data` belong to sessions, which end by `ttl`.
+const DESCRIPTIVE: [&str; 6] = ["created_at", "updated_at", "tags", "name", "expires", "data"];
+
+/// What a write does to an entity that gives access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AccessChange {
+    Created,
+    /// Nobody loses access: the entity gets tags, a later expiry, or the hash of its key.
+    Kept,
+    /// The entity expires earlier, or gets another owner, user name, group or similar.
+    Restricted,
+    SecretReplaced,
+    Deleted,
+}
+
+impl AccessChange {
+    /// Compares two states of an entity. Returns `None` if its kind gives no access.
+    pub fn between(kind: Kind, before: Option<&Entity>, after: Option<&Entity>, now_s: i64) -> Option<Self> {
+        kind.gives_access().then(|| match (before, after) {
+            (_, None) => Self::Deleted,
+            (None, Some(_)) => Self::Created,
+            (Some(before), Some(after)) => Self::of_edit(kind, &before.doc(), &after.doc(), now_s),
+        })
+    }
+
+    /// Whether a client may lose access.
+    pub fn revokes(self) -> bool {
+        matches!(self, Self::Restricted | Self::SecretReplaced | Self::Deleted)
+    }
+
+    fn of_edit(kind: Kind, before: &Doc, after: &Doc, now_s: i64) -> Self {
+        if expired(kind, before, now_s) {
+            return Self::Created;
+        }
+        if kind.owns_credentials() {
+            return Self::Kept;
+        }
+
+        let differs = |name: &str| value_at(before, name) != value_at(after, name);
+        if SECRETS.into_iter().any(differs) || api_key(kind, before) != api_key(kind, after) {
+            return Self::SecretReplaced;
+        }
+
+        let is_ignored = |name: &str| DESCRIPTIVE.contains(&name) || (name == "key" && kind.has_hashable_key());
+        let has_other_terms = kind.fields.iter().any(|field| !is_ignored(field.name) && differs(field.name));
+        let end = |doc: &Doc| expires_at(doc).unwrap_or(i64::MAX);
+        if has_other_terms || end(after) < end(before) { Self::Restricted } else { Self::Kept }
+    }
+}
+
+fn api_key(kind: Kind, doc: &Doc) -> Option<Cow<'_, str>> {
+    key_of(doc).filter(|_| kind.has_hashable_key()).map(stored_form)
+}

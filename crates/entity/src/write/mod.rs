@@ -1,0 +1,434 @@
+//! Conversion of a client's input into a validated entity that can be stored.
+//!
+//! The steps run in Kong's order, so that an input with several errors gets the same response: `ttl`, inert fields,
+//! shorthands, foreign keys given by name, fields and rules. `catalog::draft::Draft` checks unique keys and references afterwards.
+//!
+//! A `ttl` is stored as the time at which the entity expires, because remaining seconds would need constant updates.
+
+mod as_sent;
+pub mod child_list;
+pub mod foreign;
+pub(crate) mod key_hashing;
+pub mod placeholders;
+
+use std::borrow::Cow;
+use std::sync::Arc;
+
+use serde_json::Value;
+use tidegate_base::clock::unix_ms;
+use uuid::Uuid;
+
+use crate::catalog::draft::Draft;
+use crate::declare::check;
+use crate::declare::violations::Violations;
+use crate::declare::{Auto, Field, PluginFields, ProposedWrite};
+use crate::doc::Doc;
+use crate::kind::Kind;
+use crate::kind::plugin_declaration::{PluginDeclaration, Plugins};
+use crate::kinds::credentials::keyauth_credential::HASH_KEY;
+use crate::kinds::link_notices::LINK_NOTICES;
+use crate::stored::Entity;
+use crate::stored::checked::{Checked, EXPIRES_AT, expires_at};
+use crate::syntax::excerpt::shorten;
+use crate::validate::recheck::recheck;
+use crate::validate::rejection::Rejection;
+use crate::validate::shorthand;
+use crate::validate::{self, EffectiveSchema};
+use crate::write::as_sent::SentValues;
+use crate::write::key_hashing::KeyHashing;
+
+const TTL: &str = "ttl";
+const UPDATED_AT: &str = "updated_at";
+/// Maximum `ttl` in seconds; the same as Kong's.
+const TTL_MAX_S: i64 = 100_000_000;
+/// Latest time, in Unix seconds, at which an entity of a declarative document can expire: the end of the year 9999.
+const TIME_MAX_S: i64 = 253_402_300_799;
+
+/// Type of a write.
+#[derive(Clone, Debug)]
+pub enum Intent<'a> {
+    /// POST: creates an entity.
+    Insert,
+    /// PUT: creates or replaces the entity `id`. Absent fields get their defaults. `None` takes the id from the input,
+    /// or generates one.
+    Replace { id: Option<Uuid> },
+    /// PATCH: changes the entity `stored`. Records are merged member by member; other values are replaced.
+    Update { stored: &'a Doc },
+    /// Creates an entity of a declarative document. Its `ttl` is the time at which it expires, in Unix seconds. In
+    /// an export, `hashes_secrets` is false, because the document has the hashes already. There, a `ttl` up to
+    /// 100,000,000 is the seconds that remain, and `ttl: 0` is an entity that has expired.
+    Document { hashes_secrets: bool },
+    /// Creates an entity that was read from Kong's database. Its secrets are already hashed, and the time of its last
+    /// update does not change. `Declaration::cross_entity_check` does not run.
+    Copy,
+}
+
+/// Validates a client's input and returns the entity to store. `draft` provides the other entities, for foreign keys
+/// given by name and for rules between entities. `now_s` is the current Unix time in seconds. Rejects enabled plugins
+/// that this version cannot run.
+pub fn prepare(
+    kind: Kind,
+    input: Doc,
+    intent: Intent<'_>,
+    draft: &Draft<'_>,
+    plugins: &Plugins,
+    now_s: i64,
+) -> Result<Checked, Rejection> {
+    validate_input(kind, input, &intent, Some(draft), plugins, now_s).and_then(|checked| supported(checked, plugins))
+}
+
+/// As [`prepare`], without access to other entities: rules between entities are not checked, and foreign keys must be
+/// given by id. For `/schemas/{kind}/validate` and declarative configurations.
+pub fn prepare_standalone(
+    kind: Kind,
+    input: Doc,
+    intent: Intent<'_>,
+    plugins: &Plugins,
+    now_s: i64,
+) -> Result<Checked, Rejection> {
+    validate_input(kind, input, &intent, None, plugins, now_s)
+}
+
+/// Returns `checked`, or an error if it is an enabled plugin that this version cannot run and must not store. Call this
+/// after all schema checks, so that clients get Kong's errors first.
+pub fn supported(checked: Checked, plugins: &Plugins) -> Result<Checked, Rejection> {
+    let Some(fields) = checked.kind().plugin_fields() else { return Ok(checked) };
+    let doc = checked.doc();
+    let refusal = enabled_plugin(fields, &doc).and_then(|name| plugins.refusal(name));
+    refusal.map_or(Ok(checked), |text| Err(Rejection::Schema(Violations::field(fields.name, text))))
+}
+
+/// Returns the document in the form of an Admin API response: with the remaining seconds as `ttl`, with the deprecated
+/// names of fields, with the inert values that were sent, and without internal members.
+pub fn present(kind: Kind, mut doc: Doc, plugins: &Plugins, now_s: i64) -> Doc {
+    if kind.ttl {
+        // Complete seconds, as in Kong. `now_s` has no fraction, so one second of the difference has already begun.
+        let remaining_s = expires_at(&doc).map(|end| end.saturating_sub(now_s).saturating_sub(1).max(0));
+        doc.shift_remove(EXPIRES_AT);
+        doc.insert(TTL.to_owned(), remaining_s.into());
+    }
+    shorthand::add_aliases(kind, plugin_of(kind, &doc, None, plugins), &mut doc);
+    as_sent::restored(doc)
+}
+
+/// Returns the document in the form that declarative documents have: as `present`, but `ttl` is the time at which the
+/// entity expires, in Unix seconds.
+pub fn present_for_export(kind: Kind, doc: Doc, plugins: &Plugins) -> Doc {
+    // A smaller number would be read as the seconds that remain.
+    let end = expires_at(&doc).map(|end| end.max(TTL_MAX_S + 1));
+    let mut doc = present(kind, doc, plugins, 0);
+    if kind.ttl {
+        doc.insert(TTL.to_owned(), end.into());
+    }
+    doc
+}
+
+/// Returns all warnings about a valid entity: its `notices`, and those that depend on its values or on the settings.
+pub fn warnings(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<String> {
+    let mut warnings: Vec<String> = notices(kind, doc, plugins).into_iter().map(str::to_owned).collect();
+    warnings.extend(kind.tag_warnings.into_iter().flat_map(|of_tags| of_tags(doc)));
+    warnings.extend(placeholders::warnings(kind, doc));
+    if let Some(fields) = kind.plugin_fields()
+        && let Some((name, Value::Object(config))) = enabled_plugin(fields, doc).zip(doc.get(fields.config))
+    {
+        warnings.extend(plugins.review(name, config));
+    }
+    warnings.iter().map(|warning| shorten(warning).into()).collect()
+}
+
+/// Returns the warnings about the secrets in a client's input that may be stored as a hash, in which `warnings` finds
+/// nothing.
+pub fn input_warnings(kind: Kind, input: &Doc) -> Vec<String> {
+    placeholders::warnings(kind, input)
+        .filter(|_| kind.hash_secrets.is_some() || input.contains_key(HASH_KEY))
+        .collect()
+}
+
+/// Returns a warning if a written entity cannot work with its parent, or with one of its children.
+pub fn link_warning(entity: &Entity, draft: &Draft<'_>) -> Option<String> {
+    let as_parent = LINK_NOTICES.iter().filter(|link| link.parent == entity.kind().name);
+    let children = as_parent.filter_map(|link| Some(draft.children(Kind::named(link.child)?, link.field, entity.id())));
+    let warning = |child: &Entity| parent_warning(child, |kind, id| draft.get(kind, id));
+    warning(entity).or_else(|| children.flatten().find_map(|child| warning(&child)))
+}
+
+/// Returns a warning if an entity cannot work with its parent. `find` returns the entity with a kind and an id.
+pub(super) fn parent_warning(child: &Entity, find: impl Fn(Kind, Uuid) -> Option<Arc<Entity>>) -> Option<String> {
+    LINK_NOTICES
+        .iter()
+        .filter(|link| link.child == child.kind().name && link.markers.iter().any(|text| child.contains(text)))
+        .find_map(|link| {
+            let doc = child.doc();
+            let parent = find(Kind::named(link.parent)?, check::uuid(doc.get(link.field)?.get("id")?)?)?;
+            (link.applies)(&doc, &parent.doc()).then(|| link.text.to_owned())
+        })
+}
+
+/// Whether `warnings` can return any for this kind. If not, the document need not be unpacked.
+pub fn may_have_warnings(kind: Kind) -> bool {
+    kind.notices.is_some() || kind.tag_warnings.is_some() || kind.plugin.is_some() || kind.plugin_fields().is_some()
+}
+
+/// Returns the warnings with a fixed text about a valid entity.
+pub fn notices(kind: Kind, doc: &Doc, plugins: &Plugins) -> Vec<&'static str> {
+    let mut notices = kind.notices.map(|notices| notices(doc)).unwrap_or_default();
+    notices.extend(plugins.entity_notices(kind, doc));
+    let Some(fields) = kind.plugin_fields() else { return notices };
+    notices.extend(enabled_plugin(fields, doc).and_then(|name| plugins.without_effect(name)));
+    let config = doc.get(fields.config).and_then(Value::as_object);
+    if let Some((plugin, config)) = plugin_of(kind, doc, None, plugins).zip(config) {
+        notices.extend(plugin.notices(config));
+    }
+    notices
+}
+
+/// Returns the name of the plugin if the entity is enabled.
+fn enabled_plugin<'a>(fields: &PluginFields, doc: &'a Doc) -> Option<&'a str> {
+    let is_enabled = doc.get(fields.enabled).and_then(Value::as_bool) != Some(false);
+    doc.get(fields.name).and_then(Value::as_str).filter(|_| is_enabled)
+}
+
+/// Runs all steps of the module description. Without `draft`, the steps that need other entities are skipped.
+fn validate_input(
+    kind: Kind,
+    mut input: Doc,
+    intent: &Intent<'_>,
+    draft: Option<&Draft<'_>>,
+    plugins: &Plugins,
+    now_s: i64,
+) -> Result<Checked, Rejection> {
+    let stored_kind = kind;
+    let kind = plugins.declared(kind);
+    if let Some(reason) = kind.unsupported {
+        return Err(Rejection::Schema(Violations { entity: vec![reason.to_owned()], fields: Doc::new() }));
+    }
+    let (stored, updating) = match *intent {
+        Intent::Insert | Intent::Document { .. } | Intent::Copy | Intent::Replace { .. } => (None, false),
+        Intent::Update { stored } => (Some(stored), true),
+    };
+    let expiry = take_expiry(kind, &mut input, stored, intent, now_s)?;
+    let hashing = take_key_hashing(kind, &mut input, intent, draft)?;
+    let is_copy = matches!(intent, Intent::Copy);
+    if !is_copy {
+        input.remove(UPDATED_AT);
+    }
+    if let Some(disabled) = disable_missing_plugin(stored_kind, &input, intent, draft, plugins, now_s) {
+        return Ok(disabled);
+    }
+    if let Some(fields) = kind.plugin_fields()
+        && let Some(text) = input.get(fields.name).and_then(|name| plugins.absence(name.as_str()?))
+    {
+        return Err(Rejection::Schema(Violations::field(fields.name, text)));
+    }
+    let plugin = plugin_of(kind, &input, stored, plugins);
+    let stored = stored.map(|stored| merge_base(kind, stored, plugin));
+    let stored = stored.as_deref();
+    let program = plugin.and_then(|plugin| plugins.program(plugin.name));
+    if let Some(program) = program {
+        program.expand(&mut input).map_err(Rejection::Schema)?;
+    }
+    let bundled = plugin.filter(|_| program.is_none());
+    let mut as_sent = SentValues::take(kind, bundled, plugins, &mut input).map_err(Rejection::Schema)?;
+    stored.inspect(|stored| as_sent.inherit(stored, &input));
+    shorthand::expand(kind, plugin, &mut input)
+        .map_err(|fields| Rejection::Schema(Violations { entity: Vec::new(), fields }))?;
+    if let Some(draft) = draft {
+        foreign::resolve(kind, &mut input, draft)?;
+    }
+    if let Some(rewrite) = kind.rewrite
+        && let Err(violations) = rewrite(&mut input, stored)
+        && !matches!(intent, Intent::Document { .. } | Intent::Copy)
+    {
+        // In a document or a copy, the checks of the fields report the value, as in Kong.
+        return Err(Rejection::Schema(violations));
+    }
+    set_id(&mut input, intent);
+
+    let schema = EffectiveSchema::of(kind, &input, stored, plugin).map_err(Rejection::Schema)?;
+    let sent = (kind.cross_entity_check.is_some() || kind.hash_secrets.is_some()).then(|| input.clone());
+    let (mut doc, mut violations) = validate::merge_and_check(&schema, input, stored, updating);
+    if let Some(changed) = program.and_then(|program| program.check(&doc, updating, &mut violations))
+        && violations.is_empty()
+    {
+        (doc, violations) = validate::merge_and_check(&schema, changed, None, updating);
+    }
+    if !violations.is_empty() {
+        return Err(Rejection::Schema(violations));
+    }
+    if let (Some(check), Some(sent), Some(draft)) = (kind.cross_entity_check, &sent, draft)
+        && !is_copy
+    {
+        check(&ProposedWrite { sent, doc: &doc, updating, now_s }, draft).map_err(Rejection::Schema)?;
+    }
+    let updated_at = doc.get(UPDATED_AT).filter(|time| is_copy && !time.is_null()).cloned();
+    generate_values(kind.fields, &mut doc, now_s);
+    if let Some(time) = updated_at {
+        doc.insert(UPDATED_AT.to_owned(), time);
+    }
+    if let Some((fields, plugin)) = kind.plugin_fields().zip(plugin)
+        && let Some(Value::Object(config)) = doc.get_mut(fields.config)
+    {
+        generate_values(plugin.config.fields, config, now_s);
+    }
+    if let Some(hash_secrets) = kind.hash_secrets
+        && !matches!(intent, Intent::Document { hashes_secrets: false } | Intent::Copy)
+    {
+        hash_secrets(&mut doc, &|name| !updating || sent.as_ref().is_some_and(|sent| sent.contains_key(name)));
+    }
+    if plugin.is_some() {
+        as_sent.store_in(&mut doc);
+    }
+    if let Some(end) = expiry {
+        doc.insert(EXPIRES_AT.to_owned(), end.into());
+    }
+    let clear_key = hashing.and_then(|hashing| hashing.apply(&mut doc));
+    let id = doc.get("id").and_then(check::uuid).ok_or(Rejection::InvalidPrimaryKey)?;
+    let entity = Entity::from_doc(stored_kind, &doc).filter(|entity| entity.id() == id);
+    // Peers validate the stored document again, and must not reject it.
+    debug_assert_eq!(entity.as_ref().map_or(Ok(()), |entity| recheck(entity, plugins)), Ok(()));
+    entity.map(|entity| Checked::new(entity).with_clear_key(clear_key)).ok_or(Rejection::InvalidPrimaryKey)
+}
+
+/// Removes the option `hash_key` from the input of an API key. `None` for other kinds.
+fn take_key_hashing(
+    kind: Kind,
+    input: &mut Doc,
+    intent: &Intent<'_>,
+    draft: Option<&Draft<'_>>,
+) -> Result<Option<KeyHashing>, Rejection> {
+    if !kind.has_hashable_key() {
+        return Ok(None);
+    }
+    let existing = match *intent {
+        Intent::Update { stored } => Some(stored.clone()),
+        Intent::Replace { id: Some(id) } => draft.and_then(|draft| draft.get(kind, id)).map(|entity| entity.doc()),
+        Intent::Replace { id: None } | Intent::Insert | Intent::Document { .. } | Intent::Copy => None,
+    };
+    KeyHashing::take(input, existing.as_ref()).map(Some)
+}
+
+/// Returns the stored instance of a plugin that this node lacks, disabled, if that is all that a PATCH or PUT changes.
+/// Other changes cannot be validated without the plugin's schema.
+fn disable_missing_plugin(
+    kind: Kind,
+    input: &Doc,
+    intent: &Intent<'_>,
+    draft: Option<&Draft<'_>>,
+    plugins: &Plugins,
+    now_s: i64,
+) -> Option<Checked> {
+    let fields = kind.plugin_fields().filter(|fields| input.get(fields.enabled) == Some(&Value::Bool(false)))?;
+    let mut doc = match intent {
+        Intent::Update { stored } => (*stored).clone(),
+        Intent::Replace { id: Some(id) } => draft?.get(kind, *id)?.doc(),
+        Intent::Replace { id: None } | Intent::Insert | Intent::Document { .. } | Intent::Copy => return None,
+    };
+    doc.insert(fields.enabled.to_owned(), false.into());
+    let shown = as_sent::restored(doc.clone());
+    let is_kept = |(name, value): (&String, &Value)| shown.get(name).unwrap_or(&Value::Null) == value;
+    if plugin_of(kind, &doc, None, plugins).is_some() || !input.iter().all(is_kept) {
+        return None;
+    }
+    generate_values(kind.fields, &mut doc, now_s);
+    Entity::from_doc(kind, &doc).map(Checked::new)
+}
+
+/// Replaces an `id` in the input by the id of the entity that the request path addresses. In Kong the `id` in the body
+/// of a PATCH wins, so that the request changes another entity.
+fn set_id(input: &mut Doc, intent: &Intent<'_>) {
+    match intent {
+        Intent::Insert | Intent::Document { .. } | Intent::Copy | Intent::Replace { id: None } => {}
+        Intent::Replace { id: Some(id) } => {
+            input.insert("id".to_owned(), id.to_string().into());
+        }
+        Intent::Update { .. } => {
+            input.remove("id");
+        }
+    }
+}
+
+/// Returns the document that a PATCH is merged into: the stored one, but without `config` when the PATCH changes the
+/// plugin's name. Kong merges the configurations of both plugins, and then rejects the old plugin's fields.
+fn merge_base<'a>(kind: Kind, stored: &'a Doc, plugin: Option<&PluginDeclaration>) -> Cow<'a, Doc> {
+    match kind.plugin_fields().zip(plugin) {
+        Some((fields, plugin)) if stored.get(fields.name).and_then(Value::as_str) != Some(plugin.name) => {
+            let mut stored = stored.clone();
+            stored.shift_remove(fields.config);
+            Cow::Owned(stored)
+        }
+        _ => Cow::Borrowed(stored),
+    }
+}
+
+/// Sets the fields that the server generates. Except for the time of the update, a field keeps a value that is not
+/// null.
+fn generate_values(fields: &[Field], doc: &mut Doc, now_s: i64) {
+    for field in fields {
+        let Some(auto) = field.auto else { continue };
+        let value = doc.entry(field.name).or_insert(Value::Null);
+        match auto {
+            Auto::Updated => *value = now_s.into(),
+            Auto::UpdatedMs => *value = with_milliseconds(now_s),
+            _ if !value.is_null() => {}
+            Auto::Uuid => *value = Uuid::new_v4().to_string().into(),
+            Auto::Created => *value = now_s.into(),
+            Auto::CreatedMs => *value = with_milliseconds(now_s),
+            Auto::Secret => *value = random_secret().into(),
+        }
+    }
+}
+
+/// Returns `now_s` with the milliseconds of the system's clock as the fraction. The fraction only orders entities that
+/// were created within the same second, so tests need not control it, unlike all other times in this module.
+fn with_milliseconds(now_s: i64) -> Value {
+    let now_ms = unix_ms() as i64;
+    // The request may have arrived in an earlier second.
+    let fraction_ms = now_ms.saturating_sub(now_s.saturating_mul(1000)).clamp(0, 999);
+    if fraction_ms == 0 { now_s.into() } else { ((now_s * 1000 + fraction_ms) as f64 / 1000.0).into() }
+}
+
+/// Returns 32 random letters and digits. The randomness comes from version 4 UUIDs.
+pub fn random_secret() -> String {
+    const ALPHABET: &[u8; 62] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+    let uuid_bytes = || Uuid::new_v4().into_bytes().into_iter().enumerate();
+    // Bytes 6 and 8 of a UUID contain fixed bits. Bytes above 247 would make the first 8 characters more likely,
+    // because 256 is not a multiple of 62.
+    let random = std::iter::repeat_with(uuid_bytes).flatten().filter(|&(at, byte)| at != 6 && at != 8 && byte < 248);
+    random.map(|(_, byte)| char::from(ALPHABET[usize::from(byte % 62)])).take(32).collect()
+}
+
+/// Removes `ttl` from the input and returns the time, in Unix seconds, at which the entity expires. Without `ttl` in the
+/// input the stored time remains. `None`: the entity does not expire.
+fn take_expiry(
+    kind: Kind,
+    input: &mut Doc,
+    stored: Option<&Doc>,
+    intent: &Intent<'_>,
+    now_s: i64,
+) -> Result<Option<i64>, Rejection> {
+    if !kind.ttl {
+        return Ok(None);
+    }
+    let Some(ttl) = input.remove(TTL) else { return Ok(stored.and_then(expires_at)) };
+    let max = if matches!(intent, Intent::Document { .. }) { TIME_MAX_S } else { TTL_MAX_S };
+    match check::integer(&ttl) {
+        _ if ttl.is_null() => Ok(None),
+        Some(0) if matches!(intent, Intent::Document { hashes_secrets: false }) => Ok(Some(now_s - 1)),
+        Some(0) => Ok(None),
+        Some(ttl @ 1..=TTL_MAX_S) if !matches!(intent, Intent::Document { hashes_secrets: true }) => {
+            Ok(Some(now_s.saturating_add(ttl)))
+        }
+        Some(time) if (0..=max).contains(&time) => Ok(Some(time)),
+        // Kong responds with an internal error when the value is not a number.
+        _ => Err(Rejection::InvalidOptions(vec![(TTL, format!("must be an integer between 0 and {max}"))])),
+    }
+}
+
+/// Returns the declaration of the plugin that an entity of the kind `plugins` names.
+fn plugin_of(kind: Kind, doc: &Doc, stored: Option<&Doc>, plugins: &Plugins) -> Option<&'static PluginDeclaration> {
+    let name = kind.plugin_fields()?.name;
+    plugins.named(doc.get(name).or_else(|| stored?.get(name))?.as_str()?)
+}
+
+#[cfg(test)]
+mod tests;
