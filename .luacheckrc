@@ -5,6 +5,6 @@ max_line_length = 120
 self = false
 
 -- The built-in code defines those globals.
-files["crates/plugins/src/lua"] = {
+files["crates/lua/src"] = {
   globals = { "coroutine", "debug", "io", "kong", "math", "ngx", "os", "package", "string", "table" },
 }

@@ -59,7 +59,7 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("argon2", "crates/cluster/src/transport/auth/secret"),
     ("curve25519_dalek", "crates/cluster/src/transport/auth/key_exchange"),
     ("chitchat", "crates/cluster/src/membership"),
-    ("mlua", "crates/plugins/src/lua"),
+    ("mlua", "crates/lua/src"),
 ];
 
 /// Maximum number of lines of a file without its tests.

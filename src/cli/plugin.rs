@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use tidegate_admin::endpoints::of_custom_plugins::is_built_in_path;
-use tidegate_plugins::lua::custom;
-use tidegate_plugins::lua::custom::report::{PluginFinding, PluginReport};
+use tidegate_lua::custom;
+use tidegate_lua::custom::report::{PluginFinding, PluginReport};
 
 use crate::cli::arguments::{GlobalOptions, PluginCommand};
 use crate::cli::failure::CommandFailure;

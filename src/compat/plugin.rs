@@ -4,6 +4,17 @@ pub use tidegate_core::plugin::{
     BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, PluginState,
     ResponseStream, Resume, Scope, Step, StreamSession, may_hide_any, may_hide_fields,
 };
+pub use tidegate_plugins::ai::{
+    ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_request_transformer,
+    ai_response_transformer, llm,
+};
+pub use tidegate_plugins::auth::{
+    authentication, basic_auth, hmac_auth, jwt, key_auth, ldap_auth, login, oauth2, session,
+};
+pub use tidegate_plugins::decode::{body, header_config, lenient_base64};
+pub use tidegate_plugins::fields::redis;
+pub use tidegate_plugins::serverless::{functions, post_function, pre_function};
+pub use tidegate_plugins::{fields, lua};
 
 pub mod acl {
     pub use tidegate_plugins::security::acl::PLUGIN;
@@ -11,41 +22,11 @@ pub mod acl {
 pub mod acme {
     pub use tidegate_plugins::security::acme::PLUGIN;
 }
-pub mod ai_prompt_decorator {
-    pub use tidegate_plugins::ai::ai_prompt_decorator::PLUGIN;
-}
-pub mod ai_prompt_guard {
-    pub use tidegate_plugins::ai::ai_prompt_guard::PLUGIN;
-}
-pub mod ai_prompt_template {
-    pub use tidegate_plugins::ai::ai_prompt_template::PLUGIN;
-}
-pub mod ai_proxy {
-    pub use tidegate_plugins::ai::ai_proxy::PLUGIN;
-}
-pub mod ai_request_transformer {
-    pub use tidegate_plugins::ai::ai_request_transformer::PLUGIN;
-}
-pub mod ai_response_transformer {
-    pub use tidegate_plugins::ai::ai_response_transformer::PLUGIN;
-}
-pub mod authentication {
-    pub use tidegate_plugins::auth::authentication::{
-        AUTHORIZATION_HEADERS, challenge, continue_as_anonymous, json_response, run, set_consumer, set_identity,
-        unauthorized,
-    };
-}
 pub mod aws_lambda {
     pub use tidegate_plugins::serverless::aws_lambda::PLUGIN;
 }
 pub mod azure_functions {
     pub use tidegate_plugins::serverless::azure_functions::PLUGIN;
-}
-pub mod basic_auth {
-    pub use tidegate_plugins::auth::basic_auth::PLUGIN;
-}
-pub mod body {
-    pub use tidegate_plugins::decode::body::{BodyFields, MultipartPart};
 }
 pub mod body_filter {
     pub use tidegate_core::plugin::body_filter::{BodyFilter, FilterStage};
@@ -195,21 +176,8 @@ pub mod export_sink {
 pub mod extensions {
     pub use tidegate_core::plugin::exchange::extensions::Extensions;
 }
-pub mod fields {
-    pub use tidegate_plugins::fields::{
-        CUSTOM_FIELDS_BY_LUA, HEADER_NAME, IS_PAIR, PAIR, PROPAGATION, RENAMED_HEADER, SAMPLE_RATE_RULE, TEXT,
-        check_header_name, flag, list, port, severity, split_pair, timeout,
-    };
-
-    pub mod redis {
-        pub use tidegate_plugins::fields::redis::{RECORD, fields_with};
-    }
-}
 pub mod file_log {
     pub use tidegate_plugins::logging::file_log::PLUGIN;
-}
-pub mod functions {
-    pub use tidegate_plugins::serverless::functions::{AT_LEAST_ONE_PHASE, build, check_code, phase_fields};
 }
 pub mod groups {
     pub use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, ClaimedGroups, GroupDirectory, GroupList};
@@ -220,17 +188,8 @@ pub mod grpc_gateway {
 pub mod grpc_web {
     pub use tidegate_plugins::transform::grpc_web::PLUGIN;
 }
-pub mod header_config {
-    pub use tidegate_plugins::decode::header_config::{
-        changeable_header, changeable_response_header, final_status, header_name, header_value, is_changeable,
-        remove_connection_headers,
-    };
-}
 pub mod header_lines {
     pub use tidegate_core::plugin::values::header_lines::HeaderLines;
-}
-pub mod hmac_auth {
-    pub use tidegate_plugins::auth::hmac_auth::PLUGIN;
 }
 pub mod http_log {
     pub use tidegate_plugins::logging::http_log::PLUGIN;
@@ -238,25 +197,8 @@ pub mod http_log {
 pub mod ip_restriction {
     pub use tidegate_plugins::security::ip_restriction::PLUGIN;
 }
-pub mod jwt {
-    pub use tidegate_plugins::auth::jwt::PLUGIN;
-}
-pub mod key_auth {
-    pub use tidegate_plugins::auth::key_auth::{PLUGIN, consumer_with_key};
-}
-pub mod ldap_auth {
-    pub use tidegate_plugins::auth::ldap_auth::PLUGIN;
-}
-pub mod lenient_base64 {
-    pub use tidegate_plugins::decode::lenient_base64::{STANDARD, URL_SAFE, decode};
-}
 pub mod limits {
     pub use tidegate_core::plugin::limits::DeclaredLimits;
-}
-pub mod llm {
-    pub use tidegate_plugins::ai::llm::{
-        AUTH, LLM_FORMAT, LOGGING, MAX_REQUEST_BODY_SIZE, MODEL, RECORD, ROUTE_TYPE, RULES, TRANSFORMER_RULES,
-    };
 }
 pub mod log_plugin {
     pub use tidegate_plugins::delivery::log_plugin::{LogBatch, LogPlugin, milliseconds, without_retries};
@@ -264,60 +206,8 @@ pub mod log_plugin {
 pub mod loggly {
     pub use tidegate_plugins::logging::loggly::PLUGIN;
 }
-pub mod login {
-    pub use tidegate_plugins::auth::login::Login;
-}
-pub mod lua {
-    pub use tidegate_plugins::lua::{
-        check_available, check_functions, check_syntax, evaluate, function, render, run, stop_worker,
-    };
-
-    pub mod call {
-        pub use tidegate_plugins::lua::call::{FilteredChunk, LuaCall, LuaEnd, LuaPhase};
-    }
-    pub mod chunk {
-        pub use tidegate_plugins::lua::chunk::LuaChunk;
-    }
-    pub mod context {
-        pub use tidegate_plugins::lua::context::{ContextTable, LuaContext};
-    }
-    pub mod custom {
-        pub use tidegate_plugins::lua::custom::{build, reconfigure_worker, start_worker, survey, survey_beside};
-
-        pub mod admin_calls {
-            pub use tidegate_plugins::lua::custom::admin_calls::{
-                AdminRouteCall, AdminRouteFailure, call, find, routes,
-            };
-        }
-        pub mod admin_route {
-            pub use tidegate_plugins::lua::custom::admin_route::AdminRoute;
-        }
-        pub mod configs {
-            pub use tidegate_plugins::lua::custom::configs::{CustomInstances, InstanceConfig};
-        }
-        pub mod registry {
-            pub use tidegate_plugins::lua::custom::registry::{CustomPlugin, HandlerMethod, all, named};
-        }
-        pub mod report {
-            pub use tidegate_plugins::lua::custom::report::{PluginFinding, PluginReport};
-        }
-    }
-    pub mod node {
-        pub use tidegate_plugins::lua::node::{LuaHost, LuaNode, LuaSharedOptions, set_worker_number};
-
-        pub mod events {
-            pub use tidegate_plugins::lua::node::events::{CHANNEL_BYTES_MAX, EVENT_BYTES_MAX, LuaClusterEvent};
-        }
-    }
-    pub mod options {
-        pub use tidegate_plugins::lua::options::{LuaOptions, current, install};
-    }
-}
 pub mod lua_policy {
     pub use tidegate_core::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
-}
-pub mod oauth2 {
-    pub use tidegate_plugins::auth::oauth2::{AUTHORIZATION_CODES, PLUGIN, TOKENS};
 }
 pub mod opentelemetry {
     pub use tidegate_plugins::monitoring::opentelemetry::PLUGIN;
@@ -327,12 +217,6 @@ pub mod parameter {
         ENCODED_ARGUMENT, ParameterValue, arguments, cookie_value, decode, form_value, form_without, header_value,
         raw_arguments, text_value,
     };
-}
-pub mod post_function {
-    pub use tidegate_plugins::serverless::post_function::PLUGIN;
-}
-pub mod pre_function {
-    pub use tidegate_plugins::serverless::pre_function::PLUGIN;
 }
 pub mod prometheus {
     pub use tidegate_plugins::monitoring::prometheus::PLUGIN;
@@ -362,9 +246,6 @@ pub mod rate_limiting {
 }
 pub mod redirect {
     pub use tidegate_plugins::traffic::redirect::PLUGIN;
-}
-pub mod redis {
-    pub use tidegate_plugins::fields::redis::{RECORD, fields_with};
 }
 pub mod request_edits {
     pub use tidegate_core::plugin::exchange::request_edits::{
@@ -398,9 +279,6 @@ pub mod response_transformer {
 }
 pub mod scoped_instances {
     pub use tidegate_core::plugin::chain::scoped_instances::{RouteScope, ScopedInstances};
-}
-pub mod session {
-    pub use tidegate_plugins::auth::session::{PLUGIN, SESSIONS};
 }
 pub mod severity {
     pub use tidegate_plugins::logging::severity::{Severity, SeverityConfig};

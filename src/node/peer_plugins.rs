@@ -10,8 +10,8 @@ use tidegate_cluster::core::view::Cluster;
 use tidegate_entity::kind::plugin_declaration::{ConfigReview, EntityReview, Plugins};
 use tidegate_entity::kinds::credentials::keyauth_credential::is_hashed;
 use tidegate_entity::{Doc, Kind};
+use tidegate_lua::custom::registry;
 use tidegate_plugins::installed;
-use tidegate_plugins::lua::custom::registry;
 
 /// Compares written plugins with those of the peers.
 struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use tidegate_core::plugin::tools::Tools;
-use tidegate_plugins::lua::options::{self, LuaOptions};
+use tidegate_lua::options::{self, LuaOptions};
 use tidegate_plugins::{bundled, installed};
 
 use crate::settings::general::lua_policy;

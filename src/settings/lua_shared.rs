@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_plugins::lua::node::LuaSharedOptions;
+use tidegate_lua::node::LuaSharedOptions;
 
 use crate::settings::reader::{SettingsReader, memory};
 

@@ -41,8 +41,8 @@ use std::sync::Arc;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_entity::syntax::invisible;
+use tidegate_lua::node::{LuaNode, LuaSharedOptions};
 use tidegate_plugins::installed;
-use tidegate_plugins::lua::node::{LuaNode, LuaSharedOptions};
 use tidegate_proxy::next_upstream::NextUpstreamOptions;
 use tidegate_store::postgres::ConnectionParameters;
 

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
 use tidegate_base::clock::{unix_ms, unix_s};
-use tidegate_plugins::lua::custom::admin_calls;
-use tidegate_plugins::lua::custom::admin_route::AdminRoute;
+use tidegate_lua::custom::admin_calls;
+use tidegate_lua::custom::admin_route::AdminRoute;
 use tokio::sync::Semaphore;
 
 use crate::access::identity::Identity;

@@ -9,10 +9,10 @@ use std::borrow::Cow;
 
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::{Exchange, Plugin, Step};
+use tidegate_lua::custom::registry;
 use uuid::Uuid;
 
 use crate::bundled::definition;
-use crate::lua::custom::registry;
 
 struct BrokenPlugin {
     /// Why the instance could not be built, for the log.

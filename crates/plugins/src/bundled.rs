@@ -3,6 +3,12 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use tidegate_ai::{
+    ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_proxy_advanced, ai_rate_limiting_advanced,
+    ai_request_transformer, ai_response_transformer,
+};
+use tidegate_auth::openid_connect::review::OpenidReview;
+use tidegate_auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, mtls_auth, oauth2, openid_connect, session};
 use tidegate_core::plugin::directory::tickets::TicketKind;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_core::plugin::limits::DeclaredLimits;
@@ -13,21 +19,16 @@ use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::kinds::plugin::PluginInstance;
 use tidegate_entity::{Doc, Entity, Reference};
 use tidegate_limits::counter::strict::ConfiguredLimit;
+use tidegate_lua::{post_function, pre_function};
 
-use crate::ai::{
-    ai_prompt_decorator, ai_prompt_guard, ai_prompt_template, ai_proxy, ai_proxy_advanced, ai_rate_limiting_advanced,
-    ai_request_transformer, ai_response_transformer,
-};
-use crate::auth::openid_connect::review::OpenidReview;
-use crate::auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, mtls_auth, oauth2, openid_connect, session};
-use crate::fields::inert;
+use crate::inert;
 use crate::logging::{file_log, http_log, loggly, syslog, tcp_log, udp_log};
 use crate::monitoring::{datadog, opentelemetry, prometheus, statsd, zipkin};
 use crate::reach::Reach::{self, Always, ByConfig, ByFields, OwnRequests};
 use crate::reach::{CERTIFICATES, CODE, ERROR_LOG, FILES, LUA_FIELDS, PROTO_FILE, of_lambda, of_models, of_templates};
 use crate::security::issuance::config::AcmeReview;
 use crate::security::{acl, acme, bot_detection, cors, ip_restriction, standard_webhooks};
-use crate::serverless::{aws_lambda, azure_functions, post_function, pre_function};
+use crate::serverless::{aws_lambda, azure_functions};
 #[cfg(any(test, feature = "testing"))]
 use crate::test_plugins;
 use crate::traffic::{

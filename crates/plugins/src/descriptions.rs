@@ -3,16 +3,15 @@
 use std::sync::LazyLock;
 
 use tidegate_entity::descriptions::Descriptions;
-
-use crate::lua::custom::registry;
+use tidegate_lua::custom::registry;
 
 static DESCRIPTIONS: LazyLock<Descriptions> = LazyLock::new(|| Descriptions::parse(FILES));
 
 const FILES: &[&str] = &[
-    include_str!("fields/descriptions.txt"),
-    include_str!("ai/descriptions.txt"),
-    include_str!("auth/descriptions.txt"),
-    include_str!("auth/openid_connect/descriptions.txt"),
+    tidegate_plugin_kit::fields::DESCRIPTIONS,
+    tidegate_ai::DESCRIPTIONS,
+    tidegate_auth::DESCRIPTIONS,
+    tidegate_lua::DESCRIPTIONS,
     include_str!("logging/descriptions.txt"),
     include_str!("monitoring/descriptions.txt"),
     include_str!("security/descriptions.txt"),

@@ -6,10 +6,10 @@ use std::sync::OnceLock;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::syntax::misspelling;
+use tidegate_lua::custom::registry::{self, CustomPlugin};
+use tidegate_lua::{custom, options};
 
 use crate::bundled;
-use crate::lua::custom::registry::{self, CustomPlugin};
-use crate::lua::{custom, options};
 
 /// The enabled plugins that are neither bundled nor on the search path.
 static ABSENT: OnceLock<Vec<String>> = OnceLock::new();

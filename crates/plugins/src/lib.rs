@@ -1,26 +1,18 @@
-//! The plugins that come with tidegate, by category, and the code that several of them share. `bundled` lists them.
+//! The list of all plugins (`bundled`), and by category those that are not in the crates `auth`, `ai` and `lua`.
 
-pub mod ai;
-pub mod auth;
-pub(crate) mod aws;
 pub mod broken;
 pub mod bundled;
 mod compat;
-pub mod decode;
 pub mod delivery;
 pub mod descriptions;
-pub mod fields;
-pub(crate) mod identity;
+mod inert;
 pub mod installed;
-pub(crate) mod limiting;
 pub mod logging;
-pub mod lua;
 pub mod monitoring;
+mod old_fields;
 pub(crate) mod reach;
-pub(crate) mod renewed;
 pub mod security;
 pub mod serverless;
-pub(crate) mod steps;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used)]
 mod test_plugins;
@@ -32,4 +24,6 @@ pub mod testing;
 mod tests;
 pub mod traffic;
 pub mod transform;
-pub(crate) mod unfiltered_headers;
+
+#[doc(hidden)]
+pub use crate::compat::moved::{ai, auth, decode, fields, lua};

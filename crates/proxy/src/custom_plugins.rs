@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_plugins::lua::custom::{self, registry};
+use tidegate_lua::custom::{self, registry};
 use tidegate_snapshot::live::LiveSnapshot;
 
 /// Runs `init_worker` and `configure`. Call it on the worker's runtime, before the worker accepts connections.

@@ -253,7 +253,7 @@ fn start_worker(
     let (start_sender, start_result) = std::sync::mpsc::sync_channel(1);
     let (end_sender, ended) = oneshot::channel();
     let handle = thread::Builder::new().name(format!("proxy-{number}")).spawn(move || {
-        tidegate_plugins::lua::node::set_worker_number(number);
+        tidegate_lua::node::set_worker_number(number);
         match Builder::new_current_thread().enable_all().build_local(LocalOptions::default()) {
             Ok(runtime) => runtime.block_on(run_worker(sockets, arguments, start_sender)),
             Err(error) => drop(start_sender.send(Err(error))),
@@ -281,7 +281,7 @@ async fn run_worker(
     let drain_limit =
         async move { shutdown.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default() };
     worker.run(listeners(sockets.http), drain_limit).await;
-    tidegate_plugins::lua::stop_worker().await;
+    tidegate_lua::stop_worker().await;
 }
 
 fn listeners(sockets: Vec<(TcpListener, ListenerConfig)>) -> Vec<(TcpListener, Rc<Listener>)> {

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use rustls::DistinguishedName;
 use rustls::pki_types::CertificateDer;
+use tidegate_auth::mtls_auth::{self, MtlsState};
 use tidegate_base::pace;
 use tidegate_entity::Entity;
 use tidegate_entity::kinds::route::Route;
-use tidegate_plugins::auth::mtls_auth::{self, MtlsState};
 use uuid::Uuid;
 use x509_parser::prelude::{FromDer, X509Certificate};
 

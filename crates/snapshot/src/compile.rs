@@ -24,11 +24,11 @@ use tidegate_entity::kinds::service_tags::RegionTags;
 use tidegate_entity::kinds::streams::{ProxyProtocol, STREAM_MARKERS, STREAM_PROTOCOLS, runs_for_streams};
 use tidegate_entity::validate::recheck::recheck;
 use tidegate_entity::{Doc, Entity};
+use tidegate_lua::custom::configs::InstanceConfig;
+use tidegate_lua::custom::registry::CustomPlugin;
+use tidegate_lua::custom::{self, registry};
 use tidegate_plugins::broken;
 use tidegate_plugins::bundled::definition;
-use tidegate_plugins::lua::custom::configs::InstanceConfig;
-use tidegate_plugins::lua::custom::registry::CustomPlugin;
-use tidegate_plugins::lua::custom::{self, registry};
 use uuid::Uuid;
 
 use crate::compile_cache::CompileOutput;

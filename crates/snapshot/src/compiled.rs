@@ -14,7 +14,7 @@ use tidegate_core::router::chunked_vec::ChunkedVec;
 use tidegate_core::router::compiled::PathCaptures;
 use tidegate_core::router::{RouteMatch, RouteQuery, Router};
 use tidegate_entity::{Entity, Kind};
-use tidegate_plugins::lua::custom::configs::CustomInstances;
+use tidegate_lua::custom::configs::CustomInstances;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use tidegate_plugins::lua::node::events::LuaClusterEvent;
+use tidegate_lua::node::events::LuaClusterEvent;
 use tidegate_proto::call::messages::EventBatch;
 use uuid::Uuid;
 
@@ -87,7 +87,7 @@ impl EventInbox {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use tidegate_plugins::lua::node::events::{CHANNEL_BYTES_MAX, EVENT_BYTES_MAX};
+    use tidegate_lua::node::events::{CHANNEL_BYTES_MAX, EVENT_BYTES_MAX};
     use tidegate_proto::call::topics::LUA_EVENTS;
 
     use super::*;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::{fs, io};
 
 use aws_lc_rs::digest::{SHA256, digest};
-use tidegate_plugins::lua;
+use tidegate_lua as lua;
 
 use crate::node::process::control::ReloadRequest;
 use crate::settings::Settings;

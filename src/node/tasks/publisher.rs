@@ -17,7 +17,7 @@ use tidegate_core::plugin::tools::Tools;
 use tidegate_core::router::flavor::RouterFlavor;
 use tidegate_entity::catalog::journal::JournalPosition;
 use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
-use tidegate_plugins::lua::node::LuaNode;
+use tidegate_lua::node::LuaNode;
 use tidegate_proto::Revision;
 use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::build::candidate::CandidateBuilder;

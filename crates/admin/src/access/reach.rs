@@ -4,8 +4,8 @@
 use tidegate_entity::catalog::references;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::{Doc, Entity, Kind};
+use tidegate_lua::custom::registry;
 use tidegate_plugins::bundled;
-use tidegate_plugins::lua::custom::registry;
 
 /// Returns what keeps other roles from changing or deleting an entity, as the rest of a sentence about it.
 pub(super) fn of_stored(entity: &Entity) -> Option<String> {

@@ -7,8 +7,8 @@ use tidegate_core::traffic::requests::suggests_secret;
 use tidegate_entity::declare::rules::{is_vault_reference, value_at};
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::{Doc, Kind};
+use tidegate_lua::custom::registry;
 use tidegate_plugins::bundled;
-use tidegate_plugins::lua::custom::registry;
 
 use crate::secret_fields::{self, MASKED};
 

@@ -16,8 +16,8 @@ use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
 use tidegate_cluster::core::view::{ClusterView, Member, MemberState, Reachability};
 use tidegate_entity::catalog::conflicts::{DanglingReference, KeyConflict};
 use tidegate_entity::{Doc, Kind};
+use tidegate_lua::custom::registry;
 use tidegate_plugins::bundled;
-use tidegate_plugins::lua::custom::registry;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 

@@ -17,7 +17,7 @@ use tidegate_core::listen::access_log::AccessLog;
 use tidegate_entity::Kind;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kind::plugin_declaration::Plugins;
-use tidegate_plugins::lua::custom::registry;
+use tidegate_lua::custom::registry;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 

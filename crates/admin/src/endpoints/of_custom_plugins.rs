@@ -6,9 +6,9 @@ use bytes::Bytes;
 use http::request::Parts;
 use http::{Request, StatusCode};
 use tidegate_entity::Doc;
+use tidegate_lua::custom::admin_calls::{self, AdminRouteCall, AdminRouteFailure};
+use tidegate_lua::custom::admin_route::AdminRoute;
 use tidegate_plugins::bundled;
-use tidegate_plugins::lua::custom::admin_calls::{self, AdminRouteCall, AdminRouteFailure};
-use tidegate_plugins::lua::custom::admin_route::AdminRoute;
 
 use crate::endpoints::table;
 use crate::message::reply::{self, Reply};

@@ -10,8 +10,8 @@ use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::child_list;
 use tidegate_entity::write::{Intent, input_warnings, prepare_standalone, supported, warnings};
 use tidegate_entity::{Doc, Kind, schema};
+use tidegate_lua::custom::registry;
 use tidegate_plugins::descriptions::of_plugin as plugin_description;
-use tidegate_plugins::lua::custom::registry;
 
 use crate::message::reply::{self, Reply};
 

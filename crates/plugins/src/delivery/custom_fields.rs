@@ -9,12 +9,22 @@ use serde_json::Value;
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::{BuildContext, Exchange};
+use tidegate_entity::declare::{Check, Field};
+use tidegate_lua as lua;
+use tidegate_lua::call::{LuaCall, LuaPhase};
+use tidegate_lua::chunk::LuaChunk;
+use tidegate_lua::context::LuaContext;
+use tidegate_plugin_kit::fields::TEXT;
 use uuid::Uuid;
 
-use crate::lua;
-use crate::lua::call::{LuaCall, LuaPhase};
-use crate::lua::chunk::LuaChunk;
-use crate::lua::context::LuaContext;
+/// Declares `custom_fields_by_lua` of the log plugins: a map from the name of a log field to the Lua code that computes
+/// its value.
+pub const CUSTOM_FIELDS_BY_LUA: Field = Field::map("custom_fields_by_lua", &TEXT, &LUA_CODE);
+static LUA_CODE: Field = Field::string("").checks(&[Check::Custom(|code| {
+    let code = code.as_str().unwrap_or_default();
+    lua::check_syntax(code, code).map_err(|error| format!("Error parsing function: {error}"))?;
+    lua::check_functions(code)
+})]);
 
 /// The members that one plugin instance computes.
 pub struct CustomFields {

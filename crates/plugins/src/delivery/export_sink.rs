@@ -12,10 +12,10 @@ use serde::Deserialize;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError};
 use tidegate_entity::Doc;
+use tidegate_plugin_kit::decode::durations::timeout_ms;
+use tidegate_plugin_kit::refusal::shown_text;
 
-use crate::delivery::log_plugin::timeout_ms;
 use crate::delivery::queue::driver::{DeliveryOutcome, Sink};
-use crate::delivery::refusal::shown_text;
 
 /// Sends each batch as one request.
 pub struct ExportSink {

@@ -11,7 +11,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer};
 use tidegate_core::plugin::entry::LogEntry;
 use tidegate_core::plugin::{BuildContext, Exchange, Phases, Plugin, PluginState};
 
@@ -20,13 +19,14 @@ use crate::delivery::queue::driver::Sink;
 use crate::delivery::queue::instance::InstanceQueue;
 use crate::delivery::queue::options::QueueOptions;
 
+#[doc(hidden)]
+pub use tidegate_plugin_kit::decode::durations::milliseconds;
+
 /// The entries that are delivered together.
 pub type LogBatch = Arc<[Arc<LogEntry>]>;
 
 /// Maximum number of entries in one delivery of a plugin whose config has no `queue`.
 const BATCH_LEN_MAX: usize = 200;
-/// The default time limit and keep-alive time of Kong's sockets.
-const SOCKET_DEFAULT: Duration = Duration::from_secs(60);
 
 /// An instance that pushes log entries to a queue.
 pub struct LogPlugin {
@@ -83,48 +83,5 @@ pub fn without_retries() -> QueueOptions {
         max_coalescing_delay: Duration::ZERO,
         max_retry_time: Duration::ZERO,
         ..QueueOptions::default()
-    }
-}
-
-/// Deserializes a number of milliseconds. Null becomes 60 s, the default of Kong's HTTP and TCP clients. Negative
-/// numbers become 0.
-pub fn milliseconds<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    let number = Option::<f64>::deserialize(deserializer)?;
-    Ok(number.map_or(SOCKET_DEFAULT, |number| Duration::from_millis(number as u64)))
-}
-
-/// Deserializes a time limit in milliseconds. As in Kong, 0 selects the default of its sockets, and so do null and
-/// negative numbers.
-pub(crate) fn timeout_ms<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    milliseconds(deserializer).map(|limit| if limit.is_zero() { SOCKET_DEFAULT } else { limit })
-}
-
-/// Deserializes the time in milliseconds for which an idle connection stays open. As in Kong, 0 means no limit. With a
-/// negative number, each connection is closed after its call.
-pub(crate) fn keepalive_ms<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    Ok(match Option::<f64>::deserialize(deserializer)? {
-        None => SOCKET_DEFAULT,
-        Some(number) if (0.0..1.0).contains(&number) => Duration::MAX,
-        Some(number) => Duration::from_millis(number as u64),
-    })
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use serde_json::{Value, json};
-
-    use super::*;
-
-    #[test]
-    fn zero_is_the_default_timeout_and_an_unlimited_keepalive() {
-        let check = |value: Value, timeout: Duration, keepalive: Duration| {
-            assert_eq!((timeout_ms(&value).unwrap(), keepalive_ms(&value).unwrap()), (timeout, keepalive), "{value}");
-        };
-        check(json!(5), Duration::from_millis(5), Duration::from_millis(5));
-        check(json!(0), SOCKET_DEFAULT, Duration::MAX);
-        check(json!(0.5), SOCKET_DEFAULT, Duration::MAX);
-        check(json!(-1), SOCKET_DEFAULT, Duration::ZERO);
-        check(Value::Null, SOCKET_DEFAULT, SOCKET_DEFAULT);
     }
 }

@@ -4,4 +4,3 @@ pub mod custom_fields;
 pub mod export_sink;
 pub mod log_plugin;
 pub mod queue;
-pub(crate) mod refusal;

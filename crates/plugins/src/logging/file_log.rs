@@ -18,11 +18,12 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::fields::flag;
 use tokio::task::spawn_blocking;
 
+use crate::delivery::custom_fields::CUSTOM_FIELDS_BY_LUA;
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, without_retries};
 use crate::delivery::queue::driver::Sink;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, flag};
 
 /// The definition of `file-log`.
 pub static PLUGIN: PluginDefinition =

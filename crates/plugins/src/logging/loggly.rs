@@ -12,10 +12,11 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::fields::{TEXT, host, port, severity};
 
+use crate::delivery::custom_fields::CUSTOM_FIELDS_BY_LUA;
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, without_retries};
 use crate::delivery::queue::driver::Sink;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, TEXT, host, port, severity};
 use crate::logging::severity::{Severity, SeverityConfig};
 use crate::logging::udp_log::UdpServer;
 

@@ -14,11 +14,12 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::fields::severity;
 use tokio::net::UnixDatagram;
 
+use crate::delivery::custom_fields::CUSTOM_FIELDS_BY_LUA;
 use crate::delivery::log_plugin::{LogBatch, LogPlugin, without_retries};
 use crate::delivery::queue::driver::Sink;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, severity};
 use crate::logging::severity::{Severity, SeverityConfig};
 
 /// The definition of `syslog`.

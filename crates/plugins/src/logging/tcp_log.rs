@@ -11,10 +11,12 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::decode::durations::{keepalive_ms, timeout_ms};
+use tidegate_plugin_kit::fields::{SSL_VERIFY, flag, host, port};
 
-use crate::delivery::log_plugin::{LogBatch, LogPlugin, keepalive_ms, timeout_ms, without_retries};
+use crate::delivery::custom_fields::CUSTOM_FIELDS_BY_LUA;
+use crate::delivery::log_plugin::{LogBatch, LogPlugin, without_retries};
 use crate::delivery::queue::driver::Sink;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, SSL_VERIFY, flag, host, port};
 
 /// The definition of `tcp-log`.
 pub static PLUGIN: PluginDefinition =

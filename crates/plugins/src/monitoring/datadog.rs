@@ -14,15 +14,16 @@ use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::consumer::Consumer;
+use tidegate_plugin_kit::fields::{SAMPLE_RATE_RULE, host, port};
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin};
 use crate::delivery::queue;
 use crate::delivery::queue::driver::Sink;
 use crate::delivery::queue::options::QueueOptions;
-use crate::fields::{SAMPLE_RATE_RULE, before_queue, host, port};
 use crate::monitoring::stat_line::{
     ConsumerIdentifier, ExchangeFigure, ServiceIdentity, StatType, value_and_type, without_delimiters,
 };
+use crate::old_fields::before_queue;
 
 /// The definition of `datadog`.
 pub static PLUGIN: PluginDefinition =

@@ -14,8 +14,7 @@ use tidegate_core::traffic::models::ModelCall;
 use tidegate_entity::declare::RecordSchema;
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-
-use crate::fields::flag;
+use tidegate_plugin_kit::fields::flag;
 
 /// The definition of `prometheus`.
 pub static PLUGIN: PluginDefinition =

@@ -15,10 +15,9 @@ use serde::Deserialize;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-
-use crate::decode::lenient_base64::STANDARD;
-use crate::decode::request_headers::forward_only_first;
-use crate::steps::refuse;
+use tidegate_plugin_kit::decode::lenient_base64::STANDARD;
+use tidegate_plugin_kit::decode::request_headers::forward_only_first;
+use tidegate_plugin_kit::steps::refuse;
 
 /// The definition of `standard-webhooks`.
 pub static PLUGIN: PluginDefinition =

@@ -17,13 +17,12 @@ use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::syntax::path;
+use tidegate_plugin_kit::decode::body::forwarded_body;
+use tidegate_plugin_kit::decode::durations::{keepalive_ms, timeout_ms};
+use tidegate_plugin_kit::decode::header_config::{is_changeable, remove_connection_headers};
+use tidegate_plugin_kit::fields::flag;
+use tidegate_plugin_kit::steps::refuse;
 use tokio::time::Instant;
-
-use crate::decode::body::forwarded_body;
-use crate::decode::header_config::{is_changeable, remove_connection_headers};
-use crate::delivery::log_plugin::{keepalive_ms, timeout_ms};
-use crate::fields::flag;
-use crate::steps::refuse;
 
 /// The definition of `azure-functions`.
 pub static PLUGIN: PluginDefinition =

@@ -1,7 +1,7 @@
-//! Plugins that run functions, in a cloud or in Lua.
+//! Plugins that call functions in a cloud.
 
 pub mod aws_lambda;
 pub mod azure_functions;
-pub mod functions;
-pub mod post_function;
-pub mod pre_function;
+
+#[doc(hidden)]
+pub use crate::compat::moved::{functions, post_function, pre_function};

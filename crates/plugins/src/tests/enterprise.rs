@@ -8,7 +8,7 @@ use tidegate_entity::write::{Intent, prepare_standalone, present};
 use tidegate_entity::{Doc, Kind};
 
 use crate::bundled::{declarations, definition};
-use crate::fields::inert::FIELDS;
+use crate::inert::FIELDS;
 use crate::tests::prepare;
 
 fn stored(kind: Kind, input: &Value, before: Option<&Doc>) -> Result<Doc, Rejection> {

@@ -4,6 +4,8 @@ mod configs;
 mod enterprise;
 mod properties;
 mod schemas;
+#[cfg(feature = "lua")]
+mod with_lua;
 
 use serde_json::{Value, json};
 use tidegate_core::plugin::tools::Tools;

@@ -23,9 +23,10 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::shares_streams as is_shared;
-use crate::limiting::subject::LimitBy;
-use crate::limiting::windows::WindowLimits;
-use crate::steps::refuse;
+use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::windows::WindowLimits;
+use tidegate_plugin_kit::steps::refuse;
+
 use crate::traffic::rate_limiting::period_limits;
 
 /// The definition of `connection-limiting`.

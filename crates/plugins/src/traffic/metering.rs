@@ -15,8 +15,7 @@ use tidegate_entity::declare::RecordSchema;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_limits::meter::MeteredRequest;
 use tidegate_limits::meter::entry::{COST_SCALE, UsageCounts, UsageKey};
-
-use crate::limiting::units::{COST_HEADER_FIELD, COUNT_STATUSES_FIELD, UnitRules, route_units};
+use tidegate_plugin_kit::limiting::units::{COST_HEADER_FIELD, COUNT_STATUSES_FIELD, UnitRules, route_units};
 
 /// The definition of `metering`.
 pub static PLUGIN: PluginDefinition =

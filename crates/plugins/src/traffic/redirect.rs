@@ -8,9 +8,8 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-
-use crate::decode::header_config::{final_status, header_value};
-use crate::fields::flag;
+use tidegate_plugin_kit::decode::header_config::{final_status, header_value};
+use tidegate_plugin_kit::fields::flag;
 
 /// The definition of `redirect`.
 pub static PLUGIN: PluginDefinition =

@@ -11,9 +11,8 @@ use tidegate_core::plugin::exchange::request_edits::BODY_LIMIT_EXCEEDED;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-
-use crate::fields::flag;
-use crate::steps::refuse;
+use tidegate_plugin_kit::fields::flag;
+use tidegate_plugin_kit::steps::refuse;
 
 /// The definition of `request-size-limiting`.
 pub static PLUGIN: PluginDefinition =

@@ -10,10 +10,9 @@ use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::decode::header_config::{changeable_response_header, header_name};
+use tidegate_plugin_kit::fields::flag;
 use uuid::Uuid;
-
-use crate::decode::header_config::{changeable_response_header, header_name};
-use crate::fields::flag;
 
 /// The definition of `correlation-id`.
 pub static PLUGIN: PluginDefinition =

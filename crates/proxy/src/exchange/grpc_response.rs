@@ -9,7 +9,7 @@ use http::header::{ACCESS_CONTROL_EXPOSE_HEADERS, CONTENT_ENCODING, CONTENT_LENG
 use http::{HeaderMap, HeaderValue, Method, StatusCode, Version};
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::http1::response::ResponseHead;
-use tidegate_plugins::decode::response_text::response_text;
+use tidegate_plugin_kit::decode::response_text::response_text;
 
 use crate::exchange::error_body::ErrorSource;
 use crate::exchange::local_response::{LocalContent, LocalResponse};

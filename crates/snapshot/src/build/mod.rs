@@ -33,8 +33,8 @@ use tidegate_entity::Kind;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
 use tidegate_entity::kinds::vault::Vault;
+use tidegate_lua::custom::configs::CustomInstances;
 use tidegate_plugins::bundled;
-use tidegate_plugins::lua::custom::configs::CustomInstances;
 use tidegate_proto::Revision;
 
 use crate::certificates::{self, CompiledAuthority, CompiledSni};

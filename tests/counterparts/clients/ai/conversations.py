@@ -14,7 +14,7 @@ from provider import CONTENT_TYPES, Call, add_route, frame, serve, target
 from request_models import CHECKS
 
 ADMIN, PROXY = sys.argv[1:]
-ANSWERS = json.loads((Path(__file__).parents[4] / "crates/plugins/src/ai/tests/answers.json").read_text())
+ANSWERS = json.loads((Path(__file__).parents[4] / "crates/ai/src/tests/answers.json").read_text())
 THOUGHT, SIGNATURE, GEMINI_SIGNATURE = "Let me look", "Y2xhdWRl", "c2ln"
 MARK = {"type": "ephemeral", "ttl": "1h"}
 SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}}

@@ -17,7 +17,7 @@ import requests
 from provider import CONTENT_TYPES, KEY, Call, add_route, frame, metric, serve, target
 
 HTTP2_PROXY, ADMIN, PROXY = sys.argv[1:]
-PROVIDERS = json.loads((Path(__file__).parents[4] / "crates/plugins/src/ai/tests/answers.json").read_text())
+PROVIDERS = json.loads((Path(__file__).parents[4] / "crates/ai/src/tests/answers.json").read_text())
 TEXT = 'Héllo 🌍\n"}'
 SCHEMA = {"type": "object", "properties": {"city": {"type": "string"}}}
 CLIENT_KEY = "key-of-the-client"

@@ -1,11 +1,11 @@
 //! Finds the consumer of an explained request: the one that the caller names, or else the owner of its API key.
 
 use serde_json::Value;
+use tidegate_auth::key_auth::consumer_with_key;
 use tidegate_base::clock::unix_s;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
-use tidegate_plugins::auth::key_auth::consumer_with_key;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;
 use tidegate_store::ledger::Ledger;

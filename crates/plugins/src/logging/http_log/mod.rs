@@ -25,14 +25,17 @@ use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, DescribedCheck, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::syntax::url::UrlParts;
+use tidegate_plugin_kit::decode::durations::{keepalive_ms, timeout_ms};
+use tidegate_plugin_kit::decode::header_config::header_name;
+use tidegate_plugin_kit::fields::SSL_VERIFY;
+use tidegate_plugin_kit::refusal::shown_text;
 
-use crate::decode::header_config::header_name;
-use crate::delivery::log_plugin::{LogBatch, LogPlugin, keepalive_ms, timeout_ms};
+use crate::delivery::custom_fields::CUSTOM_FIELDS_BY_LUA;
+use crate::delivery::log_plugin::{LogBatch, LogPlugin};
 use crate::delivery::queue;
 use crate::delivery::queue::driver::{DeliveryOutcome, Sink};
 use crate::delivery::queue::options::QueueOptions;
-use crate::delivery::refusal::shown_text;
-use crate::fields::{CUSTOM_FIELDS_BY_LUA, SSL_VERIFY, before_queue};
+use crate::old_fields::before_queue;
 
 /// The definition of `http-log`.
 pub static PLUGIN: PluginDefinition =

@@ -8,10 +8,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use prost::Message;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply};
+use tidegate_plugin_kit::refusal::shown_text;
 
 use crate::delivery::export_sink::{ExportSink, refusal};
 use crate::delivery::queue::driver::{DeliveryOutcome, Sink};
-use crate::delivery::refusal::shown_text;
 
 /// Sends each batch to a collector.
 pub(super) struct CollectorSink(pub(super) ExportSink);

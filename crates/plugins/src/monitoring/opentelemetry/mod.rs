@@ -33,17 +33,18 @@ use tidegate_entity::Doc;
 use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldType, Literal, RecordSchema, Replacement, Shorthand};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::decode::header_config::{changeable_response_header, header_name};
+use tidegate_plugin_kit::fields::{HEADER_NAME, PROPAGATION, TEXT, timeout};
 
-use crate::decode::header_config::{changeable_response_header, header_name};
 use crate::delivery::export_sink::{ExportSink, call_to};
 use crate::delivery::queue;
 use crate::delivery::queue::driver::Sink;
 use crate::delivery::queue::instance::InstanceQueue;
 use crate::delivery::queue::options::QueueOptions;
-use crate::fields::{HEADER_NAME, PROPAGATION, TEXT, before_queue, timeout};
 use crate::monitoring::opentelemetry::collector::CollectorSink;
 use crate::monitoring::opentelemetry::logs::LogExport;
 use crate::monitoring::opentelemetry::spans::{SpanBuilder, TraceIds};
+use crate::old_fields::before_queue;
 
 /// The definition of `opentelemetry`.
 pub static PLUGIN: PluginDefinition =

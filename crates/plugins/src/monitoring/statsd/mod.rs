@@ -18,13 +18,14 @@ use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::fields::{SAMPLE_RATE_RULE, flag, host, port};
 
 use crate::delivery::log_plugin::{LogBatch, LogPlugin};
 use crate::delivery::queue;
 use crate::delivery::queue::driver::Sink;
 use crate::delivery::queue::options::QueueOptions;
-use crate::fields::{SAMPLE_RATE_RULE, before_queue, flag, host, port};
 use crate::monitoring::statsd::lines::{StatsdFormat, StatsdLines};
+use crate::old_fields::before_queue;
 
 /// The definition of `statsd`.
 pub static PLUGIN: PluginDefinition =

@@ -2,8 +2,7 @@
 
 use http::HeaderName;
 use serde::{Deserialize, Deserializer};
-
-use crate::decode::header_config::header_name;
+use tidegate_plugin_kit::decode::header_config::header_name;
 
 #[derive(Clone, Debug, Deserialize)]
 pub struct ZipkinConfig {

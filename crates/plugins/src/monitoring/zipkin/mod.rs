@@ -28,14 +28,14 @@ use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::decode::header_config::changeable_response_header;
+use tidegate_plugin_kit::fields::{PROPAGATION, flag, timeout};
 
-use crate::decode::header_config::changeable_response_header;
 use crate::delivery::export_sink::{ExportSink, call_to};
 use crate::delivery::queue;
 use crate::delivery::queue::driver::Sink;
 use crate::delivery::queue::instance::InstanceQueue;
 use crate::delivery::queue::options::QueueOptions;
-use crate::fields::{PROPAGATION, flag, timeout};
 use crate::monitoring::zipkin::config::ZipkinConfig;
 use crate::monitoring::zipkin::spans::{SpanWriter, ZipkinIds};
 

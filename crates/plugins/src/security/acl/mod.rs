@@ -13,10 +13,9 @@ use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, ClaimedGroup
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::{DocumentRule, Field, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-
-use crate::fields::{TEXT, flag};
-use crate::identity::{AUTHENTICATED_GROUPS, CONSUMER_GROUPS, consumer_or_owner, remove_forged_headers};
-use crate::steps::refuse;
+use tidegate_plugin_kit::fields::{TEXT, flag};
+use tidegate_plugin_kit::identity::{AUTHENTICATED_GROUPS, CONSUMER_GROUPS, consumer_or_owner, remove_forged_headers};
+use tidegate_plugin_kit::steps::refuse;
 
 /// The definition of `acl`.
 pub static PLUGIN: PluginDefinition =

@@ -6,9 +6,8 @@ use tidegate_entity::declare::{
     Check, DescribedCheck, DocumentRule, Field, FieldMatch, FieldType, Literal, RecordSchema, Shorthand,
 };
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
-
-use crate::fields::redis;
-use crate::fields::{flag, host, port};
+use tidegate_plugin_kit::fields::redis;
+use tidegate_plugin_kit::fields::{flag, host, port};
 
 pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "acme",

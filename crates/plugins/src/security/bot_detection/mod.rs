@@ -14,9 +14,8 @@ use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
-
-use crate::decode::request_headers::spelled_values;
-use crate::steps::refuse;
+use tidegate_plugin_kit::decode::request_headers::spelled_values;
+use tidegate_plugin_kit::steps::refuse;
 
 /// The definition of `bot-detection`.
 pub static PLUGIN: PluginDefinition =

@@ -25,9 +25,9 @@ use tidegate_core::plugin::{
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_plugin_kit::decode::header_config::header_value;
+use tidegate_plugin_kit::fields::{TEXT, flag};
 
-use crate::decode::header_config::header_value;
-use crate::fields::{TEXT, flag};
 use crate::security::cors::origins::{AllowedOrigin, AllowedOrigins, pattern_message};
 
 /// The definition of `cors`.

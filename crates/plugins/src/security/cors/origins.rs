@@ -4,8 +4,7 @@ use http::HeaderValue;
 use tidegate_core::plugin::values::short_value::text_of;
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use tidegate_entity::syntax::bounded_regex::pcre::{PatternError, PcrePattern};
-
-use crate::decode::header_config::header_value;
+use tidegate_plugin_kit::decode::header_config::header_value;
 
 /// The configured origins.
 pub(super) enum AllowedOrigins {

@@ -11,8 +11,7 @@ use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, DocumentRule, Field, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-
-use crate::steps::refuse;
+use tidegate_plugin_kit::steps::refuse;
 
 /// The definition of `ip-restriction`.
 pub static PLUGIN: PluginDefinition =

@@ -14,9 +14,11 @@ use serde_json::json;
 use serde_json::value::RawValue;
 use tidegate_core::plugin::PluginResponse;
 use tidegate_core::plugin::tools::outbound::HttpReply;
+use tidegate_plugin_kit::decode::header_config::{
+    changeable_response_header, final_status, header_value, remove_connection_headers,
+};
+use tidegate_plugin_kit::decode::lenient_base64::{self, STANDARD};
 
-use crate::decode::header_config::{changeable_response_header, final_status, header_value, remove_connection_headers};
-use crate::decode::lenient_base64::{self, STANDARD};
 use crate::serverless::aws_lambda::json_text::without_empty_lists;
 
 /// Maximum number of values in `headers`, and in `multiValueHeaders`; far below the capacity of a `HeaderMap`.

@@ -25,23 +25,23 @@ use tidegate_entity::declare::format;
 use tidegate_entity::declare::rules;
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::aws::aws_host;
+use tidegate_plugin_kit::aws::credential_cache::CredentialCache;
+use tidegate_plugin_kit::aws::credential_chain::{CredentialChain, CredentialSources};
+use tidegate_plugin_kit::aws::credentials::AwsCredentials;
+use tidegate_plugin_kit::aws::environment::AwsEnvironment;
+use tidegate_plugin_kit::aws::signature::{ENCODED, SigningScope, sign};
+use tidegate_plugin_kit::aws::token_service::{AwsRole, TokenService};
+use tidegate_plugin_kit::decode::body::forwarded_body;
+use tidegate_plugin_kit::decode::durations::{keepalive_ms, timeout_ms};
+use tidegate_plugin_kit::decode::header_config::{final_status, header_value};
+use tidegate_plugin_kit::fields::{SSL_VERIFY, flag, host, port};
+use tidegate_plugin_kit::refusal::without_secrets;
+use tidegate_plugin_kit::steps::refuse;
 use tokio::time::Instant;
 
-use crate::aws::aws_host;
-use crate::aws::credential_cache::CredentialCache;
-use crate::aws::credential_chain::{CredentialChain, CredentialSources};
-use crate::aws::credentials::AwsCredentials;
-use crate::aws::environment::AwsEnvironment;
-use crate::aws::signature::{ENCODED, SigningScope, sign};
-use crate::aws::token_service::{AwsRole, TokenService};
-use crate::decode::body::forwarded_body;
-use crate::decode::header_config::{final_status, header_value};
-use crate::delivery::log_plugin::{keepalive_ms, timeout_ms};
-use crate::delivery::refusal::without_secrets;
-use crate::fields::{SSL_VERIFY, flag, host, port};
 use crate::serverless::aws_lambda::function_response::{ResponseOptions, respond};
 use crate::serverless::aws_lambda::payload::{PayloadOptions, payload};
-use crate::steps::refuse;
 
 /// The definition of `aws-lambda`.
 pub static PLUGIN: PluginDefinition =

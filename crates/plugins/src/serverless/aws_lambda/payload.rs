@@ -15,9 +15,9 @@ use serde_json::{Value, json};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::entry::document::{LoggedArguments, LoggedHeaders};
 use tidegate_entity::Doc;
+use tidegate_plugin_kit::decode::body::BodyFields;
+use tidegate_plugin_kit::fields::null_as_default;
 
-use crate::decode::body::BodyFields;
-use crate::fields::null_as_default;
 use crate::serverless::aws_lambda::gateway_event::{gateway_event, text};
 use crate::serverless::aws_lambda::json_text::compact;
 

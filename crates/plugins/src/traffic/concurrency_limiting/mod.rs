@@ -23,10 +23,10 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::shares_requests as is_shared;
-use crate::decode::header_config;
-use crate::fields::flag;
-use crate::limiting::subject::LimitBy;
-use crate::steps::wait_then;
+use tidegate_plugin_kit::decode::header_config;
+use tidegate_plugin_kit::fields::flag;
+use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::steps::wait_then;
 
 /// The definition of `concurrency-limiting`.
 pub static PLUGIN: PluginDefinition =

@@ -18,8 +18,8 @@ use tidegate_core::plugin::exchange::request_edits::TargetEdit;
 use tidegate_core::plugin::exchange::variables::VariableEdits;
 use tidegate_core::plugin::tools::response_cache::key::{CacheKey, KeyHasher};
 use tidegate_core::plugin::values::parameter::arguments;
+use tidegate_plugin_kit::identity::{AcceptedTokens, IDENTITY_HEADERS, SignedIn};
 
-use crate::identity::{AcceptedTokens, IDENTITY_HEADERS, SignedIn};
 use crate::traffic::proxy_cache::personal::{WHOLE_REQUEST, is_impersonal, is_per_request};
 
 /// The headers in which services usually receive the credentials of their users.

@@ -47,17 +47,17 @@ use tidegate_core::plugin::{
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Check, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::decode::header_config;
+use tidegate_plugin_kit::fields::{TEXT, flag};
+use tidegate_plugin_kit::unfiltered_headers::UnfilteredHeaders;
 use tokio::time::Instant;
 
-use crate::decode::header_config;
-use crate::fields::{TEXT, flag};
 use crate::traffic::proxy_cache::directives::{CacheDirectives, lifetime_s, received_age_s};
 use crate::traffic::proxy_cache::key_rules::{KeyRules, RequestKeys, is_fully_known, variant};
 use crate::traffic::proxy_cache::media_type::MediaTypePattern;
 use crate::traffic::proxy_cache::outcome::is_without_result;
 use crate::traffic::proxy_cache::personal::{forbids_sharing, has_session};
 use crate::traffic::proxy_cache::storing::{CACHE_KEY, CACHE_STATUS, PendingResponse, StoreFilter, storable_headers};
-use crate::unfiltered_headers::UnfilteredHeaders;
 
 /// The definition of `proxy-cache`.
 pub static PLUGIN: PluginDefinition =

@@ -17,8 +17,8 @@ use tidegate_core::plugin::tools::response_cache::key::{CacheKey, KeyHasher};
 use tidegate_core::plugin::tools::response_cache::{
     BODY_BYTES_MAX, CacheContent, EntryNotes, FetchGuard, ResponseCache, StoredResponse,
 };
+use tidegate_plugin_kit::decode::content_coding::ContentCoding;
 
-use crate::decode::content_coding::ContentCoding;
 use crate::traffic::proxy_cache::directives::CacheDirectives;
 use crate::traffic::proxy_cache::key_rules::RequestKeys;
 use crate::traffic::proxy_cache::outcome::is_complete;

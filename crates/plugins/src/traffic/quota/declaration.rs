@@ -5,10 +5,10 @@ use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation, format};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_plugin_kit::fields::flag;
+use tidegate_plugin_kit::limiting::checks::PATH;
+use tidegate_plugin_kit::limiting::units::{COST_HEADER_FIELD, COUNT_STATUSES_FIELD, UnitRules};
 
-use crate::fields::flag;
-use crate::limiting::checks::PATH;
-use crate::limiting::units::{COST_HEADER_FIELD, COUNT_STATUSES_FIELD, UnitRules};
 use crate::traffic::quota::calendar::find_zone;
 use crate::traffic::quota::webhook::{parse_secret, parse_url};
 

@@ -13,19 +13,18 @@ mod webhook;
 
 use std::sync::Arc;
 
+pub use crate::traffic::quota::notifying_plans::NotifyingPlans;
+use crate::traffic::quota::open_request::OpenRequest;
+use crate::traffic::quota::plan::QuotaPlan;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginState, Step};
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
 use tidegate_limits::counter::usage::Meter;
+use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::units::route_units;
+use tidegate_plugin_kit::steps::wait_then;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::limiting::subject::LimitBy;
-use crate::limiting::units::route_units;
-use crate::steps::wait_then;
-pub use crate::traffic::quota::notifying_plans::NotifyingPlans;
-use crate::traffic::quota::open_request::OpenRequest;
-use crate::traffic::quota::plan::QuotaPlan;
 
 /// The definition of `quota`.
 pub static PLUGIN: PluginDefinition =

@@ -14,12 +14,12 @@ use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
 use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::usage::thresholds::Threshold;
 use tidegate_limits::counter::{AnyPeriod, Consistency, CounterName, Counters, Period, Window};
+use tidegate_plugin_kit::limiting::header_names::limit_and_remaining;
+use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
+use tidegate_plugin_kit::limiting::subject::{LimitBy, consumer_identifier};
+use tidegate_plugin_kit::limiting::units::UnitRules;
 use uuid::Uuid;
 
-use crate::limiting::header_names::limit_and_remaining;
-use crate::limiting::strict::{namespace_id, wait_of};
-use crate::limiting::subject::{LimitBy, consumer_identifier};
-use crate::limiting::units::UnitRules;
 use crate::traffic::quota::calendar::{BillingCalendar, timestamp};
 use crate::traffic::quota::declaration::check_name;
 use crate::traffic::quota::webhook::{NotifyConfig, WebhookReceiver};

@@ -8,8 +8,8 @@ use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 use tidegate_limits::counter::Window;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
+use tidegate_plugin_kit::steps::refuse;
 
-use crate::steps::refuse;
 use crate::traffic::quota::plan::{QuotaPlan, describe_consumer};
 use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
 

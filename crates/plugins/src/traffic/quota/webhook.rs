@@ -10,8 +10,7 @@ use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound};
-
-use crate::decode::lenient_base64::STANDARD;
+use tidegate_plugin_kit::decode::lenient_base64::STANDARD;
 
 /// Time limit for connecting, and again for the request and its response.
 const TIMEOUT: Duration = Duration::from_secs(10);

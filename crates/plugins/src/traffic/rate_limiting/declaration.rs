@@ -9,10 +9,11 @@ use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_limits::counter::Period;
+use tidegate_plugin_kit::fields::redis::{self};
+use tidegate_plugin_kit::limiting::checks::{PATH, STRICT_SECOND_MIN};
+use tidegate_plugin_kit::limiting::strict;
 
-use crate::fields::redis::{self, redis_aliases};
-use crate::limiting::checks::{PATH, STRICT_SECOND_MIN};
-use crate::limiting::strict;
+use crate::old_fields::redis_aliases;
 
 pub(crate) static DECLARATION: PluginDeclaration = PluginDeclaration {
     name: "rate-limiting",

@@ -32,10 +32,11 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::{is_strict, strict_limits};
-use crate::limiting::strict;
-use crate::limiting::subject::LimitBy;
-use crate::limiting::windows::WindowLimits;
-use crate::steps::refuse;
+use tidegate_plugin_kit::limiting::strict;
+use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::limiting::windows::WindowLimits;
+use tidegate_plugin_kit::steps::refuse;
+
 use crate::traffic::rate_limiting::declaration::DECLARATION;
 
 /// The definition of `rate-limiting`.

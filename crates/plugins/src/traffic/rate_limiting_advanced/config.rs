@@ -4,11 +4,11 @@ use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_base::order::Order;
 use tidegate_limits::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
+use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
+use tidegate_plugin_kit::limiting::strict::namespace_id;
+use tidegate_plugin_kit::limiting::subject::LimitBy;
 use uuid::Uuid;
 
-use crate::limiting::identifier::SubjectSelector;
-use crate::limiting::strict::namespace_id;
-use crate::limiting::subject::LimitBy;
 use crate::traffic::rate_limiting_advanced::throttling::ThrottlingConfig;
 
 /// Members that only `rate-limiting-advanced` has are `None` for `service-protection`.

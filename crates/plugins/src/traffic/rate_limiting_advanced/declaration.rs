@@ -7,12 +7,11 @@ use serde_json::Value;
 use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
-
-use crate::fields::{TEXT, enterprise_redis, flag};
-use crate::limiting::checks::{
+use tidegate_plugin_kit::fields::{TEXT, enterprise_redis, flag};
+use tidegate_plugin_kit::limiting::checks::{
     PATH, SLIDING_LIMIT_MAX, STRICT_SECOND_MIN, check_not_negative, check_size, check_status, check_sync_rate,
 };
-use crate::limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
+use tidegate_plugin_kit::limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
 
 /// Declares the config of both plugins, with two lists of further fields at their places in Kong's order.
 macro_rules! config {

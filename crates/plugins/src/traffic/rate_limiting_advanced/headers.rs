@@ -4,8 +4,8 @@ use http::{HeaderName, HeaderValue};
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::values::short_value;
 use tidegate_limits::counter::{AnyLimit, Period};
+use tidegate_plugin_kit::limiting::header_names;
 
-use crate::limiting::header_names;
 use crate::traffic::rate_limiting::response_headers::{self, RATE_LIMIT_LIMIT, RATE_LIMIT_REMAINING, RATE_LIMIT_RESET};
 
 pub(crate) const IETF_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy");

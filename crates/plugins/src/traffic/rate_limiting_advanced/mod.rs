@@ -35,10 +35,11 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::has_shared_queue;
-use crate::limiting::identifier::SubjectSelector;
-use crate::limiting::strict;
-use crate::limiting::windows::WindowLimits;
-use crate::steps::{refuse, wait_then};
+use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
+use tidegate_plugin_kit::limiting::strict;
+use tidegate_plugin_kit::limiting::windows::WindowLimits;
+use tidegate_plugin_kit::steps::{refuse, wait_then};
+
 use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
 use crate::traffic::rate_limiting_advanced::config::AdvancedConfig;
 use crate::traffic::rate_limiting_advanced::headers::{IETF_POLICY, IETF_STATE, WindowHeaders};

@@ -10,8 +10,7 @@ use tidegate_core::plugin::entry::document::{LoggedArguments, LoggedEntity, Logg
 use tidegate_core::plugin::exchange::details::ExchangeDetails;
 use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_entity::Doc;
-
-use crate::decode::body::{BodyFields, forwarded_body};
+use tidegate_plugin_kit::decode::body::{BodyFields, forwarded_body};
 
 /// Returns the document. Absent values have no member.
 pub(super) fn document(exchange: &Exchange<'_>, node: &NodeIdentity, message: Option<&str>) -> Value {

@@ -20,10 +20,9 @@ use tidegate_entity::declare::check;
 use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-
-use crate::decode::header_config::{final_status, header_name, header_value};
-use crate::decode::request_headers::spelled_values;
-use crate::fields::flag;
+use tidegate_plugin_kit::decode::header_config::{final_status, header_name, header_value};
+use tidegate_plugin_kit::decode::request_headers::spelled_values;
+use tidegate_plugin_kit::fields::flag;
 
 /// The definition of `request-termination`.
 pub static PLUGIN: PluginDefinition =

@@ -20,13 +20,14 @@ use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration}
 use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit};
+use tidegate_plugin_kit::decode::header_config::header_name;
+use tidegate_plugin_kit::fields::redis::{self};
+use tidegate_plugin_kit::fields::{TEXT, flag};
+use tidegate_plugin_kit::limiting::subject::LimitBy;
+use tidegate_plugin_kit::steps::refuse;
 use uuid::Uuid;
 
-use crate::decode::header_config::header_name;
-use crate::fields::redis::{self, redis_aliases};
-use crate::fields::{TEXT, flag};
-use crate::limiting::subject::LimitBy;
-use crate::steps::refuse;
+use crate::old_fields::redis_aliases;
 use crate::traffic::rate_limiting::declaration::decreasing_limit;
 use crate::traffic::rate_limiting::period_limits;
 use crate::traffic::rate_limiting::response_headers::number_header;

@@ -2,8 +2,8 @@ use prost_reflect::DynamicMessage;
 use serde_json::{Value, json};
 use tidegate_core::plugin::Plugin;
 use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_plugin_kit::decode::content_coding::gzip;
 
-use crate::decode::content_coding::gzip;
 use crate::testing::build_validated;
 use crate::transform::transcoding::tests::{ServiceResponse, access, frame, load, request, write_files};
 

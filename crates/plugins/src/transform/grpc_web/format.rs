@@ -4,8 +4,8 @@ use base64::Engine;
 use http::HeaderValue;
 use prost_reflect::MessageDescriptor;
 use tidegate_core::plugin::Exchange;
+use tidegate_plugin_kit::decode::lenient_base64;
 
-use crate::decode::lenient_base64;
 use crate::transform::transcoding::frames::{Frame, MESSAGE_BYTES_MAX, PLAIN};
 use crate::transform::transcoding::input_rules::InputRules;
 use crate::transform::transcoding::json_dialect::{JsonDialect, media_types};

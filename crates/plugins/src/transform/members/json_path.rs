@@ -3,8 +3,7 @@
 use tidegate_entity::Doc;
 use tidegate_entity::declare::Violation;
 use tidegate_entity::declare::rules::{is_vault_reference, value_at};
-
-use crate::fields::split_pair;
+use tidegate_plugin_kit::fields::split_pair;
 
 /// Maximum number of steps. An edit parses the body once for each.
 const STEPS_MAX: usize = 32;

@@ -2,8 +2,8 @@
 //! text.
 
 use bytes::Bytes;
+use tidegate_plugin_kit::decode::json_object::{JsonObject, tolerant_elements};
 
-use crate::decode::json_object::{JsonObject, tolerant_elements};
 use crate::transform::members::json_path::{JsonPath, JsonStep};
 
 /// One level of a document.

@@ -3,8 +3,7 @@
 use serde::Deserialize;
 use serde_json::{Number, Value};
 use tidegate_entity::declare::{Check, Field};
-
-use crate::fields::list;
+use tidegate_plugin_kit::fields::list;
 
 /// An element is the type of the value at the same position in the list beside it.
 pub(crate) const JSON_TYPES: Field =

@@ -8,11 +8,11 @@ use http::header::{CONTENT_ENCODING, CONTENT_TYPE};
 use http::{Method, StatusCode};
 use tidegate_core::plugin::values::parameter::arguments;
 use tidegate_core::plugin::{Exchange, PluginResponse};
+use tidegate_plugin_kit::decode::body::{forwarded_body, has_foreign_charset};
+use tidegate_plugin_kit::decode::content_coding::{ContentCoding, DecodingError};
+use tidegate_plugin_kit::decode::json_object::{has_json_suffix, may_have_member};
+use tidegate_plugin_kit::decode::request_headers::{is_hop_by_hop, other_spellings};
 
-use crate::decode::body::{forwarded_body, has_foreign_charset};
-use crate::decode::content_coding::{ContentCoding, DecodingError};
-use crate::decode::json_object::{has_json_suffix, may_have_member};
-use crate::decode::request_headers::{is_hop_by_hop, other_spellings};
 use crate::transform::members::json_tree::JsonTree;
 use crate::transform::request_transformer::arguments::ArgumentList;
 use crate::transform::request_transformer::changes::{EditableFields, MemberChanges, is_alias};

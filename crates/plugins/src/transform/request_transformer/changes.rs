@@ -3,10 +3,10 @@
 use std::borrow::Cow;
 
 use serde_json::Value;
+use tidegate_lua::call::LuaCall;
+use tidegate_plugin_kit::decode::json_object::JsonObject;
+use tidegate_plugin_kit::fields::split_pair;
 
-use crate::decode::json_object::JsonObject;
-use crate::fields::split_pair;
-use crate::lua::call::LuaCall;
 use crate::transform::members::json_path::{JsonPath, PathSyntax};
 use crate::transform::members::json_tree::{JsonTree, MissingParent};
 use crate::transform::members::json_type::JsonType;

@@ -1,8 +1,8 @@
 //! The config of `request-transformer`, and of `request-transformer-advanced`, which has more fields.
 
 use serde::Deserialize;
+use tidegate_plugin_kit::fields::null_as_default;
 
-use crate::fields::null_as_default;
 use crate::transform::members::json_type::JsonType;
 
 /// The config as it is stored.

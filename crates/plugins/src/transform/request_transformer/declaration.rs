@@ -4,9 +4,9 @@ use serde_json::Value;
 use tidegate_entity::declare::fields::PROTOCOLS;
 use tidegate_entity::declare::{Check, DescribedCheck, DocumentRule, Field, Literal, RecordSchema, format};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_lua as lua;
+use tidegate_plugin_kit::fields::{IS_PAIR, RENAMED_HEADER, TEXT, check_header_name, flag, list, split_pair};
 
-use crate::fields::{IS_PAIR, RENAMED_HEADER, TEXT, check_header_name, flag, list, split_pair};
-use crate::lua;
 use crate::transform::members::json_path;
 use crate::transform::members::json_type::JSON_TYPES;
 use crate::transform::request_transformer::template::{Template, syntax_error};

@@ -4,11 +4,11 @@ use std::borrow::Cow;
 
 use http::header::{HOST, HeaderName, HeaderValue};
 use tidegate_core::plugin::Exchange;
+use tidegate_lua::call::LuaCall;
+use tidegate_plugin_kit::decode::header_config::changeable_header;
+use tidegate_plugin_kit::decode::request_headers::{is_hop_by_hop, other_spellings, spelled_values};
+use tidegate_plugin_kit::fields::split_pair;
 
-use crate::decode::header_config::changeable_header;
-use crate::decode::request_headers::{is_hop_by_hop, other_spellings, spelled_values};
-use crate::fields::split_pair;
-use crate::lua::call::LuaCall;
 use crate::transform::request_transformer::changes::ChangeType;
 use crate::transform::request_transformer::config::RequestTransformerConfig;
 use crate::transform::request_transformer::template::{Template, TemplateValues};

@@ -24,12 +24,12 @@ use serde::Deserialize;
 use tidegate_core::plugin::exchange::body_members::{MemberUse, MembersRead, RestrictedNames};
 use tidegate_core::plugin::tools::NodeIdentity;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_lua as lua;
+use tidegate_lua::call::{LuaCall, LuaPhase};
+use tidegate_plugin_kit::fields::split_pair;
+use tidegate_plugin_kit::steps::refuse;
 use uuid::Uuid;
 
-use crate::fields::split_pair;
-use crate::lua;
-use crate::lua::call::{LuaCall, LuaPhase};
-use crate::steps::refuse;
 use crate::transform::request_transformer::arguments::ArgumentList;
 use crate::transform::request_transformer::body::BODY_BYTES_MAX;
 use crate::transform::request_transformer::changes::MemberChanges;

@@ -1,8 +1,8 @@
 //! The fields of a multipart body.
 
 use bytes::Bytes;
+use tidegate_plugin_kit::decode::body::split_multipart;
 
-use crate::decode::body::split_multipart;
 use crate::transform::request_transformer::changes::{EditableFields, EditableMembers, is_alias};
 
 /// The parts of a multipart body. Unchanged parts are kept byte for byte.

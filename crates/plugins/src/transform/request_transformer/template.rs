@@ -7,10 +7,10 @@
 use std::borrow::Cow;
 
 use percent_encoding::percent_decode;
+use tidegate_lua as lua;
+use tidegate_lua::call::LuaCall;
+use tidegate_lua::chunk::LuaChunk;
 
-use crate::lua;
-use crate::lua::call::LuaCall;
-use crate::lua::chunk::LuaChunk;
 use crate::transform::request_transformer::field_expression::FieldExpression;
 
 /// A template, split at its expressions.

@@ -1,9 +1,9 @@
 //! The changes of each part of a request, and templates.
 
 use serde_json::{Value, json};
+use tidegate_plugin_kit::decode::content_coding::gzip;
 
 use super::*;
-use crate::decode::content_coding::gzip;
 use crate::testing::{ExchangeFixture, build_validated, describe};
 
 /// Runs the plugin and returns the result of `access`.

@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use tidegate_entity::Kind;
 use tidegate_entity::write::{Intent, prepare_standalone};
+use tidegate_plugin_kit::decode::content_coding::gzip;
 
 use super::*;
 use crate::bundled::declarations;
-use crate::decode::content_coding::gzip;
 use crate::testing::{ExchangeFixture, build_validated};
 use crate::transform::response_transformer::json::JSON_BYTES_MAX;
 use crate::transform::response_transformer::tests::{JSON, head};

@@ -6,8 +6,8 @@ use tidegate_entity::declare::check::is_nonempty;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::declare::{Check, DocumentRule, Field, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::fields::{PAIR, RENAMED_HEADER, TEXT, flag, list, split_pair};
 
-use crate::fields::{PAIR, RENAMED_HEADER, TEXT, flag, list, split_pair};
 use crate::transform::members::json_path;
 use crate::transform::members::json_type::JSON_TYPES;
 use crate::transform::response_transformer::conditions::statuses;

@@ -4,9 +4,9 @@ use http::header::{HeaderMap, HeaderName, HeaderValue, SET_COOKIE};
 use smallvec::SmallVec;
 use tidegate_entity::syntax::bounded_regex::SearchBudget;
 use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
+use tidegate_plugin_kit::decode::header_config::{changeable_response_header, header_value};
+use tidegate_plugin_kit::fields::split_pair;
 
-use crate::decode::header_config::{changeable_response_header, header_value};
-use crate::fields::split_pair;
 use crate::transform::response_transformer::conditions::OperationSet;
 use crate::transform::response_transformer::conditions::ResponseOperation::{Add, Append, Remove, Rename, Replace};
 use crate::transform::response_transformer::config::Config;

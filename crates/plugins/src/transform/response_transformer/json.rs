@@ -5,10 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::Value;
 use tidegate_core::plugin::BodyFilter;
+use tidegate_plugin_kit::decode::content_coding::{ContentCoding, DecodingError};
+use tidegate_plugin_kit::decode::json_object::may_have_member;
+use tidegate_plugin_kit::fields::split_pair;
 
-use crate::decode::content_coding::{ContentCoding, DecodingError};
-use crate::decode::json_object::may_have_member;
-use crate::fields::split_pair;
 use crate::transform::members::json_path::{JsonPath, PathSyntax};
 use crate::transform::members::json_tree::{JsonTree, MissingParent};
 use crate::transform::members::json_type::JsonType;

@@ -30,8 +30,8 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::exchange::body_members::MemberUse;
 use tidegate_core::plugin::exchange::response_control::ResponseOverride;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_plugin_kit::decode::content_coding::remove_coding;
 
-use crate::decode::content_coding::remove_coding;
 use crate::transform::response_transformer::conditions::{OperationSet, ResponseOperation, StatusConditions};
 use crate::transform::response_transformer::config::Config;
 use crate::transform::response_transformer::headers::HeaderOperations;

@@ -2,9 +2,9 @@
 
 use http::header::{CONTENT_ENCODING, HeaderName};
 use serde_json::{Value, json};
+use tidegate_plugin_kit::decode::content_coding::gzip;
 
 use super::*;
-use crate::decode::content_coding::gzip;
 use crate::testing::{ExchangeFixture, build_validated};
 use crate::transform::response_transformer::json::JSON_BYTES_MAX;
 

@@ -4,10 +4,10 @@ use http::StatusCode;
 use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, ETAG, HeaderValue};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::{BodyFilter, Exchange};
+use tidegate_plugin_kit::decode::body::has_foreign_charset;
+use tidegate_plugin_kit::decode::content_coding::ContentCoding;
+use tidegate_plugin_kit::decode::json_object::has_json_suffix;
 
-use crate::decode::body::has_foreign_charset;
-use crate::decode::content_coding::ContentCoding;
-use crate::decode::json_object::has_json_suffix;
 use crate::transform::response_transformer::json::JsonPlan;
 
 /// What happens to the body of a response. Passed from `header_filter` to `body_filter`.

@@ -6,8 +6,8 @@ use http::HeaderMap;
 use prost_reflect::{DynamicMessage, FieldDescriptor, MethodDescriptor};
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::exchange::body_members::{DocumentEditor, EditorsApplied, MemberEdits};
+use tidegate_plugin_kit::decode::content_coding::ContentCoding;
 
-use crate::decode::content_coding::ContentCoding;
 use crate::transform::transcoding::frames::{COMPRESSED, Frame, MESSAGE_BYTES_MAX, PLAIN};
 use crate::transform::transcoding::json_dialect::JsonDialect;
 use crate::transform::transcoding::json_writer::write_message;

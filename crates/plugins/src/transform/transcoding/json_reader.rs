@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use prost_reflect::{DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, Value};
 use serde_json::Value as Json;
+use tidegate_plugin_kit::decode::lenient_base64;
 
-use crate::decode::lenient_base64;
 use crate::transform::transcoding::json_dialect::JsonDialect;
 use crate::transform::transcoding::status::CallRefusal;
 

@@ -1,0 +1,59 @@
+//! The plugin `ai-rate-limiting-advanced`: budgets of tokens or money for the calls that the other plugins of this
+//! category make. `budget` decides them.
+//!
+//! Departures from Kong: a call reserves before it is sent, and budgets can be strict. The strategies `cluster` and
+//! `redis` both use the counts that nodes exchange. Counts by Lua functions are refused.
+
+mod config;
+mod declaration;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use serde::Deserialize;
+use tidegate_core::plugin::limits::DeclaredLimits;
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
+use tidegate_limits::counter::usage::Meter;
+use uuid::Uuid;
+
+use crate::ai_rate_limiting_advanced::config::BudgetConfig;
+use crate::budget::admission::ExchangeBudgets;
+use crate::budget::rules::BudgetRules;
+
+/// The definition of `ai-rate-limiting-advanced`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &declaration::DECLARATION, credentials: None, build: Some(build) };
+
+struct BudgetPlugin(Arc<BudgetRules>);
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let config = BudgetConfig::deserialize(build.config).map_err(|error| error.to_string())?;
+    let mut rules = config.rules(build.id, build.scope)?;
+    config::add_headers(&mut rules);
+    Ok(Box::new(BudgetPlugin(Arc::new(rules))))
+}
+
+impl Plugin for BudgetPlugin {
+    fn limits(&self) -> DeclaredLimits {
+        let limits = self.0.policies.iter().flat_map(|policy| &policy.limits);
+        DeclaredLimits::of(self.0.consistency, limits.map(|limit| (self.0.family(limit), limit.limit)))
+    }
+
+    fn set_consumer_group(&mut self, id: Uuid) {
+        if let Some(rules) = Arc::get_mut(&mut self.0) {
+            rules.identifier.set_consumer_group(id);
+        }
+    }
+
+    fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
+        self.0.meters(exchange)
+    }
+
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        self.0.identifier.forward_only_subject(exchange);
+        exchange
+            .extensions
+            .insert(ExchangeBudgets { rules: Arc::clone(&self.0), clock: (exchange.now_ms, Instant::now()) });
+        Step::Continue
+    }
+}

@@ -1,0 +1,116 @@
+//! The plugin `ai-response-transformer`: replaces the body of a response by what a language model makes of it.
+//!
+//! Departure from Kong: the proxy sends the request to the service, with its balancer and retries.
+
+use std::sync::Arc;
+
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, ETAG};
+use http::{HeaderValue, StatusCode};
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use tidegate_core::plugin::exchange::response_control::{
+    BUFFERED_RESPONSE_BYTES_MAX, BufferedResponse, ResponseBuffering, ResponseInPhase,
+};
+use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_entity::declare::{Field, Literal, RecordSchema};
+use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_plugin_kit::decode::content_coding::ContentCoding;
+use tidegate_plugin_kit::decode::header_config::{changeable_header, final_status, header_value};
+use tidegate_plugin_kit::fields::{flag, host, port};
+
+use crate::call::ask::Rewriter;
+use crate::call::proxy::ReadAnswer;
+use crate::client::error::{ClientFormat, Refusal};
+use crate::llm;
+
+/// The definition of `ai-response-transformer`.
+pub static PLUGIN: PluginDefinition =
+    PluginDefinition { declaration: &DECLARATION, credentials: None, build: Some(build) };
+
+static DECLARATION: PluginDeclaration = PluginDeclaration {
+    name: "ai-response-transformer",
+    priority: 768,
+    config: RecordSchema::of(&[
+        Field::string("prompt").required(),
+        Field::string("transformation_extract_pattern"),
+        flag("parse_llm_response_json_instructions", false).required(),
+        Field::integer("http_timeout").required().default(Literal::Int(60_000)),
+        flag("https_verify", true).required(),
+        llm::MAX_REQUEST_BODY_SIZE,
+        host("http_proxy_host"),
+        port("http_proxy_port"),
+        host("https_proxy_host"),
+        port("https_proxy_port"),
+        Field::record("llm", &llm::RECORD).required(),
+    ]),
+    rules: llm::TRANSFORMER_RULES,
+    ..PluginDeclaration::EMPTY
+};
+
+struct ResponseRewriting {
+    rewriter: Arc<Rewriter>,
+    /// Whether the answer is an `Instructions`.
+    has_instructions: bool,
+}
+
+/// The response that a model asks for.
+#[derive(Deserialize)]
+struct Instructions {
+    status: Option<u16>,
+    headers: Option<Map<String, Value>>,
+    body: Option<Value>,
+}
+
+fn build(build: BuildContext<'_>) -> BuildResult {
+    let has_instructions = build.config.get("parse_llm_response_json_instructions").is_some_and(|flag| flag == true);
+    Ok(Box::new(ResponseRewriting { rewriter: Rewriter::new(&build, "ai.ai-response-transformer")?, has_instructions }))
+}
+
+impl Plugin for ResponseRewriting {
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        exchange.request_edits.headers.set(&ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+        exchange.extensions.insert(ResponseBuffering::ForResponsePhase);
+        Step::Continue
+    }
+
+    fn response(&self, exchange: &mut Exchange<'_>) -> Step {
+        let (format, has_instructions) = (ClientFormat::OpenAi.or_detected(exchange), self.has_instructions);
+        let of_model = exchange.extensions.remove::<ReadAnswer>().map(|answer| answer.0);
+        let body = of_model.or(exchange.extensions.find::<BufferedResponse>().map(|response| response.body.clone()));
+        let (Some(body), Some(ResponseInPhase(head))) =
+            (body.filter(|body| !body.is_empty()), exchange.extensions.find_mut())
+        else {
+            return Step::Continue;
+        };
+        let (status, coding) = (head.status, ContentCoding::of(head.headers.get_all(CONTENT_ENCODING).iter()));
+        for name in [CONTENT_ENCODING, CONTENT_LENGTH, ETAG] {
+            head.headers.remove(name);
+        }
+        let Some(decoded) = coding.and_then(|coding| coding.decode(&body, BUFFERED_RESPONSE_BYTES_MAX).ok()) else {
+            return Refusal::new(StatusCode::BAD_GATEWAY, "the response of the service cannot be decompressed")
+                .respond(format);
+        };
+        self.rewriter.rewrite(decoded.as_deref().unwrap_or(&body), exchange, move |_, answer| {
+            let response = answer.and_then(|answer| match has_instructions {
+                false => Ok(PluginResponse::Exit { status, headers: Vec::new(), body: answer.into() }),
+                true => follow(&answer, status).map_err(|reason| {
+                    let message = format!("failed to parse JSON response instructions from AI backend: {reason}");
+                    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, message)
+                }),
+            });
+            response.map_or_else(|refusal| refusal.respond(format), Step::Respond)
+        })
+    }
+}
+
+/// Returns the response that an answer describes. `status`: that of the service.
+fn follow(answer: &str, status: StatusCode) -> Result<PluginResponse, String> {
+    let instructions: Instructions = serde_json::from_str(answer).map_err(|error| error.to_string())?;
+    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let mut headers = Vec::new();
+    for (name, value) in instructions.headers.unwrap_or_default() {
+        headers.extend(changeable_header(&name)?.zip(Some(header_value(&text(value))?)));
+    }
+    let status = instructions.status.map_or(Ok(status), final_status)?;
+    Ok(PluginResponse::Exit { status, headers, body: instructions.body.map_or_else(|| answer.to_owned(), text).into() })
+}

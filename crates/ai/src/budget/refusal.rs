@@ -1,0 +1,47 @@
+//! The response to a call that a budget does not cover.
+
+use std::hash::{BuildHasher, RandomState};
+
+use http::header::RETRY_AFTER;
+use http::{HeaderName, HeaderValue};
+
+use crate::budget::rules::{AppliedLimit, BudgetRules};
+use crate::client::error::Refusal;
+
+/// The libraries of OpenAI and Anthropic obey this header.
+static SHOULD_RETRY: HeaderName = HeaderName::from_static("x-should-retry");
+/// Longest wait in seconds that a library is asked to sleep through. Anthropic's would otherwise sleep for days.
+const RETRY_WAIT_MAX_S: u64 = 60;
+
+/// A limit that lacks room for a call.
+pub(super) struct Exceeded<'a, 'r> {
+    pub applied: &'a AppliedLimit<'r>,
+    /// Seconds until it has room.
+    pub wait_s: u64,
+    /// Whether the call is larger than the whole limit.
+    pub never_fits: bool,
+}
+
+pub(super) fn refusal(rules: &BudgetRules, exceeded: &[Exceeded<'_, '_>]) -> Refusal {
+    let mut labels: Vec<&str> = exceeded.iter().map(|it| it.applied.policy.label.as_str()).collect();
+    labels.dedup();
+    let message = match rules.hides_providers {
+        true => rules.error_message.trim_end_matches(" for provider(s): ").to_owned(),
+        false => rules.error_message.clone() + &labels.join(", "),
+    };
+    let reset_s = exceeded.iter().map(|it| it.wait_s).max().unwrap_or(1);
+    let jitter_s = RandomState::new().hash_one(reset_s) % rules.jitter_max_s.saturating_add(1);
+    let is_hopeful = reset_s <= RETRY_WAIT_MAX_S && !exceeded.iter().any(|it| it.never_fits);
+    let mut headers = vec![
+        (RETRY_AFTER, reset_s.saturating_add(jitter_s).into()),
+        (SHOULD_RETRY.clone(), HeaderValue::from_static(if is_hopeful { "true" } else { "false" })),
+    ];
+    let of_limits = exceeded.iter().map(|it| (format!("-{}", it.applied.limit.suffix), it.wait_s));
+    for (suffix, wait_s) in of_limits.chain([(String::new(), reset_s)]).filter(|_| rules.has_client_headers) {
+        for (word, seconds) in [("reset", wait_s), ("retry-after", wait_s.saturating_add(jitter_s))] {
+            let name = HeaderName::try_from(format!("x-ai-ratelimit-{word}{suffix}"));
+            headers.extend(name.ok().map(|name| (name, seconds.into())));
+        }
+    }
+    Refusal { status: rules.error_code, message, headers }
+}

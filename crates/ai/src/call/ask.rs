@@ -1,0 +1,167 @@
+//! What both transformers do: send a text to a model with an instruction, and take the text of its answer.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::tools::outbound::{HttpCall, HttpProxy, HttpReply, Outbound, OutboundError, Security};
+use tidegate_core::plugin::{BodyFilter, BuildContext, Exchange, Resume, Step};
+use tidegate_entity::syntax::bounded_regex::SearchBudget;
+use tidegate_entity::syntax::bounded_regex::pcre::PcrePattern;
+
+use crate::call::answer::{ANSWER_BYTES_MAX, AnswerFilter, AnswerPlan};
+use crate::call::prepare::{Draft, PreparedCall};
+use crate::call::record::{CallEnd, Caller};
+use crate::chat::event::Finish;
+use crate::client::error::{ClientFormat, Refusal};
+use crate::client::request::{ModelRequest, ReceivedBody, RouteType};
+use crate::model::target::{ModelTarget, TargetConfig};
+
+#[derive(Deserialize)]
+struct Config {
+    prompt: String,
+    transformation_extract_pattern: Option<String>,
+    http_timeout: i64,
+    https_verify: bool,
+    http_proxy_host: Option<String>,
+    http_proxy_port: Option<u16>,
+    https_proxy_host: Option<String>,
+    https_proxy_port: Option<u16>,
+    llm: TargetConfig,
+}
+
+/// A model and the instruction for it.
+pub(crate) struct Rewriter {
+    caller: Caller,
+    target: Arc<ModelTarget>,
+    prompt: String,
+    pattern: Option<PcrePattern>,
+    timeout: Duration,
+    verifies: bool,
+    /// For HTTP and for HTTPS.
+    proxies: [Option<Arc<HttpProxy>>; 2],
+    outbound: Arc<dyn Outbound>,
+}
+
+impl Rewriter {
+    /// `log_name`: the member of the log document.
+    pub(crate) fn new(build: &BuildContext<'_>, log_name: &'static str) -> Result<Arc<Self>, String> {
+        let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
+        let proxy = |host: Option<String>, port: Option<u16>| {
+            host.zip(port).map(|(host, port)| Arc::new(HttpProxy { host: host.into(), port, authorization: None }))
+        };
+        let pattern = config.transformation_extract_pattern.map(|pattern| {
+            PcrePattern::anywhere(&format!("(?im){pattern}"))
+                .map_err(|error| error.message(&pattern, format!("'{pattern}' is not a valid regex")))
+        });
+        Ok(Arc::new(Self {
+            caller: Caller { id: build.id, log_name },
+            target: Arc::new(ModelTarget::new(config.llm, build.tools)?),
+            prompt: config.prompt,
+            pattern: pattern.transpose()?,
+            timeout: Duration::from_millis(config.http_timeout.clamp(1, i32::MAX.into()).unsigned_abs()),
+            verifies: config.https_verify,
+            proxies: [
+                proxy(config.http_proxy_host, config.http_proxy_port),
+                proxy(config.https_proxy_host, config.https_proxy_port),
+            ],
+            outbound: Arc::clone(&build.tools.functions),
+        }))
+    }
+
+    /// Sends `text` to the model, and continues with the answer.
+    pub(crate) fn rewrite(
+        self: &Arc<Self>,
+        text: &[u8],
+        exchange: &mut Exchange<'_>,
+        then: impl FnOnce(&mut Exchange<'_>, Result<String, Refusal>) -> Step + 'static,
+    ) -> Step {
+        let draft = match self.draft(text, exchange) {
+            Ok(draft) => draft,
+            Err(refusal) => return then(exchange, Err(refusal)),
+        };
+        let rewriter = Arc::clone(self);
+        let send = move |exchange: &mut Exchange<'_>, prepared| match prepared {
+            Ok(PreparedCall { call, plan }) => Step::Wait(Box::pin(async move {
+                let reply = rewriter.outbound.http(rewriter.routed(call)).await;
+                let answer = read_reply(reply, plan).and_then(|answer| rewriter.extract(answer));
+                let resume: Resume = Box::new(move |exchange| then(exchange, answer.map_err(Refusal::from)));
+                resume
+            })),
+            Err(refusal) => then(exchange, Err(refusal)),
+        };
+        draft.prepare(exchange, Box::new(send))
+    }
+
+    fn draft(&self, text: &[u8], exchange: &Exchange<'_>) -> Result<Draft, Refusal> {
+        let text = str::from_utf8(text).map_err(|_| Refusal::bad_request("the body is no text in UTF-8"))?;
+        let chat = json!({"messages": [{"role": "system", "content": self.prompt}, {"role": "user", "content": text}]});
+        let received = ReceivedBody::new(Some(Bytes::from(chat.to_string())), "", false);
+        let request = ModelRequest::new(received, RouteType::Chat, ClientFormat::OpenAi)?;
+        Draft::new(self.caller, Arc::clone(&self.target), request, None, exchange)
+    }
+
+    /// Applies the options for the connection.
+    fn routed(&self, mut call: HttpCall) -> HttpCall {
+        call.remote.proxy = self.proxies[usize::from(call.remote.is_encrypted())].clone();
+        if let Security::Tls { verify, .. } = &mut call.remote.security {
+            *verify = self.verifies;
+        }
+        HttpCall { connect_timeout: self.timeout, timeout: self.timeout, body_max: ANSWER_BYTES_MAX, ..call }
+    }
+
+    /// Returns the first match of the pattern.
+    fn extract(&self, answer: String) -> Result<String, String> {
+        let found = match &self.pattern {
+            None => return Ok(answer),
+            Some(PcrePattern::Linear(regex)) => {
+                regex.find(answer.as_bytes(), &SearchBudget::default()).map(|it| it.range())
+            }
+            Some(PcrePattern::Backtracking(regexes)) => {
+                regexes.last().and_then(|it| Some(it.find(&answer).ok()??.range()))
+            }
+        };
+        let found = found.and_then(|range| answer.get(range));
+        found.map(str::to_owned).ok_or_else(|| "AI response did not match specified regular expression".to_owned())
+    }
+}
+
+/// Returns the text of an answer. The errors are Kong's.
+fn read_reply(reply: Result<HttpReply, OutboundError>, plan: AnswerPlan) -> Result<String, String> {
+    let failed = |reason: &str| format!("failed to introspect request with AI service: {reason}");
+    let HttpReply { status, headers, body } = reply.map_err(|error| {
+        let was_sent = matches!(
+            error,
+            OutboundError::Timeout { .. } | OutboundError::Broken { .. } | OutboundError::ReplyTooLarge { .. }
+        );
+        plan.record.end(if was_sent { CallEnd::BrokenOff } else { CallEnd::NotServed });
+        tracing::warn!(%error, "request to the language model of a transformer failed");
+        failed("no response")
+    })?;
+    if !status.is_success() {
+        plan.record.end(CallEnd::NotServed);
+        return Err(failed(&format!("status code {}", status.as_u16())));
+    }
+    let (mut head, mut answer) = (ResponseHead::default(), Vec::new());
+    head.headers = headers;
+    let mut filter = AnswerFilter::new(plan, status, &mut head);
+    filter.filter(&body, true, &mut answer);
+    filter.error.map_or(Ok(()), |reason| Err(failed(&reason)))?;
+    let choice =
+        serde_json::from_slice::<Value>(&answer).unwrap_or_default().pointer_mut("/choices/0").map(Value::take);
+    let choice = choice.ok_or("no 'choices' in upstream AI service response")?;
+    let (message, reason) = (&choice["message"], &choice["finish_reason"]);
+    let is_refused = message["refusal"].as_str().is_some_and(|text| !text.is_empty());
+    let finish = if is_refused { Some(Finish::Filtered) } else { reason.as_str().and_then(Finish::named) };
+    match (finish, message["content"].as_str()) {
+        (Some(Finish::Filtered), _) => Err(failed("the answer breached the content safety of the provider")),
+        (_, None) => Err(failed("the answer has no text")),
+        (_, Some(text)) if matches!(finish, Some(Finish::Stop | Finish::StopSequence)) || reason.is_null() => {
+            Ok(text.to_owned())
+        }
+        _ => Err(failed(&format!("the model did not complete its answer: the reason is {reason}"))),
+    }
+}

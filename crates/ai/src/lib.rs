@@ -1,0 +1,30 @@
+//! Plugins for language models, and the code that they share.
+//!
+//! A request of a `client` is read into a `chat` and written for a `provider`, unless both have the same format. `model`
+//! has what a config says about the provider, `budget` reserves tokens, and `call` runs these steps in order.
+
+pub mod ai_prompt_decorator;
+pub mod ai_prompt_guard;
+pub mod ai_prompt_template;
+pub mod ai_proxy;
+pub mod ai_proxy_advanced;
+pub mod ai_rate_limiting_advanced;
+pub mod ai_request_transformer;
+pub mod ai_response_transformer;
+mod budget;
+mod call;
+mod chat;
+mod client;
+mod frames;
+pub mod llm;
+mod model;
+mod provider;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod testing;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;
+
+/// The sentences about the plugins of this crate and their fields, for `Descriptions::parse`.
+pub const DESCRIPTIONS: &str = include_str!("descriptions.txt");

@@ -1,0 +1,22 @@
+//! Plugins that identify the consumer of a request.
+
+pub mod authentication;
+pub mod basic_auth;
+mod digest;
+pub mod hmac_auth;
+pub mod jwt;
+pub mod key_auth;
+pub mod ldap_auth;
+pub mod login;
+pub mod mtls_auth;
+pub mod oauth2;
+pub mod openid_connect;
+mod recently_used;
+pub mod session;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod testing;
+
+/// The sentences about the plugins of this crate and their fields, for `Descriptions::parse`.
+pub const DESCRIPTIONS: &str =
+    concat!(include_str!("descriptions.txt"), include_str!("openid_connect/descriptions.txt"));

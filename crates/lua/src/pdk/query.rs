@@ -1,0 +1,54 @@
+//! Converts query strings and forms between Lua and their encoding.
+
+use mlua::{Lua, Table, Value};
+use percent_encoding::percent_encode;
+use tidegate_core::plugin::values::parameter::{ENCODED_ARGUMENT, arguments};
+
+use crate::engine::arguments::{LuaResult, failure};
+use crate::pdk::values::{add_member, listed, scalar_text, type_of};
+
+/// Returns a table of at most `len_max` arguments. An argument without `=` is `true`, and one that occurs several times
+/// has a list.
+pub(super) fn arguments_table(lua: &Lua, form: &[u8], len_max: usize) -> LuaResult {
+    let (table, mut all) = (lua.create_table()?, arguments(form));
+    for (name, value) in all.by_ref().take(len_max) {
+        add_member(lua, &table, &name, argument_value(lua, value.as_deref())?)?;
+    }
+    listed(lua, table, all.next().is_some())
+}
+
+/// Returns the value of an argument; `true` for one without `=`.
+pub(super) fn argument_value(lua: &Lua, value: Option<&[u8]>) -> LuaResult<Value> {
+    value.map_or(Ok(Value::Boolean(true)), |value| lua.create_string(value).map(Value::String))
+}
+
+/// Returns the query string or form with these arguments, sorted by name as in Kong.
+pub(super) fn encode_arguments(table: &Table) -> LuaResult<String> {
+    let escape = |text: &[u8]| percent_encode(text, ENCODED_ARGUMENT).to_string();
+    let mut pairs: Vec<(String, Option<String>)> = Vec::new();
+    table.for_each(|name: Value, value: Value| {
+        let Value::String(name) = name else { return Err(failure("arg keys must be strings")) };
+        let mut add = |value: Value| {
+            let text = match value {
+                Value::Boolean(false) => return Ok(()),
+                Value::Boolean(true) => None,
+                value => Some(
+                    scalar_text(&value)
+                        .ok_or_else(|| failure(format!("attempt to use {} as query arg value", type_of(&value))))?,
+                ),
+            };
+            pairs.push((escape(&name.as_bytes()), text.as_deref().map(escape)));
+            Ok(())
+        };
+        match value {
+            Value::Table(list) => list.sequence_values().try_for_each(|item| add(item?)),
+            value => add(value),
+        }
+    })?;
+    pairs.sort_by(|(one, _), (other, _)| one.cmp(other));
+    let pairs = pairs.into_iter().map(|(name, value)| match value {
+        Some(value) => format!("{name}={value}"),
+        None => name,
+    });
+    Ok(pairs.collect::<Vec<_>>().join("&"))
+}

@@ -1,0 +1,87 @@
+//! Decompresses bodies, so that plugins can edit them.
+
+use std::io::Read;
+
+use flate2::read::{MultiGzDecoder, ZlibDecoder};
+use http::header::CONTENT_ENCODING;
+use http::{HeaderMap, HeaderValue};
+
+/// Not a registered coding. A service sends it to keep the proxy of Fly.io from compressing the response.
+const NONE: &str = "none";
+
+/// A value of `Content-Encoding` that can be decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ContentCoding {
+    Identity,
+    Gzip,
+    Deflate,
+}
+
+/// Why a body cannot be decompressed.
+#[derive(Debug, PartialEq, Eq)]
+pub enum DecodingError {
+    TooLong,
+    Corrupt,
+}
+
+impl ContentCoding {
+    /// Parses the name of a coding; `None` if it cannot be decoded.
+    pub fn named(name: &[u8]) -> Option<Self> {
+        let names = [
+            ("", Self::Identity),
+            ("identity", Self::Identity),
+            (NONE, Self::Identity),
+            ("gzip", Self::Gzip),
+            ("x-gzip", Self::Gzip),
+            ("deflate", Self::Deflate),
+        ];
+        names
+            .into_iter()
+            .find(|(known, _)| name.trim_ascii().eq_ignore_ascii_case(known.as_bytes()))
+            .map(|(_, coding)| coding)
+    }
+
+    /// Whether a value of `Content-Encoding` means that the body is not compressed.
+    pub fn is_identity(value: &[u8]) -> bool {
+        Self::named(value) == Some(Self::Identity)
+    }
+
+    /// Reads the values of `Content-Encoding`; `None` for an unknown coding, or for several.
+    pub fn of<'v>(mut values: impl Iterator<Item = &'v HeaderValue>) -> Option<Self> {
+        let Some(first) = values.next() else { return Some(Self::Identity) };
+        Self::named(first.as_bytes()).filter(|_| values.next().is_none())
+    }
+
+    /// Returns the decompressed body, which may have at most `bytes_max` bytes; `None` if `body` is not compressed.
+    pub fn decode(self, body: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>, DecodingError> {
+        let (mut decoded, limit) = (Vec::new(), bytes_max as u64 + 1);
+        let result = match self {
+            _ if body.is_empty() => return Ok(None),
+            Self::Identity => return Ok(None),
+            Self::Gzip => MultiGzDecoder::new(body).take(limit).read_to_end(&mut decoded),
+            Self::Deflate => ZlibDecoder::new(body).take(limit).read_to_end(&mut decoded),
+        };
+        match result {
+            Ok(length) if length > bytes_max => Err(DecodingError::TooLong),
+            Ok(_) => Ok(Some(decoded)),
+            Err(_) => Err(DecodingError::Corrupt),
+        }
+    }
+}
+
+/// Removes `Content-Encoding` from a response whose body is sent uncompressed. `none` stays, because it is meant for the
+/// proxy in front of the gateway.
+pub fn remove_coding(headers: &mut HeaderMap) {
+    if !headers.get_all(CONTENT_ENCODING).iter().all(|value| value.as_bytes().eq_ignore_ascii_case(NONE.as_bytes())) {
+        headers.remove(CONTENT_ENCODING);
+    }
+}
+
+/// Compresses a body with gzip.
+#[cfg(any(test, feature = "testing"))]
+pub fn gzip(body: &[u8]) -> Vec<u8> {
+    let mut compressed = Vec::new();
+    let mut encoder = flate2::read::GzEncoder::new(body, flate2::Compression::fast());
+    assert!(encoder.read_to_end(&mut compressed).is_ok());
+    compressed
+}

@@ -1,0 +1,9 @@
+//! What the plugins with limits share: whose requests count together, strict limits, fields and headers.
+
+pub mod checks;
+pub mod header_names;
+pub mod identifier;
+pub mod strict;
+pub mod subject;
+pub mod units;
+pub mod windows;

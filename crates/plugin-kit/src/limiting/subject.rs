@@ -1,0 +1,223 @@
+//! The subject of a rate limit: the requests that are counted together. Each subject has an identifier, which selects
+//! the counter, and a display name.
+
+use std::net::IpAddr;
+
+use http::HeaderName;
+use http::header::{AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION};
+use smallvec::SmallVec;
+use tidegate_core::plugin::Exchange;
+use tidegate_entity::syntax::path_readings::other_readings;
+use uuid::Uuid;
+
+use crate::decode::header_config::header_name;
+use crate::decode::request_headers::{forward_only_first, spelled_values};
+
+/// The bytes that identify a subject. Up to 64 bytes are stored inline; a longer identifier, from a long header value,
+/// is allocated.
+pub(crate) type Identifier = SmallVec<[u8; 64]>;
+
+/// Maximum number of characters of a subject's name.
+const NAME_LEN_MAX: usize = 128;
+/// Maximum number of characters that are shown of a header value. At most a quarter of a value is shown, because the
+/// value may be an API key.
+const HEADER_PREFIX_LEN: usize = 8;
+
+/// The attribute of a request that identifies its subject: the option `limit_by` or `identifier`.
+pub enum LimitBy {
+    /// The consumer's id, or else the credential's.
+    Consumer,
+    /// The consumer's `username`, or else as `Consumer`.
+    Username,
+    /// The consumer's `custom_id`, or else as `Consumer`.
+    CustomId,
+    /// The group that the instance is scoped to.
+    ConsumerGroup(Option<Uuid>),
+    Credential,
+    /// The client's IP address.
+    Address,
+    Route,
+    Service,
+    /// The service; all requests without one are one subject. Shares no counter with `Service`.
+    ServiceOrNone,
+    Header(HeaderName),
+    /// All requests for this path are one subject.
+    Path(Box<str>),
+}
+
+impl LimitBy {
+    /// Parses the name of an attribute. `header` and `path`: the options `header_name` and `path`.
+    pub fn named(name: &str, header: Option<&str>, path: Option<&str>) -> Result<Self, String> {
+        Ok(match name {
+            "consumer" | "consumer.id" => Self::Consumer,
+            "consumer.username" => Self::Username,
+            "consumer.custom_id" => Self::CustomId,
+            "consumer-group" => Self::ConsumerGroup(None),
+            "credential" => Self::Credential,
+            "ip" => Self::Address,
+            "route" => Self::Route,
+            "service" => Self::Service,
+            "header" => Self::Header(header_name(header.ok_or("the identifier header needs header_name")?)?),
+            "path" => Self::Path(path.ok_or("the identifier path needs path")?.into()),
+            _ => return Err(format!("cannot limit by {name}")),
+        })
+    }
+
+    /// Keeps other values of the header than the counted one from the upstream. A client could otherwise spend the
+    /// limit of one subject and be served as another.
+    #[inline]
+    pub fn forward_only_subject(&self, exchange: &mut Exchange<'_>) {
+        if let LimitBy::Header(name) = self {
+            forward_only_first(exchange, name);
+        }
+    }
+
+    /// Returns the identifier of the request's subject; if the request lacks the attribute, that of the client's
+    /// address. The first byte is the kind of the identifier, so that a client cannot send a header value that equals
+    /// another client's address or id.
+    pub fn identifier(&self, exchange: &Exchange<'_>) -> Identifier {
+        let id = |tag, id: Option<Uuid>| id.map(|id| tagged(tag, id.as_bytes()));
+        let credential = || exchange.credential.map(|credential| credential.id);
+        let consumer = || exchange.consumer.map(|consumer| consumer.id).or_else(credential).map(consumer_identifier);
+        let found = match self {
+            LimitBy::Consumer => consumer(),
+            LimitBy::Username => username(exchange).map(|name| tagged(b'n', name)).or_else(consumer),
+            LimitBy::CustomId => custom_id(exchange).map(|name| tagged(b'c', name)).or_else(consumer),
+            LimitBy::ConsumerGroup(group) => id(b'g', *group),
+            LimitBy::Credential => id(b'i', credential()),
+            LimitBy::Address => None,
+            LimitBy::Route => id(b'r', exchange.route_id),
+            LimitBy::Service => id(b'i', exchange.service_id),
+            LimitBy::ServiceOrNone => id(b's', Some(exchange.service_id.unwrap_or_default())),
+            LimitBy::Header(name) => first_value(exchange, name).map(|value| tagged(b't', value)),
+            LimitBy::Path(path) => is_path(exchange, path).then(|| tagged(b't', path.as_bytes())),
+        };
+        found.unwrap_or_else(|| match exchange.client_ip.to_canonical() {
+            IpAddr::V4(address) => tagged(b'a', &address.octets()),
+            IpAddr::V6(address) => tagged(b'a', &address.octets()),
+        })
+    }
+
+    /// Returns the kind and the name of the request's subject, for the Admin API's list of limits.
+    ///
+    /// Header values may be secret. Those of `Authorization`, `Cookie` and `Proxy-Authorization` are not shown, and of
+    /// other values only the first characters are.
+    pub fn display_name(&self, exchange: &Exchange<'_>) -> (&'static str, String) {
+        let id = |kind, id: Option<Uuid>| id.map(|id| (kind, id.to_string()));
+        let name = |name: Option<&[u8]>| name.map(|name| ("consumer", printable(&String::from_utf8_lossy(name))));
+        let credential = || id("credential", exchange.credential.map(|credential| credential.id));
+        let consumer_id = || id("consumer", exchange.consumer.map(|consumer| consumer.id));
+        let consumer = || name(username(exchange)).or_else(consumer_id).or_else(credential);
+        let found = match self {
+            LimitBy::Consumer | LimitBy::Username => consumer(),
+            LimitBy::CustomId => name(custom_id(exchange)).or_else(consumer),
+            LimitBy::ConsumerGroup(group) => id("consumer-group", *group),
+            LimitBy::Credential => credential(),
+            LimitBy::Address => None,
+            LimitBy::Route => id("route", exchange.route_id),
+            LimitBy::Service => id("service", exchange.service_id),
+            LimitBy::ServiceOrNone => id("service", Some(exchange.service_id.unwrap_or_default())),
+            LimitBy::Header(name) => {
+                first_value(exchange, name).map(|value| ("header", masked_header_value(name, value)))
+            }
+            LimitBy::Path(path) => is_path(exchange, path).then(|| ("path", printable(path))),
+        };
+        found.unwrap_or_else(|| ("ip", exchange.client_ip.to_canonical().to_string()))
+    }
+}
+
+/// Returns the identifier that `LimitBy::Consumer` gives the requests of a consumer.
+pub fn consumer_identifier(id: Uuid) -> Identifier {
+    tagged(b'i', id.as_bytes())
+}
+
+fn username<'a>(exchange: &Exchange<'a>) -> Option<&'a [u8]> {
+    Some(exchange.consumer?.username.as_deref()?.as_bytes())
+}
+
+fn custom_id<'a>(exchange: &Exchange<'a>) -> Option<&'a [u8]> {
+    Some(exchange.consumer?.custom_id_header.as_ref()?.as_bytes())
+}
+
+#[inline(never)]
+fn first_value<'e>(exchange: &'e Exchange<'_>, name: &'e HeaderName) -> Option<&'e [u8]> {
+    spelled_values(exchange, name).next()
+}
+
+/// Whether a service may read the path of the request as `path`.
+#[inline(never)]
+fn is_path(exchange: &Exchange<'_>, path: &str) -> bool {
+    exchange.path == path.as_bytes() || other_readings(exchange.path).iter().any(|reading| reading == path.as_bytes())
+}
+
+/// Returns an identifier: the kind `tag`, then `bytes`.
+fn tagged(tag: u8, bytes: &[u8]) -> Identifier {
+    let mut identifier = Identifier::with_capacity(1 + bytes.len());
+    identifier.push(tag);
+    identifier.extend_from_slice(bytes);
+    identifier
+}
+
+/// Returns the part of a header value that may be shown, followed by an ellipsis.
+fn masked_header_value(name: &HeaderName, value: &[u8]) -> String {
+    let text = printable(&String::from_utf8_lossy(value));
+    let shown = match [AUTHORIZATION, COOKIE, PROXY_AUTHORIZATION].contains(name) {
+        true => 0,
+        false => HEADER_PREFIX_LEN.min(text.chars().count() / 4),
+    };
+    text.chars().take(shown).chain(['\u{2026}']).collect()
+}
+
+/// Returns at most `NAME_LEN_MAX` characters of the text, without control characters, which could corrupt a terminal.
+pub fn printable(text: &str) -> String {
+    let mut characters = text.chars().filter(|c| !c.is_control());
+    let mut printable: String = characters.by_ref().take(NAME_LEN_MAX).collect();
+    if characters.next().is_some() {
+        printable.push('\u{2026}');
+    }
+    printable
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::ExchangeFixture;
+
+    #[test]
+    fn names_are_bounded_and_secrets_are_not_shown() {
+        let check = |name: HeaderName, value: &str, expected: &str| {
+            assert_eq!(masked_header_value(&name, value.as_bytes()), expected, "{name}: {value}");
+        };
+        let tenant = HeaderName::from_static("x-tenant");
+        check(tenant.clone(), "acme", "a\u{2026}");
+        check(tenant.clone(), "key", "\u{2026}");
+        check(tenant.clone(), "", "\u{2026}");
+        check(tenant.clone(), "a\u{1b}[2Jb", "a\u{2026}");
+        check(tenant.clone(), "sk_live_short", "sk_\u{2026}");
+        check(tenant, &"0123456789".repeat(9), "01234567\u{2026}");
+        check(AUTHORIZATION, "Basic YQ==", "\u{2026}");
+        assert_eq!(printable(&"x".repeat(200)).chars().count(), NAME_LEN_MAX + 1);
+    }
+
+    /// Stored counts and the nodes of other versions find a counter by these bytes.
+    #[test]
+    fn the_identifier_of_each_attribute_is_fixed() {
+        let (route, service, group) = (Uuid::from_u128(1), Uuid::from_u128(2), Uuid::from_u128(3));
+        let mut fixture = ExchangeFixture::get("/a");
+        let (route_id, service_id, client_ip) = (Some(route), Some(service), [10, 0, 0, 1].into());
+        let exchange = Exchange { route_id, service_id, client_ip, path: b"/a", ..fixture.exchange() };
+        for (limit_by, tag, bytes) in [
+            (LimitBy::Route, b'r', &route.as_bytes()[..]),
+            (LimitBy::Service, b'i', service.as_bytes()),
+            (LimitBy::ServiceOrNone, b's', service.as_bytes()),
+            (LimitBy::ConsumerGroup(Some(group)), b'g', group.as_bytes()),
+            (LimitBy::Path("/a".into()), b't', b"/a"),
+            (LimitBy::Address, b'a', &[10, 0, 0, 1]),
+            (LimitBy::ConsumerGroup(None), b'a', &[10, 0, 0, 1]),
+            (LimitBy::Username, b'a', &[10, 0, 0, 1]),
+            (LimitBy::CustomId, b'a', &[10, 0, 0, 1]),
+        ] {
+            assert_eq!(limit_by.identifier(&exchange).split_first(), Some((&tag, bytes)));
+        }
+    }
+}
