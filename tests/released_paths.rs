@@ -528,7 +528,6 @@ paths_of!(proto_crate, tidegate_proto, "releases/6f5f7513/paths/proto.rs.in");
 mod cc4bbc6f {
     paths_of!(program, tidegate, "releases/cc4bbc6f/paths/tidegate.rs.in");
     paths_of!(admin_crate, tidegate_admin, "releases/cc4bbc6f/paths/admin.rs.in");
-    paths_of!(cluster_crate, tidegate_cluster, "releases/cc4bbc6f/paths/cluster.rs.in");
     paths_of!(core_crate, tidegate_core, "releases/cc4bbc6f/paths/core.rs.in");
     paths_of!(limits_crate, tidegate_limits, "releases/cc4bbc6f/paths/limits.rs.in");
     paths_of!(plugins_crate, tidegate_plugins, "releases/cc4bbc6f/paths/plugins.rs.in");

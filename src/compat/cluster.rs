@@ -90,7 +90,7 @@ pub mod core {
     }
 }
 pub mod driver {
-    pub use tidegate_cluster::driver::{ClusterOptions, start, start_with_rights};
+    pub use crate::compat::cluster_start::{ClusterOptions, start, start_with_rights};
 
     pub mod rights_handle {
         pub use tidegate_cluster::driver::rights_handle::RightsHandle;

@@ -5,6 +5,7 @@
 pub mod admin;
 pub mod balancer;
 pub mod cluster;
+mod cluster_start;
 pub mod entity;
 pub mod http1;
 pub mod listen;

@@ -90,7 +90,7 @@ pub async fn start(
         return Ok((Arc::new(cluster), NodeRights { handle: RightsHandle::standalone(rights), config }));
     };
     let cluster_id = identity::cluster_id(prefix).map_err(failed("cluster_id"))?;
-    let options = driver::ClusterOptions {
+    let options = driver::DriverOptions {
         transport: transport::MeshOptions {
             listen,
             advertise: advertise(&settings.cluster, listen).await?,
@@ -113,7 +113,7 @@ pub async fn start(
         },
     };
     let (storage, spans) = storage(settings, ledger);
-    let started = driver::start_with_rights(options, storage, spans, supervisor);
+    let started = driver::spawn(options, storage, spans, supervisor);
     let (cluster, handle) = started.map_err(|error| format!("cannot start the cluster on {listen}: {error}"))?;
     let state = (cluster.clone(), prefix.clone(), cluster_id);
     supervisor.spawn("cluster id", state, |(cluster, prefix, id)| Box::pin(keep_cluster_id(&**cluster, prefix, id)));

@@ -10,6 +10,7 @@ use tidegate_entity::declarative::{self, LoadedConfig};
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::stored::batch::EntityBatch;
 use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_plugins::installed;
 use tidegate_proto::Revision;
 use tidegate_store::declarative::DeclarativeStore;
 use tidegate_store::embedded::EmbeddedStore;
@@ -149,5 +150,5 @@ pub fn read_declarative(file: &[u8], plugins: &Plugins) -> Result<LoadedConfig, 
 }
 
 fn ledger(store: impl Store, contents: StoreContents) -> Arc<Ledger> {
-    Arc::new(Ledger::new(Arc::new(store), contents))
+    Arc::new(Ledger::new(Arc::new(store), contents).with_plugins(installed::common_declarations))
 }

@@ -26,7 +26,6 @@ mod limits_fuzz;
 mod limits_served;
 #[path = "limits/sliding.rs"]
 mod limits_sliding;
-mod logouts;
 mod membership;
 mod network;
 mod node;

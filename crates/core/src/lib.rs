@@ -7,6 +7,7 @@ pub mod http1;
 pub mod listen;
 pub mod plugin;
 pub mod router;
+pub mod serving;
 mod sharded_table;
 pub mod traffic;
 

@@ -442,5 +442,8 @@ fn session_doc(id: Uuid, ttl_s: Option<u64>, now_s: u64) -> Doc {
 }
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used, clippy::print_stderr, clippy::print_stdout)]
+mod simulation;
+#[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;

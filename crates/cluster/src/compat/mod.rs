@@ -1,3 +1,5 @@
 //! Items of earlier releases that the program no longer uses.
 
 pub mod moved;
+#[cfg(feature = "snapshot")]
+pub mod start;

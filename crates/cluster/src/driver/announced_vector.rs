@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_core::serving::ServedConfig;
 use tidegate_proto::{Revision, VersionVector};
-use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::watch;
 
 /// Maximum number of version vectors that wait for their snapshot. At the bound, the newest one is replaced.
@@ -14,7 +14,7 @@ const WAITING_MAX: usize = 64;
 
 /// The announced version vector, and those that follow it.
 pub struct AnnouncedVector {
-    live: Arc<LiveSnapshot>,
+    live: Arc<dyn ServedConfig>,
     /// Changes with each new snapshot.
     pub published: watch::Receiver<(Revision, Duration)>,
     announced: VersionVector,
@@ -23,8 +23,8 @@ pub struct AnnouncedVector {
 }
 
 impl AnnouncedVector {
-    pub fn new(live: Arc<LiveSnapshot>, applied: VersionVector) -> Self {
-        Self { published: live.publications(), live, announced: applied, waiting: VecDeque::new() }
+    pub fn new(live: Arc<dyn ServedConfig>, applied: VersionVector) -> Self {
+        Self { published: live.revisions(), live, announced: applied, waiting: VecDeque::new() }
     }
 
     pub fn vector(&self) -> &VersionVector {
@@ -33,7 +33,7 @@ impl AnnouncedVector {
 
     /// Whether the node has a snapshot.
     pub(super) fn serves(&self) -> bool {
-        self.live.load().is_some()
+        self.live.is_serving()
     }
 
     /// Announces a version vector that may be smaller than the previous ones.
@@ -58,21 +58,14 @@ impl AnnouncedVector {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_core::plugin::tools::Tools;
-    use tidegate_entity::kind::plugin_declaration::UnsupportedPlugins;
-    use tidegate_snapshot::build::SnapshotBuilder;
-
     use super::*;
+    use crate::driver::one_upstream::OneUpstream;
 
     #[test]
     fn a_vector_is_announced_once_its_snapshot_is_in_use() {
-        let live = Arc::<LiveSnapshot>::default();
+        let live = Arc::<OneUpstream>::default();
         let vector = |number| VersionVector::of_database(Revision::new(1, number));
-        let publish = |number| {
-            let mut builder = SnapshotBuilder::new(Tools::none(), UnsupportedPlugins::Refuse);
-            let (snapshot, _) = builder.build(Vec::new(), Revision::new(1, number));
-            live.publish(Arc::new(snapshot), Duration::ZERO);
-        };
+        let publish = |number| live.publish(Revision::new(1, number));
         let mut announced = AnnouncedVector::new(live.clone(), VersionVector::default());
         assert!(announced.update(&vector(1)), "the node serves no requests yet");
         publish(1);

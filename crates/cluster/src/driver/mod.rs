@@ -1,6 +1,6 @@
 //! Runs the state machines of `cluster::core` with the transport, the storage and the clock.
 //!
-//! `start` spawns two tasks: `ClusterTask` for membership and replication, and `LimitSyncTask` for rate limits.
+//! `spawn` starts two tasks: `ClusterTask` for membership and replication, and `LimitSyncTask` for rate limits.
 //! `ClusterHandle` gives the rest of the program access to their state.
 
 mod announced_vector;
@@ -18,6 +18,8 @@ pub mod strict;
 mod target_health;
 
 #[cfg(test)]
+mod one_upstream;
+#[cfg(test)]
 mod tests;
 
 use std::collections::BTreeSet;
@@ -26,10 +28,10 @@ use std::time::Duration;
 
 use tidegate_base::supervisor::Supervisor;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::serving::ServedConfig;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::tally;
 use tidegate_proto::frame::Span;
-use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::{broadcast, mpsc};
 use tokio_util::sync::CancellationToken;
 
@@ -54,6 +56,10 @@ use crate::membership::seeds::Seeds;
 use crate::transport;
 use crate::transport::{EventSenders, Mesh};
 
+#[cfg(feature = "snapshot")]
+#[doc(hidden)]
+pub use crate::compat::start::{ClusterOptions, start, start_with_rights};
+
 /// Maximum number of events from the transport that wait for `ClusterTask`. At the bound, the transport stops reading
 /// from peers.
 const EVENTS_MAX: usize = 1024;
@@ -63,7 +69,7 @@ const LIMIT_EVENTS_MAX: usize = 128;
 const HINTS_MAX: usize = 4;
 
 /// Options of the cluster layer.
-pub struct ClusterOptions {
+pub struct DriverOptions<Live> {
     pub transport: transport::MeshOptions,
     /// Addresses of the first peers, `HOST:PORT`. Host names are resolved repeatedly, and all their addresses are used.
     pub seeds: Vec<String>,
@@ -73,8 +79,8 @@ pub struct ClusterOptions {
     /// Options for the exchange of counts with peers.
     pub limits: tally::TallyOptions,
     pub strict: strict::StrictOptions,
-    /// The upstreams whose manual health changes are exchanged with peers.
-    pub live: Arc<LiveSnapshot>,
+    /// The revision that heartbeats announce, and the upstreams whose health is exchanged with peers.
+    pub live: Arc<Live>,
     /// Health checks that the nodes of a region share.
     pub probe_sharing: Arc<ProbeSharing>,
     /// Answers the queries of peers.
@@ -83,26 +89,16 @@ pub struct ClusterOptions {
     pub draining: CancellationToken,
 }
 
-/// Starts the transport and all tasks of the cluster layer.
+/// Starts the transport and all tasks of the cluster layer. Also returns the rights of strict limits.
 ///
 /// `spans` receives the transactions that this node committed or read from its store.
-pub async fn start(
-    options: ClusterOptions,
-    storage: Arc<dyn ReplicaStorage>,
-    spans: broadcast::Receiver<Arc<Span>>,
-) -> std::io::Result<Arc<dyn Cluster>> {
-    let supervisor = Supervisor::new(storage.problems());
-    start_with_rights(options, storage, spans, &supervisor).map(|(cluster, _)| cluster)
-}
-
-/// Like `start`, with tasks under `supervisor`. Also returns the rights of strict limits.
-pub fn start_with_rights(
-    options: ClusterOptions,
+pub fn spawn(
+    options: DriverOptions<impl ServedConfig>,
     storage: Arc<dyn ReplicaStorage>,
     spans: broadcast::Receiver<Arc<Span>>,
     supervisor: &Supervisor,
 ) -> std::io::Result<(Arc<dyn Cluster>, RightsHandle)> {
-    let ClusterOptions {
+    let DriverOptions {
         mut transport,
         seeds,
         hostname,

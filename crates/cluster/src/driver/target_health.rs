@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::serving::ServedConfig;
 use tidegate_proto::frame::{Frame, HealthChange, ProbeFailures, TargetHealth};
-use tidegate_snapshot::live::LiveSnapshot;
 use uuid::Uuid;
 
 use crate::core::plausibility::AHEAD_MAX_MS;
@@ -27,7 +27,7 @@ const CHANGES_PER_FRAME: usize = 1_000;
 
 /// Sends and applies manual health changes and failed checks.
 pub struct HealthExchange {
-    live: Arc<LiveSnapshot>,
+    live: Arc<dyn ServedConfig>,
     probe_sharing: Arc<ProbeSharing>,
     /// Peer to which the changes were repeated last.
     last_peer: String,
@@ -36,17 +36,14 @@ pub struct HealthExchange {
 }
 
 impl HealthExchange {
-    pub fn new(live: Arc<LiveSnapshot>, probe_sharing: Arc<ProbeSharing>) -> Self {
+    pub fn new(live: Arc<dyn ServedConfig>, probe_sharing: Arc<ProbeSharing>) -> Self {
         Self { live, probe_sharing, last_peer: String::new(), next_repeat: REPEAT_INTERVAL }
     }
 
     /// Sends all manual changes that this node has to a peer.
     pub fn send_all(&self, mesh: &Mesh, peer: &str) {
-        let Some(snapshot) = self.live.load() else { return };
-        let of_group =
-            |id: Uuid, changes: Vec<ManualHealth>| changes.into_iter().map(move |change| encode(id, &change));
         let changes: Vec<HealthChange> =
-            snapshot.upstreams.iter().flat_map(|group| of_group(group.id, group.pool.manual_changes())).collect();
+            self.live.manual_health().iter().map(|(upstream, change)| encode(*upstream, change)).collect();
         for changes in changes.chunks(CHANGES_PER_FRAME) {
             let frame = TargetHealth { changes: changes.to_vec(), extensions: Vec::new() };
             mesh.send(peer, &Frame::TargetHealth(frame));
@@ -83,11 +80,8 @@ impl HealthExchange {
 
     /// Requests an early check of each address for which a peer reports a failed check.
     pub fn receive_failures(&self, frame: &ProbeFailures) {
-        let Some(snapshot) = self.live.load() else { return };
         for (upstream, address) in &frame.failures {
-            if let Some(group) = snapshot.upstreams.get(Uuid::from_bytes(*upstream)) {
-                group.pool.suspect(*address);
-            }
+            self.live.suspect(Uuid::from_bytes(*upstream), *address);
         }
     }
 
@@ -95,11 +89,8 @@ impl HealthExchange {
     /// targets are ignored: the peer repeats them later. Changes ahead of the cluster's clock are ignored too, because no
     /// later change could replace them.
     pub fn receive(&self, frame: &TargetHealth, cluster_ms: u64) {
-        let Some(snapshot) = self.live.load() else { return };
         for change in frame.changes.iter().filter(|change| change.time_ms <= cluster_ms + AHEAD_MAX_MS) {
-            if let Some(group) = snapshot.upstreams.get(Uuid::from_bytes(change.upstream)) {
-                group.set_health(decode(change));
-            }
+            self.live.set_health(Uuid::from_bytes(change.upstream), decode(change));
         }
     }
 }

@@ -10,19 +10,18 @@ use std::time::{Duration, Instant};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, BoxStream};
-use serde_json::{Value, json};
 use tidegate_base::clock::unix_ms;
 use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_entity::{Entity, Kind};
+use tidegate_core::balancer::pool::{PoolOptions, PoolTarget};
 use tidegate_limits::counter::{self, Consistency, Limit, Period};
 use tidegate_proto::call::{CallError, Extent, Topic, topics};
 use tidegate_proto::frame::{EntityChange, EntityRecord, Hello, Span, VERSION, VERSION_OLDEST};
 use tidegate_proto::{Revision, VersionVector};
-use tidegate_snapshot::build::SnapshotBuilder;
 use uuid::Uuid;
 
 use super::*;
 use crate::core::view::{MemberState, Reports};
+use crate::driver::one_upstream::OneUpstream;
 use crate::transport::Identity;
 use crate::transport::auth::secret::ClusterSecret;
 
@@ -139,7 +138,7 @@ impl QueryResponder for Echo {
 struct Node {
     storage: Arc<MemoryStorage>,
     counters: Arc<Counters>,
-    live: Arc<LiveSnapshot>,
+    live: Arc<OneUpstream>,
     cluster: Arc<dyn Cluster>,
 }
 
@@ -163,7 +162,7 @@ impl Node {
         };
         let live = live_upstream();
         let identity = Identity::Secret { secret: ClusterSecret::for_tests("a secret for drivers"), previous: None };
-        let options = ClusterOptions {
+        let options = DriverOptions {
             transport: transport::MeshOptions {
                 listen: address,
                 advertise: address,
@@ -185,7 +184,8 @@ impl Node {
             },
             limits: tally::TallyOptions { budget_per_s: 1_000_000, partition: tally::PartitionPolicy::Redistribute },
         };
-        let cluster = start(options, storage.clone(), storage.spans.subscribe()).await.unwrap();
+        let supervisor = Supervisor::new(storage.problems());
+        let (cluster, _) = spawn(options, storage.clone(), storage.spans.subscribe(), &supervisor).unwrap();
         Self { storage, counters, live, cluster }
     }
 
@@ -198,17 +198,13 @@ impl Node {
     }
 }
 
-/// Returns a snapshot with the upstream `UPSTREAM`, whose only target is `TARGET`.
-fn live_upstream() -> Arc<LiveSnapshot> {
-    let upstream = json!({ "id": UPSTREAM, "name": "u" });
-    let target = json!({ "id": TARGET, "upstream": { "id": UPSTREAM }, "target": "10.0.0.1:80", "weight": 1 });
-    let entity = |kind, doc: Value| Arc::new(Entity::from_doc(kind, doc.as_object().unwrap()).unwrap());
-    let entities = vec![entity(Kind::UPSTREAMS, upstream), entity(Kind::TARGETS, target)];
+/// Returns a configuration with the upstream `UPSTREAM`, whose only target is `TARGET`.
+fn live_upstream() -> Arc<OneUpstream> {
+    let live = OneUpstream { id: UPSTREAM, ..OneUpstream::default() };
+    let target = PoolTarget { id: TARGET, host: "10.0.0.1".into(), port: 80, weight: 1, ..PoolTarget::default() };
+    live.pool.configure(PoolOptions::default(), [target].into(), std::time::Instant::now());
     // Nodes announce a transaction once a snapshot has its revision, so this one has the greatest.
-    let (snapshot, problems) = SnapshotBuilder::default().build(entities, Revision::new(u64::MAX, 0));
-    assert!(problems.is_empty(), "{problems:?}");
-    let live = LiveSnapshot::default();
-    live.publish(Arc::new(snapshot), Duration::ZERO);
+    live.publish(Revision::new(u64::MAX, 0));
     Arc::new(live)
 }
 
@@ -327,10 +323,9 @@ async fn a_node_that_left_gets_the_full_configuration_when_it_returns() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn manual_health_changes_reach_all_nodes() {
     let (mut nodes, addresses) = start_cluster(2).await;
-    let group = |node: &Node| node.live.load().unwrap().upstreams.get(UPSTREAM).unwrap().clone();
-    let is_available = |node: &Node| group(node).pool.current().addresses[0].health.state().is_available();
+    let is_available = |node: &Node| node.live.pool.current().addresses[0].health.state().is_available();
     let change = ManualHealth { target: TARGET, address: None, is_healthy: false, at_ms: unix_ms() };
-    group(&nodes[0]).set_health(change);
+    nodes[0].live.pool.set_health(change);
     nodes[0].cluster.send_health_change(UPSTREAM, change);
     wait_until("the other node has the change", || !is_available(&nodes[1])).await;
     // A node that joins later gets all changes.
@@ -343,7 +338,7 @@ async fn manual_health_changes_reach_all_nodes() {
     nodes[2].cluster.send_health_change(UPSTREAM, future);
     nodes[2].cluster.send_health_change(UPSTREAM, current);
     wait_until("the last possible change arrives", || is_available(&nodes[0]) && is_available(&nodes[1])).await;
-    assert_eq!(group(&nodes[0]).pool.manual_changes(), [current]);
+    assert_eq!(nodes[0].live.pool.manual_changes(), [current]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,6 +1,7 @@
 //! The snapshot that requests currently use. One task publishes snapshots, and workers read them.
 
 pub mod service_version;
+mod serving;
 
 use std::net::IpAddr;
 use std::ops::Deref;

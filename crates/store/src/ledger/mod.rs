@@ -36,6 +36,7 @@ use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::journal::JournalPosition;
+use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::{Change, Entity, Kind};
 use tidegate_proto::Revision;
@@ -80,6 +81,8 @@ pub struct Ledger {
     /// Not set on a node that always writes by itself.
     forwarding: OnceLock<WriteForwarding>,
     problems: Arc<ProblemBoard>,
+    /// Returns the plugins whose configs are validated when a peer sends them.
+    plugins: fn() -> Plugins,
 }
 
 /// The conditions under which a writer gets its transaction.
@@ -122,7 +125,17 @@ impl Ledger {
             peers: Peers::default(),
             forwarding: OnceLock::new(),
             problems: Arc::default(),
+            #[cfg(feature = "plugins")]
+            plugins: tidegate_plugins::installed::common_declarations,
+            #[cfg(not(feature = "plugins"))]
+            plugins: || Plugins::new([]),
         }
+    }
+
+    /// Sets the plugins whose configs are validated when a peer sends them. All nodes of a version must agree on these.
+    #[must_use]
+    pub fn with_plugins(self, plugins: fn() -> Plugins) -> Self {
+        Self { plugins, ..self }
     }
 
     /// Sets the maximum number of tombstones of each ledger in this process. Only multi-leader replication has any.

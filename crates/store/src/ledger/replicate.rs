@@ -10,7 +10,6 @@ use tidegate_base::pace;
 use tidegate_cluster::core::registers::{Presence, Registers};
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::kind::plugin_declaration::Plugins;
-use tidegate_plugins::installed;
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
 use tokio::sync::broadcast;
@@ -119,7 +118,7 @@ impl Ledger {
     /// Returns the plugins with which documents of peers are validated. `None` while the cluster has several versions
     /// of tidegate, because a newer version may allow more.
     pub(super) fn document_check(&self) -> Option<Plugins> {
-        self.peers.has_one_version().then(installed::common_declarations)
+        self.peers.has_one_version().then(self.plugins)
     }
 
     fn log_rejected(&self, span: &DecodedSpan) {

@@ -4,9 +4,12 @@
 //!    logout, is connected to such a node, or starts beside such nodes.
 //! 2. Bystanders are served. Until its logout or its timeout, the session of a user who sends no flood passes everywhere.
 //!
-//! `SEED=7 cargo test --test sim logouts::` repeats one run; `FIRST_SEED` and `SEEDS` select a range.
+//! `SEED=7 ./tests/run.sh session::simulation` repeats one run; `FIRST_SEED` and `SEEDS` select a range.
 
 mod cluster;
+#[allow(dead_code)]
+#[path = "../../../../../tests/sim/random.rs"]
+mod random;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,8 +18,8 @@ use futures_util::future::join_all;
 use http::Method;
 use tokio::time::sleep;
 
-use crate::logouts::cluster::{DISCOVERY_MAX_MS, MARKS_MAX, NODES, RouteTimeouts, SessionCluster};
-use crate::random::Random;
+use crate::session::simulation::cluster::{DISCOVERY_MAX_MS, MARKS_MAX, NODES, RouteTimeouts, SessionCluster};
+use crate::session::simulation::random::Random;
 
 /// Number of seeds, and the same with `ALL_SEEDS`.
 const SEEDS: u64 = 40;

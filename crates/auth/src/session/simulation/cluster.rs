@@ -14,13 +14,13 @@ use tidegate_core::plugin::tools::sessions::keeper::{SessionKeeper, SessionOptio
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::{Plugin, Step};
-use tidegate_plugins::testing::{ExchangeFixture, NOW_S, build_with, directory_of, principal};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, SessionQuery};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::random::Random;
+use crate::session::simulation::random::Random;
+use crate::testing::{ExchangeFixture, NOW_S, build_with, directory_of, principal};
 
 pub const NODES: usize = 4;
 pub const MARKS_MAX: usize = 32;
