@@ -1,4 +1,4 @@
-# The image of tidegate. It can take the place of Kong's image; see docs/install.md.
+# The image of tidegate. It can take the place of Kong's image; see docs/start/install.md.
 #
 #     docker build -t tidegate --build-arg TIDEGATE_COMMIT=$(git rev-parse --short HEAD) .
 #     docker run -p 8000:8000 -p 127.0.0.1:8001:8001 -e TIDEGATE_ADMIN_LISTEN=0.0.0.0:8001 -v tidegate:/data tidegate

@@ -1,4 +1,4 @@
-# A cluster of three nodes with PostgreSQL. docs/install.md describes how to create the two secrets in the file .env.
+# A cluster of three nodes with PostgreSQL. docs/start/install.md describes how to create the two secrets in the file .env.
 name: tidegate
 
 x-settings: &settings

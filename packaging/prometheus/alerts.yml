@@ -41,7 +41,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has adopted the configuration of a restored or replaced database"
-          description: "Confirmed changes may be undone. See docs/restore.md."
+          description: "Confirmed changes may be undone. See docs/operate/restore.md."
 
   - name: tidegate-cluster
     rules:

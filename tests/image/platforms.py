@@ -1,4 +1,4 @@
-"""The image under Docker, Docker Compose and Fly.io, with the settings of docs/install.md, compose.yaml and fly.toml."""
+"""The image under Docker, Docker Compose and Fly.io, with the settings of docs/start/install.md, compose.yaml and fly.toml."""
 
 import re
 import secrets
@@ -24,7 +24,7 @@ def published(host: Host, ports: list[str]) -> list[str]:
 
 def docker(image: Image, surroundings: Surroundings) -> None:
     """Docker: the tutorial, and its configuration in the next container"""
-    page = (REPOSITORY / "docs/install.md").read_text().replace("\\\n", "")
+    page = (REPOSITORY / "docs/start/install.md").read_text().replace("\\\n", "")
     words = shlex.split(re.search(r"^docker run --name .*", page, re.MULTILINE)[0])
     given = {option: [value for name, value in pairwise(words) if name == option] for option in ["-e", "-p", "-v"]}
     host = surroundings.add_host("docker")

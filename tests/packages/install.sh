@@ -50,7 +50,7 @@ fail() {
     exit 1
 }
 
-# cargo_install NAME ARGUMENTS...: installs as docs/install.md describes it.
+# cargo_install NAME ARGUMENTS...: installs as docs/start/install.md describes it.
 cargo_install() {
     # Cargo would take the build of another commit in the shared folder for current.
     rm -rf "$target"/*/.fingerprint/tidegate*
@@ -90,7 +90,7 @@ install_deb() {
     program=$root/usr/bin/tidegate
 
     for file in man/man1/tidegate.1.gz bash-completion/completions/tidegate zsh/vendor-completions/_tidegate \
-        fish/vendor_completions.d/tidegate.fish doc/tidegate/copyright doc/tidegate/docs/configuration.md; do
+        fish/vendor_completions.d/tidegate.fish doc/tidegate/copyright doc/tidegate/docs/reference/settings.md; do
         [ -s "$root/usr/share/$file" ] || fail "the package lacks /usr/share/$file"
     done
     grep -qx /etc/tidegate/tidegate.conf "$root/DEBIAN/conffiles" || fail "an upgrade would replace the settings"

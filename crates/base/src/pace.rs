@@ -3,7 +3,7 @@
 //! Such work runs on threads of low priority (`run_in_background`): a worker thread that wakes up preempts them, and
 //! under full load they get a tenth of the CPU. The scheduler may still let them finish their time slice of some
 //! milliseconds before it runs a worker thread. Therefore loops over all entities call `yield_point`, which yields the
-//! CPU several times per time slice. Parsing YAML and dropping a snapshot do not; docs/performance.md lists what a
+//! CPU several times per time slice. Parsing YAML and dropping a snapshot do not; docs/reference/performance.md lists what a
 //! reload still costs requests.
 //!
 //! The threads are not in the scheduler's idle class, because under full load a change would then never take effect.

@@ -1,4 +1,4 @@
-//! Keycloak itself, with the recipe of `docs/openid-connect.md`. `tests/run.sh --long` fetches its distribution.
+//! Keycloak itself, with the recipe of `docs/access/openid-connect.md`. `tests/run.sh --long` fetches its distribution.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -85,7 +85,7 @@ fn start(address: SocketAddr) -> Option<Keycloak> {
 
 /// Returns the page's config for Keycloak at this address, with further members.
 fn recipe(address: SocketAddr, further: Value) -> Value {
-    let page = include_str!("../../../docs/openid-connect.md")
+    let page = include_str!("../../../docs/access/openid-connect.md")
         .replace("https://id.example.com", &format!("http://{address}"))
         .replace("https://app.example.com", "http://app.test");
     let block = |heading: &str| {

@@ -40,7 +40,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
 
 /// Pages whose commands are not executed. Those of `acme.md` would order certificates from a real authority, and those of
 /// `mtls.md` need the files of OpenSSL. `tests/node/plugins` tests both.
-const PAGES_NOT_EXECUTED: &[&str] = &["docs/acme.md", "docs/mtls.md"];
+const PAGES_NOT_EXECUTED: &[&str] = &["docs/access/acme.md", "docs/access/mtls.md"];
 
 /// Programs that the test does not have, and their replacements. Both commands write a file in Kong's declarative
 /// format.
@@ -62,8 +62,8 @@ struct PageRun {
 impl PageRun {
     fn start(page: &str) -> Self {
         let settings = match page {
-            "docs/operations.md" | "docs/from-kong.md" => settings_of(&Server::shared().create_database()),
-            "docs/cluster.md" => vec![
+            "docs/operate/node.md" | "docs/start/from-kong.md" => settings_of(&Server::shared().create_database()),
+            "docs/operate/cluster.md" => vec![
                 ("cluster_secret".to_owned(), "secret of the documentation".to_owned()),
                 ("cluster_listen".to_owned(), free_address().to_string()),
             ],
@@ -147,11 +147,20 @@ fn read(page: &str) -> String {
     std::fs::read_to_string(root().join(page)).unwrap_or_else(|error| panic!("{page}: {error}"))
 }
 
+/// Returns the paths of all files in a folder and below it, from the root of the repository.
+fn files_in(folder: &str) -> Vec<String> {
+    let mut files = Vec::new();
+    for entry in std::fs::read_dir(root().join(folder)).unwrap().map(Result::unwrap) {
+        let path = format!("{folder}/{}", entry.file_name().to_string_lossy());
+        if entry.path().is_dir() { files.extend(files_in(&path)) } else { files.push(path) }
+    }
+    files
+}
+
 /// Returns the paths of all pages for users, from the root of the repository.
 fn pages() -> Vec<String> {
-    let docs = std::fs::read_dir(root().join("docs")).unwrap().flatten();
-    let docs = docs.map(|entry| format!("docs/{}", entry.file_name().to_string_lossy()));
-    let mut pages: Vec<String> = docs.filter(|path| path.ends_with(".md")).collect();
+    let mut pages = files_in("docs");
+    pages.retain(|path| path.ends_with(".md"));
     pages.sort();
     pages.push("README.md".to_owned());
     pages
@@ -244,11 +253,11 @@ fn all_settings_are_documented_with_their_defaults() {
             default => format!("| `{}` | `{default}` |", property.name),
         })
         .collect();
-    let text = read("docs/configuration.md");
+    let text = read("docs/reference/settings.md");
     let rows = text.lines().filter(|line| line.starts_with("| `"));
     let documented = rows.filter_map(|row| Some(row[..=row.match_indices('|').nth(2)?.0].to_owned())).collect();
     let different: Vec<_> = declared.symmetric_difference(&documented).collect();
-    assert!(different.is_empty(), "docs/configuration.md and the table of settings differ: {different:#?}");
+    assert!(different.is_empty(), "docs/reference/settings.md and the table of settings differ: {different:#?}");
 }
 
 /// Everything that ARCHITECTURE.md sets in code type must be a path in the repository or in `crates`, or occur in the source code.

@@ -13,7 +13,7 @@ use crate::harness::process::Node;
 use crate::lua::plugin_folder::add_route;
 use crate::scenario::client::Client;
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/lua");
+const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/traffic/lua");
 
 /// Returns the settings with which a node loads the plugin.
 pub fn settings() -> Vec<(String, String)> {

@@ -34,7 +34,7 @@ as host names, so the node may reject a body that they accept.
 
 Every write of entities accepts the following query arguments, and the headers `If-Match` and `If-None-Match`. The
 header `X-Tidegate-Revision` of the response names the revision that contains the write. One kind of entity is
-tidegate's own: `/strict_weights`, which [Strict limits](../strict-limits.md#choose-the-shares-yourself) explains.
+tidegate's own: `/strict_weights`, which [Strict limits](../limits/strict.md#choose-the-shares-yourself) explains.
 ";
 
 const STATUS_LISTENER: &str = "

@@ -17,7 +17,7 @@ const INTRODUCTION: &str = "\
 # Metrics
 
 `GET /metrics` of the status listener and of the Admin API returns these metrics of the node, in Prometheus' text format
-or in OpenMetrics. [Observe your traffic](../observability.md) shows how to read them. Where a label has a fixed set of
+or in OpenMetrics. [Observe your traffic](../operate/observe.md) shows how to read them. Where a label has a fixed set of
 values, they follow its name in parentheses. Fly.io overwrites the labels `region` and `host`, so use `peer_region` and
 `domain`, which have the same values.
 ";
@@ -32,11 +32,11 @@ const SECTIONS: &[(&str, &str, &str)] = &[
          [`prometheus`](plugins/monitoring.md#prometheus) applies, and only if the named field of its `config` is on.",
     ),
     ("tidegate_", "Node and proxy", "Every node has these, whichever plugins it runs."),
-    ("tidegate_cluster_", "Cluster", "[Cluster](../cluster.md) explains members, revisions and epochs."),
+    ("tidegate_cluster_", "Cluster", "[Cluster](../operate/cluster.md) explains members, revisions and epochs."),
     (
         "tidegate_limits_",
         "Rate limits",
-        "[Rate limits](../limits.md) explains forecasts, and [Strict limits](../strict-limits.md) rights.",
+        "[Rate limits](../limits/rate-limits.md) explains forecasts, and [Strict limits](../limits/strict.md) rights.",
     ),
 ];
 
