@@ -1,6 +1,7 @@
 //! Replaces a file so that a crash or a power cut leaves either its old or its new content.
 //!
-//! The functions wait for the disk. Async code calls them on a thread for blocking operations.
+//! The functions wait for the disk. Async code calls them on a thread for blocking operations. `write_watch` records
+//! their failures.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -9,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Condvar, Mutex, PoisonError};
 
 use crate::lock::Lock;
+use crate::write_watch::watch;
 
 /// The paths that threads of this process are replacing.
 static IN_PROGRESS: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -28,14 +30,26 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 /// The temporary file is `NAME.new`. Not a random name, because each crash would leave another file behind. After an
 /// error, the temporary file is removed.
 pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<File> {
+    watch(path, || write_and_rename(path, write))
+}
+
+/// As `replace`, and creates the folder of the file if it is missing.
+pub fn replace_in_folder(path: &Path, content: &[u8]) -> io::Result<()> {
+    watch(path, || fs::create_dir_all(folder_of(path)).and_then(|()| replace(path, content)))
+}
+
+/// Removes the file at `path`, if it exists. A power cut may undo the removal.
+pub fn remove(path: &Path) -> io::Result<()> {
+    watch(path, || remove_if_present(path))
+}
+
+fn write_and_rename(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<File> {
     let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     name.push(".new");
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let folder = folder_of(path);
+
     let _reservation = Reservation::wait_for(path);
-    match fs::remove_file(folder.join(&name)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
+    remove_if_present(&folder.join(&name))?;
     let mut temporary = tempfile::Builder::new().prefix(&name).rand_bytes(0).tempfile_in(folder)?;
     write(temporary.as_file_mut())?;
     temporary.as_file().sync_all()?;
@@ -43,6 +57,14 @@ pub fn replace_with(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>
     // The new name is durable once the folder is synced.
     File::open(folder)?.sync_all()?;
     Ok(file)
+}
+
+fn folder_of(path: &Path) -> &Path {
+    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn remove_if_present(path: &Path) -> io::Result<()> {
+    fs::remove_file(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
 impl<'a> Reservation<'a> {

@@ -1,5 +1,6 @@
 //! What all parts of a node share: the clock, durable files, supervised tasks, and the board of problems.
 
+pub mod appended_file;
 pub mod clock;
 pub mod durable_file;
 pub mod hex;
@@ -7,5 +8,7 @@ pub mod lock;
 pub mod order;
 pub mod pace;
 pub mod problems;
+pub mod record;
 pub mod supervisor;
 pub mod version;
+pub mod write_watch;
