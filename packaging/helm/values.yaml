@@ -1,4 +1,4 @@
-# Values for Kong's Helm chart, with which its pods run tidegate and form one cluster. See docs/start/install.md.
+# Values for Kong's Helm chart, with which its pods run tidegate and form one cluster. See docs/start/kubernetes.md.
 image:
   # The chart selects features by Kong's version.
   effectiveSemver: 3.9.3

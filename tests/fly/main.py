@@ -1,4 +1,4 @@
-"""Follows the section on Fly.io of docs/start/install.md in a look-alike of Fly.io, which reads fly.toml and the Dockerfile.
+"""Follows docs/start/fly.md in a look-alike of Fly.io, which reads fly.toml and the Dockerfile.
 
     python3 tests/fly/main.py PROGRAM
 
@@ -261,7 +261,7 @@ class Deployment:
         wait_for("the members have left", lambda: states(self.machines[0]) == expected)
 
     def the_documented_additions_to_fly_toml_work(self) -> None:
-        for block in re.findall(r"```toml\n(.*?)```", (REPOSITORY / "docs/start/install.md").read_text(), re.DOTALL):
+        for block in re.findall(r"```toml\n(.*?)```", (REPOSITORY / "docs/start/fly.md").read_text(), re.DOTALL):
             addition = tomllib.loads(block)
             self.app.config["env"] |= addition["env"]
             # The proxy compares them with those that it has.

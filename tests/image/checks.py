@@ -13,11 +13,11 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 
 
 def follow_tutorial(proxy: str, admin: str, options: str = "", enter: Sequence[str] = ()) -> None:
-    """Runs the commands of the README with these URLs and options of curl. `enter` is put before each.
+    """Runs the commands of the tutorial with these URLs and options of curl. `enter` is put before each.
 
     A command must get the statuses in its comment, or else a success.
     """
-    tutorial = (REPOSITORY / "README.md").read_text().split("\n## Tutorial\n")[1].split("\n## ")[0]
+    tutorial = (REPOSITORY / "docs/start/tutorial.md").read_text()
     commands = [line for line in tutorial.splitlines() if "curl " in line]
     assert len(commands) >= 10, f"the tutorial has only these commands: {commands}"
     for line in commands:

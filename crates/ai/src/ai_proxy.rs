@@ -1,5 +1,5 @@
 //! The plugin `ai-proxy`: sends requests to the provider of a language model, in the provider's format and with the
-//! gateway's credentials. `call` does the work; docs/traffic/models.md lists the departures from Kong.
+//! gateway's credentials. `call` does the work; docs/reference/kong-differences.md compares it with Kong.
 
 use serde::Deserialize;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};

@@ -62,7 +62,10 @@ struct PageRun {
 impl PageRun {
     fn start(page: &str) -> Self {
         let settings = match page {
-            "docs/operate/node.md" | "docs/start/from-kong.md" => settings_of(&Server::shared().create_database()),
+            "docs/operate/backup.md"
+            | "docs/operate/postgres.md"
+            | "docs/operate/upgrade.md"
+            | "docs/start/from-kong.md" => settings_of(&Server::shared().create_database()),
             "docs/operate/cluster.md" => vec![
                 ("cluster_secret".to_owned(), "secret of the documentation".to_owned()),
                 ("cluster_listen".to_owned(), free_address().to_string()),

@@ -120,7 +120,7 @@ fn each_change_has_one_entry_that_says_who_changed_what() {
         assert_eq!(node.admin("GET", &format!("/history{path}"), &Value::Null).unwrap().status, status, "{path}");
     }
 
-    // The route of the README.
+    // The route of the tutorial.
     write(&node, "PUT", "/services/admin-api", json!({"url": format!("http://{}", node.admin)}));
     write(&node, "POST", "/services/admin-api/plugins", json!({"name": "key-auth"}));
     write(&node, "POST", "/services/admin-api/routes", json!({"paths": ["/admin-api"]}));

@@ -1,5 +1,5 @@
 //! The table that says what becomes of each member of a chat request at each provider, and its application to a request.
-//! `docs/traffic/models.md` has a generated copy.
+//! `docs/reference/model-members.md` has a generated copy.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;

@@ -1,4 +1,4 @@
-//! The table of members: the plugins behave as each of its cells says, and `docs/traffic/models.md` shows it.
+//! The table of members: the plugins behave as each of its cells says, and `docs/reference/model-members.md` shows it.
 
 use std::path::Path;
 
@@ -127,12 +127,15 @@ fn the_documentation_shows_the_table() {
         let cells = row.map(|treatment| format!("{treatment:?}").to_lowercase());
         table += &format!("| {} | {} |\n", names.join(", "), cells.join(" | "));
     }
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/traffic/models.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/model-members.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let start = page.find("| member |").unwrap();
     let end = start + page[start..].find("\n\n").unwrap() + 1;
     if std::env::var_os("UPDATE_DOCS").is_some_and(|value| value == "1") {
         return std::fs::write(&path, [&page[..start], &table, &page[end..]].concat()).unwrap();
     }
-    assert!(page[start..end] == table, "docs/traffic/models.md is out of date: run this test with UPDATE_DOCS=1");
+    assert!(
+        page[start..end] == table,
+        "docs/reference/model-members.md is out of date: run this test with UPDATE_DOCS=1"
+    );
 }

@@ -36,7 +36,7 @@ const SECTIONS: &[(&str, &str, &str)] = &[
     (
         "tidegate_limits_",
         "Rate limits",
-        "[Rate limits](../limits/rate-limits.md) explains forecasts, and [Strict limits](../limits/strict.md) rights.",
+        "[Accuracy](../limits/choose.md#accuracy) explains forecasts, and [Strict limits](../limits/strict.md) rights.",
     ),
 ];
 

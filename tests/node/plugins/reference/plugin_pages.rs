@@ -29,7 +29,7 @@ const INTRODUCTION: &str = "\
 Each name links to the fields of the plugin's `config`. A node serves the same descriptions at `/schemas/plugins/NAME`.
 Plugins with a higher priority run first, so the table is in the order of execution.
 
-[Move from Kong](../start/from-kong.md) lists the differences from Kong's plugins.
+[Differences from Kong](kong-differences.md) compares them with Kong's plugins.
 
 ";
 
