@@ -8,7 +8,7 @@ use futures_util::future::BoxFuture;
 use tidegate_base::clock::unix_s;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
-use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
+use tidegate_core::plugin::tools::sessions::replica::SessionReplica;
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::tools::{BODY_BUFFER_BYTES, NodeIdentity, Tools};
 use tidegate_core::plugin::trace::sampling::TraceSettings;
@@ -31,7 +31,7 @@ pub fn of_node(
     outbound: NodeOutbound,
     entity_writer: LedgerEntityWriter,
     supervisor: Supervisor,
-    sessions: Arc<SessionKeeper>,
+    sessions: Arc<SessionReplica>,
 ) -> Tools {
     let functions = outbound.for_functions();
     for (name, calls) in [("idle connections", &outbound), ("idle connections to functions", &functions)] {
@@ -59,7 +59,7 @@ pub fn of_node(
 struct NodeTasks {
     prefix: PathBuf,
     supervisor: Supervisor,
-    sessions: Arc<SessionKeeper>,
+    sessions: Arc<SessionReplica>,
 }
 
 impl Tasks for NodeTasks {
@@ -76,7 +76,7 @@ impl Tasks for NodeTasks {
         Some(&self.prefix)
     }
 
-    fn sessions(&self) -> Arc<SessionKeeper> {
+    fn sessions(&self) -> Arc<SessionReplica> {
         self.sessions.clone()
     }
 }

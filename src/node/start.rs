@@ -22,7 +22,7 @@ use tidegate_core::listen::access_log::LogTarget;
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
-use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
+use tidegate_core::plugin::tools::sessions::replica::SessionReplica;
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_core::traffic::Traffic;
 use tidegate_limits::counter::{CounterOptions, Counters};
@@ -35,7 +35,7 @@ use tidegate_store::ledger::near_peers::WRITE;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::node::acme::shelf::Shelf;
+use crate::node::acme::map::AcmeMap;
 use crate::node::acme::store::AcmeStore;
 use crate::node::acme::task::AcmeTask;
 use crate::node::catch_up::StartGate;
@@ -126,7 +126,7 @@ struct Node {
     strict: StrictLimits,
     counts: LastingCounts,
     places: PlaceExchange,
-    sessions: Arc<SessionKeeper>,
+    sessions: Arc<SessionReplica>,
     acme: Arc<AcmeTask>,
     traffic: Arc<Traffic>,
     admin: Admin,
@@ -184,7 +184,7 @@ impl Node {
             audit: Arc::default(),
         });
         let (lua, relay) = lua::attach(&settings, &ledger, &counters);
-        let shelf = (!ledger.store().writable()).then(|| Shelf::open(&settings.node.prefix, live.clone()));
+        let acme_map = (!ledger.store().writable()).then(|| AcmeMap::open(&settings.node.prefix, live.clone()));
         let parts = cluster::ClusterParts {
             ledger: &ledger,
             counters: &counters,
@@ -210,8 +210,8 @@ impl Node {
         if let Some(relay) = relay {
             relay.start(&lua, &cluster, &mut handlers, &supervisor);
         }
-        if let Some(shelf) = &shelf {
-            handlers.on(ACME, shelf, Shelf::answer);
+        if let Some(acme_map) = &acme_map {
+            handlers.on(ACME, acme_map, AcmeMap::answer);
         }
         let outbound = NodeOutbound::new(settings.proxy.upstream.trusted_certificates.clone());
         let entity_writer = LedgerEntityWriter::new(ledger.clone(), live.clone(), plugins.clone());
@@ -236,7 +236,7 @@ impl Node {
             live: live.clone(),
             cluster: cluster.clone(),
             plugins: plugins.clone(),
-            shelf,
+            map: acme_map,
             poll_interval: opened.poll_interval,
         };
         let acme = AcmeTask::new(acme_store, tools.outbound.clone());

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::call::format::{Format, Message, json, read_each, split_rows};
+// Names of earlier releases.
+#[doc(hidden)]
+pub use crate::call::messages::{AcmeQuery as ShelfQuery, AcmeValue as ShelfEntry, AcmeValues as ShelfEntries};
 
 /// Selects the traffic of the last seconds.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -206,11 +209,11 @@ pub struct BequestPart {
 }
 
 /// The accounts, challenges and certificates of `acme`, by key.
-pub type ShelfEntries = BTreeMap<String, ShelfEntry>;
+pub type AcmeValues = BTreeMap<String, AcmeValue>;
 
 /// Of two entries with one key, the greater wins.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ShelfEntry {
+pub struct AcmeValue {
     pub written_ms: u64,
     pub value: String,
     pub expires_at: Option<i64>,
@@ -218,9 +221,9 @@ pub struct ShelfEntry {
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ShelfQuery {
+pub struct AcmeQuery {
     /// Entries for the receiver to store.
-    pub entries: ShelfEntries,
+    pub entries: AcmeValues,
     /// Asks for all entries, unless they have this digest.
     pub digest: Option<Uuid>,
 }
@@ -272,10 +275,10 @@ impl BequestPart {
     };
 }
 
-impl ShelfEntry {
+impl AcmeValue {
     /// Each report is an object with some of the entries.
-    pub(super) const FORMAT: Format<ShelfEntries> = Format {
+    pub(super) const FORMAT: Format<AcmeValues> = Format {
         write: |all| split_rows(&Vec::from_iter(all), &|entries| json(&BTreeMap::from_iter(entries.iter().copied()))),
-        read: |parts| Some(read_each::<ShelfEntries>(parts)?.into_iter().flatten().collect()),
+        read: |parts| Some(read_each::<AcmeValues>(parts)?.into_iter().flatten().collect()),
     };
 }

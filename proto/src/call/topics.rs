@@ -9,9 +9,9 @@ use uuid::Uuid;
 
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
-    BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, KeyUse, KeyUseQuery, LogoutAnswer,
-    LogoutQuery, NodeEvent, NodeTraffic, PlaceRow, SessionAnswer, SessionQuery, ShadowRow, ShelfEntries, ShelfEntry,
-    ShelfQuery, TrafficQuery, UpstreamFinding,
+    AcmeQuery, AcmeValue, AcmeValues, BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, KeyUse,
+    KeyUseQuery, LogoutAnswer, LogoutQuery, NodeEvent, NodeTraffic, PlaceRow, SessionAnswer, SessionQuery, ShadowRow,
+    TrafficQuery, UpstreamFinding,
 };
 use crate::call::{Call, Extent, Priority, Topic};
 use crate::rollout::{RolloutQuery, RolloutReport};
@@ -84,10 +84,10 @@ pub const fn usage<Query: Message, Usage: Message>() -> Call<Query, Vec<Usage>> 
 }
 
 /// Exchanges the accounts, challenges and certificates of nodes without a store.
-pub const ACME: Call<ShelfQuery, ShelfEntries> = Call {
+pub const ACME: Call<AcmeQuery, AcmeValues> = Call {
     topic: finite("acme", 256 * MIB, 5_000, Priority::Normal),
     request: Format::JSON,
-    response: ShelfEntry::FORMAT,
+    response: AcmeValue::FORMAT,
 };
 
 /// Delivers events of Lua code. The response is `true`.

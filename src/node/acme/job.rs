@@ -65,8 +65,8 @@ impl NameJob {
     /// Claims the name, obtains its certificate, and stores it or the failure.
     pub(super) async fn order(&self) -> Result<(), NotStored> {
         let (name, now) = (self.name.as_str(), unix_s);
-        if let Some(shelf) = &self.store.shelf {
-            shelf.fetch(&*self.store.cluster).await;
+        if let Some(map) = &self.store.map {
+            map.fetch(&*self.store.cluster).await;
         }
         let is_claimed = self.update(None, |record| (record == self.record).then(|| self.claimed(record))).await?;
         // Of two nodes that claim at once, both see the same winner when their writes have reached all nodes.

@@ -5,8 +5,8 @@
 
 mod authority;
 mod job;
+pub(super) mod map;
 mod requests;
-pub(super) mod shelf;
 pub(super) mod store;
 mod survey;
 pub(super) mod task;

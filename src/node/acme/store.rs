@@ -1,4 +1,4 @@
-//! Reads and writes the records and certificates of `acme`: as entities, or on the `Shelf` if the store accepts no writes.
+//! Reads and writes the records and certificates of `acme`: as entities, or in the `AcmeMap` if the store accepts no writes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,15 +22,15 @@ use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::{Ledger, WriteError};
 use uuid::Uuid;
 
-use crate::node::acme::shelf::Shelf;
+use crate::node::acme::map::AcmeMap;
 
 /// The tag of the certificates and SNIs that the plugin may replace, as in Kong.
 pub(super) const TAG: &str = "managed-by-acme";
-/// The start of the key of a certificate on the shelf; the name follows.
+/// The start of the key of a certificate in the map; the name follows.
 pub(super) const CERTIFICATE_PREFIX: &str = "tidegate:certificate:";
 
 const CHALLENGE_TTL_S: i64 = 600;
-/// Time after its last change for which the record of a name is kept, and after its expiry a certificate on the shelf.
+/// Time after its last change for which the record of a name is kept, and after its expiry a certificate in the map.
 const RECORD_TTL_S: i64 = 90 * 86_400;
 /// Time limit for a write to reach all nodes.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ pub(in crate::node) struct AcmeStore {
     pub live: Arc<LiveSnapshot>,
     pub cluster: Arc<dyn Cluster>,
     pub plugins: Plugins,
-    pub shelf: Option<Arc<Shelf>>,
+    pub map: Option<Arc<AcmeMap>>,
     /// Interval at which nodes that are not peers read the changes in the database.
     pub poll_interval: Option<Duration>,
 }
@@ -64,8 +64,8 @@ pub(super) struct NotStored(pub String);
 
 impl AcmeStore {
     pub(super) fn value(&self, key: &str) -> Option<String> {
-        match &self.shelf {
-            Some(shelf) => shelf.value(key),
+        match &self.map {
+            Some(map) => map.value(key),
             None => {
                 let entity = self.ledger.read(|catalog| catalog.by_key(Kind::ACME_STORAGE, "key", key).cloned())?;
                 Some(current_entry(&entity)?.value)
@@ -75,8 +75,8 @@ impl AcmeStore {
 
     /// Returns all values by their key.
     pub(super) fn values(&self) -> BTreeMap<String, String> {
-        if let Some(shelf) = &self.shelf {
-            return shelf.values();
+        if let Some(map) = &self.map {
+            return map.values();
         }
         let entities: Vec<_> = self.ledger.read(|catalog| catalog.all(Kind::ACME_STORAGE).cloned().collect());
         entities.iter().filter_map(|entity| current_entry(entity)).map(|entry| (entry.key, entry.value)).collect()
@@ -138,13 +138,13 @@ impl AcmeStore {
         change: &(dyn Fn(Option<&str>) -> Option<String> + Send + Sync),
     ) -> Result<bool, NotStored> {
         let now_s = unix_s();
-        if let Some(shelf) = &self.shelf {
-            let Some(value) = change(shelf.value(key).as_deref()) else { return Ok(false) };
+        if let Some(map) = &self.map {
+            let Some(value) = change(map.value(key).as_deref()) else { return Ok(false) };
             let mut entries = vec![(key.to_owned(), value, ttl_s.map(|ttl_s| now_s + ttl_s))];
             entries.extend(certificate.map(|NewCertificate { name, pair, not_after_s }| {
                 (format!("{CERTIFICATE_PREFIX}{name}"), json!(pair).to_string(), Some(not_after_s + RECORD_TTL_S))
             }));
-            return shelf
+            return map
                 .write(entries, &*self.cluster)
                 .await
                 .map(|()| true)

@@ -18,7 +18,7 @@ use tidegate_plugins::security::issuance::schedule::WantedName;
 use tidegate_snapshot::acme::{ManagedCertificate, NameReport, NameState};
 use uuid::Uuid;
 
-use crate::node::acme::shelf;
+use crate::node::acme::map;
 use crate::node::acme::store::{AcmeStore, CERTIFICATE_PREFIX, PemPair, is_managed};
 
 /// Time for which a failed order is reported that will not be repeated.
@@ -29,7 +29,7 @@ const REPORTED_S: i64 = 86_400;
 pub(super) struct SurveyInput {
     pub instance: Option<Arc<AcmeInstance>>,
     digests: [u128; 4],
-    shelf_version: u64,
+    map_version: u64,
 }
 
 #[derive(Default)]
@@ -41,8 +41,8 @@ pub(super) struct Survey {
     /// Until when no name may call the authority.
     pub paused_until_s: i64,
     pub certificates: BTreeMap<String, ManagedCertificate>,
-    /// The certificates on the shelf that the proxy serves, each with its stored text.
-    shelved: HashMap<String, (String, Arc<CertifiedKey>)>,
+    /// The certificates in the map that the proxy serves, each with its stored text.
+    loaded: HashMap<String, (String, Arc<CertifiedKey>)>,
     /// The server names of the operator's certificates.
     own_names: CertificatesByName,
     pub report: Arc<[NameReport]>,
@@ -50,19 +50,19 @@ pub(super) struct Survey {
 
 impl SurveyInput {
     pub(super) fn current(store: &AcmeStore) -> Self {
-        let instance = shelf::instance(&store.live);
-        if instance.is_none() && store.shelf.as_ref().is_none_or(|shelf| shelf.is_empty()) {
+        let instance = map::instance(&store.live);
+        if instance.is_none() && store.map.as_ref().is_none_or(|map| map.is_empty()) {
             return Self::default();
         }
         let kinds = [Kind::ACME_STORAGE, Kind::CERTIFICATES, Kind::SNIS, Kind::ROUTES];
         let digests = store.ledger.read(|catalog| kinds.map(|kind| catalog.digest(kind)));
-        Self { instance, digests, shelf_version: store.shelf.as_ref().map_or(0, |shelf| *shelf.version.borrow() + 1) }
+        Self { instance, digests, map_version: store.map.as_ref().map_or(0, |map| *map.version.borrow() + 1) }
     }
 }
 
 impl PartialEq for SurveyInput {
     fn eq(&self, other: &Self) -> bool {
-        let parts = |input: &Self| (input.instance.as_ref().map(Arc::as_ptr), input.digests, input.shelf_version);
+        let parts = |input: &Self| (input.instance.as_ref().map(Arc::as_ptr), input.digests, input.map_version);
         parts(self) == parts(other)
     }
 }
@@ -78,8 +78,8 @@ impl Survey {
         let values = store.values();
         let all = |kind| store.ledger.read(|catalog| catalog.all(kind).cloned().collect::<Vec<_>>());
         survey.read_entities(&all(Kind::SNIS), &all(Kind::CERTIFICATES));
-        if store.shelf.is_some() {
-            survey.read_shelf(&values, previous);
+        if store.map.is_some() {
+            survey.read_map(&values, previous);
         }
         if let Some(instance) = survey.input.instance.clone() {
             let config = &instance.config;
@@ -100,7 +100,7 @@ impl Survey {
 
     /// Returns the certificates that are not entities, by name.
     pub(super) fn served(&self) -> HashMap<String, Arc<CertifiedKey>> {
-        self.shelved.iter().map(|(name, (_, certified))| (name.clone(), Arc::clone(certified))).collect()
+        self.loaded.iter().map(|(name, (_, certified))| (name.clone(), Arc::clone(certified))).collect()
     }
 
     fn read_entities(&mut self, snis: &[Arc<Entity>], certificates: &[Arc<Entity>]) {
@@ -118,7 +118,7 @@ impl Survey {
         self.own_names = own_names.into_iter().collect();
     }
 
-    fn read_shelf(&mut self, values: &BTreeMap<String, String>, previous: &Self) {
+    fn read_map(&mut self, values: &BTreeMap<String, String>, previous: &Self) {
         for (key, text) in values {
             let name = key.strip_prefix(CERTIFICATE_PREFIX).filter(|name| !self.has_own_certificate(name));
             let Some((name, pair)) = name.and_then(|name| Some((name, serde_json::from_str::<PemPair>(text).ok()?)))
@@ -127,11 +127,11 @@ impl Survey {
             };
             // Loading an RSA key takes milliseconds.
             let kept =
-                previous.shelved.get(name).filter(|(kept, _)| kept == text).map(|(_, certified)| Arc::clone(certified));
+                previous.loaded.get(name).filter(|(kept, _)| kept == text).map(|(_, certified)| Arc::clone(certified));
             let certified =
                 kept.or_else(|| certified_key(pair.cert.as_bytes(), pair.key.as_bytes()).ok().map(Arc::new));
             if let Some((certified, certificate)) = certified.zip(ManagedCertificate::read(&pair.cert)) {
-                self.shelved.insert(name.to_owned(), (text.clone(), certified));
+                self.loaded.insert(name.to_owned(), (text.clone(), certified));
                 self.certificates.insert(name.to_owned(), certificate);
             }
         }

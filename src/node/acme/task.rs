@@ -21,7 +21,7 @@ use crate::node::acme::survey::{Survey, SurveyInput};
 
 /// The longest sleep while a job is planned, because the wall clock can jump.
 const SLEEP_MAX_S: i64 = 600;
-/// Pause between two fetches of the shelves of peers. The first ones follow each second, while peers connect.
+/// Pause between two fetches of the maps of peers. The first ones follow each second, while peers connect.
 const FETCH_PAUSE: Duration = Duration::from_secs(30);
 const QUICK_FETCHES: u32 = 12;
 
@@ -37,15 +37,15 @@ impl AcmeTask {
         Arc::new(Self { store: Arc::new(store), outbound, surveys: watch::Sender::default() })
     }
 
-    /// Gives the proxy the certificates on the shelf. Call it before the proxy opens, and `run` after that.
+    /// Gives the proxy the certificates in the map. Call it before the proxy opens, and `run` after that.
     pub(in crate::node) fn prepare(&self) {
-        if self.store.shelf.is_some() {
+        if self.store.map.is_some() {
             refresh(&self.store, &self.surveys);
         }
     }
 
     pub(in crate::node) async fn run(&self) {
-        tokio::join!(self.run_jobs(), self.fetch_shelves());
+        tokio::join!(self.run_jobs(), self.fetch_maps());
     }
 
     /// Returns the survey of the current configuration and records.
@@ -60,7 +60,7 @@ impl AcmeTask {
     async fn run_jobs(&self) {
         let mut scheduler = AcmeScheduler::new(unix_s());
         let mut publications = self.store.live.publications();
-        let mut shelf_changes = self.store.shelf.as_ref().map(|shelf| shelf.version.subscribe());
+        let mut map_changes = self.store.map.as_ref().map(|map| map.version.subscribe());
         let mut jobs = FuturesUnordered::new();
         loop {
             let (survey, mut wake_at_s) = (self.survey().await, None);
@@ -89,18 +89,18 @@ impl AcmeTask {
             tokio::select! {
                 Some((name, is_stored)) = jobs.next() => scheduler.ended(&name, is_stored, unix_s()),
                 _ = publications.changed() => {}
-                () = or_never(shelf_changes.as_mut().map(watch::Receiver::changed)) => {}
+                () = or_never(map_changes.as_mut().map(watch::Receiver::changed)) => {}
                 () = or_never(pause.map(sleep)) => {}
             }
         }
     }
 
-    /// Fetches what this node has missed from the shelves of its peers, while the plugin is enabled.
-    async fn fetch_shelves(&self) {
-        let Some(shelf) = self.store.shelf.as_ref().filter(|_| self.store.cluster.view().has_mesh()) else { return };
+    /// Fetches what this node has missed from the maps of its peers, while the plugin is enabled.
+    async fn fetch_maps(&self) {
+        let Some(map) = self.store.map.as_ref().filter(|_| self.store.cluster.view().has_mesh()) else { return };
         let (mut surveys, mut fetches) = (self.surveys.subscribe(), 0_u32);
         while surveys.wait_for(|survey| survey.input.instance.is_some()).await.is_ok() {
-            shelf.fetch(&*self.store.cluster).await;
+            map.fetch(&*self.store.cluster).await;
             fetches = fetches.saturating_add(1);
             sleep(if fetches < QUICK_FETCHES { Duration::from_secs(1) } else { FETCH_PAUSE }).await;
         }
@@ -111,8 +111,8 @@ impl AcmeTask {
 fn refresh(store: &AcmeStore, surveys: &watch::Sender<Arc<Survey>>) {
     let previous = Arc::clone(&surveys.borrow());
     let survey = Survey::new(store, SurveyInput::current(store), &previous, unix_s());
-    if let Some(shelf) = &store.shelf {
-        shelf.offer_challenges();
+    if let Some(map) = &store.map {
+        map.offer_challenges();
     }
     // Of two concurrent surveys the older may end last. It is then dropped, or replaced because its input is outdated.
     surveys.send_if_modified(|latest| {

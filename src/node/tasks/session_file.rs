@@ -13,8 +13,8 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::durable_file;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_core::plugin::tools::sessions::file::{HEADER, append};
-use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
 use tidegate_core::plugin::tools::sessions::peers::SessionPeers;
+use tidegate_core::plugin::tools::sessions::replica::SessionReplica;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -29,7 +29,7 @@ const GROWTH_MIN: u64 = 1 << 20;
 
 #[derive(Clone)]
 pub(super) struct SessionDisk {
-    pub(super) keeper: Arc<SessionKeeper>,
+    pub(super) replica: Arc<SessionReplica>,
     /// `None` on a node without a mesh.
     pub(super) peers: Option<Arc<dyn SessionPeers>>,
     pub(super) prefix: PathBuf,
@@ -45,10 +45,10 @@ struct SessionFile {
 }
 
 impl SessionDisk {
-    /// Gives the keeper the records of the node's last process.
+    /// Gives the replica the records of the node's last process.
     pub(super) fn restore(&self, now_s: u64) {
         let path = self.prefix.join(FILE_NAME);
-        match fs::read(&path).map(|bytes| self.keeper.restore(&bytes, now_s)) {
+        match fs::read(&path).map(|bytes| self.replica.restore(&bytes, now_s)) {
             Ok(true) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             _ if self.peers.is_some() => {
@@ -56,26 +56,26 @@ impl SessionDisk {
             }
             _ => {
                 tracing::warn!("{} cannot be read, and may have had logouts: all users log in again", path.display());
-                self.keeper.end_all(now_s);
+                self.replica.end_all(now_s);
             }
         }
 
         if let Ok(modified) = fs::metadata(self.prefix.join(INCOMPLETE_NAME)).and_then(|data| data.modified()) {
             tracing::warn!("{} lacks a logout: users who logged in before it log in again", path.display());
-            self.keeper.end_all(modified.duration_since(UNIX_EPOCH).map_or(now_s, |time| time.as_secs().min(now_s)));
+            self.replica.end_all(modified.duration_since(UNIX_EPOCH).map_or(now_s, |time| time.as_secs().min(now_s)));
         }
-        self.keeper.report_write(self.keeper.last_logout());
+        self.replica.report_write(self.replica.last_logout());
     }
 
     /// Writes each change to the file, until the node stops.
     pub(super) async fn save(&self, stop: &CancellationToken) {
-        let mut changes = self.keeper.changes();
+        let mut changes = self.replica.changes();
         let mut file = None;
-        let mut tried_logout = self.keeper.last_logout();
+        let mut tried_logout = self.replica.last_logout();
         loop {
             let is_last = stop.is_cancelled();
             changes.mark_unchanged();
-            let last_logout = self.keeper.last_logout();
+            let last_logout = self.replica.last_logout();
             let has_only_copy = last_logout > tried_logout && self.is_alone();
 
             let disk = self.clone();
@@ -83,7 +83,7 @@ impl SessionDisk {
             let written = tokio::task::spawn_blocking(move || disk.write_or_flag(open, has_only_copy)).await;
             let written = written.unwrap_or_else(|error| Err(io::Error::other(error)));
             self.problems.update("sessions_disk", written.as_ref().err().map(problem));
-            self.keeper.report_write(last_logout);
+            self.replica.report_write(last_logout);
             tried_logout = last_logout;
             if is_last {
                 return;
@@ -105,7 +105,7 @@ impl SessionDisk {
     /// `has_only_copy`: whether there is a new logout that no peer has.
     fn write_or_flag(&self, open: Option<SessionFile>, has_only_copy: bool) -> io::Result<Option<SessionFile>> {
         let flag = self.prefix.join(INCOMPLETE_NAME);
-        let written = write(&self.keeper, &self.prefix.join(FILE_NAME), open);
+        let written = write(&self.replica, &self.prefix.join(FILE_NAME), open);
         if written.is_ok() {
             let _ = fs::remove_file(flag);
         } else if has_only_copy {
@@ -127,10 +127,10 @@ fn problem(error: &io::Error) -> String {
 }
 
 /// Appends the changes, or else replaces the file. Returns `None` if there is nothing to keep.
-fn write(keeper: &SessionKeeper, path: &Path, open: Option<SessionFile>) -> io::Result<Option<SessionFile>> {
+fn write(replica: &SessionReplica, path: &Path, open: Option<SessionFile>) -> io::Result<Option<SessionFile>> {
     let is_short = |open: &SessionFile| open.file.metadata().is_ok_and(|data| data.len() < open.len_max);
     let open = open.filter(is_short);
-    let (records, change) = keeper.changed_after(open.as_ref().map_or(0, |open| open.change));
+    let (records, change) = replica.changed_after(open.as_ref().map_or(0, |open| open.change));
     let write_all = |file: &mut File, header: &[u8]| {
         let mut buffered = BufWriter::new(file);
         buffered.write_all(header)?;

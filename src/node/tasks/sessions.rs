@@ -10,8 +10,8 @@ use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_core::plugin::tools::sessions::keeper::{SessionKeeper, SessionOptions};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
+use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
 use tidegate_limits::keeper::PeerPresence;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, SessionQuery};
@@ -27,59 +27,63 @@ use crate::settings::database::Database;
 
 /// Time for which changes are collected before they are offered to the peers.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Interval at which the keeper checks its peers and the clock.
+/// Interval at which the replica checks its peers and the clock.
 const TICK: Duration = Duration::from_secs(1);
 
 struct MeshPeers(Arc<dyn Cluster>);
 
-/// Returns the keeper with the sessions of the node's last process, and starts its tasks.
+/// Returns the replica with the sessions of the node's last process, and starts its tasks.
 pub fn start(
     settings: &Settings,
     cluster: &Arc<dyn Cluster>,
     problems: &Arc<ProblemBoard>,
     handlers: &mut Handlers,
     supervisor: &Supervisor,
-) -> Arc<SessionKeeper> {
+) -> Arc<SessionReplica> {
     let has_mesh = settings.cluster.listen.is_some();
     let options = SessionOptions {
         header_line_max: settings.proxy.head.line_bytes,
         knows_all_nodes: has_mesh || matches!(settings.database, Database::Embedded),
     };
     let peers = has_mesh.then(|| Arc::new(MeshPeers(cluster.clone())) as Arc<dyn SessionPeers>);
-    let keeper = SessionKeeper::new(options, peers.clone());
-    let disk =
-        SessionDisk { keeper: keeper.clone(), peers, prefix: settings.node.prefix.clone(), problems: problems.clone() };
+    let replica = SessionReplica::new(options, peers.clone());
+    let disk = SessionDisk {
+        replica: replica.clone(),
+        peers,
+        prefix: settings.node.prefix.clone(),
+        problems: problems.clone(),
+    };
     disk.restore(now_s());
 
-    handlers.on_read(LOGOUTS, &keeper, |keeper, query| keeper.answer_logouts(query, now_s()));
-    handlers.on_read(SESSIONS, &keeper, |keeper, query| keeper.answer(query, now_s()));
-    supervisor.spawn("sessions of peers", (keeper.clone(), cluster.clone()), |(keeper, cluster)| {
-        Box::pin(reconcile(keeper, &**cluster))
+    handlers.on_read(LOGOUTS, &replica, |replica, query| replica.answer_logouts(query, now_s()));
+    handlers.on_read(SESSIONS, &replica, |replica, query| replica.answer(query, now_s()));
+    supervisor.spawn("sessions of peers", (replica.clone(), cluster.clone()), |(replica, cluster)| {
+        Box::pin(reconcile(replica, &**cluster))
     });
     supervisor
         .spawn_graceful("sessions on disk", (disk, supervisor.stopping()), |(disk, stop)| Box::pin(disk.save(stop)));
 
     if let Some(listen) = settings.cluster.listen {
-        keeper.expect_peers(settings.cluster.join_timeout);
-        let state = (keeper.clone(), cluster.clone(), seeds(&settings.cluster, listen.port()), listen);
-        supervisor.spawn("logouts of peers", state, |(keeper, cluster, seeds, listen)| {
-            Box::pin(follow_logouts(keeper, &**cluster, seeds, *listen))
+        replica.expect_peers(settings.cluster.join_timeout);
+        let state = (replica.clone(), cluster.clone(), seeds(&settings.cluster, listen.port()), listen);
+        supervisor.spawn("logouts of peers", state, |(replica, cluster, seeds, listen)| {
+            Box::pin(follow_logouts(replica, &**cluster, seeds, *listen))
         });
     }
-    keeper
+    replica
 }
 
 /// Gives the peers of a stopping node the sessions that they lack.
-pub async fn hand_over(keeper: &SessionKeeper) {
-    keeper.hand_over(now_s()).await;
+pub async fn hand_over(replica: &SessionReplica) {
+    replica.hand_over(now_s()).await;
 }
 
-async fn reconcile(keeper: &SessionKeeper, cluster: &dyn Cluster) {
-    let (mut changes, mut members) = (keeper.changes(), cluster.member_changes());
+async fn reconcile(replica: &SessionReplica, cluster: &dyn Cluster) {
+    let (mut changes, mut members) = (replica.changes(), cluster.member_changes());
     drop(changes.wait_for(|is_used| *is_used).await);
     loop {
         changes.mark_unchanged();
-        let is_complete = keeper.reconcile(now_s()).await;
+        let is_complete = replica.reconcile(now_s()).await;
         let next_round = async {
             if is_complete {
                 let _ = changes.changed().await;
@@ -94,19 +98,19 @@ async fn reconcile(keeper: &SessionKeeper, cluster: &dyn Cluster) {
 }
 
 /// Reads the logouts of each peer that connects.
-async fn follow_logouts(keeper: &SessionKeeper, cluster: &dyn Cluster, seeds: &[String], listen: SocketAddr) {
+async fn follow_logouts(replica: &SessionReplica, cluster: &dyn Cluster, seeds: &[String], listen: SocketAddr) {
     let mut members = cluster.member_changes();
-    drop(keeper.changes().wait_for(|is_used| *is_used).await);
+    drop(replica.changes().wait_for(|is_used| *is_used).await);
 
     let check_seeds = async {
         if !has_other_seed(cluster, seeds, listen).await {
-            keeper.expect_peers(Duration::ZERO);
+            replica.expect_peers(Duration::ZERO);
         }
     };
     let unread = Notify::new();
     let watch = async {
         loop {
-            if keeper.watch_peers(now_s()) {
+            if replica.watch_peers(now_s()) {
                 unread.notify_one();
             }
             let _ = timeout(until_next(TICK), members.next()).await;
@@ -115,7 +119,7 @@ async fn follow_logouts(keeper: &SessionKeeper, cluster: &dyn Cluster, seeds: &[
     let read = async {
         loop {
             unread.notified().await;
-            keeper.catch_up(now_s()).await;
+            replica.catch_up(now_s()).await;
         }
     };
     let ((), (), ()) = join3(check_seeds, watch, read).await;

@@ -81,8 +81,8 @@ async fn newer_tokens(
     version: u64,
     now_s: u64,
 ) -> Option<TokenSet> {
-    let keeper = &sessions.records.keeper;
-    let _ = timeout(PEER_WAIT, keeper.search(session.key.tokens_id, version, now_s)).await;
-    let record = keeper.find(session.key.tokens_id, now_s).filter(|record| record.head.version > version)?;
+    let replica = &sessions.records.replica;
+    let _ = timeout(PEER_WAIT, replica.search(session.key.tokens_id, version, now_s)).await;
+    let record = replica.find(session.key.tokens_id, now_s).filter(|record| record.head.version > version)?;
     session.key.open(&record).ok()
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_core::plugin::tools::sessions::keeper::ClaimOutcome;
+use tidegate_core::plugin::tools::sessions::replica::ClaimOutcome;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
@@ -62,7 +62,7 @@ async fn refresh_once(
     context: &CallContext,
 ) -> AuthResult<(TokenSet, bool)> {
     let (key, old) = (session.key, session.content.tokens.clone());
-    let claimed = records.keeper.claim(key.tokens_id, old.received_s, context.clock.now_s() as u64);
+    let claimed = records.replica.claim(key.tokens_id, old.received_s, context.clock.now_s() as u64);
     let claim = match timeout(CLAIM_WAIT, claimed).await.map_err(|_| AuthFailure::Busy)? {
         ClaimOutcome::Granted(claim) => claim,
         ClaimOutcome::Outdated(record) => return Ok((key.open(&record)?, false)),

@@ -27,8 +27,8 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::tickets::{TicketData, TicketKind};
 use tidegate_core::plugin::directory::{CredentialRef, Principal, uuid_header};
 use tidegate_core::plugin::tools::Tools;
-use tidegate_core::plugin::tools::sessions::keeper::{PeerUnreachable, SessionKeeper};
 use tidegate_core::plugin::tools::sessions::logouts::SessionStanding;
+use tidegate_core::plugin::tools::sessions::replica::{PeerUnreachable, SessionReplica};
 use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value, form_value};
 use tidegate_core::plugin::{
     BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginResponse, Resume, Step,
@@ -116,7 +116,7 @@ struct Session {
     logout_query_arg: Option<Box<str>>,
     logout_post_arg: Option<Box<str>>,
     tools: Tools,
-    keeper: Arc<SessionKeeper>,
+    replica: Arc<SessionReplica>,
 }
 
 /// The session of an exchange, passed from `access` to `header_filter`.
@@ -172,12 +172,12 @@ fn build(build: BuildContext<'_>) -> BuildResult {
         logout_query_arg: config.logout_query_arg,
         logout_post_arg: config.logout_post_arg.filter(|_| config.read_body_for_logout == Some(true)),
         tools: build.tools.clone(),
-        keeper: build.tools.tasks.sessions(),
+        replica: build.tools.tasks.sessions(),
     };
 
-    session.keeper.activate_for(session.timeouts.lifetime());
+    session.replica.activate_for(session.timeouts.lifetime());
     if let Some((_, timeouts)) = &session.remember {
-        session.keeper.activate_for(timeouts.lifetime());
+        session.replica.activate_for(timeouts.lifetime());
     }
     Ok(Box::new(SharedSession(Arc::new(session))))
 }
@@ -215,7 +215,7 @@ impl Session {
             return self.end(ticket, exchange.now_s);
         }
 
-        match self.keeper.standing(&ticket.login(), exchange.now_s) {
+        match self.replica.standing(&ticket.login(), exchange.now_s) {
             SessionStanding::Open => self.resume(exchange, ticket, session_use),
             SessionStanding::Ended => Step::Continue,
             SessionStanding::InDoubt => Arc::clone(self).resume_after_asking(ticket, session_use, exchange.now_s),
@@ -225,9 +225,9 @@ impl Session {
     fn resume_after_asking(self: Arc<Self>, ticket: SessionTicket, session_use: SessionUse, now_s: u64) -> Step {
         Step::Wait(Box::pin(async move {
             let login = ticket.login();
-            let asked = self.keeper.ask_for_logout(&login, now_s).await;
+            let asked = self.replica.ask_for_logout(&login, now_s).await;
             let resume: Resume = Box::new(move |exchange| match asked {
-                Ok(()) if self.keeper.standing(&login, now_s) == SessionStanding::Ended => Step::Continue,
+                Ok(()) if self.replica.standing(&login, now_s) == SessionStanding::Ended => Step::Continue,
                 Ok(()) => self.resume(exchange, ticket, session_use),
                 Err(PeerUnreachable) => Step::Respond(PluginResponse::Error {
                     status: StatusCode::SERVICE_UNAVAILABLE,
@@ -310,7 +310,7 @@ impl Session {
     fn is_known(&self, ticket: &SessionTicket, exchange: &Exchange<'_>) -> bool {
         let mut key = [0; 32];
         let key: &str = ticket.id.simple().encode_lower(&mut key);
-        let has_stand_in = || self.keeper.find(stand_in(ticket.id), exchange.now_s).is_some_and(|it| !it.has_ended());
+        let has_stand_in = || self.replica.find(stand_in(ticket.id), exchange.now_s).is_some_and(|it| !it.has_ended());
         !self.is_stored
             || exchange.directory.tickets.find::<()>(SESSIONS.kind, key, exchange.now_s).is_some()
             || has_stand_in()
@@ -329,23 +329,23 @@ impl Session {
     /// Ends a session and responds with status 200.
     fn end(&self, ticket: SessionTicket, now_s: u64) -> Step {
         let response = PluginResponse::Exit { status: StatusCode::OK, headers: Vec::new(), body: Default::default() };
-        let marked = self.keeper.log_out(&ticket.login(), now_s);
+        let marked = self.replica.log_out(&ticket.login(), now_s);
         if !self.is_stored {
             return Step::wait_for(marked.map(|()| Step::Respond(response)));
         }
 
-        let (keeper, writer) = (Arc::clone(&self.keeper), Arc::clone(&self.tools.entity_writer));
+        let (replica, writer) = (Arc::clone(&self.replica), Arc::clone(&self.tools.entity_writer));
         let deleted = async move {
             // A deletion before the write would end nothing.
             for _ in 0..WRITE_WAIT_STEPS {
-                if keeper.find(stand_in(ticket.id), now_s).is_none_or(|record| record.has_ended()) {
+                if replica.find(stand_in(ticket.id), now_s).is_none_or(|record| record.has_ended()) {
                     break;
                 }
                 tokio::time::sleep(WRITE_WAIT_STEP).await;
             }
             let deleted = writer.delete(SESSIONS.kind, ticket.id).await;
-            if keeper.find(stand_in(ticket.id), now_s).is_some_and(|record| !record.has_ended()) {
-                keeper.end(stand_in(ticket.id), now_s + STAND_IN_S, now_s).await;
+            if replica.find(stand_in(ticket.id), now_s).is_some_and(|record| !record.has_ended()) {
+                replica.end(stand_in(ticket.id), now_s + STAND_IN_S, now_s).await;
             }
             match deleted {
                 Ok(_) => Step::Respond(response),
@@ -365,12 +365,12 @@ impl Session {
             self.timeouts.rolling.or(self.timeouts.absolute).map(|ttl| ttl.max(remembered.unwrap_or(0.0)) as u64);
         let stale = replaced.map(|id| (id, Some(self.stale_ttl_s.max(1))));
         let writer = Arc::clone(&self.tools.entity_writer);
-        let (keeper, id) = (Arc::clone(&self.keeper), ticket.id);
-        let sent = keeper.keep(stand_in(id), 0, &[], now_s + STAND_IN_S, now_s);
+        let (replica, id) = (Arc::clone(&self.replica), ticket.id);
+        let sent = replica.keep(stand_in(id), 0, &[], now_s + STAND_IN_S, now_s);
         let write = async move {
             let replace = |id, ttl_s| writer.replace(SESSIONS.kind, id, session_doc(id, ttl_s, now_s));
             let written = replace(id, ttl_s).await;
-            let ended = keeper.end(stand_in(id), now_s + STAND_IN_S, now_s);
+            let ended = replica.end(stand_in(id), now_s + STAND_IN_S, now_s);
             let written = match (written, stale) {
                 (Ok(_), Some((id, ttl_s))) => replace(id, ttl_s).await,
                 (written, _) => written,

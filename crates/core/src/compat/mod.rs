@@ -2,6 +2,7 @@
 
 pub mod entity;
 pub mod moved;
+pub mod session_keeper;
 
 use std::borrow::Cow;
 use std::io;

@@ -7,9 +7,9 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use tidegate_core::plugin::tools::Tools;
-use tidegate_core::plugin::tools::sessions::keeper::{PeerUnreachable, SessionKeeper};
 use tidegate_core::plugin::tools::sessions::logouts::SessionStanding;
 use tidegate_core::plugin::tools::sessions::marks::{SessionLifetime, SessionLogin};
+use tidegate_core::plugin::tools::sessions::replica::{PeerUnreachable, SessionReplica};
 use tidegate_core::plugin::tools::sessions::table::{CONTENT_LEN_MAX, KeptSession};
 use tidegate_core::plugin::tools::tasks::Tasks;
 use uuid::Uuid;
@@ -39,7 +39,7 @@ const TOO_LONG: &str =
 
 #[derive(Clone)]
 pub(crate) struct SessionRecords {
-    pub(crate) keeper: Arc<SessionKeeper>,
+    pub(crate) replica: Arc<SessionReplica>,
     pub(crate) tasks: Arc<dyn Tasks>,
 }
 
@@ -89,36 +89,36 @@ impl RecordKey {
 
 impl SessionRecords {
     pub(crate) fn new(tools: &Tools, lifetime: SessionLifetime) -> Self {
-        let keeper = tools.tasks.sessions();
-        keeper.activate_for(lifetime);
-        Self { keeper, tasks: Arc::clone(&tools.tasks) }
+        let replica = tools.tasks.sessions();
+        replica.activate_for(lifetime);
+        Self { replica, tasks: Arc::clone(&tools.tasks) }
     }
 
     /// Whether this node has the mark of the session's logout.
     pub(crate) fn has_ended(&self, key: &RecordKey, now_s: u64) -> bool {
-        self.keeper.standing(&key.login, now_s) == SessionStanding::Ended
+        self.replica.standing(&key.login, now_s) == SessionStanding::Ended
     }
 
     /// Fails if a logout has ended the session. Asks the peers if this node may have missed it.
     pub(crate) async fn check_open(&self, key: &RecordKey, now_s: u64) -> AuthResult<()> {
-        if self.keeper.standing(&key.login, now_s) == SessionStanding::InDoubt {
-            self.keeper.ask_for_logout(&key.login, now_s).await.map_err(|PeerUnreachable| AuthFailure::SessionAway)?;
+        if self.replica.standing(&key.login, now_s) == SessionStanding::InDoubt {
+            self.replica.ask_for_logout(&key.login, now_s).await.map_err(|PeerUnreachable| AuthFailure::SessionAway)?;
         }
         if self.has_ended(key, now_s) { Err(ENDED) } else { Ok(()) }
     }
 
     /// Returns the tokens that this node has, unless they are older than `version` or in doubt.
     pub(crate) fn find(&self, key: &RecordKey, version: u64, now_s: u64) -> Option<TokenSet> {
-        let record = self.keeper.find(key.tokens_id, now_s)?;
+        let record = self.replica.find(key.tokens_id, now_s)?;
         (record.head.version >= version && !record.is_in_doubt).then(|| key.open(&record).ok())?
     }
 
     /// Returns the newest tokens that any node has, unless they are older than `version`.
     pub(crate) async fn search(&self, key: &RecordKey, version: u64, now_s: u64) -> AuthResult<TokenSet> {
         if key.login.mark_id != key.tokens_id {
-            let _ = self.keeper.search(key.login.mark_id, 0, now_s).await;
+            let _ = self.replica.search(key.login.mark_id, 0, now_s).await;
         }
-        match self.keeper.search(key.tokens_id, version, now_s).await {
+        match self.replica.search(key.tokens_id, version, now_s).await {
             _ if self.has_ended(key, now_s) => Err(ENDED),
             Ok(Some(record)) => key.open(&record),
             Ok(None) => Err(AuthFailure::Invalid("no node has the tokens of the session".into())),
@@ -129,9 +129,9 @@ impl SessionRecords {
     /// Lets all nodes have these tokens, or newer ones, until `end_s`. Does not wait for them.
     pub(crate) fn keep(&self, key: &RecordKey, tokens: &TokenSet, end_s: u64, now_s: u64) -> AuthResult<()> {
         let expires_s = end_s + MARGIN_S + (end_s.saturating_sub(now_s) / 2).min(RESERVE_MAX_S);
-        match self.keeper.find(key.tokens_id, now_s).filter(|record| record.head.version >= tokens.received_s) {
+        match self.replica.find(key.tokens_id, now_s).filter(|record| record.head.version >= tokens.received_s) {
             Some(record) if record.head.expires_s >= end_s + MARGIN_S => {}
-            Some(record) => self.keeper.extend(&record, expires_s, now_s),
+            Some(record) => self.replica.extend(&record, expires_s, now_s),
             None => self.replace(key, tokens, expires_s, now_s)?,
         }
         Ok(())
@@ -148,18 +148,18 @@ impl SessionRecords {
     /// Asks all nodes to revoke the tokens that a refresh of the session gives them from now on.
     pub(crate) async fn request_revocation(&self, key: &RecordKey, revoked: RevokedTokens, now_s: u64) {
         let content = [revoked.access, revoked.refresh].map(u8::from);
-        self.keeper.keep(key.revocation_id(), 0, &content, now_s + REVOCATION_S, now_s).await;
+        self.replica.keep(key.revocation_id(), 0, &content, now_s + REVOCATION_S, now_s).await;
     }
 
     pub(crate) fn requested_revocation(&self, key: &RecordKey, now_s: u64) -> Option<RevokedTokens> {
-        let record = self.keeper.find(key.revocation_id(), now_s)?;
+        let record = self.replica.find(key.revocation_id(), now_s)?;
         let &[access, refresh] = record.content.first_chunk::<2>()?;
         Some(RevokedTokens { access: access != 0, refresh: refresh != 0 })
     }
 
     fn replace(&self, key: &RecordKey, tokens: &TokenSet, expires_s: u64, now_s: u64) -> AuthResult<()> {
         let content = key.seal(tokens).ok_or_else(|| AuthFailure::Provider(TOO_LONG.to_owned()))?;
-        let sent = self.keeper.keep(key.tokens_id, tokens.received_s, &content, expires_s, now_s);
+        let sent = self.replica.keep(key.tokens_id, tokens.received_s, &content, expires_s, now_s);
         spawn(&*self.tasks, async move { _ = sent.await });
         Ok(())
     }

@@ -165,7 +165,7 @@ impl SessionCookies {
     pub(crate) fn open(&self, exchange: &Exchange<'_>) -> Option<BrowserSession> {
         let (mut session, now_s) = (self.decode(exchange)?, exchange.now_s);
         let is_marked = || exchange.directory.tickets.find::<()>(Kind::SESSIONS, &end_mark(&session), now_s).is_some();
-        let standing = self.records.keeper.standing(&session.key.login, now_s);
+        let standing = self.records.replica.standing(&session.key.login, now_s);
         if session.content.binding != self.binding(exchange) || standing == SessionStanding::Ended || is_marked() {
             return None;
         }
@@ -188,7 +188,7 @@ impl SessionCookies {
         let is_safe = session.is_kept || !self.is_refresh_near(&session.content.tokens, now_s);
         if session.is_changed || (session_use != SessionUse::Unchanged && is_safe) {
             self.renew(session, now_s);
-        } else if session_use != SessionUse::Unchanged && self.records.keeper.is_shared() {
+        } else if session_use != SessionUse::Unchanged && self.records.replica.is_shared() {
             // So this node refreshes, which records the use too.
             session.content.node = self.node;
         }
@@ -275,14 +275,14 @@ impl SessionCookies {
         session: &BrowserSession,
         now_s: u64,
     ) -> impl Future<Output = Result<(), EntityWriteError>> + use<> {
-        let life_s = self.records.keeper.longest_lifetime().unrenewed_s;
+        let life_s = self.records.replica.longest_lifetime().unrenewed_s;
         let ttl_s = (life_s as f64 <= COOKIE_AGE_MAX_S).then(|| life_s + 1);
         let doc =
             Doc::from_iter([("session_id".to_owned(), end_mark(session).into()), ("ttl".to_owned(), ttl_s.into())]);
         let written = self.entity_writer.as_ref().map(|writer| writer.replace(Kind::SESSIONS, session.ticket.id, doc));
         // The write goes on without its future. The logout waits for it only if some nodes depend on it.
-        let written = written.filter(|_| !session.is_kept && !self.records.keeper.is_shared());
-        let marked = self.records.keeper.log_out(&session.key.login, now_s);
+        let written = written.filter(|_| !session.is_kept && !self.records.replica.is_shared());
+        let marked = self.records.replica.log_out(&session.key.login, now_s);
         async move {
             marked.await;
             match written {
@@ -295,8 +295,8 @@ impl SessionCookies {
     /// Returns the length in bytes up to which tokens go into cookies. While a node may be unable to find a kept session,
     /// that is all that a request can have.
     fn cookies_len_max(&self) -> usize {
-        let line_max = self.records.keeper.options.header_line_max;
-        match (self.records.keeper.is_shared(), &self.entity_writer) {
+        let line_max = self.records.replica.options.header_line_max;
+        match (self.records.replica.is_shared(), &self.entity_writer) {
             (true, Some(_)) => 0,
             (true, None) => PART_LEN_MAX.min(line_max / 2),
             (false, _) => line_max.saturating_sub(OTHER_COOKIES_LEN).min(PARTS_MAX * PART_LEN_MAX),

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use serde_json::Value;
 use tidegate_core::plugin::tools::sessions::file::{HEADER, append};
-use tidegate_core::plugin::tools::sessions::keeper::{SessionKeeper, SessionOptions};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
+use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, SessionQuery};
 use tidegate_proto::call::topics::SESSIONS;
@@ -31,7 +31,7 @@ pub(super) struct TestCluster {
 
 #[derive(Default)]
 pub(super) struct TestNetwork {
-    keepers: [Option<Arc<SessionKeeper>>; NODES],
+    replicas: [Option<Arc<SessionReplica>>; NODES],
     processes: [u64; NODES],
     /// The next calls fail; with `true` after they had their effect.
     pub(super) losses: Vec<bool>,
@@ -87,7 +87,7 @@ impl TestCluster {
         self.gateways[node].as_ref().unwrap()
     }
 
-    pub(super) fn keeper(&self, node: usize) -> Arc<SessionKeeper> {
+    pub(super) fn replica(&self, node: usize) -> Arc<SessionReplica> {
         self.node(node).tools.tasks.sessions()
     }
 
@@ -99,51 +99,51 @@ impl TestCluster {
         let process = self.network().processes[node];
         let peers = TestPeers { node, process, network: Arc::clone(&self.network), provider: self.provider.clone() };
         let options = SessionOptions { knows_all_nodes: true, ..SessionOptions::default() };
-        let keeper = SessionKeeper::new(options, Some(Arc::new(peers)));
-        keeper.restore(&self.files[node], self.provider.now_s());
-        self.network().keepers[node] = Some(Arc::clone(&keeper));
-        self.gateways[node] = Some((self.configure)(TestGateway::keeping(&self.provider, None, keeper)));
+        let replica = SessionReplica::new(options, Some(Arc::new(peers)));
+        replica.restore(&self.files[node], self.provider.now_s());
+        self.network().replicas[node] = Some(Arc::clone(&replica));
+        self.gateways[node] = Some((self.configure)(TestGateway::keeping(&self.provider, None, replica)));
     }
 
     pub(super) async fn stop(&mut self, node: usize) {
-        self.keeper(node).hand_over(self.provider.now_s()).await;
+        self.replica(node).hand_over(self.provider.now_s()).await;
         self.kill(node);
     }
 
     pub(super) fn kill(&mut self, node: usize) {
         let mut file = HEADER.to_vec();
-        append(&mut file, &self.keeper(node).changed_after(0).0).unwrap();
+        append(&mut file, &self.replica(node).changed_after(0).0).unwrap();
         (self.files[node], self.gateways[node]) = (file, None);
         let mut network = self.network();
-        network.keepers[node] = None;
+        network.replicas[node] = None;
         network.processes[node] += 1;
     }
 
     /// Does what the nodes do in the background within seconds.
     pub(super) async fn settle(&self) {
-        let keepers: Vec<_> = self.running().into_iter().map(|node| self.keeper(node)).collect();
-        join_all(keepers.iter().map(|keeper| keeper.catch_up(self.provider.now_s()))).await;
-        join_all(keepers.iter().map(|keeper| keeper.hand_over(self.provider.now_s()))).await;
+        let replicas: Vec<_> = self.running().into_iter().map(|node| self.replica(node)).collect();
+        join_all(replicas.iter().map(|replica| replica.catch_up(self.provider.now_s()))).await;
+        join_all(replicas.iter().map(|replica| replica.hand_over(self.provider.now_s()))).await;
     }
 }
 
 impl SessionPeers for TestPeers {
     fn members(&self) -> Vec<PeerProcess> {
         let network = self.network.lock().unwrap();
-        let peers = (0..NODES).filter(|node| *node != self.node && network.keepers[*node].is_some());
+        let peers = (0..NODES).filter(|node| *node != self.node && network.replicas[*node].is_some());
         peers.map(|node| (node.to_string(), network.processes[node])).collect()
     }
 
     fn ask(&self, node_id: &str, query: &SessionQuery) -> BoxFuture<'static, Result<SessionAnswer, CallError>> {
         let query = SESSIONS.read_request(SESSIONS.write_request(query).unwrap()).unwrap();
-        self.call(node_id, query, SessionKeeper::answer)
+        self.call(node_id, query, SessionReplica::answer)
     }
 
     fn ask_logouts(&self, node_id: &str, query: &LogoutQuery) -> BoxFuture<'static, Result<LogoutAnswer, CallError>> {
         if self.network.lock().unwrap().lacks_logouts {
             return Box::pin(async { Err(CallError::Unknown) });
         }
-        self.call(node_id, query.clone(), SessionKeeper::answer_logouts)
+        self.call(node_id, query.clone(), SessionReplica::answer_logouts)
     }
 }
 
@@ -152,21 +152,21 @@ impl TestPeers {
         &self,
         node_id: &str,
         query: Query,
-        answer: fn(&SessionKeeper, Query, u64) -> Answer,
+        answer: fn(&SessionReplica, Query, u64) -> Answer,
     ) -> BoxFuture<'static, Result<Answer, CallError>> {
         let (peer, mut network) = (node_id.parse::<usize>().unwrap(), self.network.lock().unwrap());
         let is_cut = network.processes[self.node] != self.process
             || [self.node, peer].iter().any(|node| network.silent.contains(node));
-        let (keeper, is_old) = (network.keepers[peer].clone().filter(|_| !is_cut), network.old.contains(&peer));
+        let (replica, is_old) = (network.replicas[peer].clone().filter(|_| !is_cut), network.old.contains(&peer));
         let [there, back] = [(); 2].map(|()| Duration::from_millis(network.random.below(30) as u64));
         let (loss, provider) = (network.losses.pop(), self.provider.clone());
         Box::pin(async move {
             sleep(there).await;
-            let keeper = keeper.filter(|_| loss != Some(false)).ok_or(CallError::Busy)?;
+            let replica = replica.filter(|_| loss != Some(false)).ok_or(CallError::Busy)?;
             if is_old {
                 return Err(CallError::Unknown);
             }
-            let answer = answer(&keeper, query, provider.now_s());
+            let answer = answer(&replica, query, provider.now_s());
             sleep(back).await;
             if loss.is_some() { Err(CallError::Lost) } else { Ok(answer) }
         })

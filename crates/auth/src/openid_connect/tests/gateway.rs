@@ -14,7 +14,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::Directory;
 use tidegate_core::plugin::exchange::body_demand::BodyDemand;
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
-use tidegate_core::plugin::tools::sessions::keeper::SessionKeeper;
+use tidegate_core::plugin::tools::sessions::replica::SessionReplica;
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_core::plugin::{BuildContext, Plugin, PluginResponse, Scope, Step};
@@ -56,7 +56,7 @@ pub(super) struct Visit {
 #[derive(Clone, Default)]
 pub(super) struct TestBrowser(pub(super) BTreeMap<String, String>);
 
-struct NodeTools(MockProvider, Option<PathBuf>, Arc<SessionKeeper>);
+struct NodeTools(MockProvider, Option<PathBuf>, Arc<SessionReplica>);
 
 impl TestGateway {
     /// Starts `openid-connect` with the provider's issuer and the client `web`.
@@ -68,9 +68,9 @@ impl TestGateway {
         Self::keeping(provider, prefix, Tools::none().tasks.sessions())
     }
 
-    pub(super) fn keeping(provider: &MockProvider, prefix: Option<&Path>, keeper: Arc<SessionKeeper>) -> Self {
+    pub(super) fn keeping(provider: &MockProvider, prefix: Option<&Path>, replica: Arc<SessionReplica>) -> Self {
         let (node, writes) =
-            (Arc::new(NodeTools(provider.clone(), prefix.map(Path::to_owned), keeper)), Arc::<FakeTools>::default());
+            (Arc::new(NodeTools(provider.clone(), prefix.map(Path::to_owned), replica)), Arc::<FakeTools>::default());
         let identity = Arc::new(NodeIdentity { id: Uuid::new_v4(), hostname: String::new() });
         let tools = Tools {
             node: identity,
@@ -261,7 +261,7 @@ impl Tasks for NodeTools {
         self.1.as_deref()
     }
 
-    fn sessions(&self) -> Arc<SessionKeeper> {
+    fn sessions(&self) -> Arc<SessionReplica> {
         Arc::clone(&self.2)
     }
 }

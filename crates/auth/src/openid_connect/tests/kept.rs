@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use serde_json::{Value, json};
-use tidegate_core::plugin::tools::sessions::keeper::{SessionKeeper, SessionOptions};
+use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
 use tokio::time::sleep;
 
 use crate::openid_connect::tests::cluster::{NODES, TestCluster};
@@ -63,8 +63,8 @@ async fn cookies_fit_the_longest_header_line_of_the_node() {
         (1 << 20, false, 1_000, None),
     ] {
         let (provider, mut browser) = (MockProvider::new(), TestBrowser::default());
-        let keeper = SessionKeeper::new(SessionOptions { header_line_max, knows_all_nodes }, None);
-        let gateway = TestGateway::keeping(&provider, None, keeper).with(json!({}));
+        let replica = SessionReplica::new(SessionOptions { header_line_max, knows_all_nodes }, None);
+        let gateway = TestGateway::keeping(&provider, None, replica).with(json!({}));
         provider.state().id_claims = groups(count);
         browser.log_in(&gateway, "/").await.assert_forwarded();
         assert_eq!((browser.cookies_len() >= SMALL).then_some(browser.0.len()), cookies, "{header_line_max} {count}");
@@ -131,7 +131,7 @@ async fn a_program_that_ignores_cookies_fills_one_record_and_a_logout_ends_one_s
     for browser in &mut browsers {
         browser.send(cluster.node(0), basic("ann:right")).await.assert_forwarded();
     }
-    assert_eq!(cluster.keeper(0).changed_after(0).0.len(), 1);
+    assert_eq!(cluster.replica(0).changed_after(0).0.len(), 1);
     let mut logout = ExchangeFixture::get("/logout");
     logout.request.method = Method::POST;
     browsers[0].clone().send(cluster.node(0), logout).await;
@@ -143,11 +143,11 @@ async fn a_program_that_ignores_cookies_fills_one_record_and_a_logout_ends_one_s
 async fn the_first_format_of_the_file_and_its_cookie_opens() {
     let read = |name| std::fs::read(format!("{}/../../tests/releases/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let (file, cookies) = (read("sessions-1.bin"), serde_json::from_slice::<Value>(&read("sessions-1.json")).unwrap());
-    let (provider, keeper) = (MockProvider::new(), SessionKeeper::new(SessionOptions::default(), None));
-    assert!(!keeper.restore(&file[1..], provider.now_s()));
+    let (provider, replica) = (MockProvider::new(), SessionReplica::new(SessionOptions::default(), None));
+    assert!(!replica.restore(&file[1..], provider.now_s()));
     // A crash has cut the last record.
-    assert!(keeper.restore(&[&file[..], &[7; 40]].concat(), provider.now_s()));
-    let gateway = TestGateway::keeping(&provider, None, keeper).with(json!({"ignore_signature": ["session"]}));
+    assert!(replica.restore(&[&file[..], &[7; 40]].concat(), provider.now_s()));
+    let gateway = TestGateway::keeping(&provider, None, replica).with(json!({"ignore_signature": ["session"]}));
     for (name, status) in [("live", 0), ("ended", 302)] {
         let request = ExchangeFixture::get("/").with_header("cookie", cookies[name].as_str().unwrap());
         assert_eq!(gateway.send(request).await.status, status, "{name}");

@@ -72,7 +72,7 @@ impl SessionWorld {
         }
         sleep(Duration::from_secs(ABSOLUTE_S + 200)).await;
         for node in self.cluster.running() {
-            let (records, now_s) = (self.cluster.keeper(node).changed_after(0).0, self.cluster.provider.now_s());
+            let (records, now_s) = (self.cluster.replica(node).changed_after(0).0, self.cluster.provider.now_s());
             assert!(
                 records.iter().all(|record| record.has_ended() || record.head.expires_s <= now_s),
                 "law 5: {}",

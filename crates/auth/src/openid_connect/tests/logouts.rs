@@ -38,7 +38,7 @@ async fn a_flood_of_logouts_neither_revives_nor_ends_the_session_of_another_user
     let browsers = live_and_ended(cluster.node(0)).await;
     sleep(Duration::from_secs(70)).await;
 
-    let keeper = cluster.keeper(0);
+    let replica = cluster.replica(0);
     let now_s = cluster.provider.now_s();
     let login = |number: u64| SessionLogin {
         mark_id: Uuid::from_u64_pair(1, number),
@@ -46,12 +46,12 @@ async fn a_flood_of_logouts_neither_revives_nor_ends_the_session_of_another_user
         login_s: now_s - 66 + number / 1_000,
     };
     for number in 0..66_000 {
-        drop(keeper.log_out(&login(number), now_s));
+        drop(replica.log_out(&login(number), now_s));
     }
 
     assert_eq!(statuses(&browsers, cluster.node(0)).await, [0, 302]);
-    assert!(keeper.changed_after(0).0.len() <= 65_536);
-    assert!((0..66_000).all(|number| keeper.standing(&login(number), now_s) == SessionStanding::Ended));
+    assert!(replica.changed_after(0).0.len() <= 65_536);
+    assert!((0..66_000).all(|number| replica.standing(&login(number), now_s) == SessionStanding::Ended));
 }
 
 #[tokio::test(start_paused = true)]
@@ -60,33 +60,33 @@ async fn a_node_reads_all_pages_of_logouts_and_one_cutoff_replaces_them_after_th
     let login_s = cluster.provider.now_s();
     let login = |number| SessionLogin { mark_id: Uuid::from_u64_pair(1, number), user: Uuid::nil(), login_s };
     for number in 0..5_000 {
-        drop(cluster.keeper(0).log_out(&login(number), login_s));
+        drop(cluster.replica(0).log_out(&login(number), login_s));
     }
-    let keeper = cluster.keeper(1);
-    keeper.catch_up(login_s).await;
-    assert_eq!(keeper.changed_after(0).0.len(), 5_000);
+    let replica = cluster.replica(1);
+    replica.catch_up(login_s).await;
+    assert_eq!(replica.changed_after(0).0.len(), 5_000);
 
     let later_s = login_s + 87_000;
-    drop(keeper.log_out(&SessionLogin { login_s: later_s, ..login(5_000) }, later_s));
-    assert_eq!(keeper.changed_after(0).0.len(), 2);
-    assert_eq!(keeper.standing(&login(0), later_s), SessionStanding::Ended);
+    drop(replica.log_out(&SessionLogin { login_s: later_s, ..login(5_000) }, later_s));
+    assert_eq!(replica.changed_after(0).0.len(), 2);
+    assert_eq!(replica.standing(&login(0), later_s), SessionStanding::Ended);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_logouts_of_a_release_without_stamps_outlast_their_expiry_and_a_full_memory() {
     let cluster = community();
-    let keeper = cluster.keeper(0);
+    let replica = cluster.replica(0);
     let login_s = cluster.provider.now_s();
     let ids = [1, 2, 3, 4].map(Uuid::from_u128);
-    keeper.set_marks_max(2);
+    replica.set_marks_max(2);
     for (now_s, id) in (login_s..).zip(ids) {
         let mark = SessionHead { id, version: SessionHead::ENDED, expires_s: now_s + 900 };
-        keeper.answer(SessionQuery::Offer(vec![mark]), now_s);
+        replica.answer(SessionQuery::Offer(vec![mark]), now_s);
     }
 
     for (login_s, mark_id) in (login_s..).zip(ids) {
         let login = SessionLogin { mark_id, user: mark_id, login_s };
-        assert_eq!(keeper.standing(&login, login_s + 1_000), SessionStanding::Ended);
+        assert_eq!(replica.standing(&login, login_s + 1_000), SessionStanding::Ended);
     }
 }
 
@@ -111,7 +111,7 @@ async fn a_node_that_was_suspended_asks_its_peers() {
     let cluster = community();
     sleep(Duration::from_secs(5)).await;
     cluster.settle().await;
-    assert!(!cluster.keeper(2).watch_peers(cluster.provider.now_s()));
+    assert!(!cluster.replica(2).watch_peers(cluster.provider.now_s()));
 
     cluster.network().silent.insert(2);
     let browsers = live_and_ended(cluster.node(0)).await;
@@ -123,7 +123,7 @@ async fn a_node_that_was_suspended_asks_its_peers() {
 #[tokio::test(start_paused = true)]
 async fn a_logout_during_a_refresh_on_any_node_and_route_leaves_no_valid_refresh_token() {
     let cluster = community();
-    let revoking = TestGateway::keeping(&cluster.provider, None, cluster.keeper(0));
+    let revoking = TestGateway::keeping(&cluster.provider, None, cluster.replica(0));
     let revoking = revoking.with_community(&json!({"revoke_tokens_on_logout": "yes"}));
     for round in 0..60 {
         let mut browser = TestBrowser::default();
@@ -151,20 +151,20 @@ async fn a_logout_on_a_route_with_short_timeouts_holds_on_one_that_is_added_late
     let browsers = live_and_ended(cluster.node(0)).await;
     sleep(Duration::from_secs(70)).await;
 
-    let long = TestGateway::keeping(&cluster.provider, None, cluster.keeper(1)).with(json!({}));
+    let long = TestGateway::keeping(&cluster.provider, None, cluster.replica(1)).with(json!({}));
     assert_eq!(statuses(&browsers, &long).await, [0, 302]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_first_format_of_stamps_opens() {
     let file = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/logouts-1.bin")).unwrap();
-    let keeper = community().keeper(0);
-    assert!(keeper.restore(&file, 4_000));
+    let replica = community().replica(0);
+    assert!(replica.restore(&file, 4_000));
     for (mark, user, login_s, has_ended) in
         [(1, 7, 3_000, true), (2, 4_100, 2_000, true), (2, 7, 2_001, false), (2, 8, 1_000, true), (2, 8, 1_001, false)]
     {
         let login = SessionLogin { mark_id: Uuid::from_u128(mark), user: Uuid::from_u128(user), login_s };
-        assert_eq!(keeper.standing(&login, 4_000) == SessionStanding::Ended, has_ended, "{login:?}");
+        assert_eq!(replica.standing(&login, 4_000) == SessionStanding::Ended, has_ended, "{login:?}");
     }
 }
 

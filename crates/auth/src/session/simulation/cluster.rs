@@ -1,4 +1,4 @@
-//! Nodes with the keeper of sessions and routes with the plugin `session`, on a paused clock and a network in memory.
+//! Nodes with the replica of sessions and routes with the plugin `session`, on a paused clock and a network in memory.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -10,8 +10,8 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::sessions::file::{HEADER, append};
-use tidegate_core::plugin::tools::sessions::keeper::{SessionKeeper, SessionOptions};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
+use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::{Plugin, Step};
 use tidegate_proto::call::CallError;
@@ -37,7 +37,7 @@ pub struct SessionCluster {
 }
 
 pub struct SessionNetwork {
-    keepers: [Option<Arc<SessionKeeper>>; NODES],
+    replicas: [Option<Arc<SessionReplica>>; NODES],
     processes: [u64; NODES],
     /// The side of a partition on which each node is.
     sides: [bool; NODES],
@@ -58,12 +58,12 @@ pub struct Reply {
 
 struct NodeLinks(usize, Arc<Mutex<SessionNetwork>>);
 
-struct NodeTasks(Arc<SessionKeeper>);
+struct NodeTasks(Arc<SessionReplica>);
 
 impl SessionCluster {
     pub fn new(seed: u64) -> Self {
         let network = SessionNetwork {
-            keepers: Default::default(),
+            replicas: Default::default(),
             processes: [0; NODES],
             sides: [false; NODES],
             found_at: [[Instant::now(); NODES]; NODES],
@@ -81,10 +81,10 @@ impl SessionCluster {
 
     pub fn start(&mut self, node: usize, routes: &[RouteTimeouts]) {
         let links = NodeLinks(node, self.network.clone());
-        let keeper = SessionKeeper::new(SessionOptions::default(), Some(Arc::new(links)));
-        keeper.set_marks_max(MARKS_MAX);
-        keeper.restore(&self.files[node], self.network().now_s());
-        self.network().add(node, keeper.clone());
+        let replica = SessionReplica::new(SessionOptions::default(), Some(Arc::new(links)));
+        replica.set_marks_max(MARKS_MAX);
+        replica.restore(&self.files[node], self.network().now_s());
+        self.network().add(node, replica.clone());
         for route in routes {
             self.plugin(node, *route);
         }
@@ -93,17 +93,17 @@ impl SessionCluster {
         self.tasks[node].spawn(async move {
             loop {
                 let now_s = network.lock().unwrap().now_s();
-                keeper.watch_peers(now_s);
-                tokio::join!(keeper.catch_up(now_s), keeper.reconcile(now_s), sleep(Duration::from_secs(1)));
+                replica.watch_peers(now_s);
+                tokio::join!(replica.catch_up(now_s), replica.reconcile(now_s), sleep(Duration::from_secs(1)));
             }
         });
     }
 
     pub fn kill(&mut self, node: usize) {
-        let keeper = self.network().keepers[node].take().unwrap();
+        let replica = self.network().replicas[node].take().unwrap();
         self.tasks[node].abort_all();
         self.files[node] = HEADER.to_vec();
-        append(&mut self.files[node], &keeper.changed_after(0).0).unwrap();
+        append(&mut self.files[node], &replica.changed_after(0).0).unwrap();
         self.announce_members();
     }
 
@@ -113,10 +113,10 @@ impl SessionCluster {
     }
 
     pub fn plugin(&self, node: usize, (rolling, absolute): RouteTimeouts) -> Box<dyn Plugin> {
-        let keeper = self.network().keepers[node].clone().unwrap();
+        let replica = self.network().replicas[node].clone().unwrap();
         let config =
             json!({"secret": "s", "idling_timeout": 0, "rolling_timeout": rolling, "absolute_timeout": absolute});
-        build_with("session", config, &Tools { tasks: Arc::new(NodeTasks(keeper)), ..Tools::none() }).unwrap()
+        build_with("session", config, &Tools { tasks: Arc::new(NodeTasks(replica)), ..Tools::none() }).unwrap()
     }
 
     /// Sends a request. `POST` logs out. Without a cookie, another plugin identifies the user.
@@ -145,19 +145,19 @@ impl SessionCluster {
 
     /// Does what the event about changed members does on each node.
     pub fn announce_members(&self) {
-        let keepers = self.network().keepers.clone();
+        let replicas = self.network().replicas.clone();
         let now_s = self.network().now_s();
-        for keeper in keepers.iter().flatten() {
-            keeper.watch_peers(now_s);
+        for replica in replicas.iter().flatten() {
+            replica.watch_peers(now_s);
         }
     }
 }
 
 impl Drop for SessionCluster {
-    /// The keepers and the network refer to each other.
+    /// The replicas and the network refer to each other.
     fn drop(&mut self) {
         if let Ok(mut network) = self.network.lock() {
-            network.keepers = Default::default();
+            network.replicas = Default::default();
         }
     }
 }
@@ -168,7 +168,7 @@ impl SessionNetwork {
     }
 
     pub fn running(&self) -> Vec<usize> {
-        (0..NODES).filter(|node| self.keepers[*node].is_some()).collect()
+        (0..NODES).filter(|node| self.replicas[*node].is_some()).collect()
     }
 
     /// Returns the running nodes on the same side of the partition.
@@ -182,8 +182,8 @@ impl SessionNetwork {
         self.reachable(node).into_iter().filter(is_found).collect()
     }
 
-    fn add(&mut self, node: usize, keeper: Arc<SessionKeeper>) {
-        self.keepers[node] = Some(keeper);
+    fn add(&mut self, node: usize, replica: Arc<SessionReplica>) {
+        self.replicas[node] = Some(replica);
         self.processes[node] += 1;
         for peer in 0..NODES {
             let found_at = Instant::now() + Duration::from_millis(self.random.between(0, DISCOVERY_MAX_MS));
@@ -198,19 +198,19 @@ impl NodeLinks {
         &self,
         node_id: &str,
         query: Query,
-        answer: fn(&SessionKeeper, Query, u64) -> Answer,
+        answer: fn(&SessionReplica, Query, u64) -> Answer,
     ) -> BoxFuture<'static, Result<Answer, CallError>> {
         let peer: usize = node_id.parse().unwrap();
         let mut network = self.1.lock().unwrap();
         let arrives = network.losses == 0 && network.connected(self.0).contains(&peer);
         network.losses = network.losses.saturating_sub(1);
 
-        let keeper = network.keepers[peer].clone().filter(|_| arrives);
+        let replica = network.replicas[peer].clone().filter(|_| arrives);
         let one_way = Duration::from_millis(network.random.between(1, 120));
         let now_s = network.now_s();
         Box::pin(async move {
             sleep(one_way).await;
-            let answered = answer(&*keeper.ok_or(CallError::Lost)?, query, now_s);
+            let answered = answer(&*replica.ok_or(CallError::Lost)?, query, now_s);
             sleep(one_way).await;
             Ok(answered)
         })
@@ -225,11 +225,11 @@ impl SessionPeers for NodeLinks {
     }
 
     fn ask(&self, node_id: &str, query: &SessionQuery) -> BoxFuture<'static, Result<SessionAnswer, CallError>> {
-        self.call(node_id, query.clone(), SessionKeeper::answer)
+        self.call(node_id, query.clone(), SessionReplica::answer)
     }
 
     fn ask_logouts(&self, node_id: &str, query: &LogoutQuery) -> BoxFuture<'static, Result<LogoutAnswer, CallError>> {
-        self.call(node_id, query.clone(), SessionKeeper::answer_logouts)
+        self.call(node_id, query.clone(), SessionReplica::answer_logouts)
     }
 }
 
@@ -238,7 +238,7 @@ impl Tasks for NodeTasks {
         Err(TasksEnded)
     }
 
-    fn sessions(&self) -> Arc<SessionKeeper> {
+    fn sessions(&self) -> Arc<SessionReplica> {
         self.0.clone()
     }
 }

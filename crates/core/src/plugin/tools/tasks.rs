@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-use crate::plugin::tools::sessions::keeper::{SessionKeeper, SessionOptions};
+use crate::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
 
 /// Creates the future of a task. The token is cancelled when the node stops. Five seconds later, a task that has not
 /// ended is dropped.
@@ -23,9 +23,9 @@ pub trait Tasks: Send + Sync {
         None
     }
 
-    /// Returns the sessions that the cluster keeps. Without a node, each call returns an empty keeper.
-    fn sessions(&self) -> Arc<SessionKeeper> {
-        SessionKeeper::new(SessionOptions::default(), None)
+    /// Returns the sessions that the cluster keeps. Without a node, each call returns an empty replica.
+    fn sessions(&self) -> Arc<SessionReplica> {
+        SessionReplica::new(SessionOptions::default(), None)
     }
 }
 

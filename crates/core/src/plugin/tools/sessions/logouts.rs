@@ -1,4 +1,4 @@
-//! The keeper's part in logouts: it ends sessions, checks them, and reads the logouts that its node has missed.
+//! The replica's part in logouts: it ends sessions, checks them, and reads the logouts that its node has missed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionHead, Ses
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::plugin::tools::sessions::catch_up::{JOINING, PeerContact};
-use crate::plugin::tools::sessions::keeper::{PeerUnreachable, SessionKeeper};
 use crate::plugin::tools::sessions::marks::{LoginStamp, SessionLifetime, SessionLogin};
 use crate::plugin::tools::sessions::peers::{SessionPeers, ask_patiently, call_patiently};
+use crate::plugin::tools::sessions::replica::{PeerUnreachable, SessionReplica};
 
 /// Number of records that are searched for one answer. Their heads take 150 KB.
 const PAGE_LEN: usize = 4_096;
@@ -37,7 +37,7 @@ pub enum SessionStanding {
     InDoubt,
 }
 
-impl SessionKeeper {
+impl SessionReplica {
     /// As `activate`, for a route that accepts sessions for this long.
     pub fn activate_for(&self, lifetime: SessionLifetime) {
         let longest = &mut self.state.locked().longest;
@@ -104,10 +104,10 @@ impl SessionKeeper {
             table.last_logout
         });
 
-        let keeper = Arc::clone(self);
+        let replica = Arc::clone(self);
         async move {
             let offer = SessionQuery::Offer(vec![mark]);
-            let (answers, ()) = join(keeper.ask_all(&offer, now_s), keeper.until_written(change)).await;
+            let (answers, ()) = join(replica.ask_all(&offer, now_s), replica.until_written(change)).await;
             if answers.iter().any(Option::is_none) {
                 tracing::warn!("a node has not confirmed a logout; it gets it when it answers again");
             }

@@ -14,8 +14,11 @@
 
 mod catch_up;
 pub mod file;
-pub mod keeper;
 pub mod logouts;
 pub mod marks;
 pub mod peers;
+pub mod replica;
 pub mod table;
+
+#[doc(hidden)]
+pub use crate::compat::session_keeper as keeper;

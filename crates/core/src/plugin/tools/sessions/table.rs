@@ -35,7 +35,7 @@ pub(super) struct SessionTable {
     records: BTreeMap<Uuid, (KeptSession, u64)>,
     by_change: BTreeMap<u64, Uuid>,
     /// The sessions, and the marks that expire.
-    shelves: [RecordShelf; 2],
+    queues: [ExpiryQueue; 2],
     marks: MarkIndex,
     /// Replaces `MARKS_MAX`.
     pub(super) marks_max: Option<usize>,
@@ -49,7 +49,7 @@ pub(super) struct SessionTable {
 }
 
 #[derive(Default)]
-struct RecordShelf {
+struct ExpiryQueue {
     by_expiry: BTreeSet<(u64, Uuid)>,
     bytes: usize,
 }
@@ -154,9 +154,9 @@ impl SessionTable {
             self.cut_off(stamp);
         }
 
-        for (shelf, bytes_max) in BYTES_MAX.into_iter().enumerate() {
-            while let Some(&(expires_s, id)) = self.shelves[shelf].by_expiry.first()
-                && (expires_s <= now_s || self.shelves[shelf].bytes > bytes_max)
+        for (queue, bytes_max) in BYTES_MAX.into_iter().enumerate() {
+            while let Some(&(expires_s, id)) = self.queues[queue].by_expiry.first()
+                && (expires_s <= now_s || self.queues[queue].bytes > bytes_max)
             {
                 self.evicted += u64::from(expires_s > now_s);
                 self.remove(id);
@@ -182,9 +182,9 @@ impl SessionTable {
             Some(stamp) if self.is_cut_off(stamp) => return,
             Some(stamp) => self.marks.insert(stamp, id),
             None => {
-                let shelf = &mut self.shelves[usize::from(record.has_ended())];
-                shelf.by_expiry.insert((record.head.expires_s, id));
-                shelf.bytes += ENTRY_BYTES + record.content.len();
+                let queue = &mut self.queues[usize::from(record.has_ended())];
+                queue.by_expiry.insert((record.head.expires_s, id));
+                queue.bytes += ENTRY_BYTES + record.content.len();
             }
         }
 
@@ -203,9 +203,9 @@ impl SessionTable {
             return self.marks.remove(stamp, id);
         }
 
-        let shelf = &mut self.shelves[usize::from(record.has_ended())];
-        shelf.by_expiry.remove(&(record.head.expires_s, id));
-        shelf.bytes -= ENTRY_BYTES + record.content.len();
+        let queue = &mut self.queues[usize::from(record.has_ended())];
+        queue.by_expiry.remove(&(record.head.expires_s, id));
+        queue.bytes -= ENTRY_BYTES + record.content.len();
     }
 }
 
@@ -240,6 +240,6 @@ mod tests {
         let is_kept = |id: u128| table.find(Uuid::from_u128(id), 0).is_some();
         assert_eq!(([0, 1, 89, 90, 600].map(is_kept), table.evicted), ([true, false, false, true, true], 89));
         table.merge(head(601, 1, 999), Some(b""), false, 998);
-        assert_eq!((table.changed_after(0).count(), table.shelves[0].bytes), (1, ENTRY_BYTES));
+        assert_eq!((table.changed_after(0).count(), table.queues[0].bytes), (1, ENTRY_BYTES));
     }
 }

@@ -30,10 +30,10 @@ const CLAIMS_MAX: usize = 1_024;
 const OFFER_LEN: usize = 256;
 const HANDOVER_TRIES: usize = 4;
 
-pub struct SessionKeeper {
+pub struct SessionReplica {
     pub options: SessionOptions,
     pub(super) peers: Option<Arc<dyn SessionPeers>>,
-    pub(super) state: Mutex<KeeperState>,
+    pub(super) state: Mutex<SessionState>,
     /// Becomes true with the first record or plugin, and is sent again with each change.
     changes: watch::Sender<bool>,
     /// Number of the last change that the node has tried to write; `None` without a disk.
@@ -50,7 +50,7 @@ pub struct SessionOptions {
 }
 
 #[derive(Default)]
-pub(super) struct KeeperState {
+pub(super) struct SessionState {
     pub(super) table: SessionTable,
     pub(super) catch_up: LogoutCatchUp,
     pub(super) longest: SessionLifetime,
@@ -76,7 +76,7 @@ pub enum ClaimOutcome {
 
 /// The right to refresh a session. It ends when this is dropped, so keep the new record first.
 pub struct RefreshClaim {
-    keeper: Arc<SessionKeeper>,
+    replica: Arc<SessionReplica>,
     id: Uuid,
 }
 
@@ -89,7 +89,7 @@ impl Default for SessionOptions {
     }
 }
 
-impl SessionKeeper {
+impl SessionReplica {
     /// `peers` is `None` on a node without a mesh.
     pub fn new(options: SessionOptions, peers: Option<Arc<dyn SessionPeers>>) -> Arc<Self> {
         let changes = watch::Sender::new(false);
@@ -145,10 +145,10 @@ impl SessionKeeper {
         now_s: u64,
     ) -> impl Future<Output = bool> + Send + use<> {
         self.merge(SessionHead { id, version, expires_s }, Some(content), now_s);
-        let keeper = Arc::clone(self);
+        let replica = Arc::clone(self);
         async move {
-            let records = Vec::from_iter(keeper.find(id, now_s).map(|record| record.to_record()));
-            keeper.ask_all(&SessionQuery::Keep(records), now_s).await.iter().all(Option::is_some)
+            let records = Vec::from_iter(replica.find(id, now_s).map(|record| record.to_record()));
+            replica.ask_all(&SessionQuery::Keep(records), now_s).await.iter().all(Option::is_some)
         }
     }
 
@@ -311,7 +311,7 @@ impl SessionKeeper {
             return None;
         }
         claims.insert(id, ClaimPhase::Asked(rank));
-        Some(RefreshClaim { keeper: Arc::clone(self), id })
+        Some(RefreshClaim { replica: Arc::clone(self), id })
     }
 
     pub(super) fn receive(&self, head: SessionHead, content: Option<&[u8]>, now_s: u64) -> bool {
@@ -355,6 +355,6 @@ impl SessionKeeper {
 
 impl Drop for RefreshClaim {
     fn drop(&mut self) {
-        self.keeper.state.locked().claims.remove(&self.id);
+        self.replica.state.locked().claims.remove(&self.id);
     }
 }

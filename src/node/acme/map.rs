@@ -18,7 +18,7 @@ use tidegate_cluster::core::view::Cluster;
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::records::challenge_token;
 use tidegate_proto::call::CallError;
-use tidegate_proto::call::messages::{ShelfEntries, ShelfEntry, ShelfQuery};
+use tidegate_proto::call::messages::{AcmeQuery, AcmeValue, AcmeValues};
 use tidegate_proto::call::topics::ACME;
 use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::watch;
@@ -28,24 +28,24 @@ const FILE: &str = "acme.json";
 /// Maximum number of entries, of which a name has up to three. Further keys are dropped.
 const ENTRIES_MAX: usize = 30_000;
 
-pub(in crate::node) struct Shelf {
+pub(in crate::node) struct AcmeMap {
     prefix: PathBuf,
     live: Arc<LiveSnapshot>,
-    entries: Mutex<ShelfEntries>,
+    entries: Mutex<AcmeValues>,
     /// Held while the file is written, so that older contents cannot replace newer ones.
     file: Mutex<()>,
     /// Counts the changes.
     pub(super) version: watch::Sender<u64>,
 }
 
-impl Shelf {
+impl AcmeMap {
     pub(in crate::node) fn open(prefix: &Path, live: Arc<LiveSnapshot>) -> Arc<Self> {
         let read = std::fs::read(prefix.join(FILE)).and_then(|text| Ok(serde_json::from_slice(&text)?));
         let entries = read.unwrap_or_else(|error: io::Error| {
             if error.kind() != io::ErrorKind::NotFound {
                 tracing::warn!(%error, file = FILE, "cannot read the certificates of acme: they are obtained again");
             }
-            ShelfEntries::new()
+            AcmeValues::new()
         });
         let (entries, version) = (Mutex::new(entries), watch::Sender::new(0));
         Arc::new(Self { prefix: prefix.to_owned(), live, entries, file: Mutex::new(()), version })
@@ -72,18 +72,18 @@ impl Shelf {
     ) -> io::Result<()> {
         let stamped = |(key, value, expires_at): (String, String, Option<i64>)| {
             let after_ms = self.entries.locked().get(&key).map_or(0, |entry| entry.written_ms.saturating_add(1));
-            (key, ShelfEntry { written_ms: unix_ms().max(after_ms), value, expires_at })
+            (key, AcmeValue { written_ms: unix_ms().max(after_ms), value, expires_at })
         };
-        let entries: ShelfEntries = written.into_iter().map(stamped).collect();
+        let entries: AcmeValues = written.into_iter().map(stamped).collect();
         self.merge(entries.clone());
         self.save().await?;
-        self.ask(cluster, &ShelfQuery { entries, digest: None }).await;
+        self.ask(cluster, &AcmeQuery { entries, digest: None }).await;
         Ok(())
     }
 
     /// Fetches the entries of the peers that have other ones.
     pub(super) async fn fetch(self: &Arc<Self>, cluster: &dyn Cluster) {
-        self.ask(cluster, &ShelfQuery { digest: Some(digest(&self.current())), ..ShelfQuery::default() }).await;
+        self.ask(cluster, &AcmeQuery { digest: Some(digest(&self.current())), ..AcmeQuery::default() }).await;
     }
 
     /// Gives the plugin the answers to the current challenges.
@@ -97,7 +97,7 @@ impl Shelf {
     }
 
     /// Stores the entries of a peer, and returns the own ones if it lacks them.
-    pub(in crate::node) async fn answer(self: Arc<Self>, query: ShelfQuery) -> Result<ShelfEntries, CallError> {
+    pub(in crate::node) async fn answer(self: Arc<Self>, query: AcmeQuery) -> Result<AcmeValues, CallError> {
         if self.merge(query.entries) {
             self.save_received().await;
         }
@@ -105,7 +105,7 @@ impl Shelf {
         Ok(own.map(|(_, own)| own).unwrap_or_default())
     }
 
-    async fn ask(self: &Arc<Self>, cluster: &dyn Cluster, query: &ShelfQuery) {
+    async fn ask(self: &Arc<Self>, cluster: &dyn Cluster, query: &AcmeQuery) {
         let mut has_changed = false;
         for (_, entries) in cluster.call_all(ACME, query).await {
             has_changed |= self.merge(entries.unwrap_or_default());
@@ -115,14 +115,14 @@ impl Shelf {
         }
     }
 
-    fn current(&self) -> ShelfEntries {
+    fn current(&self) -> AcmeValues {
         let (mut entries, now_s) = (self.entries.locked(), unix_s());
         entries.retain(|_, entry| is_current(entry, now_s));
         entries.clone()
     }
 
     /// Returns whether an entry has changed.
-    fn merge(&self, received: ShelfEntries) -> bool {
+    fn merge(&self, received: AcmeValues) -> bool {
         let has_changed = merge(&mut self.entries.locked(), received);
         if has_changed {
             self.offer_challenges();
@@ -132,10 +132,10 @@ impl Shelf {
     }
 
     async fn save(self: &Arc<Self>) -> io::Result<()> {
-        let shelf = Arc::clone(self);
+        let map = Arc::clone(self);
         let save = move || {
-            let _file = shelf.file.locked();
-            durable_file::replace(&shelf.prefix.join(FILE), json!(shelf.current()).to_string().as_bytes())
+            let _file = map.file.locked();
+            durable_file::replace(&map.prefix.join(FILE), json!(map.current()).to_string().as_bytes())
         };
         tokio::task::spawn_blocking(save).await?
     }
@@ -147,7 +147,7 @@ impl Shelf {
     }
 }
 
-fn is_current(entry: &ShelfEntry, now_s: i64) -> bool {
+fn is_current(entry: &AcmeValue, now_s: i64) -> bool {
     entry.expires_at.is_none_or(|end_s| end_s > now_s)
 }
 
@@ -158,7 +158,7 @@ pub(super) fn instance(live: &LiveSnapshot) -> Option<Arc<AcmeInstance>> {
     state?.downcast().ok()
 }
 
-fn merge(entries: &mut ShelfEntries, received: ShelfEntries) -> bool {
+fn merge(entries: &mut AcmeValues, received: AcmeValues) -> bool {
     let mut has_changed = false;
     for (key, entry) in received {
         if entries.get(&key).map_or(entries.len() < ENTRIES_MAX, |known| *known < entry) {
@@ -169,8 +169,8 @@ fn merge(entries: &mut ShelfEntries, received: ShelfEntries) -> bool {
     has_changed
 }
 
-fn digest(entries: &ShelfEntries) -> Uuid {
-    let add = |digest, (key, entry): (&String, &ShelfEntry)| {
+fn digest(entries: &AcmeValues) -> Uuid {
+    let add = |digest, (key, entry): (&String, &AcmeValue)| {
         Uuid::new_v5(&digest, format!("{key} {} {}", entry.written_ms, entry.value).as_bytes())
     };
     entries.iter().fold(Uuid::nil(), add)
@@ -187,12 +187,12 @@ mod tests {
         let stored = r#"{"a":{"written_ms":2,"value":"stored","expires_at":null},
             "b":{"written_ms":2,"value":"expired","expires_at":9}}"#;
         std::fs::write(folder.path().join(FILE), stored).unwrap();
-        let shelf = Shelf::open(folder.path(), Arc::default());
-        assert_eq!(shelf.values(), BTreeMap::from([("a".to_owned(), "stored".to_owned())]));
+        let map = AcmeMap::open(folder.path(), Arc::default());
+        assert_eq!(map.values(), BTreeMap::from([("a".to_owned(), "stored".to_owned())]));
         for (written_ms, value, expected) in [(1, "z", "stored"), (2, "stored", "stored"), (3, "new", "new")] {
-            let entry = ShelfEntry { written_ms, value: value.to_owned(), expires_at: None };
-            assert_eq!(shelf.merge(ShelfEntries::from([("a".to_owned(), entry)])), written_ms == 3);
-            assert_eq!(shelf.value("a").unwrap(), expected);
+            let entry = AcmeValue { written_ms, value: value.to_owned(), expires_at: None };
+            assert_eq!(map.merge(AcmeValues::from([("a".to_owned(), entry)])), written_ms == 3);
+            assert_eq!(map.value("a").unwrap(), expected);
         }
     }
 }
