@@ -10,6 +10,7 @@ mod join;
 mod limits;
 mod listener_resources;
 mod lua;
+mod maps;
 mod outbound;
 mod peer_plugins;
 mod plugin_tools;

@@ -22,12 +22,10 @@ use tidegate_core::listen::access_log::LogTarget;
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
-use tidegate_core::plugin::tools::sessions::replica::SessionReplica;
 use tidegate_core::plugin::tools::{NodeIdentity, Tools};
 use tidegate_core::traffic::Traffic;
 use tidegate_limits::counter::{CounterOptions, Counters};
 use tidegate_proto::Revision;
-use tidegate_proto::call::topics::ACME;
 use tidegate_proxy::Proxy;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
@@ -41,9 +39,11 @@ use crate::node::acme::task::AcmeTask;
 use crate::node::catch_up::StartGate;
 use crate::node::counting_alone::CountingAlone;
 use crate::node::counts::{LastingCounts, load_counts};
-use crate::node::limits::credits::CreditKeeper;
+use crate::node::limits::credits::CreditMap;
 use crate::node::limits::places::PlaceExchange;
 use crate::node::listener_resources::{ListenerResources, console_places, listed};
+use crate::node::maps::SharedMaps;
+use crate::node::maps::driver::SharedMap;
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
@@ -55,10 +55,10 @@ use crate::node::seed_watch::SeedWatch;
 use crate::node::stores::{self, OpenedStore};
 use crate::node::strict::StrictLimits;
 use crate::node::tasks::follow::StoreFollower;
+use crate::node::tasks::key_uses::KeyUseMap;
 use crate::node::tasks::publisher::Publisher;
-use crate::node::tasks::{
-    cache_purges, key_uses, resumption, retire, session_tickets, sessions, snapshot_writer, sweep, undone_changes,
-};
+use crate::node::tasks::sessions::SessionMap;
+use crate::node::tasks::{cache_purges, resumption, retire, session_tickets, snapshot_writer, sweep, undone_changes};
 use crate::node::telemetry::{self, Telemetry};
 use crate::node::{cluster, limits, lua, peer_plugins, plugin_tools, rollouts};
 use crate::settings::Settings;
@@ -126,7 +126,7 @@ struct Node {
     strict: StrictLimits,
     counts: LastingCounts,
     places: PlaceExchange,
-    sessions: Arc<SessionReplica>,
+    maps: SharedMaps,
     acme: Arc<AcmeTask>,
     traffic: Arc<Traffic>,
     admin: Admin,
@@ -184,7 +184,6 @@ impl Node {
             audit: Arc::default(),
         });
         let (lua, relay) = lua::attach(&settings, &ledger, &counters);
-        let acme_map = (!ledger.store().writable()).then(|| AcmeMap::open(&settings.node.prefix, live.clone()));
         let parts = cluster::ClusterParts {
             ledger: &ledger,
             counters: &counters,
@@ -198,7 +197,6 @@ impl Node {
         let (cluster, rights) = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
         let counts = LastingCounts::start(loaded, &settings.node, &ledger, &cluster, &live, &supervisor);
-        CreditKeeper::open(&node_id, &counters, &ledger, &settings.node.prefix).start(&ledger, &cluster, &supervisor);
         let places = PlaceExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             supervisor.spawn(
@@ -210,16 +208,20 @@ impl Node {
         if let Some(relay) = relay {
             relay.start(&lua, &cluster, &mut handlers, &supervisor);
         }
-        if let Some(acme_map) = &acme_map {
-            handlers.on(ACME, acme_map, AcmeMap::answer);
-        }
         let outbound = NodeOutbound::new(settings.proxy.upstream.trusted_certificates.clone());
         let entity_writer = LedgerEntityWriter::new(ledger.clone(), live.clone(), plugins.clone());
         let node = NodeIdentity { id: uuid_of_node(&node_id), hostname: hostname() };
         let (exchange_metrics, response_cache) = (Arc::<ExchangeMetrics>::default(), Arc::<ResponseCache>::default());
-        let sessions = sessions::start(&settings, &cluster, ledger.problems(), &mut handlers, &supervisor);
+
         let prefix = settings.node.prefix.clone();
-        key_uses::start(&prefix, &ledger, &cluster, &mut handlers, &supervisor);
+        let sessions = SessionMap::open(&settings, &cluster, &mut handlers, &supervisor);
+        let key_uses = KeyUseMap::open(&prefix, &ledger, &cluster, &mut handlers, &supervisor);
+        let acme_map = (!ledger.store().writable()).then(|| AcmeMap::open(&prefix, &live, &cluster, &mut handlers));
+        let mut maps = SharedMaps(vec![sessions.clone(), key_uses]);
+        maps.0.extend(CreditMap::open(&prefix, &counters, &ledger, &cluster, &supervisor));
+        maps.0.extend(acme_map.clone().map(|map| map as Arc<dyn SharedMap>));
+        maps.start(&cluster, ledger.problems(), &supervisor);
+
         let tools = Tools {
             secrets: settings.node.secrets.clone(),
             body_buffer_bytes: settings.proxy.body_buffer_bytes,
@@ -228,7 +230,7 @@ impl Node {
             log_feed: telemetry.feed.clone(),
             exchange_metrics: exchange_metrics.clone(),
             response_cache: response_cache.clone(),
-            ..plugin_tools::of_node(node, prefix, outbound, entity_writer, supervisor.clone(), sessions.clone())
+            ..plugin_tools::of_node(node, prefix, outbound, entity_writer, supervisor.clone(), sessions.replica.clone())
         };
         limits::thresholds::start(&live, &counters, &tools, ledger.problems(), &supervisor);
         let acme_store = AcmeStore {
@@ -281,7 +283,7 @@ impl Node {
             strict,
             counts,
             places,
-            sessions,
+            maps,
             acme,
             traffic,
             admin,
@@ -461,9 +463,8 @@ impl Node {
             () = wind_down => {}
             () = signals.next_stop() => tracing::warn!("second stop signal: stopping without waiting for running requests"),
         }
-        let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, sessions::hand_over(&self.sessions));
-        let key_uses = tokio::time::timeout(CLEANUP_TIMEOUT, key_uses::hand_over(&self.ledger, &*self.cluster));
-        let _ = tokio::join!(self.strict.stop(), self.counts.save_last(), handed_over, key_uses);
+        let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, self.maps.hand_over());
+        let _ = tokio::join!(self.strict.stop(), self.counts.save_last(), handed_over);
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.counts.save_received()).await;
         self.supervisor.stop();

@@ -64,9 +64,9 @@ enum OrderError {
 impl NameJob {
     /// Claims the name, obtains its certificate, and stores it or the failure.
     pub(super) async fn order(&self) -> Result<(), NotStored> {
-        let (name, now) = (self.name.as_str(), unix_s);
+        let name = self.name.as_str();
         if let Some(map) = &self.store.map {
-            map.fetch(&*self.store.cluster).await;
+            map.pull_all().await;
         }
         let is_claimed = self.update(None, |record| (record == self.record).then(|| self.claimed(record))).await?;
         // Of two nodes that claim at once, both see the same winner when their writes have reached all nodes.
@@ -82,8 +82,10 @@ impl NameJob {
             Ok(certificate) => {
                 let is_first =
                     |record: &NameRecord| record.attempts == self.record.attempts || record.failure.is_some();
-                self.update(Some(&certificate), |record| is_first(&record).then(|| record.issued(&self.node, now())))
-                    .await?;
+                self.update(Some(&certificate), |record| {
+                    is_first(&record).then(|| record.issued(&self.node, unix_s()))
+                })
+                .await?;
                 tracing::info!(name, not_after = certificate.not_after_s, "acme: received a certificate");
                 return Ok(());
             }
@@ -94,13 +96,13 @@ impl NameJob {
         };
         tracing::warn!(name, reason, "acme: the order failed: GET /acme/names shows the next attempt");
         let pause = self.client.pause();
-        let retry_at_s = now() + pause.refusal_s.max(if is_final { 0 } else { pause.poll_s });
+        let retry_at_s = unix_s() + pause.refusal_s.max(if is_final { 0 } else { pause.poll_s });
         let failed = |mut record: NameRecord| {
             record.order.take_if(|_| is_final);
             if is_issued {
-                record.count_issue(now());
+                record.count_issue(unix_s());
             }
-            self.is_mine(&record).then(|| record.failed(&reason, retry_at_s, now()))
+            self.is_mine(&record).then(|| record.failed(&reason, retry_at_s, unix_s()))
         };
         self.update(None, failed).await.map(drop)
     }
@@ -171,7 +173,8 @@ impl NameJob {
 
     /// Stores a failure for all names, if it does not depend on this one.
     async fn share_pause(&self, reason: &str) -> Result<(), NotStored> {
-        let (pause, now_s) = (self.client.pause(), unix_s());
+        let pause = self.client.pause();
+        let now_s = unix_s();
         let is_relevant = pause.is_for_all && (pause.refusal_s > 0 || self.stored_account().is_none());
         // The clock has whole seconds, so one more keeps the other names from being early.
         let retry_at_s = now_s + pause.refusal_s + i64::from(pause.refusal_s > 0);

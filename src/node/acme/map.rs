@@ -2,18 +2,18 @@
 //!
 //! Each node has all entries in the file `acme.json`. A write is sent to all peers, and nodes fetch what they have
 //! missed. The latest write to a key wins. Nothing is deleted; entries expire.
-//!
-//! Credits are replicated in a similar way, but their released bytes and their rule for merging differ.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::io::{self, Write};
+use std::path::Path;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
-use serde_json::json;
+use async_trait::async_trait;
+use futures_util::stream::BoxStream;
 use tidegate_base::clock::{unix_ms, unix_s};
-use tidegate_base::durable_file;
 use tidegate_base::lock::Lock;
+use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_plugins::security::issuance::AcmeInstance;
 use tidegate_plugins::security::issuance::records::challenge_token;
@@ -22,33 +22,49 @@ use tidegate_proto::call::messages::{AcmeQuery, AcmeValue, AcmeValues};
 use tidegate_proto::call::topics::ACME;
 use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::watch;
+use tokio::time::timeout;
 use uuid::Uuid;
 
-const FILE: &str = "acme.json";
+use crate::node::maps::driver::{SharedMap, changes_of, connected_peers};
+use crate::node::maps::file::{MapFile, StoredMap, load, save};
+use crate::node::maps::pacer::{MapPace, Sources};
+
+const FILE_NAME: &str = "acme.json";
 /// Maximum number of entries, of which a name has up to three. Further keys are dropped.
 const ENTRIES_MAX: usize = 30_000;
+/// Time after which a write fails if the disk hangs.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Longest time for which the answer to a peer waits for the disk; less than the time limit of the call.
+const ANSWER_WAIT: Duration = Duration::from_secs(2);
+/// Interval of the comparison with one peer.
+const REPAIR_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(in crate::node) struct AcmeMap {
-    prefix: PathBuf,
     live: Arc<LiveSnapshot>,
+    cluster: Arc<dyn Cluster>,
     entries: Mutex<AcmeValues>,
-    /// Held while the file is written, so that older contents cannot replace newer ones.
-    file: Mutex<()>,
+    file: MapFile,
     /// Counts the changes.
     pub(super) version: watch::Sender<u64>,
 }
 
 impl AcmeMap {
-    pub(in crate::node) fn open(prefix: &Path, live: Arc<LiveSnapshot>) -> Arc<Self> {
-        let read = std::fs::read(prefix.join(FILE)).and_then(|text| Ok(serde_json::from_slice(&text)?));
-        let entries = read.unwrap_or_else(|error: io::Error| {
-            if error.kind() != io::ErrorKind::NotFound {
-                tracing::warn!(%error, file = FILE, "cannot read the certificates of acme: they are obtained again");
-            }
-            AcmeValues::new()
+    pub(in crate::node) fn open(
+        prefix: &Path,
+        live: &Arc<LiveSnapshot>,
+        cluster: &Arc<dyn Cluster>,
+        handlers: &mut Handlers,
+    ) -> Arc<Self> {
+        let map = Arc::new(Self {
+            live: live.clone(),
+            cluster: cluster.clone(),
+            entries: Mutex::default(),
+            file: MapFile::new(prefix, FILE_NAME),
+            version: watch::Sender::new(0),
         });
-        let (entries, version) = (Mutex::new(entries), watch::Sender::new(0));
-        Arc::new(Self { prefix: prefix.to_owned(), live, entries, file: Mutex::new(()), version })
+        load(&*map);
+        handlers.on(ACME, &map, Self::answer);
+        map
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -65,31 +81,31 @@ impl AcmeMap {
     }
 
     /// Stores keys with their values and their expiry, and waits until the peers have them too.
-    pub(super) async fn write(
-        self: &Arc<Self>,
-        written: Vec<(String, String, Option<i64>)>,
-        cluster: &dyn Cluster,
-    ) -> io::Result<()> {
+    pub(super) async fn write(self: &Arc<Self>, written: Vec<(String, String, Option<i64>)>) -> io::Result<()> {
         let stamped = |(key, value, expires_at): (String, String, Option<i64>)| {
             let after_ms = self.entries.locked().get(&key).map_or(0, |entry| entry.written_ms.saturating_add(1));
             (key, AcmeValue { written_ms: unix_ms().max(after_ms), value, expires_at })
         };
         let entries: AcmeValues = written.into_iter().map(stamped).collect();
         self.merge(entries.clone());
-        self.save().await?;
-        self.ask(cluster, &AcmeQuery { entries, digest: None }).await;
+
+        timeout(SAVE_TIMEOUT, save(self.clone())).await??;
+        self.cluster.call_all(ACME, &AcmeQuery { entries, digest: None }).await;
         Ok(())
     }
 
-    /// Fetches the entries of the peers that have other ones.
-    pub(super) async fn fetch(self: &Arc<Self>, cluster: &dyn Cluster) {
-        self.ask(cluster, &AcmeQuery { digest: Some(digest(&self.current())), ..AcmeQuery::default() }).await;
+    /// Fetches the entries of all peers that have other ones.
+    pub(super) async fn pull_all(&self) {
+        for (_, entries) in self.cluster.call_all(ACME, &self.comparison()).await {
+            self.merge(entries.unwrap_or_default());
+        }
     }
 
     /// Gives the plugin the answers to the current challenges.
     pub(super) fn offer_challenges(&self) {
         let Some(instance) = instance(&self.live) else { return };
-        let (entries, now_s) = (self.entries.locked(), unix_s());
+        let entries = self.entries.locked();
+        let now_s = unix_s();
         let current = entries.iter().filter(|(_, entry)| is_current(entry, now_s));
         let answers =
             current.filter_map(|(key, entry)| Some((challenge_token(key)?.to_owned(), entry.value.clone().into())));
@@ -97,26 +113,22 @@ impl AcmeMap {
     }
 
     /// Stores the entries of a peer, and returns the own ones if it lacks them.
-    pub(in crate::node) async fn answer(self: Arc<Self>, query: AcmeQuery) -> Result<AcmeValues, CallError> {
+    async fn answer(self: Arc<Self>, query: AcmeQuery) -> Result<AcmeValues, CallError> {
         if self.merge(query.entries) {
-            self.save_received().await;
+            let _ = timeout(ANSWER_WAIT, save(self.clone())).await;
         }
+
         let own = query.digest.map(|known| (known, self.current())).filter(|(known, own)| *known != digest(own));
         Ok(own.map(|(_, own)| own).unwrap_or_default())
     }
 
-    async fn ask(self: &Arc<Self>, cluster: &dyn Cluster, query: &AcmeQuery) {
-        let mut has_changed = false;
-        for (_, entries) in cluster.call_all(ACME, query).await {
-            has_changed |= self.merge(entries.unwrap_or_default());
-        }
-        if has_changed {
-            self.save_received().await;
-        }
+    fn comparison(&self) -> AcmeQuery {
+        AcmeQuery { digest: Some(digest(&self.current())), ..AcmeQuery::default() }
     }
 
     fn current(&self) -> AcmeValues {
-        let (mut entries, now_s) = (self.entries.locked(), unix_s());
+        let mut entries = self.entries.locked();
+        let now_s = unix_s();
         entries.retain(|_, entry| is_current(entry, now_s));
         entries.clone()
     }
@@ -130,19 +142,55 @@ impl AcmeMap {
         }
         has_changed
     }
+}
 
-    async fn save(self: &Arc<Self>) -> io::Result<()> {
-        let map = Arc::clone(self);
-        let save = move || {
-            let _file = map.file.locked();
-            durable_file::replace(&map.prefix.join(FILE), json!(map.current()).to_string().as_bytes())
-        };
-        tokio::task::spawn_blocking(save).await?
+impl StoredMap for AcmeMap {
+    fn file(&self) -> &MapFile {
+        &self.file
     }
 
-    async fn save_received(self: &Arc<Self>) {
-        if let Err(error) = self.save().await {
-            tracing::warn!(%error, file = FILE, "cannot save the certificates of acme for the next start");
+    fn version(&self) -> u64 {
+        *self.version.borrow()
+    }
+
+    fn decode(&self, content: &[u8]) -> bool {
+        let Ok(entries) = serde_json::from_slice(content) else { return false };
+        self.merge(entries);
+        true
+    }
+
+    fn encode(&self, file: &mut dyn Write) -> io::Result<()> {
+        Ok(serde_json::to_writer(file, &self.current())?)
+    }
+}
+
+#[async_trait]
+impl SharedMap for AcmeMap {
+    fn pace(&self) -> MapPace {
+        MapPace { tick: REPAIR_INTERVAL, ..MapPace::DEFAULT }
+    }
+
+    fn changes(&self) -> BoxStream<'_, ()> {
+        changes_of(self.version.subscribe())
+    }
+
+    fn sources(&self) -> Sources {
+        connected_peers(&*self.cluster)
+    }
+
+    async fn pull(&self, peer: &str) -> bool {
+        match self.cluster.call(ACME, peer, &self.comparison()).await {
+            Ok(entries) => {
+                self.merge(entries);
+                true
+            }
+            Err(error) => error == CallError::Unknown,
+        }
+    }
+
+    async fn repair(&self, peer: Option<&str>) {
+        if let Some(peer) = peer.filter(|_| instance(&self.live).is_some()) {
+            self.pull(peer).await;
         }
     }
 }
@@ -183,16 +231,15 @@ mod tests {
 
     #[test]
     fn a_stored_file_is_read_and_the_latest_write_wins() {
-        let folder = tempfile::tempdir().unwrap();
         let stored = r#"{"a":{"written_ms":2,"value":"stored","expires_at":null},
             "b":{"written_ms":2,"value":"expired","expires_at":9}}"#;
-        std::fs::write(folder.path().join(FILE), stored).unwrap();
-        let map = AcmeMap::open(folder.path(), Arc::default());
-        assert_eq!(map.values(), BTreeMap::from([("a".to_owned(), "stored".to_owned())]));
+        let mut entries: AcmeValues = serde_json::from_str(stored).unwrap();
+        assert_eq!(["a", "b"].map(|key| is_current(&entries[key], 9)), [true, false]);
+
         for (written_ms, value, expected) in [(1, "z", "stored"), (2, "stored", "stored"), (3, "new", "new")] {
             let entry = AcmeValue { written_ms, value: value.to_owned(), expires_at: None };
-            assert_eq!(map.merge(AcmeValues::from([("a".to_owned(), entry)])), written_ms == 3);
-            assert_eq!(map.value("a").unwrap(), expected);
+            assert_eq!(merge(&mut entries, AcmeValues::from([("a".to_owned(), entry)])), written_ms == 3);
+            assert_eq!(entries["a"].value, expected);
         }
     }
 }

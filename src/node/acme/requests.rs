@@ -58,7 +58,8 @@ impl AcmeOrders for AcmeTask {
 }
 
 async fn request_order(task: &AcmeTask, name: &str) -> Result<(), OrderRefusal> {
-    let (mut surveys, survey) = (task.surveys.subscribe(), task.survey().await);
+    let mut surveys = task.surveys.subscribe();
+    let survey = task.survey().await;
     let instance = survey.input.instance.as_ref().filter(|instance| instance.config.allows(name));
     let config = &instance.ok_or_else(|| OrderRefusal::NotAllowed(NOT_ALLOWED.to_owned()))?.config;
     let own = survey.has_own_certificate(name).then_some("an SNI gives the host another certificate: delete it first");
@@ -115,7 +116,9 @@ async fn test_challenge(task: &AcmeTask, name: &str) -> Result<(), String> {
     if !task.survey().await.input.instance.as_ref().is_some_and(|instance| instance.config.allows(name)) {
         return Err(NOT_ALLOWED.to_owned());
     }
-    let [token, answer] = [(); 2].map(|()| Uuid::new_v4().simple().to_string());
+
+    let token = Uuid::new_v4().simple().to_string();
+    let answer = Uuid::new_v4().simple().to_string();
     task.store.put_challenge(&token, &answer).await.map_err(|NotStored(reason)| reason)?;
     let url = format!("http://{name}{CHALLENGE_PATH}{token}");
     let reply = AuthorityClient::new(Arc::clone(&task.outbound)).get(&url).await?;

@@ -124,7 +124,8 @@ impl AcmeStore {
 
     /// Waits until this node's snapshot has all changes of its catalog.
     pub(super) async fn published(&self) {
-        let (revision, mut publications) = (self.ledger.read(|catalog| catalog.revision()), self.live.publications());
+        let revision = self.ledger.read(|catalog| catalog.revision());
+        let mut publications = self.live.publications();
         let is_published = publications.wait_for(|(published, _)| *published >= revision);
         let _ = tokio::time::timeout(SPREAD_TIMEOUT, is_published).await;
     }
@@ -144,11 +145,7 @@ impl AcmeStore {
             entries.extend(certificate.map(|NewCertificate { name, pair, not_after_s }| {
                 (format!("{CERTIFICATE_PREFIX}{name}"), json!(pair).to_string(), Some(not_after_s + RECORD_TTL_S))
             }));
-            return map
-                .write(entries, &*self.cluster)
-                .await
-                .map(|()| true)
-                .map_err(|error| NotStored(error.to_string()));
+            return map.write(entries).await.map(|()| true).map_err(|error| NotStored(error.to_string()));
         }
         let written = self.ledger.write_from_anywhere(now_s, |draft| {
             let stored = draft.by_key(Kind::ACME_STORAGE, "key", key);

@@ -21,9 +21,6 @@ use crate::node::acme::survey::{Survey, SurveyInput};
 
 /// The longest sleep while a job is planned, because the wall clock can jump.
 const SLEEP_MAX_S: i64 = 600;
-/// Pause between two fetches of the maps of peers. The first ones follow each second, while peers connect.
-const FETCH_PAUSE: Duration = Duration::from_secs(30);
-const QUICK_FETCHES: u32 = 12;
 
 pub(in crate::node) struct AcmeTask {
     pub(super) store: Arc<AcmeStore>,
@@ -44,26 +41,24 @@ impl AcmeTask {
         }
     }
 
-    pub(in crate::node) async fn run(&self) {
-        tokio::join!(self.run_jobs(), self.fetch_maps());
-    }
-
     /// Returns the survey of the current configuration and records.
     pub(super) async fn survey(&self) -> Arc<Survey> {
         if SurveyInput::current(&self.store) != self.surveys.borrow().input {
-            let (store, surveys) = (Arc::clone(&self.store), self.surveys.clone());
+            let store = Arc::clone(&self.store);
+            let surveys = self.surveys.clone();
             let _ = tokio::task::spawn_blocking(move || refresh(&store, &surveys)).await;
         }
         Arc::clone(&self.surveys.borrow())
     }
 
-    async fn run_jobs(&self) {
+    pub(in crate::node) async fn run(&self) {
         let mut scheduler = AcmeScheduler::new(unix_s());
         let mut publications = self.store.live.publications();
         let mut map_changes = self.store.map.as_ref().map(|map| map.version.subscribe());
         let mut jobs = FuturesUnordered::new();
         loop {
-            let (survey, mut wake_at_s) = (self.survey().await, None);
+            let survey = self.survey().await;
+            let mut wake_at_s = None;
             if survey.paused_until_s > unix_s() {
                 wake_at_s = Some(survey.paused_until_s);
             } else if let Some(instance) = &survey.input.instance {
@@ -92,17 +87,6 @@ impl AcmeTask {
                 () = or_never(map_changes.as_mut().map(watch::Receiver::changed)) => {}
                 () = or_never(pause.map(sleep)) => {}
             }
-        }
-    }
-
-    /// Fetches what this node has missed from the maps of its peers, while the plugin is enabled.
-    async fn fetch_maps(&self) {
-        let Some(map) = self.store.map.as_ref().filter(|_| self.store.cluster.view().has_mesh()) else { return };
-        let (mut surveys, mut fetches) = (self.surveys.subscribe(), 0_u32);
-        while surveys.wait_for(|survey| survey.input.instance.is_some()).await.is_ok() {
-            map.fetch(&*self.store.cluster).await;
-            fetches = fetches.saturating_add(1);
-            sleep(if fetches < QUICK_FETCHES { Duration::from_secs(1) } else { FETCH_PAUSE }).await;
         }
     }
 }

@@ -1,18 +1,22 @@
 //! Gives this node the credits and resets of rate limits that any node has received.
 //!
-//! With a store they are entities, which last and spread like all others. With `database = off`, each node keeps them
-//! in a file, publishes their digest, and fetches those of a peer whose digest is another.
+//! With a store they are entities, which last and spread like all others. With `database = off` they are a shared map:
+//! each node publishes the digest of its credits, and fetches those of a peer whose digest is another.
 
-use std::collections::{BTreeMap, HashMap};
-use std::io::Write;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use serde_json::json;
+use async_trait::async_trait;
+use futures_util::StreamExt;
+use futures_util::stream::{self, BoxStream};
 use tidegate_admin::endpoints::usage::credits::store;
 use tidegate_base::clock::{unix_ms, unix_s};
-use tidegate_base::durable_file;
+use tidegate_base::lock::Lock;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
@@ -23,26 +27,26 @@ use tidegate_proto::call::{Call, topics};
 use tidegate_store::ledger::Ledger;
 use tokio::time::sleep;
 
+use crate::node::maps::driver::{SharedMap, changes_of};
+use crate::node::maps::file::{MapFile, StoredMap, load};
+use crate::node::maps::pacer::{MapPace, Sources};
+
 const CREDITS: Call<(), Vec<CreditRecord>> = topics::credits();
 /// Key under which a node publishes the digest of its credits.
 const DIGEST: &str = "credits";
-/// Name of the file under the prefix.
-const FILE: &str = "credits.json";
-/// Time without changes after which expired credits are dropped.
+const FILE_NAME: &str = "credits.json";
+/// Interval at which expired credits are dropped.
 const EXPIRE_INTERVAL: Duration = Duration::from_secs(60);
-/// Minimum pause before a node without a store saves its credits and compares them with those of its peers again.
-const EXCHANGE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Keeps the credits in `counters` complete.
-pub(crate) struct CreditKeeper {
+pub(in crate::node) struct CreditMap {
     node_id: String,
     counters: Arc<Counters>,
-    /// `None`: the credits are entities.
-    prefix: Option<PathBuf>,
-    /// Digest of the credits that were written last.
-    saved: u64,
-    /// Whether the last write failed. Of consecutive failures, only the first is logged.
-    is_failing: bool,
+    ledger: Arc<Ledger>,
+    cluster: Arc<dyn Cluster>,
+    file: MapFile,
+    entities: Mutex<ParsedEntities>,
+    published_digest: AtomicU64,
 }
 
 /// The records of the entities that were read last, by the digest of the entity.
@@ -62,45 +66,42 @@ impl ParsedEntities {
     }
 }
 
-impl CreditKeeper {
-    /// Reads the file of a node without a store.
-    pub(crate) fn open(node_id: &str, counters: &Arc<Counters>, ledger: &Ledger, prefix: &Path) -> Self {
-        let prefix = (!ledger.store().writable()).then(|| prefix.to_owned());
-        let keeper =
-            Self { node_id: node_id.to_owned(), counters: counters.clone(), prefix, saved: 0, is_failing: false };
-        if let Some(file) = keeper.prefix.as_ref().map(|prefix| prefix.join(FILE)).filter(|file| file.exists()) {
-            match std::fs::read(&file).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
-                Ok(credits) => keeper.merge(credits),
-                Err(error) => tracing::warn!(file = %file.display(), %error, "cannot read the credits of rate limits"),
-            }
+impl CreditMap {
+    /// Returns the map of a node without a store. For any other node, starts a task that follows the entities.
+    pub(in crate::node) fn open(
+        prefix: &Path,
+        counters: &Arc<Counters>,
+        ledger: &Arc<Ledger>,
+        cluster: &Arc<dyn Cluster>,
+        supervisor: &Supervisor,
+    ) -> Option<Arc<dyn SharedMap>> {
+        let map = Self {
+            node_id: cluster.view().me,
+            counters: counters.clone(),
+            ledger: ledger.clone(),
+            cluster: cluster.clone(),
+            file: MapFile::new(prefix, FILE_NAME),
+            entities: Mutex::default(),
+            published_digest: AtomicU64::new(0),
+        };
+        if ledger.store().writable() {
+            supervisor.spawn("credits", map, |map| Box::pin(map.follow_entities()));
+            return None;
         }
-        keeper
-    }
 
-    pub(crate) fn start(self, ledger: &Arc<Ledger>, cluster: &Arc<dyn Cluster>, supervisor: &Supervisor) {
-        if self.prefix.is_none() {
-            return supervisor
-                .spawn("credits", (self, ledger.clone()), |(keeper, ledger)| Box::pin(keeper.follow(ledger)));
-        }
-        supervisor.spawn_graceful(
-            "credits",
-            (self, ledger.clone(), cluster.clone(), supervisor.stopping()),
-            |(keeper, ledger, cluster, stop)| {
-                Box::pin(async {
-                    stop.run_until_cancelled(keeper.exchange(ledger, &**cluster)).await;
-                    keeper.save().await;
-                })
-            },
-        );
+        load(&map);
+        Some(Arc::new(map))
     }
 
     /// Keeps the credits equal to the entities, also if the Admin API has added one that the store has lost since.
-    async fn follow(&self, ledger: &Ledger) {
-        let (credits, mut revisions) = (self.counters.credits(), ledger.revisions());
-        let (mut entities, digest) = (ParsedEntities::default(), || ledger.read(|it| it.digest(Kind::LIMIT_CREDITS)));
+    async fn follow_entities(&self) {
+        let credits = self.counters.credits();
+        let digest = || self.ledger.read(|catalog| catalog.digest(Kind::LIMIT_CREDITS));
+        let mut revisions = self.ledger.revisions();
         loop {
             let followed = digest();
-            credits.follow(entities.read(ledger), &self.node_id, self.now_s());
+            credits.follow(self.entities.locked().read(&self.ledger), &self.node_id, self.now_s());
+
             let change = async {
                 while digest() == followed {
                     revisions.changed().await.ok()?;
@@ -115,60 +116,7 @@ impl CreditKeeper {
         }
     }
 
-    /// Saves and publishes the credits of this node. Adds those of peers, and of an export that is its configuration.
-    async fn exchange(&mut self, ledger: &Ledger, cluster: &dyn Cluster) {
-        let (mut published, mut fetched) = (0, BTreeMap::<String, String>::new());
-        let (mut changes, mut revisions) = (cluster.member_changes(), ledger.revisions());
-        let mut entities = ParsedEntities::default();
-        loop {
-            self.counters.credits().add(entities.read(ledger), &self.node_id, self.now_s());
-            self.save().await;
-            let digest = self.digest();
-            if std::mem::replace(&mut published, digest) != digest {
-                cluster.publish(DIGEST, published.to_string());
-            }
-            let peers = cluster.published(DIGEST);
-            fetched.retain(|peer, digest| peers.get(peer) == Some(&*digest));
-            for (peer, digest) in &peers {
-                if !fetched.contains_key(peer) && *digest != self.digest().to_string() {
-                    let Ok(credits) = cluster.call(CREDITS, peer, &()).await else { continue };
-                    self.merge(credits);
-                }
-                fetched.insert(peer.clone(), digest.clone());
-            }
-            sleep(EXCHANGE_PAUSE).await;
-            if !self.is_failing && fetched.len() == peers.len() {
-                tokio::select! {
-                    () = changes.next() => {}
-                    Ok(()) = revisions.changed() => {}
-                    () = self.counters.credits().changed() => {}
-                    () = sleep(EXPIRE_INTERVAL) => {}
-                }
-            }
-        }
-    }
-
-    /// Writes the file of a node without a store, if it lacks a change of the credits.
-    async fn save(&mut self) {
-        let Some(path) = self.prefix.as_ref().map(|prefix| prefix.join(FILE)) else { return };
-        let (digest, counters) = (self.digest(), self.counters.clone());
-        if self.saved == digest {
-            return;
-        }
-        // The credits are read after an earlier write has ended, which a stop may have left running.
-        let write = move || {
-            durable_file::replace_with(&path, |file| file.write_all(json!(all(&counters)).to_string().as_bytes()))
-        };
-        match tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(error.into())) {
-            Ok(_) => (self.saved, self.is_failing) = (digest, false),
-            Err(error) => {
-                if !std::mem::replace(&mut self.is_failing, true) {
-                    tracing::warn!(file = FILE, %error, "cannot save the credits of rate limits: a restart may lose them");
-                }
-            }
-        }
-    }
-
+    /// Adds records, and drops the expired ones.
     fn merge(&self, records: Vec<CreditRecord>) {
         self.counters.credits().add(records.into_iter().map(Arc::new), &self.node_id, self.now_s());
     }
@@ -176,9 +124,65 @@ impl CreditKeeper {
     fn now_s(&self) -> u64 {
         self.counters.cluster_ms(unix_ms()) / 1000
     }
+}
 
-    fn digest(&self) -> u64 {
+impl StoredMap for CreditMap {
+    fn file(&self) -> &MapFile {
+        &self.file
+    }
+
+    fn version(&self) -> u64 {
         self.counters.credits().digest()
+    }
+
+    fn decode(&self, content: &[u8]) -> bool {
+        let Ok(records) = serde_json::from_slice(content) else { return false };
+        self.merge(records);
+        true
+    }
+
+    fn encode(&self, file: &mut dyn Write) -> io::Result<()> {
+        Ok(serde_json::to_writer(file, &all(&self.counters))?)
+    }
+}
+
+#[async_trait]
+impl SharedMap for CreditMap {
+    fn pace(&self) -> MapPace {
+        MapPace { tick: EXPIRE_INTERVAL, ..MapPace::DEFAULT }
+    }
+
+    fn changes(&self) -> BoxStream<'_, ()> {
+        let credits = stream::repeat(()).then(|()| self.counters.credits().changed());
+        stream::select(credits, changes_of(self.ledger.revisions())).boxed()
+    }
+
+    fn sources(&self) -> Sources {
+        let published = self.cluster.published(DIGEST);
+        published.into_iter().filter_map(|(peer, digest)| Some((peer, digest.parse().ok()?))).collect()
+    }
+
+    async fn pull(&self, peer: &str) -> bool {
+        if self.sources().get(peer) != Some(&self.version()) {
+            let Ok(records) = self.cluster.call(CREDITS, peer, &()).await else { return false };
+            self.merge(records);
+        }
+        true
+    }
+
+    async fn push(&self) -> bool {
+        // The configuration has credits if it is an export.
+        self.counters.credits().add(self.entities.locked().read(&self.ledger), &self.node_id, self.now_s());
+
+        let digest = self.version();
+        if self.published_digest.swap(digest, Relaxed) != digest {
+            self.cluster.publish(DIGEST, digest.to_string());
+        }
+        true
+    }
+
+    async fn repair(&self, _peer: Option<&str>) {
+        self.merge(Vec::new());
     }
 }
 
@@ -189,8 +193,10 @@ pub(crate) fn take_over_resets(
     counters: &Counters,
     view: &ClusterView,
 ) -> impl Future<Output = ()> + use<> {
-    let (credits, now_ms) = (counters.credits(), counters.cluster_ms(unix_ms()));
+    let credits = counters.credits();
+    let now_ms = counters.cluster_ms(unix_ms());
     credits.add(ParsedEntities::default().read(&ledger), &view.me, now_ms / 1000);
+
     let runs =
         |node_id: &str| view.nodes.iter().any(|node| node.node_id == node_id && node.state == MemberState::Alive);
     let own_count = |key: u64, start_s: u64| {
@@ -200,6 +206,7 @@ pub(crate) fn take_over_resets(
     };
     let resets = Vec::from_iter(credits.resets_to_take_over(&view.me, runs, own_count).into_iter().map(Into::into));
     credits.hold(&resets, &view.me, now_ms / 1000);
+
     async move {
         if store(&ledger, &resets, unix_s()).await.is_err() {
             tracing::warn!("cannot store the resets of the replaced node: they apply, but /usage does not show them");

@@ -1,29 +1,33 @@
-//! Exchanges the last uses of API keys with the disk, the peers and PostgreSQL.
+//! The last uses of API keys as a shared map, of which PostgreSQL has a further copy.
 //!
 //! A node reports its own uses to all peers, once. It repairs what it has missed by comparing its table with each peer
 //! that connects, and regularly with one of them. The nodes that keep connections to the database write all uses to it.
 
-use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::io::{self, Write};
+use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use async_trait::async_trait;
+use futures_util::stream::BoxStream;
 use tidegate_base::clock::unix_ms;
-use tidegate_base::durable_file;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
+use tidegate_cluster::core::databases::ReadStatus;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState};
 use tidegate_core::traffic::key_uses::{KEY_USES, decode_file, encode_file, hour_of};
 use tidegate_entity::Kind;
-use tidegate_limits::keeper::PeerPresence;
 use tidegate_proto::call::messages::{KeyUse, KeyUseQuery};
 use tidegate_proto::call::{CallError, topics};
 use tidegate_store::ledger::Ledger;
-use tokio::time::{Instant, sleep, sleep_until};
-use tokio_util::sync::CancellationToken;
+use tokio::time::{Instant, sleep};
 
-/// Name of the file in the node's `prefix`.
+use crate::node::maps::driver::{SharedMap, changes_of, connected_peers};
+use crate::node::maps::file::{MapFile, StoredMap, load};
+use crate::node::maps::pacer::{MapPace, Sources};
+
 const FILE_NAME: &str = "key-uses";
 /// New uses are collected for a second, and for one more for this many keys, because the file is written whole.
 const KEYS_PER_SECOND: usize = 5_000;
@@ -32,67 +36,116 @@ const PAUSE_MAX_S: u64 = 60;
 const REPAIR_INTERVAL: Duration = Duration::from_secs(60);
 /// Pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
-/// Interval at which a starting node checks whether it has reached the database.
-const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of uses in one call. A `Query` frame has at most 256 KiB.
 const REPORT_LEN_MAX: usize = 10_000;
 /// Number of hours for which a use is kept without its key. The key may not have arrived yet, or an import may bring it back.
 const ORPHAN_HOURS: u32 = 48;
 
-/// Reads the file of the node's last process, and starts the tasks.
-pub fn start(
-    prefix: &Path,
-    ledger: &Arc<Ledger>,
-    cluster: &Arc<dyn Cluster>,
-    handlers: &mut Handlers,
-    supervisor: &Supervisor,
-) {
-    let path = prefix.join(FILE_NAME);
-    match std::fs::read(&path).map(|content| decode_file(&content)) {
-        Ok(Some(uses)) => KEY_USES.merge(&uses, false, now_s()),
-        Err(error) if error.kind() == ErrorKind::NotFound => {}
-        _ => tracing::warn!("{} cannot be read: API keys lose the last uses that no other copy has", path.display()),
+pub(in crate::node) struct KeyUseMap {
+    ledger: Arc<Ledger>,
+    cluster: Arc<dyn Cluster>,
+    file: MapFile,
+    /// Whether there are uses that only this node has, so that it has to connect to the database itself.
+    has_only_copy: AtomicBool,
+}
+
+impl KeyUseMap {
+    pub(in crate::node) fn open(
+        prefix: &Path,
+        ledger: &Arc<Ledger>,
+        cluster: &Arc<dyn Cluster>,
+        handlers: &mut Handlers,
+        supervisor: &Supervisor,
+    ) -> Arc<Self> {
+        let file = MapFile::new(prefix, FILE_NAME);
+        let map = Self { ledger: ledger.clone(), cluster: cluster.clone(), file, has_only_copy: false.into() };
+        load(&map);
+
+        handlers.on_read(topics::KEY_USES, &(), |(), query| match query {
+            KeyUseQuery::Report(uses) => {
+                KEY_USES.merge(&uses, false, now_s());
+                Vec::new()
+            }
+            KeyUseQuery::Compare(digests) => KEY_USES.differing(&digests),
+        });
+        supervisor.spawn("stored key uses", ledger.clone(), |ledger| Box::pin(read_database(ledger)));
+        Arc::new(map)
     }
-    handlers.on_read(topics::KEY_USES, &(), |(), query| match query {
-        KeyUseQuery::Report(uses) => {
-            KEY_USES.merge(&uses, false, now_s());
-            Vec::new()
-        }
-        KeyUseQuery::Compare(digests) => KEY_USES.differing(&digests),
-    });
-    let state = (path, KEY_USES.changes(), supervisor.stopping());
-    supervisor.spawn_graceful("key uses on disk", state, |(path, saved, stop)| Box::pin(save(path, *saved, stop)));
-    let state = (ledger.clone(), cluster.clone());
-    supervisor.spawn("key uses", state.clone(), |(ledger, cluster)| Box::pin(publish(ledger, &**cluster)));
-    supervisor.spawn("key uses of peers", state, |(ledger, cluster)| Box::pin(compare(ledger, &**cluster)));
-    supervisor.spawn("stored key uses", ledger.clone(), |ledger| Box::pin(read_database(ledger)));
 }
 
-/// Gives the last uses of a stopping node to its peers and the database. A node that keeps no connections leaves the
-/// earlier uses to its peers, if any stay.
-pub async fn hand_over(ledger: &Ledger, cluster: &dyn Cluster) {
-    let (own, view) = (KEY_USES.take_own(), cluster.view());
-    let stays = |node: &Member| node.node_id != view.me && node.state == MemberState::Alive && !node.draining;
-    let stores_all = ledger.store().keeps_connections() || !view.nodes.iter().any(stays);
-    let unstored = if stores_all { KEY_USES.unstored() } else { own.clone() };
-    tokio::join!(report(cluster, &own), store(ledger, &unstored));
+impl StoredMap for KeyUseMap {
+    fn file(&self) -> &MapFile {
+        &self.file
+    }
+
+    fn version(&self) -> u64 {
+        KEY_USES.changes()
+    }
+
+    fn decode(&self, content: &[u8]) -> bool {
+        let Some(uses) = decode_file(content) else { return false };
+        KEY_USES.merge(&uses, false, now_s());
+        true
+    }
+
+    fn encode(&self, file: &mut dyn Write) -> io::Result<()> {
+        file.write_all(&encode_file(&KEY_USES.all()))
+    }
 }
 
-/// Sends new uses to the peers and the database.
-async fn publish(ledger: &Ledger, cluster: &dyn Cluster) {
-    let mut uses = KEY_USES.subscribe();
-    // Whether there are uses that only this node has, so that it has to connect to the database itself.
-    let mut is_alone = false;
-    loop {
-        uses.mark_unchanged();
-        is_alone |= !report(cluster, &KEY_USES.take_own()).await;
-        if (is_alone || ledger.store().keeps_connections()) && !store_unstored(ledger).await {
-            sleep(RETRY_PAUSE).await;
-            continue;
+#[async_trait]
+impl SharedMap for KeyUseMap {
+    fn pace(&self) -> MapPace {
+        let pause = Duration::from_secs(PAUSE_MAX_S.min(1 + (KEY_USES.key_count() / KEYS_PER_SECOND) as u64));
+        MapPace { save_pause: pause, call_pause: pause, retry_pause: RETRY_PAUSE, tick: REPAIR_INTERVAL, pulls_max: 1 }
+    }
+
+    fn changes(&self) -> BoxStream<'_, ()> {
+        changes_of(KEY_USES.subscribe())
+    }
+
+    fn sources(&self) -> Sources {
+        connected_peers(&*self.cluster)
+    }
+
+    async fn pull(&self, peer: &str) -> bool {
+        let Some(uses) = fetch(&*self.cluster, peer).await else { return false };
+        KEY_USES.merge(&uses, false, now_s());
+        true
+    }
+
+    async fn push(&self) -> bool {
+        let has_only_copy = !report(&*self.cluster, &KEY_USES.take_own()).await || self.has_only_copy.load(Relaxed);
+        let must_store = has_only_copy || self.ledger.store().keeps_connections();
+
+        let is_done = !must_store || store_unstored(&self.ledger).await;
+        self.has_only_copy.store(has_only_copy && !is_done, Relaxed);
+        is_done
+    }
+
+    async fn repair(&self, peer: Option<&str>) {
+        // A node without keys may still wait for its configuration.
+        if !has_keys(&self.ledger) {
+            return;
         }
-        is_alone = false;
-        let _ = uses.changed().await;
-        sleep(pause()).await;
+        let (orphans, _) = split_orphans(&self.ledger, KEY_USES.all());
+        KEY_USES.remove(&orphans);
+
+        // Without orphans, or nodes would give them back to each other forever.
+        let Some(peer) = peer else { return };
+        let (_, uses) = split_orphans(&self.ledger, fetch(&*self.cluster, peer).await.unwrap_or_default());
+        KEY_USES.merge(&uses, false, now_s());
+    }
+
+    /// A node that keeps no connections to the database leaves the earlier uses to its peers, if any stay.
+    async fn hand_over(&self) {
+        let view = self.cluster.view();
+        let stays = |node: &Member| node.node_id != view.me && node.state == MemberState::Alive && !node.draining;
+        let stores_all = self.ledger.store().keeps_connections() || !view.nodes.iter().any(stays);
+
+        let own = KEY_USES.take_own();
+        let unstored = if stores_all { KEY_USES.unstored() } else { own.clone() };
+        tokio::join!(report(&*self.cluster, &own), store(&self.ledger, &unstored));
     }
 }
 
@@ -121,78 +174,6 @@ async fn store(ledger: &Ledger, uses: &[KeyUse]) -> bool {
     written.is_ok()
 }
 
-/// Writes the file after each change, and when the node stops. `saved` is the number of the changes that it has.
-async fn save(path: &Path, mut saved: u64, stop: &CancellationToken) {
-    let (mut uses, mut has_failed, mut is_last) = (KEY_USES.subscribe(), false, false);
-    while !is_last {
-        let next_change = async {
-            if KEY_USES.changes() == saved {
-                let _ = uses.changed().await;
-            }
-            sleep(pause()).await;
-        };
-        stop.run_until_cancelled(next_change).await;
-        is_last = stop.is_cancelled();
-        if is_last {
-            KEY_USES.take_own();
-        }
-        uses.mark_unchanged();
-        let (changes, own_path) = (KEY_USES.changes(), PathBuf::from(path));
-        if changes == saved {
-            continue;
-        }
-        let write = move || durable_file::replace(&own_path, &encode_file(&KEY_USES.all()));
-        match tokio::task::spawn_blocking(write).await.unwrap_or_else(|error| Err(io::Error::other(error))) {
-            Ok(()) => (saved, has_failed) = (changes, false),
-            Err(error) => {
-                if !std::mem::replace(&mut has_failed, true) {
-                    tracing::warn!(%error, "cannot write {}: a restart may lose the last uses of keys", path.display());
-                }
-            }
-        }
-    }
-}
-
-/// Fetches the uses that peers have and this node lacks, and drops those of deleted keys.
-async fn compare(ledger: &Ledger, cluster: &dyn Cluster) {
-    let (mut members, mut compared) = (cluster.member_changes(), BTreeSet::new());
-    let (mut next_repair, mut repairs) = (Instant::now() + REPAIR_INTERVAL, 0_usize);
-    loop {
-        let peers = cluster.view().keeper_peers().into_iter().filter(|peer| peer.presence == PeerPresence::Connected);
-        let peers: Vec<_> = peers.map(|peer| (peer.node_id, peer.incarnation)).collect();
-        compared.retain(|peer| peers.contains(peer));
-        // One after the other: the later ones usually have nothing more.
-        for peer in &peers {
-            if !compared.contains(peer)
-                && let Some(uses) = fetch(cluster, &peer.0).await
-            {
-                KEY_USES.merge(&uses, false, now_s());
-                compared.insert(peer.clone());
-            }
-        }
-        if Instant::now() >= next_repair {
-            (next_repair, repairs) = (Instant::now() + REPAIR_INTERVAL, repairs.wrapping_add(1));
-            repair(ledger, cluster, peers.get(repairs % peers.len().max(1)).map(|(id, _)| id.as_str())).await;
-        }
-        let wake_at = if compared.len() < peers.len() { Instant::now() + RETRY_PAUSE } else { next_repair };
-        tokio::select! {
-            () = sleep_until(wake_at) => {}
-            () = members.next() => {}
-        }
-    }
-}
-
-async fn repair(ledger: &Ledger, cluster: &dyn Cluster, peer: Option<&str>) {
-    // A node without keys may still wait for its configuration.
-    if !has_keys(ledger) {
-        return;
-    }
-    KEY_USES.remove(&split_orphans(ledger, KEY_USES.all()).0);
-    let Some(peer) = peer else { return };
-    // Without orphans, or nodes would give them back to each other forever.
-    KEY_USES.merge(&split_orphans(ledger, fetch(cluster, peer).await.unwrap_or_default()).1, false, now_s());
-}
-
 /// Returns the uses of a peer that may differ from those of this node. `None` if the call should be repeated.
 async fn fetch(cluster: &dyn Cluster, peer: &str) -> Option<Vec<KeyUse>> {
     match cluster.call(topics::KEY_USES, peer, &KeyUseQuery::Compare(KEY_USES.digests())).await {
@@ -205,9 +186,8 @@ async fn fetch(cluster: &dyn Cluster, peer: &str) -> Option<Vec<KeyUse>> {
 async fn read_database(ledger: &Ledger) {
     let Some(table) = ledger.store().key_use_table() else { return };
     // The configuration is read over the same connection, and comes first.
-    while ledger.store().round_trip().is_none() {
-        sleep(CONTACT_CHECK_INTERVAL).await;
-    }
+    drop(ledger.database().wait_for(|database| database.status == ReadStatus::Reachable).await);
+
     let mut last_read: Option<Instant> = None;
     loop {
         if last_read.is_none() || (ledger.store().keeps_connections() && has_keys(ledger)) {
@@ -234,10 +214,6 @@ fn split_orphans(ledger: &Ledger, uses: Vec<KeyUse>) -> (Vec<KeyUse>, Vec<KeyUse
 
 fn has_keys(ledger: &Ledger) -> bool {
     ledger.read(|catalog| catalog.count(Kind::KEYAUTH_CREDENTIALS)) > 0
-}
-
-fn pause() -> Duration {
-    Duration::from_secs(PAUSE_MAX_S.min(1 + (KEY_USES.key_count() / KEYS_PER_SECOND) as u64))
 }
 
 fn now_s() -> u64 {

@@ -6,7 +6,6 @@ pub(super) mod key_uses;
 pub(super) mod publisher;
 pub(super) mod resumption;
 pub(super) mod retire;
-mod session_file;
 pub(super) mod session_tickets;
 pub(super) mod sessions;
 pub(super) mod snapshot_writer;

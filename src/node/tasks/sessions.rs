@@ -1,148 +1,190 @@
-//! Connects the sessions that the cluster keeps with the node's peers and its disk.
+//! The sessions and logouts of a node as a shared map: it pushes all records, and pulls the logouts.
+//!
+//! While a logout is neither in the file nor with a peer, an empty file says so, which needs no space. A node that finds
+//! it at its start ends all older sessions.
 
+use std::io::{self, Write};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
-use futures_util::future::{BoxFuture, join3};
-use tidegate_base::clock::{unix_ms, until_next};
-use tidegate_base::problems::ProblemBoard;
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use tidegate_base::clock::{self, unix_ms};
+use tidegate_base::durable_file;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
+use tidegate_core::plugin::tools::sessions::file::{FILE_HEADER, encode_record};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
 use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
 use tidegate_limits::keeper::PeerPresence;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, SessionQuery};
 use tidegate_proto::call::topics::{LOGOUTS, SESSIONS};
-use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
 
 use crate::node::cluster::seeds;
 use crate::node::counts::has_other_seed;
-use crate::node::tasks::session_file::SessionDisk;
+use crate::node::maps::driver::{SharedMap, changes_of, connected_peers};
+use crate::node::maps::file::{MapFile, StoredMap, load};
+use crate::node::maps::pacer::{MapPace, Sources};
 use crate::settings::Settings;
 use crate::settings::database::Database;
 
-/// Time for which changes are collected before they are offered to the peers.
-const PAUSE: Duration = Duration::from_secs(1);
-/// Interval at which the replica checks its peers and the clock.
-const TICK: Duration = Duration::from_secs(1);
+const FILE_NAME: &str = "sessions";
+/// Name of the empty file. It was modified at the time of the last logout that `FILE_NAME` lacks.
+const FLAG_NAME: &str = "sessions.incomplete";
+
+pub(in crate::node) struct SessionMap {
+    pub replica: Arc<SessionReplica>,
+    cluster: Arc<dyn Cluster>,
+    has_mesh: bool,
+    file: MapFile,
+    flag: PathBuf,
+}
 
 struct MeshPeers(Arc<dyn Cluster>);
 
-/// Returns the replica with the sessions of the node's last process, and starts its tasks.
-pub fn start(
-    settings: &Settings,
-    cluster: &Arc<dyn Cluster>,
-    problems: &Arc<ProblemBoard>,
-    handlers: &mut Handlers,
-    supervisor: &Supervisor,
-) -> Arc<SessionReplica> {
-    let has_mesh = settings.cluster.listen.is_some();
-    let options = SessionOptions {
-        header_line_max: settings.proxy.head.line_bytes,
-        knows_all_nodes: has_mesh || matches!(settings.database, Database::Embedded),
-    };
-    let peers = has_mesh.then(|| Arc::new(MeshPeers(cluster.clone())) as Arc<dyn SessionPeers>);
-    let replica = SessionReplica::new(options, peers.clone());
-    let disk = SessionDisk {
-        replica: replica.clone(),
-        peers,
-        prefix: settings.node.prefix.clone(),
-        problems: problems.clone(),
-    };
-    disk.restore(now_s());
-
-    handlers.on_read(LOGOUTS, &replica, |replica, query| replica.answer_logouts(query, now_s()));
-    handlers.on_read(SESSIONS, &replica, |replica, query| replica.answer(query, now_s()));
-    supervisor.spawn("sessions of peers", (replica.clone(), cluster.clone()), |(replica, cluster)| {
-        Box::pin(reconcile(replica, &**cluster))
-    });
-    supervisor
-        .spawn_graceful("sessions on disk", (disk, supervisor.stopping()), |(disk, stop)| Box::pin(disk.save(stop)));
-
-    if let Some(listen) = settings.cluster.listen {
-        replica.expect_peers(settings.cluster.join_timeout);
-        let state = (replica.clone(), cluster.clone(), seeds(&settings.cluster, listen.port()), listen);
-        supervisor.spawn("logouts of peers", state, |(replica, cluster, seeds, listen)| {
-            Box::pin(follow_logouts(replica, &**cluster, seeds, *listen))
-        });
-    }
-    replica
-}
-
-/// Gives the peers of a stopping node the sessions that they lack.
-pub async fn hand_over(replica: &SessionReplica) {
-    replica.hand_over(now_s()).await;
-}
-
-async fn reconcile(replica: &SessionReplica, cluster: &dyn Cluster) {
-    let (mut changes, mut members) = (replica.changes(), cluster.member_changes());
-    drop(changes.wait_for(|is_used| *is_used).await);
-    loop {
-        changes.mark_unchanged();
-        let is_complete = replica.reconcile(now_s()).await;
-        let next_round = async {
-            if is_complete {
-                let _ = changes.changed().await;
-            }
-            sleep(PAUSE).await;
+impl SessionMap {
+    pub(in crate::node) fn open(
+        settings: &Settings,
+        cluster: &Arc<dyn Cluster>,
+        handlers: &mut Handlers,
+        supervisor: &Supervisor,
+    ) -> Arc<Self> {
+        let has_mesh = settings.cluster.listen.is_some();
+        let options = SessionOptions {
+            header_line_max: settings.proxy.head.line_bytes,
+            knows_all_nodes: has_mesh || matches!(settings.database, Database::Embedded),
         };
-        tokio::select! {
-            () = next_round => {}
-            () = members.next() => {}
+        let peers = has_mesh.then(|| Arc::new(MeshPeers(cluster.clone())) as Arc<dyn SessionPeers>);
+        let replica = SessionReplica::new(options, peers);
+        handlers.on_read(LOGOUTS, &replica, |replica, query| replica.answer_logouts(query, now_s()));
+        handlers.on_read(SESSIONS, &replica, |replica, query| replica.answer(query, now_s()));
+
+        let file = MapFile::new(&settings.node.prefix, FILE_NAME);
+        let flag = settings.node.prefix.join(FLAG_NAME);
+        let map = Arc::new(Self { replica, cluster: cluster.clone(), has_mesh, file, flag });
+        map.restore(now_s());
+
+        if let Some(listen) = settings.cluster.listen {
+            map.replica.expect_peers(settings.cluster.join_timeout);
+            let state = (map.clone(), seeds(&settings.cluster, listen.port()), listen);
+            supervisor
+                .spawn("seeds for sessions", state, |(map, seeds, listen)| Box::pin(map.check_seeds(seeds, *listen)));
+        }
+        map
+    }
+
+    /// Loads the file, and ends the sessions whose logouts may be lost.
+    fn restore(&self, now_s: u64) {
+        if !load(self) && !self.has_mesh {
+            tracing::warn!("the file '{FILE_NAME}' cannot be read, and may have had logouts: all users log in again");
+            self.replica.end_all(now_s);
+        }
+
+        if let Ok(modified) = self.flag.metadata().and_then(|data| data.modified()) {
+            tracing::warn!("the file '{FILE_NAME}' lacks a logout: users who logged in before it log in again");
+            self.replica.end_all(modified.duration_since(UNIX_EPOCH).map_or(now_s, |time| time.as_secs().min(now_s)));
+        }
+        self.replica.report_write(self.version());
+    }
+
+    /// Shortens the wait for the first peer if the seeds name no other node.
+    async fn check_seeds(&self, seeds: &[String], listen: SocketAddr) {
+        drop(self.replica.changes().wait_for(|is_used| *is_used).await);
+        if !has_other_seed(&*self.cluster, seeds, listen).await {
+            self.replica.expect_peers(Duration::ZERO);
         }
     }
 }
 
-/// Reads the logouts of each peer that connects.
-async fn follow_logouts(replica: &SessionReplica, cluster: &dyn Cluster, seeds: &[String], listen: SocketAddr) {
-    let mut members = cluster.member_changes();
-    drop(replica.changes().wait_for(|is_used| *is_used).await);
+impl StoredMap for SessionMap {
+    fn file(&self) -> &MapFile {
+        &self.file
+    }
 
-    let check_seeds = async {
-        if !has_other_seed(cluster, seeds, listen).await {
-            replica.expect_peers(Duration::ZERO);
+    fn version(&self) -> u64 {
+        self.replica.last_change()
+    }
+
+    fn decode(&self, content: &[u8]) -> bool {
+        self.replica.restore(content, now_s())
+    }
+
+    fn encode(&self, file: &mut dyn Write) -> io::Result<()> {
+        let (records, _) = self.replica.changed_after(0);
+        file.write_all(FILE_HEADER)?;
+        records.iter().try_for_each(|record| file.write_all(&encode_record(record)))
+    }
+
+    fn encode_since(&self, version: u64) -> Option<Vec<u8>> {
+        let (records, _) = self.replica.changed_after(version);
+        Some(records.iter().flat_map(encode_record).collect())
+    }
+
+    fn after_save(&self, version: u64, is_saved: bool) {
+        if is_saved {
+            let _ = durable_file::remove(&self.flag);
+        } else if self.replica.has_new_logout()
+            && connected_peers(&*self.cluster).is_empty()
+            && let Err(error) = durable_file::replace_with(&self.flag, |file| file.set_modified(clock::now()))
+        {
+            tracing::warn!("a logout is only in memory, so a restart undoes it: {}: {error}", self.flag.display());
         }
-    };
-    let unread = Notify::new();
-    let watch = async {
-        loop {
-            if replica.watch_peers(now_s()) {
-                unread.notify_one();
-            }
-            let _ = timeout(until_next(TICK), members.next()).await;
-        }
-    };
-    let read = async {
-        loop {
-            unread.notified().await;
-            replica.catch_up(now_s()).await;
-        }
-    };
-    let ((), (), ()) = join3(check_seeds, watch, read).await;
+        self.replica.report_write(version);
+    }
+}
+
+#[async_trait]
+impl SharedMap for SessionMap {
+    /// Requests wait for the saves and for the peers' logouts. The replica detects a suspension by missing ticks.
+    fn pace(&self) -> MapPace {
+        MapPace { save_pause: Duration::ZERO, tick: Duration::from_secs(1), pulls_max: usize::MAX, ..MapPace::DEFAULT }
+    }
+
+    fn changes(&self) -> BoxStream<'_, ()> {
+        changes_of(self.replica.changes())
+    }
+
+    fn is_active(&self) -> bool {
+        self.has_mesh && *self.replica.changes().borrow()
+    }
+
+    fn sources(&self) -> Sources {
+        self.replica.watch_peers(now_s()).into_iter().collect()
+    }
+
+    /// Repeated for as long as the replica lists the peer, which it does again after a suspension.
+    async fn pull(&self, peer: &str) -> bool {
+        self.replica.catch_up(peer, now_s()).await;
+        false
+    }
+
+    async fn push(&self) -> bool {
+        self.replica.reconcile(now_s()).await
+    }
+
+    async fn hand_over(&self) {
+        self.replica.hand_over(now_s()).await;
+    }
 }
 
 fn now_s() -> u64 {
     unix_ms() / 1_000
 }
 
-impl MeshPeers {
-    fn with_presence(&self, presences: &[PeerPresence]) -> Vec<PeerProcess> {
-        let peers = self.0.view().keeper_peers().into_iter();
-        peers.filter(|peer| presences.contains(&peer.presence)).map(|peer| (peer.node_id, peer.incarnation)).collect()
-    }
-}
-
 impl SessionPeers for MeshPeers {
     fn members(&self) -> Vec<PeerProcess> {
-        self.with_presence(&[PeerPresence::Connected, PeerPresence::Expected])
+        let peers = self.0.view().keeper_peers().into_iter();
+        let members = peers.filter(|peer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Expected));
+        members.map(|peer| (peer.node_id, peer.incarnation)).collect()
     }
 
     fn connected(&self) -> Vec<PeerProcess> {
-        self.with_presence(&[PeerPresence::Connected])
+        connected_peers(&*self.0).into_iter().collect()
     }
 
     fn ask_logouts(&self, node_id: &str, query: &LogoutQuery) -> BoxFuture<'static, Result<LogoutAnswer, CallError>> {

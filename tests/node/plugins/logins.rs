@@ -145,3 +145,25 @@ fn logouts_from_before_and_during_a_failure_of_the_disk_survive_a_restart() {
     node.restart_with("database", "embedded");
     assert_eq!(status(&node, &during), 401);
 }
+
+#[test]
+fn a_logout_whose_record_is_damaged_stays_in_force() {
+    let provider = provider();
+    let mut node = Node::started([("database", "embedded")]);
+    add_app(&node, &provider);
+    let cookie = log_in(&node, TOKEN);
+    log_out(&node, &cookie);
+    node.stop(WAIT_MAX);
+
+    // The id of the mark precedes its version, which is the greatest.
+    let path = node.prefix().join("sessions");
+    let mut content = fs::read(&path).unwrap();
+    let version = content.windows(8).position(|bytes| bytes == [0xff; 8]).unwrap();
+    content[version - 8] ^= 1;
+    fs::write(path, content).unwrap();
+
+    start(&mut node);
+    assert_eq!(status(&node, &cookie), 401);
+    node.restart_with("database", "embedded");
+    assert_eq!(status(&node, &cookie), 401);
+}

@@ -19,5 +19,5 @@ mod starting;
 mod strict;
 mod strict_automatic;
 mod strict_survival;
-mod usage;
+pub mod usage;
 mod year_of_usage;

@@ -221,7 +221,7 @@ fn a_credit_that_could_not_be_saved_is_saved_later() {
     let obstacle = node.prefix().join("credits.json.new");
     std::fs::create_dir(&obstacle).unwrap();
     node.admin_ok("POST", "/consumers/ann/usage/credit", &json!({"service": "a", "amount": 3}));
-    node.wait_for_log("cannot save the credits of rate limits");
+    node.wait_for_log("credits.json");
     std::fs::remove_dir(&obstacle).unwrap();
     node.wait_for("the credit is not saved", WAIT_MAX, |node| node.prefix().join("credits.json").exists());
     node.kill();

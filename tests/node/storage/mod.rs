@@ -7,6 +7,7 @@ mod databases;
 mod far;
 mod going_back;
 mod history;
+mod maps;
 mod outage;
 mod poolers;
 mod releases;

@@ -2,6 +2,7 @@
 
 pub mod entity;
 pub mod moved;
+pub mod session_file;
 pub mod session_keeper;
 
 use std::borrow::Cow;

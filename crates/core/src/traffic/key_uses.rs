@@ -229,7 +229,8 @@ mod tests {
 
     #[test]
     fn copies_exchange_only_the_groups_that_differ() {
-        let (one, other) = (KeyUses::default(), KeyUses::default());
+        let one = KeyUses::default();
+        let other = KeyUses::default();
         one.merge(&[(id(1), 90), (id(2), 91), (id(3), 92)], false, NOW_S);
         other.merge(&[(id(1), 90), (id(2), 95)], false, NOW_S);
         assert_eq!(one.differing(&other.digests()), [(id(2), 91), (id(3), 92)]);
@@ -240,7 +241,8 @@ mod tests {
 
     #[test]
     fn only_the_first_use_of_an_hour_is_recorded() {
-        let (mark, id) = (UseMark::default(), Uuid::new_v4());
+        let mark = UseMark::default();
+        let id = Uuid::new_v4();
         let is_recorded = |now_s| {
             mark.record(&id, now_s);
             KEY_USES.take_own().contains(&(id, hour_of(now_s)))

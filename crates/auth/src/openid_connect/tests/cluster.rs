@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use serde_json::Value;
-use tidegate_core::plugin::tools::sessions::file::{HEADER, append};
+use tidegate_core::plugin::tools::sessions::file::{FILE_HEADER, encode_record};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
 use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
 use tidegate_proto::call::CallError;
@@ -111,9 +111,11 @@ impl TestCluster {
     }
 
     pub(super) fn kill(&mut self, node: usize) {
-        let mut file = HEADER.to_vec();
-        append(&mut file, &self.replica(node).changed_after(0).0).unwrap();
-        (self.files[node], self.gateways[node]) = (file, None);
+        self.files[node] = FILE_HEADER.to_vec();
+        let (records, _) = self.replica(node).changed_after(0);
+        self.files[node].extend(records.iter().flat_map(encode_record));
+        self.gateways[node] = None;
+
         let mut network = self.network();
         network.replicas[node] = None;
         network.processes[node] += 1;
@@ -122,7 +124,9 @@ impl TestCluster {
     /// Does what the nodes do in the background within seconds.
     pub(super) async fn settle(&self) {
         let replicas: Vec<_> = self.running().into_iter().map(|node| self.replica(node)).collect();
-        join_all(replicas.iter().map(|replica| replica.catch_up(self.provider.now_s()))).await;
+        let peers = Vec::from_iter(self.running().iter().map(ToString::to_string));
+        let pairs = replicas.iter().flat_map(|replica| peers.iter().map(move |peer| (replica, peer)));
+        join_all(pairs.map(|(replica, peer)| replica.catch_up(peer, self.provider.now_s()))).await;
         join_all(replicas.iter().map(|replica| replica.hand_over(self.provider.now_s()))).await;
     }
 }

@@ -63,7 +63,7 @@ async fn a_node_reads_all_pages_of_logouts_and_one_cutoff_replaces_them_after_th
         drop(cluster.replica(0).log_out(&login(number), login_s));
     }
     let replica = cluster.replica(1);
-    replica.catch_up(login_s).await;
+    replica.catch_up("0", login_s).await;
     assert_eq!(replica.changed_after(0).0.len(), 5_000);
 
     let later_s = login_s + 87_000;
@@ -111,7 +111,7 @@ async fn a_node_that_was_suspended_asks_its_peers() {
     let cluster = community();
     sleep(Duration::from_secs(5)).await;
     cluster.settle().await;
-    assert!(!cluster.replica(2).watch_peers(cluster.provider.now_s()));
+    assert!(cluster.replica(2).watch_peers(cluster.provider.now_s()).is_empty());
 
     cluster.network().silent.insert(2);
     let browsers = live_and_ended(cluster.node(0)).await;

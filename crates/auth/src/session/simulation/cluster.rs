@@ -3,13 +3,13 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use http::Method;
 use serde_json::json;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::tools::Tools;
-use tidegate_core::plugin::tools::sessions::file::{HEADER, append};
+use tidegate_core::plugin::tools::sessions::file::{FILE_HEADER, encode_record};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
 use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
@@ -93,8 +93,9 @@ impl SessionCluster {
         self.tasks[node].spawn(async move {
             loop {
                 let now_s = network.lock().unwrap().now_s();
-                replica.watch_peers(now_s);
-                tokio::join!(replica.catch_up(now_s), replica.reconcile(now_s), sleep(Duration::from_secs(1)));
+                let unread = replica.watch_peers(now_s);
+                let pulls = join_all(unread.iter().map(|(peer, _)| replica.catch_up(peer, now_s)));
+                tokio::join!(pulls, replica.reconcile(now_s), sleep(Duration::from_secs(1)));
             }
         });
     }
@@ -102,8 +103,8 @@ impl SessionCluster {
     pub fn kill(&mut self, node: usize) {
         let replica = self.network().replicas[node].take().unwrap();
         self.tasks[node].abort_all();
-        self.files[node] = HEADER.to_vec();
-        append(&mut self.files[node], &replica.changed_after(0).0).unwrap();
+        self.files[node] = FILE_HEADER.to_vec();
+        self.files[node].extend(replica.changed_after(0).0.iter().flat_map(encode_record));
         self.announce_members();
     }
 

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::plugin::tools::sessions::catch_up::{JOINING, PeerContact};
 use crate::plugin::tools::sessions::marks::{LoginStamp, SessionLifetime, SessionLogin};
-use crate::plugin::tools::sessions::peers::{SessionPeers, ask_patiently, call_patiently};
+use crate::plugin::tools::sessions::peers::{PeerProcess, SessionPeers, ask_patiently, call_patiently};
 use crate::plugin::tools::sessions::replica::{PeerUnreachable, SessionReplica};
 
 /// Number of records that are searched for one answer. Their heads take 150 KB.
@@ -119,9 +119,10 @@ impl SessionReplica {
         self.change_table(|table| table.cut_off(LoginStamp::of_everybody(login_s)));
     }
 
-    /// Returns the number of the last change that has ended a session.
-    pub fn last_logout(&self) -> u64 {
-        self.state.locked().table.last_logout
+    /// Whether a session has ended after the change of the last `report_write`.
+    pub fn has_new_logout(&self) -> bool {
+        let last_logout = self.state.locked().table.last_logout;
+        Some(last_logout) > *self.written.borrow()
     }
 
     /// Reports the end of a try to write the changes up to this number. After the first call, logouts wait for that.
@@ -129,25 +130,27 @@ impl SessionReplica {
         self.written.send_replace(Some(change));
     }
 
-    /// Notices new connections and suspensions. Call it every second, and when the members change. Returns whether
-    /// `catch_up` has work.
-    pub fn watch_peers(&self, now_s: u64) -> bool {
-        let Some(peers) = self.peers.as_deref() else { return false };
+    /// Notices new connections and suspensions. Call it every second, and when the members change. Returns the
+    /// peers for which `catch_up` has work.
+    pub fn watch_peers(&self, now_s: u64) -> Vec<PeerProcess> {
+        let Some(peers) = self.peers.as_deref() else { return Vec::new() };
         self.update_connected(peers, now_s);
 
         let members = peers.members();
         let catch_up = &mut self.state.locked().catch_up;
         catch_up.tick(&members, now_s);
-        !catch_up.unread().is_empty()
+        catch_up.unread().into_iter().map(|contact| contact.peer).collect()
     }
 
-    /// Reads the logouts of the peers that have connected.
-    pub async fn catch_up(&self, now_s: u64) {
+    /// Reads the logouts of a peer that `watch_peers` has returned.
+    pub async fn catch_up(&self, node_id: &str, now_s: u64) {
         let Some(peers) = self.peers.as_deref() else { return };
         self.update_connected(peers, now_s);
 
         let unread = self.state.locked().catch_up.unread();
-        join_all(unread.iter().map(|contact| self.read_peer(peers, contact, now_s))).await;
+        if let Some(contact) = unread.iter().find(|contact| contact.peer.0 == node_id) {
+            self.read_peer(peers, contact, now_s).await;
+        }
         self.update_connected(peers, now_s);
     }
 

@@ -166,7 +166,8 @@ impl SessionReplica {
     /// passed over, so that a failed node stops no refresh. The caller limits the time.
     pub async fn claim(self: &Arc<Self>, id: Uuid, version: u64, now_s: u64) -> ClaimOutcome {
         let newer = || self.find(id, now_s).filter(|record| record.head.version > version);
-        let (rank, mut pause) = (Uuid::new_v4(), PAUSE_MIN);
+        let rank = Uuid::new_v4();
+        let mut pause = PAUSE_MIN;
         loop {
             if let Some(record) = newer() {
                 return ClaimOutcome::Outdated(record);
@@ -195,7 +196,9 @@ impl SessionReplica {
                 answer.wanted = heads.into_iter().filter(is_wanted).map(|head| head.id).collect();
             }
             SessionQuery::Keep(records) => {
-                records.iter().for_each(|record| _ = self.receive(record.head, Some(&record.content), now_s));
+                for record in records {
+                    self.receive(record.head, Some(&record.content), now_s);
+                }
             }
             // Under one lock, because a refresh keeps its record and then ends its claim.
             SessionQuery::Find { id, version, claim } => {
@@ -246,11 +249,18 @@ impl SessionReplica {
         (table.changed_after(change).map(|(record, _)| record.clone()).collect(), table.last_change())
     }
 
-    /// Merges the records in the bytes of a `file`. Returns false if they have another format.
+    /// Returns the number of the last change.
+    pub fn last_change(&self) -> u64 {
+        self.state.locked().table.last_change()
+    }
+
+    /// Merges the intact records in the bytes of a `file`. Returns false if it is damaged or has another format.
     pub fn restore(&self, bytes: &[u8], now_s: u64) -> bool {
-        let Some(records) = file::read(bytes) else { return false };
-        records.for_each(|(head, content)| _ = self.receive(head, Some(content), now_s));
-        true
+        let (records, is_intact) = file::read(bytes);
+        for (head, content) in records {
+            self.receive(head, Some(content), now_s);
+        }
+        is_intact
     }
 
     /// A new peer gets an offer even without records, which shows whether it knows the call.
@@ -270,7 +280,8 @@ impl SessionReplica {
             };
             let heads = records.iter().map(|(record, _)| record.head).filter(|head| now_s < head.expires_s).collect();
             let wanted = peers.ask(&peer.0, &SessionQuery::Offer(heads)).await?.wanted;
-            let (mut batch, mut len) = (Vec::new(), 0);
+            let mut batch = Vec::new();
+            let mut len = 0;
             records.retain(|(record, _)| wanted.contains(&record.head.id));
             for (record, _) in records {
                 if len + record.content.len() > CONTENT_LEN_MAX {

@@ -219,7 +219,8 @@ mod tests {
 
     #[test]
     fn the_greatest_version_and_the_latest_expiry_win_in_any_order() {
-        let (old, new) = ((head(1, 1, 90), b"old"), (head(1, 2, 50), b"new"));
+        let old = (head(1, 1, 90), b"old");
+        let new = (head(1, 2, 50), b"new");
         for records in [[old, new], [new, old]] {
             let mut table = SessionTable::default();
             assert!(!table.merge(records[0].0, None, false, 0));
@@ -232,7 +233,8 @@ mod tests {
 
     #[test]
     fn a_flood_of_sessions_evicts_those_that_expire_first_and_no_mark() {
-        let (mut table, content) = (SessionTable::default(), vec![0; CONTENT_LEN_MAX]);
+        let mut table = SessionTable::default();
+        let content = vec![0; CONTENT_LEN_MAX];
         table.merge(head(0, SessionHead::ENDED, 1), None, false, 0);
         for id in 1..=600 {
             table.merge(head(id, 1, 10 + id), Some(&content), false, 0);

@@ -1,0 +1,77 @@
+//! The files of sessions, key uses, credits and `acme`, when a starting node cannot read them.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use serde_json::json;
+
+use crate::harness::backend::Backend;
+use crate::harness::process::Node;
+use crate::rate_limits::usage::{WAIT_MAX, two_limits, usage, without_store};
+
+const FILES: [&str; 4] = ["sessions", "key-uses", "credits.json", "acme.json"];
+
+/// Returns the number of the files that the problems of a node name.
+fn reported(node: &Node, suffix: &str) -> usize {
+    let status = node.get(node.status, "/cluster").unwrap();
+    FILES.iter().filter(|name| status.text().contains(&format!("{name}{suffix}"))).count()
+}
+
+fn give_credit(node: &Node, amount: u64) {
+    node.admin_ok("POST", "/consumers/ann/usage/credit", &json!({"service": "a", "amount": amount}));
+}
+
+#[test]
+fn an_unreadable_file_is_a_problem_and_is_merged_before_it_is_written() {
+    let backend = Backend::responding_ok();
+    let mut node = Node::started(without_store(&two_limits(&backend)));
+    let prefix = node.prefix().to_owned();
+    give_credit(&node, 3);
+    node.stop(WAIT_MAX);
+
+    // Not even root can read a link to itself, but a write would replace it.
+    fs::rename(prefix.join("credits.json"), prefix.join("earlier")).unwrap();
+    for name in FILES {
+        symlink(name, prefix.join(name)).unwrap();
+    }
+    let mut node = node.into_ready();
+    give_credit(&node, 1);
+    node.stop(WAIT_MAX);
+    assert_eq!(FILES.map(|name| prefix.join(name).is_symlink()), [true; 4]);
+
+    let mut node = node.into_ready();
+    give_credit(&node, 2);
+    node.wait_for("a file is not reported", WAIT_MAX, |node| reported(node, "") == FILES.len());
+
+    fs::rename(prefix.join("earlier"), prefix.join("credits.json")).unwrap();
+    for name in ["sessions", "key-uses", "acme.json"] {
+        fs::remove_file(prefix.join(name)).unwrap();
+    }
+    node.wait_for("a file is not tried again", WAIT_MAX, |node| reported(node, "") == 0);
+    node.kill();
+    assert_eq!(usage(&node.into_ready(), "consumer=ann&service=a", &["credit"]), ["5"]);
+}
+
+#[test]
+fn a_damaged_file_is_copied_and_is_a_problem_until_the_copy_is_deleted() {
+    let backend = Backend::responding_ok();
+    let node = Node::new(without_store(&two_limits(&backend)));
+    let prefix = node.prefix().to_owned();
+    for name in FILES {
+        fs::write(prefix.join(name), name).unwrap();
+    }
+
+    let mut node = node.into_ready();
+    node.wait_for("a file is not reported", WAIT_MAX, |node| reported(node, ".damaged") == FILES.len());
+    node.stop(WAIT_MAX);
+    let mut node = node.into_ready();
+    node.wait_for("a restart hides the problem", WAIT_MAX, |node| reported(node, ".damaged") == FILES.len());
+
+    for name in FILES {
+        let copy = prefix.join(format!("{name}.damaged"));
+        assert_eq!(fs::read_to_string(&copy).unwrap(), name);
+        assert_ne!(fs::read(prefix.join(name)).unwrap(), name.as_bytes());
+        fs::remove_file(copy).unwrap();
+    }
+    node.wait_for("the problem stays", WAIT_MAX, |node| reported(node, "") == 0);
+}
