@@ -2,6 +2,7 @@
 //! one (tags `locality:nearest` and `locality:region`).
 
 use tidegate_base::order::Order;
+use tidegate_entity::kinds::setting_tags::REGION;
 use tidegate_entity::syntax::fly_names::is_region;
 
 use crate::balancer::places::Place;
@@ -14,7 +15,7 @@ const DISTANCE_STEP: f64 = 1.3;
 /// Returns the region of a target: that of a tag such as `region:fra`, or that of a host name such as
 /// `fra.my-app.internal`, which contains the machines of one region on Fly.io.
 pub fn region_of<'a>(host: &'a str, mut tags: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let tagged = tags.find_map(|tag| tag.strip_prefix("region:")).filter(|region| !region.is_empty());
+    let tagged = tags.find_map(|tag| REGION.value_of(tag)).filter(|region| !region.is_empty());
     tagged.or_else(|| {
         let (region, app) = host.strip_suffix(".internal")?.split_once('.')?;
         (is_region(region) && !app.contains('.')).then_some(region)

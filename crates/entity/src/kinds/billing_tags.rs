@@ -1,13 +1,10 @@
-//! The tags that `quota` and `metering` read. They are no fields, because Kong's tools remove unknown fields.
+//! Parses the tags that `quota` and `metering` read.
 
 use crate::doc::Doc;
-use crate::kinds::upstream_tags::tags;
+use crate::kinds::setting_tags::{BILLING_DAY, COST, SettingTag, tags};
 
 /// Maximum number of units of one request.
 pub const COST_MAX: u64 = 1_000_000_000;
-
-pub(crate) const COST: &str = "cost:";
-pub(crate) const BILLING_DAY: &str = "billing-day:";
 
 /// Parses a number of units: digits only, at most `COST_MAX`.
 pub fn parse_cost(text: &str) -> Option<u64> {
@@ -16,33 +13,31 @@ pub fn parse_cost(text: &str) -> Option<u64> {
 
 /// Returns the warning about a tag `cost` of a route that has no effect.
 pub(super) fn cost_notice(route: &Doc) -> Option<&'static str> {
-    is_invalid(route, COST, parse_cost)
-        .then_some("the tag cost must occur once, with a whole number from 0 to 1000000000 such as cost:5")
+    is_invalid(route, &COST, parse_cost).then_some(COST.warning)
 }
 
 /// Returns a warning for each tag of a route such as `cost=5` or `Cost:5`. Other words are not taken for misspellings,
 /// because `host` and `post` are as near.
 pub(super) fn misspelt_costs(route: &Doc) -> Vec<String> {
     let warning = |tag: &str| {
-        let (name, value) = tag.split_once([':', '=']).filter(|_| !tag.starts_with(COST))?;
-        let is_meant = name.eq_ignore_ascii_case("cost") && parse_cost(value).is_some();
-        is_meant.then(|| format!("the tag '{tag}' has no effect: did you mean '{COST}{value}'?"))
+        let (name, value) = tag.split_once([':', '=']).filter(|_| !tag.starts_with(COST.prefix))?;
+        let is_meant = name.eq_ignore_ascii_case(COST.name()) && parse_cost(value).is_some();
+        is_meant.then(|| format!("the tag '{tag}' has no effect: did you mean '{}{value}'?", COST.prefix))
     };
     tags(route).filter_map(warning).collect()
 }
 
 /// Returns the warning about a tag `billing-day` of a consumer that has no effect.
 pub(super) fn billing_day_notice(consumer: &Doc) -> Option<&'static str> {
-    is_invalid(consumer, BILLING_DAY, parse_day)
-        .then_some("the tag billing-day must occur once, with a day from 1 to 31 such as billing-day:15")
+    is_invalid(consumer, &BILLING_DAY, parse_day).then_some(BILLING_DAY.warning)
 }
 
 pub(crate) fn parse_day(text: &str) -> Option<u8> {
     u8::try_from(parse_cost(text)?).ok().filter(|day| (1..=31).contains(day))
 }
 
-fn is_invalid<T>(doc: &Doc, prefix: &str, parse: fn(&str) -> Option<T>) -> bool {
-    let mut values = tags(doc).filter_map(|tag| tag.strip_prefix(prefix));
+fn is_invalid<T>(doc: &Doc, tag: &SettingTag, parse: fn(&str) -> Option<T>) -> bool {
+    let mut values = tag.values(doc);
     values.next().is_some_and(|first| parse(first).is_none()) || values.next().is_some()
 }
 

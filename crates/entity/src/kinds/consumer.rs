@@ -2,7 +2,7 @@
 
 use crate::declare::fields::{CREATED_AT, ID, TAGS, UPDATED_AT};
 use crate::declare::{Declaration, DocumentRule, Field, KindEndpoint, OnKeyConflict};
-use crate::kinds::{billing_tags, upstream_tags};
+use crate::kinds::{billing_tags, setting_tags};
 
 pub static DECLARATION: Declaration = Declaration {
     name: "consumers",
@@ -35,7 +35,7 @@ pub static DECLARATION: Declaration = Declaration {
         },
     ],
     notices: Some(|consumer| Vec::from_iter(billing_tags::billing_day_notice(consumer))),
-    tag_warnings: Some(|consumer| upstream_tags::misspelt(consumer, &["billing-day"])),
+    tag_warnings: Some(|consumer| setting_tags::misspelt(consumer, "consumers")),
     ..Declaration::EMPTY
 };
 

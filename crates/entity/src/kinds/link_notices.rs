@@ -5,8 +5,9 @@ use serde_json::Value;
 use crate::declare::rules::value_at;
 use crate::doc::Doc;
 use crate::kinds::service_tags;
+use crate::kinds::setting_tags::{REGION, tags};
 use crate::kinds::streams::{STREAM_MARKERS, STREAM_PROTOCOLS, has_stream_protocol};
-use crate::kinds::upstream_tags::{UpstreamTags, tags};
+use crate::kinds::upstream_tags::UpstreamTags;
 use crate::syntax::fly_names::app_of;
 
 /// A warning about a child and the parent that its foreign key refers to.
@@ -98,10 +99,10 @@ const TARGET_WITHOUT_REGION: LinkNotice = LinkNotice {
     applies: |target, upstream| {
         let (host, _) = value_at(target, "target").as_str().and_then(|it| it.rsplit_once(':')).unwrap_or_default();
         UpstreamTags::parse(tags(upstream)).locality.is_some()
-            && !tags(target).any(|tag| tag.strip_prefix("region:").is_some_and(|region| !region.is_empty()))
+            && REGION.values(target).all(str::is_empty)
             && app_of(&host.to_ascii_lowercase()).is_none()
     },
-    text: "the tag locality has no effect on a target without a region, which every node takes as local: give each target a tag such as region:fra",
+    text: REGION.warning,
 };
 
 fn is_for_streams(service: &Doc) -> bool {

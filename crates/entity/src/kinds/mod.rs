@@ -20,6 +20,7 @@ pub mod plugin;
 pub mod route;
 pub mod service;
 pub mod service_tags;
+pub mod setting_tags;
 pub mod sni;
 pub mod streams;
 pub mod strict_weights;

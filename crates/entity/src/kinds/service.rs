@@ -13,7 +13,7 @@ use crate::declare::{
     Replacement, Shorthand,
 };
 use crate::doc::{Doc, Reference};
-use crate::kinds::{service_tags, streams, upstream_tags};
+use crate::kinds::{service_tags, setting_tags, streams};
 use crate::syntax::url::UrlParts;
 
 pub static DECLARATION: Declaration = Declaration {
@@ -63,7 +63,7 @@ pub static DECLARATION: Declaration = Declaration {
     ],
     on_key_conflict: OnKeyConflict::ClearKey,
     notices: Some(notices),
-    tag_warnings: Some(|doc| upstream_tags::misspelt(doc, service_tags::OF_SERVICES)),
+    tag_warnings: Some(|doc| setting_tags::misspelt(doc, "services")),
     ..Declaration::EMPTY
 };
 

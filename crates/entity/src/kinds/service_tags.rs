@@ -1,22 +1,14 @@
-//! Settings of services that Kong does not have. They are tags, because Kong's tools remove unknown fields.
+//! Parses the tags of services that are settings.
 
 use std::time::Duration;
 
 use crate::declare::rules::value_at;
 use crate::doc::Doc;
-use crate::kinds::upstream_tags::{LocalityTag, UpstreamTags, tags};
+use crate::kinds::setting_tags::{
+    FLY_REPLAY, FLY_REPLAY_CACHE, HTTP_VERSION, LOCALITY, SERVER_KEEPALIVE, WARM_CONNECTIONS, tags,
+};
+use crate::kinds::upstream_tags::{LocalityTag, UpstreamTags};
 use crate::syntax::fly_names::app_of;
-
-/// Names of the tags of services that are settings.
-pub(crate) const OF_SERVICES: &[&str] = &[
-    "http-version",
-    "proxy-protocol",
-    "locality",
-    "fly-replay",
-    "fly-replay-cache",
-    "server-keepalive",
-    "warm-connections",
-];
 
 /// The tags that decide in which region a request is handled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,12 +26,11 @@ pub struct RegionTags {
 
 impl RegionTags {
     pub fn of(service: &Doc) -> Self {
-        let has = |name, value| values(service, name).any(|other| other == value);
         Self {
             locality: UpstreamTags::parse(tags(service)).locality,
-            follows_replays: has("fly-replay:", "follow"),
-            passes_replays: has("fly-replay:", "pass"),
-            passes_replay_caching: has("fly-replay-cache:", "pass"),
+            follows_replays: FLY_REPLAY.is_set_to(service, "follow"),
+            passes_replays: FLY_REPLAY.is_set_to(service, "pass"),
+            passes_replay_caching: FLY_REPLAY_CACHE.is_set_to(service, "pass"),
         }
     }
 }
@@ -58,33 +49,29 @@ pub struct KeepaliveTags {
 impl KeepaliveTags {
     pub fn of(service: &Doc) -> Self {
         Self {
-            server_idle_time: values(service, "server-keepalive:").filter_map(idle_time).min(),
-            bears_spares: values(service, "warm-connections:").filter_map(switch).min(),
+            server_idle_time: SERVER_KEEPALIVE.values(service).filter_map(idle_time).min(),
+            bears_spares: WARM_CONNECTIONS.values(service).filter_map(switch).min(),
         }
     }
 }
 
 /// Whether a service has the tag `http-version:2`.
 pub fn selects_http2(service: &Doc) -> bool {
-    values(service, "http-version:").any(|version| version == "2")
+    HTTP_VERSION.is_set_to(service, "2")
 }
 
 /// Returns the warnings about tags that have no effect.
 pub(crate) fn warnings(service: &Doc) -> impl Iterator<Item = &'static str> {
-    let is_invalid = |name, valid: &[&str]| values(service, name).any(|value| !valid.contains(&value));
     let tags = RegionTags::of(service);
     let host = value_at(service, "host").as_str().unwrap_or_default().to_ascii_lowercase();
     let has_regions = app_of(&host).is_some() && *value_at(service, "protocol") != "udp";
     let warnings = [
-        (is_invalid("http-version:", &["1.1", "2"]), "the tag http-version must have the value 1.1 or 2"),
-        (is_invalid("locality:", &["nearest", "region"]), "the tag locality must have the value nearest or region"),
-        (is_invalid("fly-replay:", &["follow", "pass"]), "the tag fly-replay must have the value follow or pass"),
-        (is_invalid("fly-replay-cache:", &["pass"]), "the tag fly-replay-cache must have the value pass"),
-        (is_invalid("warm-connections:", &["on", "off"]), "the tag warm-connections must have the value on or off"),
-        (
-            values(service, "server-keepalive:").any(|value| idle_time(value).is_none()),
-            "the tag server-keepalive must have a whole number above 0 with s or ms as value, such as 5s or 500ms",
-        ),
+        (HTTP_VERSION.has_unlisted_value(service), HTTP_VERSION.warning),
+        (LOCALITY.has_unlisted_value(service), LOCALITY.warning),
+        (FLY_REPLAY.has_unlisted_value(service), FLY_REPLAY.warning),
+        (FLY_REPLAY_CACHE.has_unlisted_value(service), FLY_REPLAY_CACHE.warning),
+        (WARM_CONNECTIONS.has_unlisted_value(service), WARM_CONNECTIONS.warning),
+        (SERVER_KEEPALIVE.values(service).any(|value| idle_time(value).is_none()), SERVER_KEEPALIVE.warning),
         (
             tags.locality.is_some() && !has_regions,
             "the tag locality has no effect on a service, unless its host is an app on Fly.io such as my-app.internal \
@@ -106,9 +93,4 @@ fn switch(text: &str) -> Option<bool> {
 fn idle_time(text: &str) -> Option<Duration> {
     let (number, unit_ms) = text.strip_suffix("ms").map(|ms| (ms, 1)).or(text.strip_suffix('s').map(|s| (s, 1_000)))?;
     number.parse::<u32>().ok().filter(|number| *number > 0).map(|number| Duration::from_millis(unit_ms) * number)
-}
-
-/// Returns the values of the tags that begin with `prefix`.
-fn values<'a>(service: &'a Doc, prefix: &'static str) -> impl Iterator<Item = &'a str> {
-    tags(service).filter_map(move |tag| tag.strip_prefix(prefix))
 }

@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::declare::rules::value_at;
 use crate::doc::Doc;
+use crate::kinds::setting_tags::PROXY_PROTOCOL;
 
 /// The protocols of streams. All others are those of HTTP requests.
 pub const STREAM_PROTOCOLS: &[&str] = &["tcp", "tls", "tls_passthrough", "udp"];
@@ -36,7 +37,7 @@ pub enum ProxyProtocol {
 impl ProxyProtocol {
     /// Returns the value of a service's tag `proxy-protocol`, if it has a valid one.
     pub fn of_service(service: &Doc) -> Option<Self> {
-        match proxy_protocol_tag(service)? {
+        match PROXY_PROTOCOL.values(service).next()? {
             "off" => Some(Self::Off),
             "v1" => Some(Self::V1),
             "v2" => Some(Self::V2),
@@ -58,15 +59,11 @@ pub fn runs_for_streams(plugin: &Doc) -> bool {
 
 /// Returns the warning about a service whose tag `proxy-protocol` has no effect.
 pub(crate) fn service_notice(service: &Doc) -> Option<&'static str> {
-    proxy_protocol_tag(service)?;
+    PROXY_PROTOCOL.values(service).next()?;
     if !matches!(value_at(service, "protocol").as_str(), Some("tcp" | "tls" | "tls_passthrough")) {
         return Some("the tag proxy-protocol has an effect only on tcp and tls services");
     }
-    ProxyProtocol::of_service(service).is_none().then_some("the tag proxy-protocol must have the value v1, v2 or off")
-}
-
-fn proxy_protocol_tag(service: &Doc) -> Option<&str> {
-    strings(service, "tags").find_map(|tag| tag.strip_prefix("proxy-protocol:"))
+    ProxyProtocol::of_service(service).is_none().then_some(PROXY_PROTOCOL.warning)
 }
 
 /// Returns the elements of a set of strings.

@@ -9,7 +9,7 @@ use crate::declare::format;
 use crate::declare::violations::Violations;
 use crate::declare::{Auto, Check, Declaration, Field, Literal, Nesting, OnDelete};
 use crate::doc::{Doc, Reference};
-use crate::kinds::upstream_tags;
+use crate::kinds::setting_tags;
 
 /// Port of a target that is given without one, as in Kong.
 const DEFAULT_PORT: u16 = 8000;
@@ -33,7 +33,7 @@ pub static DECLARATION: Declaration = Declaration {
     cache_key: &["upstream", "target"],
     rewrite: Some(normalise_address),
     nesting: Nesting::NewestFirst,
-    tag_warnings: Some(|doc| upstream_tags::misspelt(doc, upstream_tags::OF_TARGETS)),
+    tag_warnings: Some(|doc| setting_tags::misspelt(doc, "targets")),
     ..Declaration::EMPTY
 };
 

@@ -11,7 +11,8 @@ use crate::declare::{
     Check, Declaration, DocumentRule, Field, FieldMatch, KindEndpoint, Literal, OnDelete, RecordSchema,
 };
 use crate::doc::{Doc, Reference};
-use crate::kinds::upstream_tags::{self, UpstreamTags};
+use crate::kinds::setting_tags;
+use crate::kinds::upstream_tags::UpstreamTags;
 
 pub static DECLARATION: Declaration = Declaration {
     name: "upstreams",
@@ -99,7 +100,7 @@ pub static DECLARATION: Declaration = Declaration {
         },
     ],
     notices: Some(notices),
-    tag_warnings: Some(|doc| upstream_tags::misspelt(doc, upstream_tags::OF_UPSTREAMS)),
+    tag_warnings: Some(|doc| setting_tags::misspelt(doc, "upstreams")),
     ..Declaration::EMPTY
 };
 
@@ -233,7 +234,7 @@ fn align_algorithm(sent: &mut Doc, _: Option<&Doc>) -> Result<(), Violations> {
 /// Returns warnings about settings that the data plane does not apply. As in Kong, active checks of HTTP upstreams need
 /// the type `http` or `https`; Kong ignores the others silently.
 fn notices(doc: &Doc) -> Vec<&'static str> {
-    let UpstreamTags { locality, mut warnings, .. } = UpstreamTags::parse(upstream_tags::tags(doc));
+    let UpstreamTags { locality, mut warnings, .. } = UpstreamTags::parse(setting_tags::tags(doc));
     let is_set = |field: &str| value_at(doc, &format!("healthchecks.{field}")).as_f64() > Some(0.0);
     let counts_timeouts = is_set("passive.unhealthy.timeouts")
         || (is_set("active.unhealthy.timeouts") && is_set("active.healthy.interval"));

@@ -1,16 +1,8 @@
-//! Settings of upstreams that Kong does not have. They are tags, because Kong's tools remove unknown fields.
+//! Parses the tags of upstreams that are settings.
 
 use std::time::Duration;
 
-use serde_json::Value;
-
-use crate::doc::Doc;
-use crate::syntax::misspelling;
-
-/// Names of the tags of upstreams that are settings.
-pub(crate) const OF_UPSTREAMS: &[&str] = &["locality", "slow-start", "max-connections", "circuit-breaker", "probes"];
-/// The same for targets.
-pub(crate) const OF_TARGETS: &[&str] = &["region"];
+use crate::kinds::setting_tags::{CIRCUIT_BREAKER, LOCALITY, MAX_CONNECTIONS, PROBES, SLOW_START};
 
 /// Maximum length of a slow start.
 const SLOW_START_MAX: Duration = Duration::from_secs(3_600);
@@ -45,57 +37,40 @@ impl UpstreamTags {
     /// Returns the settings in the tags of an upstream.
     pub fn parse<'a>(tags: impl Iterator<Item = &'a str>) -> Self {
         let mut settings = Self::default();
-        for (name, value) in tags.filter_map(|tag| tag.split_once(':')) {
-            let warning = match name {
-                "locality" => {
-                    settings.locality = match value {
-                        "nearest" => Some(LocalityTag::Nearest),
-                        "region" => Some(LocalityTag::Region),
-                        _ => None,
-                    };
-                    settings.locality.is_none().then_some("the tag locality must have the value nearest or region")
-                }
-                "slow-start" => {
-                    let time = seconds(value);
-                    settings.slow_start = time.unwrap_or_default().min(SLOW_START_MAX);
-                    time.is_none().then_some("the tag slow-start must have a value such as 30s")
-                }
-                "max-connections" => {
-                    settings.max_connections = value.parse().ok().filter(|max| *max > 0);
-                    let is_invalid = settings.max_connections.is_none();
-                    is_invalid.then_some("the tag max-connections must have a number above 0 as value")
-                }
-                "circuit-breaker" => {
-                    let percentage = value.strip_suffix('%').and_then(|part| part.parse().ok());
-                    settings.failures_max = percentage.filter(|part| *part < 100);
-                    let is_invalid = settings.failures_max.is_none();
-                    is_invalid.then_some("the tag circuit-breaker must have a value such as 50%")
-                }
-                "probes" => {
-                    settings.shares_probes = value == "shared";
-                    (!settings.shares_probes).then_some("the tag probes must have the value shared")
-                }
-                _ => None,
-            };
+        for tag in tags {
+            let warning = settings.apply(tag);
             settings.warnings.extend(warning);
         }
         settings
     }
-}
 
-/// Returns a warning for each tag of an entity that is almost `NAME:VALUE` with one of the `known` names.
-pub(crate) fn misspelt(doc: &Doc, known: &[&str]) -> Vec<String> {
-    let warning = |tag: &str| {
-        let (name, value) = tag.split_once([':', '='])?;
-        let meant = format!("{}:{value}", misspelling::nearest(name, known.iter().copied())?);
-        (meant != tag).then(|| format!("the tag '{tag}' has no effect: did you mean '{meant}'?"))
-    };
-    tags(doc).filter_map(warning).collect()
-}
-
-/// Returns the tags of an entity.
-pub(crate) fn tags(doc: &Doc) -> impl Iterator<Item = &str> {
-    doc.get("tags").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
+    /// Applies one tag. Returns a warning if it is a setting with an invalid value.
+    fn apply(&mut self, tag: &str) -> Option<&'static str> {
+        if let Some(value) = LOCALITY.value_of(tag) {
+            self.locality = match value {
+                "nearest" => Some(LocalityTag::Nearest),
+                "region" => Some(LocalityTag::Region),
+                _ => None,
+            };
+            self.locality.is_none().then_some(LOCALITY.warning)
+        } else if let Some(value) = SLOW_START.value_of(tag) {
+            let time = seconds(value);
+            self.slow_start = time.unwrap_or_default().min(SLOW_START_MAX);
+            time.is_none().then_some(SLOW_START.warning)
+        } else if let Some(value) = MAX_CONNECTIONS.value_of(tag) {
+            self.max_connections = value.parse().ok().filter(|max| *max > 0);
+            self.max_connections.is_none().then_some(MAX_CONNECTIONS.warning)
+        } else if let Some(value) = CIRCUIT_BREAKER.value_of(tag) {
+            let percentage = value.strip_suffix('%').and_then(|part| part.parse().ok());
+            self.failures_max = percentage.filter(|part| *part < 100);
+            self.failures_max.is_none().then_some(CIRCUIT_BREAKER.warning)
+        } else if let Some(value) = PROBES.value_of(tag) {
+            self.shares_probes = value == "shared";
+            (!self.shares_probes).then_some(PROBES.warning)
+        } else {
+            None
+        }
+    }
 }
 
 /// Parses a time such as `30s`.
@@ -106,17 +81,6 @@ fn seconds(text: &str) -> Option<Duration> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn misspelt_tags_are_named() {
-        let doc =
-            serde_json::json!({"tags": ["slowstart:30s", "Locality=region", "slow-start:30s", "team:a", "probe"]});
-        let expected = [
-            "the tag 'slowstart:30s' has no effect: did you mean 'slow-start:30s'?",
-            "the tag 'Locality=region' has no effect: did you mean 'locality:region'?",
-        ];
-        assert_eq!(misspelt(doc.as_object().unwrap(), OF_UPSTREAMS), expected);
-    }
 
     #[test]
     fn valid_tags_are_settings_and_invalid_ones_cause_warnings() {

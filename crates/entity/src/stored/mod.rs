@@ -13,7 +13,7 @@ use uuid::Uuid;
 use crate::declare::FieldType;
 use crate::doc::Doc;
 use crate::kind::Kind;
-use crate::kinds::billing_tags;
+use crate::kinds::{billing_tags, setting_tags};
 
 /// Memory in bytes that an entity takes besides its document: the `Arc`, and its places in the catalog, among the stamps
 /// and in the registers of the embedded store.
@@ -32,7 +32,7 @@ pub struct Entity {
 impl Entity {
     fn new(kind: Kind, id: Uuid, packed: Box<[u8]>) -> Self {
         let entity = Self { kind, id, packed, cost: None };
-        let tag = entity.tag_value(billing_tags::COST);
+        let tag = entity.tag_value(setting_tags::COST.prefix);
         Self { cost: tag.and_then(billing_tags::parse_cost).and_then(|units| units.try_into().ok()), ..entity }
     }
 
@@ -103,7 +103,7 @@ impl Entity {
 
     /// Returns the day of the month in the tag `billing-day:N` of a consumer.
     pub fn billing_day(&self) -> Option<u8> {
-        billing_tags::parse_day(self.tag_value(billing_tags::BILLING_DAY)?)
+        billing_tags::parse_day(self.tag_value(setting_tags::BILLING_DAY.prefix)?)
     }
 
     /// Returns `created_at` in Unix seconds, without parsing the document.

@@ -2,6 +2,7 @@
 
 mod metrics_page;
 mod plugin_pages;
+mod tags_page;
 
 use std::path::{Path, PathBuf};
 
