@@ -30,7 +30,7 @@ jobs:
             echo "the tag is $GITHUB_REF_NAME, but Cargo.toml has the version ${id##*[#@]}" >&2
             exit 1
           fi
-      - run: cargo package --workspace --exclude tidegate-bench --exclude tidegate-features --locked
+      - run: cargo package --workspace --exclude tidegate-bench --exclude tidegate-features --exclude tidegate-sim --locked
       - uses: actions/upload-artifact@v4
         with:
           name: packages-crates

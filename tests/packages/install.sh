@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs tidegate outside the checkout, and runs the demo and the commands of the manual, which include the README's
+# Installs tidegate outside the checkout, and runs the demo and the commands of the manual, which include the
 # tutorial, with each installed program.
 #
 #     tests/packages/install.sh [--profile PROFILE] [crates] [git] [deb]
@@ -50,34 +50,49 @@ fail() {
     exit 1
 }
 
-# cargo_install NAME ARGUMENTS...: installs as docs/start/install.md describes it.
-cargo_install() {
+# documented_commands NUMBER: prints this block of commands of the manual's section on crate packages.
+documented_commands() {
+    awk -v wanted="$1" '
+        /^##/ { in_section = $0 == "### Crate packages" }
+        /^```/ { in_block = in_section && $0 == "```sh" && ++number == wanted; next }
+        in_block' docs/start/install.md | grep . || fail "docs/start/install.md lacks block $1 on crate packages"
+}
+
+# run_with_options COMMANDS OPTION...: runs shell commands, and appends the options to each call of cargo.
+run_with_options() {
+    bash -euc 'options=("$@"); cargo() { command cargo "$@" "${options[@]}"; }; '"$1" commands "${@:2}"
+}
+
+# install_by NAME COMMANDS: runs commands that end with `cargo install`, which installs into a folder of that name.
+install_by() {
     # Cargo would take the build of another commit in the shared folder for current.
     rm -rf "$target"/*/.fingerprint/tidegate*
-    (cd "$work" && AWS_LC_SYS_NO_JITTER_ENTROPY=1 CARGO_INCREMENTAL=0 \
-        cargo install --locked --profile "$profile" --target-dir "$target" --root "$work/$1" "${@:2}")
+    (cd "$work" && CARGO_INCREMENTAL=0 run_with_options "$2" --profile "$profile" --target-dir "$target" --root "$work/$1")
     program=$work/$1/bin/tidegate
     [ "$(ls "$work/$1/bin")" = tidegate ] || fail "other programs than tidegate were installed"
 }
 
 install_crates() {
-    local crate patches=()
-    cargo package --workspace --locked --no-verify --allow-dirty --quiet --target-dir "$target"
-    # The files of a package have a fixed date, so cargo would take an old build of them for current.
-    tar -xzf "$target/package/tidegate-$version.crate" --touch -C "$work"
-    for crate in tidegate-{proto,limits,core,plugins,snapshot,cluster,store,proxy,admin}; do
-        tar -xzf "$target/package/$crate-$version.crate" --touch -C "$work"
-        patches+=(--config "patch.crates-io.$crate.path='$crate-$version'")
-    done
+    local commands crate
+    rm -rf "$target/package"
+    commands=$(documented_commands 1)
+    run_with_options "$commands" --allow-dirty --quiet --target-dir "$target"
+    cp "$target"/package/*.crate "$work"
+
+    commands=$(documented_commands 2)
+    install_by crates "$commands"
     for crate in "$work"/tidegate*-"$version"; do
         [ -s "$crate/LICENSE" ] || fail "${crate##*/} has no licence"
         [ -s "$crate/README.md" ] || fail "${crate##*/} has no README"
         [ ! -e "$crate/tests" ] || fail "${crate##*/} contains the folder tests"
     done
-    cargo_install crates --path "tidegate-$version" "${patches[@]}"
 }
 
-install_git() { cargo_install git --git "file://$repository" --rev "$(git rev-parse HEAD)" tidegate; }
+install_git() {
+    local command
+    command=$(grep -F -- '--git URL' docs/start/install.md) || fail "docs/start/install.md does not install by a URL"
+    install_by git "${command/URL/"'file://$repository' --rev $(git rev-parse HEAD)"}"
+}
 
 install_deb() {
     local root=$work/deb file
