@@ -14,6 +14,14 @@ use crate::harness::clock::MINUTE;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, program, settings_of};
 
+const INDEX: &str = "docs/README.md";
+
+/// Pages that only link to their successor. They remain because a message of a release names them.
+const FORMER_NAMES: &[&str] = &["docs/restore.md"];
+
+/// Folders that builds, tools and nodes create in a checkout.
+const GENERATED_FOLDERS: &[&str] = &["target", "node_modules", "tidegate-data"];
+
 /// Commands that are not executed, by their beginning, with the reason.
 const NOT_EXECUTED: &[(&str, &str)] = &[
     ("cargo ", "Cargo has built the program, and other tests start it"),
@@ -150,21 +158,31 @@ fn read(page: &str) -> String {
     std::fs::read_to_string(root().join(page)).unwrap_or_else(|error| panic!("{page}: {error}"))
 }
 
-/// Returns the paths of all files in a folder and below it, from the root of the repository.
+/// Returns the paths of all files in a folder and below it, from the root of the repository. Leaves out hidden and
+/// generated folders.
 fn files_in(folder: &str) -> Vec<String> {
     let mut files = Vec::new();
     for entry in std::fs::read_dir(root().join(folder)).unwrap().map(Result::unwrap) {
-        let path = format!("{folder}/{}", entry.file_name().to_string_lossy());
-        if entry.path().is_dir() { files.extend(files_in(&path)) } else { files.push(path) }
+        let name = entry.file_name().to_string_lossy().into_owned();
+        let path = Path::new(folder).join(&name).display().to_string();
+        if !entry.file_type().unwrap().is_dir() {
+            files.push(path);
+        } else if !name.starts_with('.') && !GENERATED_FOLDERS.contains(&name.as_str()) {
+            files.extend(files_in(&path));
+        }
     }
+    files.sort();
     files
+}
+
+fn repository_files() -> Vec<String> {
+    files_in("")
 }
 
 /// Returns the paths of all pages for users, from the root of the repository.
 fn pages() -> Vec<String> {
     let mut pages = files_in("docs");
     pages.retain(|path| path.ends_with(".md"));
-    pages.sort();
     pages.push("README.md".to_owned());
     pages
 }
@@ -180,7 +198,9 @@ fn commands(page: &str) -> Vec<String> {
         match lines.remove(0) {
             "sh" => found.extend(lines.join("\n").replace("\\\n", " ").lines().map(str::to_owned)),
             "console" => found.extend(lines.iter().filter_map(|line| line.strip_prefix("$ ")).map(str::to_owned)),
-            "ini" => found.push(format!("tidegate check /dev/stdin <<'END'\n{}\nEND", lines.join("\n"))),
+            // The variable of the page's own database would hide the hosts in the file.
+            "ini" => found
+                .push(format!("env -u TIDEGATE_PG_HOST tidegate check /dev/stdin <<'END'\n{}\nEND", lines.join("\n"))),
             "lua" if lines[0].ends_with(".lua") => {
                 found.push(format!("cat >{} <<'END'\n{}\nEND", lines[0].trim_start_matches("-- "), lines.join("\n")));
             }
@@ -215,20 +235,66 @@ fn documented_commands_work() {
 #[test]
 fn links_resolve() {
     let mut broken = Vec::new();
-    let others = ["ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md", "bench/README.md"];
-    for page in pages().into_iter().chain(others.map(str::to_owned)) {
+    for page in repository_files().into_iter().filter(|path| path.ends_with(".md")) {
         let text = read(&page);
-        let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
-        for target in targets.filter(|target| !target.contains("://")) {
-            let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
-            let this = root().join(&page);
-            let file = if path.is_empty() { this } else { this.with_file_name(path) };
-            if !file.exists() || !(anchor.is_empty() || anchors(&file).contains(anchor)) {
-                broken.push(format!("{page}: {target}"));
-            }
-        }
+        broken.extend(links(&text).filter(|target| !resolves(&page, target)).map(|target| format!("{page}: {target}")));
     }
     assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+/// Messages of the program, alerts, comments and scripts name pages by their path from the root of the repository.
+#[test]
+fn pages_that_other_files_name_exist() {
+    let mut broken = Vec::new();
+    for path in repository_files() {
+        let Ok(text) = std::fs::read_to_string(root().join(&path)) else { continue };
+        broken.extend(
+            named_pages(&text).filter(|page| !resolves("README.md", page)).map(|page| format!("{path}: {page}")),
+        );
+    }
+    assert!(broken.is_empty(), "these pages or headings do not exist: {broken:#?}");
+}
+
+#[test]
+fn missing_pages_and_headings_are_found() {
+    for (target, exists) in [("start/fly.md#deploy", true), ("start/fly.md#absent", false), ("absent.md", false)] {
+        let page = format!("See [this]({target}).");
+        let found: Vec<bool> = links(&page).map(|link| resolves(INDEX, link)).collect();
+        assert_eq!(found, [exists], "{page}");
+
+        let message = format!("see docs/{target}.");
+        let found: Vec<bool> = named_pages(&message).map(|page| resolves("README.md", page)).collect();
+        assert_eq!(found, [exists], "{message}");
+    }
+}
+
+#[test]
+fn the_index_lists_every_page() {
+    let listed: BTreeSet<String> = links(&read(INDEX)).map(|target| format!("docs/{target}")).collect();
+    let mut unlisted = files_in("docs");
+    unlisted.retain(|path| path.ends_with(".md") && path != INDEX && !listed.contains(path));
+    assert_eq!(unlisted, FORMER_NAMES, "{INDEX} must list all pages but the former names");
+}
+
+/// Returns the targets of the links of a page, except those to other sites.
+fn links(text: &str) -> impl Iterator<Item = &str> {
+    let targets = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+    targets.filter(|target| !target.contains("://"))
+}
+
+/// Returns the paths of pages of the manual that occur in a text, each with its anchor.
+fn named_pages(text: &str) -> impl Iterator<Item = &str> {
+    let ends_path = |c: char| !c.is_ascii_alphanumeric() && !"/-_.#".contains(c);
+    let paths = text.match_indices("docs/").filter_map(move |(start, _)| text[start..].split(ends_path).next());
+    paths.map(|path| path.trim_end_matches('.')).filter(|path| path.contains(".md"))
+}
+
+/// Whether the file and the heading exist to which a link on `page` leads.
+fn resolves(page: &str, target: &str) -> bool {
+    let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
+    let page = root().join(page);
+    let file = if path.is_empty() { page } else { page.with_file_name(path) };
+    file.exists() && (anchor.is_empty() || anchors(&file).contains(anchor))
 }
 
 /// Returns the anchors of all headings of a page, as GitHub derives them.
