@@ -4,8 +4,8 @@
 #     tests/run.sh            all checks that a change is likely to break
 #     tests/run.sh --long     also slow tests, ignored tests in a release build, rustdoc, other selections of features,
 #                             licences, and the packages; as root also the image, and a look-alike of Fly.io
-#     tests/run.sh CRATE      the unit tests and lints of one crate, without compiling the crates above it: limits, core,
-#                             plugins, snapshot, cluster, store, proxy, admin, proto, program or bench
+#     tests/run.sh CRATE      the unit tests and lints of one crate, without compiling the crates above or beside it: a
+#                             folder of crates, or proto, program, bench, or sim for the simulator
 #     tests/run.sh SUBJECT    all tests whose name contains this text, such as acme, and the lints of Rust
 #
 # Needs a Rust toolchain with rustfmt and clippy. Debian packages that are missing are installed first, as root or with
@@ -18,7 +18,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-crates="limits core plugins snapshot cluster store proxy admin proto program bench"
+crates="$(cd crates && echo *) proto program bench sim"
 long='' crate='' subject=''
 case "$#:$*" in
     0:) ;;
@@ -313,12 +313,14 @@ lint_other_languages() {
 
 # ---- Rings ----------------------------------------------------------------------------------------------------------
 
-# Without this package, cargo would compile the dependencies again for each selection; see tests/features/Cargo.toml.
-same_features=(--package tidegate-features)
+# The default features of the cluster and the stores would tie them to the plugins. The package tidegate-features enables
+# all others. Without it, cargo would compile the dependencies again for each selection.
+same_features=(--package tidegate-features --no-default-features)
+workspace=(--workspace --no-default-features)
 program_tests=(--package tidegate --lib --test tidy --test released_paths --test http1 "${same_features[@]}")
 # Not nextest: a process for each of thousands of short tests costs more than the tests.
 unit_tests=(cargo test --locked --no-fail-fast)
-nextest=(cargo nextest run --workspace --locked --no-tests pass)
+nextest=(cargo nextest run "${workspace[@]}" --locked --no-tests pass)
 # The closing lines of the test runners.
 results=()
 
@@ -349,9 +351,9 @@ run_ring() { start_ring "$@" && finish_ring "$1"; }
 run_ignored_tests() {
     local ring names
     step "release build of the ignored tests"
-    cargo test --workspace --locked --release --test node --test sim --no-run
+    cargo test "${workspace[@]}" --locked --release --test node --test sim --no-run
     for ring in node sim; do
-        cargo test --workspace --locked --quiet --test "$ring" -- --ignored --list >"$logs/$ring-ignored.txt"
+        cargo test "${workspace[@]}" --locked --quiet --test "$ring" -- --ignored --list >"$logs/$ring-ignored.txt"
         mapfile -t names < <(sed -n 's/: test$//p' "$logs/$ring-ignored.txt")
         [ ${#names[@]} = 0 ] || run_ring "$ring-ignored" 0 "${nextest[@]}" --release --test "$ring" --profile ignored \
             --run-ignored all -- --exact "${names[@]}"
@@ -362,9 +364,9 @@ run_ignored_tests() {
 
 check_other_builds() {
     # The tests of the other crates enable the features again.
-    local minimal=(--package tidegate --package tidegate-plugins --locked --no-default-features --quiet)
+    local minimal=(--package tidegate --package tidegate-plugins --package tidegate-lua --locked --no-default-features --quiet)
     check "documentation (rustdoc)" env RUSTDOCFLAGS="-D warnings" cargo doc --workspace --locked --no-deps --lib --quiet
-    check "documentation tests" cargo test --workspace --locked --doc
+    check "documentation tests" cargo test "${workspace[@]}" --locked --doc
     check "lints without default features" cargo clippy "${minimal[@]}" --all-targets -- -D warnings
     check "build without default features" cargo test "${minimal[@]}" --bins --no-run
     # In a build of the workspace, the features that other crates enable hide a missing one.
@@ -419,6 +421,7 @@ check_crate() {
     case $crate in
         proto) selection+=(--test memory) ;;
         program) selection=("${program_tests[@]}") ;;
+        sim) selection=(--package tidegate-sim --test sim "${same_features[@]}") ;;
         bench) selection=(--package tidegate-bench --tests "${same_features[@]}") ;;
     esac
     step "build of the tests of $crate"
@@ -443,7 +446,7 @@ check_workspace() {
     start_job go 0 "$go_module/build.sh" "$go_programs"
 
     step "build of all tests"
-    cargo test --workspace --locked --no-run
+    cargo test "${workspace[@]}" --locked --no-run
     if ! await_job cargo-nextest; then
         tail -n 20 "$logs/cargo-nextest.log"
         echo "cannot install cargo-nextest $nextest_version: put it into PATH" >&2
@@ -455,10 +458,12 @@ check_workspace() {
     # otherwise starve.
     start_ring node 10 "${nextest[@]}" --test node "${slow[@]}" "${filter[@]}"
     start_ring sim 19 "${nextest[@]}" --test sim --test-threads num-cpus "${slow[@]}" "${filter[@]}"
-    run_ring unit 19 "${unit_tests[@]}" --workspace --exclude tidegate --tests -- ${long:+--include-ignored} "${filter[@]}"
+    run_ring unit 19 "${unit_tests[@]}" "${workspace[@]}" --exclude tidegate --exclude tidegate-sim --tests \
+        -- ${long:+--include-ignored} "${filter[@]}"
     run_ring unit-program 19 "${unit_tests[@]}" "${program_tests[@]}" -- ${long:+--include-ignored} "${filter[@]}"
     if [ -z "$subject" ]; then
         # Only now, because clippy locks the target folder, and no ring could start.
+        # With default features, so that the released paths behind them are compiled too.
         lint_rust --workspace --all-targets
         lint_other_languages
         check "scripts of the image" tests/packages/image.sh "$target/debug/tidegate"
@@ -470,7 +475,7 @@ check_workspace() {
             echo "no test ran whose name contains '$subject', and it is none of the crates: $crates" >&2
             exit 2
         fi
-        lint_rust --workspace --all-targets
+        lint_rust "${workspace[@]}" --all-targets
     fi
 }
 

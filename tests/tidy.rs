@@ -7,36 +7,48 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 /// The source folders of the crates that the program consists of.
-const PRODUCT: [&str; 10] = [
+const PRODUCT: [&str; 16] = [
     "proto/src",
+    "crates/base/src",
     "crates/limits/src",
+    "crates/entity/src",
     "crates/core/src",
+    "crates/plugin-kit/src",
+    "crates/auth/src",
+    "crates/ai/src",
+    "crates/lua/src",
     "crates/plugins/src",
     "crates/snapshot/src",
+    "crates/proxy/src",
     "crates/cluster/src",
     "crates/store/src",
-    "crates/proxy/src",
     "crates/admin/src",
     "src",
 ];
 const BENCH: &str = "bench/src";
 
+/// The crates of the two wings. No crate of one wing depends on a crate of the other.
+const REQUEST_WING: &[&str] = &["plugin-kit", "auth", "ai", "lua", "plugins", "snapshot", "proxy"];
+const CLUSTER_WING: &[&str] = &["cluster", "store"];
+/// The crates with the code of plugins.
+const PLUGIN_CRATES: &[&str] = REQUEST_WING.split_at(5).0;
+
 /// Modules of `crates/core/src` and `src` by layer, from the lowest to the highest. A module may import from itself and
 /// from lower layers only. Cargo does the same for the crates.
 const LAYERS: &[&[&str]] = &[
-    &["clock", "hex", "order", "pace", "problems", "sharded_table", "version"],
-    &["durable_file", "entity", "supervisor"],
+    &["sharded_table"],
     &["http1", "router", "balancer", "listen", "traffic"],
-    &["plugin"],
+    &["plugin", "serving"],
     &["settings", "compat"],
     &["node"],
     &["cli"],
 ];
 
 /// The folders of `crates/plugins/src` that contain plugins. None imports from another.
-const CATEGORIES: &[&str] = &["ai", "auth", "logging", "monitoring", "security", "serverless", "traffic", "transform"];
+const CATEGORIES: &[&str] = &["logging", "monitoring", "security", "serverless", "traffic", "transform"];
 
 /// The methods of `Plugin` that run only if `Plugin::phases` names them.
 const OPTIONAL_PHASES: &[&str] = &["rewrite", "header_filter", "body_filter", "trace", "measure", "log", "preread"];
@@ -66,6 +78,8 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
 const CODE_LINES_MAX: usize = 500;
 /// Maximum number of lines of a file with its tests.
 const FILE_LINES_MAX: usize = 800;
+/// Maximum number of lines of Rust in a crate, with its tests. A change of one line compiles the whole crate again.
+const CRATE_LINES_MAX: usize = 35_000;
 /// Maximum number of files and folders in a folder of source code.
 const FOLDER_ENTRIES_MAX: usize = 30;
 /// Files that may exceed these limits, each with the reason.
@@ -81,19 +95,28 @@ struct Source {
     text: String,
     /// Whether the file contains test code only.
     is_test_code: bool,
+    /// The lines without comments.
+    lines: Vec<String>,
+    /// Number of lines before the unit tests.
+    code_lines: usize,
 }
 
 impl Source {
+    fn new(path: String, text: String) -> Self {
+        let tests = text.find("mod tests {").and_then(|tests| text[..tests].rfind("#[cfg(test)]"));
+        let code_lines = text[..tests.unwrap_or(text.len())].lines().count();
+        let lines = text.lines().map(|line| without_comment(line).to_owned()).collect();
+        Self { is_test_code: path.starts_with("tests/"), path, text, lines, code_lines }
+    }
+
     /// Returns the lines before the unit tests, without comments, numbered from 1.
     fn code(&self) -> impl Iterator<Item = (usize, &str)> {
-        let tests = self.text.find("mod tests {");
-        let end = tests.and_then(|tests| self.text[..tests].rfind("#[cfg(test)]"));
-        numbered(if self.is_test_code { "" } else { &self.text[..end.unwrap_or(self.text.len())] })
+        self.lines().take(if self.is_test_code { 0 } else { self.code_lines })
     }
 
     /// Returns all lines without comments, numbered from 1.
     fn lines(&self) -> impl Iterator<Item = (usize, &str)> {
-        numbered(&self.text)
+        (1..).zip(self.lines.iter().map(String::as_str))
     }
 
     /// Returns the path within the source folder of a crate of the program.
@@ -115,6 +138,12 @@ impl Source {
         }
     }
 
+    /// Whether the file belongs to one of these libraries in `crates`.
+    fn is_in(&self, crates: &[&str]) -> bool {
+        let name = self.path.strip_prefix("crates/").and_then(|path| path.split('/').next());
+        name.is_some_and(|name| crates.contains(&name))
+    }
+
     /// Whether the file belongs to the program or to a library in `crates`.
     fn is_in_node(&self) -> bool {
         self.path.starts_with("src/") || self.path.starts_with("crates/")
@@ -132,10 +161,6 @@ fn without_released_paths(text: &str) -> String {
     })
 }
 
-fn numbered(text: &str) -> impl Iterator<Item = (usize, &str)> {
-    text.lines().enumerate().map(|(at, line)| (at + 1, without_comment(line)))
-}
-
 fn without_comment(line: &str) -> &str {
     if line.trim_start().starts_with("//") { "" } else { line.split(" // ").next().unwrap_or_default() }
 }
@@ -144,14 +169,15 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-fn files(is_selected: impl Fn(&str) -> bool) -> Vec<Source> {
+/// Returns the path and the text of each selected file.
+fn files(is_selected: impl Fn(&str) -> bool) -> Vec<(String, String)> {
     let mut found = Vec::new();
     walk(&root(), &mut found);
     found.retain(|path| is_selected(path));
     found.sort();
     let read = |path: String| {
         let text = fs::read_to_string(root().join(&path)).ok()?;
-        Some(Source { is_test_code: path.starts_with("tests/"), path, text })
+        Some((path, text))
     };
     found.into_iter().filter_map(read).collect()
 }
@@ -170,8 +196,14 @@ fn walk(folder: &Path, found: &mut Vec<String>) {
     }
 }
 
-fn rust_files() -> Vec<Source> {
-    let mut sources = files(|path| path.ends_with(".rs"));
+fn rust_files() -> &'static [Source] {
+    static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_rust_files);
+    &SOURCES
+}
+
+fn read_rust_files() -> Vec<Source> {
+    let read = files(|path| path.ends_with(".rs")).into_iter();
+    let mut sources: Vec<_> = read.map(|(path, text)| Source::new(path, without_released_paths(&text))).collect();
     assert!(sources.len() > 20, "too few source files were found");
     let tests: Vec<String> = sources.iter().flat_map(test_modules).collect();
     for source in &mut sources {
@@ -179,7 +211,6 @@ fn rust_files() -> Vec<Source> {
             source.path.strip_prefix(module.as_str()).is_some_and(|rest| rest == ".rs" || rest.starts_with('/'))
         };
         source.is_test_code |= tests.iter().any(of_tests);
-        source.text = without_released_paths(&source.text);
     }
     sources
 }
@@ -255,7 +286,7 @@ fn categories_of_plugins_do_not_import_from_each_other() {
 fn the_phases_of_plugins_agree_with_their_methods() {
     let mut violations = Vec::new();
     let mut plugins = 0;
-    for source in rust_files().iter().filter(|source| source.path.starts_with("crates/plugins/src/")) {
+    for source in rust_files().iter().filter(|source| source.is_in(PLUGIN_CRATES)) {
         let code = source.code().map(|(_, line)| line).collect::<Vec<_>>().join("\n");
         for rest in code.split(" Plugin for ").skip(1) {
             plugins += 1;
@@ -314,18 +345,81 @@ fn folders_are_narrow_and_begin_with_their_module() {
 }
 
 #[test]
-fn the_data_plane_uses_no_store() {
-    for name in ["limits", "core", "plugins", "snapshot", "proxy", "cluster"] {
-        let manifest = fs::read_to_string(root().join(format!("crates/{name}/Cargo.toml"))).unwrap();
-        assert!(!manifest.contains("tidegate-store"), "the crate {name} must not use a store");
+fn the_wings_do_not_depend_on_each_other() {
+    let mut violations = Vec::new();
+    let mut forbid = |folder: &str, others: &[&str]| {
+        let manifest = fs::read_to_string(root().join(folder).join("Cargo.toml")).unwrap();
+        // The optional ones keep released signatures, and the workspace turns them off.
+        for line in manifest.lines().filter(|line| !line.contains("optional = true")) {
+            let name = line.strip_prefix("tidegate-").and_then(|rest| rest.split(['.', ' ']).next());
+            if name.is_some_and(|name| others.contains(&name)) {
+                violations.push(format!("{folder}: {line}"));
+            }
+        }
+    };
+    let independent = &["auth", "ai", "lua"][..];
+    for (crates, others) in [(REQUEST_WING, CLUSTER_WING), (CLUSTER_WING, REQUEST_WING), (independent, independent)] {
+        for name in crates {
+            forbid(&format!("crates/{name}"), others);
+        }
     }
+    forbid("tests/sim", REQUEST_WING);
+    assert_none("dependencies that the layout forbids", &violations);
+}
+
+#[test]
+fn crates_have_a_limited_size() {
+    let mut violations = Vec::new();
+    for folder in PRODUCT {
+        let sources = rust_files().iter().filter(|source| source.path.starts_with(folder));
+        let lines: usize = sources.map(|source| source.lines.len()).sum();
+        if lines > CRATE_LINES_MAX {
+            violations.push(format!("{folder}: {lines} lines"));
+        }
+    }
+    assert_none("crates that are too large", &violations);
+}
+
+#[test]
+fn items_of_other_crates_are_reexported_by_name() {
+    let mut violations = Vec::new();
+    for source in rust_files().iter().filter(|source| source.is_in_node() && !source.is_test_code) {
+        let text = fs::read_to_string(root().join(&source.path)).unwrap();
+        for tree in text.split("pub use ").skip(1).filter_map(|rest| rest.split(';').next()) {
+            let mut paths = Vec::new();
+            expand(tree, &[], &mut paths);
+            if tree.contains('*') || paths.iter().any(|path| is_module_of_library(path)) {
+                violations.push(format!("{}: {tree}", source.path));
+            }
+        }
+    }
+    assert_none("re-exports that would make each later public item a promise", &violations);
+}
+
+/// Whether a path such as `tidegate_core::router` names a library or one of its public modules.
+fn is_module_of_library(path: &[String]) -> bool {
+    let Some(name) = path.first().and_then(|name| name.strip_prefix("tidegate_")) else { return false };
+    let ending = format!("{}/src", name.replace('_', "-"));
+    let folder = PRODUCT.iter().find(|folder| folder.ends_with(&ending)).unwrap();
+    let Some((module, parents)) = path[1..].split_last() else { return true };
+    let parent = root().join(folder).join(parents.join("/")).join(if parents.is_empty() { "lib.rs" } else { "mod.rs" });
+    fs::read_to_string(parent).is_ok_and(|text| text.contains(&format!("pub mod {module};")))
 }
 
 #[test]
 fn limits_use_no_socket_file_or_clock() {
     // A request that waits for a right or a place uses the timer of its runtime, which tests can pause.
-    let words =
-        ["std::fs", "std::net", "tokio::fs", "tokio::net", "std::time::Instant", "SystemTime", "Timestamp::now"];
+    let words = [
+        "std::fs",
+        "std::net",
+        "tokio::fs",
+        "tokio::net",
+        "std::time::Instant",
+        "SystemTime",
+        "Timestamp::now",
+        "clock::",
+        "_file::",
+    ];
     let mut violations = Vec::new();
     for source in rust_files().iter().filter(|source| source.path.starts_with("crates/limits/")) {
         let named = source.code().filter(|(_, line)| words.iter().any(|word| line.contains(word)));
@@ -357,14 +451,14 @@ fn imports_are_written_without_root_groups_and_super() {
 fn every_file_has_a_description() {
     let has_description = |source: &Source| source.is_unit_test() || source.text.starts_with("//!");
     let violations: Vec<_> =
-        rust_files().into_iter().filter(|source| !has_description(source)).map(|source| source.path).collect();
+        rust_files().iter().filter(|source| !has_description(source)).map(|source| source.path.clone()).collect();
     assert_none("files without a description (`//!`) in the first line", &violations);
 }
 
 #[test]
 fn files_have_a_limited_length() {
     let mut violations = Vec::new();
-    for source in rust_files().into_iter().filter(|source| !source.is_test_code) {
+    for source in rust_files().iter().filter(|source| !source.is_test_code) {
         let (code, all) = (source.code().count(), source.lines().count());
         let long = code > CODE_LINES_MAX || all > FILE_LINES_MAX;
         let listed = LENGTH_EXCEPTIONS.iter().any(|(path, reason)| *path == source.path && !reason.is_empty());
@@ -393,7 +487,7 @@ fn no_code_is_unfinished() {
 fn production_code_does_not_panic() {
     let words = [".unwrap()", ".expect(", "panic!(", "unreachable!(", "process::exit("];
     let mut violations = Vec::new();
-    for source in rust_files().into_iter().filter(Source::is_in_node) {
+    for source in rust_files().iter().filter(|source| source.is_in_node()) {
         for (number, line) in source.code() {
             if words.iter().any(|word| line.contains(word)) {
                 violations.push(format!("{}:{number}: {}", source.path, line.trim()));
@@ -406,10 +500,13 @@ fn production_code_does_not_panic() {
 /// The field `headers` of a head is empty unless a plugin has asked for the map. Code that read it would miss fields.
 #[test]
 fn the_maps_of_heads_are_read_through_their_methods() {
-    let rules = [("crates/plugins/src/", "exchange.request.headers"), ("crates/proxy/src/exchange/", "head.headers")];
     let mut violations = Vec::new();
-    for source in &rust_files() {
-        for (_, field) in rules.iter().filter(|(folder, _)| source.path.starts_with(folder)) {
+    for source in rust_files() {
+        let rules = [
+            (source.is_in(PLUGIN_CRATES), "exchange.request.headers"),
+            (source.path.starts_with("crates/proxy/src/exchange/"), "head.headers"),
+        ];
+        for (_, field) in rules.iter().filter(|(applies, _)| *applies) {
             let named = source.code().filter(|(_, line)| line.contains(field));
             violations.extend(named.map(|(number, _)| format!("{}:{number}", source.path)));
         }
@@ -443,7 +540,7 @@ fn generic_code_names_no_entity_kind() {
         if is_kinds_own_file(&source.path) || !generic.iter().any(|folder| source.path.starts_with(folder)) {
             continue;
         }
-        for (number, line) in source.code() {
+        for (number, line) in source.code().filter(|(_, line)| !line.contains("#[cfg(")) {
             if line.split("Kind::").skip(1).any(constant) || named.iter().any(|name| line.contains(name)) {
                 violations.push(format!("{}:{number}: {}", source.path, line.trim()));
             }
@@ -455,6 +552,7 @@ fn generic_code_names_no_entity_kind() {
 #[test]
 fn only_the_exchange_runs_plugin_chains() {
     let allowed = [
+        "src/compat/",
         "crates/core/src/compat/",
         "crates/core/src/plugin/",
         "crates/snapshot/src/",
@@ -476,8 +574,8 @@ fn only_the_exchange_runs_plugin_chains() {
 fn restricted_crates_are_used_only_in_allowed_places() {
     let mut violations = Vec::new();
     for source in rust_files().iter().filter(|source| !source.is_test_code) {
-        for (number, line) in source.code() {
-            for (name, allowed_path) in RESTRICTED_CRATES {
+        for (name, allowed_path) in RESTRICTED_CRATES.iter().filter(|(name, _)| source.text.contains(name)) {
+            for (number, line) in source.code() {
                 let used = line.contains(&format!("{name}::")) && !line.contains(&format!("_{name}::"));
                 let allowed = RESTRICTED_CRATES
                     .iter()
@@ -535,12 +633,15 @@ fn public_type_names_are_unique_in_their_crate() {
 fn no_file_contains_paths_of_a_machine() {
     let machine_paths = [concat!("/wo", "rk/"), concat!("/ro", "ot/"), concat!("/ho", "me/"), concat!("/Us", "ers/")];
     let mut violations = Vec::new();
-    for source in files(|path| !path.starts_with("tests/scenarios/")) {
-        for (at, line) in source.text.lines().enumerate() {
+    for (file, text) in files(|path| !path.starts_with("tests/scenarios/")) {
+        if !machine_paths.iter().any(|path| text.contains(path)) {
+            continue;
+        }
+        for (at, line) in text.lines().enumerate() {
             // The home of the user in the image.
             let others = line.replace(concat!("/ho", "me/kong"), "");
             if machine_paths.iter().any(|path| others.contains(path)) {
-                violations.push(format!("{}:{}: {}", source.path, at + 1, line.trim()));
+                violations.push(format!("{file}:{}: {}", at + 1, line.trim()));
             }
         }
     }
@@ -560,7 +661,7 @@ fn folders_have_no_import_cycles() {
     let programs = sources.iter().filter_map(|source| source.path.strip_suffix("/main.rs"));
     let bench_programs: Vec<&str> = programs.filter(|folder| folder.starts_with(BENCH)).collect();
     for base in PRODUCT.into_iter().chain([BENCH]).chain(bench_programs.iter().copied()) {
-        for (folder, imports) in imports_by_folder(base, &sources) {
+        for (folder, imports) in imports_by_folder(base, sources) {
             let folder = if folder.is_empty() { base.to_owned() } else { format!("{base}/{}", folder.join("/")) };
             // The modules at the top of these crates are ordered by layers.
             let has_layers = folder == "src" || folder == "crates/core/src";
@@ -576,11 +677,7 @@ fn folders_have_no_import_cycles() {
 #[test]
 fn import_cycles_are_found() {
     let check = |files: &[(&str, &str)], expected: &[&[&str]]| {
-        let source = |(path, text): &(&str, &str)| Source {
-            path: (*path).to_owned(),
-            text: (*text).to_owned(),
-            is_test_code: false,
-        };
+        let source = |(path, text): &(&str, &str)| Source::new((*path).to_owned(), (*text).to_owned());
         let sources: Vec<_> = files.iter().map(source).collect();
         let found: Vec<_> = imports_by_folder("src", &sources).values().flat_map(cycles).collect();
         assert_eq!(found, expected, "{files:?}");
