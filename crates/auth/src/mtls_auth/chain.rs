@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use rustls::pki_types::CertificateDer;
 use tidegate_core::listen::chain::extensions::ChainPurpose;
+use tidegate_core::listen::chain::fault::ChainFault;
 use tidegate_core::listen::chain::name_constraints::IssuableNames;
-use tidegate_core::listen::chain::path::{ChainRules, NO_ROOT, UNKNOWN_ISSUER, UNREADABLE};
+use tidegate_core::listen::chain::path::ChainRules;
 use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 use tidegate_core::plugin::exchange::details::ExchangeDetails;
 use uuid::Uuid;
@@ -96,9 +97,9 @@ fn verify(
     let sent = Vec::from_iter(&certificate.intermediates);
     let rules = ChainRules::new(Some(ChainPurpose::Client), ALL_VERIFICATION_ALGS, now_s)
         .with_partial_chain(config.allow_partial_chain);
-    let path = rules.path(&certificate.leaf, &sent, &trusted).map_err(|reason| match reason {
-        UNKNOWN_ISSUER | NO_ROOT => "the chain leads to no valid root in ca_certificates",
-        _ => reason,
+    let path = rules.path(&certificate.leaf, &sent, &trusted).map_err(|fault| match fault {
+        ChainFault::UnknownIssuer | ChainFault::NoRoot => "the chain leads to no valid root in ca_certificates",
+        _ => fault.message(),
     })?;
     describe(&path, authorities, config.san_dirname_matcher.as_deref().unwrap_or_default())
 }
@@ -108,7 +109,7 @@ fn describe(
     authorities: &[TrustedAuthority],
     directory_types: &[String],
 ) -> Result<VerifiedChain, &'static str> {
-    let (client, issuers) = path.split_first().ok_or(UNREADABLE)?;
+    let (client, issuers) = path.split_first().ok_or(ChainFault::Unreadable.message())?;
     // A certificate that is itself trusted is its own authority.
     let issuers = if issuers.is_empty() { path } else { issuers };
     let issuable = issuers.iter().map(IssuableNames::of).collect::<Result<Vec<_>, _>>()?;

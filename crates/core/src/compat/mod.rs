@@ -32,6 +32,7 @@ use crate::http1::{HeadLimits, ParsedHead};
 use crate::listen::access_log::variable::DeclaredVariables;
 use crate::listen::access_log::{AccessLine, AccessLog, LogFormat};
 use crate::listen::chain::extensions::ChainPurpose;
+use crate::listen::chain::fault::ChainFault;
 use crate::listen::chain::path::ChainRules;
 use crate::listen::tls::Certificates;
 use crate::plugin::chain::PluginChain;
@@ -284,6 +285,9 @@ pub struct PathRules<'a> {
     pub now_s: i64,
 }
 
+pub const UNREADABLE: &str = ChainFault::Unreadable.message();
+pub const UNKNOWN_ISSUER: &str = ChainFault::UnknownIssuer.message();
+
 impl<'a> PathRules<'a> {
     /// Returns the certificates from `leaf` to a trusted one, or the reason why there is no valid path.
     pub fn path(
@@ -292,7 +296,7 @@ impl<'a> PathRules<'a> {
         intermediates: &[&'a CertificateDer<'a>],
     ) -> Result<Vec<X509Certificate<'a>>, &'static str> {
         let rules = ChainRules::new(Some(self.purpose), self.algorithms, self.now_s).with_partial_chain(true);
-        rules.path(leaf, intermediates, self.trusted)
+        rules.path(leaf, intermediates, self.trusted).map_err(ChainFault::message)
     }
 }
 

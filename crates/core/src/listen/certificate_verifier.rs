@@ -22,7 +22,7 @@ use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::X509Certificate;
 
 use crate::listen::chain::extensions::ChainPurpose;
-use crate::listen::chain::path::{ChainRules, tls_error};
+use crate::listen::chain::path::ChainRules;
 use crate::listen::chain::signatures::{parse, verify_tls12, verify_tls13};
 pub use crate::listen::chain::trusted::TrustedCertificates;
 
@@ -63,7 +63,7 @@ impl CertificateVerifier {
     ) -> Result<(), rustls::Error> {
         let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         let rules = ChainRules::new(Some(ChainPurpose::Server), self.algorithms.all, now_s).with_depth(self.depth);
-        rules.verify(end_entity, intermediates, &self.trusted).map_err(tls_error)
+        rules.verify(end_entity, intermediates, &self.trusted).map_err(rustls::Error::from)
     }
 
     /// Checks that the certificate is for the server name or one of the other accepted names.

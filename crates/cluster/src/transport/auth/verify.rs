@@ -15,7 +15,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use tidegate_core::listen::chain::extensions::ChainPurpose;
-use tidegate_core::listen::chain::path::{ChainRules, tls_error};
+use tidegate_core::listen::chain::path::ChainRules;
 use tidegate_core::listen::chain::trusted::TrustedCertificates;
 
 use crate::transport::auth::identity::Credentials;
@@ -57,7 +57,7 @@ impl PeerVerifier {
 
         // The authority may be an intermediate one: to trust its root would make all certificates of a company members.
         let rules = ChainRules::new(Some(ChainPurpose::Server), self.algorithms.all, now.as_secs().cast_signed());
-        rules.with_partial_chain(true).verify(leaf, intermediates, &self.trusted).map_err(tls_error)?;
+        rules.with_partial_chain(true).verify(leaf, intermediates, &self.trusted)?;
 
         let is_member = self.credentials.exchange_keys.is_empty()
             || name.cluster.is_some_and(|cluster| self.credentials.cluster_ids.contains(&cluster));

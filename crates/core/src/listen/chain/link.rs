@@ -8,9 +8,8 @@ use x509_parser::oid_registry::OID_PKCS1_RSASSAPSS;
 use x509_parser::prelude::{AlgorithmIdentifier, FromDer, X509Certificate};
 use x509_parser::signature_algorithm::RsaSsaPssParams;
 
+use crate::listen::chain::fault::ChainFault;
 use crate::listen::chain::signatures::{is_signed_by, parse};
-
-pub(super) const WRONG_SIGNATURE: &str = "a signature is wrong, or its key is too short or of an unsupported type";
 
 pub(super) struct ChainLink<'a> {
     pub certificate: X509Certificate<'a>,
@@ -51,20 +50,20 @@ impl<'a> ChainLink<'a> {
         &self,
         issuer: &Self,
         algorithms: &[&dyn SignatureVerificationAlgorithm],
-    ) -> Result<(), &'static str> {
+    ) -> Result<(), ChainFault> {
         let X509Certificate { tbs_certificate: content, signature_algorithm, signature_value, .. } = &self.certificate;
         if content.signature != *signature_algorithm || signature_value.unused_bits != 0 {
-            return Err("the signature of a certificate cannot be read");
+            return Err(ChainFault::Other("the signature of a certificate cannot be read"));
         }
 
         let named: Vec<_> = algorithms.iter().copied().filter(|it| is_named(*it, signature_algorithm)).collect();
         if named.is_empty() {
-            return Err("a signature has an unsupported algorithm, such as SHA-1");
+            return Err(ChainFault::Other("a signature has an unsupported algorithm, such as SHA-1"));
         }
 
         match is_signed_by(&issuer.certificate, content.as_ref(), &signature_value.data, &named) {
             true => Ok(()),
-            false => Err(WRONG_SIGNATURE),
+            false => Err(ChainFault::WrongSignature),
         }
     }
 

@@ -6,6 +6,7 @@
 
 mod encoding;
 pub mod extensions;
+pub mod fault;
 mod link;
 pub mod name_constraints;
 pub mod path;

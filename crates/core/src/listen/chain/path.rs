@@ -6,13 +6,13 @@
 use std::collections::HashSet;
 
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm};
-use rustls::{CertificateError, OtherError};
 use x509_parser::prelude::X509Certificate;
 
 #[doc(hidden)]
-pub use crate::compat::PathRules;
+pub use crate::compat::{PathRules, UNKNOWN_ISSUER, UNREADABLE};
 use crate::listen::chain::extensions::{self, ChainPurpose};
-use crate::listen::chain::link::{ChainLink, WRONG_SIGNATURE};
+use crate::listen::chain::fault::ChainFault;
+use crate::listen::chain::link::ChainLink;
 use crate::listen::chain::name_constraints::{self, IssuableNames};
 use crate::listen::chain::trusted::TrustedCertificates;
 
@@ -21,13 +21,6 @@ const LEN_MAX: usize = 10;
 /// Maximum numbers of issuers that one search tries, and of signatures that it verifies.
 const STEPS_MAX: usize = 1_000;
 const SIGNATURES_MAX: usize = 100;
-
-pub const UNREADABLE: &str = "the certificate cannot be read";
-pub const UNKNOWN_ISSUER: &str = "the chain leads to no valid trusted authority";
-pub const NO_ROOT: &str = "the chain ends at a trusted certificate that is not self-signed: trust its root too";
-pub const EXPIRED: &str = "a certificate has expired";
-pub const NOT_VALID_YET: &str = "a certificate is not valid yet";
-const TOO_MANY_PATHS: &str = "the certificates can be chained in too many ways";
 
 /// What a chain must meet.
 pub struct ChainRules<'r> {
@@ -46,7 +39,7 @@ struct PathSearch<'s, 'a> {
     steps: usize,
     signatures: usize,
     /// Why no path is valid so far. A fault of a path with correct signatures replaces any other reason.
-    reason: &'static str,
+    reason: ChainFault,
 }
 
 impl<'r> ChainRules<'r> {
@@ -76,8 +69,8 @@ impl<'r> ChainRules<'r> {
         leaf: &[u8],
         sent: &[CertificateDer<'_>],
         trusted: &TrustedCertificates,
-    ) -> Result<(), &'static str> {
-        let own = ChainLink::read(leaf, false).ok_or(UNREADABLE)?;
+    ) -> Result<(), ChainFault> {
+        let own = ChainLink::read(leaf, false).ok_or(ChainFault::Unreadable)?;
         let sent: Vec<_> = sent.iter().filter_map(|der| ChainLink::read(der, false)).collect();
 
         let subjects = sent.iter().map(|link| &link.issuer).chain([&own.issuer, &own.subject]);
@@ -92,8 +85,8 @@ impl<'r> ChainRules<'r> {
         leaf: &'a [u8],
         sent: &[&'a CertificateDer<'a>],
         trusted: &[&'a CertificateDer<'a>],
-    ) -> Result<Vec<X509Certificate<'a>>, &'static str> {
-        let own = ChainLink::read(leaf, false).ok_or(UNREADABLE)?;
+    ) -> Result<Vec<X509Certificate<'a>>, ChainFault> {
+        let own = ChainLink::read(leaf, false).ok_or(ChainFault::Unreadable)?;
         let trusted = trusted.iter().copied().filter_map(|der| ChainLink::read(der, true));
         let sent = sent.iter().copied().filter_map(|der| ChainLink::read(der, false));
         self.search(own, trusted.chain(sent).collect())
@@ -103,7 +96,7 @@ impl<'r> ChainRules<'r> {
         &self,
         mut own: ChainLink<'a>,
         mut candidates: Vec<ChainLink<'a>>,
-    ) -> Result<Vec<X509Certificate<'a>>, &'static str> {
+    ) -> Result<Vec<X509Certificate<'a>>, ChainFault> {
         let leaf = own.certificate.as_raw();
         own.is_listed = candidates.iter().any(|link| link.is_listed && link.certificate.as_raw() == leaf);
 
@@ -116,7 +109,7 @@ impl<'r> ChainRules<'r> {
             path: vec![&own],
             steps: 0,
             signatures: 0,
-            reason: UNKNOWN_ISSUER,
+            reason: ChainFault::UnknownIssuer,
         };
         match search.complete()? {
             true => Ok(search.path.iter().map(|link| link.certificate.clone()).collect()),
@@ -129,50 +122,43 @@ impl<'r> ChainRules<'r> {
     }
 
     /// Checks all but the signatures.
-    fn check(&self, path: &[&ChainLink<'_>]) -> Result<(), &'static str> {
-        let issuable = path.iter().map(|link| IssuableNames::of(&link.certificate)).collect::<Result<Vec<_>, _>>()?;
+    fn check(&self, path: &[&ChainLink<'_>]) -> Result<(), ChainFault> {
+        let issuable = path.iter().map(|link| IssuableNames::of(&link.certificate));
+        let issuable = issuable.collect::<Result<Vec<_>, _>>().map_err(ChainFault::Other)?;
         let mut authorities_below = 0;
         for (at, link) in path.iter().enumerate() {
             check_time(&link.certificate, self.now_s)?;
             if at == 0 {
-                extensions::check_leaf(&link.certificate, self.purpose)?;
-                name_constraints::check_leaf(&link.certificate, self.purpose, &issuable[1..])?;
+                extensions::check_leaf(&link.certificate, self.purpose).map_err(ChainFault::Other)?;
+                name_constraints::check_leaf(&link.certificate, self.purpose, &issuable[1..])
+                    .map_err(ChainFault::Other)?;
                 continue;
             }
 
-            extensions::check_issuer(&link.certificate, self.purpose, authorities_below, link.is_root())?;
+            extensions::check_issuer(&link.certificate, self.purpose, authorities_below, link.is_root())
+                .map_err(ChainFault::Other)?;
             // A certificate that only replaces the key of an authority is exempt (RFC 5280 §6.1.3 b, §6.1.4 l).
             if !link.is_self_issued() {
                 authorities_below += 1;
-                name_constraints::check_issuer(&link.certificate, &issuable[at + 1..])?;
+                name_constraints::check_issuer(&link.certificate, &issuable[at + 1..]).map_err(ChainFault::Other)?;
             }
         }
 
         if path.iter().rev().skip(1).any(|link| link.is_root()) {
-            return Err("a certificate counts as self-signed, because it has the subject of its issuer");
+            return Err(ChainFault::Other(
+                "a certificate counts as self-signed, because it has the subject of its issuer",
+            ));
         }
         if path.iter().skip(1).filter(|link| !link.is_listed && !link.is_self_issued()).count() > self.depth {
-            return Err("the chain has too many intermediate certificates: raise tls_verify_depth");
+            return Err(ChainFault::Other("the chain has too many intermediate certificates: raise tls_verify_depth"));
         }
         Ok(())
     }
 }
 
-/// Returns the error of a handshake for the reason of a refusal.
-pub fn tls_error(reason: &'static str) -> rustls::Error {
-    rustls::Error::InvalidCertificate(match reason {
-        UNREADABLE => CertificateError::BadEncoding,
-        UNKNOWN_ISSUER => CertificateError::UnknownIssuer,
-        WRONG_SIGNATURE => CertificateError::BadSignature,
-        EXPIRED => CertificateError::Expired,
-        NOT_VALID_YET => CertificateError::NotValidYet,
-        _ => CertificateError::Other(OtherError(Box::<dyn std::error::Error + Send + Sync>::from(reason).into())),
-    })
-}
-
 impl PathSearch<'_, '_> {
     /// Extends the path to a valid one. Returns false, with the path unchanged, if there is none.
-    fn complete(&mut self) -> Result<bool, &'static str> {
+    fn complete(&mut self) -> Result<bool, ChainFault> {
         let Some(last) = self.path.last().copied() else { return Ok(false) };
         if self.rules.can_end_at(last) {
             return Ok(self.is_valid());
@@ -186,7 +172,7 @@ impl PathSearch<'_, '_> {
 
             self.steps += 1;
             if self.steps > STEPS_MAX || self.signatures > SIGNATURES_MAX {
-                return Err(TOO_MANY_PATHS);
+                return Err(ChainFault::Other("the certificates can be chained in too many ways"));
             }
 
             self.path.push(issuer);
@@ -196,8 +182,8 @@ impl PathSearch<'_, '_> {
             self.path.pop();
         }
 
-        if last.is_listed && self.reason == UNKNOWN_ISSUER {
-            self.reason = NO_ROOT;
+        if last.is_listed && self.reason == ChainFault::UnknownIssuer {
+            self.reason = ChainFault::NoRoot;
         }
         Ok(false)
     }
@@ -207,7 +193,7 @@ impl PathSearch<'_, '_> {
             self.signatures += 1;
             if let Err(reason) = pair[0].check_signature(pair[1], self.rules.algorithms) {
                 // A root with the name of a trusted one is an unknown issuer, not a forgery.
-                if self.reason == UNKNOWN_ISSUER && !pair[0].is_root() {
+                if self.reason == ChainFault::UnknownIssuer && !pair[0].is_root() {
                     self.reason = reason;
                 }
                 return false;
@@ -217,10 +203,10 @@ impl PathSearch<'_, '_> {
     }
 }
 
-fn check_time(certificate: &X509Certificate<'_>, now_s: i64) -> Result<(), &'static str> {
+fn check_time(certificate: &X509Certificate<'_>, now_s: i64) -> Result<(), ChainFault> {
     let validity = certificate.validity();
     if now_s < validity.not_before.timestamp() {
-        return Err(NOT_VALID_YET);
+        return Err(ChainFault::NotValidYet);
     }
-    if now_s > validity.not_after.timestamp() { Err(EXPIRED) } else { Ok(()) }
+    if now_s > validity.not_after.timestamp() { Err(ChainFault::Expired) } else { Ok(()) }
 }

@@ -8,8 +8,9 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtensio
 use rustls::pki_types::CertificateDer;
 
 use crate::listen::chain::extensions::{ChainPurpose, check_issuer};
+use crate::listen::chain::fault::ChainFault;
 use crate::listen::chain::link::ChainLink;
-use crate::listen::chain::path::{ChainRules, NO_ROOT};
+use crate::listen::chain::path::ChainRules;
 use crate::listen::chain::trusted::TrustedCertificates;
 
 type TestAuthority = CertifiedIssuer<'static, KeyPair>;
@@ -29,7 +30,7 @@ fn issue(params: CertificateParams, issuer: &TestAuthority) -> TestAuthority {
     CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), issuer).unwrap()
 }
 
-fn verify(chain: &[CertificateDer<'_>], listed: &[&TestAuthority], depth: usize) -> Result<(), &'static str> {
+fn verify(chain: &[CertificateDer<'_>], listed: &[&TestAuthority], depth: usize) -> Result<(), ChainFault> {
     let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms.all;
     let rules = ChainRules::new(Some(ChainPurpose::Server), algorithms, 1_800_000_000).with_depth(depth);
     let trusted: TrustedCertificates = listed.iter().map(|it| it.der().clone()).collect();
@@ -44,10 +45,10 @@ fn the_depth_counts_the_authorities_of_the_path_that_are_not_listed() {
     let chain = [&leaf, &leaf, &*ROOT, &middle, &renewed].map(|it| it.der().clone());
 
     assert_eq!(verify(&chain, &[&ROOT], 1), Ok(()));
-    assert!(verify(&chain, &[&ROOT], 0).unwrap_err().contains("tls_verify_depth"));
+    assert!(verify(&chain, &[&ROOT], 0).unwrap_err().message().contains("tls_verify_depth"));
     assert_eq!(verify(&chain, &[&ROOT, &middle], 0), Ok(()));
-    assert_eq!(verify(&chain, &[&middle], 9), Err(NO_ROOT));
-    assert_eq!(verify(&chain, &[&leaf], 9), Err(NO_ROOT));
+    assert_eq!(verify(&chain, &[&middle], 9), Err(ChainFault::NoRoot));
+    assert_eq!(verify(&chain, &[&leaf], 9), Err(ChainFault::NoRoot));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use tidegate_entity::syntax::pem::certificates;
 
 use crate::listen::chain::extensions::ChainPurpose;
-use crate::listen::chain::path::{ChainRules, tls_error};
+use crate::listen::chain::path::ChainRules;
 use crate::listen::chain::signatures::{parse, verify_tls12, verify_tls13};
 use crate::listen::chain::trusted::TrustedCertificates;
 use crate::listen::tls::pem;
@@ -63,7 +63,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let rules = ChainRules::new(Some(ChainPurpose::Client), self.algorithms.all, now.as_secs().cast_signed());
-        rules.verify(leaf, intermediates, &self.trusted).map_err(tls_error)?;
+        rules.verify(leaf, intermediates, &self.trusted)?;
         Ok(ClientCertVerified::assertion())
     }
 

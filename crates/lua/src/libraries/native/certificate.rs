@@ -2,7 +2,8 @@
 
 use mlua::{BString, IntoLua, Lua, Value};
 use tidegate_base::clock;
-use tidegate_core::listen::chain::path::{self, ChainRules};
+use tidegate_core::listen::chain::fault::ChainFault;
+use tidegate_core::listen::chain::path::ChainRules;
 use tidegate_entity::syntax::pem;
 use tidegate_entity::syntax::x509::name::{attribute_text, attribute_type};
 use webpki::ALL_VERIFICATION_ALGS;
@@ -25,10 +26,10 @@ pub(super) fn read(text: BString) -> Result<Vec<LuaCertificate>, String> {
 pub(super) fn verify((der, trusted): (BString, BString)) -> Result<bool, String> {
     let trusted = pem::certificates(&trusted)?;
     let rules = ChainRules::new(None, ALL_VERIFICATION_ALGS, clock::unix_s());
-    rules.path(&der, &[], &Vec::from_iter(&trusted)).map_err(|reason| match reason {
-        path::UNKNOWN_ISSUER => "unable to get local issuer certificate",
-        path::EXPIRED | path::NOT_VALID_YET => "certificate has expired or is not yet valid",
-        _ => reason,
+    rules.path(&der, &[], &Vec::from_iter(&trusted)).map_err(|fault| match fault {
+        ChainFault::UnknownIssuer => "unable to get local issuer certificate",
+        ChainFault::Expired | ChainFault::NotValidYet => "certificate has expired or is not yet valid",
+        _ => fault.message(),
     })?;
     Ok(true)
 }
