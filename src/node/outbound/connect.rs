@@ -7,11 +7,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rustls::ClientConfig;
 use rustls::client::Resumption;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
+use rustls::{CertificateError, ClientConfig};
 use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use tidegate_core::listen::no_verification::NoCertificateVerification;
 use tidegate_core::listen::resolver;
@@ -117,7 +117,7 @@ impl OutboundConnector {
         let failed = |reason: String| OutboundError::Handshake { remote: remote.to_string(), reason };
         let tls = self.tls().await.map_err(failed)?;
         let tls = if *verify { &tls.verified } else { &tls.unverified };
-        Ok(Box::new(tls.connect(name, stream).await.map_err(|error| failed(with_advice(error.to_string())))?))
+        Ok(Box::new(tls.connect(name, stream).await.map_err(|error| failed(with_advice(&error)))?))
     }
 
     /// Returns the TLS configurations. The first call reads files, on a thread for blocking work. After a failure the
@@ -188,10 +188,11 @@ fn tls(provider: &Arc<CryptoProvider>, verifier: Arc<dyn ServerCertVerifier>) ->
 }
 
 /// Adds the way out to the reason of a failed handshake.
-fn with_advice(reason: String) -> String {
-    if reason.contains("UnknownIssuer") {
-        reason + "; add its authority to lua_ssl_trusted_certificate"
-    } else {
-        reason
+fn with_advice(error: &io::Error) -> String {
+    match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
+            format!("{error}; add its authority to lua_ssl_trusted_certificate")
+        }
+        _ => error.to_string(),
     }
 }

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use tidegate_base::clock::{unix_ms, unix_s};
+use tidegate_cluster::core::rollout::guard::GuardFinding;
 use tidegate_cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::Catalog;
@@ -151,18 +152,13 @@ fn summary(handles: &AdminHandles, caller: &Caller, rollout: &StoredRollout) -> 
 
 /// Returns a reason without the name of a route that the caller does not see: the guard watches all routes.
 fn visible(handles: &AdminHandles, caller: &Caller, reason: String) -> String {
-    let Some((before, rest)) = reason.split_once("of the route ") else { return reason };
-    let (key, after) = rest.split_once(' ').unwrap_or((rest, ""));
+    let Some((key, without_route)) = GuardFinding::extract_route(&reason) else { return reason };
     let is_seen = handles.ledger.read(|catalog| {
-        let (draft, address) =
-            (Draft::new(catalog, unix_s()), EntityAddress::parse(Kind::ROUTES, key.trim_matches('\'')));
-        address.ok().and_then(|it| it.find(Kind::ROUTES, &draft)).is_some_and(|route| caller.sees(&route, &draft))
+        let draft = Draft::new(catalog, unix_s());
+        let route = EntityAddress::parse(Kind::ROUTES, key).ok().and_then(|it| it.find(Kind::ROUTES, &draft));
+        route.is_some_and(|route| caller.sees(&route, &draft))
     });
-    if is_seen || caller.identity.has(Right::CLUSTER, false) {
-        reason
-    } else {
-        format!("{before}of another route {after}")
-    }
+    if is_seen || caller.identity.has(Right::CLUSTER, false) { reason } else { without_route }
 }
 
 fn add_survey(

@@ -12,6 +12,10 @@ use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::syntax::misspelling;
 
+/// The errors that get a hint, besides `UNKNOWN`. In Kong's tree of errors, the text is all that identifies an error.
+pub(super) const ENTERPRISE_ONLY: &str = "not supported by tidegate";
+pub(super) const UNQUOTED_VERSION: &str = "expected a string";
+
 /// Members of the document or of a plugin that only decK reads.
 const DECK_MEMBERS: [&str; 5] = ["_config", "_info", "_workspace", "_konnect", "_plugin_configs"];
 
@@ -73,8 +77,8 @@ fn hint(name: &str, error: &str, known: &[&str]) -> Option<String> {
             Some("only decK reads it: use 'deck gateway sync', or remove it after 'deck file render'".to_owned())
         }
         UNKNOWN => misspelling::nearest(name, known.iter().copied()).map(|known| format!("did you mean '{known}'?")),
-        "not supported by tidegate" => Some("remove this list of Kong's Enterprise edition".to_owned()),
-        "expected a string" if name == "_format_version" => Some("write it in quotes, as in '3.0'".to_owned()),
+        ENTERPRISE_ONLY => Some("remove this list of Kong's Enterprise edition".to_owned()),
+        UNQUOTED_VERSION if name == "_format_version" => Some("write it in quotes, as in '3.0'".to_owned()),
         _ => None,
     }
 }

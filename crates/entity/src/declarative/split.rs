@@ -7,6 +7,7 @@ use crate::declarative::config_entity::{ConfigEntity, PathStep, nested_kinds};
 use crate::declarative::errors::ConfigErrors;
 use crate::declarative::group_members::GroupMembers;
 use crate::declarative::outline::{ListEntry, Outline, OutlineList};
+use crate::declarative::report::{ENTERPRISE_ONLY, UNQUOTED_VERSION};
 use crate::declare::check::UNKNOWN;
 use crate::declare::inert::is_blank;
 use crate::doc::Doc;
@@ -74,7 +75,7 @@ pub(super) fn split(Outline { members: mut document, mut lists, warnings, .. }: 
     for (name, value) in document {
         match ENTERPRISE_KINDS.contains(&name.as_str()) {
             true if is_blank(&value) => {}
-            true => result.errors.put(&[], &name, "not supported by tidegate".into()),
+            true => result.errors.put(&[], &name, ENTERPRISE_ONLY.into()),
             false => result.errors.put(&[], &name, UNKNOWN.into()),
         }
     }
@@ -99,7 +100,7 @@ impl SplitDocument {
                 None
             }
             Some(Value::String(_)) => Some("expected one of: 1.1, 2.1, 3.0"),
-            Some(_) => Some("expected a string"),
+            Some(_) => Some(UNQUOTED_VERSION),
         };
         if let Some(error) = error {
             self.errors.put(&[], "_format_version", error.into());

@@ -49,14 +49,19 @@ pub enum Rejection {
 }
 
 impl Rejection {
+    /// The `code` of [`Self::Schema`].
+    pub const SCHEMA_CODE: u8 = 2;
+    /// The `code` of [`Self::UniqueTaken`].
+    pub const UNIQUE_CODE: u8 = 5;
+
     /// Returns the `code` of the error body.
     pub fn code(&self) -> u8 {
         match self {
             Self::InvalidPrimaryKey => 1,
-            Self::Schema(_) => 2,
+            Self::Schema(_) => Self::SCHEMA_CODE,
             Self::PrimaryKeyTaken { .. } => 3,
             Self::DanglingReference { .. } | Self::StillReferenced { .. } => 4,
-            Self::UniqueTaken { .. } => 5,
+            Self::UniqueTaken { .. } => Self::UNIQUE_CODE,
             Self::NotFound { .. } => 6,
             Self::InvalidOffset { .. } => 7,
             Self::InvalidSize { .. } => 9,

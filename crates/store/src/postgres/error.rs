@@ -1,27 +1,24 @@
 //! Converts errors of the PostgreSQL driver to store errors: whether a retry may help, whether the schema does not fit,
 //! or whether it is a bug.
 
+use std::error::Error;
+use std::io;
 use std::time::Duration;
 
+use rustls::CertificateError::{NotValidForName, NotValidForNameContext, UnknownIssuer};
 use tokio_postgres::error::{DbError, SqlState};
 
 use crate::StoreError;
 
-/// Parts of the reasons why a connection cannot be opened, each with the way out.
-const WAYS_OUT: [(&str, &str); 11] = [
-    ("Connection refused", "check that the server runs, and pg_host and pg_port or the URL"),
+/// Parts of the reasons why a connection cannot be opened, each with the way out. Only the text identifies these: the
+/// driver keeps the kinds of its errors private, and the server has one code for all refusals by `pg_hba.conf`.
+const WAYS_OUT_BY_TEXT: [(&str, &str); 5] = [
     ("password missing", "set pg_password, or add the password to the URL"),
-    ("(28P01)", "check pg_user and pg_password, or the URL"),
-    ("(3D000)", "create the database, or correct pg_database or the URL"),
     ("does not support TLS", "turn on TLS in the server, or remove pg_ssl and sslmode"),
     ("no encryption", "if the server requires TLS, set pg_ssl = on or sslmode=require"),
     ("client certificate", "set pg_ssl_cert and pg_ssl_cert_key"),
-    ("UnknownIssuer", "name the certificate of its authority in lua_ssl_trusted_certificate or sslrootcert"),
-    ("NotValidForName", NAME_WAY_OUT),
-    ("not valid for name", NAME_WAY_OUT),
     ("did not use channel binding", "use TLS and a SCRAM password, or remove channel_binding from the URL"),
 ];
-const NAME_WAY_OUT: &str = "use the host name that the certificate has, or sslmode=verify-ca";
 
 /// A failed operation.
 #[derive(Debug)]
@@ -89,10 +86,38 @@ pub fn while_connecting(error: tokio_postgres::Error) -> PostgresError {
         Some(error) => format!("{} ({})", error.message(), error.code().code()),
         None => with_causes(&error),
     };
-    PostgresError::from(error).reworded(|_| match WAYS_OUT.iter().find(|(part, _)| reason.contains(part)) {
-        Some((_, way_out)) => format!("{reason}: {way_out}"),
+    let by_text = || WAYS_OUT_BY_TEXT.iter().find(|(part, _)| reason.contains(part)).map(|(_, way_out)| *way_out);
+    let way_out = way_out(&error).or_else(by_text);
+
+    PostgresError::from(error).reworded(|_| match way_out {
+        Some(way_out) => format!("{reason}: {way_out}"),
         None => reason,
     })
+}
+
+/// Returns the way out of a failure to connect that its code or its type identifies.
+fn way_out(error: &tokio_postgres::Error) -> Option<&'static str> {
+    if error.code() == Some(&SqlState::INVALID_PASSWORD) {
+        return Some("check pg_user and pg_password, or the URL");
+    }
+    if error.code() == Some(&SqlState::INVALID_CATALOG_NAME) {
+        return Some("create the database, or correct pg_database or the URL");
+    }
+
+    let cause = error.source()?.downcast_ref::<io::Error>()?;
+    if cause.kind() == io::ErrorKind::ConnectionRefused {
+        return Some("check that the server runs, and pg_host and pg_port or the URL");
+    }
+
+    match cause.get_ref()?.downcast_ref::<rustls::Error>()? {
+        rustls::Error::InvalidCertificate(UnknownIssuer) => {
+            Some("name the certificate of its authority in lua_ssl_trusted_certificate or sslrootcert")
+        }
+        rustls::Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
+            Some("use the host name that the certificate has, or sslmode=verify-ca")
+        }
+        _ => None,
+    }
 }
 
 /// Runs `step` with a time limit.
@@ -147,7 +172,7 @@ fn from_server(error: &DbError) -> PostgresError {
 }
 
 /// Returns the text of an error and all its causes. The driver's own text often is only "error connecting to server".
-pub fn with_causes(error: &dyn std::error::Error) -> String {
+pub fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {

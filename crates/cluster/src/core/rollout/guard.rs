@@ -28,6 +28,9 @@ const SIMULTANEOUS_MIN: u64 = 10;
 /// Number of new requests after which the comparison of the latest ones begins again, unless it has a finding.
 const WINDOW_REQUESTS: u64 = 100;
 
+/// What precedes the name of a route in the description of a finding. Stored aborts contain it, so it cannot change.
+const BEFORE_ROUTE: &str = "of the route ";
+
 /// Requests by the route that the old configuration has for them.
 pub type ByRoute<T> = Vec<(Option<Uuid>, T)>;
 
@@ -157,7 +160,7 @@ impl GuardFinding {
         let requests = match self.cohort {
             Cohort::All => "requests".to_owned(),
             Cohort::Unrouted => "requests that had no route".to_owned(),
-            Cohort::Route(id) => format!("requests of the route {}", name_of(id)),
+            Cohort::Route(id) => format!("requests {BEFORE_ROUTE}{}", name_of(id)),
         };
         let [old, new] = samples(self.figures, self.status);
         format!(
@@ -168,6 +171,14 @@ impl GuardFinding {
             old.failures,
             old.requests
         )
+    }
+
+    /// Returns the route that a result of [`Self::describe`] within `text` names, and `text` without that name. Peers
+    /// and stored aborts carry a finding only as text.
+    pub fn extract_route(text: &str) -> Option<(&str, String)> {
+        let (before, rest) = text.split_once(BEFORE_ROUTE)?;
+        let (route, after) = rest.split_once(' ').unwrap_or((rest, ""));
+        Some((route.trim_matches('\''), format!("{before}of another route {after}")))
     }
 }
 

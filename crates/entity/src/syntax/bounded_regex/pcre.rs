@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use fancy_regex::{CompileError, Error, ParseError, RegexBuilder};
 use regex_syntax::ParserBuilder;
+use regex_syntax::ast::ErrorKind::{UnsupportedBackreference, UnsupportedLookAround};
 
 use crate::syntax::bounded_regex::{BoundedRegex, CACHE_BYTES_MAX, COMPILED_BYTES_MAX, SearchBudget};
 
@@ -133,6 +134,12 @@ pub(super) fn without_look_around(pattern: &str) -> String {
 /// Whether the linear engine can parse a pattern.
 pub fn is_linear(pattern: &str) -> bool {
     ParserBuilder::new().utf8(false).build().parse(pattern).is_ok()
+}
+
+/// Whether the first part of a pattern that the linear engine refuses is a look-around or a backreference.
+pub(super) fn stops_at_backtracking(pattern: &str) -> bool {
+    let parsed = regex_syntax::ast::parse::Parser::new().parse(pattern);
+    parsed.is_err_and(|error| matches!(error.kind(), UnsupportedLookAround | UnsupportedBackreference))
 }
 
 /// Returns why the engine that backtracks has refused a pattern.

@@ -75,7 +75,7 @@ impl RouteRegex {
         let failed = |error| match error {
             PatternError::Unsupported(reason) => RouteRegexError::Unsupported(reason),
             // The linear engine stops at the first look-around or backreference, which is not the mistake.
-            PatternError::Invalid if refusal.ends_with("not supported") => {
+            PatternError::Invalid if pcre::stops_at_backtracking(pattern) => {
                 RouteRegexError::Invalid("invalid group, class or reference".to_owned())
             }
             PatternError::Invalid => RouteRegexError::Invalid(refusal.clone()),

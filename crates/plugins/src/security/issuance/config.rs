@@ -27,6 +27,8 @@ pub struct AcmeConfig {
     pub fail_backoff_s: i64,
     /// Why the authority must not be contacted.
     pub obstacle: Option<&'static str>,
+    /// Whether the obstacle is that the terms of the authority are not accepted.
+    lacks_consent: bool,
     /// In lower case.
     domains: Vec<String>,
     allows_any_domain: bool,
@@ -63,14 +65,15 @@ impl AcmeConfig {
         let api_uri = config.api_uri.unwrap_or_default();
         let decode =
             |key: String| URL_SAFE_NO_PAD.decode(key.trim().trim_end_matches('=').replace('+', "-").replace('/', "_"));
-        let (eab_kid, eab_key) = (config.eab_kid, config.eab_hmac_key.map(decode));
-        let obstacle = match HttpUrl::parse(&api_uri, true).map(|url| url.remote.host.to_ascii_lowercase()) {
+        let eab_kid = config.eab_kid;
+        let eab_key = config.eab_hmac_key.map(decode);
+
+        let host = HttpUrl::parse(&api_uri, true).map(|url| url.remote.host.to_ascii_lowercase());
+        let is_lets_encrypt = host.as_ref().is_ok_and(|host| host.trim_end_matches('.').ends_with(".letsencrypt.org"));
+        let lacks_consent = is_lets_encrypt && config.tos_accepted != Some(true);
+        let obstacle = match host {
             Err(_) => Some("acme orders nothing until api_uri is an http or https URL"),
-            Ok(host)
-                if host.trim_end_matches('.').ends_with(".letsencrypt.org") && config.tos_accepted != Some(true) =>
-            {
-                Some(TERMS_NOT_ACCEPTED)
-            }
+            Ok(_) if lacks_consent => Some(TERMS_NOT_ACCEPTED),
             Ok(_) if eab_kid.is_some() != matches!(eab_key, Some(Ok(_))) => {
                 Some("acme orders nothing until eab_kid comes with an eab_hmac_key in base64")
             }
@@ -85,6 +88,7 @@ impl AcmeConfig {
             renew_threshold_s: seconds(config.renew_threshold_days, 86_400.0),
             fail_backoff_s: seconds(config.fail_backoff_minutes, 60.0),
             obstacle,
+            lacks_consent,
             domains: config.domains.iter().flatten().map(|domain| domain.to_ascii_lowercase()).collect(),
             allows_any_domain: config.allow_any_domain == Some(true),
             profile: config.profile,
@@ -120,7 +124,7 @@ impl ConfigReview for AcmeReview {
     fn warnings(&self, plugin: &str, config: &Doc) -> Vec<String> {
         let is_reference = |field| config.get(field).and_then(Value::as_str).is_some_and(|text| text.starts_with('{'));
         let Some(read) = (plugin == "acme").then(|| AcmeConfig::read(config).ok()).flatten() else { return Vec::new() };
-        let obstacle = read.obstacle.filter(|text| *text == TERMS_NOT_ACCEPTED || !is_reference("eab_hmac_key"));
+        let obstacle = read.obstacle.filter(|_| read.lacks_consent || !is_reference("eab_hmac_key"));
         let patterns = read.has_patterns().then_some(
             "acme orders no wildcard certificates: it orders one for each allowed name in the hosts or snis of a route",
         );

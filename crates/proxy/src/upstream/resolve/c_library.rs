@@ -26,9 +26,7 @@ impl NameService for CLibrary {
             let _permit = SOCKETS.wait(SocketUse::NameQuery).await;
             let found = tokio::net::lookup_host((name, 0)).await.map_err(|error| {
                 let reason = error.to_string();
-                // The error has no kind for a missing name, only a text.
-                let gone = reason.contains("not known") || reason.contains("No address");
-                if gone { ResolveError::NotFound } else { ResolveError::Failed(reason.into()) }
+                if is_missing_name(&reason) { ResolveError::NotFound } else { ResolveError::Failed(reason.into()) }
             })?;
             let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) =
                 found.map(|address| address.ip()).partition(|address| address.is_ipv4());
@@ -40,6 +38,11 @@ impl NameService for CLibrary {
         }
         .boxed_local()
     }
+}
+
+/// Whether a message of `getaddrinfo` says that the name has no address. The standard library drops the error's code.
+fn is_missing_name(message: &str) -> bool {
+    message.contains("not known") || message.contains("No address")
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use tidegate_entity::validate::rejection::Rejection;
 
 use crate::console::pages::config::form::entries::{FormEntries, is_within, text_of};
 use crate::console::pages::config::form::model::{FormControl, FormField, joined};
@@ -23,11 +24,12 @@ impl FormProblems {
     pub(crate) fn of_rejection(form: &FormField, entries: &FormEntries, body: &Value) -> Self {
         let mut problems = Self::default();
         let fields: Vec<&str> = body["fields"].as_object().into_iter().flatten().map(|(name, _)| &**name).collect();
-        match (body["name"].as_str(), &fields[..]) {
-            (Some("schema violation"), [_, ..]) => problems.assign(form, "", entries, &body["fields"]),
+        let code = body["code"].as_u64().and_then(|code| u8::try_from(code).ok());
+        match (code, &fields[..]) {
+            (Some(Rejection::SCHEMA_CODE), [_, ..]) => problems.assign(form, "", entries, &body["fields"]),
             // The API's message quotes the values, which may be secrets.
-            (Some("unique constraint violation"), [name]) => problems.add(name, "another entity has this value"),
-            (Some("unique constraint violation"), _) => {
+            (Some(Rejection::UNIQUE_CODE), [name]) => problems.add(name, "another entity has this value"),
+            (Some(Rejection::UNIQUE_CODE), _) => {
                 problems.add("", &format!("another entity has the same values in these fields: {}", fields.join(", ")));
             }
             _ => problems.add("", &text_of(&body["message"])),

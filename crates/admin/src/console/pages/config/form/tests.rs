@@ -105,7 +105,7 @@ fn rows_are_added_and_removed_and_errors_find_them() {
 
     let fields =
         json!({"sources": [{"port": "a"}, {"@entity": ["b"]}], "paths": [null, "c"], "@entity": ["d"], "x": "e"});
-    let problems = FormProblems::of_rejection(&form, &entries, &json!({"name": "schema violation", "fields": fields}));
+    let problems = FormProblems::of_rejection(&form, &entries, &json!({"code": 2, "fields": fields}));
     let expected =
         [("sources.1.value.port", "a"), ("sources.2.value", "b"), ("paths", "value 2: c"), ("", "d"), ("", "x: e")];
     assert_eq!(problems.iter().collect::<Vec<_>>(), expected);

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use tidegate_entity::Kind;
 use tidegate_entity::syntax::url::UrlParts;
+use tidegate_entity::validate::rejection::Rejection;
 use uuid::Uuid;
 
 use crate::console::pages::config::form::entries::{FormEntries, text_of};
@@ -177,7 +178,7 @@ pub(super) fn problems(operations: &[Creation], answer: &Value) -> FormProblems 
     for (member, errors) in members {
         let origin = failed.origins.iter().chain(&[("tags", "tags")]).find(|(name, _)| *name == member.as_str());
         let field = origin.map_or("", |(_, field)| *field);
-        if error["name"] == "unique constraint violation" {
+        if error["code"] == Rejection::UNIQUE_CODE {
             problems.add(field, &format!("one of the {} has this {member} already", failed.kind.name));
         } else if field == "url" || field.is_empty() {
             problems.add_all(field, &format!("{member}: "), errors);
