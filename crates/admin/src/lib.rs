@@ -6,6 +6,7 @@
 //! a small table of fixed paths.
 
 mod access;
+pub mod answers;
 mod api;
 mod caller;
 mod compat;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::json;
 use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::declare::check::UNKNOWN;
 use tidegate_entity::declare::rules::value_at;
@@ -15,6 +15,7 @@ use uuid::Uuid;
 
 use crate::access::identity::RESERVED_NAMES;
 use crate::access::token::{NamedToken, TokenSecret};
+use crate::answers::tokens::{IssuedToken, ShownToken};
 use crate::entities::address::EntityAddress;
 use crate::entities::list::PageRequest;
 use crate::entities::planned_write::PlannedWrite;
@@ -70,7 +71,7 @@ fn list(entities: &EntityApi<'_>, request: &AdminRequest<'_>) -> ReplyResult {
     let asked = PageRequest::parse(TOKENS, &request.query)?;
     let page = entities.ledger.read(|catalog| catalog.page(TOKENS, &ListFilter::default(), asked.after, asked.size));
     let is_valid = |token: &&Arc<Entity>| !expired(TOKENS, &token.doc(), entities.now_s);
-    let data = page.entities.iter().filter(is_valid).map(|token| shown(entities, token)).collect();
+    let data = page.entities.iter().filter(is_valid).map(|token| json!(shown(entities, token))).collect();
     Ok(reply::page(data, asked.next(request.path, page.next)))
 }
 
@@ -93,20 +94,17 @@ fn plan_creation(entities: EntityApi<'_>, mut input: Doc, is_open: bool) -> Resu
             return Ok(reply::unexpected(&"a new token was not created"));
         };
         NamedToken::of(&token).map_err(|reason| invalid("scope", &reason))?;
-        let mut body = shown(&entities, &token);
-        body["token"] = text.as_str().into();
-        if is_open {
-            body["warning"] = UNPROTECTED.into();
-        }
+        let warning = is_open.then(|| UNPROTECTED.to_owned());
+        let body = IssuedToken { shown: shown(&entities, &token), token: text.clone(), warning };
         Ok(reply::json(StatusCode::CREATED, &body))
     }))
 }
 
 /// Returns a token without the values that are derived from its secret.
-fn shown(entities: &EntityApi<'_>, token: &Entity) -> Value {
+fn shown(entities: &EntityApi<'_>, token: &Entity) -> ShownToken {
     let doc = tidegate_entity::write::present(TOKENS, token.doc(), entities.plugins, entities.now_s);
-    let members = ["id", "name", "role", "scope", "ttl", "created_at"];
-    members.into_iter().map(|name| (name, json!(value_at(&doc, name)))).collect()
+    // A token that this version cannot read is still listed, so that it can be deleted.
+    serde_json::from_value(doc.into()).unwrap_or_else(|_| ShownToken { id: token.id(), ..ShownToken::default() })
 }
 
 fn warned(reply: Reply, is_open: bool) -> Reply {

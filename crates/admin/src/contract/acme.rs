@@ -1,8 +1,9 @@
 //! The operations of the plugin `acme`.
 
+use crate::answers::acme::AcmeNames;
 use crate::contract::operation::{ApiOperation, PathOperations, json};
-use crate::contract::shape::JsonShape::{Boolean, Integer, List, Named, Nullable, Object, Text, Word};
-use crate::contract::shape::{JsonMember, JsonShape, member, optional};
+use crate::contract::shape::JsonShape::{Boolean, Integer, List, Named, Nullable, Object, Text};
+use crate::contract::shape::{JsonMember, JsonShape, member, optional, shape_of};
 use crate::contract::shared::MESSAGE;
 
 pub(crate) const ACT: PathOperations = &[
@@ -43,7 +44,7 @@ pub(crate) const NAMES: PathOperations = &[ApiOperation::own(
     "GET",
     "list_acme_names",
     "Lists the names of the plugin `acme` with their expiry, next attempt and last error.",
-    &[json(200, "The names.", Object(&[member("data", List(&NAME), "The names in alphabetical order.")]))],
+    &[json(200, "The names.", shape_of::<AcmeNames>())],
 )];
 
 const HOST: JsonMember = member("host", Text, "The domain name.");
@@ -68,22 +69,5 @@ const SHOWN: JsonShape = Named(
         member("pubkey_type", Text, "`rsaEncryption` or `id-ecPublicKey`."),
         NEXT_ATTEMPT,
         LAST_ERROR,
-    ]),
-);
-
-const NAME: JsonShape = Named(
-    "AcmeName",
-    &Object(&[
-        HOST,
-        member(
-            "state",
-            Word(&["valid", "waiting", "ordering", "failing", "own_certificate", "not_renewed"]),
-            "`own_certificate`: an SNI of yours serves the name. `not_renewed`: the config no longer asks for it.",
-        ),
-        member("expires_at", Nullable(&Integer), "The end of the certificate's validity in Unix seconds."),
-        NEXT_ATTEMPT,
-        member("failures", Integer, "The number of orders that have failed in a row."),
-        LAST_ERROR,
-        member("node", Nullable(&Text), "The node that orders now, or else the one that received the certificate."),
     ]),
 );

@@ -1,7 +1,8 @@
 //! Declarations of what the endpoints accept and return. The rows of the endpoint tables refer to them, and the
 //! OpenAPI description and `docs/reference/admin-api.md` are generated from them.
 //!
-//! Not derived from Rust types, because most responses are built with `json!` in Kong's irregular formats.
+//! The shapes of most of tidegate's own answers are derived from their types in `answers`. Requests, Kong's irregular
+//! formats, and the types that nodes also send to each other are declared here.
 //! `tests/counterparts/openapi.py` compares the declarations with the responses of running nodes.
 
 pub(crate) mod acme;

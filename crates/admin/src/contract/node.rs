@@ -1,11 +1,10 @@
 //! The operations that show or change one node, and those of the status listener.
 
-use crate::contract::cluster::{ID_AND_NAME, LIMIT_MODE};
+use crate::answers::counters::LimitMode;
+use crate::answers::explanation::Explanation;
 use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, empty, json};
-use crate::contract::shape::JsonShape::{
-    Any, Boolean, Either, Integer, List, Map, Named, Nullable, Object, Text, Uuid, Word,
-};
-use crate::contract::shape::{JsonMember, JsonShape, member, optional};
+use crate::contract::shape::JsonShape::{Any, Boolean, Either, Integer, List, Map, Named, Object, Text, Uuid, Word};
+use crate::contract::shape::{JsonMember, JsonShape, member, optional, shape_of};
 use crate::contract::shared::{ERROR, MESSAGE};
 
 const ROOT_OPERATION: ApiOperation<'static> = ApiOperation::kong(
@@ -151,7 +150,7 @@ pub(crate) const EXPLAIN: PathOperations = &[ApiOperation::own(
     "GET",
     "explain_request",
     "Shows the route, plugins and targets that a request would get, without sending it.",
-    &[json(200, "The explanation.", EXPLANATION)],
+    &[json(200, "The explanation.", shape_of::<Explanation>())],
 )
 .query(&[
     member("url", Text, "The URL of the request, or only its path."),
@@ -253,7 +252,7 @@ const NODE_STATUS: JsonShape = Named(
             "Absent with `database = off`.",
         ),
         optional("configuration_hash", Text, "The hash of the configuration, only with `database = off`."),
-        member("limits", LIMIT_MODE, "How this node decides limits."),
+        member("limits", shape_of::<LimitMode>(), "How this node decides limits."),
     ]),
 );
 
@@ -263,73 +262,3 @@ const MEMORY_SIZE: JsonShape = Either(&[Integer, Text]);
 const fn memory(name: &'static str) -> JsonMember {
     member(name, MEMORY_SIZE, "The resident memory: a number with `unit=b`, else a text with the unit.")
 }
-
-const EXPLANATION: JsonShape = Named(
-    "Explanation",
-    &Object(&[
-        member(
-            "request",
-            Object(&[
-                member("method", Text, "The method."),
-                member("host", Text, "The host; empty if the request has none."),
-                member("path", Text, "The normalised path."),
-                member("query", Nullable(&Text), "The query string."),
-            ]),
-            "The request as the router sees it.",
-        ),
-        member("route", Nullable(&ID_AND_NAME), "The route that matches."),
-        member("service", Nullable(&ID_AND_NAME), "The service of this route."),
-        member("consumer", Nullable(&ID_AND_NAME), "The given consumer, or else the owner of the request's API key."),
-        member("note", Nullable(&Text), "How the consumer was found, or what is missing without one."),
-        member("result", Text, "Whether the request is forwarded, or else which status the client gets."),
-        member(
-            "candidates",
-            List(&Object(&[
-                member("route", ID_AND_NAME, "The route."),
-                member(
-                    "lost",
-                    Text,
-                    "`priority` if the route matches too, `service is disabled`, or else the field that does not match.",
-                ),
-            ])),
-            "Up to 20 other routes that match, or would match but for one field.",
-        ),
-        member(
-            "plugins",
-            List(&Object(&[
-                member("name", Text, "The name of the plugin."),
-                member("id", Uuid, "The id of the plugin entity."),
-                member("priority", Integer, "Plugins with a higher priority run first."),
-                member("scope", Text, "`global`, or the scopes of the entity, such as `route and consumer`."),
-            ])),
-            "The plugins that run, in their order.",
-        ),
-        member("upstream", Nullable(&DESTINATION), "Where the request is sent."),
-    ]),
-);
-
-const DESTINATION: JsonShape = Named(
-    "ExplainedUpstream",
-    &Object(&[
-        member("uri", Text, "The path and query that the target receives."),
-        optional("id", Uuid, "The id of the upstream, if the host of the service names one."),
-        optional("name", Text, "The name of this upstream."),
-        member("selection", Text, "The rule by which a target is selected."),
-        member(
-            "targets",
-            List(&Either(&[
-                Text,
-                Named(
-                    "ExplainedTarget",
-                    &Object(&[
-                        member("target", Nullable(&Text), "The host and port of the target."),
-                        member("address", Text, "The address that the host resolves to."),
-                        member("weight", Nullable(&Integer), "The weight of the target."),
-                        member("region", Nullable(&Text), "The region of the target."),
-                    ]),
-                ),
-            ])),
-            "Up to 10 targets in the order of the tries, or the host and port of the service as a string.",
-        ),
-    ]),
-);

@@ -1,5 +1,6 @@
 //! The structure of a JSON value in a request or response.
 
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use tidegate_entity::Kind;
 
 /// The structure of a JSON value.
@@ -23,6 +24,8 @@ pub(crate) enum JsonShape {
     Page(&'static JsonShape),
     /// A shape with a name, which becomes the name of a type in generated clients.
     Named(&'static str, &'static JsonShape),
+    /// The shape of a Rust type; see [`shape_of`].
+    Derived(fn(&mut SchemaGenerator) -> Schema),
     Entity(Kind, EntityForm),
     EntityPage(Kind),
     /// An entity as responses show it, with additional members.
@@ -48,6 +51,11 @@ pub(crate) struct JsonMember {
     /// One or two sentences. May be empty in the formats of Kong.
     pub text: &'static str,
     pub is_required: bool,
+}
+
+/// Returns the shape in which a type of `answers` is written.
+pub(crate) const fn shape_of<T: JsonSchema>() -> JsonShape {
+    JsonShape::Derived(SchemaGenerator::subschema_for::<T>)
 }
 
 /// Declares a member that is always present.

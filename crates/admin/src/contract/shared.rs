@@ -1,6 +1,6 @@
 //! Query arguments and shapes that many operations have.
 
-use crate::contract::shape::JsonShape::{Any, Boolean, Integer, List, Map, Named, Nullable, Object, Text, Uuid, Word};
+use crate::contract::shape::JsonShape::{Any, Boolean, Integer, List, Map, Named, Nullable, Object, Text, Word};
 use crate::contract::shape::{JsonMember, JsonShape, member, optional};
 
 pub(crate) const SIZE: JsonMember =
@@ -28,8 +28,6 @@ pub(crate) const NEXT_OFFSET: JsonMember =
 
 pub(crate) const MESSAGE: JsonShape = Named("Message", &Object(&[member("message", Text, "The result in words.")]));
 
-pub(crate) const REFERENCE: JsonShape = Named("Reference", &Object(&[member("id", Uuid, "The id of the entity.")]));
-
 pub(crate) const ERROR: JsonShape = Named(
     "Error",
     &Object(&[
@@ -43,6 +41,7 @@ pub(crate) const ERROR: JsonShape = Named(
         optional("error", Map(&Any), "The error of this operation."),
         optional("missing", List(&Text), "The nodes that had not applied the write when `wait` timed out."),
         optional("conflicts", List(&Map(&Any)), "The entities that keep the history from going back."),
+        optional("node_id", Text, "The node that cannot be removed."),
         optional("request_id", Text, "A random id."),
     ]),
 );

@@ -4,34 +4,17 @@ use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use http::{Method, StatusCode};
-use serde::Serialize;
 use serde_json::{Value, json};
-use tidegate_snapshot::acme::{NameReport, NameState, OrderRefusal};
+use tidegate_snapshot::acme::{NameReport, OrderRefusal};
 use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use crate::answers::acme::{AcmeName, AcmeNames};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::typed;
-
-/// The response to `GET /acme/names`.
-#[derive(Serialize)]
-pub(crate) struct AcmeNames {
-    pub data: Vec<AcmeName>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct AcmeName {
-    pub host: String,
-    pub state: NameState,
-    pub expires_at: Option<i64>,
-    pub next_attempt_at: Option<i64>,
-    failures: u32,
-    pub last_error: Option<String>,
-    pub node: Option<String>,
-}
 
 /// Handles `POST /acme`, which orders a certificate for one name, and `PATCH /acme`, which starts renewals.
 pub(crate) async fn act(handles: &AdminHandles, request: AdminRequest<'_>) -> Reply {

@@ -18,14 +18,14 @@ use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use uuid::Uuid;
 
+use crate::answers::shared::ClusterRows;
 use crate::entities::address::EntityAddress;
-use crate::handles::AdminHandles;
 use crate::handles::audit_log::AuditEntry;
-use crate::handles::node_answers;
 use crate::handles::node_queries::AUDIT;
+use crate::handles::{AdminHandles, node_answers};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{DRY_RUN, REVISION, Reply, ReplyResult};
-use crate::message::typed::{self, ClusterRows};
+use crate::message::typed;
 use crate::paths::AdminEndpoint;
 use crate::redaction::exists;
 

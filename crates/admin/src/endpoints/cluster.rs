@@ -7,22 +7,23 @@ use std::sync::Weak;
 
 use futures_util::future::OptionFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use tidegate_base::pace;
 use tidegate_base::version::split_build;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
-use tidegate_cluster::core::view::{ClusterView, Member, MemberState, Reachability};
+use tidegate_cluster::core::view::{ClusterView, Member, MemberState};
 use tidegate_entity::catalog::conflicts::{DanglingReference, KeyConflict};
 use tidegate_entity::{Doc, Kind};
 use tidegate_lua::custom::registry;
 use tidegate_plugins::bundled;
-use tidegate_proto::Revision;
 use uuid::Uuid;
 
+use crate::answers::cluster::{ClusterReport, NodeProblem, RemovalRefusal, ShownMember};
+use crate::answers::conflicts::{ConflictReport, DeletedEntity, ShownConflict, ShownReference};
+use crate::answers::counters::LimitMode;
+use crate::answers::word::Word;
 use crate::endpoints::info::uuid_of_node;
-use crate::endpoints::limits::LimitMode;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::query::{encode_offset, link};
@@ -36,75 +37,6 @@ const MISSING_PLUGINS_MAX: usize = 5;
 
 const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
 
-/// The response to `GET /cluster`.
-#[derive(Serialize)]
-pub(crate) struct ClusterReport {
-    cluster_id: String,
-    #[serde(rename = "self")]
-    pub me: String,
-    pub converged: bool,
-    pub revision: Revision,
-    pub nodes: Vec<ShownMember>,
-    pub limits: LimitMode,
-    pub problems: Vec<NodeProblem>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ShownMember {
-    pub node_id: String,
-    pub region: String,
-    pub address: String,
-    #[serde(serialize_with = "state_name")]
-    pub state: MemberState,
-    incarnation: u64,
-    pub version: String,
-    pub build: Option<String>,
-    pub revision: Revision,
-    /// 0 for this node, and `None` for a peer whose round trip was not measured yet.
-    pub rtt_ms: Option<f64>,
-    pub last_heard_ms: u64,
-    #[serde(serialize_with = "reachability_name")]
-    pub reachable: Reachability,
-    pub draining: bool,
-    #[serde(serialize_with = "relation_name")]
-    pub database: Option<DatabaseRelation>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct NodeProblem {
-    code: &'static str,
-    pub message: String,
-}
-
-/// The response to `GET /cluster/conflicts`.
-#[derive(Serialize)]
-pub(crate) struct ConflictReport {
-    pub conflicts: Vec<ShownConflict>,
-    pub dangling: Vec<ShownReference>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ShownConflict {
-    pub kind: &'static str,
-    pub key: Doc,
-    pub winner: Uuid,
-    pub losers: Vec<Uuid>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ShownReference {
-    pub kind: &'static str,
-    pub id: Uuid,
-    pub field: &'static str,
-    pub to: DeletedEntity,
-}
-
-#[derive(Serialize)]
-pub(crate) struct DeletedEntity {
-    pub kind: &'static str,
-    pub id: Uuid,
-}
-
 /// `GET /cluster`: the members of the cluster as this node sees them.
 pub(crate) fn show(handles: &AdminHandles) -> Reply {
     let view = handles.cluster.view();
@@ -115,7 +47,10 @@ pub(crate) fn show(handles: &AdminHandles) -> Reply {
         revision: view.vector.revision(),
         nodes: view.nodes.iter().map(shown).collect(),
         limits: LimitMode::new(&view, &handles.cluster.stats().limits),
-        problems: problems(handles, &view).into_iter().map(|(code, message)| NodeProblem { code, message }).collect(),
+        problems: problems(handles, &view)
+            .into_iter()
+            .map(|(code, message)| NodeProblem { code: code.to_owned(), message })
+            .collect(),
         cluster_id: view.cluster_id,
         me: view.me,
     })
@@ -180,8 +115,9 @@ pub(crate) async fn remove(handles: &AdminHandles, key: &str) -> Reply {
     let has_usage = OptionFuture::from(usage.clone().map(|usage| usage.has_node(key.to_owned()))).await == Some(true);
     let Some(node_id) = found.or_else(|| (has_usage || is_named_by_weights(handles, key)).then(|| key.to_owned()))
     else {
-        let text = format!("cannot remove the node '{key}': it is not a member; 'tidegate cluster status' lists them");
-        return reply::message(StatusCode::NOT_FOUND, &text);
+        let message =
+            format!("cannot remove the node '{key}': it is not a member; 'tidegate cluster status' lists them");
+        return reply::json(StatusCode::NOT_FOUND, &RemovalRefusal { message, node_id: Some(key.to_owned()) });
     };
     let Err(state) = handles.cluster.remove(&node_id) else {
         tracing::info!(peer = node_id, "node removed from the cluster: requested by DELETE /cluster/nodes");
@@ -192,8 +128,8 @@ pub(crate) async fn remove(handles: &AdminHandles, key: &str) -> Reply {
         MemberState::Suspect => "try again in some seconds, when it counts as dead",
         MemberState::Alive | MemberState::Dead | MemberState::Left => "run 'tidegate cluster leave' on that node",
     };
-    let text = format!("cannot remove the node '{node_id}': it is {}; {way_out}", state.name());
-    reply::message(StatusCode::CONFLICT, &text)
+    let message = format!("cannot remove the node '{node_id}': it is {}; {way_out}", state.name());
+    reply::json(StatusCode::CONFLICT, &RemovalRefusal { message, node_id: Some(node_id) })
 }
 
 /// Whether the weights of strict limits name a node. They may do so long after the members have dropped it.
@@ -305,29 +241,17 @@ fn node(member: &Member, is_me: bool, database: Option<DatabaseRelation>) -> Sho
         node_id: member.node_id.clone(),
         region: member.region.clone(),
         address: member.address.clone(),
-        state: member.state,
+        state: member.state.into(),
         incarnation: member.incarnation,
         version: version.to_owned(),
         build: build.map(str::to_owned),
         revision: member.revision,
         rtt_ms: if is_me { Some(0.0) } else { member.rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) },
         last_heard_ms: member.since_last_heard_ms,
-        reachable: member.reachable,
+        reachable: member.reachable.into(),
         draining: member.draining,
-        database,
+        database: database.map(Word::Known),
     }
-}
-
-fn state_name<S: Serializer>(state: &MemberState, out: S) -> Result<S::Ok, S::Error> {
-    state.name().serialize(out)
-}
-
-fn reachability_name<S: Serializer>(reachability: &Reachability, out: S) -> Result<S::Ok, S::Error> {
-    reachability.name().serialize(out)
-}
-
-fn relation_name<S: Serializer>(relation: &Option<DatabaseRelation>, out: S) -> Result<S::Ok, S::Error> {
-    relation.map(DatabaseRelation::name).serialize(out)
 }
 
 /// Returns the nodes that are shown as data planes: all that have not left the cluster. Kong, in contrast, removes a

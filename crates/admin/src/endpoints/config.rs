@@ -10,7 +10,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use http::header::{HeaderMap, HeaderValue, RETRY_AFTER};
 use http::{Method, Response, StatusCode};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tidegate_base::clock::unix_s;
 use tidegate_base::hex::hex;
 use tidegate_base::lock::Lock;
@@ -24,6 +24,7 @@ use tidegate_proto::Revision;
 use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
 
+use crate::answers::shared::ExportedConfig;
 use crate::endpoints::config_reply;
 use crate::endpoints::usage::credits;
 use crate::entities::AdminRequest;
@@ -117,7 +118,7 @@ impl ConfigLoader {
     fn export(&self, handles: &AdminHandles, more: Vec<Arc<Entity>>) -> Reply {
         let (mut entities, _) = handles.ledger.entities();
         entities.extend(more);
-        reply::ok(&json!({ "config": declarative::export(&entities, &handles.plugins) }))
+        reply::ok(&ExportedConfig { config: declarative::export(&entities, &handles.plugins) })
     }
 
     /// `POST /config`: replaces the configuration. Run this in the background, since a large configuration takes long

@@ -4,12 +4,12 @@
 //! forecast, and reports the mode "degraded". The status is no error then, or health checks would remove a node that
 //! serves requests normally.
 
-use serde::Serialize;
-use serde_json::{Value, json};
 use tidegate_base::order::Order;
 use tidegate_cluster::core::view::{ClusterView, CounterUsage, LimitStats, Member, MemberState};
 use tidegate_limits::counter::{AnyPeriod, Window};
 
+use crate::answers::counters::{CountCoverage, CounterList, LimitMode, LimitSummary, NodeCounter};
+use crate::answers::shared::EntityId;
 use crate::endpoints::overview::counters;
 use crate::endpoints::usage::current_limits::{self, CurrentLimit};
 use crate::handles::AdminHandles;
@@ -18,25 +18,13 @@ use crate::message::reply::{self, Reply};
 
 /// Number of counters in the response of `GET /cluster/limits` if the query has no `size`.
 const SIZE_DEFAULT: usize = 20;
-/// Maximum number of unreachable peers that `LimitMode::Degraded` lists by name.
+/// Maximum number of unreachable peers that the reason of a degraded mode lists by name.
 const LISTED_MAX: usize = 10;
-
-/// Which nodes' counts this node uses to decide limits.
-#[derive(Debug, PartialEq, Eq, Serialize)]
-#[serde(tag = "mode", content = "reason", rename_all = "lowercase")]
-pub(crate) enum LimitMode {
-    /// The node is not connected to other nodes and uses only its own counts.
-    Solo,
-    /// The node uses the counts of all members.
-    Whole,
-    /// The counts of some members are missing or out of date, for the given reason.
-    Degraded(String),
-}
 
 impl LimitMode {
     pub(crate) fn new(view: &ClusterView, stats: &LimitStats) -> Self {
         if !view.has_mesh() {
-            return Self::Solo;
+            return Self { mode: CountCoverage::Solo.into(), reason: None };
         }
         let unreachable: Vec<&Member> = view
             .nodes
@@ -59,11 +47,15 @@ impl LimitMode {
             1 => reasons.push("the counts of one peer are stale".to_owned()),
             count => reasons.push(format!("the counts of {count} peers are stale")),
         }
-        if reasons.is_empty() { Self::Whole } else { Self::Degraded(reasons.join(", ")) }
+
+        match reasons.is_empty() {
+            true => Self { mode: CountCoverage::Whole.into(), reason: None },
+            false => Self { mode: CountCoverage::Degraded.into(), reason: Some(reasons.join(", ")) },
+        }
     }
 
     pub(crate) fn is_degraded(&self) -> bool {
-        matches!(self, Self::Degraded(_))
+        self.mode == CountCoverage::Degraded
     }
 }
 
@@ -82,13 +74,16 @@ pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: 
     };
     let view = handles.cluster.view();
     let stats = handles.cluster.stats().limits;
-    let rows = Vec::from_iter(most_used(handles, size).iter().map(|(usage, current)| row(usage, current, identifiers)));
-    let mut summary = json!(LimitMode::new(&view, &stats));
-    summary["counters"] = stats.counters.into();
-    summary["tracked"] = stats.tracked.into();
-    summary["stale_peers"] = stats.disconnected_peers.into();
-    summary["offset_ms"] = stats.offset_ms.into();
-    reply::ok(&json!({ "self": view.me, "summary": summary, "data": rows }))
+    let summary = LimitSummary {
+        mode: LimitMode::new(&view, &stats),
+        counters: stats.counters,
+        tracked: stats.tracked,
+        stale_peers: stats.disconnected_peers,
+        offset_ms: stats.offset_ms,
+    };
+
+    let data = most_used(handles, size).iter().map(|(usage, current)| row(usage, current, identifiers)).collect();
+    reply::ok(&CounterList { me: view.me, summary, data })
 }
 
 /// Returns the fullest counters with the limits that apply now, including their credits.
@@ -117,27 +112,27 @@ fn most_used(handles: &AdminHandles, size: usize) -> Vec<(CounterUsage<AnyPeriod
     current
 }
 
-/// Returns a counter as JSON. Times are Unix seconds; the forecast is rounded to one decimal.
-fn row(row: &CounterUsage<AnyPeriod>, current: &CurrentLimit, identifiers: bool) -> Value {
+/// Returns a counter as the answer has it. The forecast is rounded to one decimal.
+fn row(row: &CounterUsage<AnyPeriod>, current: &CurrentLimit, identifiers: bool) -> NodeCounter {
     let window = Window::at(row.period, row.window_start_s);
     let name = current.name.as_ref();
-    json!({
-        "limit": row.limit,
-        "period": row.period.to_string(),
-        "limit_by": name.map(|name| &name.limit_by),
-        "identifier": name.filter(|_| identifiers).map(|name| name.identifier.as_str()),
-        "key": format!("{:016x}", row.key),
-        "route": name.and_then(|name| name.route).map(|id| json!({ "id": id })),
-        "service": name.and_then(|name| name.service).map(|id| json!({ "id": id })),
-        "window_start": row.window_start_s,
-        "window_end": window.end_s(),
-        "own": row.own,
-        "remote": row.remote,
-        "forecast": (row.forecast * 10.0).round() / 10.0,
-        "remaining": row.remaining,
-        "sources": row.sources,
-        "strict": row.strict,
-    })
+    NodeCounter {
+        limit: row.limit,
+        period: row.period.to_string(),
+        limit_by: name.map(|name| name.limit_by.clone()),
+        identifier: name.filter(|_| identifiers).map(|name| name.identifier.clone()),
+        key: format!("{:016x}", row.key),
+        route: name.and_then(|name| name.route).map(|id| EntityId { id }),
+        service: name.and_then(|name| name.service).map(|id| EntityId { id }),
+        window_start: row.window_start_s,
+        window_end: window.end_s(),
+        own: row.own,
+        remote: row.remote,
+        forecast: (row.forecast * 10.0).round() / 10.0,
+        remaining: row.remaining,
+        sources: row.sources,
+        strict: row.strict,
+    }
 }
 
 #[cfg(test)]
@@ -180,9 +175,11 @@ mod tests {
             assert_eq!(LimitMode::new(&view, &stats), expected);
         };
         use MemberState::{Alive, Dead, Left, Suspect};
-        let degraded = |reason: &str| LimitMode::Degraded(reason.to_owned());
-        check(&[Alive], 0, LimitMode::Whole);
-        check(&[Alive, Alive, Left], 0, LimitMode::Whole);
+        let degraded =
+            |reason: &str| LimitMode { mode: CountCoverage::Degraded.into(), reason: Some(reason.to_owned()) };
+        let plain = |mode: CountCoverage| LimitMode { mode: mode.into(), reason: None };
+        check(&[Alive], 0, plain(CountCoverage::Whole));
+        check(&[Alive, Alive, Left], 0, plain(CountCoverage::Whole));
         check(&[Alive, Suspect, Dead], 0, degraded("n1 (syd) is suspect, n2 (syd) is dead"));
         check(&[Alive, Alive], 1, degraded("the counts of one peer are stale"));
         check(&[Alive, Dead], 2, degraded("n1 (syd) is dead, the counts of 2 peers are stale"));
@@ -197,6 +194,6 @@ mod tests {
             converged: true,
             nodes: vec![Member { address: String::new(), ..alone }],
         };
-        assert_eq!(LimitMode::new(&view, &LimitStats::default()), LimitMode::Solo);
+        assert_eq!(LimitMode::new(&view, &LimitStats::default()), plain(CountCoverage::Solo));
     }
 }

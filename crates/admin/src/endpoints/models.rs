@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use serde::Serialize;
 use tidegate_base::clock::unix_s;
 use tidegate_base::order::Order;
 use tidegate_core::traffic::models::{HOURS_MAX, ModelTotals, ModelUse};
@@ -11,45 +10,13 @@ use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use uuid::Uuid;
 
+use crate::answers::models::{ConsumerRow, ModelFigures, ModelReport, ModelRow};
+use crate::answers::shared::NamedEntity;
 use crate::handles::node_queries::MODELS;
 use crate::handles::{AdminHandles, node_answers};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, ReplyResult};
-use crate::message::typed::{self, NamedEntity};
-
-#[derive(Serialize)]
-pub(crate) struct ModelReport {
-    hours: u64,
-    pub total: ModelFigures,
-    pub models: Vec<ModelRow>,
-    pub consumers: Vec<ConsumerRow>,
-    pub missing: Vec<String>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ModelRow {
-    pub provider: String,
-    pub model: String,
-    pub usage: ModelFigures,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ConsumerRow {
-    #[serde(flatten)]
-    pub row: ModelRow,
-    pub consumer: Option<NamedEntity>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ModelFigures {
-    pub requests: u64,
-    pub prompt_tokens: u64,
-    pub completion_tokens: u64,
-    pub cached_tokens: u64,
-    cache_write_tokens: u64,
-    pub reasoning_tokens: u64,
-    pub cost: f64,
-}
+use crate::message::typed;
 
 /// Responds with the calls of the last `hours` hours of the clock. `size`: maximum number of rows in each list.
 pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {

@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use serde::Serialize;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::order::Order;
 use tidegate_cluster::core::view::Cluster;
@@ -12,23 +11,13 @@ use tidegate_proto::call::messages::ShadowRow;
 use tidegate_proto::call::topics::SHADOW;
 use uuid::Uuid;
 
+use crate::answers::counters::ShadowedClient;
+use crate::answers::shared::{ClusterRows, EntityId};
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, ReplyResult};
-use crate::message::typed::{self, ClusterRows, EntityId};
-
-/// The rows of one subject and instance together. Times are Unix seconds.
-#[derive(Serialize)]
-pub(crate) struct ShadowedClient {
-    pub plugin: EntityId,
-    pub limit_by: String,
-    pub identifier: String,
-    pub requests: u64,
-    pub regions: BTreeMap<String, u64>,
-    first_at: u64,
-    pub last_at: u64,
-}
+use crate::message::typed;
 
 /// Returns this node's answer to `SHADOW`.
 pub(super) fn answer(cluster: &dyn Cluster) -> Vec<ShadowRow> {

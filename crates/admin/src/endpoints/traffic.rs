@@ -3,7 +3,6 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use serde::Serialize;
 use tidegate_base::clock::unix_s;
 use tidegate_core::traffic::history::{RouteTraffic, SECONDS_MAX};
 use tidegate_entity::Kind;
@@ -11,51 +10,16 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_proto::call::messages::{NodeTraffic, TrafficQuery};
 use uuid::Uuid;
 
-use crate::handles::AdminHandles;
-use crate::handles::node_answers;
+use crate::answers::shared::NamedEntity;
+use crate::answers::traffic::{RegionRow, RouteRow, TrafficFigures, TrafficReport};
 use crate::handles::node_queries::TRAFFIC;
+use crate::handles::{AdminHandles, node_answers};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply, ReplyResult};
-use crate::message::typed::{self, NamedEntity};
+use crate::message::typed;
 
 /// Default length of the period in seconds.
 const WINDOW_S: u64 = 60;
-
-#[derive(Serialize)]
-pub(crate) struct TrafficReport {
-    window_s: u64,
-    pub data: Vec<RouteRow>,
-    missing: Vec<String>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct RouteRow {
-    #[serde(flatten)]
-    pub figures: TrafficFigures,
-    /// `None` for the requests that matched no route.
-    pub route: Option<NamedEntity>,
-    pub regions: Vec<RegionRow>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct RegionRow {
-    #[serde(flatten)]
-    pub figures: TrafficFigures,
-    pub region: String,
-}
-
-#[derive(Serialize)]
-pub(crate) struct TrafficFigures {
-    pub requests: u64,
-    pub client_errors: u64,
-    pub server_errors: u64,
-    requests_per_s: f64,
-    client_errors_per_s: f64,
-    server_errors_per_s: f64,
-    pub p50_ms: Option<f64>,
-    p95_ms: Option<f64>,
-    pub p99_ms: Option<f64>,
-}
 
 /// The traffic of a route, in total and by region.
 #[derive(Default)]

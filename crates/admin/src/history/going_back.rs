@@ -1,15 +1,12 @@
 //! `POST /history/{id}/revert`, `POST /history/{id}/restore` and `POST /history/restore`: writes like any other.
 
 use http::StatusCode;
-use serde::Serialize;
 use serde_json::{Value, json};
 use tidegate_base::clock::unix_ms;
 use tidegate_entity::Entity;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::history::format::StoredHistory;
-use tidegate_entity::history::going_back::{
-    GoingBack, HistoryRefusal, HistoryTarget, LeftOutReason, NamedChange, WentBack,
-};
+use tidegate_entity::history::going_back::{GoingBack, HistoryRefusal, HistoryTarget, NamedChange, WentBack};
 use tidegate_entity::history::lines::{self, ChangeLine};
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::validate::rejection::Rejection;
@@ -18,10 +15,10 @@ use uuid::Uuid;
 
 use crate::access::right::Right;
 use crate::access::token::Role;
+use crate::answers::history::{ChangedEntity, HistoryReturn, LeftOutEntity, ShownChange};
 use crate::entities::planned_write::PlannedWrite;
 use crate::entities::{AdminRequest, EntityApi};
 use crate::history::list::no_entry;
-use crate::history::shown::{ChangedEntity, ShownChange};
 use crate::history::time;
 use crate::history::visible::ChangeSieve;
 use crate::message::query::is_on;
@@ -41,30 +38,6 @@ pub(crate) enum WayBack<'a> {
     Revert(&'a str),
     Restore(&'a str),
     RestoreTime,
-}
-
-/// The response to going back.
-#[derive(Serialize)]
-pub(crate) struct HistoryReturn {
-    /// Number of the entries that are undone.
-    pub entries: usize,
-    /// Number of all changes. `changes` has the first ones.
-    pub count: usize,
-    pub changes: Vec<ShownChange>,
-    pub left_out_count: usize,
-    pub left_out: Vec<LeftOutEntity>,
-    pub warnings: Vec<String>,
-    /// Identifies the changes, for the argument `expect`.
-    pub digest: String,
-    /// The argument `to` as a time with its zone.
-    pub to: Option<String>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct LeftOutEntity {
-    #[serde(flatten)]
-    pub entity: ChangedEntity,
-    pub reason: &'static str,
 }
 
 struct ReturnArguments {
@@ -187,14 +160,11 @@ impl HistoryReturn {
         let listed = lines::of_edits(draft, &mut edits).take(LISTED_MAX);
         let changes = listed.filter_map(|line| Some(ShownChange::of(&ChangeLine::parse(&line)?, plugins))).collect();
         let left_out_count = outcome.left_out.len();
-        let left_out = outcome.left_out.into_iter().take(LISTED_MAX).map(|(change, reason)| LeftOutEntity {
-            entity: named(change),
-            reason: match reason {
-                LeftOutReason::Credential => "credential",
-                LeftOutReason::Successor => "successor",
-                LeftOutReason::NotRestorable => "not_restorable",
-            },
-        });
+        let left_out = outcome
+            .left_out
+            .into_iter()
+            .take(LISTED_MAX)
+            .map(|(change, reason)| LeftOutEntity { entity: named(change), reason: reason.into() });
         let to = if let HistoryTarget::RestoreTime(time_ms) = target { Some(time::text_of(time_ms)) } else { None };
         Self {
             entries: outcome.entries,

@@ -4,7 +4,6 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde::Serialize;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::pace;
 use tidegate_entity::Kind;
@@ -17,9 +16,9 @@ use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
 use crate::access::token::Role;
+use crate::answers::history::{EntryPage, HistoryPage, ShownChange, ShownEntry};
 use crate::caller::Caller;
 use crate::entities::EntityApi;
-use crate::history::shown::{ShownChange, ShownEntry};
 use crate::history::time;
 use crate::history::visible::ChangeSieve;
 use crate::message::query::{QueryArguments, encode_offset, link};
@@ -33,27 +32,6 @@ const CHANGES_DEFAULT: usize = 1_000;
 /// Stored bytes of changes after which a response ends. As JSON they take about five times as much.
 const RESPONSE_BYTES: usize = 2 << 20;
 const FILTERS: [&str; 4] = ["kind", "entity", "actor", "since"];
-
-#[derive(Serialize)]
-pub(crate) struct HistoryPage {
-    pub data: Vec<ShownEntry>,
-    pub next: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub offset: Option<String>,
-    /// What the whole history takes, and its bound.
-    pub bytes: usize,
-    pub bytes_max: usize,
-}
-
-/// An entry with one page of its changes.
-#[derive(Serialize)]
-pub(crate) struct EntryPage {
-    #[serde(flatten)]
-    pub entry: ShownEntry,
-    pub next: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub offset: Option<String>,
-}
 
 #[derive(Default)]
 struct HistoryFilter {

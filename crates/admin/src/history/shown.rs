@@ -1,6 +1,5 @@
 //! Entries and changes as responses have them: with masked secrets, and with the fields that differ.
 
-use serde::Serialize;
 use serde_json::Value;
 use tidegate_entity::history::format::HistoryEntry;
 use tidegate_entity::history::lines::{ChangeLine, ChangeNames};
@@ -10,64 +9,18 @@ use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
 
 use crate::access::secrets::masked;
+use crate::answers::history::{
+    ChangeOperation, ChangedEntity, ChangedParent, FieldDifference, ShownChange, ShownEntry,
+};
 
 /// The members that every write of an entity has or changes.
 const UNREMARKABLE: [&str; 3] = ["id", "created_at", "updated_at"];
 
-#[derive(Serialize)]
-pub(crate) struct ShownEntry {
-    pub id: Uuid,
-    pub revision: String,
-    /// Unix seconds.
-    pub at: u64,
-    pub actor: Option<String>,
-    pub client: Option<String>,
-    pub consumer: Option<String>,
-    pub action: Option<String>,
-    /// Number of all changes. `changes` may have fewer.
-    pub count: usize,
-    pub complete: bool,
-    pub changes: Vec<ShownChange>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ShownChange {
-    #[serde(flatten)]
-    pub entity: ChangedEntity,
-    /// `created`, `changed` or `deleted`.
-    pub operation: &'static str,
-    pub before: Value,
-    pub after: Value,
-    pub differences: Vec<FieldDifference>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ChangedEntity {
-    pub kind: String,
-    pub id: Uuid,
-    pub name: Option<String>,
-    pub parent: Option<ChangedParent>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ChangedParent {
-    pub kind: String,
-    pub name: String,
-}
-
-/// A value that differs. For a secret, both values are the mask.
-#[derive(Serialize)]
-pub(crate) struct FieldDifference {
-    /// Such as `config.minute`.
-    pub field: String,
-    pub before: Value,
-    pub after: Value,
-}
-
 impl ShownEntry {
     pub(super) fn new(entry: HistoryEntry, changes: Vec<ShownChange>) -> Self {
         let HistoryEntry { id, revision, at_ms, actor, client, consumer, action, count, is_incomplete, .. } = entry;
-        let (at, complete) = (at_ms / 1_000, !is_incomplete);
+        let at = at_ms / 1_000;
+        let complete = !is_incomplete;
         Self { id, revision, at, actor, client, consumer, action, count, complete, changes }
     }
 }
@@ -77,19 +30,25 @@ impl ShownChange {
     pub(crate) fn of(line: &ChangeLine<'_>, plugins: &Plugins) -> Self {
         let entity = ChangedEntity::new(line.kind, line.id, line.names());
         let Some((kind, before, after)) = line.states() else {
-            return Self { entity, operation: "changed", before: Value::Null, after: Value::Null, differences: vec![] };
+            return Self {
+                entity,
+                operation: ChangeOperation::Changed.into(),
+                before: Value::Null,
+                after: Value::Null,
+                differences: vec![],
+            };
         };
         let operation = match (&before, &after) {
-            (None, _) => "created",
-            (Some(_), Some(_)) => "changed",
-            (Some(_), None) => "deleted",
+            (None, _) => ChangeOperation::Created,
+            (Some(_), Some(_)) => ChangeOperation::Changed,
+            (Some(_), None) => ChangeOperation::Deleted,
         };
         let clear = [before, after].map(|doc| doc.map(|doc| presented(kind, doc)));
         let shown = clear.clone().map(|doc| Value::from(doc.map(|doc| masked(kind, doc, plugins))));
         let mut differences = Vec::new();
         compare("", clear.map(Value::from).each_ref(), shown.each_ref(), &mut differences);
         let [before, after] = shown;
-        Self { entity, operation, before, after, differences }
+        Self { entity, operation: operation.into(), before, after, differences }
     }
 }
 

@@ -15,6 +15,8 @@ use tidegate_store::StoreError;
 use tidegate_store::ledger::WriteError;
 use uuid::Uuid;
 
+use crate::answers::shared::{ListPage, PlainMessage};
+
 pub(crate) type Reply = Response<Bytes>;
 
 /// The result of a handler. `rejected` converts its error to a response.
@@ -62,7 +64,7 @@ pub(crate) fn ok(body: &impl Serialize) -> Reply {
 }
 
 pub(crate) fn message(status: StatusCode, text: &str) -> Reply {
-    json(status, &json!({ "message": text }))
+    json(status, &PlainMessage { message: text.to_owned() })
 }
 
 pub(crate) fn bad_request(text: &str) -> Reply {
@@ -240,8 +242,6 @@ fn of_type(status: StatusCode, media_type: HeaderValue, body: impl Into<Bytes>) 
 /// Returns a page of a list: `{"data": […], "next": …, "offset": …}`. The argument `next` has the offset and the path
 /// of the next page. On the last page it is `None`: the reply's `next` is null and its `offset` is missing.
 pub(crate) fn page(data: Vec<Value>, next: Option<(String, String)>) -> Reply {
-    match next {
-        Some((offset, next)) => ok(&json!({ "data": data, "next": next, "offset": offset })),
-        None => ok(&json!({ "data": data, "next": null })),
-    }
+    let (offset, next) = next.unzip();
+    ok(&ListPage { data, next, offset })
 }

@@ -7,36 +7,13 @@ use std::any::Any;
 use std::sync::Arc;
 
 use http::StatusCode;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::Serialize;
 use tidegate_entity::syntax::excerpt::shorten;
-use tidegate_entity::validate::foreign_id;
-use uuid::Uuid;
 
 use crate::message::reply::{self, Reply};
 
 /// The value whose JSON is the body of a response.
 pub(crate) type TypedBody = Arc<dyn Any + Send + Sync>;
-
-/// Rows that all nodes have contributed to.
-#[derive(Serialize)]
-pub(crate) struct ClusterRows<T> {
-    pub data: Vec<T>,
-    /// Ids of the nodes that did not answer.
-    pub missing: Vec<String>,
-}
-
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct EntityId {
-    pub id: Uuid,
-}
-
-#[derive(Serialize)]
-pub(crate) struct NamedEntity {
-    pub id: Uuid,
-    /// `None` if the entity has no name, or was deleted.
-    pub name: Option<String>,
-}
 
 /// The error for a query argument with an invalid value.
 #[derive(Debug, Serialize)]
@@ -44,13 +21,6 @@ pub(crate) struct InvalidArgument {
     #[serde(skip)]
     pub name: &'static str,
     pub message: String,
-}
-
-impl EntityId {
-    /// Reads a foreign key of an entity; `None` if it is null.
-    pub(crate) fn of(foreign_key: &Value) -> Option<Self> {
-        foreign_id(foreign_key).map(|id| Self { id })
-    }
 }
 
 impl InvalidArgument {

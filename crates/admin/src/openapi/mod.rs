@@ -2,10 +2,11 @@
 //!
 //! Not an OpenAPI crate: those derive schemas from Rust types, and entities are declared in tables.
 
+mod derived;
 mod entities;
 mod fields;
 mod paths;
-mod schemas;
+pub(crate) mod schemas;
 
 use serde_json::{Value, json};
 use tidegate_base::version::VERSION;

@@ -10,18 +10,20 @@ use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USE
 use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::descriptions::of_plugin;
 
-use crate::contract::shape::{EntityForm, JsonMember, JsonShape};
-use crate::contract::shared::{NEXT_OFFSET, NEXT_PAGE, REFERENCE};
+use crate::answers::shared::EntityId;
+use crate::contract::shape::{EntityForm, JsonMember, JsonShape, shape_of};
+use crate::contract::shared::{NEXT_OFFSET, NEXT_PAGE};
+use crate::openapi::derived;
 use crate::openapi::fields::{self, FieldSchemas, REFERENCE_INPUT, described, integer, list, nullable, reference};
 
 /// Converts shapes to JSON Schema, and collects the named schemas to which the results refer.
-pub(super) struct NamedSchemas<'a> {
+pub(crate) struct NamedSchemas<'a> {
     plugins: &'a Plugins,
     pub by_name: BTreeMap<String, Value>,
 }
 
 impl<'a> NamedSchemas<'a> {
-    pub(super) fn new(plugins: &'a Plugins) -> Self {
+    pub(crate) fn new(plugins: &'a Plugins) -> Self {
         let foreign_key = json!({
             "type": "object",
             "description": "Identifies an entity by its `id`, or by another unique field such as `name`.",
@@ -29,11 +31,11 @@ impl<'a> NamedSchemas<'a> {
             "additionalProperties": true,
         });
         let mut schemas = Self { plugins, by_name: BTreeMap::from([(REFERENCE_INPUT.to_owned(), foreign_key)]) };
-        schemas.of(REFERENCE);
+        schemas.of(shape_of::<EntityId>());
         schemas
     }
 
-    pub(super) fn of(&mut self, shape: JsonShape) -> Value {
+    pub(crate) fn of(&mut self, shape: JsonShape) -> Value {
         match shape {
             JsonShape::Any => json!({}),
             JsonShape::Text => json!({ "type": "string" }),
@@ -52,6 +54,7 @@ impl<'a> NamedSchemas<'a> {
             JsonShape::Object(members) => self.object(members),
             JsonShape::Page(element) => self.page(*element),
             JsonShape::Named(name, inner) => self.named(name, |schemas| schemas.of(*inner)),
+            JsonShape::Derived(generate) => derived::schema(generate, &mut self.by_name),
             JsonShape::Entity(kind, form) => {
                 self.named(&type_name(singular(kind), form), |schemas| schemas.entity(kind, form))
             }

@@ -7,4 +7,3 @@ pub(crate) mod operations;
 pub(crate) mod show;
 mod stages;
 mod survey;
-pub(crate) mod view;

@@ -12,14 +12,14 @@ use tidegate_entity::rollout::{StoredRollout, changes};
 use tidegate_proto::rollout::{RolloutEvent, RolloutReport, RolloutState};
 
 use crate::access::right::Right;
+use crate::answers::history::ShownChange;
+use crate::answers::rollouts::{RolloutList, RolloutNodeView, RolloutSummary, RolloutView};
 use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
 use crate::handles::AdminHandles;
-use crate::history::shown::ShownChange;
 use crate::message::reply::{self, Reply};
 use crate::message::typed;
 use crate::rollouts::survey::{about, own_report, survey};
-use crate::rollouts::view::{RolloutList, RolloutNodeView, RolloutSummary, RolloutView};
 
 /// A node that still had contact this many ms after an abort has received it.
 const ABORT_SPREAD_MS: u64 = 60_000;
@@ -138,7 +138,7 @@ fn summary(handles: &AdminHandles, caller: &Caller, rollout: &StoredRollout) -> 
     RolloutSummary {
         id: rollout.id,
         name: rollout.name.clone(),
-        state: course.state(),
+        state: course.state().into(),
         reason: reason.map(|reason| visible(handles, caller, reason)),
         actor: rollout.actor.clone(),
         created_at: rollout.created_ms / 1_000,

@@ -2,11 +2,17 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
+
+use serde_json::Value;
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_plugins::bundled;
 
 use crate::contract::operation::{ApiOperation, ResponseContent};
 use crate::contract::shape::{JsonMember, JsonShape};
 use crate::contract::shared::{ERROR, WRITING};
 use crate::endpoints::table;
+use crate::openapi::schemas::NamedSchemas;
 use crate::status;
 
 const INTRODUCTION: &str = "# Admin API
@@ -44,6 +50,8 @@ The setting `status_listen` opens a listener for health checks and metrics. Read
 a token, `POST /status/ready` needs one with the role `admin`. If other machines can connect to the listener, `identifier` in `/cluster/limits`
 is null unless the request has a token of the Admin API without a scope.
 ";
+
+static PLUGINS: LazyLock<Plugins> = LazyLock::new(bundled::declarations);
 
 #[test]
 fn the_reference_page_is_current() {
@@ -97,11 +105,16 @@ fn section(path: &str, operation: &ApiOperation<'_>) -> String {
 }
 
 fn body(heading: &str, shape: JsonShape) -> String {
-    table_of(heading, &nested_rows("", shape))
+    if matches!(shape, JsonShape::Page(_)) {
+        return String::new();
+    }
+    table_of(heading, &nested_rows("", &schema_of(shape)))
 }
 
 fn arguments(query: &[JsonMember]) -> String {
-    let rows = query.iter().map(|one| row(one.name, one, if one.is_required { ", required" } else { "" }));
+    let rows = query
+        .iter()
+        .map(|one| row(one.name, &schema_of(one.shape), one.text, if one.is_required { ", required" } else { "" }));
     table_of("Argument", &rows.collect::<Vec<_>>())
 }
 
@@ -113,56 +126,66 @@ fn table_of(heading: &str, rows: &[String]) -> String {
     }
 }
 
-fn row(path: &str, member: &JsonMember, note: &str) -> String {
-    assert!(member.text.ends_with('.'), "the member {path} of an endpoint of tidegate needs a sentence");
-    format!("| `{path}` | {}{note} | {} |\n", type_of(member.shape), member.text)
+fn row(path: &str, schema: &Value, text: &str, note: &str) -> String {
+    assert!(text.ends_with('.'), "the member {path} of an endpoint of tidegate needs a sentence");
+    format!("| `{path}` | {}{note} | {text} |\n", type_of(schema))
+}
+
+/// Returns the schema of a shape, without references.
+fn schema_of(shape: JsonShape) -> Value {
+    let mut schemas = NamedSchemas::new(&PLUGINS);
+    let mut schema = schemas.of(shape);
+    resolve(&mut schema, &schemas);
+    schema
+}
+
+fn resolve(schema: &mut Value, named: &NamedSchemas<'_>) {
+    match schema {
+        Value::Object(keywords) => {
+            if let Some(Value::String(path)) = keywords.shift_remove("$ref") {
+                keywords.extend(named.by_name[path.rsplit('/').next().unwrap()].as_object().unwrap().clone());
+            }
+            keywords.values_mut().for_each(|inner| resolve(inner, named));
+        }
+        Value::Array(elements) => elements.iter_mut().for_each(|inner| resolve(inner, named)),
+        _ => {}
+    }
 }
 
 /// Returns a row for each member of the value at `path`, at any depth.
-fn nested_rows(path: &str, shape: JsonShape) -> Vec<String> {
+fn nested_rows(path: &str, schema: &Value) -> Vec<String> {
+    let Value::Object(_) = schema else { return Vec::new() };
     let below = |name: &str| if path.is_empty() { name.to_owned() } else { format!("{path}.{name}") };
-    match shape {
-        JsonShape::Nullable(inner) | JsonShape::Named(_, inner) => nested_rows(path, *inner),
-        JsonShape::List(element) => nested_rows(&format!("{path}[]"), *element),
-        JsonShape::Map(values) => nested_rows(&below("*"), *values),
-        JsonShape::Either(shapes) => {
-            shapes.iter().flat_map(|shape| nested_rows(path, *shape)).fold(Vec::new(), |mut rows, row| {
-                if !rows.contains(&row) {
-                    rows.push(row);
-                }
-                rows
-            })
-        }
-        JsonShape::Object(members) => {
-            let rows = members.iter().flat_map(|member| {
-                let path = below(member.name);
-                let own = row(&path, member, if member.is_required { "" } else { ", optional" });
-                std::iter::once(own).chain(nested_rows(&path, member.shape))
-            });
-            rows.collect()
-        }
-        _ => Vec::new(),
+
+    let mut rows = nested_rows(&format!("{path}[]"), &schema["items"]);
+    rows.extend(nested_rows(&below("*"), &schema["additionalProperties"]));
+    for (name, member) in schema["properties"].as_object().into_iter().flatten() {
+        let note = if elements(&schema["required"]).any(|required| required == name) { "" } else { ", optional" };
+        rows.push(row(&below(name), member, member["description"].as_str().unwrap_or_default(), note));
+        rows.extend(nested_rows(&below(name), member));
     }
+    for row in elements(&schema["anyOf"]).flat_map(|alternative| nested_rows(path, alternative)) {
+        if !rows.contains(&row) {
+            rows.push(row);
+        }
+    }
+    rows
 }
 
-fn type_of(shape: JsonShape) -> String {
-    match shape {
-        JsonShape::Any => "any".to_owned(),
-        JsonShape::Text => "string".to_owned(),
-        JsonShape::Uuid => "UUID".to_owned(),
-        JsonShape::Integer => "integer".to_owned(),
-        JsonShape::Number => "number".to_owned(),
-        JsonShape::Boolean => "boolean".to_owned(),
-        JsonShape::Word(words) => format!("`{}`", words.join("`, `")),
-        JsonShape::Nullable(inner) => format!("{} or null", type_of(*inner)),
-        JsonShape::Either(shapes) => shapes.iter().map(|shape| type_of(*shape)).collect::<Vec<_>>().join(" or "),
-        JsonShape::List(element) => format!("list of {}", type_of(*element)),
-        JsonShape::Named(_, inner) => type_of(*inner),
-        JsonShape::Map(_)
-        | JsonShape::Object(_)
-        | JsonShape::Page(_)
-        | JsonShape::Entity(..)
-        | JsonShape::EntityPage(_)
-        | JsonShape::EntityWith(..) => "object".to_owned(),
-    }
+fn type_of(schema: &Value) -> String {
+    let words: Vec<_> = elements(&schema["enum"]).filter_map(Value::as_str).collect();
+    let types = schema["type"].as_str().into_iter().chain(elements(&schema["type"]).filter_map(Value::as_str));
+    let types = types.map(|name| match name {
+        "string" if schema["format"] == "uuid" => "UUID".to_owned(),
+        "string" if !words.is_empty() => format!("`{}`", words.join("`, `")),
+        "array" => format!("list of {}", type_of(&schema["items"])),
+        _ => name.to_owned(),
+    });
+
+    let types: Vec<_> = types.chain(elements(&schema["anyOf"]).map(type_of)).collect();
+    if types.is_empty() { "any".to_owned() } else { types.join(" or ") }
+}
+
+fn elements(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
 }

@@ -6,6 +6,8 @@ use tidegate_entity::validate::foreign_id;
 use uuid::Uuid;
 
 use crate::access::right::Right;
+use crate::answers::conflicts::{ConflictReport, ShownConflict, ShownReference};
+use crate::answers::shared::ClusterRows;
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::pages::config::form::entries::text_of;
 use crate::console::pages::config::form::leaves::MASK;
@@ -14,9 +16,7 @@ use crate::console::pages::config::stored::StoredEntities;
 use crate::console::pages::paging::{Paging, search_form};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::endpoints::cluster::{ConflictReport, ShownConflict, ShownReference};
 use crate::handles::audit_log::AuditEntry;
-use crate::message::typed::ClusterRows;
 use crate::secret_fields::is_secret_of;
 
 const CHANGES: &str = "/console/audit";

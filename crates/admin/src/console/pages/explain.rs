@@ -3,17 +3,15 @@
 use maud::{Markup, html};
 use tidegate_entity::Kind;
 
+use crate::answers::explanation::{ExplainedUpstream, Explanation, HostOrTarget, RouteLoss};
+use crate::answers::shared::NamedEntity;
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::config::route_cards::plugin_table;
 use crate::console::pages::config::stored::StoredEntities;
 use crate::console::pages::request_rows::SERVED_BY;
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::endpoints::explain::explanation::{
-    ExplainedResult, ExplainedUpstream, Explanation, LOWER_PRIORITY, SERVICE_DISABLED,
-};
 use crate::message::query::link;
-use crate::message::typed::NamedEntity;
 
 /// Optional arguments of `GET /debug/match` that have one line, each with its label and its default.
 const OPTIONS: [(&str, &str, &str); 3] = [
@@ -107,19 +105,21 @@ fn other_route_notice(visit: &Visit, explanation: &Explanation) -> Markup {
     let is_named = |route: &NamedEntity, key: &str| route.name.as_deref() == Some(key) || route.id.to_string() == key;
     let is_explained = |key: &str| explanation.route.as_ref().is_some_and(|route| is_named(route, key));
     let Some(served) = visit.argument(SERVED_BY).filter(|served| !is_explained(served)) else { return html! {} };
-    let lost = explanation.candidates.iter().find(|other| is_named(&other.route, served)).map(|other| other.lost);
+    let lost = explanation.candidates.iter().find(|other| is_named(&other.route, served)).map(|other| &other.lost);
+    let needs_headers = matches!(lost, Some(RouteLoss::Mismatch(field)) if field == "headers");
     let sentence = html! {
         "The recorded request was served by the route "
         a href={ "/console/config/routes/" (parts::segment(served)) } { (parts::name(served)) }
         ", unlike the one below. "
-        @if lost == Some("headers") { "That route matches on headers, which are not recorded: enter them above." }
+        @if needs_headers { "That route matches on headers, which are not recorded: enter them above." }
         @else { "Headers and masked arguments are not recorded, and the configuration may have changed since." }
     };
     parts::notice(Tone::Warn, sentence)
 }
 
 fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
-    let Explanation { request, route, service, consumer, note, result, candidates, plugins, upstream } = explanation;
+    let Explanation { request, route, service, consumer, note, result, candidates, plugins, upstream, .. } =
+        explanation;
     html! {
         ol.card.chain aria-label="Steps of the request" {
             li {
@@ -133,15 +133,17 @@ fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
                 h2 { "Route" }
                 p { @if let Some(route) = route { (stored.link(Kind::ROUTES, route.id)) } @else { "No route matches." } }
                 @if !candidates.is_empty() {
-                    details.passed open[route.is_none() || candidates.iter().any(|other| other.lost == SERVICE_DISABLED)] {
+                    details.passed open[route.is_none() || candidates.iter().any(|other| other.lost == RouteLoss::ServiceDisabled)] {
                         summary { "Why not another route?" }
                         ul {
                             @for other in candidates {
                                 li {
                                     "Not " (stored.link(Kind::ROUTES, other.route.id)) ": "
-                                    @if other.lost == LOWER_PRIORITY { "it matches too, but has a lower priority" }
-                                    @else if other.lost == SERVICE_DISABLED { "it matches, but its service is disabled" }
-                                    @else { "the request does not match its " code { (other.lost) } }
+                                    @match &other.lost {
+                                        RouteLoss::LowerPriority => { "it matches too, but has a lower priority" }
+                                        RouteLoss::ServiceDisabled => { "it matches, but its service is disabled" }
+                                        RouteLoss::Mismatch(field) => { "the request does not match its " code { (field) } }
+                                    }
                                 }
                             }
                         }
@@ -155,44 +157,49 @@ fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
                 @if let Some(note) = note { p.hint { "Note: " (parts::text(note)) "." } }
             }
             @if let (Some(service), Some(upstream)) = (service, upstream) {
-                @let (ExplainedUpstream::Host { uri, .. } | ExplainedUpstream::Group { uri, .. }) = upstream;
-                li { h2 { "Service" } p { (stored.link(Kind::SERVICES, service.id)) " receives " code { (parts::text(uri)) } } }
+                li { h2 { "Service" } p { (stored.link(Kind::SERVICES, service.id)) " receives " code { (parts::text(&upstream.uri)) } } }
                 li { h2 { "Targets" } (targets(stored, upstream)) }
             }
             li {
                 h2 { "Result" }
-                @let (tone, subject, words) = match result {
-                    ExplainedResult::Forwarded(words) => (Tone::Good, "The request is ", *words),
-                    ExplainedResult::Refused(words) => (Tone::Warn, "The client gets ", words.as_str()),
+                @let (tone, subject) = match explanation.is_forwarded {
+                    true => (Tone::Good, "The request is "),
+                    false => (Tone::Warn, "The client gets "),
                 };
-                (parts::notice(tone, html! { (subject) (parts::text(words)) "." }))
+                (parts::notice(tone, html! { (subject) (parts::text(result)) "." }))
             }
         }
     }
 }
 
 fn targets(stored: StoredEntities<'_>, upstream: &ExplainedUpstream) -> Markup {
-    match upstream {
-        ExplainedUpstream::Host { targets: [host], .. } => {
-            html! { p { code { (parts::text(host)) } ", the host of the service" } }
+    let mut targets = Vec::new();
+    for tried in &upstream.targets {
+        match tried {
+            HostOrTarget::Host(host) => return html! { p { code { (parts::text(host)) } ", the host of the service" } },
+            HostOrTarget::Target(target) => targets.push(target),
         }
-        ExplainedUpstream::Group { id, name, selection, targets, .. } => html! {
-            // The upstream of an app on Fly.io is no entity.
-            @let link = stored.title(Kind::UPSTREAMS, *id).map(|_| stored.link(Kind::UPSTREAMS, *id));
-            p { "The upstream " (link.unwrap_or_else(|| html! { (parts::name(name)) })) " selects a target: " (parts::text(selection)) "." }
-            @if targets.is_empty() { (parts::notice(Tone::Bad, "No target is available now.")) } @else {
-                (parts::table("Targets in the order of tries", &["Try", "Target", "Address", "Region", ">Weight"], html! {
-                    @for (number, target) in (1_usize..).zip(targets) {
-                        tr {
-                            td { (number) }
-                            td { (parts::text(&target.target)) }
-                            td { (target.address) }
-                            td { (parts::text(target.region.as_deref().unwrap_or_default())) }
-                            td.num { (target.weight) }
-                        }
+    }
+
+    // The upstream of an app on Fly.io is no entity.
+    let name = match upstream.id.filter(|id| stored.title(Kind::UPSTREAMS, *id).is_some()) {
+        Some(id) => stored.link(Kind::UPSTREAMS, id),
+        None => html! { (parts::name(upstream.name.as_deref().unwrap_or_default())) },
+    };
+    html! {
+        p { "The upstream " (name) " selects a target: " (parts::text(&upstream.selection)) "." }
+        @if targets.is_empty() { (parts::notice(Tone::Bad, "No target is available now.")) } @else {
+            (parts::table("Targets in the order of tries", &["Try", "Target", "Address", "Region", ">Weight"], html! {
+                @for (number, target) in (1_usize..).zip(&targets) {
+                    tr {
+                        td { (number) }
+                        td { (parts::text(target.target.as_deref().unwrap_or_default())) }
+                        td { (target.address) }
+                        td { (parts::text(target.region.as_deref().unwrap_or_default())) }
+                        td.num { (target.weight.unwrap_or_default()) }
                     }
-                }))
-            }
-        },
+                }
+            }))
+        }
     }
 }

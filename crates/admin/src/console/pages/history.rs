@@ -4,18 +4,19 @@ use http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_entity::Kind;
+use tidegate_entity::history::going_back::LeftOutReason;
 use uuid::Uuid;
 
 use crate::access::right::Right;
+use crate::answers::history::{
+    ChangeOperation, ChangedEntity, EntryPage, FieldDifference, HistoryPage, HistoryReturn, ShownChange, ShownEntry,
+};
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::audit;
 use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::stored::StoredEntities;
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
-use crate::history::going_back::HistoryReturn;
-use crate::history::list::{EntryPage, HistoryPage};
-use crate::history::shown::{ChangedEntity, FieldDifference, ShownChange, ShownEntry};
 use crate::message::query::link;
 
 const PATH: &str = "/console/history";
@@ -145,7 +146,7 @@ fn confirmation(
                     "weights never go back, and a restore leaves tokens as they are."
                 }
                 @for left in planned.left_out.iter().take(PAGE_SIZE) { div { (subject(&left.entity)) } }
-                @if planned.left_out.iter().any(|left| left.reason == "credential") {
+                @if planned.left_out.iter().any(|left| left.reason == LeftOutReason::Credential) {
                     (visit.post_form(&action, html! {
                         button.danger name="credentials" value="true" { "Include the credentials" }
                     }))
@@ -220,7 +221,7 @@ fn row(entry: &ShownEntry) -> Markup {
                     @if change.entity.kind == Kind::LIMIT_CREDITS.name {
                         div.mono.muted { "amount: " (text_of(&change.after["amount"])) }
                     }
-                    @for it in change.differences.iter().take(ROW_LINES_MAX).filter(|_| change.operation == "changed") {
+                    @for it in change.differences.iter().take(ROW_LINES_MAX).filter(|_| change.operation == ChangeOperation::Changed) {
                         div.mono.muted {
                             (parts::name(&it.field)) ": " (parts::name(&text_of(&it.before))) " → "
                             (parts::name(&text_of(&it.after)))
@@ -269,12 +270,12 @@ fn difference(FieldDifference { field, before, after }: &FieldDifference) -> Mar
 }
 
 fn operation(change: &ShownChange) -> Markup {
-    let tone = match change.operation {
-        "created" => Tone::Good,
-        "deleted" => Tone::Bad,
+    let tone = match change.operation.known() {
+        Some(ChangeOperation::Created) => Tone::Good,
+        Some(ChangeOperation::Deleted) => Tone::Bad,
         _ => Tone::Neutral,
     };
-    parts::badge(tone, change.operation)
+    parts::badge(tone, change.operation.as_str())
 }
 
 fn subject(entity: &ChangedEntity) -> Markup {

@@ -2,10 +2,10 @@
 
 use maud::{Markup, html};
 
+use crate::answers::models::{ConsumerRow, ModelFigures, ModelReport, ModelRow};
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::{self, units};
 use crate::console::visit::Visit;
-use crate::endpoints::models::{ConsumerRow, ModelFigures, ModelReport, ModelRow};
 use crate::message::query::link;
 
 /// Number of rows in each table.

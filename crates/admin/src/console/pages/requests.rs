@@ -8,11 +8,11 @@ use maud::{Markup, html};
 use tidegate_core::traffic::requests::FeedEvent;
 use tidegate_proto::call::messages::NodeEvent;
 
+use crate::answers::traffic::FailureList;
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::request_rows::{self, COLUMNS, FAILURES_PATH, LIVE_PATH as PATH};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
-use crate::endpoints::overview::failures::FailureList;
 use crate::message::query::link;
 
 /// An argument of the Admin API with its label and an example.

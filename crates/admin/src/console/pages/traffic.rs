@@ -5,13 +5,13 @@ use http::StatusCode;
 use maud::{Markup, html};
 use tidegate_base::order::Order;
 
+use crate::answers::timeline::{LatencyBucket, StatusCounts, TimelineReport};
+use crate::answers::traffic::{RegionRow, RouteRow, TrafficFigures, TrafficReport};
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::chart::{self, ChartLayer};
 use crate::console::parts::units::{self, or_unknown, part};
 use crate::console::parts::{self, segment};
 use crate::console::visit::Visit;
-use crate::endpoints::overview::timeline::{LatencyBucket, StatusCounts, TimelineReport};
-use crate::endpoints::traffic::{RegionRow, RouteRow, TrafficFigures, TrafficReport};
 use crate::message::query::link;
 
 const PATH: &str = "/console/traffic";

@@ -10,12 +10,12 @@ use tidegate_core::traffic::cause::Responder;
 use tidegate_proto::call::messages::TargetProblem;
 use uuid::Uuid;
 
+use crate::answers::traffic::FailureList;
+use crate::answers::upstreams::{ShownTarget, ShownUpstream, UpstreamReport};
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::request_rows::FAILURES_PATH;
 use crate::console::parts::{self, Tone, chart, segment, units};
 use crate::console::visit::Visit;
-use crate::endpoints::overview::failures::FailureList;
-use crate::endpoints::overview::upstreams::{ShownTarget, ShownUpstream, UpstreamReport};
 use crate::message::query::link;
 
 const PATH: &str = "/console/upstreams";

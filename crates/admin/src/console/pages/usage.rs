@@ -11,13 +11,12 @@ use tidegate_base::clock::unix_s;
 use tidegate_limits::meter::entry::UsageCounts;
 use uuid::Uuid;
 
+use crate::answers::usage_report::{UsageReport, UsageReportRow};
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone, chart};
 use crate::console::visit::Visit;
-use crate::endpoints::usage::report::UsageReport;
 use crate::endpoints::usage::report::arguments::timestamp;
-use crate::endpoints::usage::report::rows::ReportRow;
 use crate::message::query::link;
 
 /// Number of rows in the table.
@@ -129,24 +128,24 @@ impl UsageView {
 
     fn chart(&self, days: &UsageReport) -> Markup {
         let units_on = |date: Date| {
-            let row = days.data.iter().find(|row| Offset::UTC.to_datetime(timestamp(row.group.start_s)).date() == date);
-            (date.strftime("%-d %b").to_string(), row.map_or(0, |row| row.sum.counts.units))
+            let day = Some(date.to_string());
+            let row = days.data.iter().find(|row| row.day == day);
+            (date.strftime("%-d %b").to_string(), row.map_or(0, |row| row.units))
         };
         let dates = self.first.series(Span::new().days(1)).take(self.first.days_in_month().unsigned_abs().into());
         chart::amounts("Units by day", "units", &Vec::from_iter(dates.map(units_on)))
     }
 
     /// Returns the largest consumers, or the services of one.
-    fn table(&self, rows: &[ReportRow], all_units: u64) -> Markup {
+    fn table(&self, rows: &[UsageReportRow], all_units: u64) -> Markup {
         let (title, first) =
             if self.consumer.is_some() { ("By service", "Service") } else { ("Largest consumers", "Consumer") };
         let rows = html! {
             @for row in rows {
-                @let counts = &row.sum.counts;
                 tr {
                     th scope="row" { (self.heading(row)) }
-                    td.wide { (chart::bar([(part(counts.units, all_units), "accent")])) }
-                    @for count in [counts.units, counts.requests, counts.refused] { td.num { (units::count(count)) } }
+                    td.wide { (chart::bar([(part(row.units, all_units), "accent")])) }
+                    @for count in [row.units, row.requests, row.refused] { td.num { (units::count(count)) } }
                 }
             }
         };
@@ -154,15 +153,17 @@ impl UsageView {
         html! { section.card.shares { h2 { (title) } (table) } }
     }
 
-    fn heading(&self, row: &ReportRow) -> Markup {
-        let (consumer, service) = (row.group.consumer.to_string(), row.group.service.to_string());
-        let view = Self { first: self.first, consumer: Some(consumer.clone()) };
+    fn heading(&self, row: &UsageReportRow) -> Markup {
+        let consumer = row.consumer_id.map(|id| id.to_string());
+        let view = Self { first: self.first, consumer: consumer.clone() };
+        let service =
+            row.service_id.flatten().map(|id| row.service.clone().flatten().unwrap_or_else(|| id.to_string()));
         html! {
-            @match &self.consumer {
-                Some(_) if row.group.service.is_nil() => span.muted.nowrap { "No service" },
-                Some(_) => (parts::name(row.sum.names.service.as_ref().unwrap_or(&service))),
-                None if row.group.consumer.is_nil() => span.muted.nowrap { "No consumer" },
-                None => a href=(view.link("/console/usage")) { (parts::name(name(row).unwrap_or(&consumer))) },
+            @match (&self.consumer, &service, &consumer) {
+                (Some(_), None, _) => span.muted.nowrap { "No service" },
+                (Some(_), Some(service), _) => (parts::name(service)),
+                (None, _, None) => span.muted.nowrap { "No consumer" },
+                (None, _, Some(id)) => a href=(view.link("/console/usage")) { (parts::name(name(row).unwrap_or(id))) },
             }
         }
     }
@@ -172,13 +173,15 @@ fn this_month() -> Date {
     Offset::UTC.to_datetime(timestamp(unix_s().unsigned_abs())).date().first_of_month()
 }
 
-fn name(row: &ReportRow) -> Option<&String> {
-    row.sum.names.username.as_ref().or(row.sum.names.custom_id.as_ref())
+fn name(row: &UsageReportRow) -> Option<&String> {
+    row.username.as_ref().or(row.custom_id.as_ref())
 }
 
 fn total(report: &UsageReport) -> UsageCounts {
     let mut total = UsageCounts::default();
-    report.data.iter().for_each(|row| total.add(&row.sum.counts));
+    for &UsageReportRow { requests, refused, units, .. } in &report.data {
+        total.add(&UsageCounts { requests, refused, units, ..UsageCounts::default() });
+    }
     total
 }
 

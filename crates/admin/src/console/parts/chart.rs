@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 
+use crate::answers::timeline::{StatusCounts, TimelineReport};
 use crate::console::parts;
 use crate::console::parts::units::{self, part};
-use crate::endpoints::overview::timeline::{StatusCounts, TimelineReport};
 
 /// Maximum number of columns of a chart; more would be thinner than a pixel on a phone.
 const COLUMNS_MAX: usize = 60;

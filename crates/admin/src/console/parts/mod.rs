@@ -6,7 +6,7 @@ pub(super) mod units;
 use maud::{Markup, Render, html};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-use crate::message::typed::NamedEntity;
+use crate::answers::shared::NamedEntity;
 
 /// Number of characters from which the style sheet may shorten a name.
 const SHORT_NAME_LEN: usize = 16;

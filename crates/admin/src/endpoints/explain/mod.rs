@@ -3,7 +3,6 @@
 //! The route, the plugins and the targets are determined by the code that serves requests.
 
 mod consumer;
-pub(crate) mod explanation;
 mod request;
 
 use std::collections::BTreeSet;
@@ -27,17 +26,17 @@ use tidegate_snapshot::upstream_group::{HashInput, UpstreamGroup};
 use tidegate_snapshot::upstream_path::{RequestPath, UpstreamPath};
 use tidegate_store::ledger::Ledger;
 
-use crate::caller::Caller;
-use crate::endpoints::explain::explanation::ExplainedResult::{self, Forwarded, Refused};
-use crate::endpoints::explain::explanation::{
-    ExplainedPlugin, ExplainedTarget, ExplainedUpstream, Explanation, LOWER_PRIORITY, OtherRoute, RoutedRequest,
-    SERVICE_DISABLED,
+use crate::answers::explanation::{
+    ExplainedPlugin, ExplainedTarget, ExplainedUpstream, Explanation, HostOrTarget, OtherRoute, RouteLoss,
+    RoutedRequest,
 };
+use crate::answers::shared::NamedEntity;
+use crate::caller::Caller;
 use crate::endpoints::explain::request::ExplainedRequest;
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
-use crate::message::typed::{self, InvalidArgument, NamedEntity};
+use crate::message::typed::{self, InvalidArgument};
 use crate::rollouts::header;
 
 /// Maximum number of other routes in the response.
@@ -81,9 +80,7 @@ fn explanation(
     let target = found.as_ref().zip(service);
     let upstream = target.map(|(found, service)| upstream(snapshot, found, service, consumer, request));
     let result = match found.as_ref().and_then(|found| snapshot.evaded_route(&query, found)) {
-        Some(other) => {
-            Refused(format!("status 400: once it is decoded, the path belongs to the route {}", other.route_id))
-        }
+        Some(other) => Err(format!("status 400: once it is decoded, the path belongs to the route {}", other.route_id)),
         None => result(plan, request),
     };
     Ok(Explanation {
@@ -97,7 +94,8 @@ fn explanation(
         service: service.map(|service| NamedEntity { id: service.id, name: service.name.as_deref().map(Into::into) }),
         consumer: consumer.map(|it| NamedEntity { id: it.id, name: it.username.as_deref().map(Into::into) }),
         note,
-        result,
+        is_forwarded: result.is_ok(),
+        result: result.map_or_else(|refusal| refusal, str::to_owned),
         candidates: candidates(snapshot, ledger, plan, request),
         plugins: plugins.map(|instance| plugin(instance, ledger)).collect(),
         upstream,
@@ -108,20 +106,21 @@ fn route(plan: &RoutePlan) -> NamedEntity {
     NamedEntity { id: plan.route_id, name: plan.route_name.as_deref().map(Into::into) }
 }
 
-fn result(plan: Option<&RoutePlan>, request: &ExplainedRequest) -> ExplainedResult {
-    let Some(plan) = plan else { return Refused("status 404: no Route matched with those values".to_owned()) };
+/// Returns what happens to the request after the plugins, in words: an error if it is not forwarded.
+fn result(plan: Option<&RoutePlan>, request: &ExplainedRequest) -> Result<&'static str, String> {
+    let Some(plan) = plan else { return Err("status 404: no Route matched with those values".to_owned()) };
     if let Some(reason) = &plan.build_error {
-        return Refused(format!("status 500: the route cannot be served: {reason}"));
+        return Err(format!("status 500: the route cannot be served: {reason}"));
     }
     if plan.protocols.https_only() && !request.is_https {
-        return Refused(format!("status {}: the route needs HTTPS", plan.https_redirect_status_code.as_u16()));
+        return Err(format!("status {}: the route needs HTTPS", plan.https_redirect_status_code.as_u16()));
     }
     if plan.protocols.any_grpc() {
-        return Forwarded("forwarded if it is a gRPC request, else status 415");
+        return Ok("forwarded if it is a gRPC request, else status 415");
     }
     match &plan.service {
-        None => Refused("status 503: no Service found with those values, unless a plugin responds".to_owned()),
-        Some(_) => Forwarded("forwarded, unless a plugin responds"),
+        None => Err("status 503: no Service found with those values, unless a plugin responds".to_owned()),
+        Some(_) => Ok("forwarded, unless a plugin responds"),
     }
 }
 
@@ -136,12 +135,12 @@ fn candidates(
     let others = explained.filter(|(plan, mismatches)| {
         mismatches.len() <= 1 && matched.is_none_or(|matched| matched.route_id != plan.route_id)
     });
-    let shown = |(plan, mismatches): (_, Vec<_>)| OtherRoute {
+    let shown = |(plan, mismatches): (_, Vec<&str>)| OtherRoute {
         route: route(plan),
-        lost: mismatches.first().copied().unwrap_or(LOWER_PRIORITY),
+        lost: mismatches.first().map_or(RouteLoss::LowerPriority, |&field| RouteLoss::Mismatch(field.to_owned())),
     };
     let disabled = unrouted::matching(snapshot, &of_disabled_services(snapshot, ledger), &request.route_query());
-    let disabled = disabled.iter().map(|plan| OtherRoute { route: route(plan), lost: SERVICE_DISABLED });
+    let disabled = disabled.iter().map(|plan| OtherRoute { route: route(plan), lost: RouteLoss::ServiceDisabled });
     // Nearly all routes of a large configuration differ only in their paths, and would displace the close ones.
     let (distant, close): (Vec<_>, Vec<_>) = others.partition(|(_, mismatches)| mismatches[..] == ["paths"]);
     disabled.chain(close.into_iter().chain(distant).map(shown)).take(CANDIDATES_MAX).collect()
@@ -196,8 +195,9 @@ fn upstream(
     let uri = String::from_utf8_lossy(&uri).into_owned();
     let group = match &service.backend {
         ServiceBackend::Host { host, port } => {
-            let targets = [format!("{host}:{port}")];
-            return ExplainedUpstream::Host { uri, selection: "the host of the service", targets };
+            let selection = "the host of the service".to_owned();
+            let targets = vec![HostOrTarget::Host(format!("{host}:{port}"))];
+            return ExplainedUpstream { uri, id: None, name: None, selection, targets };
         }
         ServiceBackend::Group(group) => group,
     };
@@ -211,8 +211,13 @@ fn upstream(
         matched: Some(found.found),
     };
     let (key, _) = target_key(&affinity, group);
-    let (selection, targets) = (selection(group), targets(group, key));
-    ExplainedUpstream::Group { uri, id: group.id, name: group.name.clone(), selection, targets }
+    ExplainedUpstream {
+        uri,
+        id: Some(group.id),
+        name: Some(group.name.clone()),
+        selection: selection(group),
+        targets: targets(group, key),
+    }
 }
 
 /// Returns the rule by which an upstream selects a target.
@@ -247,7 +252,7 @@ fn input_name(input: &HashInput) -> String {
 }
 
 /// Returns the targets of the tries of this request, as long as all of them fail.
-fn targets(group: &UpstreamGroup, key: TargetKey) -> Vec<ExplainedTarget> {
+fn targets(group: &UpstreamGroup, key: TargetKey) -> Vec<HostOrTarget> {
     let mut selector = Selector::without_traffic(Arc::clone(&group.pool), Instant::now());
     let mut tried = Vec::new();
     while tried.len() < TARGETS_MAX {
@@ -260,9 +265,9 @@ fn targets(group: &UpstreamGroup, key: TargetKey) -> Vec<ExplainedTarget> {
     let pool = selector.pool();
     let shown = tried.iter().filter_map(|address| {
         let PoolTarget { host, port, weight, .. } = pool.targets.get(address.target())?;
-        let target = format!("{host}:{port}");
+        let target = Some(format!("{host}:{port}"));
         let region = pool.place(&address.health).region.as_deref().map(Box::from);
-        Some(ExplainedTarget { target, address: address.socket, weight: *weight, region })
+        Some(ExplainedTarget { target, address: address.socket.to_string(), weight: Some(*weight), region })
     });
-    shown.collect()
+    shown.map(HostOrTarget::Target).collect()
 }

@@ -7,7 +7,7 @@ use tidegate_cluster::core::view::LimitStats;
 use tidegate_limits::places::PlaceStats;
 use tidegate_limits::rights::StrictStatus;
 
-use crate::endpoints::limits::LimitMode;
+use crate::answers::counters::LimitMode;
 use crate::endpoints::metrics::page::MetricsPage;
 
 pub(crate) fn render(page: &mut MetricsPage, stats: &LimitStats, mode: &LimitMode) {

@@ -7,8 +7,8 @@ use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{Cluster, ClusterStats, ClusterView, Member, MemberState};
 use tidegate_proto::Revision;
 
+use crate::answers::counters::LimitMode;
 use crate::endpoints::cluster;
-use crate::endpoints::limits::LimitMode;
 use crate::endpoints::metrics::limits;
 use crate::endpoints::metrics::page::{MetricsPage, escaped};
 use crate::handles::AdminHandles;

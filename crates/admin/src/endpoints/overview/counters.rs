@@ -6,7 +6,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use serde::Serialize;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::order::Order;
 use tidegate_cluster::core::view::{Cluster, CounterUsage};
@@ -17,13 +16,15 @@ use tidegate_proto::call::messages::{CounterRow, RowName};
 use tidegate_proto::call::topics::FULLEST_COUNTERS;
 use uuid::Uuid;
 
+use crate::answers::counters::FullCounter;
+use crate::answers::shared::{ClusterRows, EntityId};
+use crate::answers::word::Word;
 use crate::endpoints::usage::current_limits::{self, CurrentLimit};
-use crate::endpoints::usage::reading::policy_name;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::ReplyResult;
-use crate::message::typed::{self, ClusterRows, EntityId};
+use crate::message::typed;
 
 /// Maximum number of counters in the answer of a node, which then stays below 1 MB.
 const COUNTERS_MAX: usize = 1_000;
@@ -31,28 +32,6 @@ const COUNTERS_MAX: usize = 1_000;
 pub(crate) const SEARCHED_MAX: usize = 10_000;
 /// Number of counters that are read at a time.
 const PART_LEN: usize = 4_096;
-
-/// The rows of one counter and window together.
-#[derive(Default, Serialize)]
-pub(crate) struct FullCounter {
-    pub key: String,
-    pub limit_by: Option<String>,
-    pub identifier: Option<String>,
-    pub route: Option<EntityId>,
-    pub service: Option<EntityId>,
-    pub period: String,
-    pub window_end: u64,
-    pub strict: bool,
-    pub policy: Option<&'static str>,
-    pub shadow: bool,
-    pub limit: u64,
-    pub counted: u64,
-    /// `counted` without the credit.
-    pub used: u64,
-    pub regions: BTreeMap<String, u64>,
-    #[serde(skip)]
-    credit: u64,
-}
 
 /// Returns this node's answer to `FULLEST_COUNTERS`. It has twice as many counters as are asked for, because the nodes
 /// rank them a little differently.
@@ -161,7 +140,7 @@ fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>, limits: &HashMap<u64, Curr
                 period: row.period,
                 window_end: row.window_end,
                 strict: *policy == Some(Consistency::Strict),
-                policy: policy.map(policy_name),
+                policy: policy.map(Word::Known),
                 shadow: *is_shadow,
                 limit: *limit,
                 ..FullCounter::default()

@@ -7,15 +7,14 @@ use tidegate_core::traffic::failures::FailureQuery;
 use tidegate_core::traffic::requests::{ReportedRequest, RequestFilter};
 use tidegate_proto::call::messages::NodeEvent;
 
+use crate::answers::traffic::FailureList;
 use crate::endpoints::tail;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 use crate::handles::node_queries::FAILURES;
 use crate::message::query::QueryArguments;
 use crate::message::reply::ReplyResult;
-use crate::message::typed::{self, ClusterRows};
-
-pub(crate) type FailureList = ClusterRows<NodeEvent<ReportedRequest>>;
+use crate::message::typed;
 
 /// Responds with the newest `size` failures. Takes `request_id`, and the filters of `GET /cluster/tail` except `sample`.
 pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {

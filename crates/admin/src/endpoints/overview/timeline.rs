@@ -2,16 +2,15 @@
 //!
 //! Unlike those of `GET /cluster/traffic`, the answers of the nodes do not grow with the number of routes.
 
-use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
-use serde::Serialize;
 use tidegate_base::clock::unix_s;
 use tidegate_core::traffic::Traffic;
 use tidegate_core::traffic::history::{Timeline, TimelineStep};
 use tidegate_proto::call::messages::TrafficQuery;
 use tidegate_proto::call::{Call, topics};
 
+use crate::answers::timeline::{LatencyBucket, NodeRequests, StatusCounts, TimelineReport};
 use crate::endpoints::traffic;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
@@ -23,45 +22,6 @@ use crate::message::typed;
 const STEPS_MAX: u64 = 180;
 
 pub(crate) const TIMELINE: Call<TrafficQuery, Timeline> = topics::timeline();
-
-#[derive(Serialize)]
-pub(crate) struct TimelineReport {
-    window_s: u64,
-    pub recorded_s: u64,
-    pub step_s: u64,
-    /// Unix time in seconds.
-    pub end: u64,
-    pub total: StatusCounts,
-    pub p50_ms: Option<f64>,
-    pub p99_ms: Option<f64>,
-    pub steps: Vec<StatusCounts>,
-    pub statuses: BTreeMap<u16, u64>,
-    pub latencies: Vec<LatencyBucket>,
-    pub nodes: Vec<NodeRequests>,
-    pub missing: Vec<String>,
-}
-
-#[derive(Clone, Copy, Serialize)]
-pub(crate) struct StatusCounts {
-    pub requests: u64,
-    pub client_errors: u64,
-    pub server_errors: u64,
-    /// Responses with status 429.
-    pub refused: u64,
-}
-
-#[derive(Serialize)]
-pub(crate) struct LatencyBucket {
-    pub below_ms: f64,
-    pub requests: u64,
-}
-
-#[derive(Serialize)]
-pub(crate) struct NodeRequests {
-    pub node: String,
-    region: String,
-    pub requests: u64,
-}
 
 /// Returns this node's answer to `TIMELINE`.
 pub(crate) fn answer(traffic: &Traffic, query: TrafficQuery) -> Timeline {

@@ -5,7 +5,6 @@
 
 use std::collections::HashMap;
 
-use serde::Serialize;
 use tidegate_base::clock::unix_s;
 use tidegate_base::lock::Lock;
 use tidegate_core::balancer::health::HealthState;
@@ -16,50 +15,12 @@ use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
 use uuid::Uuid;
 
+use crate::answers::upstreams::{ProblemOnNode, ShownTarget, ShownUpstream, UpstreamReport};
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, ReplyResult};
 use crate::message::typed;
-
-#[derive(Serialize)]
-pub(crate) struct UpstreamReport {
-    pub data: Vec<ShownUpstream>,
-    /// Number of the selected upstreams, also those beyond `size`.
-    pub total: usize,
-    /// Number of the nodes that answered.
-    pub nodes: usize,
-    pub missing: Vec<String>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ShownUpstream {
-    pub id: Uuid,
-    pub name: Box<str>,
-    pub is_checked: bool,
-    /// The percentage of failures above which a target is paused.
-    pub circuit_breaker: Option<u8>,
-    pub retries: u64,
-    pub refused_retries: u64,
-    pub retry_budget_used: f64,
-    pub targets: Vec<ShownTarget>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct ShownTarget {
-    pub id: Uuid,
-    pub target: String,
-    pub weight: u32,
-    pub region: Option<Box<str>>,
-    pub problems: Vec<ProblemOnNode>,
-}
-
-#[derive(Clone, Serialize)]
-pub(crate) struct ProblemOnNode {
-    node: String,
-    pub region: String,
-    pub state: TargetProblem,
-}
 
 /// The findings of all nodes.
 #[derive(Default)]

@@ -3,14 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
-use serde::Serialize;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::order::Order;
 use tidegate_limits::counter::usage::credits::CreditRecord;
 use tidegate_limits::counter::{AnyWindow, Counters};
 use uuid::Uuid;
 
-use crate::endpoints::usage::credits::{CreditNote, CreditedCounter, hashing, is_listed};
+use crate::answers::usage::{CreditPage, CreditRow, CreditState};
+use crate::endpoints::usage::credits::{CreditNote, hashing, is_listed};
 use crate::endpoints::usage::probe::{self, FoundMeter};
 use crate::endpoints::usage::selection::{UsageArguments, UsageError};
 use crate::entities::AdminRequest;
@@ -20,27 +20,6 @@ use crate::message::reply::{self, Reply};
 use crate::message::typed;
 
 const PAGING: [&str; 2] = ["size", "offset"];
-
-#[derive(Serialize)]
-pub(crate) struct CreditPage {
-    pub data: Vec<CreditRow>,
-    next: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub offset: Option<String>,
-}
-
-/// A credit in a response. `contract::usage` describes the members.
-#[derive(Serialize)]
-pub(crate) struct CreditRow {
-    pub id: Uuid,
-    pub amount: u64,
-    pub state: &'static str,
-    pub created_at: Option<u64>,
-    pub key: String,
-    window_start: u64,
-    #[serde(flatten)]
-    pub counter: CreditedCounter,
-}
 
 /// `consumer` is from the path.
 pub(crate) async fn respond(handles: &AdminHandles, consumer: Option<&str>, request: AdminRequest<'_>) -> Reply {
@@ -84,18 +63,18 @@ fn row(record: &CreditRecord, found: Option<&FoundMeter>, counters: &Counters) -
     let fading_s = |end: u64| if is_sliding { end.saturating_sub(credit.window_start) } else { 0 };
     let end_s = note.counter.window_end.map_or(credit.until, |end| end.saturating_add(fading_s(end)));
     let state = if counters.credits().record(credit.revocation().id).is_some() {
-        "revoked"
+        CreditState::Revoked
     } else if end_s <= counters.cluster_ms(unix_ms()) / 1000 {
-        "ended"
+        CreditState::Ended
     } else if note.hashing.is_some_and(|then| then != hashing(counters)) {
-        "detached"
+        CreditState::Detached
     } else {
-        "active"
+        CreditState::Active
     };
     CreditRow {
         id: credit.id,
         amount: credit.amount,
-        state,
+        state: state.into(),
         created_at: record.created_ms.map(|ms| ms / 1000),
         key: credit.counter.clone(),
         window_start: credit.window_start,

@@ -25,12 +25,13 @@ use tidegate_proto::call::topics::CREDIT;
 use tidegate_store::ledger::{Ledger, WriteError};
 use uuid::Uuid;
 
+use crate::answers::shared::EntityId;
+use crate::answers::usage::{CreditedCounter, UsageList};
 use crate::caller::Caller;
 use crate::endpoints::usage::probe::FoundMeter;
 use crate::endpoints::usage::selection::{UsageArguments, UsageError};
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
-use crate::message::typed::EntityId;
 
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// The namespace of the ids that follow from keys. All versions must use the same one.
@@ -63,17 +64,6 @@ pub(super) struct CreditNote {
     attempt: Option<Uuid>,
     request: Option<Uuid>,
     answer: Option<Value>,
-}
-
-/// The counter of a credit, as `/usage` showed it. A credit of version 0.2.0 has none of these members.
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct CreditedCounter {
-    pub plugin: Option<EntityId>,
-    pub limit_by: Option<String>,
-    pub identifier: Option<String>,
-    pub unit: Option<String>,
-    pub period: Option<String>,
-    pub window_end: Option<u64>,
 }
 
 /// Who corrects which counter, for the history.
@@ -198,7 +188,7 @@ pub(super) async fn commit(
                 let text = "nothing was changed: this Idempotency-Key was used with other arguments; use a new key";
                 return Err(reply::message(StatusCode::UNPROCESSABLE_ENTITY, text).into());
             }
-            note.answer.unwrap_or_else(|| json!({ "data": [], "missing": [], "id": record.credit.id }))
+            note.answer.unwrap_or_else(|| json!(UsageList { id: Some(record.credit.id), ..UsageList::default() }))
         }
         (answer, _) => answer.unwrap_or_default(),
     };

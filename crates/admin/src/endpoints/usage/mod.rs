@@ -21,15 +21,16 @@ use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit, CreditRecord, Credits};
 
+use crate::answers::usage::{CreditedCounter, UsageList};
 use crate::caller::Caller;
-use crate::endpoints::usage::credits::{CreditAuthor, CreditNote, CreditedCounter, IdempotencyKey};
+use crate::endpoints::usage::credits::{CreditAuthor, CreditNote, IdempotencyKey};
 use crate::endpoints::usage::probe::FoundMeter;
 use crate::endpoints::usage::reading::UsageReading;
 use crate::endpoints::usage::selection::{UsageArguments, UsageError};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::reply::Reply;
-use crate::message::typed::{self, ClusterRows};
+use crate::message::typed;
 
 /// Greatest credit. With it, a limit still fits the 40 bits of a count.
 const AMOUNT_MAX: u64 = 1_000_000_000_000;
@@ -88,7 +89,7 @@ async fn execute(
             let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
             reading.row(credits, &plugin.map_or(Value::Null, |plugin| plugin.doc().into()))
         };
-        ClusterRows { data: readings.iter().map(row).collect(), missing: missing.iter().cloned().collect() }
+        UsageList { data: readings.iter().map(row).collect(), missing: missing.iter().cloned().collect(), id: None }
     };
     let first = readings.first().filter(|_| action != UsageAction::Show);
     let Some((found, (counter, window))) = first.and_then(|first| Some((&first.found, first.counter()?))) else {
@@ -108,11 +109,9 @@ async fn execute(
     let (mut records, after): (Vec<Arc<CreditRecord>>, _) =
         (new.into_iter().map(Into::into).collect(), Credits::default());
     after.add(counters.credits().records().into_iter().chain(records.clone()), "", counters.cluster_ms(now_ms) / 1000);
-    let mut answer = json!(rows(&after));
+    let id = records.first().filter(|_| is_credit).map(|record| record.credit.id);
+    let answer = json!(UsageList { id, ..rows(&after) });
     if let Some(record) = records.first_mut().filter(|_| is_credit || key.is_some()).map(Arc::make_mut) {
-        if is_credit {
-            answer["id"] = json!(record.credit.id);
-        }
         let note = CreditNote::new(found, window, counters).answering(key, &answer);
         (record.created_ms, record.note) = (Some(unix_ms()), Some(json!(note).to_string()));
     }

@@ -3,17 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use serde::Serialize;
 use serde_json::Value;
 use tidegate_cluster::core::view::{Cluster, MemberState};
 use tidegate_limits::counter::usage::credits::{Credit, Credits};
 use tidegate_limits::counter::usage::{NodeUsage, UsageQuery};
 use tidegate_limits::counter::{AnyWindow, Consistency, Counters, WindowCounts};
 use tidegate_proto::call::{Call, topics};
-use uuid::Uuid;
 
+use crate::answers::shared::EntityId;
+use crate::answers::usage::{CountingPlugin, UsageRow};
 use crate::endpoints::usage::probe::FoundMeter;
-use crate::message::typed::EntityId;
 
 pub(crate) const USAGE: Call<UsageQuery, Vec<NodeUsage>> = topics::usage();
 
@@ -30,37 +29,6 @@ pub(super) struct UsageReading {
     by_node: BTreeMap<String, NodeUsage>,
     /// The part of these counts that consists of penalties.
     penalties: Option<Box<UsageReading>>,
-}
-
-/// A counter in a response. `contract::usage` describes the members.
-#[derive(Serialize)]
-pub(crate) struct UsageRow {
-    pub plugin: CountingPlugin,
-    pub route: Option<EntityId>,
-    pub service: Option<EntityId>,
-    pub limit_by: String,
-    pub identifier: String,
-    pub unit: Option<String>,
-    pub policy: &'static str,
-    pub shadow: bool,
-    pub period: Option<String>,
-    window_start: Option<u64>,
-    pub window_end: Option<u64>,
-    pub limit: u64,
-    counted: u64,
-    penalty: u64,
-    pub credit: u64,
-    pub used: u64,
-    pub remaining: u64,
-    waiting: Option<u64>,
-    nodes: Option<BTreeMap<String, u64>>,
-}
-
-#[derive(Serialize)]
-pub(crate) struct CountingPlugin {
-    pub id: Uuid,
-    pub name: Box<str>,
-    pub instance_name: Option<String>,
 }
 
 /// Asks all nodes. Also returns the members that did not answer.
@@ -154,7 +122,7 @@ impl UsageReading {
             limit_by: meter.limit_by.join("+"),
             identifier: meter.identifier.clone(),
             unit: meter.unit.clone(),
-            policy: policy_name(meter.consistency),
+            policy: meter.consistency.into(),
             shadow: is_shadow(plugin),
             period: meter.period.map(|period| period.to_string()),
             window_start: counter.map(|(_, window)| window.start_s()),
@@ -207,12 +175,4 @@ fn windows(current: AnyWindow) -> impl Iterator<Item = AnyWindow> {
 /// Whether the document of a plugin entity describes limits that refuse nothing.
 pub(super) fn is_shadow(plugin: &Value) -> bool {
     plugin["config"]["shadow"] == true
-}
-
-pub(crate) fn policy_name(consistency: Consistency) -> &'static str {
-    match consistency {
-        Consistency::Local => "local",
-        Consistency::Cluster => "cluster",
-        Consistency::Strict => "strict",
-    }
 }

@@ -14,14 +14,14 @@ use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{MemberState, Reachability};
 use tidegate_proto::Revision;
 
+use crate::answers::cluster::{ClusterReport, ShownMember};
+use crate::answers::timeline::TimelineReport;
+use crate::answers::word::Word;
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::cluster::map::RegionSummary;
 use crate::console::parts::units::{self, UNKNOWN, or_unknown, part};
 use crate::console::parts::{self, Tone, segment, sentence};
 use crate::console::visit::Visit;
-use crate::endpoints::cluster::{ClusterReport, ShownMember};
-use crate::endpoints::limits::LimitMode;
-use crate::endpoints::overview::timeline::TimelineReport;
 
 pub(crate) async fn show(visit: &Visit) -> Outcome {
     let traffic = visit.recent::<TimelineReport>("/cluster/traffic/timeline?window=60").await?;
@@ -104,10 +104,8 @@ fn problems(cluster: &ClusterReport, nodes: &[&ShownMember]) -> Vec<(Tone, Strin
     let indirect = listed("This node reaches these nodes only through others; check the network", |node| {
         is_alive(node) && node.reachable == Reachability::Indirect
     });
-    let degraded = match &cluster.limits {
-        LimitMode::Degraded(reason) => Some(format!("Rate limits use estimates for some nodes: {reason}.")),
-        LimitMode::Solo | LimitMode::Whole => None,
-    };
+    let degraded =
+        cluster.limits.reason.as_ref().map(|reason| format!("Rate limits use estimates for some nodes: {reason}."));
     reported.chain([silent, indirect, degraded].into_iter().flatten().map(|text| (Tone::Warn, text))).collect()
 }
 
@@ -172,7 +170,7 @@ fn is_alive(node: &ShownMember) -> bool {
 }
 
 fn has_ended(node: &ShownMember) -> bool {
-    matches!(node.state, MemberState::Dead | MemberState::Left)
+    matches!(node.state.known(), Some(MemberState::Dead | MemberState::Left))
 }
 
 /// Returns the requests per second of an alive node.
@@ -187,12 +185,13 @@ fn rtt_ms(node: &ShownMember, me: &str) -> Option<f64> {
 
 fn state_badge(node: &ShownMember) -> Markup {
     let silence = html! { span.muted { " silent for " (units::span(node.last_heard_ms / 1000)) } };
-    match node.state {
-        MemberState::Alive if node.draining => parts::badge(Tone::Warn, "Draining"),
-        MemberState::Alive => parts::badge(Tone::Good, "Alive"),
-        MemberState::Suspect => html! { (parts::badge(Tone::Warn, "Suspect")) (silence) },
-        MemberState::Dead => html! { (parts::badge(Tone::Bad, "Dead")) (silence) },
-        MemberState::Left => parts::badge(Tone::Neutral, "Left"),
+    match node.state.known() {
+        Some(MemberState::Alive) if node.draining => parts::badge(Tone::Warn, "Draining"),
+        Some(MemberState::Alive) => parts::badge(Tone::Good, "Alive"),
+        Some(MemberState::Suspect) => html! { (parts::badge(Tone::Warn, "Suspect")) (silence) },
+        Some(MemberState::Dead) => html! { (parts::badge(Tone::Bad, "Dead")) (silence) },
+        Some(MemberState::Left) => parts::badge(Tone::Neutral, "Left"),
+        None => html! { (UNKNOWN) },
     }
 }
 
@@ -200,7 +199,7 @@ fn state_badge(node: &ShownMember) -> Markup {
 fn lag(node: &ShownMember, newest: Revision) -> Markup {
     match newest.number.saturating_sub(node.revision.number) {
         _ if node.state == MemberState::Left => html! { (UNKNOWN) },
-        _ if node.database == Some(DatabaseRelation::Other) => parts::badge(Tone::Bad, "Other database"),
+        _ if node.database == Some(Word::Known(DatabaseRelation::Other)) => parts::badge(Tone::Bad, "Other database"),
         _ if node.revision.epoch != newest.epoch && newest.number > 0 => parts::badge(Tone::Warn, "Other epoch"),
         0 => html! { span.muted { "None" } },
         behind => parts::badge(Tone::Warn, &format!("{} behind", units::counted(behind, "change"))),

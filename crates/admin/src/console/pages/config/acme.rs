@@ -5,9 +5,9 @@ use tidegate_base::order::Order;
 use tidegate_snapshot::acme::NameState;
 
 use crate::access::right::Right;
+use crate::answers::acme::AcmeNames;
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::endpoints::acme::AcmeNames;
 
 /// Number of names that the table shows.
 const NAMES_MAX: usize = 100;

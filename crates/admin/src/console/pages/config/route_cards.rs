@@ -4,14 +4,14 @@ use maud::{Markup, html};
 use tidegate_entity::Kind;
 use uuid::Uuid;
 
+use crate::answers::explanation::ExplainedPlugin;
+use crate::answers::traffic::FailureList;
 use crate::console::pages::config::stored::StoredEntities;
 use crate::console::pages::request_rows::FAILURES_PATH;
 use crate::console::pages::requests::failure_table;
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::endpoints::explain::explanation::ExplainedPlugin;
 use crate::endpoints::explain::{has_disabled_service, plugin};
-use crate::endpoints::overview::failures::FailureList;
 
 /// Number of failures on the page.
 const FAILURES_SHOWN: usize = 5;

@@ -5,14 +5,15 @@ use serde_json::Value;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_limits::counter::Consistency;
 use uuid::Uuid;
 
+use crate::answers::shared::EntityId;
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::entities::address::EntityAddress;
 use crate::message::query::link;
-use crate::message::typed::EntityId;
 
 pub(super) const PATH: &str = "/console/limits";
 /// The part of a limit from which a counter is pointed out.
@@ -72,13 +73,19 @@ pub(super) fn document(visit: &Visit, kind: Kind, id: Uuid) -> Value {
 
 /// Returns the cells with the used part of a counter's limit, and with the end of its window. `window` is the period
 /// and its end in Unix seconds; `None` for requests in progress.
-pub(super) fn usage(used: u64, limit: u64, window: Option<(&str, u64)>, policy: &str, is_shadow: bool) -> Markup {
+pub(super) fn usage(
+    used: u64,
+    limit: u64,
+    window: Option<(&str, u64)>,
+    policy: Option<Consistency>,
+    is_shadow: bool,
+) -> Markup {
     html! {
         td.num {
             strong { (units::count(used)) } " of " (units::count(limit))
             span.below {
                 @match window { Some((period, _)) => { "per " (period) } None => { "in progress" } }
-                @match policy { "strict" => { ", strict" } "local" => { ", per node" } _ => {} }
+                @match policy { Some(Consistency::Strict) => { ", strict" } Some(Consistency::Local) => { ", per node" } _ => {} }
                 @if is_shadow { ", shadow" }
             }
         }

@@ -4,12 +4,12 @@ use http::Method;
 use maud::{Markup, html};
 use tidegate_entity::Kind;
 
+use crate::answers::usage::{CreditPage, CreditRow, CreditState};
 use crate::console::page::Outcome;
 use crate::console::pages::limits::cells::{self, PATH};
 use crate::console::pages::limits::search::ClientSearch;
 use crate::console::parts::{self, Tone, segment, units};
 use crate::console::visit::Visit;
-use crate::endpoints::usage::credit_list::{CreditPage, CreditRow};
 
 /// Returns a page of credits, or nothing if there are none. The card of the usage shows what is wrong with a search.
 pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
@@ -39,7 +39,8 @@ pub(crate) async fn revoke(visit: &Visit, id: &str) -> Outcome {
 }
 
 fn row(visit: &Visit, client: &ClientSearch, credit: &CreditRow) -> Markup {
-    let (counter, is_active) = (&credit.counter, credit.state == "active");
+    let counter = &credit.counter;
+    let is_active = credit.state == CreditState::Active;
     let [limit_by, identifier] = [&counter.limit_by, &counter.identifier].map(|it| it.as_deref().unwrap_or_default());
     let plugin = counter.plugin.map(|plugin| cells::document(visit, Kind::PLUGINS, plugin.id)).unwrap_or_default();
     let question = format!("Revoke the credit of {}?", units::count(credit.amount));
@@ -47,7 +48,7 @@ fn row(visit: &Visit, client: &ClientSearch, credit: &CreditRow) -> Markup {
         tr id={ "credit-" (credit.id) } {
             th scope="row" { (cells::client(visit, limit_by, identifier)) }
             td { (cells::scope_of(visit, &plugin)) }
-            td { (parts::badge(if is_active { Tone::Good } else { Tone::Neutral }, credit.state)) }
+            td { (parts::badge(if is_active { Tone::Good } else { Tone::Neutral }, credit.state.as_str())) }
             td.num {
                 strong { (units::count(credit.amount)) }
                 span.below {

@@ -13,17 +13,17 @@ use maud::{Markup, html};
 use tidegate_base::order::Order;
 use tidegate_entity::Kind;
 
+use crate::answers::counters::{FullCounter, ShadowedClient};
+use crate::answers::shared::ClusterRows;
+use crate::answers::timeline::TimelineReport;
+use crate::answers::word::Word;
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::pages::limits::search::ClientSearch;
 use crate::console::parts::chart::{self, ChartLayer};
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::endpoints::limits::{LimitMode, current_mode};
-use crate::endpoints::overview::counters::FullCounter;
-use crate::endpoints::overview::timeline::TimelineReport;
-use crate::endpoints::shadow::ShadowedClient;
-use crate::message::typed::ClusterRows;
+use crate::endpoints::limits::current_mode;
 
 /// The classes of the regions with the most requests in a bar. All further regions are one piece, with `REST`.
 const SHADES: [&str; 3] = ["accent", "accent-2", "accent-3"];
@@ -44,7 +44,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     let content = html! {
         (search::form(visit))
         div #limits .stack data-live {
-            @if let LimitMode::Degraded(reason) = current_mode(visit.handles()) {
+            @if let Some(reason) = current_mode(visit.handles()).reason {
                 (parts::notice(Tone::Warn, parts::text(&format!("Rate limits use estimates for some nodes: {reason}."))))
             }
             (parts::missing_nodes(&counters.missing))
@@ -78,7 +78,7 @@ fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
                 th scope="row" { (cells::client(visit, limit_by, identifier)) }
                 td { @if row.limit_by.is_some() { (cells::scope(visit, row.route, row.service)) } @else { (cells::unknown()) } }
                 td.wide { (by_region(&row.regions, row.counted, unit)) }
-                (cells::usage(row.used, row.limit, Some((&row.period, row.window_end)), row.policy.unwrap_or_default(), row.shadow))
+                (cells::usage(row.used, row.limit, Some((&row.period, row.window_end)), row.policy.as_ref().and_then(Word::known), row.shadow))
             }
         }
     };

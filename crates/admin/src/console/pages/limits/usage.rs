@@ -3,8 +3,10 @@
 use http::{HeaderMap, HeaderValue, Method};
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use tidegate_limits::counter::Consistency;
 use uuid::Uuid;
 
+use crate::answers::usage::{UsageList, UsageRow};
 use crate::console::page::Outcome;
 use crate::console::pages::limits::cells;
 use crate::console::pages::limits::search::ClientSearch;
@@ -12,14 +14,12 @@ use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone, chart};
 use crate::console::visit::Visit;
 use crate::endpoints::usage::credits::IDEMPOTENCY_KEY;
-use crate::endpoints::usage::reading::UsageRow;
 use crate::message::query::link;
-use crate::message::typed::ClusterRows;
 
 /// Returns the counters of a client on all nodes.
 pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
     let title = Vec::from_iter(client.0.iter().map(|(_, value)| value.as_str())).join(", ");
-    let content = match visit.shared::<ClusterRows<UsageRow>>(&client.link("/usage", &[])).await {
+    let content = match visit.shared::<UsageList>(&client.link("/usage", &[])).await {
         Ok(usage) if usage.data.is_empty() => parts::empty(
             "No limit counts the requests of this client",
             html! { "Add " code { "rate-limiting" } " to a route, a service or a consumer in the " a href="/console/config/plugins" { "plugins" } "." },
@@ -84,11 +84,11 @@ fn table(visit: &Visit, client: &ClientSearch, counters: &[UsageRow]) -> Markup 
                 td.wide {
                     (chart::bar([(part(row.used, row.limit), "accent")]))
                     span.below {
-                        (units::count(row.remaining)) " left" @if row.policy == "local" { " on the busiest node" }
+                        (units::count(row.remaining)) " left" @if row.policy == Consistency::Local { " on the busiest node" }
                         @if row.credit > 0 { ", " (units::count(row.credit)) " credited or reset" }
                     }
                 }
-                (cells::usage(row.used, row.limit, row.period.as_deref().zip(row.window_end), row.policy, row.shadow))
+                (cells::usage(row.used, row.limit, row.period.as_deref().zip(row.window_end), row.policy.known(), row.shadow))
                 @if visit.may_write() { td.controls { @if row.period.is_some() { (corrections(visit, client, row)) } } }
             }
         }
@@ -129,7 +129,7 @@ fn corrections(visit: &Visit, client: &ClientSearch, row: &UsageRow) -> Markup {
     html! {
         div.buttons {
             (visit.post_form("/console/limits/credit", credit))
-            @if row.policy != "strict" {
+            @if row.policy != Consistency::Strict {
                 form method="post" action="/console/limits/reset" data-confirm=(parts::visible(&question)) {
                     (visit.csrf_field()) (fields) button.small.danger { "Reset" }
                 }

@@ -4,11 +4,11 @@ use maud::{Markup, html};
 use tidegate_base::clock::unix_s;
 use tidegate_proto::rollout::{GuardFigures, OutcomeCounts, RolloutState};
 
+use crate::answers::rollouts::RolloutView;
 use crate::console::pages::cluster;
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::rollouts::view::RolloutView;
 
 /// The rise of a share of failures that is pointed out. The guard decides by more than that.
 const NOTABLE_RISE: f64 = 0.05;
@@ -35,12 +35,12 @@ pub(super) fn stages(rollout: &RolloutView) -> Markup {
                 td.num { (stage.percent) " %" }
                 td.num { (units::span(stage.seconds.into())) }
                 td {
-                    @match summary.state {
+                    @match summary.state.known() {
                         _ if number < current => { (parts::badge(Tone::Good, "Passed")) }
-                        RolloutState::Running if number > current => { span.muted { "To come" } }
+                        Some(RolloutState::Running) if number > current => { span.muted { "To come" } }
                         _ if number > current => { span.muted { "Not run" } }
-                        RolloutState::Aborted => { (parts::badge(Tone::Bad, "Aborted")) }
-                        RolloutState::Committed => { (parts::badge(Tone::Good, "Committed")) }
+                        Some(RolloutState::Aborted) => { (parts::badge(Tone::Bad, "Aborted")) }
+                        Some(RolloutState::Committed) => { (parts::badge(Tone::Good, "Committed")) }
                         _ if left_s == 0 => { (parts::badge(Tone::Warn, "Waiting")) }
                         _ => { (parts::badge(Tone::Warn, &format!("{} left", units::span(left_s)))) }
                     }
@@ -88,10 +88,10 @@ pub(super) fn guard(rollout: &RolloutView) -> Markup {
 fn in_region(rollout: &RolloutView, region: &str) -> (Tone, String) {
     let summary = &rollout.summary;
     let stage = summary.stage.and_then(|number| summary.stages.get(number.checked_sub(1)?));
-    match (summary.state, stage.filter(|stage| stage.includes(region))) {
-        (RolloutState::Committed, _) => (Tone::Good, "all clients".to_owned()),
-        (RolloutState::Aborted, Some(_)) => (Tone::Bad, "taken back".to_owned()),
-        (RolloutState::Running, Some(stage)) => {
+    match (summary.state.known(), stage.filter(|stage| stage.includes(region))) {
+        (Some(RolloutState::Committed), _) => (Tone::Good, "all clients".to_owned()),
+        (Some(RolloutState::Aborted), Some(_)) => (Tone::Bad, "taken back".to_owned()),
+        (Some(RolloutState::Running), Some(stage)) => {
             let guards = rollout.nodes.iter().filter(|node| node.region == region).map(|node| node.guard);
             let GuardFigures { old, new } = guards.fold(GuardFigures::default(), GuardFigures::plus);
             let failed = units::count(new.failures().into_iter().fold(0, u64::saturating_add));

@@ -7,13 +7,13 @@ use http::Method;
 use maud::{Markup, html};
 use tidegate_proto::rollout::RolloutState;
 
+use crate::answers::rollouts::{RolloutList, RolloutSummary, RolloutView};
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::history::change_card;
 use crate::console::pages::paging::Paging;
 use crate::console::parts::{self, Tone, segment, units};
 use crate::console::visit::Visit;
 use crate::message::reply;
-use crate::rollouts::view::{RolloutList, RolloutSummary, RolloutView};
 
 const PATH: &str = "/console/rollouts";
 
@@ -130,6 +130,7 @@ fn buttons(visit: &Visit, rollout: &RolloutSummary) -> Markup {
             }
         }
     };
+    let has_ended = rollout.state.known().is_none_or(RolloutState::has_ended);
     let commit = "Commit the rollout? Its changes then apply to all clients in all regions at once, without the guard.";
     html! {
         @if visit.may_configure() {
@@ -139,21 +140,22 @@ fn buttons(visit: &Visit, rollout: &RolloutSummary) -> Markup {
                 } @else {
                     (button("delete", "Delete", Some("Delete the rollout? The configuration stays as it is now.")))
                 }
-                @if !rollout.state.has_ended() && rollout.change_count > 0 { (button("commit", "Commit now", Some(commit))) }
+                @if !has_ended && rollout.change_count > 0 { (button("commit", "Commit now", Some(commit))) }
             }
         }
     }
 }
 
 fn badge(rollout: &RolloutSummary) -> Markup {
-    match rollout.state {
-        RolloutState::Draft => parts::badge(Tone::Neutral, "Draft"),
-        RolloutState::Running => parts::badge(
+    match rollout.state.known() {
+        Some(RolloutState::Draft) => parts::badge(Tone::Neutral, "Draft"),
+        Some(RolloutState::Running) => parts::badge(
             Tone::Warn,
             &format!("Running stage {} of {}", rollout.stage.unwrap_or(1), rollout.stages.len()),
         ),
-        RolloutState::Committed => parts::badge(Tone::Good, "Committed"),
-        RolloutState::Aborted => parts::badge(Tone::Bad, "Aborted"),
+        Some(RolloutState::Committed) => parts::badge(Tone::Good, "Committed"),
+        Some(RolloutState::Aborted) => parts::badge(Tone::Bad, "Aborted"),
+        None => html! { (units::UNKNOWN) },
     }
 }
 

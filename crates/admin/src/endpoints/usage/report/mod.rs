@@ -1,7 +1,7 @@
 //! `GET /usage/report`: the usage that `metering` has recorded on all nodes, as pages of JSON or as one CSV.
 
 pub(crate) mod arguments;
-pub(crate) mod rows;
+mod rows;
 
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,6 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::StatusCode;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName, HeaderValue};
-use serde::Serialize;
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::order::Order;
 use tidegate_entity::catalog::draft::Draft;
@@ -21,6 +20,7 @@ use tidegate_limits::metering::shelf::HOURLY_DAYS;
 use tidegate_limits::metering::standing::{LostProcess, UsageStanding};
 use tokio::sync::Semaphore;
 
+use crate::answers::usage_report::{MissingProcess, UsageReport};
 use crate::endpoints::usage::report::arguments::{ReportArguments, timestamp};
 use crate::endpoints::usage::report::rows::ReportRow;
 use crate::handles::AdminHandles;
@@ -37,29 +37,6 @@ const FINAL: HeaderName = HeaderName::from_static("tidegate-usage-final");
 
 /// Bounds the memory and the threads of all reports together.
 static SUMMING: Semaphore = Semaphore::const_new(2);
-
-/// `contract::usage_report` describes the members.
-#[derive(Serialize)]
-pub(crate) struct UsageReport {
-    pub data: Vec<ReportRow>,
-    next: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    offset: Option<String>,
-    #[serde(rename = "final")]
-    pub is_final: bool,
-    missing: Vec<MissingProcess>,
-    pending: Vec<String>,
-    from: String,
-    to: String,
-}
-
-#[derive(Serialize)]
-struct MissingProcess {
-    node: String,
-    region: String,
-    started_at: String,
-    hour: String,
-}
 
 /// The rows of a report, read from the files.
 #[derive(Clone)]
@@ -120,11 +97,15 @@ impl RowSource {
         size: usize,
     ) -> Result<Reply, String> {
         let (after, was_final) = offset.unzip();
-        let mut report = self.report(self.rows(after, size + 1).await?);
+        let mut rows = self.rows(after, size + 1).await?;
+        let has_more = rows.len() > size;
+        rows.truncate(size);
+        let last = rows.last().map(|last| last.group.clone());
+
+        let mut report = self.report(rows);
         report.is_final &= was_final != Some(false);
-        if report.data.len() > size {
-            report.data.truncate(size);
-            report.offset = report.data.last().map(|last| encode_offset(&(&last.group, report.is_final)));
+        if has_more {
+            report.offset = last.map(|last| encode_offset(&(last, report.is_final)));
             // With the times, because the default period changes at the end of a month.
             let own = [("from", Some(&*report.from)), ("to", Some(&*report.to)), ("offset", report.offset.as_deref())];
             let kept = query.pairs().iter().filter(|(name, _)| own.iter().all(|(other, _)| other != name));
@@ -198,7 +179,8 @@ impl RowSource {
         tokio::task::spawn_blocking(sum).await.map_err(|error| error.to_string())?
     }
 
-    fn report(&self, data: Vec<ReportRow>) -> UsageReport {
+    fn report(&self, rows: Vec<ReportRow>) -> UsageReport {
+        let data = rows.iter().map(ReportRow::shown).collect();
         let UsageStanding { is_final, missing, pending } = self.period.standing.clone();
         let [from, to] = [self.period.range.start, self.period.range.end].map(|it| timestamp(it).to_string());
         let missing = missing.into_iter().map(|LostProcess { node_id, region, started_ms, hour_s }| {

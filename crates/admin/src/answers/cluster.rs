@@ -1,0 +1,128 @@
+//! The answers about the members of the cluster.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_cluster::core::view::{MemberState, Reachability};
+use tidegate_proto::Revision;
+
+use crate::answers::counters::LimitMode;
+use crate::answers::proto_schemas::RevisionSchema;
+use crate::answers::word::{Vocabulary, Word};
+
+/// The answer to `GET /cluster`.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default, rename = "Cluster")]
+#[non_exhaustive]
+pub struct ClusterReport {
+    /// The id that all members share.
+    pub cluster_id: String,
+    /// The id of the node that responded.
+    #[serde(rename = "self")]
+    pub me: String,
+    /// Whether all alive nodes have the same configuration.
+    pub converged: bool,
+    /// The revision of this node's configuration.
+    #[schemars(with = "RevisionSchema")]
+    pub revision: Revision,
+    /// The members, with this node.
+    pub nodes: Vec<ShownMember>,
+    /// How this node decides limits.
+    pub limits: LimitMode,
+    /// What is wrong, as this node sees it.
+    pub problems: Vec<NodeProblem>,
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default, rename = "ClusterNode")]
+#[non_exhaustive]
+pub struct ShownMember {
+    /// The id of the node.
+    pub node_id: String,
+    /// The region of the node.
+    pub region: String,
+    /// The address at which peers connect to the node.
+    pub address: String,
+    /// The liveness of the node.
+    pub state: Word<MemberState>,
+    /// A number that is greater after each restart.
+    pub incarnation: u64,
+    /// The version of tidegate that the node runs.
+    pub version: String,
+    /// The build of that version; null if the node reports none.
+    pub build: Option<String>,
+    /// The revision of the node's configuration.
+    #[schemars(with = "RevisionSchema")]
+    pub revision: Revision,
+    /// The round-trip time; null before the first measurement.
+    pub rtt_ms: Option<f64>,
+    /// The time since a member last received a frame from the node.
+    pub last_heard_ms: u64,
+    /// How frames of the node arrive here.
+    pub reachable: Word<Reachability>,
+    /// Whether the node asks load balancers to send it no requests.
+    pub draining: bool,
+    /// Whether the node uses the same PostgreSQL database as this node; null without PostgreSQL or a cluster.
+    pub database: Option<Word<DatabaseRelation>>,
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default, rename = "ClusterProblem")]
+#[non_exhaustive]
+pub struct NodeProblem {
+    /// The stable name of the problem, such as `nodes_dead`.
+    pub code: String,
+    /// The cause and the way out.
+    pub message: String,
+}
+
+/// The error of `DELETE /cluster/nodes/{node_id}`.
+#[derive(Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RemovalRefusal {
+    pub message: String,
+    /// The node that cannot be removed. Other errors, such as that of an unknown path, have none.
+    pub node_id: Option<String>,
+}
+
+impl RemovalRefusal {
+    /// Whether the error is about the node, and not about the request.
+    pub fn is_about_node(&self) -> bool {
+        // Nodes before 0.3.0 send only the message.
+        self.node_id.is_some() || self.message.starts_with("cannot remove")
+    }
+}
+
+impl ClusterReport {
+    /// Returns the number of members in a state.
+    pub fn count(&self, state: MemberState) -> usize {
+        self.nodes.iter().filter(|node| node.state == state).count()
+    }
+}
+
+impl Vocabulary for MemberState {
+    const KNOWN: &[Self] = &[Self::Alive, Self::Suspect, Self::Dead, Self::Left];
+
+    fn word(self) -> &'static str {
+        self.name()
+    }
+}
+
+impl Vocabulary for Reachability {
+    const KNOWN: &[Self] = &[Self::Direct, Self::Indirect, Self::None];
+
+    fn word(self) -> &'static str {
+        self.name()
+    }
+}
+
+impl Vocabulary for DatabaseRelation {
+    const KNOWN: &[Self] = &[Self::Same, Self::Other, Self::Unknown];
+
+    fn word(self) -> &'static str {
+        self.name()
+    }
+}

@@ -1,0 +1,184 @@
+//! The answers about the fullest rate-limit counters.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tidegate_limits::counter::Consistency;
+
+use crate::answers::shared::EntityId;
+use crate::answers::word::{Vocabulary, Word};
+
+/// The answer to `GET /cluster/limits`.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[non_exhaustive]
+pub struct CounterList {
+    /// The id of the node that responded.
+    #[serde(rename = "self")]
+    pub me: String,
+    /// The state of all limits.
+    pub summary: LimitSummary,
+    /// The counters, the fullest first.
+    pub data: Vec<NodeCounter>,
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default, inline)]
+#[non_exhaustive]
+pub struct LimitSummary {
+    #[serde(flatten)]
+    pub mode: LimitMode,
+    /// The number of counters on this node.
+    pub counters: u64,
+    /// The number of counters for which the node uses the counts of peers.
+    pub tracked: u64,
+    /// The number of peers whose counts are out of date.
+    pub stale_peers: u32,
+    /// The time of the cluster minus the time of this machine.
+    pub offset_ms: i64,
+}
+
+/// A counter as one node has it.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default, rename = "Counter")]
+#[non_exhaustive]
+pub struct NodeCounter {
+    /// The number of requests that a window admits.
+    pub limit: u64,
+    /// The length of a window, such as `minute`, `30s` or `30s sliding`.
+    pub period: String,
+    /// What is counted, such as `consumer`; null if the node has no name for the counter.
+    pub limit_by: Option<String>,
+    /// The consumer, address or header value that is counted.
+    pub identifier: Option<String>,
+    /// The hash that identifies the counter on all nodes.
+    pub key: String,
+    /// The route of the limit.
+    pub route: Option<EntityId>,
+    /// The service of the limit.
+    pub service: Option<EntityId>,
+    /// The start of the window in Unix seconds.
+    pub window_start: u64,
+    /// The end of the window in Unix seconds.
+    pub window_end: u64,
+    /// The requests that this node admitted.
+    pub own: u64,
+    /// The requests that peers reported; for a strict limit, the rights given to peers.
+    pub remote: u64,
+    /// The requests that peers are expected to have admitted since their reports.
+    pub forecast: f64,
+    /// The requests that the window still admits; for a strict limit, on this node.
+    pub remaining: u64,
+    /// The number of processes that contribute to the counter.
+    pub sources: u32,
+    /// Whether the limit is strict.
+    pub strict: bool,
+}
+
+/// A row of `GET /cluster/limits/fullest`: one counter and window on all nodes.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default, rename = "ClusterCounter")]
+#[non_exhaustive]
+pub struct FullCounter {
+    /// The hash that identifies the counter on all nodes.
+    pub key: String,
+    /// What is counted; null if no node has a name for the counter.
+    pub limit_by: Option<String>,
+    /// The consumer, address or header value that is counted.
+    pub identifier: Option<String>,
+    /// The route of the limit; null also if `limit_by` is null.
+    pub route: Option<EntityId>,
+    /// The service of the limit; null also if `limit_by` is null.
+    pub service: Option<EntityId>,
+    /// The length of a window, such as `minute`, `30s` or `30s sliding`.
+    pub period: String,
+    /// The end of the window in Unix seconds.
+    pub window_end: u64,
+    /// Whether the limit is strict.
+    pub strict: bool,
+    /// With `local`, the numbers are of the busiest node. Null if no plugin declares the limit.
+    pub policy: Option<Word<Consistency>>,
+    /// Whether the limit is in shadow mode, and refuses nothing.
+    pub shadow: bool,
+    /// The limit that is configured now.
+    pub limit: u64,
+    /// The requests that all nodes admitted in the window, and the penalties.
+    pub counted: u64,
+    /// These requests without credits and resets.
+    pub used: u64,
+    /// The counted requests by region, without those of ended processes.
+    pub regions: BTreeMap<String, u64>,
+    #[serde(skip)]
+    pub(crate) credit: u64,
+}
+
+/// The rows of one subject and instance together. Times are Unix seconds.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "ShadowRefusals")]
+pub(crate) struct ShadowedClient {
+    /// The plugin that would have refused the requests.
+    pub plugin: EntityId,
+    /// What is counted, such as `consumer`.
+    pub limit_by: String,
+    /// The consumer, address or header value that is counted.
+    pub identifier: String,
+    /// The number of requests that would have been refused.
+    pub requests: u64,
+    /// These requests by region.
+    pub regions: BTreeMap<String, u64>,
+    /// The time of the first of them in Unix seconds.
+    pub first_at: u64,
+    /// The time of the last of them in Unix seconds.
+    pub last_at: u64,
+}
+
+#[derive(Debug, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[non_exhaustive]
+pub struct LimitMode {
+    /// Whose counts decide limits: only this node's, those of all members, or those of some members.
+    pub mode: Word<CountCoverage>,
+    /// Why the mode is `degraded`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub reason: Option<String>,
+}
+
+/// Whose counts a node has: only its own, those of all members, or those of some.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CountCoverage {
+    Solo,
+    Whole,
+    Degraded,
+}
+
+impl Vocabulary for CountCoverage {
+    const KNOWN: &[Self] = &[Self::Solo, Self::Whole, Self::Degraded];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Solo => "solo",
+            Self::Whole => "whole",
+            Self::Degraded => "degraded",
+        }
+    }
+}
+
+impl Vocabulary for Consistency {
+    const KNOWN: &[Self] = &[Self::Local, Self::Cluster, Self::Strict];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Local => "local",
+            Self::Cluster => "cluster",
+            Self::Strict => "strict",
+        }
+    }
+}
