@@ -11,15 +11,18 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tidegate_admin::answers::shared::{ListPage, PlainMessage};
 use tidegate_core::listen::resolver;
+use tidegate_entity::Doc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::cli::admin_url::AdminUrl;
 use crate::cli::client_tls::{self, ClientTls};
-use crate::cli::terminal::{shortened, without_controls};
+use crate::cli::terminal::{pretty, shortened, without_controls};
 
 /// Default time limit for a whole request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,6 +36,8 @@ pub(crate) const RESPONSE_BYTES_MAX: usize = 16 << 20;
 const MESSAGE_CHARS_MAX: usize = 4_000;
 /// The same for a body without a message, such as the error page of a proxy.
 const BODY_CHARS_MAX: usize = 300;
+/// Maximum number of pages of a list; ten times what the credits of a node can fill.
+const PAGES_MAX: usize = 1_000;
 
 /// Sends requests to one listener of a node, each on a new connection. Errors are messages for the user.
 #[derive(Clone)]
@@ -91,6 +96,22 @@ impl NodeClient {
         self.exchange(Method::GET, &target(path, arguments), None).await
     }
 
+    /// Returns the elements of all pages of a list.
+    pub(crate) async fn list<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        arguments: &[(&str, &str)],
+    ) -> Result<Vec<T>, String> {
+        let mut page: ListPage<T> = self.get(path, arguments).await?.read()?;
+        let mut all = Vec::new();
+        for _ in 0..PAGES_MAX {
+            all.append(&mut page.data);
+            let Some(offset) = page.offset.take() else { return Ok(all) };
+            page = self.get(path, &[arguments, &[("offset", offset.as_str())]].concat()).await?.read()?;
+        }
+        Err(format!("GET {path} returned more than {PAGES_MAX} pages"))
+    }
+
     pub(crate) async fn post(&self, path: &str, content_type: &str, body: String) -> Result<NodeResponse, String> {
         self.exchange(Method::POST, path, Some((content_type, body))).await
     }
@@ -107,7 +128,9 @@ impl NodeClient {
         mut receive: impl FnMut(&str) -> bool,
     ) -> Result<(), String> {
         let response = self.open(path, arguments).await?;
-        let (mut body, mut pending) = (response.into_body(), Vec::new());
+        let mut body = response.into_body();
+        let mut pending = Vec::new();
+
         // A node that stops may close the connection within the body.
         while let Some(Ok(frame)) = self.within(IDLE_TIMEOUT, async { Ok(body.frame().await) }).await? {
             for part in frame.into_data().unwrap_or_default().split_inclusive(|byte| *byte == b'\n') {
@@ -216,20 +239,56 @@ impl NodeClient {
 }
 
 impl NodeResponse {
-    /// Returns the JSON body of a successful response.
-    pub(crate) fn json(&self) -> Result<Value, String> {
+    /// Returns the answer in a successful response.
+    pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, String> {
         if !self.status.is_success() {
             return Err(self.failure());
         }
-        serde_json::from_str(&self.body).map_err(|error| format!("{} returned invalid JSON: {error}", self.request))
+        serde_json::from_str(&self.body).map_err(|error| self.unreadable(&error))
+    }
+
+    /// Returns the body of a successful response with all members, also those that this version does not have.
+    pub(crate) fn json(&self) -> Result<Value, String> {
+        self.read()
+    }
+
+    /// Returns the output of a command: all of the JSON if `is_json`, and else the answer as `format` writes it.
+    pub(crate) fn json_or<T: DeserializeOwned>(
+        &self,
+        is_json: bool,
+        format: impl FnOnce(&T) -> String,
+    ) -> Result<String, String> {
+        Ok(if is_json { pretty(&self.json()?) } else { format(&self.read()?) })
+    }
+
+    /// Returns the output of `--json` with one member added or replaced.
+    pub(crate) fn json_with(&self, name: &str, value: Value) -> Result<String, String> {
+        let mut members: Doc = self.read()?;
+        members.insert(name.to_owned(), value);
+        Ok(pretty(&members.into()))
+    }
+
+    /// Returns the body of an error; `None` if it has another form, as the error page of a proxy has.
+    pub(crate) fn error<T: DeserializeOwned>(&self) -> Option<T> {
+        serde_json::from_str(&self.body).ok()
     }
 
     /// Returns the member `message` of the body, or else the beginning of the body.
     fn message(&self) -> String {
-        let document: Value = serde_json::from_str(&self.body).unwrap_or_default();
-        match document["message"].as_str() {
-            Some(message) => shortened(&without_controls(message), MESSAGE_CHARS_MAX),
+        match self.error::<PlainMessage>() {
+            Some(error) => shortened(&without_controls(&error.message), MESSAGE_CHARS_MAX),
             None => shortened(&without_controls(self.body.trim()), BODY_CHARS_MAX),
+        }
+    }
+
+    fn unreadable(&self, error: &serde_json::Error) -> String {
+        let reason = shortened(&without_controls(&error.to_string()), BODY_CHARS_MAX);
+        match error.is_data() {
+            true => format!(
+                "{} returned an unexpected answer: {reason}: check that the URL is that of a node",
+                self.request
+            ),
+            false => format!("{} returned invalid JSON: {reason}", self.request),
         }
     }
 

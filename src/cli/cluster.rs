@@ -4,7 +4,12 @@ use std::time::{Duration, Instant};
 
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::{Value, json};
+use serde_json::json;
+use tidegate_admin::answers::cluster::{ClusterReport, RemovalRefusal, ShownMember};
+use tidegate_admin::answers::counters::{CounterList, LimitMode};
+use tidegate_admin::answers::word::Word;
+use tidegate_cluster::core::databases::DatabaseRelation;
+use tidegate_cluster::core::view::MemberState;
 
 use crate::cli::arguments::{ClusterCommand, GlobalOptions, MemberListOptions};
 use crate::cli::database::block_on;
@@ -12,8 +17,7 @@ use crate::cli::failure::CommandFailure;
 use crate::cli::running::await_end;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{
-    self, cell, elements, is_terminal, json_or, print, printable, shortened, table, try_print, without_controls,
-    wrapped,
+    self, cell, is_terminal, pretty, print, printable, shortened, table, try_print, without_controls, wrapped,
 };
 use crate::node::process::pid_file;
 
@@ -40,7 +44,7 @@ pub(crate) fn run(global: &GlobalOptions, command: ClusterCommand, timeout_s: u6
         }
         ClusterCommand::Limits { json, remote } => {
             let response = block_on(SelectedNode::new(global, &remote)?.admin()?.get("/cluster/limits", &[]))?;
-            print(&json_or(json, &response.json()?, format_limits));
+            print(&response.json_or(json, format_limits)?);
         }
         ClusterCommand::Leave(remote) => block_on(leave(&SelectedNode::new(global, &remote)?, timeout_s))?,
         ClusterCommand::Remove { node, remote } => block_on(remove(&SelectedNode::new(global, &remote)?, &node))?,
@@ -49,40 +53,53 @@ pub(crate) fn run(global: &GlobalOptions, command: ClusterCommand, timeout_s: u6
 }
 
 /// Prints the members once, or with `--watch` until the output is closed. Returns the last response of `GET /cluster`.
-async fn show_members(node: &SelectedNode, options: &MemberListOptions) -> Result<Value, String> {
+async fn show_members(node: &SelectedNode, options: &MemberListOptions) -> Result<ClusterReport, String> {
     let clear = if options.watch && !options.json && is_terminal() { CLEAR_SCREEN } else { "" };
-    let (start, mut has_responded) = (Instant::now(), false);
+    let start = Instant::now();
+    let mut has_responded = false;
     loop {
         let width = terminal::width().filter(|_| options.watch);
-        let (document, text) = match node.ask_any_listener("/cluster").await.and_then(|response| response.json()) {
-            Ok(document) if options.check && is_converging(&document) && start.elapsed() < CONVERGENCE_WAIT => {
+        let (cluster, text) = match fetch_members(node, options.json, width).await {
+            Ok((cluster, _)) if options.check && is_converging(&cluster) && start.elapsed() < CONVERGENCE_WAIT => {
                 tokio::time::sleep(CONVERGENCE_PAUSE).await;
                 continue;
             }
-            Ok(document) => {
-                let text = json_or(options.json, &document, |document| format_members(document, width));
-                (document, text)
-            }
+            Ok(fetched) => fetched,
             // The node may be restarting.
             Err(failure) if options.watch && has_responded => {
-                let format = |_: &Value| wrapped(&format!("{failure}\n"), width);
-                (Value::Null, json_or(options.json, &json!({ "message": failure }), format))
+                let text = match options.json {
+                    true => pretty(&json!({ "message": failure })),
+                    false => wrapped(&format!("{failure}\n"), width),
+                };
+                (ClusterReport::default(), text)
             }
             Err(failure) => return Err(failure),
         };
         has_responded = true;
+
         if try_print(&format!("{clear}{text}")).is_err() || !options.watch {
-            return Ok(document);
+            return Ok(cluster);
         }
         tokio::time::sleep(WATCH_INTERVAL).await;
     }
+}
+
+/// Returns the answer to `GET /cluster`, and the output for it.
+async fn fetch_members(
+    node: &SelectedNode,
+    is_json: bool,
+    width: Option<usize>,
+) -> Result<(ClusterReport, String), String> {
+    let response = node.ask_any_listener("/cluster").await?;
+    let text = response.json_or(is_json, |cluster| format_members(cluster, width))?;
+    Ok((response.read()?, text))
 }
 
 /// Makes the node leave the cluster. Waits until it has stopped if it runs in the prefix.
 async fn leave(node: &SelectedNode, timeout_s: u64) -> Result<(), String> {
     let admin = node.admin()?;
     let running = node.prefix.as_deref().and_then(|prefix| Some((prefix, pid_file::running(prefix)?)));
-    let node_id = node.ask_any_listener("/cluster").await?.json()?["self"].clone();
+    let node_id = node.ask_any_listener("/cluster").await?.read::<ClusterReport>()?.me;
     admin.post("/cluster/leave", "application/json", json!({ "node_id": node_id }).to_string()).await?.json()?;
     if let Some((prefix, pid)) = running {
         await_end(prefix, pid, timeout_s)?;
@@ -98,56 +115,57 @@ async fn leave(node: &SelectedNode, timeout_s: u64) -> Result<(), String> {
 async fn remove(node: &SelectedNode, node_id: &str) -> Result<(), String> {
     let path = format!("/cluster/nodes/{}", utf8_percent_encode(node_id, NON_ALPHANUMERIC));
     let response = node.admin()?.delete(&path).await?;
-    let body: Value = serde_json::from_str(&response.body).unwrap_or_default();
-    match (response.status, body["message"].as_str()) {
-        (StatusCode::NO_CONTENT, _) => print(&format!("The node {} was removed\n", without_controls(node_id))),
-        (_, Some(refusal)) if refusal.starts_with("cannot remove") => return Err(without_controls(refusal)),
-        _ => return Err(response.failure()),
+    if response.status != StatusCode::NO_CONTENT {
+        let refusal = response.error().filter(RemovalRefusal::is_about_node);
+        return Err(refusal.map_or_else(|| response.failure(), |refusal| without_controls(&refusal.message)));
     }
+
+    print(&format!("The node {} was removed\n", without_controls(node_id)));
     Ok(())
 }
 
 /// Returns the number of alive nodes, and of all nodes that have not left.
-fn alive_and_expected(document: &Value) -> (usize, usize) {
-    let nodes = elements(&document["nodes"]);
-    let count = |state: &str| nodes.iter().filter(|node| node["state"] == state).count();
-    (count("alive"), nodes.len() - count("left"))
+fn alive_and_expected(cluster: &ClusterReport) -> (usize, usize) {
+    (cluster.count(MemberState::Alive), cluster.nodes.len() - cluster.count(MemberState::Left))
 }
 
 /// Whether the nodes differ in their configuration without a known reason, as they do just after a write.
-fn is_converging(document: &Value) -> bool {
-    document["converged"] == false && elements(&document["problems"]).is_empty()
+fn is_converging(cluster: &ClusterReport) -> bool {
+    !cluster.converged && cluster.problems.is_empty()
 }
 
 /// Whether all nodes that have not left are alive and have the same configuration, and there is no problem.
-fn is_complete(document: &Value) -> bool {
-    let (alive, expected) = alive_and_expected(document);
-    alive == expected && document["converged"] == true && elements(&document["problems"]).is_empty()
+fn is_complete(cluster: &ClusterReport) -> bool {
+    let (alive, expected) = alive_and_expected(cluster);
+    alive == expected && cluster.converged && cluster.problems.is_empty()
 }
 
-/// Formats the response of `GET /cluster` as a table. `*` marks the node that sent it.
-fn format_members(document: &Value, width: Option<usize>) -> String {
-    let count = match alive_and_expected(document) {
+/// Formats the members as a table. `*` marks the node that has answered.
+fn format_members(cluster: &ClusterReport, width: Option<usize>) -> String {
+    let count = match alive_and_expected(cluster) {
         (1, 1) => "1 node".to_owned(),
         (alive, expected) if alive == expected => format!("{alive} nodes"),
         (alive, expected) => format!("{alive} of {expected} alive"),
     };
-    let agreed = if document["converged"] == true { "converged" } else { "not converged" };
-    let (revision, degraded) = (revision(&document["revision"]), degraded(&document["limits"]));
-    let line = |problem: &Value| format!("problem: {}\n", printable(&problem["message"]));
-    let problems: String = elements(&document["problems"]).iter().map(line).collect();
-    let databases = other_databases(document);
-    let summary = format!("{count}, {agreed}, revision {revision}\n{degraded}{databases}{problems}");
-    format!("{}\n{}", member_table(document, width.unwrap_or(usize::MAX)), wrapped(&summary, width))
+    let agreed = if cluster.converged { "converged" } else { "not converged" };
+
+    let mut summary = format!("{count}, {agreed}, revision {}\n", cluster.revision);
+    summary += &degraded(&cluster.limits);
+    summary += &other_databases(cluster);
+    for problem in &cluster.problems {
+        summary += &format!("problem: {}\n", printable(&problem.message));
+    }
+    format!("{}\n{}", member_table(cluster, width.unwrap_or(usize::MAX)), wrapped(&summary, width))
 }
 
 /// Returns the most complete table of the members that fits `width`.
-fn member_table(document: &Value, width: usize) -> String {
+fn member_table(cluster: &ClusterReport, width: usize) -> String {
     let without = |id_chars_max: usize, spared: &[&str]| {
-        let row = |node: &Value| member_row(node, node["node_id"] == document["self"], id_chars_max);
+        let rows = cluster.nodes.iter().map(|node| member_row(node, node.node_id == cluster.me, id_chars_max));
         let header = MEMBER_COLUMNS.map(|name| if spared.contains(&name) { "" } else { name });
-        table(header, header.len(), elements(&document["nodes"]).iter().map(row))
+        table(header, header.len(), rows)
     };
+
     let narrower = (0..=SPARE_COLUMNS.len()).map(|spared| without(ID_CHARS_MIN, &SPARE_COLUMNS[..spared]));
     let mut tables = std::iter::once(without(usize::MAX, &[])).chain(narrower);
     let fitting = tables.find(|table| table.lines().all(|line| line.chars().count() <= width));
@@ -155,56 +173,64 @@ fn member_table(document: &Value, width: usize) -> String {
     fitting.unwrap_or_else(cut)
 }
 
-/// Returns a line with the alive nodes that use another database than the node that sent the response, or nothing.
-fn other_databases(document: &Value) -> String {
-    let alive = elements(&document["nodes"]).iter().filter(|node| node["state"] == "alive");
-    let names: Vec<String> =
-        alive.filter(|node| node["database"] == "other").map(|node| printable(&node["node_id"])).collect();
+/// Returns a line with the alive nodes that use another database than the node that has answered, or nothing.
+fn other_databases(cluster: &ClusterReport) -> String {
+    let alive = cluster.nodes.iter().filter(|node| node.state == MemberState::Alive);
+    let others = alive.filter(|node| node.database == Some(Word::Known(DatabaseRelation::Other)));
+    let names: Vec<_> = others.map(|node| printable(&node.node_id)).collect();
     if names.is_empty() { String::new() } else { format!("on another database: {}\n", names.join(", ")) }
 }
 
-fn member_row(node: &Value, is_own: bool, id_chars_max: usize) -> [String; 8] {
-    let text = |name: &str| printable(&node[name]);
-    let duration = |name: &str, is_shown: bool| match node[name].as_f64().filter(|_| is_shown && !is_own) {
+fn member_row(node: &ShownMember, is_own: bool, id_chars_max: usize) -> [String; 8] {
+    let is_alive = node.state == MemberState::Alive;
+    let build = node.build.as_deref().map(|build| format!("+{}", printable(build))).unwrap_or_default();
+    let duration = |ms: Option<f64>| match ms.filter(|_| !is_own) {
         Some(ms) if ms >= 1000.0 => format!("{:.1} s", ms / 1000.0),
         Some(ms) => format!("{ms:.1} ms"),
         None => "-".to_owned(),
     };
+
     [
-        shortened(&text("node_id"), id_chars_max) + if is_own { " *" } else { "" },
-        text("region"),
-        if node["draining"] == true && node["state"] == "alive" { "draining".to_owned() } else { text("state") },
-        text("address"),
-        revision(&node["revision"]),
-        duration("rtt_ms", node["state"] == "alive"),
-        duration("last_heard_ms", true),
-        if node["build"].is_string() { format!("{}+{}", text("version"), text("build")) } else { text("version") },
+        shortened(&printable(&node.node_id), id_chars_max) + if is_own { " *" } else { "" },
+        printable(&node.region),
+        printable(if node.draining && is_alive { "draining" } else { node.state.as_str() }),
+        printable(&node.address),
+        node.revision.to_string(),
+        duration(node.rtt_ms.filter(|_| is_alive)),
+        duration(Some(node.last_heard_ms as f64)),
+        printable(&node.version) + &build,
     ]
 }
 
-/// Formats the response of `GET /cluster/limits` as a table.
-fn format_limits(document: &Value) -> String {
-    let rows = elements(&document["data"]).iter().map(|counter| {
-        let members = ["identifier", "limit_by", "period", "limit", "own", "remote", "remaining"];
-        members.map(|name| cell(&counter[name]))
+fn format_limits(list: &CounterList) -> String {
+    let rows = list.data.iter().map(|counter| {
+        [
+            cell(&counter.identifier),
+            cell(&counter.limit_by),
+            printable(&counter.period),
+            counter.limit.to_string(),
+            counter.own.to_string(),
+            counter.remote.to_string(),
+            counter.remaining.to_string(),
+        ]
     });
-    table(LIMIT_COLUMNS, 3, rows) + degraded(&document["summary"]).as_str()
+    table(LIMIT_COLUMNS, 3, rows) + &degraded(&list.summary.mode)
 }
 
 /// Returns a line with the reason why the counts of some node are missing for rate limits; empty if none are missing.
-pub(crate) fn degraded(limits: &Value) -> String {
-    let reason = &limits["reason"];
-    if reason.is_string() { format!("limits are degraded: {}\n", printable(reason)) } else { String::new() }
-}
-
-fn revision(value: &Value) -> String {
-    let number = |name: &str| value[name].as_u64().unwrap_or_default();
-    format!("{}.{}", number("epoch"), number("number"))
+pub(crate) fn degraded(limits: &LimitMode) -> String {
+    limits.reason.as_deref().map(|reason| format!("limits are degraded: {}\n", printable(reason))).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::Value;
+
     use super::*;
+
+    fn read(document: &Value) -> ClusterReport {
+        serde_json::from_value(document.clone()).unwrap()
+    }
 
     fn cluster(states: &[&str]) -> Value {
         let node = |(number, state): (usize, &&str)| {
@@ -233,7 +259,7 @@ b[2J  fra     dead   [fdaa::3]:8005  1.42      -        10.2 s   0.1.0
 limits are degraded: b (fra) is dead
 problem: b[2J is dead: start it
 ";
-        assert_eq!(format_members(&document, None), expected);
+        assert_eq!(format_members(&read(&document), None), expected);
     }
 
     #[test]
@@ -247,9 +273,13 @@ NODE            REGION  STATE  REVISION  RTT      HEARD    VERSION
 n0 *            fra     alive  1.42      -        -        0.1.0
 6f1c2a9e-0b7d…  fra     alive  1.42      12.3 ms  80.0 ms  0.1.0+0b5d4c58
 ";
-        assert!(format_members(&document, Some(80)).starts_with(expected), "{}", format_members(&document, Some(80)));
+        assert!(
+            format_members(&read(&document), Some(80)).starts_with(expected),
+            "{}",
+            format_members(&read(&document), Some(80))
+        );
         for width in [1, 20, 60, 80] {
-            let text = format_members(&document, Some(width));
+            let text = format_members(&read(&document), Some(width));
             assert!(text.lines().all(|line| line.chars().count() <= width), "{text}");
             assert_eq!(text.matches('x').count(), 90, "{text}");
         }
@@ -257,9 +287,11 @@ n0 *            fra     alive  1.42      -        -        0.1.0
 
     #[test]
     fn nodes_that_have_left_are_not_missed() {
-        assert!(is_complete(&cluster(&["alive", "left"])) && !is_complete(&cluster(&["alive", "suspect"])));
         assert!(
-            format_members(&cluster(&["alive", "alive", "left"]), None)
+            is_complete(&read(&cluster(&["alive", "left"]))) && !is_complete(&read(&cluster(&["alive", "suspect"])))
+        );
+        assert!(
+            format_members(&read(&cluster(&["alive", "alive", "left"])), None)
                 .ends_with("\n2 nodes, converged, revision 1.42\n")
         );
     }
@@ -268,13 +300,13 @@ n0 *            fra     alive  1.42      -        -        0.1.0
     fn a_problem_fails_the_check() {
         let mut document = cluster(&["alive"]);
         document["problems"] = json!([{"code": "seeds_unreachable", "message": "no seed responded"}]);
-        assert!(!is_complete(&document));
+        assert!(!is_complete(&read(&document)));
     }
 
     #[test]
     fn unexpected_responses_are_shown() {
-        for document in [json!(null), json!({"nodes": [1, null, {}]}), json!({"nodes": {}})] {
-            assert!(format_members(&document, None).contains("not converged") && !is_complete(&document));
+        for document in [json!({}), json!({"nodes": [{}]}), json!({"members": {}})] {
+            assert!(format_members(&read(&document), None).contains("not converged") && !is_complete(&read(&document)));
         }
     }
 }

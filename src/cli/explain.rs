@@ -1,11 +1,12 @@
 //! `tidegate explain`: prints what the gateway would do with a request. A running node determines it.
 
-use serde_json::Value;
+use tidegate_admin::answers::explanation::{ExplainedTarget, Explanation, HostOrTarget, RouteLoss};
+use tidegate_admin::answers::shared::NamedEntity;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::traffic::ExplainOptions;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{elements, json_or, print, printable};
+use crate::cli::terminal::{cell, print, printable};
 
 pub(crate) async fn run(global: &GlobalOptions, options: &ExplainOptions) -> Result<(), String> {
     let first = options.method_or_url.as_str();
@@ -16,52 +17,52 @@ pub(crate) async fn run(global: &GlobalOptions, options: &ExplainOptions) -> Res
         arguments.extend(value.as_deref().map(|value| (name, value)));
     }
     let response = SelectedNode::new(global, &options.remote)?.admin()?.get("/debug/match", &arguments).await?;
-    print(&json_or(options.json, &response.json()?, format_explanation));
+    print(&response.json_or(options.json, format_explanation)?);
     Ok(())
 }
 
-/// Formats the response of `GET /debug/match`.
-fn format_explanation(document: &Value) -> String {
-    let mut text = format!("result     {}\n", printable(&document["result"]));
-    for name in ["route", "service"] {
-        text += &format!("{name:<10} {}\n", entity(&document[name]));
+fn format_explanation(explanation: &Explanation) -> String {
+    let mut text = String::new();
+    let mut line = |label: &str, value: String| text += &format!("{label:<10} {value}\n");
+
+    line("result", printable(&explanation.result));
+    line("route", cell(&explanation.route.as_ref().map(entity)));
+    line("service", cell(&explanation.service.as_ref().map(entity)));
+    if let Some(consumer) = &explanation.consumer {
+        line("consumer", entity(consumer));
     }
-    if !document["consumer"].is_null() {
-        text += &format!("consumer   {}\n", entity(&document["consumer"]));
+    if let Some(note) = &explanation.note {
+        line("note", printable(note));
     }
-    if !document["note"].is_null() {
-        text += &format!("note       {}\n", printable(&document["note"]));
+    for plugin in &explanation.plugins {
+        line("plugin", format!("{} ({})", printable(&plugin.name), printable(&plugin.scope)));
     }
-    let list = |name: &str| elements(&document[name]);
-    for plugin in list("plugins") {
-        text += &format!("plugin     {} ({})\n", printable(&plugin["name"]), printable(&plugin["scope"]));
-    }
-    let upstream = &document["upstream"];
-    if !upstream.is_null() {
-        text += &format!("sent as    {}\n", printable(&upstream["uri"]));
-        text += &format!("selection  {}\n", printable(&upstream["selection"]));
-        for target in elements(&upstream["targets"]) {
-            let address = if target.is_string() { printable(target) } else { printable(&target["address"]) };
-            text += &format!("target     {address}\n");
+
+    if let Some(upstream) = &explanation.upstream {
+        line("sent as", printable(&upstream.uri));
+        line("selection", printable(&upstream.selection));
+        for target in &upstream.targets {
+            let (HostOrTarget::Host(address) | HostOrTarget::Target(ExplainedTarget { address, .. })) = target;
+            line("target", printable(address));
         }
     }
-    for candidate in list("candidates") {
-        let reason = match candidate["lost"].as_str() {
-            Some("priority") => "matches too, but has a lower priority".to_owned(),
-            Some("service is disabled") => "matches, but its service is disabled".to_owned(),
-            _ => format!("{} do not match", printable(&candidate["lost"])),
+
+    for candidate in &explanation.candidates {
+        let reason = match &candidate.lost {
+            RouteLoss::LowerPriority => "matches too, but has a lower priority".to_owned(),
+            RouteLoss::ServiceDisabled => "matches, but its service is disabled".to_owned(),
+            RouteLoss::Mismatch(field) => format!("{} do not match", printable(field)),
         };
-        text += &format!("other      {}: {reason}\n", entity(&candidate["route"]));
+        line("other", format!("{}: {reason}", entity(&candidate.route)));
     }
     text
 }
 
 /// Returns name and id of an entity.
-fn entity(reference: &Value) -> String {
-    match (reference["name"].as_str(), reference["id"].as_str()) {
-        (Some(_), Some(_)) => format!("{} ({})", printable(&reference["name"]), printable(&reference["id"])),
-        (None, Some(_)) => printable(&reference["id"]),
-        _ => "-".to_owned(),
+fn entity(entity: &NamedEntity) -> String {
+    match &entity.name {
+        Some(name) => format!("{} ({})", printable(name), entity.id),
+        None => entity.id.to_string(),
     }
 }
 
@@ -73,13 +74,14 @@ mod tests {
 
     #[test]
     fn an_explanation_has_a_line_for_each_part() {
+        let id = uuid::Uuid::from_u128;
         let document = json!({
             "result": "forwarded, unless a plugin responds",
-            "route": { "id": "1", "name": "r" }, "service": { "id": "2", "name": null },
-            "consumer": { "id": "5", "name": "ann" }, "note": "by the key",
+            "route": { "id": id(1), "name": "r" }, "service": { "id": id(2), "name": null },
+            "consumer": { "id": id(5), "name": "ann" }, "note": "by the key",
             "plugins": [{ "name": "cors", "scope": "global" }],
             "upstream": { "uri": "/x", "selection": "in turn by weight", "targets": [{ "address": "10.0.0.1:80" }, "h:1"] },
-            "candidates": [{ "route": { "id": "3" }, "lost": "priority" }, { "route": { "id": "4" }, "lost": "hosts" }],
+            "candidates": [{ "route": { "id": id(3) }, "lost": "priority" }, { "route": { "id": id(4) }, "lost": "hosts" }],
         });
         let expected = "\
 result     forwarded, unless a plugin responds
@@ -95,7 +97,8 @@ target     h:1
 other      3: matches too, but has a lower priority
 other      4: hosts do not match
 ";
-        assert_eq!(format_explanation(&document), expected);
-        assert!(format_explanation(&json!({ "result": "status 404", "route": null })).contains("route      -"));
+        let text = |document| format_explanation(&serde_json::from_value(document).unwrap());
+        assert_eq!(text(document).replace("00000000-0000-0000-0000-00000000000", ""), expected);
+        assert!(text(json!({ "result": "status 404", "route": null })).contains("route      -"));
     }
 }

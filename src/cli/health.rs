@@ -1,6 +1,7 @@
 //! `tidegate health`: checks whether a node runs and whether it is ready.
 
 use http::StatusCode;
+use tidegate_admin::answers::shared::PlainMessage;
 use tidegate_admin::status::EMPTY_CONFIGURATION;
 
 use crate::cli::arguments::GlobalOptions;
@@ -28,7 +29,8 @@ pub(crate) async fn run(global: &GlobalOptions, remote: &RemoteOptions) -> Resul
 
 /// Checks a status listener, or an Admin API, which has no `/status/ready`.
 async fn check_remote(client: &NodeClient) -> Result<(), String> {
-    let (response, url) = (client.get("/status/ready", &[]).await?, client.url.to_string());
+    let response = client.get("/status/ready", &[]).await?;
+    let url = client.url.to_string();
     match response.status {
         StatusCode::NOT_FOUND => {
             client.get("/status", &[]).await?.json()?;
@@ -45,8 +47,13 @@ async fn check_remote(client: &NodeClient) -> Result<(), String> {
 
 fn check_ready(response: &NodeResponse, place: &str) -> Result<(), String> {
     // Without a database, an empty configuration is served, and as in Kong only `/status/ready` objects to it.
-    if response.status == StatusCode::OK || response.body.contains(EMPTY_CONFIGURATION) {
+    if response.status == StatusCode::OK || has_empty_configuration(response) {
         return Ok(());
     }
     Err(format!("tidegate at {place} is running and not ready: {}", without_controls(response.body.trim())))
+}
+
+/// Only the message identifies this reason, because the body is exactly Kong's.
+fn has_empty_configuration(response: &NodeResponse) -> bool {
+    response.error::<PlainMessage>().is_some_and(|error| error.message == EMPTY_CONFIGURATION)
 }

@@ -2,13 +2,20 @@
 
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
 use serde_json::Value;
+use tidegate_admin::answers::cluster::ClusterReport;
+use tidegate_admin::answers::shared::ClusterRows;
+use tidegate_admin::answers::word::Vocabulary;
+use tidegate_core::traffic::cause::RequestCause;
+use tidegate_core::traffic::requests::{FeedEvent, ReportedRequest, ShownRequest};
+use tidegate_proto::call::messages::NodeEvent;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::traffic::TailOptions;
 use crate::cli::client::NodeClient;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{self, elements, print_error, printable, shortened, try_print, wrapped};
+use crate::cli::terminal::{self, cell, print_error, printable, shortened, try_print, without_controls, wrapped};
 
 /// Number of characters to which a URL is cut at most, so that a line fits the terminal.
 const URL_CHARS_MIN: usize = 20;
@@ -38,11 +45,11 @@ pub(crate) async fn run(global: &GlobalOptions, options: &TailOptions) -> Result
     let lists_failures = options.failures || options.request_id.is_some();
     let print = |event: &Value| {
         let text =
-            if options.json { event.to_string() } else { format_request(event, terminal::width(), lists_failures) };
+            if options.json { event.to_string() } else { format_event(event, terminal::width(), lists_failures) };
         try_print(&(text + "\n")).is_ok()
     };
     if lists_failures {
-        let list = node.admin()?.get("/cluster/failures", &filters).await?.json()?;
+        let list = node.admin()?.get("/cluster/failures", &filters).await?.read()?;
         return print_failures(&list, options.request_id.as_deref(), print);
     }
     let show = |line: &str| {
@@ -53,11 +60,15 @@ pub(crate) async fn run(global: &GlobalOptions, options: &TailOptions) -> Result
 }
 
 /// Prints the response of `GET /cluster/failures`, the newest last. `print` returns whether anybody reads on.
-fn print_failures(list: &Value, request_id: Option<&str>, print: impl Fn(&Value) -> bool) -> Result<(), String> {
-    for node in elements(&list["missing"]) {
+fn print_failures(
+    list: &ClusterRows<Value>,
+    request_id: Option<&str>,
+    print: impl Fn(&Value) -> bool,
+) -> Result<(), String> {
+    for node in &list.missing {
         print_error(&format!("Warning: the node {} did not answer, so its failures are missing\n", printable(node)));
     }
-    match (elements(&list["data"]), request_id) {
+    match (&list.data[..], request_id) {
         ([], Some(id)) => {
             return Err(format!(
                 "no node keeps a failure of the request '{id}': it has not failed, or newer ones have replaced it; \
@@ -78,61 +89,72 @@ async fn is_unknown(admin: &NodeClient, filter: &str, value: &str) -> Result<boo
             admin.get(&path, &[]).await?.status == StatusCode::NOT_FOUND
         }
         "region" => {
-            let cluster = admin.get("/cluster", &[]).await?.json()?;
-            !elements(&cluster["nodes"]).iter().any(|node| node["region"] == value)
+            let cluster: ClusterReport = admin.get("/cluster", &[]).await?.read()?;
+            !cluster.nodes.iter().any(|node| node.region == value)
         }
         _ => false,
     })
 }
 
-/// Returns a request with its cause. On a terminal of `width`, the cause has lines of its own; elsewhere each request has
-/// one line, for `grep`. `with_date`: whether the request may be of another day.
-fn format_request(event: &Value, width: Option<usize>, with_date: bool) -> String {
-    let (line, details) = (request_line(event, width, with_date), cause_details(event));
+/// Returns a request, or the number of requests that were left out. `with_date`: whether it may be of another day.
+fn format_event(event: &Value, width: Option<usize>, with_date: bool) -> String {
+    match NodeEvent::<FeedEvent>::deserialize(event) {
+        Ok(NodeEvent { event: FeedEvent::Request(reported), region, .. }) => {
+            let details = reported.cause.as_ref().map(cause_details).unwrap_or_default();
+            with_details(request_line(&reported, &region, width, with_date), &details, width)
+        }
+        Ok(NodeEvent { event: FeedEvent::LeftOut { left_out }, node, .. }) => {
+            format!("… {left_out} requests of {} were left out", printable(&node))
+        }
+        // A newer node may have other events.
+        Err(_) => without_controls(&event.to_string()),
+    }
+}
+
+/// On a terminal of `width`, the details have lines of their own; elsewhere each request has one line, for `grep`.
+fn with_details(line: String, details: &[String], width: Option<usize>) -> String {
     let Some(width) = width else { return details.iter().fold(line, |line, detail| format!("{line} | {detail}")) };
     let details = wrapped(&details.join("\n"), Some(width.saturating_sub(INDENT.len())));
     details.lines().fold(line, |text, detail| format!("{text}\n{INDENT}{detail}"))
 }
 
 /// Returns the reason and the tries, unless the service has responded to the first try without an error.
-fn cause_details(event: &Value) -> Vec<String> {
-    let tries = elements(&event["tries"]);
-    if event["reason"].is_null() && tries.len() <= 1 {
+fn cause_details(cause: &RequestCause) -> Vec<String> {
+    if cause.reason.is_none() && cause.tries.len() <= 1 {
         return Vec::new();
     }
-    let reason = event["reason"].is_string().then(|| format!("{}: {}", responder(event), printable(&event["reason"])));
-    let runs = tries.chunk_by(|one, other| ["address", "outcome"].iter().all(|name| one[name] == other[name]));
+
+    let reason = cause.reason.as_deref().map(|reason| format!("{}: {}", responder(cause), printable(reason)));
+    let runs = cause.tries.chunk_by(|one, other| one.address == other.address && one.outcome == other.outcome);
     let runs = runs.map(|run| {
         let count = if run.len() == 1 { "try".to_owned() } else { format!("{} tries", run.len()) };
-        let duration: f64 = run.iter().filter_map(|tried| tried["duration_ms"].as_f64()).sum();
-        format!("{count} {}: {}, {duration:.1} ms", printable(&run[0]["address"]), printable(&run[0]["outcome"]))
+        let duration: f64 = run.iter().map(|tried| tried.duration_ms).sum();
+        format!("{count} {}: {}, {duration:.1} ms", run[0].address, printable(&run[0].outcome))
     });
     reason.into_iter().chain(runs).collect()
 }
 
 /// Returns the name of the plugin that has answered, or else who has.
-fn responder(event: &Value) -> String {
-    printable(&event[if event["plugin"].is_string() { "plugin" } else { "answered_by" }])
+fn responder(cause: &RequestCause) -> String {
+    printable(cause.plugin.as_deref().unwrap_or(cause.answered_by.word()))
 }
 
-/// Returns the line of a request, or of the number of requests that were left out. To fit `width`, a line loses the
-/// request's id, then the end of the URL, and then its own end.
-fn request_line(event: &Value, width: Option<usize>, with_date: bool) -> String {
-    if let Some(left_out) = event["left_out"].as_u64() {
-        return format!("… {left_out} requests of {} were left out", printable(&event["node"]));
-    }
-    let time = event["time_ms"].as_i64().and_then(|time| jiff::Timestamp::from_millisecond(time).ok());
-    let time = time.map_or_else(String::new, |time| {
+/// Returns the line of a request. To fit `width`, it loses the request's id, then the end of the URL, and then its own
+/// end.
+fn request_line(reported: &ReportedRequest, region: &str, width: Option<usize>, with_date: bool) -> String {
+    let ShownRequest { time_ms, status, latency_ms, method, host, uri, route, consumer, request_id, .. } =
+        &reported.request;
+    let time = jiff::Timestamp::from_millisecond(time_ms.cast_signed()).ok().map_or_else(String::new, |time| {
         let format = if with_date { "%Y-%m-%d %H:%M:%S" } else { "%H:%M:%S%.3f" };
         time.to_zoned(jiff::tz::TimeZone::system()).strftime(format).to_string()
     });
-    let text = |name: &str| printable(&event[name]);
-    let (status, latency) =
-        (event["status"].as_u64().unwrap_or_default(), event["latency_ms"].as_f64().unwrap_or_default());
-    let before = format!("{time} {} {status} {latency:>8.1} ms {} ", text("region"), text("method"));
-    let url = text("host") + text("uri").as_str();
-    let after = format!("  by={} route={} consumer={}", responder(event), text("route"), text("consumer"));
-    let whole = format!("{before}{url}{after} id={}", text("request_id"));
+    let responder = reported.cause.as_ref().map(responder);
+
+    let before = format!("{time} {} {status} {latency_ms:>8.1} ms {} ", printable(region), printable(method));
+    let url = printable(host) + &printable(uri);
+    let after = format!("  by={} route={} consumer={}", cell(&responder), cell(route), cell(consumer));
+    let whole = format!("{before}{url}{after} id={}", printable(request_id));
+
     let Some(width) = width.filter(|width| whole.chars().count() > *width) else { return whole };
     let room = width.saturating_sub(before.chars().count() + after.chars().count());
     shortened(&format!("{before}{}{after}", shortened(&url, room.max(URL_CHARS_MIN))), width)
@@ -144,13 +166,30 @@ mod tests {
 
     use super::*;
 
+    /// Returns a request with these members.
+    fn request(members: Value) -> Value {
+        let mut event = json!({ "time_ms": 0, "method": "", "host": "", "uri": "", "status": 0, "latency_ms": 0,
+            "client_ip": "::1", "request_id": "", "scheme": "http", "port": 80, "node": "a", "region": "" });
+        event.as_object_mut().unwrap().extend(members.as_object().unwrap().clone());
+        event
+    }
+
+    #[test]
+    fn events_of_other_versions_are_shown() {
+        let without_cause = request(json!({ "route": "r", "later": true }));
+        assert!(format_event(&without_cause, None, false).ends_with("by=- route=r consumer=- id=-"));
+        assert_eq!(format_event(&json!({ "paused": true }), None, false), r#"{"paused":true}"#);
+    }
+
     #[test]
     fn requests_have_one_line_that_fits_the_terminal() {
-        let event = json!({ "time_ms": 0, "region": "fra", "status": 200, "latency_ms": 12.34, "method": "GET",
+        let event = request(
+            json!({ "time_ms": 0, "region": "fra", "status": 200, "latency_ms": 12.34, "method": "GET",
             "host": "a.test", "uri": "/orders/1234567890/items\u{1b}", "route": "r", "request_id": "1f",
-            "answered_by": "service", "tries": [{ "address": "10.0.0.1:80", "outcome": "status 200" }] });
+            "answered_by": "service", "tries": [{ "address": "10.0.0.1:80", "outcome": "status 200", "duration_ms": 1 }] }),
+        );
         let check = |width: Option<usize>, expected: &str| {
-            let line = format_request(&event, width, false);
+            let line = format_event(&event, width, false);
             assert_eq!(line.split_once(" fra 200     12.3 ms GET ").unwrap().1, expected);
             assert!(width.is_none_or(|width| line.chars().count() <= width), "{line}");
         };
@@ -159,7 +198,7 @@ mod tests {
         check(Some(91), "a.test/orders/12345678…  by=service route=r consumer=-");
         check(Some(79), "a.test/orders/12345…  by=service route=r …");
         assert_eq!(
-            format_request(&json!({ "left_out": 3, "node": "a" }), None, false),
+            format_event(&json!({ "left_out": 3, "node": "a", "region": "fra" }), None, false),
             "… 3 requests of a were left out"
         );
     }
@@ -168,12 +207,12 @@ mod tests {
     fn a_cause_follows_its_request() {
         let tried =
             |address: &str, outcome: &str| json!({ "address": address, "outcome": outcome, "duration_ms": 1.5 });
-        let event = json!({ "status": 502, "answered_by": "gateway", "reason": "closed\n; tries: 3",
-            "tries": [tried("a:1", "refused"), tried("a:1", "refused"), tried("b:1", "closed")] });
-        let details = ["gateway: closed; tries: 3", "2 tries a:1: refused, 3.0 ms", "try b:1: closed, 1.5 ms"];
-        assert!(format_request(&event, None, false).ends_with(&format!(" id=- | {}", details.join(" | "))));
-        assert!(format_request(&event, Some(200), false).ends_with(&format!(" id=-\n    {}", details.join("\n    "))));
-        let refused = json!({ "answered_by": "plugin", "plugin": "acl", "reason": "no", "tries": [] });
-        assert!(format_request(&refused, None, false).ends_with("by=acl route=- consumer=- id=- | acl: no"));
+        let event = request(json!({ "status": 502, "answered_by": "gateway", "reason": "closed\n; tries: 3",
+            "tries": [tried("[::a]:1", "refused"), tried("[::a]:1", "refused"), tried("[::b]:1", "closed")] }));
+        let details = ["gateway: closed; tries: 3", "2 tries [::a]:1: refused, 3.0 ms", "try [::b]:1: closed, 1.5 ms"];
+        assert!(format_event(&event, None, false).ends_with(&format!(" id=- | {}", details.join(" | "))));
+        assert!(format_event(&event, Some(200), false).ends_with(&format!(" id=-\n    {}", details.join("\n    "))));
+        let refused = request(json!({ "answered_by": "plugin", "plugin": "acl", "reason": "no", "tries": [] }));
+        assert!(format_event(&refused, None, false).ends_with("by=acl route=- consumer=- id=- | acl: no"));
     }
 }

@@ -30,9 +30,9 @@ pub(crate) fn print_error(text: &str) {
     let _ = io::stderr().write_all(lines.collect::<String>().as_bytes());
 }
 
-/// Returns the output for a document: JSON if `is_json`, and else the result of `format`.
-pub(crate) fn json_or(is_json: bool, document: &Value, format: impl FnOnce(&Value) -> String) -> String {
-    if is_json { format!("{document:#}\n") } else { format(document) }
+/// Returns a document as `--json` prints it.
+pub(crate) fn pretty(document: &Value) -> String {
+    format!("{document:#}\n")
 }
 
 /// Returns a table with aligned columns. The first `text_columns` are aligned to the left, the others to the right.
@@ -58,19 +58,24 @@ pub(crate) fn table<const N: usize>(
     table
 }
 
-/// Returns the elements of an array; none if the value is no array.
-pub(crate) fn elements(value: &Value) -> &[Value] {
-    value.as_array().map(Vec::as_slice).unwrap_or_default()
+/// Returns a text of an answer without control characters, or `-` if it is empty.
+pub(crate) fn printable(text: &str) -> String {
+    without_controls(if text.is_empty() { "-" } else { text })
 }
 
-/// Returns a text of a response without control characters, or `-` if the value is empty or no text.
-pub(crate) fn printable(value: &Value) -> String {
-    without_controls(value.as_str().filter(|text| !text.is_empty()).unwrap_or("-"))
+/// Returns a text as [`printable`] does, or `-` if there is none.
+pub(crate) fn cell(text: &Option<String>) -> String {
+    printable(text.as_deref().unwrap_or_default())
 }
 
-/// Returns a number, or a text as [`printable`] does.
-pub(crate) fn cell(value: &Value) -> String {
-    value.as_number().map_or_else(|| printable(value), ToString::to_string)
+/// Returns the [`printable`] texts, separated by commas.
+pub(crate) fn listed(texts: &[String]) -> String {
+    Vec::from_iter(texts.iter().map(|text| printable(text))).join(", ")
+}
+
+/// Returns a time in RFC 3339; `None` if it is out of range.
+pub(crate) fn utc_time(unix_s: u64) -> Option<String> {
+    Some(jiff::Timestamp::from_second(unix_s.try_into().ok()?).ok()?.to_string())
 }
 
 /// Removes control characters, which could manipulate the terminal.

@@ -3,15 +3,12 @@
 use std::cmp::Ordering;
 
 use clap::ValueEnum;
-use serde_json::Value;
+use tidegate_admin::answers::traffic::{RouteRow, TrafficFigures, TrafficReport};
 use tidegate_base::order::Order;
 
-use crate::cli::terminal::{elements, printable, table};
+use crate::cli::terminal::{listed, printable, table};
 
 pub(crate) const COLUMNS: [&str; 8] = ["ROUTE", "REGION", "REQ/S", "4XX/S", "5XX/S", "P50 MS", "P95 MS", "P99 MS"];
-/// The members of the response that the columns after the region show.
-const FIGURES: [&str; 6] =
-    ["requests_per_s", "client_errors_per_s", "server_errors_per_s", "p50_ms", "p95_ms", "p99_ms"];
 /// Number of routes in the plain table.
 const PLAIN_ROUTES_MAX: usize = 20;
 
@@ -38,31 +35,30 @@ impl SortColumn {
     }
 
     /// Compares two routes: names in alphabetical order, figures from the greatest to the least.
-    fn compare(self, one: &Value, other: &Value) -> Ordering {
-        let Some(member) = (self as usize).checked_sub(Self::Requests as usize).map(|figure| FIGURES[figure]) else {
+    pub(crate) fn compare(self, one: &RouteRow, other: &RouteRow) -> Ordering {
+        let Some(position) = (self as usize).checked_sub(Self::Requests as usize) else {
             return name(one).cmp(&name(other));
         };
-        let figure = |route: &Value| route[member].as_f64().unwrap_or(-1.0);
+        let figure = |route: &RouteRow| in_columns(&route.figures)[position].unwrap_or(-1.0);
         figure(other).total_cmp(&figure(one))
     }
 }
 
-/// Sorts the routes of a response.
-pub(crate) fn sort(document: &mut Value, column: SortColumn, is_reversed: bool) {
-    if let Some(routes) = document.get_mut("data").and_then(Value::as_array_mut) {
-        routes.order_by(|one, other| if is_reversed { column.compare(other, one) } else { column.compare(one, other) });
-    }
+pub(crate) fn sort(report: &mut TrafficReport, column: SortColumn, is_reversed: bool) {
+    report
+        .data
+        .order_by(|one, other| if is_reversed { column.compare(other, one) } else { column.compare(one, other) });
 }
 
 /// Returns a row for each route. A route with traffic in several regions gets a total, and then a row for each region.
-pub(crate) fn rows(routes: &[Value]) -> Vec<[String; 8]> {
+pub(crate) fn rows(routes: &[RouteRow]) -> Vec<[String; 8]> {
     let mut rows = Vec::new();
     for route in routes {
-        match elements(&route["regions"]) {
-            [only] => rows.push(row(name(route), printable(&only["region"]), route)),
+        match &route.regions[..] {
+            [only] => rows.push(row(name(route), printable(&only.region), &route.figures)),
             several => {
-                rows.push(row(name(route), "all".to_owned(), route));
-                rows.extend(several.iter().map(|region| row(String::new(), printable(&region["region"]), region)));
+                rows.push(row(name(route), "all".to_owned(), &route.figures));
+                rows.extend(several.iter().map(|part| row(String::new(), printable(&part.region), &part.figures)));
             }
         }
     }
@@ -70,29 +66,39 @@ pub(crate) fn rows(routes: &[Value]) -> Vec<[String; 8]> {
 }
 
 /// Returns a note with the nodes whose traffic is missing, if there are any.
-pub(crate) fn missing(document: &Value) -> Option<String> {
-    let nodes: Vec<_> = elements(&document["missing"]).iter().map(printable).collect();
-    (!nodes.is_empty()).then(|| format!("without {}: no answer", nodes.join(", ")))
+pub(crate) fn missing(report: &TrafficReport) -> Option<String> {
+    (!report.missing.is_empty()).then(|| format!("without {}: no answer", listed(&report.missing)))
 }
 
 /// Returns the table for a file or a pipe.
-pub(crate) fn format_plain(document: &Value) -> String {
-    let routes = elements(&document["data"]);
-    let note = missing(document).map(|note| format!("\n{note}\n")).unwrap_or_default();
-    table(COLUMNS, 2, rows(&routes[..routes.len().min(PLAIN_ROUTES_MAX)])) + note.as_str()
+pub(crate) fn format_plain(report: &TrafficReport) -> String {
+    let routes = &report.data[..report.data.len().min(PLAIN_ROUTES_MAX)];
+    let note = missing(report).map(|note| format!("\n{note}\n")).unwrap_or_default();
+    table(COLUMNS, 2, rows(routes)) + &note
 }
 
-fn name(route: &Value) -> String {
-    match (&route["route"]["name"], &route["route"]["id"]) {
-        (Value::Null, Value::Null) => "(no route)".to_owned(),
-        (Value::Null, id) => printable(id),
-        (name, _) => printable(name),
+fn name(row: &RouteRow) -> String {
+    match &row.route {
+        Some(route) => route.name.as_deref().map_or_else(|| route.id.to_string(), printable),
+        None => "(no route)".to_owned(),
     }
 }
 
-fn row(route: String, region: String, figures: &Value) -> [String; 8] {
+/// Returns the figures of the columns after the region.
+fn in_columns(figures: &TrafficFigures) -> [Option<f64>; 6] {
+    [
+        Some(figures.requests_per_s),
+        Some(figures.client_errors_per_s),
+        Some(figures.server_errors_per_s),
+        figures.p50_ms,
+        figures.p95_ms,
+        figures.p99_ms,
+    ]
+}
+
+fn row(route: String, region: String, figures: &TrafficFigures) -> [String; 8] {
     // Large figures have no decimal, so that they fit a column of the screen.
-    let [requests, client_errors, server_errors, p50, p95, p99] = FIGURES.map(|name| match figures[name].as_f64() {
+    let [requests, client_errors, server_errors, p50, p95, p99] = in_columns(figures).map(|figure| match figure {
         Some(figure) if figure >= 99_999.0 => format!("{figure:.0}"),
         Some(figure) if figure > 0.0 && figure < 0.05 => "<0.1".to_owned(),
         Some(figure) => format!("{figure:.1}"),
@@ -114,7 +120,7 @@ mod tests {
                 "p50_ms": 3, "p95_ms": null, "p99_ms": 12.5 })
         };
         let mut all = figures("", 30.0);
-        all["route"] = json!({ "id": "1", "name": "shop" });
+        all["route"] = json!({ "name": "shop" });
         all["regions"] = json!([figures("fra", 20.0), figures("syd", 10.0)]);
         let mut unmatched = figures("", 1.0);
         unmatched["regions"] = json!([figures("fra", 1.0)]);
@@ -127,6 +133,7 @@ shop        all      30.0    0.0    1.2     3.0       -    12.5
 
 without node-3: no answer
 ";
-        assert_eq!(format_plain(&json!({ "data": [all, unmatched], "missing": ["node-3"] })), expected);
+        let report = serde_json::from_value(json!({ "data": [all, unmatched], "missing": ["node-3"] })).unwrap();
+        assert_eq!(format_plain(&report), expected);
     }
 }

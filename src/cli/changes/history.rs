@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use tidegate_admin::answers::history::{HistoryPage, HistoryReturn, ShownEntry};
+use tidegate_entity::history::going_back::LeftOutReason;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::history::{GoingBackOptions, HistoryCommand, HistoryOptions};
 use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::changes::difference;
-use crate::cli::client::NodeClient;
+use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{cell, elements, json_or, print, print_error, printable, table};
+use crate::cli::terminal::{pretty, print, print_error, printable, table, utc_time};
 
 /// Time limit for a request, and maximum size of its response in bytes. A restore may write 100,000 entities.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -24,8 +25,8 @@ pub(crate) async fn run(
     match command {
         None => list(&client(global, &options.remote)?, options).await,
         Some(HistoryCommand::Show { id, json, remote }) => {
-            let entry = client(global, &remote)?.get(&format!("/history/{id}"), &[]).await?.json()?;
-            print(&json_or(json, &entry, format_entry));
+            let response = client(global, &remote)?.get(&format!("/history/{id}"), &[]).await?;
+            print(&response.json_or(json, format_entry)?);
             Ok(())
         }
         Some(HistoryCommand::Revert { id, options }) => {
@@ -47,15 +48,20 @@ async fn list(admin: &NodeClient, options: &HistoryOptions) -> Result<(), String
     let size = Some(size.to_string());
     let named = [("entity", entity), ("kind", kind), ("actor", actor), ("since", since), ("size", &size)];
     let arguments = Vec::from_iter(named.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?))));
-    let page = admin.get("/history", &arguments).await?.json()?;
-    let row = |entry: &Value| [printable(&entry["id"]), time(entry), author(entry), difference::summary(entry)];
-    print(&json_or(*json, &page, |page| {
-        table(["ID", "TIME", "WHO", "WHAT"], 4, elements(&page["data"]).iter().map(row))
-    }));
-    if !json && elements(&page["data"]).is_empty() && [entity, actor].iter().any(|name| name.is_some()) {
+    let response = admin.get("/history", &arguments).await?;
+    if *json {
+        print(&pretty(&response.json()?));
+        return Ok(());
+    }
+
+    let page: HistoryPage = response.read()?;
+    let row = |entry: &ShownEntry| [entry.id.to_string(), time(entry), author(entry), difference::summary(entry)];
+    print(&table(["ID", "TIME", "WHO", "WHAT"], 4, page.data.iter().map(row)));
+
+    if page.data.is_empty() && [entity, actor].iter().any(|name| name.is_some()) {
         print_error("No entry has this name: check its spelling, or list all entries without --entity and --actor\n");
     }
-    if !json && page["next"].is_string() {
+    if page.next.is_some() {
         print_error("There are older entries: raise --size, or select with --entity, --kind or --actor\n");
     }
     Ok(())
@@ -70,21 +76,26 @@ async fn go_back(
     let admin = client(global, &options.remote)?;
     let mut expect = None;
     if options.dry_run || !options.yes {
-        let planned = post(&admin, path, options, [("dry_run", Some("1")), ("to", to.as_deref())]).await?;
-        if options.dry_run || planned["count"] == 0 {
-            print(&json_or(options.json, &planned, |planned| {
-                format_outcome(planned) + &conclusion(planned, "would be")
-            }));
+        let response = post(&admin, path, options, [("dry_run", Some("1")), ("to", to.as_deref())]).await?;
+        let planned: HistoryReturn = response.read()?;
+        if options.dry_run || planned.count == 0 {
+            print(&response.json_or(options.json, |planned| format_outcome(planned) + &conclusion(planned, true))?);
             return Ok(());
         }
+
         // With `--json`, stdout has only the result.
         (if options.json { print_error } else { print })(&format_outcome(&planned));
         confirm(&format!("Change {} on all nodes?", entities(&planned)))?;
-        [expect, to] = ["digest", "to"].map(|name| planned[name].as_str().map(str::to_owned));
+        expect = Some(planned.digest);
+        to = planned.to;
     }
+
     let done = post(&admin, path, options, [("expect", expect.as_deref()), ("to", to.as_deref())]).await?;
-    let difference = if options.yes { format_outcome(&done) } else { String::new() };
-    print(&json_or(options.json, &done, |done| difference + &conclusion(done, "were")));
+    let format = |done: &HistoryReturn| {
+        let difference = if options.yes { format_outcome(done) } else { String::new() };
+        difference + &conclusion(done, false)
+    };
+    print(&done.json_or(options.json, format)?);
     Ok(())
 }
 
@@ -93,11 +104,11 @@ async fn post(
     path: &str,
     options: &GoingBackOptions,
     arguments: [(&str, Option<&str>); 2],
-) -> Result<Value, String> {
+) -> Result<NodeResponse, String> {
     let arguments = arguments.into_iter().chain([("credentials", options.credentials.then_some("true"))]);
     let arguments = arguments.filter_map(|(name, value)| Some((name, value?)));
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(arguments).finish();
-    admin.post(&format!("{path}?{query}"), "application/json", "{}".to_owned()).await?.json()
+    admin.post(&format!("{path}?{query}"), "application/json", "{}".to_owned()).await
 }
 
 /// Asks on stderr, and fails unless stdin has a line that says yes.
@@ -112,53 +123,65 @@ fn confirm(question: &str) -> Result<(), String> {
     if is_yes { Ok(()) } else { Err("nothing was changed: answer y, or pass --yes".to_owned()) }
 }
 
-fn format_entry(entry: &Value) -> String {
-    let mut text = format!("entry     {}\ntime      {}\n", printable(&entry["id"]), time(entry));
-    for name in ["revision", "actor", "consumer", "client", "action"] {
-        if entry[name].is_string() {
-            text += &format!("{name:<9} {}\n", printable(&entry[name]));
+fn format_entry(entry: &ShownEntry) -> String {
+    let mut text =
+        format!("entry     {}\ntime      {}\nrevision  {}\n", entry.id, time(entry), printable(&entry.revision));
+    let ShownEntry { actor, consumer, client, action, .. } = entry;
+    for (label, value) in [("actor", actor), ("consumer", consumer), ("client", client), ("action", action)] {
+        if let Some(value) = value {
+            text += &format!("{label:<9} {}\n", printable(value));
         }
     }
-    let incomplete = if entry["complete"] == false { "This entry is incomplete, and cannot be undone.\n" } else { "" };
-    format!("{text}\n{}{incomplete}", difference::of_changes(entry))
-}
 
-fn format_outcome(outcome: &Value) -> String {
-    let (mut text, left_out) = (difference::of_changes(outcome), elements(&outcome["left_out"]));
-    for entity in left_out {
-        let why = match entity["reason"].as_str() {
-            Some("credential") => "comes back with --credentials, as do all other revoked ones",
-            Some("successor") => "stays, because it has replaced a credential that does not come back",
-            _ => "stays as it is",
-        };
-        text += &format!("left out {}: {why}\n", difference::subject(entity));
+    text += "\n";
+    text += &difference::of_changes(&entry.changes);
+    text += &difference::more(entry.count, entry.changes.len(), "\n");
+    if !entry.complete {
+        text += "This entry is incomplete, and cannot be undone.\n";
     }
-    text += &difference::more(&outcome["left_out_count"], left_out.len(), " left out\n");
-    text.extend(elements(&outcome["warnings"]).iter().map(|warning| format!("warning: {}\n", printable(warning))));
     text
 }
 
-/// Returns the last line. `verb` is in the plural.
-fn conclusion(outcome: &Value, verb: &str) -> String {
-    match outcome["count"].as_u64() {
-        Some(0) => "There is nothing to change\n".to_owned(),
-        Some(1) => format!("1 entity {} changed\n", verb.replace("were", "was")),
-        _ => format!("{} {verb} changed\n", entities(outcome)),
+fn format_outcome(outcome: &HistoryReturn) -> String {
+    let mut text = difference::of_changes(&outcome.changes);
+    text += &difference::more(outcome.count, outcome.changes.len(), "\n");
+
+    for left_out in &outcome.left_out {
+        let why = match left_out.reason.known() {
+            Some(LeftOutReason::Credential) => "comes back with --credentials, as do all other revoked ones",
+            Some(LeftOutReason::Successor) => "stays, because it has replaced a credential that does not come back",
+            Some(LeftOutReason::NotRestorable) | None => "stays as it is",
+        };
+        text += &format!("left out {}: {why}\n", difference::subject(&left_out.entity));
     }
+    text += &difference::more(outcome.left_out_count, outcome.left_out.len(), " left out\n");
+
+    text.extend(outcome.warnings.iter().map(|warning| format!("warning: {}\n", printable(warning))));
+    text
 }
 
-fn entities(outcome: &Value) -> String {
-    format!("{} {}", cell(&outcome["count"]), if outcome["count"] == 1 { "entity" } else { "entities" })
+/// Returns the last line.
+fn conclusion(outcome: &HistoryReturn, is_dry_run: bool) -> String {
+    let verb = match outcome.count {
+        0 => return "There is nothing to change\n".to_owned(),
+        _ if is_dry_run => "would be",
+        1 => "was",
+        _ => "were",
+    };
+    format!("{} {verb} changed\n", entities(outcome))
 }
 
-fn time(entry: &Value) -> String {
-    let time = entry["at"].as_i64().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
-    time.map(|time| time.to_string()).unwrap_or_default()
+fn entities(outcome: &HistoryReturn) -> String {
+    format!("{} {}", outcome.count, if outcome.count == 1 { "entity" } else { "entities" })
 }
 
-fn author(entry: &Value) -> String {
-    let names = ["actor", "consumer", "client"].into_iter().filter(|name| entry[*name].is_string());
-    let mut names: Vec<_> = names.map(|name| printable(&entry[name])).collect();
+fn time(entry: &ShownEntry) -> String {
+    utc_time(entry.at).unwrap_or_default()
+}
+
+fn author(entry: &ShownEntry) -> String {
+    let names = [&entry.actor, &entry.consumer, &entry.client].into_iter().flatten();
+    let mut names: Vec<_> = names.map(|name| printable(name)).collect();
     names.dedup();
     names.join(" ")
 }

@@ -1,12 +1,15 @@
 //! `tidegate token`: creates, lists and deletes the named tokens of the Admin API.
 
+use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_admin::answers::tokens::{IssuedToken, ShownToken};
+use tidegate_base::order::Order;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::token::{NewTokenOptions, TokenCommand};
 use crate::cli::client::NodeClient;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{elements, json_or, print, print_error, printable, table};
+use crate::cli::terminal::{listed, pretty, print, print_error, printable, table};
 
 const PATH: &str = "/admin_tokens";
 
@@ -33,31 +36,32 @@ async fn create(admin: &NodeClient, options: &NewTokenOptions) -> Result<(), Str
     let has_scope = [tag, host, path].iter().any(|list| !list.is_empty());
     let scope = has_scope.then(|| json!({ "tags": tag, "hosts": host, "paths": path }));
     let body = json!({ "name": name, "role": role, "ttl": ttl, "scope": scope });
-    let token = admin.post(PATH, "application/json", body.to_string()).await?.json()?;
-    if token["warning"].is_string() {
-        print_error(&format!("Warning: {}\n", printable(&token["warning"])));
+    let response = admin.post(PATH, "application/json", body.to_string()).await?;
+
+    if let Some(warning) = response.read::<IssuedToken>()?.warning {
+        print_error(&format!("Warning: {}\n", printable(&warning)));
     }
-    print(&json_or(options.json, &token, |token| format!("{}\n", printable(&token["token"]))));
+    print(&response.json_or(options.json, |issued: &IssuedToken| format!("{}\n", printable(&issued.token)))?);
     Ok(())
 }
 
 async fn list(admin: &NodeClient, is_json: bool) -> Result<(), String> {
-    let (mut tokens, mut page) = (Vec::new(), admin.get(PATH, &[]).await?.json()?);
-    loop {
-        tokens.extend_from_slice(elements(&page["data"]));
-        let Some(offset) = page["offset"].as_str() else { break };
-        page = admin.get(PATH, &[("offset", offset)]).await?.json()?;
+    if is_json {
+        let mut tokens: Vec<Value> = admin.list(PATH, &[]).await?;
+        tokens.sort_by_cached_key(|token| ShownToken::deserialize(token).unwrap_or_default().name);
+        print(&pretty(&json!({ "data": tokens })));
+        return Ok(());
     }
-    tokens.sort_by_cached_key(|token| printable(&token["name"]));
-    let row = |token: &Value| [printable(&token["name"]), printable(&token["role"]), expiry(token), scope(token)];
-    print(&json_or(is_json, &json!({ "data": tokens }), |all| {
-        table(["NAME", "ROLE", "EXPIRES", "SCOPE"], 4, elements(&all["data"]).iter().map(row))
-    }));
+
+    let mut tokens: Vec<ShownToken> = admin.list(PATH, &[]).await?;
+    tokens.order_by(|one, other| one.name.cmp(&other.name));
+    let row = |token: &ShownToken| [printable(&token.name), printable(&token.role), expiry(token), scope(token)];
+    print(&table(["NAME", "ROLE", "EXPIRES", "SCOPE"], 4, tokens.iter().map(row)));
     Ok(())
 }
 
-fn expiry(token: &Value) -> String {
-    match token["ttl"].as_u64() {
+fn expiry(token: &ShownToken) -> String {
+    match token.ttl {
         None => "never".to_owned(),
         Some(left_s @ 0..7_200) => format!("in {} min", left_s.div_ceil(60)),
         Some(left_s @ 7_200..172_800) => format!("in {} h", left_s / 3_600),
@@ -65,11 +69,15 @@ fn expiry(token: &Value) -> String {
     }
 }
 
-fn scope(token: &Value) -> String {
-    let limit = |name: &str| {
-        let values: Vec<_> = elements(&token["scope"][name]).iter().map(printable).collect();
-        (!values.is_empty()).then(|| format!("{name} {}", values.join(", ")))
-    };
-    let limits: Vec<_> = ["tags", "hosts", "paths"].into_iter().filter_map(limit).collect();
+fn scope(token: &ShownToken) -> String {
+    let lists =
+        token.scope.iter().flat_map(|scope| [("tags", &scope.tags), ("hosts", &scope.hosts), ("paths", &scope.paths)]);
+
+    let mut limits = Vec::new();
+    for (name, values) in lists {
+        if let Some(values @ [_, ..]) = values.as_deref() {
+            limits.push(format!("{name} {}", listed(values)));
+        }
+    }
     if limits.is_empty() { "everything".to_owned() } else { limits.join("; ") }
 }

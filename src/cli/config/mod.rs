@@ -7,6 +7,7 @@ use std::io::{self, Read, Write};
 use std::time::Duration;
 
 use http::StatusCode;
+use tidegate_admin::answers::shared::ExportedConfig;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::{declarative, history};
 use tidegate_plugins::bundled;
@@ -117,14 +118,16 @@ fn db_export(global: &GlobalOptions, options: &ExportOptions) -> Result<(), Comm
 /// Returns the export, and the name of its source.
 fn export_from_store(settings: &Settings) -> Result<(String, String), CommandFailure> {
     needs_database("db_export", settings)?;
-    let (prefix, store) = (&settings.node.prefix, store_name(settings));
+    let prefix = &settings.node.prefix;
+    let store = store_name(settings);
     // Opening the store would create an empty one, and the backup would be empty.
     if matches!(settings.database, Database::Embedded) && matches!(prefix.join(STORE_FILE).try_exists(), Ok(false)) {
         return Err(
             format!("{store} does not exist: name the prefix of the node with -p, or its settings with -c").into()
         );
     }
-    let (progress, mut text) = (StepProgress::new(false), String::new());
+    let progress = StepProgress::new(false);
+    let mut text = String::new();
     database::with_ledger(settings, &progress, async |ledger| {
         let (mut entities, _) = ledger.entities();
         entities.retain(|entity| entity.kind().is_configuration());
@@ -146,9 +149,8 @@ async fn export_from_node(node: SelectedNode) -> Result<(String, String), String
             admin.url
         ));
     }
-    let document = response.json()?;
-    let text = document["config"].as_str().ok_or("GET /config returned no configuration")?;
-    Ok((text.to_owned(), format!("the node at {}", admin.url)))
+    let exported: ExportedConfig = response.read()?;
+    Ok((exported.config, format!("the node at {}", admin.url)))
 }
 
 fn store_name(settings: &Settings) -> String {

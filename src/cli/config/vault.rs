@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde_json::Value;
+use serde::Deserialize;
 use tidegate_entity::kinds::vault::VAULTS;
 use tidegate_entity::{Entity, Kind};
 use tidegate_store::embedded::STORE_FILE;
@@ -22,6 +22,19 @@ use crate::node::stores;
 use crate::settings::Settings;
 use crate::settings::database::Database;
 
+/// The members of a vault entity that resolve a reference.
+#[derive(Deserialize)]
+struct Vault {
+    prefix: String,
+    config: Option<VaultConfig>,
+}
+
+#[derive(Deserialize)]
+struct VaultConfig {
+    /// The prefix of the environment variables.
+    prefix: Option<String>,
+}
+
 pub(crate) fn print_secret(global: &GlobalOptions, reference: Option<&str>) -> Result<(), CommandFailure> {
     let reference = reference.ok_or("the 'get' command needs a <reference> argument, such as env/NAME")?;
     let short = reference.strip_prefix("{vault://").and_then(|rest| rest.strip_suffix('}')).unwrap_or(reference);
@@ -31,7 +44,8 @@ pub(crate) fn print_secret(global: &GlobalOptions, reference: Option<&str>) -> R
     let mut secrets = (*settings.node.secrets).clone();
     if !VAULTS.contains(&name) {
         let vault = find_vault(name, &settings, global)?.ok_or_else(|| format!("could not find vault ({name})"))?;
-        secrets = secrets.with_vaults([(name, vault["config"]["prefix"].as_str().unwrap_or_default())]);
+        let variable_prefix = vault.config.and_then(|config| config.prefix).unwrap_or_default();
+        secrets = secrets.with_vaults([(name, variable_prefix.as_str())]);
     }
 
     let secret = secrets.resolve(&format!("{{vault://{short}}}"))?;
@@ -39,10 +53,10 @@ pub(crate) fn print_secret(global: &GlobalOptions, reference: Option<&str>) -> R
 }
 
 /// Returns the entity of the vault whose prefix is `name`.
-fn find_vault(name: &str, settings: &Settings, global: &GlobalOptions) -> Result<Option<Value>, CommandFailure> {
+fn find_vault(name: &str, settings: &Settings, global: &GlobalOptions) -> Result<Option<Vault>, CommandFailure> {
     let among = |entities: Vec<Arc<Entity>>| {
         let vaults = entities.iter().filter(|entity| entity.kind() == Kind::VAULTS);
-        vaults.map(|vault| Value::Object(vault.doc())).find(|vault| vault["prefix"] == name)
+        vaults.filter_map(|vault| vault.read::<Vault>().ok()).find(|vault| vault.prefix == name)
     };
     let prefix = &settings.node.prefix;
 
@@ -68,10 +82,10 @@ fn find_vault(name: &str, settings: &Settings, global: &GlobalOptions) -> Result
     }
 }
 
-async fn ask_node(name: &str, node: SelectedNode) -> Result<Option<Value>, String> {
+async fn ask_node(name: &str, node: SelectedNode) -> Result<Option<Vault>, String> {
     let response = node.admin()?.get(&format!("/vaults/{}", utf8_percent_encode(name, NON_ALPHANUMERIC)), &[]).await?;
     if response.status == StatusCode::NOT_FOUND {
         return Ok(None);
     }
-    Ok(Some(response.json()?).filter(|vault| vault["prefix"] == name))
+    Ok(Some(response.read::<Vault>()?).filter(|vault| vault.prefix == name))
 }

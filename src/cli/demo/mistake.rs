@@ -5,12 +5,14 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use http::HeaderValue;
 use serde_json::json;
+use tidegate_admin::answers::rollouts::RolloutSummary;
+use tidegate_proto::rollout::RolloutState;
 use tokio::time::sleep;
 
 use crate::cli::client::NodeClient;
 use crate::cli::demo::ports::RegionPorts;
 use crate::cli::demo::text::{DRAFT, console_url};
-use crate::cli::terminal::{print, printable};
+use crate::cli::terminal::{cell, print, printable};
 
 /// The name of the rollout that the demo starts.
 const STARTED: &str = "login-for-all";
@@ -51,20 +53,22 @@ pub(super) async fn show(admin: &NodeClient, regions: &[RegionPorts]) -> Result<
     ));
     let path = format!("/rollouts/{STARTED}");
     let stages = json!({ "stages": [{ "regions": [first.name], "seconds": 3_600 }, {}] }).to_string();
-    let mut rollout = admin.post(&format!("{path}/start"), "application/json", stages).await?.json()?;
-    let (start, mut failures) = (Instant::now(), vec![0; regions.len()]);
-    while rollout["state"] == "running" && start.elapsed() < WAIT_MAX {
+    let mut rollout: RolloutSummary = admin.post(&format!("{path}/start"), "application/json", stages).await?.read()?;
+
+    let start = Instant::now();
+    let mut failures = vec![0; regions.len()];
+    while rollout.state == RolloutState::Running && start.elapsed() < WAIT_MAX {
         for (count, has_failed) in failures.iter_mut().zip(failures_of_round(regions).await) {
             *count += u32::from(has_failed);
         }
-        rollout = admin.get(&path, &[("changes", "false")]).await?.json()?;
+        rollout = admin.get(&path, &[("changes", "false")]).await?.read()?;
     }
     let failures = regions.iter().zip(failures).map(|(region, count)| format!("{count} in {}", region.name));
     print(&format!(
         "  After {:.1} s it is {}: {}.\n  Failed requests: {}. See {}{path}\n",
         start.elapsed().as_secs_f64(),
-        printable(&rollout["state"]),
-        printable(&rollout["reason"]),
+        printable(rollout.state.as_str()),
+        cell(&rollout.reason),
         Vec::from_iter(failures).join(", "),
         console_url(first)
     ));

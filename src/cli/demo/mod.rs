@@ -20,7 +20,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
+use tidegate_admin::answers::cluster::ClusterReport;
+use tidegate_cluster::core::view::MemberState;
 use tokio::time::sleep;
 use uuid::Uuid;
 
@@ -124,9 +125,9 @@ impl Demo {
         let start = Instant::now();
         let mut waiting: Vec<usize> = (0..self.regions.len()).collect();
         while let Some(&next) = waiting.first() {
-            let (name, admin) = (self.regions[next].ports.name, self.regions[next].ports.admin);
+            let RegionPorts { name, admin, .. } = self.regions[next].ports;
             let view =
-                client(admin).get("/cluster", &[]).await.and_then(|response| response.json()).unwrap_or_default();
+                client(admin).get("/cluster", &[]).await.and_then(|response| response.read()).unwrap_or_default();
             if is_converged(&view, self.regions.len()) {
                 waiting.remove(0);
                 print(&format!(
@@ -210,10 +211,8 @@ fn client(admin: SocketAddr) -> NodeClient {
 }
 
 /// Whether a response of `GET /cluster` shows `count` alive nodes with the same configuration.
-fn is_converged(view: &Value, count: usize) -> bool {
-    let nodes = view["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let alive = nodes.iter().filter(|node| node["state"] == "alive").count();
-    alive == count && view["converged"] == true
+fn is_converged(cluster: &ClusterReport, count: usize) -> bool {
+    cluster.count(MemberState::Alive) == count && cluster.converged
 }
 
 #[cfg(test)]
@@ -225,13 +224,14 @@ mod tests {
     #[test]
     fn cluster_has_converged_when_all_nodes_are_alive_and_up_to_date() {
         let check = |states: &[&str], converged: bool, expected: bool| {
-            let nodes: Vec<Value> = states.iter().map(|state| json!({ "state": state })).collect();
-            assert_eq!(is_converged(&json!({ "nodes": nodes, "converged": converged }), 3), expected, "{states:?}");
+            let nodes: Vec<_> = states.iter().map(|state| json!({ "state": state })).collect();
+            let cluster = serde_json::from_value(json!({ "nodes": nodes, "converged": converged })).unwrap();
+            assert_eq!(is_converged(&cluster, 3), expected, "{states:?}");
         };
         check(&["alive", "alive", "alive"], true, true);
         check(&["alive", "alive", "alive"], false, false);
         check(&["alive", "alive", "suspect"], true, false);
         check(&["alive", "alive"], true, false);
-        assert!(!is_converged(&Value::Null, 3));
+        assert!(!is_converged(&ClusterReport::default(), 3));
     }
 }

@@ -3,15 +3,24 @@
 pub(super) mod report;
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use tidegate_admin::answers::counters::{CounterList, FullCounter};
+use tidegate_admin::answers::shared::{ClusterRows, EntityId, NamedEntity};
+use tidegate_admin::answers::usage::{CreditRow, UsageList, UsageRow};
+use tidegate_admin::answers::word::Word;
+use tidegate_limits::counter::Consistency;
+use uuid::Uuid;
 
 use crate::cli::arguments::GlobalOptions;
+use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::arguments::traffic::{LimitsCommand, UsageOptions};
-use crate::cli::client::NodeClient;
+use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::cluster::degraded;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{cell, elements, json_or, print, printable, table};
+use crate::cli::terminal::{cell, listed, pretty, print, printable, table, utc_time};
 
 const USAGE_COLUMNS: [&str; 12] = [
     "PLUGIN",
@@ -29,8 +38,9 @@ const USAGE_COLUMNS: [&str; 12] = [
 ];
 const MOST_USED_COLUMNS: [&str; 8] = ["IDENTIFIER", "BY", "SERVICE", "ROUTE", "PERIOD", "POLICY", "LIMIT", "USED"];
 const CREDIT_COLUMNS: [&str; 8] = ["ID", "IDENTIFIER", "BY", "PERIOD", "GIVEN", "ENDS", "STATE", "AMOUNT"];
-/// Maximum number of pages of credits; twice what a node can have.
-const PAGES_MAX: usize = 200;
+
+/// The names of services and routes, by kind and id. An entity without a name has its id.
+struct ScopeNames(BTreeMap<(&'static str, Uuid), String>);
 
 /// Executes `command`. Without one, shows the counters that `shown` selects.
 pub(crate) async fn run(
@@ -38,98 +48,101 @@ pub(crate) async fn run(
     command: Option<LimitsCommand>,
     shown: UsageOptions,
 ) -> Result<(), String> {
-    let (options, correction, amount, key) = match command {
-        None => (shown, None, None, None),
-        Some(LimitsCommand::Reset(options)) => (options, Some("/usage/reset"), None, None),
+    let admin = |remote: &RemoteOptions| SelectedNode::new(global, remote)?.admin().cloned();
+    let text = match command {
+        None if arguments(&shown).is_empty() => most_used(&admin(&shown.remote)?, shown.json).await?,
+        None => {
+            let admin = admin(&shown.remote)?;
+            usage(&admin, admin.get("/usage", &arguments(&shown)).await?, shown.json).await?
+        }
+        Some(LimitsCommand::Reset(options)) => correct(&admin(&options.remote)?, "/usage/reset", &options, &[]).await?,
         Some(LimitsCommand::Credit { amount, idempotency_key, options }) => {
-            (options, Some("/usage/credit"), Some(amount.to_string()), idempotency_key)
+            let mut admin = admin(&options.remote)?;
+            admin.idempotency_key = idempotency_key;
+            correct(&admin, "/usage/credit", &options, &[("amount", &amount.to_string())]).await?
         }
-        Some(LimitsCommand::Credits(options)) => return list_credits(global, &options).await,
-        Some(LimitsCommand::Revoke { id, remote }) => {
-            let response = SelectedNode::new(global, &remote)?.admin()?.delete(&format!("/usage/credits/{id}")).await?;
-            return response.status.is_success().then(|| print("Credit revoked\n")).ok_or_else(|| response.failure());
-        }
-    };
-    let node = SelectedNode::new(global, &options.remote)?;
-    let (mut admin, mut arguments) = (node.admin()?.clone(), arguments(&options));
-    admin.idempotency_key = key;
-    arguments.extend(amount.as_deref().map(|amount| ("amount", amount)));
-    let response = match correction {
-        None if arguments.is_empty() => return list_most_used(&admin, options.json).await,
-        None => admin.get("/usage", &arguments).await?,
-        Some(path) => {
-            let form = form_urlencoded::Serializer::new(String::new()).extend_pairs(&arguments).finish();
-            admin.post(path, "application/x-www-form-urlencoded", form).await?
-        }
-    };
-    let mut document = response.json()?;
-    if !options.json {
-        name_scopes(&admin, &mut document).await;
-    }
-    print(&json_or(options.json, &document, format_usage));
-    Ok(())
-}
-
-/// Prints the fullest counters of all nodes. In JSON they are the member `fullest` beside the counters of one node.
-async fn list_most_used(admin: &NodeClient, is_json: bool) -> Result<(), String> {
-    let mut document = admin.get("/cluster/limits", &[]).await?.json()?;
-    let mut fullest = admin.get("/cluster/limits/fullest", &[("size", "20")]).await?.json()?;
-    if !is_json {
-        name_scopes(admin, &mut fullest).await;
-    }
-    document.as_object_mut().ok_or("GET /cluster/limits returned no object")?.insert("fullest".to_owned(), fullest);
-    print(&json_or(is_json, &document, format_most_used));
-    Ok(())
-}
-
-/// Prints the selected credits of all pages.
-async fn list_credits(global: &GlobalOptions, options: &UsageOptions) -> Result<(), String> {
-    let (node, mut credits, mut offset) = (SelectedNode::new(global, &options.remote)?, Vec::new(), None::<String>);
-    for _ in 0..PAGES_MAX {
-        let mut arguments: Vec<(&str, &str)> = arguments(options);
-        arguments.extend([("size", "1000")].into_iter().chain(offset.as_deref().map(|offset| ("offset", offset))));
-        let page = node.admin()?.get("/usage/credits", &arguments).await?.json()?;
-        credits.extend_from_slice(elements(&page["data"]));
-        offset = page["offset"].as_str().map(str::to_owned);
-        if offset.is_none() {
-            break;
-        }
-    }
-    print(&json_or(options.json, &json!({ "data": credits }), format_credits));
-    Ok(())
-}
-
-fn format_credits(document: &Value) -> String {
-    let rows = elements(&document["data"]).iter().map(|row| {
-        let text = |name: &str| cell(&row[name]);
-        let [given, end] = ["created_at", "window_end"].map(|name| time(&row[name]));
-        [text("id"), identifier(row), text("limit_by"), text("period"), given, end, text("state"), text("amount")]
-    });
-    table(CREDIT_COLUMNS, 7, rows)
-}
-
-fn identifier(row: &Value) -> String {
-    let identifier = cell(&row["identifier"]);
-    if row["unit"].is_null() { identifier } else { format!("{identifier} ({})", cell(&row["unit"])) }
-}
-
-fn time(unix_s: &Value) -> String {
-    unix_s.as_i64().and_then(|at| jiff::Timestamp::from_second(at).ok()).map_or("-".to_owned(), |at| at.to_string())
-}
-
-/// Replaces the references to the service and the route of each counter with their names, or else their ids.
-async fn name_scopes(admin: &NodeClient, document: &mut Value) {
-    let mut names = BTreeMap::new();
-    for row in document["data"].as_array_mut().into_iter().flatten() {
-        for member in ["service", "route"] {
-            let Some(id) = row[member]["id"].as_str() else { continue };
-            let path = format!("/{member}s/{id}");
-            if !names.contains_key(&path) {
-                let entity = admin.get(&path, &[]).await.and_then(|response| response.json()).unwrap_or_default();
-                names.insert(path.clone(), Value::from(entity["name"].as_str().unwrap_or(id)));
+        Some(LimitsCommand::Credits(options)) => {
+            let admin = admin(&options.remote)?;
+            match options.json {
+                true => pretty(&json!({ "data": credits::<Value>(&admin, &options).await? })),
+                false => format_credits(&credits(&admin, &options).await?),
             }
-            row[member] = names[&path].clone();
         }
+        Some(LimitsCommand::Revoke { id, remote }) => {
+            let response = admin(&remote)?.delete(&format!("/usage/credits/{id}")).await?;
+            if !response.status.is_success() {
+                return Err(response.failure());
+            }
+            "Credit revoked\n".to_owned()
+        }
+    };
+    print(&text);
+    Ok(())
+}
+
+/// Sends a reset or a credit, and returns the output for the corrected counters.
+async fn correct(
+    admin: &NodeClient,
+    path: &str,
+    options: &UsageOptions,
+    further: &[(&str, &str)],
+) -> Result<String, String> {
+    let form =
+        form_urlencoded::Serializer::new(String::new()).extend_pairs(arguments(options)).extend_pairs(further).finish();
+    let response = admin.post(path, "application/x-www-form-urlencoded", form).await?;
+    usage(admin, response, options.json).await
+}
+
+/// Returns the output for the counters of a client.
+async fn usage(admin: &NodeClient, response: NodeResponse, is_json: bool) -> Result<String, String> {
+    if is_json {
+        return Ok(pretty(&response.json()?));
+    }
+
+    let list: UsageList = response.read()?;
+    let names = ScopeNames::fetch(admin, list.data.iter().map(|row| (row.service, row.route))).await;
+    Ok(format_usage(&list, &names))
+}
+
+/// Returns the fullest counters of all nodes. In JSON they are the member `fullest` beside the counters of one node.
+async fn most_used(admin: &NodeClient, is_json: bool) -> Result<String, String> {
+    let of_node = admin.get("/cluster/limits", &[]).await?;
+    let mode = of_node.read::<CounterList>()?.summary.mode;
+    let of_all = admin.get("/cluster/limits/fullest", &[("size", "20")]).await?;
+    if is_json {
+        return of_node.json_with("fullest", of_all.json()?);
+    }
+
+    let fullest: ClusterRows<FullCounter> = of_all.read()?;
+    let names = ScopeNames::fetch(admin, fullest.data.iter().map(|row| (row.service, row.route))).await;
+    let rows = fullest.data.iter().map(|counter| most_used_row(counter, &names));
+    Ok(table(MOST_USED_COLUMNS, 6, rows) + &missing(&fullest.missing) + &degraded(&mode))
+}
+
+/// Returns the selected credits of all pages.
+async fn credits<T: DeserializeOwned>(admin: &NodeClient, options: &UsageOptions) -> Result<Vec<T>, String> {
+    let mut arguments = arguments(options);
+    arguments.push(("size", "1000"));
+    admin.list("/usage/credits", &arguments).await
+}
+
+impl ScopeNames {
+    /// Asks for the names of each pair of a service and a route.
+    async fn fetch(admin: &NodeClient, scopes: impl Iterator<Item = (Option<EntityId>, Option<EntityId>)>) -> Self {
+        let mut names = BTreeMap::new();
+        for (kind, entity) in scopes.flat_map(|(service, route)| [("services", service), ("routes", route)]) {
+            let Some(EntityId { id, .. }) = entity else { continue };
+            let Entry::Vacant(entry) = names.entry((kind, id)) else { continue };
+
+            let response = admin.get(&format!("/{kind}/{id}"), &[]).await;
+            let entity: NamedEntity = response.and_then(|response| response.read()).unwrap_or_default();
+            entry.insert(entity.name.unwrap_or_else(|| id.to_string()));
+        }
+        Self(names)
+    }
+
+    fn of(&self, kind: &'static str, entity: Option<EntityId>) -> String {
+        cell(&entity.and_then(|entity| self.0.get(&(kind, entity.id)).cloned()))
     }
 }
 
@@ -149,57 +162,83 @@ fn arguments(options: &UsageOptions) -> Vec<(&'static str, &str)> {
     given.chain(options.header.iter().map(|header| ("header", header.as_str()))).collect()
 }
 
-fn format_most_used(document: &Value) -> String {
-    let rows = elements(&document["fullest"]["data"]).iter().map(|row| {
-        let text = |name: &str| cell(&row[name]);
-        let named = |name: &str| if row["limit_by"].is_null() { "unknown".to_owned() } else { text(name) };
-        let [identifier, limit_by, service, route] = ["identifier", "limit_by", "service", "route"].map(named);
-        [identifier, limit_by, service, route, text("period"), policy(row), text("limit"), text("used")]
+fn format_credits(credits: &[CreditRow]) -> String {
+    let rows = credits.iter().map(|credit| {
+        let counter = &credit.counter;
+        [
+            credit.id.to_string(),
+            with_unit(cell(&counter.identifier), counter.unit.as_deref()),
+            cell(&counter.limit_by),
+            cell(&counter.period),
+            cell(&credit.created_at.and_then(utc_time)),
+            cell(&counter.window_end.and_then(utc_time)),
+            printable(credit.state.as_str()),
+            credit.amount.to_string(),
+        ]
     });
-    table(MOST_USED_COLUMNS, 6, rows) + &missing(&document["fullest"]) + &degraded(&document["summary"])
+    table(CREDIT_COLUMNS, 7, rows)
 }
 
-/// Formats the response of `GET /usage` as a table.
-fn format_usage(document: &Value) -> String {
-    let rows = elements(&document["data"]);
-    if rows.is_empty() {
+fn most_used_row(counter: &FullCounter, names: &ScopeNames) -> [String; 8] {
+    let if_named = |text: String| if counter.limit_by.is_some() { text } else { "unknown".to_owned() };
+    [
+        if_named(cell(&counter.identifier)),
+        if_named(cell(&counter.limit_by)),
+        if_named(names.of("services", counter.service)),
+        if_named(names.of("routes", counter.route)),
+        printable(&counter.period),
+        policy(&counter.policy.clone().unwrap_or_default(), counter.shadow),
+        counter.limit.to_string(),
+        counter.used.to_string(),
+    ]
+}
+
+fn format_usage(list: &UsageList, names: &ScopeNames) -> String {
+    if list.data.is_empty() {
         return "No limit counts such requests\n".to_owned();
     }
-    let mut text = table(USAGE_COLUMNS, 8, rows.iter().map(row));
-    if let Some(id) = document.get("id") {
-        text += &format!("\nid of the credit: {}\n", printable(id));
+
+    let mut text = table(USAGE_COLUMNS, 8, list.data.iter().map(|row| usage_row(row, names)));
+    if let Some(id) = list.id {
+        text += &format!("\nid of the credit: {id}\n");
     }
-    text + &missing(document)
+    text + &missing(&list.missing)
 }
 
-fn missing(document: &Value) -> String {
-    match Vec::from_iter(elements(&document["missing"]).iter().map(printable)).join(", ") {
-        nodes if nodes.is_empty() => nodes,
-        nodes => format!("\nno answer from {nodes}: requests to these nodes may be missing\n"),
-    }
-}
-
-fn policy(row: &Value) -> String {
-    let per_node = if row["policy"] == "local" { " (per node)" } else { "" };
-    format!("{}{per_node}{}", cell(&row["policy"]), if row["shadow"] == true { ", shadow" } else { "" })
-}
-
-fn row(row: &Value) -> [String; 12] {
-    let (plugin, text) = (&row["plugin"], |name: &str| cell(&row[name]));
+fn usage_row(row: &UsageRow, names: &ScopeNames) -> [String; 12] {
     [
-        printable(if plugin["instance_name"].is_null() { &plugin["name"] } else { &plugin["instance_name"] }),
-        text("service"),
-        text("route"),
-        identifier(row),
-        text("limit_by"),
-        policy(row),
-        if row["period"].is_null() { "in progress".to_owned() } else { text("period") },
-        time(&row["window_end"]),
-        text("limit"),
-        text("credit"),
-        text("used"),
-        text("remaining"),
+        printable(row.plugin.instance_name.as_deref().unwrap_or(&row.plugin.name)),
+        names.of("services", row.service),
+        names.of("routes", row.route),
+        with_unit(printable(&row.identifier), row.unit.as_deref()),
+        printable(&row.limit_by),
+        policy(&row.policy, row.shadow),
+        printable(row.period.as_deref().unwrap_or("in progress")),
+        cell(&row.window_end.and_then(utc_time)),
+        row.limit.to_string(),
+        row.credit.to_string(),
+        row.used.to_string(),
+        row.remaining.to_string(),
     ]
+}
+
+fn with_unit(identifier: String, unit: Option<&str>) -> String {
+    match unit {
+        Some(unit) => format!("{identifier} ({})", printable(unit)),
+        None => identifier,
+    }
+}
+
+fn policy(policy: &Word<Consistency>, is_shadow: bool) -> String {
+    let per_node = if *policy == Consistency::Local { " (per node)" } else { "" };
+    format!("{}{per_node}{}", printable(policy.as_str()), if is_shadow { ", shadow" } else { "" })
+}
+
+fn missing(nodes: &[String]) -> String {
+    match nodes {
+        [] => String::new(),
+        _ => format!("\nno answer from {}: requests to these nodes may be missing\n", listed(nodes)),
+    }
 }
 
 #[cfg(test)]
@@ -213,7 +252,7 @@ mod tests {
                 {
                     "plugin": { "name": "rate-limiting", "instance_name": "quota" }, "identifier": "a\u{1b}nn",
                     "limit_by": "consumer", "policy": "cluster", "shadow": true, "period": "day", "window_end": 86_400,
-                    "service": "api",
+                    "service": { "id": Uuid::max() },
                     "limit": 300, "credit": 50, "used": 150, "remaining": 150,
                 },
                 {
@@ -230,6 +269,7 @@ concurrency-limiting  -        -      ann         consumer  local (per node)  in
 
 no answer from syd: requests to these nodes may be missing
 ";
-        assert_eq!(format_usage(&document), expected);
+        let names = ScopeNames([(("services", Uuid::max()), "api".to_owned())].into());
+        assert_eq!(format_usage(&serde_json::from_value(document).unwrap(), &names), expected);
     }
 }

@@ -1,15 +1,20 @@
 //! `tidegate usage`: prints the usage that `metering` has recorded in a period.
 
+use std::array;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tidegate_admin::answers::shared::ListPage;
+use tidegate_admin::answers::usage_report::{UsageReport, UsageReportRow};
+use uuid::Uuid;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::traffic::ReportOptions;
-use crate::cli::client::{NodeClient, RESPONSE_BYTES_MAX};
+use crate::cli::client::{NodeClient, NodeResponse, RESPONSE_BYTES_MAX};
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{cell, elements, json_or, print, print_error, printable, table, without_controls};
+use crate::cli::terminal::{cell, print, print_error, printable, table, without_controls};
 
 /// Time limit for a page, which may sum many days.
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -17,19 +22,20 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 const ROWS_MAX: usize = 200_000;
 const NOT_FINAL: &str = "not final: the period has not ended, or a node may add to it\n";
 
-/// The columns of the table, each with the members of which it shows the first that is set.
-const COLUMNS: [(&str, &[&str]); 10] = [
-    ("CONSUMER", &["username", "custom_id", "consumer_id"]),
-    ("CREDENTIAL", &["credential_id"]),
-    ("SERVICE", &["service", "service_id"]),
-    ("REGION", &["region"]),
-    ("TIME", &["hour", "day"]),
-    ("REQUESTS", &["requests"]),
-    ("REFUSED", &["refused"]),
-    ("UNITS", &["units"]),
-    ("INPUT TOKENS", &["prompt_tokens"]),
-    ("OUTPUT TOKENS", &["completion_tokens"]),
+const COLUMNS: [&str; 10] = [
+    "CONSUMER",
+    "CREDENTIAL",
+    "SERVICE",
+    "REGION",
+    "TIME",
+    "REQUESTS",
+    "REFUSED",
+    "UNITS",
+    "INPUT TOKENS",
+    "OUTPUT TOKENS",
 ];
+/// Number of the first columns, which name a row. The others have counts.
+const TEXT_COLUMNS: usize = 5;
 
 pub(crate) async fn run(global: &GlobalOptions, options: &ReportOptions) -> Result<(), String> {
     let admin = SelectedNode::new(global, &options.remote)?.admin()?.clone().with_limits(TIMEOUT, RESPONSE_BYTES_MAX);
@@ -37,12 +43,26 @@ pub(crate) async fn run(global: &GlobalOptions, options: &ReportOptions) -> Resu
     let named = [("from", from), ("to", to), ("by", by), ("consumer", consumer), ("service", service)];
     let mut arguments = Vec::from_iter(named.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?))));
     arguments.push(if options.csv { ("format", "csv") } else { ("size", "1000") });
-    if !options.csv {
-        let report = all_pages(&admin, &arguments).await?;
-        print(&json_or(options.json, &report, format_report));
-        return outcome(options, report["final"] == true);
-    }
-    let headers = admin.download("/usage/report", &arguments, &mut std::io::stdout()).await?;
+
+    let is_final = if options.csv {
+        print_csv(&admin, &arguments).await?
+    } else if options.json {
+        let (last, rows) = all_pages::<Value>(&admin, &arguments).await?;
+        print(&last.json_with("data", rows.into())?);
+        last.read::<UsageReport>()?.is_final
+    } else {
+        let (last, rows) = all_pages(&admin, &arguments).await?;
+        let report: UsageReport = last.read()?;
+        print(&(format_rows(&rows) + &format_standing(&report)));
+        report.is_final
+    };
+
+    if options.require_final && !is_final { Err("the period is not final: ask again later".to_owned()) } else { Ok(()) }
+}
+
+/// Returns whether the period is final.
+async fn print_csv(admin: &NodeClient, arguments: &[(&str, &str)]) -> Result<bool, String> {
+    let headers = admin.download("/usage/report", arguments, &mut std::io::stdout()).await?;
     if let Some(warning) = headers.get("warning").and_then(|value| value.to_str().ok()) {
         print_error(&format!("warning: {}\n", without_controls(&warning.replace("299 tidegate ", ""))));
     }
@@ -50,47 +70,72 @@ pub(crate) async fn run(global: &GlobalOptions, options: &ReportOptions) -> Resu
     if !is_final {
         print_error(NOT_FINAL);
     }
-    outcome(options, is_final)
+    Ok(is_final)
 }
 
-fn outcome(options: &ReportOptions, is_final: bool) -> Result<(), String> {
-    if options.require_final && !is_final { Err("the period is not final: ask again later".to_owned()) } else { Ok(()) }
-}
-
-/// Returns the last page with the rows of all.
-async fn all_pages(admin: &NodeClient, arguments: &[(&str, &str)]) -> Result<Value, String> {
-    let (mut page, mut rows) = (admin.get("/usage/report", arguments).await?.json()?, Vec::new());
+/// Returns the last page, and the rows of all pages.
+async fn all_pages<T: DeserializeOwned>(
+    admin: &NodeClient,
+    arguments: &[(&str, &str)],
+) -> Result<(NodeResponse, Vec<T>), String> {
+    let mut response = admin.get("/usage/report", arguments).await?;
+    let mut rows = Vec::new();
     while rows.len() < ROWS_MAX {
-        rows.extend_from_slice(elements(&page["data"]));
-        let Some(next) = page["next"].as_str() else {
-            page.as_object_mut().ok_or("GET /usage/report returned no object")?.insert("data".to_owned(), rows.into());
-            return Ok(page);
-        };
-        page = admin.get(next, &[]).await?.json()?;
+        let page: ListPage<T> = response.read()?;
+        rows.extend(page.data);
+        let Some(next) = page.next else { return Ok((response, rows)) };
+        response = admin.get(&next, &[]).await?;
     }
     Err(format!("the report has more than {ROWS_MAX} rows: use --csv"))
 }
 
-fn format_report(report: &Value) -> String {
-    let rows = elements(&report["data"]);
-    let value =
-        |row: &Value, members: &[&str]| members.iter().map(|name| &row[name]).find(|value| !value.is_null()).cloned();
-    let is_shown = |name: &str, members| {
-        rows.iter().filter_map(|row| value(row, members)).any(|value| value != 0 || !name.ends_with("TOKENS"))
-    };
-    let header = COLUMNS.map(|(name, members)| if is_shown(name, members) { name } else { "" });
-    let cells = rows.iter().map(|row| COLUMNS.map(|(_, members)| cell(&value(row, members).unwrap_or_default())));
-    let mut text = if rows.is_empty() {
-        "The plugin metering has recorded nothing in this period.\n".to_owned()
-    } else {
-        table(header, 5, cells)
-    };
-    text += &format!("\nfrom {} to {}\n", printable(&report["from"]), printable(&report["to"]));
-    text += if report["final"] == true { "final\n" } else { NOT_FINAL };
-    let missing =
-        elements(&report["missing"]).iter().map(|process| ["node", "hour"].map(|name| printable(&process[name])));
-    for [node, hour] in BTreeSet::from_iter(missing) {
+/// Returns a table with the columns in which some row has a value.
+fn format_rows(rows: &[UsageReportRow]) -> String {
+    if rows.is_empty() {
+        return "The plugin metering has recorded nothing in this period.\n".to_owned();
+    }
+
+    let rows: Vec<_> = rows.iter().map(values).collect();
+    let is_shown = |column: usize| rows.iter().any(|row| row[column].is_some());
+    let header: [&str; COLUMNS.len()] = array::from_fn(|column| if is_shown(column) { COLUMNS[column] } else { "" });
+    let cells = rows.iter().map(|row| {
+        array::from_fn(|column| match &row[column] {
+            None if column >= TEXT_COLUMNS => "0".to_owned(),
+            value => cell(value),
+        })
+    });
+    table(header, TEXT_COLUMNS, cells)
+}
+
+/// Returns the values of a row by column. Zero tokens are no value.
+fn values(row: &UsageReportRow) -> [Option<String>; COLUMNS.len()] {
+    let id = |id: Option<Uuid>| id.map(|id| id.to_string());
+    let tokens = |count: u64| (count > 0).then(|| count.to_string());
+    [
+        row.username.clone().or_else(|| row.custom_id.clone()).or_else(|| id(row.consumer_id)),
+        id(row.credential_id.flatten()),
+        row.service.clone().flatten().or_else(|| id(row.service_id.flatten())),
+        row.region.clone(),
+        row.hour.clone().or_else(|| row.day.clone()),
+        Some(row.requests.to_string()),
+        Some(row.refused.to_string()),
+        Some(row.units.to_string()),
+        tokens(row.prompt_tokens),
+        tokens(row.completion_tokens),
+    ]
+}
+
+/// Returns the period, whether it is final, and what it may lack.
+fn format_standing(report: &UsageReport) -> String {
+    let mut text = format!("\nfrom {} to {}\n", printable(&report.from), printable(&report.to));
+    text += if report.is_final { "final\n" } else { NOT_FINAL };
+
+    let missing = report.missing.iter().map(|process| (printable(&process.node), printable(&process.hour)));
+    for (node, hour) in BTreeSet::from_iter(missing) {
         text += &format!("the last requests of the node {node} in the hour from {hour} may be missing\n");
     }
-    elements(&report["pending"]).iter().fold(text, |text, sentence| text + &printable(sentence) + "\n")
+    for sentence in &report.pending {
+        text += &format!("{}\n", printable(sentence));
+    }
+    text
 }

@@ -10,15 +10,18 @@ use http::StatusCode;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event};
 use serde_json::Value;
+use tidegate_admin::answers::shared::ListPage;
+use tidegate_admin::answers::traffic::TrafficReport;
+use tidegate_base::order::Order;
 use tokio::sync::mpsc;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::traffic::TopOptions;
-use crate::cli::client::NodeClient;
+use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{is_terminal, json_or, print};
+use crate::cli::terminal::{is_terminal, print};
 use crate::cli::top::screen::TrafficScreen;
-use crate::cli::traffic_table;
+use crate::cli::traffic_table::{self, SortColumn};
 use crate::node::process::signals::Signals;
 
 /// Pause between two updates of the screen.
@@ -32,32 +35,49 @@ const EVENTS_MAX: usize = 64;
 pub(crate) async fn run(global: &GlobalOptions, options: &TopOptions) -> Result<(), String> {
     let node = SelectedNode::new(global, &options.remote)?;
     let admin = node.admin()?;
-    let mut document = fetch(admin, options).await?;
-    if options.once || options.json || !is_terminal() {
-        traffic_table::sort(&mut document, options.sort, false);
-        print(&json_or(options.json, &document, traffic_table::format_plain));
+    let response = fetch(admin, options).await?;
+    if options.json {
+        print(&sorted_json(&response, options.sort)?);
         return Ok(());
     }
+
+    let mut report = response.read()?;
+    if options.once || !is_terminal() {
+        traffic_table::sort(&mut report, options.sort, false);
+        print(&traffic_table::format_plain(&report));
+        return Ok(());
+    }
+
     let updates = stream::repeat(()).then(|()| async move {
         tokio::time::sleep(UPDATE_INTERVAL).await;
-        fetch(admin, options).await
+        fetch(admin, options).await?.read()
     });
-    let shown = show(TrafficScreen::new(document, options.sort), updates).await;
+    let shown = show(TrafficScreen::new(report, options.sort), updates).await;
     shown.map_err(|error| format!("cannot use the terminal: {error}: use --once"))
 }
 
-async fn fetch(admin: &NodeClient, options: &TopOptions) -> Result<Value, String> {
+async fn fetch(admin: &NodeClient, options: &TopOptions) -> Result<NodeResponse, String> {
     let mut arguments = vec![("window", options.window.as_str()), ("size", ROUTES_MAX)];
     arguments.extend(options.route.as_deref().map(|route| ("route", route)));
     let response = admin.get("/cluster/traffic", &arguments).await?;
     match &options.route {
         Some(route) if response.status == StatusCode::NOT_FOUND => Err(format!("there is no route '{route}'")),
-        _ => response.json(),
+        _ => Ok(response),
     }
 }
 
+/// Returns the JSON of the response with sorted routes.
+fn sorted_json(response: &NodeResponse, column: SortColumn) -> Result<String, String> {
+    let report: TrafficReport = response.read()?;
+    let as_sent: ListPage<Value> = response.read()?;
+
+    let mut routes: Vec<_> = report.data.iter().zip(as_sent.data).collect();
+    routes.order_by(|(one, _), (other, _)| column.compare(one, other));
+    response.json_with("data", routes.into_iter().map(|(_, as_sent)| as_sent).collect())
+}
+
 /// Takes over the terminal until a key or a signal ends the program.
-async fn show(mut screen: TrafficScreen, updates: impl Stream<Item = Result<Value, String>>) -> io::Result<()> {
+async fn show(mut screen: TrafficScreen, updates: impl Stream<Item = Result<TrafficReport, String>>) -> io::Result<()> {
     let mut signals = Signals::listen()?;
     let mut terminal = FullScreen::enter()?;
     let mut events = read_events()?;

@@ -6,9 +6,9 @@ use ratatui::layout::{Constraint, Layout};
 use ratatui::style::{Style, Stylize};
 use ratatui::text::Line;
 use ratatui::widgets::{Row, Table};
-use serde_json::Value;
+use tidegate_admin::answers::traffic::TrafficReport;
 
-use crate::cli::terminal::{elements, shortened};
+use crate::cli::terminal::shortened;
 use crate::cli::traffic_table::{self, COLUMNS, SortColumn};
 
 /// Width of a column with figures.
@@ -22,7 +22,7 @@ const KEYS: &str = "q quit   ←/→ sort column   r reverse   ↑/↓ PgUp/PgDn
 /// What the screen shows.
 pub(crate) struct TrafficScreen {
     /// The latest response of `GET /cluster/traffic`.
-    document: Value,
+    report: TrafficReport,
     /// Why the latest update failed.
     failure: Option<String>,
     column: SortColumn,
@@ -34,13 +34,13 @@ pub(crate) struct TrafficScreen {
 }
 
 impl TrafficScreen {
-    pub(crate) fn new(document: Value, column: SortColumn) -> Self {
-        Self { document, failure: None, column, is_reversed: false, scrolled: 0, page: 1 }
+    pub(crate) fn new(report: TrafficReport, column: SortColumn) -> Self {
+        Self { report, failure: None, column, is_reversed: false, scrolled: 0, page: 1 }
     }
 
     /// Takes the result of an update. After a failure, the last figures stay.
-    pub(crate) fn update(&mut self, result: Result<Value, String>) {
-        self.failure = result.map(|document| self.document = document).err();
+    pub(crate) fn update(&mut self, result: Result<TrafficReport, String>) {
+        self.failure = result.map(|report| self.report = report).err();
     }
 
     /// Applies a key. Returns `false` if it ends the program.
@@ -50,7 +50,8 @@ impl TrafficScreen {
             KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return false,
             KeyCode::Left | KeyCode::Right => {
                 self.column = self.column.neighbour(key.code == KeyCode::Right);
-                (self.is_reversed, self.scrolled) = (false, 0);
+                self.is_reversed = false;
+                self.scrolled = 0;
             }
             KeyCode::Char('r') => self.is_reversed = !self.is_reversed,
             KeyCode::Up => self.scrolled = self.scrolled.saturating_sub(1),
@@ -65,8 +66,8 @@ impl TrafficScreen {
     pub(crate) fn draw(&mut self, frame: &mut Frame<'_>) {
         let heights = [Constraint::Length(1), Constraint::Fill(1), Constraint::Length(1)];
         let [top, middle, bottom] = Layout::vertical(heights).areas(frame.area());
-        traffic_table::sort(&mut self.document, self.column, self.is_reversed);
-        let rows = traffic_table::rows(elements(&self.document["data"]));
+        traffic_table::sort(&mut self.report, self.column, self.is_reversed);
+        let rows = traffic_table::rows(&self.report.data);
         self.page = usize::from(middle.height.saturating_sub(1));
         self.scrolled = self.scrolled.min(rows.len().saturating_sub(self.page));
         let widths = widths(&rows, middle.width);
@@ -87,9 +88,8 @@ impl TrafficScreen {
         if let Some(failure) = &self.failure {
             return Line::from(format!("not updated: {}", failure.lines().next().unwrap_or_default())).red();
         }
-        let window_s = self.document["window_s"].as_u64().unwrap_or_default();
-        let rate: f64 =
-            elements(&self.document["data"]).iter().filter_map(|route| route["requests_per_s"].as_f64()).sum();
+        let window_s = self.report.window_s;
+        let rate: f64 = self.report.data.iter().map(|route| route.figures.requests_per_s).sum();
         let mut text = match rows {
             0 => format!("no requests in the last {window_s} s"),
             _ => format!("{rate:.1} requests/s in the last {window_s} s"),
@@ -97,7 +97,7 @@ impl TrafficScreen {
         if rows > self.page {
             text += &format!(", rows {}-{} of {rows}", self.scrolled + 1, self.scrolled + self.page);
         }
-        match traffic_table::missing(&self.document) {
+        match traffic_table::missing(&self.report) {
             Some(missing) => Line::from(format!("{text}, {missing}")).yellow(),
             None => Line::from(text).bold(),
         }
@@ -150,7 +150,8 @@ mod tests {
                 "requests_per_s": number * 10_000, "client_errors_per_s": 0, "server_errors_per_s": 1.5,
                 "p50_ms": 1, "p95_ms": null, "p99_ms": 100 - number })
         };
-        TrafficScreen::new(json!({ "window_s": 10, "data": Vec::from_iter((1..=40).map(route)) }), SortColumn::Requests)
+        let report = json!({ "window_s": 10, "data": Vec::from_iter((1..=40).map(route)) });
+        TrafficScreen::new(serde_json::from_value(report).unwrap(), SortColumn::Requests)
     }
 
     fn lines(screen: &mut TrafficScreen, width: u16, height: u16) -> Vec<String> {
@@ -203,7 +204,7 @@ mod tests {
         screen.update(Err("timeout".to_owned()));
         let shown = lines(&mut screen, 80, 24);
         assert!(shown[0] == "not updated: timeout" && shown[2].starts_with("r40"), "{shown:#?}");
-        screen.update(Ok(json!({ "window_s": 10, "data": [], "missing": ["b"] })));
+        screen.update(Ok(serde_json::from_value(json!({ "window_s": 10, "data": [], "missing": ["b"] })).unwrap()));
         assert_eq!(lines(&mut screen, 80, 24)[0], "no requests in the last 10 s, without b: no answer");
     }
 }

@@ -9,6 +9,7 @@ mod kong_commands;
 mod kong_files;
 mod lifecycle;
 mod long_input;
+mod other_versions;
 mod ownership;
 mod private_files;
 mod reload;
