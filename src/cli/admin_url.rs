@@ -27,7 +27,8 @@ impl AdminUrl {
 
 impl From<SocketAddr> for AdminUrl {
     fn from(address: SocketAddr) -> Self {
-        let (host, port) = (address.ip().to_string(), address.port());
+        let host = address.ip().to_string();
+        let port = address.port();
         Self { is_https: false, host, port, authority: address.to_string(), base: String::new() }
     }
 }

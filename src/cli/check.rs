@@ -51,7 +51,9 @@ pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
 
 fn failure(problems: Vec<String>) -> CommandFailure {
     let now = jiff::Zoned::now().strftime("%Y/%m/%d %H:%M:%S").to_string();
-    problems.iter().for_each(|problem| print_error(&format!("{now} [error] {problem}\n")));
+    for problem in &problems {
+        print_error(&format!("{now} [error] {problem}\n"));
+    }
     String::new().into()
 }
 

@@ -18,7 +18,8 @@ pub fn with_ledger(
     progress: &StepProgress,
     work: impl AsyncFnOnce(&Ledger) -> Result<(), String>,
 ) -> Result<(), CommandFailure> {
-    let (plugins, prefix) = (settings.node.declarations(), &settings.node.prefix);
+    let plugins = settings.node.declarations();
+    let prefix = &settings.node.prefix;
     if let (Database::Embedded, Some(warning)) = (&settings.database, ownership::warning(prefix)) {
         tracing::warn!("{warning}");
     }

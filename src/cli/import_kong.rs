@@ -78,7 +78,8 @@ async fn open(access: &PostgresAccess) -> Result<(KongTables, PostgresAccess), S
     }
     let in_public = KongTables::open(access.with_schema(None)).await.map_err(text)?;
     in_public.map(|tables| (tables, access.clone())).ok_or_else(|| {
-        let (database, schema) = (&options.database, options.schema.as_deref().unwrap_or("public"));
+        let database = &options.database;
+        let schema = options.schema.as_deref().unwrap_or("public");
         format!(
             "the database '{database}' has no tables of Kong in the schema '{schema}' or 'public': \
              set pg_host, pg_database and pg_schema as in Kong"
@@ -92,7 +93,8 @@ async fn read(tables: &KongTables, import: &mut KongImport<'_>, progress: &StepP
     for kind in Kind::all() {
         let own_name = [kind.declaration().name];
         let names: &[&str] = if kind.kong_tables.is_empty() { &own_name } else { kind.kong_tables };
-        let (mut rows, before) = (0, import.accepted);
+        let mut rows = 0;
+        let before = import.accepted;
         progress.step(format!("reading {kind}"));
         let newest_first = import.needs_newest_first(*kind);
         let receive = |row| {
@@ -126,7 +128,9 @@ fn report(import: &KongImport<'_>, progress: &StepProgress) {
     }
     if !import.refused.is_empty() {
         progress.print_problem(&format!("Rows that cannot be imported: {}\n", import.refused.len()));
-        import.refused.iter().for_each(|row| progress.print_problem(&format!("  {row}\n")));
+        for row in &import.refused {
+            progress.print_problem(&format!("  {row}\n"));
+        }
     }
 }
 
@@ -186,7 +190,8 @@ fn difference(existing: Vec<Arc<Entity>>, entities: Vec<Arc<Entity>>) -> Vec<Cha
     let mut existing: HashMap<_, _> = known.map(|entity| ((entity.kind(), entity.id()), entity)).collect();
     let mut changed = Vec::new();
     for entity in entities {
-        let (kind, id) = (entity.kind(), entity.id());
+        let kind = entity.kind();
+        let id = entity.id();
         if existing.remove(&(kind, id)).as_ref() != Some(&entity) {
             changed.push(Change { kind, id, entity: Some(entity) });
         }

@@ -45,7 +45,8 @@ impl LocalListeners {
         if has_prefix_option && are_default && pid.is_none() && path(prefix).try_exists().is_ok() {
             return Err(format!("tidegate is not running in {}", prefix.display()));
         }
-        let (recorded, named) = (pid.and_then(|pid| recorded(prefix, pid)).map(|it| it.listeners), Self::of(settings));
+        let recorded = pid.and_then(|pid| recorded(prefix, pid)).map(|it| it.listeners);
+        let named = Self::of(settings);
         let recorded = recorded.filter(|recorded| has_prefix_option || are_default || *recorded == named);
         Ok(recorded.unwrap_or(Self { admin_tls: None, status_tls: None, ..named }))
     }

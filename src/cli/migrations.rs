@@ -174,6 +174,8 @@ fn apply<T>(
 }
 
 fn print_applied(applied: &[String], print_unless_quiet: &dyn Fn(&str)) {
-    applied.iter().for_each(|name| print_unless_quiet(&format!("  {name}\n")));
+    for name in applied {
+        print_unless_quiet(&format!("  {name}\n"));
+    }
     print_unless_quiet("Database is up-to-date\n");
 }

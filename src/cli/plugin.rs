@@ -43,6 +43,7 @@ fn text(report: &PluginReport) -> String {
         1 => "1 error".to_owned(),
         count => format!("{count} errors"),
     };
-    let (name, lines) = (&report.name, report.findings.iter().map(line).collect::<String>());
+    let name = &report.name;
+    let lines = report.findings.iter().map(line).collect::<String>();
     format!("plugin {name} ({})\n{lines}{name}: {verdict}\n", report.file.display())
 }

@@ -37,7 +37,8 @@ impl NodeSocket {
 
     /// Whether only one of the two can be open. An unspecified address of the other family may take both.
     fn may_collide(self, other: Self) -> bool {
-        let (ip, other_ip) = (self.address.ip(), other.address.ip());
+        let ip = self.address.ip();
+        let other_ip = other.address.ip();
         (self.address.port(), self.is_udp) == (other.address.port(), other.is_udp)
             && (ip == other_ip || ip.is_unspecified() || other_ip.is_unspecified())
     }
@@ -67,8 +68,8 @@ mod tests {
 
     #[test]
     fn a_port_must_be_free_or_belong_to_the_running_node() {
-        let (listener, datagrams) =
-            (TcpListener::bind("127.0.0.1:0").unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let datagrams = UdpSocket::bind("127.0.0.1:0").unwrap();
         let tcp = NodeSocket { address: listener.local_addr().unwrap(), is_udp: false };
         let udp = NodeSocket { address: datagrams.local_addr().unwrap(), is_udp: true };
         let wanted = [("proxy_listen", tcp), ("cluster_listen", udp)];

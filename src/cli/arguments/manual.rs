@@ -28,7 +28,8 @@ pub(crate) fn completion(mut program: Command, shell: CompletedShell) -> String 
 pub(crate) fn man_page(program: Command) -> io::Result<String> {
     let mut program = program.disable_help_subcommand(true);
     program.build();
-    let (mut page, man) = (Vec::new(), Man::new(program.clone()).title("TIDEGATE"));
+    let mut page = Vec::new();
+    let man = Man::new(program.clone()).title("TIDEGATE");
     man.render_title(&mut page)?;
     man.render_name_section(&mut page)?;
     man.render_synopsis_section(&mut page)?;

@@ -189,9 +189,14 @@ impl Demo {
 
     /// Stops all regions at the same time and deletes their files.
     fn stop(mut self) {
-        self.regions.iter_mut().for_each(DemoRegion::request_stop);
+        for region in &mut self.regions {
+            region.request_stop();
+        }
+
         let deadline = Instant::now() + STOP_TIMEOUT;
-        self.regions.iter_mut().for_each(|region| region.await_end(deadline));
+        for region in &mut self.regions {
+            region.await_end(deadline);
+        }
         remove(&self.folder);
     }
 }

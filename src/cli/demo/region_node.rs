@@ -20,8 +20,10 @@ use crate::settings::Settings;
 
 /// Runs the node whose files are in `folder`, until a signal arrives or stdin is closed.
 pub fn run(settings: Settings, folder: &Path) -> Result<(), String> {
-    let (leave, stdin_closed) = (CancellationToken::new(), Arc::new(AtomicBool::new(false)));
-    let (cancel, closed) = (leave.clone(), stdin_closed.clone());
+    let leave = CancellationToken::new();
+    let stdin_closed = Arc::new(AtomicBool::new(false));
+    let cancel = leave.clone();
+    let closed = stdin_closed.clone();
     let watch = move || {
         wait_until_stdin_closed();
         closed.store(true, Ordering::SeqCst);

@@ -91,7 +91,8 @@ pub(super) fn start_clients(regions: &[RegionPorts]) -> JoinSet<()> {
     let mut clients = JoinSet::new();
     for (consumer, route, rates) in CLIENTS {
         for (region, per_minute) in regions.iter().zip(rates).filter(|(_, per_minute)| *per_minute > 0) {
-            let (proxy, pause) = (NodeClient::new(region.proxy.into()), Duration::from_secs(60) / per_minute);
+            let proxy = NodeClient::new(region.proxy.into());
+            let pause = Duration::from_secs(60) / per_minute;
             clients.spawn(async move {
                 loop {
                     let path = format!("/shop/{route}/{:.0}", chance() * 1_000.0);

@@ -61,7 +61,8 @@ pub fn guide(regions: &[DemoRegion], program: &Path) -> String {
     let program = shell_word(&program.to_string_lossy());
     let mut text = "\nThree regions, one cluster:\n\n".to_owned();
     for region in regions {
-        let (ports, (node, app)) = (&region.ports, region.pids().unwrap_or_default());
+        let ports = &region.ports;
+        let (node, app) = region.pids().unwrap_or_default();
         let _ = writeln!(
             text,
             "  {}   proxy http://{}   Admin API http://{}   process {node}, its app {app}",
@@ -70,11 +71,15 @@ pub fn guide(regions: &[DemoRegion], program: &Path) -> String {
     }
     let [first, middle, last] = regions else { return text };
     let proxies: Vec<String> = regions.iter().map(|region| region.ports.proxy.to_string()).collect();
-    let (proxies, key) = (proxies.join(" "), "-H 'apikey: key-of-ann'");
-    let (proxy, admin) = (first.ports.proxy, first.ports.admin);
-    let (far, far_admin) = (last.ports.proxy, last.ports.admin);
+    let proxies = proxies.join(" ");
+    let key = "-H 'apikey: key-of-ann'";
+    let proxy = first.ports.proxy;
+    let admin = first.ports.admin;
+    let far = last.ports.proxy;
+    let far_admin = last.ports.admin;
     let (_, first_app) = first.pids().unwrap_or_default();
-    let (lost, (lost_pid, _)) = (middle.ports.name, middle.pids().unwrap_or_default());
+    let lost = middle.ports.name;
+    let (lost_pid, _) = middle.pids().unwrap_or_default();
     let _ = write!(
         text,
         "

@@ -102,7 +102,8 @@ fn most_used(handles: &AdminHandles, size: usize) -> Vec<(CounterUsage<AnyPeriod
         let limit = current.limit.saturating_add(row.credit);
         if limit != usage.limit && current.policy.is_some() {
             let remaining = if usage.strict { usage.remaining } else { limit.saturating_sub(row.counted) };
-            (usage.limit, usage.remaining) = (limit, remaining);
+            usage.limit = limit;
+            usage.remaining = remaining;
         }
         Some((usage, current))
     });

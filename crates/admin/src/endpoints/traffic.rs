@@ -50,7 +50,8 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
     let Some((_, rank)) = ORDERS.iter().find(|(name, _)| query.first("sort").is_none_or(|sort| sort == *name)) else {
         return Ok(reply::bad_request("sort must be requests, errors, p50 or p99"));
     };
-    let (window_s, region) = (selection.window_s, query.first("region"));
+    let window_s = selection.window_s;
+    let region = query.first("region");
     let (answers, missing) =
         node_answers::collect(handles, TRAFFIC, selection, handles.queries.routes(selection)).await;
     let parts = answers.into_iter().map(|answer| answer.response);

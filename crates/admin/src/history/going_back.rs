@@ -65,7 +65,8 @@ pub(crate) async fn respond(entities: EntityApi<'_>, way: WayBack<'_>, request: 
     let mut caller = entities.caller.clone();
     caller.origin.action = Some(arguments.action());
     let ReturnArguments { target, with_credentials, is_dry_run, expected } = arguments;
-    let (plugins, is_multi_leader) = (entities.plugins, store.name() == "embedded");
+    let plugins = entities.plugins;
+    let is_multi_leader = store.name() == "embedded";
     let write: PlannedWrite<'_> = Box::new(move |draft| {
         let outcome = GoingBack { target, with_credentials, is_multi_leader, plugins }.execute(draft);
         let reply = match outcome.map(|outcome| HistoryReturn::new(target, outcome, draft, plugins)) {
@@ -105,7 +106,8 @@ fn check_entry(entities: &EntityApi<'_>, id: Uuid) -> Result<(), Reply> {
 impl ReturnArguments {
     /// An unknown member of the body is an error, because a misspelt `dry_run` would take effect.
     fn parse(way: WayBack<'_>, request: AdminRequest<'_>) -> Result<Self, Reply> {
-        let (query, body) = (request.query, request.body.into_doc());
+        let query = request.query;
+        let body = request.body.into_doc();
         if let Some(name) = body.keys().find(|name| !ARGUMENTS.contains(&name.as_str())) {
             return Err(reply::bad_request(&format!("'{name}' is not one of {}", ARGUMENTS.join(", "))));
         }
@@ -156,7 +158,8 @@ impl HistoryReturn {
         let of_entities = written.take(LISTED_MAX).flat_map(|entity| warnings(entity.kind(), &entity.doc(), plugins));
         let mut warnings: Vec<_> = begins.into_iter().chain(of_entities).collect();
         warnings.dedup();
-        let (count, digest) = (edits.len(), digest(&edits));
+        let count = edits.len();
+        let digest = digest(&edits);
         let listed = lines::of_edits(draft, &mut edits).take(LISTED_MAX);
         let changes = listed.filter_map(|line| Some(ShownChange::of(&ChangeLine::parse(&line)?, plugins))).collect();
         let left_out_count = outcome.left_out.len();

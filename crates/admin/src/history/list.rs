@@ -55,7 +55,8 @@ struct ChangeReader {
 
 /// `GET /history`
 pub(crate) async fn entries(ledger: &Arc<Ledger>, entities: EntityApi<'_>, query: &QueryArguments) -> ReplyResult {
-    let (size, end) = (query.size()?, query.offset::<Uuid>()?);
+    let size = query.size()?;
+    let end = query.offset::<Uuid>()?;
     let reader = match HistoryFilter::parse(query) {
         Ok(filter) => ChangeReader::new(ledger, entities, filter),
         Err(invalid) => return Ok(invalid.reply()),
@@ -64,7 +65,8 @@ pub(crate) async fn entries(ledger: &Arc<Ledger>, entities: EntityApi<'_>, query
     let respond = move || {
         let (data, has_more) = reader.entries(end, size);
         let offset = data.last().filter(|_| has_more).map(|last| encode_offset(&last.id));
-        let (bytes, bytes_max) = (reader.history.size(), HistoryLimits::of_process().bytes);
+        let bytes = reader.history.size();
+        let bytes_max = HistoryLimits::of_process().bytes;
         typed::ok(HistoryPage { data, next: next("/history", &query, offset.as_deref()), offset, bytes, bytes_max })
     };
     Ok(pace::run_in_background(respond).await.unwrap_or_else(|panic| reply::unexpected(&panic)))
@@ -79,7 +81,8 @@ pub(crate) async fn entry(
 ) -> ReplyResult {
     let size = if query.first("size").is_some() { query.size()? } else { CHANGES_DEFAULT };
     let first = query.offset::<usize>()?.unwrap_or(0);
-    let (reader, query) = (ChangeReader::new(ledger, entities, HistoryFilter::default()), query.clone());
+    let reader = ChangeReader::new(ledger, entities, HistoryFilter::default());
+    let query = query.clone();
     let Some(entry) = id.parse().ok().and_then(|id| reader.history.entry(id)) else { return Ok(no_entry(id)) };
     let id = id.to_owned();
     let respond = move || {
@@ -146,7 +149,8 @@ fn refers(line: &str, id: &str) -> bool {
 impl ChangeReader {
     fn new(ledger: &Arc<Ledger>, entities: EntityApi<'_>, filter: HistoryFilter) -> Self {
         let history = entities.ledger.read(|catalog| StoredHistory::of(&Draft::new(catalog, entities.now_s)));
-        let (ledger, caller) = (ledger.clone(), entities.caller.clone());
+        let ledger = ledger.clone();
+        let caller = entities.caller.clone();
         Self { history, ledger, caller, plugins: entities.plugins.clone(), filter, bytes: Cell::new(0) }
     }
 
@@ -161,7 +165,8 @@ impl ChangeReader {
 
     /// Returns the entries before `end` that the filter admits, and whether there are more.
     fn entries(&self, end: Option<Uuid>, size: usize) -> (Vec<ShownEntry>, bool) {
-        let (mut found, is_search) = (Vec::new(), self.filter.kind.is_some() || self.filter.entity.is_some());
+        let mut found = Vec::new();
+        let is_search = self.filter.kind.is_some() || self.filter.entity.is_some();
         for entry in self
             .history
             .newest_first(end)
@@ -181,7 +186,8 @@ impl ChangeReader {
 
     /// Returns up to `size` of the admitted changes of an entry from the position `first` on, and whether there are more.
     fn changes(&self, entry: &HistoryEntry, mut first: usize, size: usize) -> (Vec<ShownChange>, bool) {
-        let (mut changes, mut sieve) = (Vec::new(), ChangeSieve::new(&self.caller, &self.ledger));
+        let mut changes = Vec::new();
+        let mut sieve = ChangeSieve::new(&self.caller, &self.ledger);
         for chunk in self.history.chunks(entry).flatten() {
             for text in chunk.lines() {
                 pace::yield_point();

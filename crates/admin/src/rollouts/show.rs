@@ -126,7 +126,8 @@ fn with_own_abort(handles: &AdminHandles, mut rollout: StoredRollout) -> StoredR
 }
 
 fn summary(handles: &AdminHandles, caller: &Caller, rollout: &StoredRollout) -> RolloutSummary {
-    let (course, stage) = (&rollout.course, rollout.course.stage());
+    let course = &rollout.course;
+    let stage = rollout.course.stage();
     let reason = course.abort.as_ref().and_then(|abort| match (course.commit, course.taken_back()) {
         (None, _) => Some(abort.reason.clone()),
         (Some(_), _) if !abort.overrides_commit => None,
@@ -168,8 +169,8 @@ fn add_survey(
     survey: &RolloutSurvey,
 ) {
     if let StageProgress::Waits(lack) = survey.progress(&rollout.course, unix_ms()) {
-        (view.waiting, view.summary.reason) =
-            (true, Some(visible(handles, caller, format!("the stage waits: {lack}"))));
+        view.waiting = true;
+        view.summary.reason = Some(visible(handles, caller, format!("the stage waits: {lack}")));
     }
     view.guard = survey.figures();
     if !caller.identity.has(Right::CLUSTER, false) {
@@ -181,7 +182,8 @@ fn add_survey(
             continue;
         };
         let percent = report.stage.and_then(|index| view.summary.stages.get(index)).map_or(0, |stage| stage.percent);
-        let (node, region) = (member.node_id.clone(), member.region.clone());
+        let node = member.node_id.clone();
+        let region = member.region.clone();
         view.nodes.push(RolloutNodeView { node, region, percent, guard: report.figures });
     }
 }

@@ -54,7 +54,8 @@ fn api_path(visit: &Visit, url: &str) -> String {
 
 /// `refusal` is the error of the Admin API. It is shown at the field of the argument that it is about.
 fn form(visit: &Visit, refusal: Option<&ApiAnswer>) -> Markup {
-    let (about, message) = (refusal.and_then(ApiAnswer::invalid_argument), refusal.map(ApiAnswer::message));
+    let about = refusal.and_then(ApiAnswer::invalid_argument);
+    let message = refusal.map(ApiAnswer::message);
     let invalid = |name: &str| (about == Some(name)).then_some("true");
     let error = |name: &str| {
         let text = invalid(name).and(message).map(|message| message.trim_start_matches(&format!("{name}: ")));

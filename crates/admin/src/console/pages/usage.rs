@@ -37,7 +37,8 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     let [days, largest] =
         [&[("by", "day")][..], &[("by", by), ("sort", "units"), ("size", ROWS_MAX)]].map(|it| view.report(it));
     let (days, largest) = try_join(visit.get::<UsageReport>(&days), visit.get::<UsageReport>(&largest)).await?;
-    let (total, state) = (total(&days), if days.is_final { "final" } else { "so far" });
+    let total = total(&days);
+    let state = if days.is_final { "final" } else { "so far" };
     let content = html! {
         (notices(&days))
         @if days.data.is_empty() {

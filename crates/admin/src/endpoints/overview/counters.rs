@@ -45,7 +45,9 @@ pub(crate) fn most_used(cluster: &dyn Cluster, max: usize) -> Vec<CounterUsage<A
     let Some(counters) = cluster.counters() else { return usages };
     // With a mesh, these are only the shared ones.
     let has_mesh = cluster.view().has_mesh();
-    let (now_ms, mut cursor, mut local) = (counters.cluster_ms(unix_ms()), ScanCursor::default(), Vec::new());
+    let now_ms = counters.cluster_ms(unix_ms());
+    let mut cursor = ScanCursor::default();
+    let mut local = Vec::new();
     let parts = std::iter::repeat_with(|| Vec::from_iter(counters.scan(&mut cursor, PART_LEN)));
     for part in parts.take_while(|part| has_mesh && !part.is_empty()) {
         let readings = part.into_iter().filter_map(|handle| counters.read_any(handle, now_ms));
@@ -105,7 +107,8 @@ pub(crate) fn is_overrated(row: &CounterRow, limits: &HashMap<u64, CurrentLimit>
 
 /// Responds with the `size` counters that have used the largest part of their limit.
 pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
-    let (size, cluster) = (query.size()?, &*handles.cluster);
+    let size = query.size()?;
+    let cluster = &*handles.cluster;
     let mut asked = size;
     loop {
         let own = rows(cluster, &most_used(cluster, 2 * asked));
@@ -148,7 +151,9 @@ fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>, limits: &HashMap<u64, Curr
             if *policy == Some(Consistency::Local) {
                 let used = row.own.saturating_sub(row.credit);
                 if (used, row.own) > (sum.used, sum.counted) {
-                    (sum.used, sum.counted, sum.regions) = (used, row.own, [(region.clone(), row.own)].into());
+                    sum.used = used;
+                    sum.counted = row.own;
+                    sum.regions = [(region.clone(), row.own)].into();
                 }
                 continue;
             }

@@ -22,7 +22,8 @@ pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Repl
         Ok(filter) => RequestFilter { sample: None, ..filter },
         Err(invalid) => return Ok(invalid.reply()),
     };
-    let (size, wanted_region) = (query.size()?, query.first("region"));
+    let size = query.size()?;
+    let wanted_region = query.first("region");
     let query = FailureQuery { filter, request_id: query.first("request_id").map(str::to_owned), size };
     let own = handles.queries.traffic.failures().find(&query);
     let (answers, missing) = node_answers::collect(handles, FAILURES, query, own).await;

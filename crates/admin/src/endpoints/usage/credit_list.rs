@@ -31,7 +31,8 @@ async fn page(
     consumer: Option<&str>,
     request: AdminRequest<'_>,
 ) -> Result<CreditPage, UsageError> {
-    let (path, query) = (request.path, request.query.clone());
+    let path = request.path;
+    let query = request.query.clone();
     let size = query.size().map_err(reply::rejected)?;
     let after = query.offset::<(u64, Uuid)>().map_err(reply::rejected)?;
     let arguments = UsageArguments::new(request, consumer, &PAGING)?;

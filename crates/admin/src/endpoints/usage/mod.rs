@@ -81,9 +81,12 @@ async fn execute(
     if action != UsageAction::Show {
         meters = correctable(meters, &arguments)?;
     }
-    let (counters, now_ms) = (handles.cluster.counters().ok_or_else(UsageError::without_configuration)?, unix_ms());
+    let counters = handles.cluster.counters().ok_or_else(UsageError::without_configuration)?;
+    let now_ms = unix_ms();
     let (mut readings, missing) = reading::read(&*handles.cluster, counters, meters, now_ms).await;
-    readings.iter_mut().for_each(|reading| reading.new_rights = amount.unwrap_or(0));
+    for reading in &mut readings {
+        reading.new_rights = amount.unwrap_or(0);
+    }
     let rows = |credits: &Credits| {
         let row = |reading: &UsageReading| {
             let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
@@ -106,14 +109,15 @@ async fn execute(
         new.iter_mut().take(1).for_each(|credit| key.mark(credit, now_ms / 1000));
     }
     // The answer is stored with the correction, so it is made before.
-    let (mut records, after): (Vec<Arc<CreditRecord>>, _) =
-        (new.into_iter().map(Into::into).collect(), Credits::default());
+    let mut records: Vec<Arc<CreditRecord>> = new.into_iter().map(Into::into).collect();
+    let after = Credits::default();
     after.add(counters.credits().records().into_iter().chain(records.clone()), "", counters.cluster_ms(now_ms) / 1000);
     let id = records.first().filter(|_| is_credit).map(|record| record.credit.id);
     let answer = json!(UsageList { id, ..rows(&after) });
     if let Some(record) = records.first_mut().filter(|_| is_credit || key.is_some()).map(Arc::make_mut) {
         let note = CreditNote::new(found, window, counters).answering(key, &answer);
-        (record.created_ms, record.note) = (Some(unix_ms()), Some(json!(note).to_string()));
+        record.created_ms = Some(unix_ms());
+        record.note = Some(json!(note).to_string());
     }
     let rights = rights.transpose()?.zip(records.first().cloned());
     let added = rights.map(|(rights, record)| strict_credit::add_once_stored(handles, counters, rights, record));
@@ -190,7 +194,8 @@ fn corrections(readings: &[UsageReading], credits: &Credits, amount: Option<u64>
 }
 
 fn describe(reading: &UsageReading) -> String {
-    let (found, meter) = (&reading.found, &reading.found.meter);
+    let found = &reading.found;
+    let meter = &reading.found.meter;
     let period = meter.period.map(|period| period.to_string()).unwrap_or_default();
     let unit = meter.unit.as_ref().map(|unit| format!(", unit {unit}")).unwrap_or_default();
     format!("period {period}{unit}, {} {}, plugin {}", meter.limit_by.join("+"), meter.identifier, found.plugin_id)

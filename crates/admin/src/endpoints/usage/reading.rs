@@ -38,7 +38,8 @@ pub(super) async fn read(
     meters: Vec<FoundMeter>,
     unix_ms: u64,
 ) -> (Vec<UsageReading>, BTreeSet<String>) {
-    let (view, at_ms) = (cluster.view(), counters.cluster_ms(unix_ms));
+    let view = cluster.view();
+    let at_ms = counters.cluster_ms(unix_ms);
     let unread = |found| UsageReading { found, new_rights: 0, at_ms, by_node: BTreeMap::new(), penalties: None };
     let apart = |it: &FoundMeter| Some(FoundMeter { meter: it.meter.penalties()?, plugin_name: "".into(), ..*it });
     let mut penalties: Vec<_> = meters.iter().filter_map(apart).map(unread).collect();
@@ -68,7 +69,8 @@ pub(super) async fn read(
 impl UsageReading {
     /// Returns the key of the counter and its current window; `None` for requests in progress.
     pub(super) fn counter(&self) -> Option<(u64, AnyWindow)> {
-        let (subject, period) = (self.found.meter.subject, self.found.meter.period?);
+        let subject = self.found.meter.subject;
+        let period = self.found.meter.period?;
         Some((Counters::key(subject, period), AnyWindow::at(period, self.at_ms / 1000)))
     }
 
@@ -76,7 +78,8 @@ impl UsageReading {
     /// too, so that it does not take over that of another node when it starts again.
     pub(super) fn resets(&self, credits: &Credits) -> Vec<Credit> {
         let Some((key, current)) = self.counter() else { return Vec::new() };
-        let (by_node, mut resets) = (self.counts(), Vec::new());
+        let by_node = self.counts();
+        let mut resets = Vec::new();
         for (at, window) in windows(current).enumerate() {
             let given = credits.in_window(key, window);
             if by_node.iter().any(|(node, counts)| counts[at] > given.on_node(*node)) {
@@ -92,7 +95,8 @@ impl UsageReading {
 
     /// Returns the counter as responses show it. `plugin` is the document of its plugin entity.
     pub(super) fn row(&self, credits: &Credits, plugin: &Value) -> UsageRow {
-        let (FoundMeter { plugin_id, plugin_name, meter }, counter) = (&self.found, self.counter());
+        let FoundMeter { plugin_id, plugin_name, meter } = &self.found;
+        let counter = self.counter();
         let totals = self.counts().into_iter().map(|(node, counts)| {
             let Some((key, window)) = counter else { return (node, counts[0], 0) };
             let weighted =
@@ -108,8 +112,8 @@ impl UsageReading {
         let (node, counted, credit) = most_used.copied().unwrap_or_default();
         let penalty = self.penalty(node).min(counted);
         // Only the unspent rights of a strict limit outlast the nodes that leave.
-        let (mut used, mut remaining) =
-            (counted.saturating_sub(credit), meter.limit.saturating_add(credit).saturating_sub(counted));
+        let mut used = counted.saturating_sub(credit);
+        let mut remaining = meter.limit.saturating_add(credit).saturating_sub(counted);
         if meter.consistency == Consistency::Strict {
             remaining = remaining.min(self.sum(|usage| usage.spare).saturating_add(self.new_rights));
             used = used.max(meter.limit.saturating_sub(remaining));
