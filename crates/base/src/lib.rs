@@ -3,10 +3,14 @@
 pub mod appended_file;
 pub mod clock;
 pub mod durable_file;
+pub mod file_problems;
+pub mod file_writer;
 pub mod hex;
 pub mod lock;
+pub mod node_files;
 pub mod order;
 pub mod pace;
+pub mod problem_codes;
 pub mod problems;
 pub mod record;
 pub mod supervisor;

@@ -71,7 +71,7 @@ pub async fn run_async_in_background<T: Send + 'static>(
 
 /// Lowers the priority of this thread permanently: only root may raise it again. On Linux it applies to the thread, not
 /// to the process. If it fails, requests wait longer during background work.
-fn lower_priority() {
+pub fn lower_priority() {
     if getpriority_process(None).is_ok_and(|nice| nice < BACKGROUND_NICE) {
         let _ = setpriority_process(None, BACKGROUND_NICE);
     }

@@ -9,7 +9,7 @@ use crate::lock::Lock;
 /// Maximum length of a sentence in bytes. Sentences may quote peers and databases.
 const SENTENCE_LEN_MAX: usize = 1_000;
 
-/// The current problems by code. Codes are constants, which bounds their number.
+/// The current problems by code. Codes are the constants of `problem_codes`, which bounds their number.
 #[derive(Debug, Default)]
 pub struct ProblemBoard {
     sentences: Mutex<BTreeMap<&'static str, String>>,

@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use tracing::Instrument;
 
 use crate::lock::Lock;
+use crate::problem_codes::TASK_FAILED;
 use crate::problems::ProblemBoard;
 
 /// First and longest pause before a task runs again.
@@ -158,7 +159,7 @@ impl TaskFailures {
              report the panic in its log",
             Vec::from_iter(names.iter().copied()).join(", ")
         );
-        self.problems.update("task_failed", (!names.is_empty()).then_some(sentence));
+        self.problems.update(TASK_FAILED, (!names.is_empty()).then_some(sentence));
     }
 }
 

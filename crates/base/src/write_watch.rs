@@ -13,7 +13,7 @@ use tokio::sync::watch::{Receiver, Sender};
 
 use crate::lock::Lock;
 
-/// Time after which a write counts as hanging. A healthy disk syncs a file within a fraction of it.
+/// Time without progress after which a write counts as hanging. A healthy disk syncs a file within a fraction of it.
 pub const HANG_TIME: Duration = Duration::from_secs(5);
 /// Maximum number of failures that are recorded for one folder. Further files of the folder are not named.
 const FAILURES_PER_FOLDER_MAX: usize = 32;
@@ -22,7 +22,7 @@ static WRITES: Mutex<WriteRecord> = Mutex::new(WriteRecord { running: BTreeMap::
 static CHANGES: LazyLock<Sender<()>> = LazyLock::new(Sender::default);
 
 /// Why a file is not written.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WriteFault {
     Hanging,
     Failed { kind: io::ErrorKind, os_code: Option<i32> },
@@ -37,7 +37,7 @@ struct WriteRecord {
 /// The nested or concurrent writes of one file.
 struct RunningWrites {
     count: usize,
-    /// When the first write began, or the latest one ended.
+    /// When the first write began, or one last made progress.
     since: Instant,
 }
 
@@ -54,6 +54,13 @@ pub fn watch<T>(path: &Path, write: impl FnOnce() -> io::Result<T>) -> io::Resul
     let result = write();
     watched.fault = result.as_ref().err().map(WriteFault::of);
     result
+}
+
+/// Records that a long write of the file at `path` does not hang.
+pub fn note_progress(path: &Path) {
+    if let Some(running) = WRITES.locked().running.get_mut(path) {
+        running.since = Instant::now();
+    }
 }
 
 /// Removes the recorded failure of a file that no longer has to be written.
@@ -73,6 +80,11 @@ pub(crate) fn faults(folder: &Path, now: Instant) -> BTreeMap<PathBuf, WriteFaul
         .chain(hanging.map(|(path, _)| (path, WriteFault::Hanging)))
         .filter_map(|(path, fault)| Some((path.strip_prefix(folder).ok()?.to_owned(), fault)))
         .collect()
+}
+
+/// Returns for how long the write of the file at `path` has made no progress; zero if there is none.
+pub(crate) fn time_without_progress(path: &Path) -> Duration {
+    WRITES.locked().running.get(path).map_or(Duration::ZERO, |running| running.since.elapsed())
 }
 
 /// Whether a write is in progress.

@@ -1,0 +1,159 @@
+//! Declares the problems that a node can report. `docs/reference/problems.md` follows from the declarations.
+
+/// A sort of problem. The texts are Markdown.
+#[derive(Debug)]
+pub struct ProblemDeclaration {
+    /// Stable from its first release on.
+    pub code: &'static str,
+    pub meaning: &'static str,
+    pub way_out: &'static str,
+}
+
+/// Defines a constant for each code, and the list `PROBLEMS`.
+macro_rules! declare {
+    ($($name:ident = $code:literal { meaning: $meaning:literal, way_out: $way_out:expr, })*) => {
+        $(
+            #[doc = $meaning]
+            pub const $name: &str = $code;
+        )*
+
+        /// All problems, in order of their codes.
+        pub static PROBLEMS: &[ProblemDeclaration] =
+            &[$(ProblemDeclaration { code: $name, meaning: $meaning, way_out: $way_out }),*];
+    };
+}
+
+const REPAIR_DISK: &str = "Free some space, make the volume writable, or repair it";
+
+declare! {
+    CLOCK_SKEW = "clock_skew" {
+        meaning: "The clock of this node or of a peer is more than 500 ms off. The sentence names the node and the \
+                  difference",
+        way_out: "Synchronize all clocks, for example with NTP",
+    }
+    CLUSTER_LISTEN_OFF = "cluster_listen_off" {
+        meaning: "The node has a secret or certificate files, but `cluster_listen` is `off`. Kong's Helm chart sets \
+                  that",
+        way_out: "Set `cluster_listen` to an address",
+    }
+    COUNTS_ALONE = "counts_alone" {
+        meaning: "The node has no cluster, but a limit has the policy or strategy `redis`; or, with a `database` \
+                  other than `embedded`, it has `cluster` or is a `quota`. Each node admits the whole limit",
+        way_out: "Connect the nodes with `cluster_secret` and `cluster_seeds`",
+    }
+    COUNTS_DATABASE = "counts_database" {
+        meaning: "The node cannot store the counts of rate limits in PostgreSQL. It keeps counting, and tries again",
+        way_out: "Repair the database, and keep the nodes or their disks until then",
+    }
+    COUNTS_DISK = "counts_disk" {
+        meaning: "The node cannot write the file `counts`. It keeps counting, and tries again",
+        way_out: REPAIR_DISK,
+    }
+    DAMAGED_FILE = "damaged_file" {
+        meaning: "The node could read only a part of `sessions`, `key-uses`, `credits.json` or `acme.json`, and has \
+                  kept the file as `NAME.damaged`",
+        way_out: "Check what is missing, and delete the copy",
+    }
+    DATABASE_UNREACHABLE = "database_unreachable" {
+        meaning: "The last access of the node to its database has failed. It serves the configuration that it has",
+        way_out: "Remove the cause that the log names",
+    }
+    NO_SEEDS = "no_seeds" {
+        meaning: "The node has a secret or certificate files but no `cluster_seeds`, and no node has connected within \
+                  10 s of the start",
+        way_out: "Set `cluster_seeds`",
+    }
+    NODES_DEAD = "nodes_dead" {
+        meaning: "Members are dead",
+        way_out: "Start them or repair their network. Run `tidegate cluster remove NODE` for each that is gone for \
+                  good",
+    }
+    NOT_CAUGHT_UP = "not_caught_up" {
+        meaning: "The node has started from its disk without the database or a peer, and may accept credentials that \
+                  were revoked meanwhile",
+        way_out: "Check that the database and the peers run and can be reached",
+    }
+    OTHER_DATABASE = "other_database" {
+        meaning: "Alive nodes use another PostgreSQL database. This is normal during a move",
+        way_out: "Give all nodes the same database",
+    }
+    PLUGIN_MISSING = "plugin_missing" {
+        meaning: "Nodes lack a custom plugin that has enabled instances. Its requests fail there",
+        way_out: "Install the plugin on those nodes, or disable its instances",
+    }
+    PREFIX_DISK = "prefix_disk" {
+        meaning: "The node cannot write a file that has no code of its own. The sentence names the file and the cause",
+        way_out: REPAIR_DISK,
+    }
+    QUOTA_MESSAGES = "quota_messages" {
+        meaning: "The receiver of messages about quotas fails. The sentence names the plugin and the reason",
+        way_out: "Repair the receiver, or correct its address in the plugin's config",
+    }
+    REFUSED = "refused" {
+        meaning: "The handshake with a seed or a member fails: the secret, the certificates, `database` or the \
+                  protocol version differ, or two nodes have the same `node_id`",
+        way_out: "Correct the setting that the sentence names",
+    }
+    RELOAD_FAILED = "reload_failed" {
+        meaning: "SIGHUP has not applied all changes",
+        way_out: "Run `tidegate reload`. It prints why, and ends the problem when it succeeds",
+    }
+    ROLLOUTS_UNSAVED = "rollouts_unsaved" {
+        meaning: "The node cannot write the file `rollouts.json`, so a restart may lose the abort of a rollout",
+        way_out: REPAIR_DISK,
+    }
+    SEEDS_UNREACHABLE = "seeds_unreachable" {
+        meaning: "No seed has responded within 10 s of the start. The node serves alone and keeps trying. This is \
+                  normal for the first node until the second one starts",
+        way_out: "Check `cluster_seeds`, and that UDP reaches the port of `cluster_listen`",
+    }
+    SEEDS_WITHOUT_SECRET = "seeds_without_secret" {
+        meaning: "`cluster_seeds` has no effect without `cluster_secret` or certificate files",
+        way_out: "Set the same `cluster_secret` on all nodes",
+    }
+    SESSIONS_DISK = "sessions_disk" {
+        meaning: "The node cannot write the file `sessions`, so a restart may lose sessions and logouts",
+        way_out: REPAIR_DISK,
+    }
+    STRICT_DISK = "strict_disk" {
+        meaning: "The node cannot write `strict.json` or `leases`, so strict limits may refuse requests",
+        way_out: REPAIR_DISK,
+    }
+    STRICT_RIGHTS_MISSING = "strict_rights_missing" {
+        meaning: "The connected nodes have only a part of the rights of strict limits in a current window",
+        way_out: "Start the absent nodes. If the rights are lost, give clients a credit, or set `guarantee=forecast` \
+                  until the window ends",
+    }
+    STRICT_TABLE_FULL = "strict_table_full" {
+        meaning: "Strict limits refuse further consumers or addresses. A node has a quarter of `limit_counters_max` \
+                  for them, and transfers rights for 65,536 counters",
+        way_out: "Increase `limit_counters_max`",
+    }
+    STRICT_TIMED_OUT = "strict_timed_out" {
+        meaning: "Within the last minute, rights did not arrive within `strict_wait_ms`, or the disk did not record \
+                  them in time",
+        way_out: "Check the connections between the nodes and the speed of the disk, or increase `strict_wait_ms`",
+    }
+    STRICT_UNCONFIRMED = "strict_unconfirmed" {
+        meaning: "A node that was killed reaches neither the database nor most nodes, so it may have been removed. \
+                  Strict limits refuse requests in new windows",
+        way_out: "Start the database or the other nodes, or repair the network",
+    }
+    STRICT_WEIGHTS = "strict_weights" {
+        meaning: "Strict limits have no weights, nodes have not confirmed them, or the clock is wrong",
+        way_out: "Create the weights, start or remove a node, or set the clock, as the sentence says",
+    }
+    TASK_FAILED = "task_failed" {
+        meaning: "A background task has panicked, and was started again. The problem ends after 10 minutes without \
+                  another panic",
+        way_out: "Restart the node if the problem stays, and report the panic in its log",
+    }
+    USAGE_DATABASE = "usage_database" {
+        meaning: "The node cannot store usage in PostgreSQL. It keeps counting, and tries again",
+        way_out: "Repair the database, and keep the nodes or their disks until then",
+    }
+    USAGE_DISK = "usage_disk" {
+        meaning: "The node cannot write to the folder `usage`. It keeps counting, and tries again",
+        way_out: REPAIR_DISK,
+    }
+}
