@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use tidegate_base::durable_file;
+use tidegate_base::file_writer::FileWriter;
+use tidegate_base::write_watch::HANG_TIME;
 
 use crate::cli::ports::NodeSocket;
 use crate::node::process::pid_file;
@@ -61,7 +63,9 @@ impl LocalListeners {
         let path = path(&settings.node.prefix);
         let sockets = Some(NodeSocket::all(settings).into_iter().map(|(_, socket)| socket).collect());
         let record = ListenerRecord { pid: std::process::id(), listeners: Self::of(settings), sockets };
-        durable_file::replace(&path, serde_json::json!(record).to_string().as_bytes())
+        let content = serde_json::to_vec(&record)?;
+        let pending = FileWriter::default().submit(path.clone(), move || durable_file::replace(&path, &content));
+        pending.wait_blocking(HANG_TIME)
     }
 
     fn of(settings: &Settings) -> Self {

@@ -10,8 +10,10 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_base::clock::unix_ms;
+use tidegate_base::file_writer::FileWriter;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
+use tidegate_base::write_watch::HANG_TIME;
 use tidegate_cluster::core::calls::CallTable;
 use tidegate_cluster::core::databases::OwnDatabase;
 use tidegate_cluster::core::replica_storage::ReplicaStorage;
@@ -36,15 +38,13 @@ use tokio_util::sync::CancellationToken;
 
 use crate::node::counts::CountWait;
 use crate::node::join;
-use crate::node::process::{build_id, identity, ownership};
+use crate::node::process::{build_id, identity};
 use crate::node::strict::NodeRights;
 use crate::settings::Settings;
 use crate::settings::cluster::ClusterSettings;
 use crate::settings::database::Database;
 use crate::settings::listen::IpOrName;
 
-/// Pause after a failed attempt to store the id of the cluster, or the incarnation.
-const WRITE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Interval at which a node without a mesh removes expired counters, and number of counters checked each time.
 const EXPIRE_INTERVAL: Duration = Duration::from_millis(100);
 const EXPIRE_COUNTERS_MAX: usize = 1 << 13;
@@ -76,9 +76,7 @@ pub async fn start(
     let prefix = &settings.node.prefix;
     let failed = |name| move |error| format!("cannot write the file '{name}' in {}: {error}", prefix.display());
     let incarnation = identity::incarnation(prefix, unix_ms()).map_err(failed("incarnation"))?;
-    let state = (prefix.clone(), incarnation, ledger.problems().clone());
-    supervisor
-        .spawn("prefix", state, |(prefix, number, problems)| Box::pin(report_unwritable(prefix, *number, problems)));
+    identity::keep_incarnation(prefix, incarnation);
     let config = watch::Sender::new(None);
     let strict = StrictOptions { file: prefix.join("strict.json"), config: config.subscribe() };
     let (Some(listen), Some(identity)) = (settings.cluster.listen, identity) else {
@@ -149,37 +147,16 @@ pub(super) fn count_wait(settings: &ClusterSettings, live: &LiveSnapshot, waited
     CountWait { seeds, listen: settings.listen, timeout: settings.join_timeout.saturating_sub(waited), has_limits }
 }
 
-/// Reports a problem until the node can replace a file in its prefix.
-async fn report_unwritable(prefix: &Path, incarnation: u64, problems: &ProblemBoard) {
-    loop {
-        let folder = prefix.to_owned();
-        let written = tokio::task::spawn_blocking(move || identity::store_incarnation(&folder, incarnation)).await;
-        let Ok(Err(error)) = written else { return problems.clear("prefix_disk") };
-        let way_out = ownership::unwritable(prefix);
-        let sentence = format!(
-            "this node cannot write to its prefix ({}), so it may lose counts, and refuse changes and strict \
-             limits: {}",
-            error.kind(),
-            way_out.as_deref().unwrap_or("free some space, or make the volume writable")
-        );
-        problems.set("prefix_disk", sentence);
-        tokio::time::sleep(WRITE_RETRY_PAUSE).await;
-    }
-}
-
 /// Stores the id of the cluster whenever the node has adopted another one.
 async fn keep_cluster_id(cluster: &dyn Cluster, prefix: &Path, stored: &mut String) {
+    let writer = FileWriter::default();
     loop {
-        let current = cluster.next_cluster_id(stored).await;
-        let (prefix, id) = (prefix.to_owned(), current.clone());
-        let written = tokio::task::spawn_blocking(move || identity::store_cluster_id(&prefix, &id)).await;
-        match written.unwrap_or_else(|error| Err(error.into())) {
-            Ok(()) => *stored = current,
-            Err(error) => {
-                tracing::warn!(%error, "cannot store the id of the cluster: trying again");
-                tokio::time::sleep(WRITE_RETRY_PAUSE).await;
-            }
-        }
+        *stored = cluster.next_cluster_id(stored).await;
+
+        let prefix = prefix.to_owned();
+        let id = stored.clone();
+        let pending = writer.submit(prefix.join("cluster_id"), move || identity::store_cluster_id(&prefix, &id));
+        let _ = pending.wait(HANG_TIME).await;
     }
 }
 

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use tidegate_base::problem_codes;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_plugins::bundled;
@@ -60,7 +61,7 @@ impl CountingAlone {
                 (searched.replace(digest) != Some(digest)).then(|| Vec::from_iter(catalog.all(Kind::PLUGINS).cloned()))
             });
             if let Some(plugins) = changed {
-                ledger.problems().update("counts_alone", self.sentence(&plugins));
+                ledger.problems().update(problem_codes::COUNTS_ALONE, self.sentence(&plugins));
                 drop(plugins);
                 tokio::time::sleep(started.elapsed() * PAUSE_FACTOR).await;
             }

@@ -17,9 +17,12 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use tidegate_admin::readiness::Readiness;
+use tidegate_base::file_writer::FileWriter;
 use tidegate_base::lock::Lock;
+use tidegate_base::problem_codes;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
+use tidegate_base::write_watch::HANG_TIME;
 use tidegate_cluster::core::refusal::{HandshakeRefusal, RefusalCause};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_cluster::membership::seeds::look_up;
@@ -114,12 +117,12 @@ impl SeedWatch {
     async fn run(&self, cluster: &dyn Cluster, readiness: &Readiness, admitted: &CancellationToken) {
         let mut changes = cluster.member_changes();
         self.watch_until_first_peer(cluster, readiness, admitted).await;
-        self.problems.clear("seeds_unreachable");
+        self.problems.clear(problem_codes::SEEDS_UNREACHABLE);
         if let Some((code, _)) = self.isolation {
             self.problems.clear(code);
         }
         loop {
-            self.problems.update("refused", refusal_sentence(&cluster.refusals()));
+            self.problems.update(problem_codes::REFUSED, refusal_sentence(&cluster.refusals()));
             self.admit(readiness, admitted);
             changes.next().await;
         }
@@ -142,9 +145,9 @@ impl SeedWatch {
             let [me] = &nodes[..] else { return };
             let own_addresses = me.address.parse::<SocketAddr>().into_iter().chain([self.listen]).collect();
             let contacts = SeedContacts { resolved: resolved.clone(), own_addresses, refusals };
-            self.problems.update("refused", refusal_sentence(&contacts.refusals));
+            self.problems.update(problem_codes::REFUSED, refusal_sentence(&contacts.refusals));
             let silence = contacts.silence_sentence(&self.seeds).filter(|_| started.elapsed() >= SILENCE_MAX);
-            self.problems.update("seeds_unreachable", silence);
+            self.problems.update(problem_codes::SEEDS_UNREACHABLE, silence);
             if let Some((code, sentence)) = self.isolation.filter(|_| started.elapsed() >= SILENCE_MAX) {
                 self.problems.set(code, sentence);
             }
@@ -162,10 +165,13 @@ impl SeedWatch {
         if admitted.is_cancelled() {
             return;
         }
-        // The write waits for the disk.
-        if let Err(error) = tokio::task::block_in_place(|| identity::store_admission(&self.prefix, &self.credentials)) {
-            tracing::warn!(%error, "cannot write the file 'admitted' in {}", self.prefix.display());
-        }
+
+        let prefix = self.prefix.clone();
+        let credentials = self.credentials.clone();
+        let write = move || identity::store_admission(&prefix, &credentials);
+        let pending = FileWriter::default().submit(self.prefix.join("admitted"), write);
+        let _ = tokio::task::block_in_place(|| pending.wait_blocking(HANG_TIME));
+
         *readiness.join_obstacle.locked() = None;
         admitted.cancel();
     }

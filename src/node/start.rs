@@ -54,6 +54,7 @@ use crate::node::reload::{ReloadTargets, ReloadTasks};
 use crate::node::seed_watch::SeedWatch;
 use crate::node::stores::{self, OpenedStore};
 use crate::node::strict::StrictLimits;
+use crate::node::tasks::failing_files;
 use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::key_uses::KeyUseMap;
 use crate::node::tasks::publisher::Publisher;
@@ -101,11 +102,14 @@ pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
 
 async fn run_node(settings: Settings, leave: CancellationToken, telemetry: &Telemetry) -> Result<(), String> {
     let mut signals = Signals::listen().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+    let start_watch = failing_files::log_during_start(&settings.node.prefix);
     let reload = ReloadTasks::prepare(&settings)?;
     SOCKETS.set_max(ConnectionShares::of_process().upstreams);
     settings.load_plugins().map_err(|problems| problems.join("\n"))?;
     settings.log_warnings();
     let mut node = Node::assemble(settings, leave, telemetry).await?;
+    start_watch.stop();
+    failing_files::start(&node.settings.node.prefix, node.ledger.problems(), &node.supervisor);
     reload.start(node.reload_targets(telemetry), &node.supervisor);
     let ended = node.serve(&mut signals).await;
     // A node that failed to start never received traffic, so load balancers need no time to remove it.

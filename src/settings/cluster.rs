@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tidegate_base::problem_codes;
 use tidegate_cluster::transport::auth::secret;
 
 use crate::settings::listen::{IpOrName, host_and_port, host_name};
@@ -93,9 +94,9 @@ impl ClusterSettings {
     /// Returns the code and the sentence of a problem, if the node has settings of a cluster but connects to no other.
     pub(crate) fn isolation(&self) -> Option<(&'static str, &'static str)> {
         match (self.listen, self.secret.is_some() || self.cert.is_some(), self.seeds.is_empty()) {
-            (None, true, _) => Some(("cluster_listen_off", LISTEN_OFF)),
-            (None, false, false) => Some(("seeds_without_secret", WITHOUT_SECRET)),
-            (Some(_), _, true) => Some(("no_seeds", NO_SEEDS)),
+            (None, true, _) => Some((problem_codes::CLUSTER_LISTEN_OFF, LISTEN_OFF)),
+            (None, false, false) => Some((problem_codes::SEEDS_WITHOUT_SECRET, WITHOUT_SECRET)),
+            (Some(_), _, true) => Some((problem_codes::NO_SEEDS, NO_SEEDS)),
             (None, false, true) | (Some(_), _, false) => None,
         }
     }

@@ -8,8 +8,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use futures_util::future::BoxFuture;
+use tidegate_base::file_writer::FileWriter;
 use tidegate_base::lock::Lock;
 use tidegate_base::pace;
+use tidegate_base::write_watch::HANG_TIME;
 use tidegate_entity::Entity;
 use tidegate_proto::Revision;
 
@@ -20,6 +22,7 @@ use crate::{Store, StoreContents, StoreError, StoreUpdates, Transaction};
 pub struct DeclarativeStore {
     contents: Mutex<StoreContents>,
     local: LocalSnapshot,
+    writer: FileWriter,
 }
 
 impl DeclarativeStore {
@@ -38,12 +41,17 @@ impl DeclarativeStore {
                 StoreContents { revision: next_revision(saved.revision), entities, ..StoreContents::default() }
             }
         };
-        if contents.revision != Revision::default()
-            && let Err(error) = local.save_entities(contents.revision, &contents.entities)
-        {
-            warnings.push(format!("cannot save the configuration for the next start: {error}"));
+
+        let writer = FileWriter::default();
+        if contents.revision != Revision::default() {
+            let file = local.clone();
+            let saved = contents.clone();
+            let write = move || file.save_entities(saved.revision, &saved.entities);
+            if let Err(error) = writer.submit(local.path().to_owned(), write).wait_blocking(HANG_TIME) {
+                warnings.push(format!("cannot save the configuration for the next start: {error}"));
+            }
         }
-        (Self { contents: Mutex::new(contents), local }, warnings)
+        (Self { contents: Mutex::new(contents), local, writer }, warnings)
     }
 
     fn contents(&self) -> StoreContents {
@@ -78,7 +86,7 @@ impl Store for DeclarativeStore {
     }
 
     /// Like Kong, accepts the configuration even if it cannot be saved on disk.
-    fn replace(&self, entities: Vec<Arc<Entity>>) -> BoxFuture<'_, Result<Revision, StoreError>> {
+    fn replace(&self, mut entities: Vec<Arc<Entity>>) -> BoxFuture<'_, Result<Revision, StoreError>> {
         Box::pin(async move {
             let saved = pace::clone_all(&entities);
             let (revision, old) = {
@@ -88,16 +96,13 @@ impl Store for DeclarativeStore {
                 (revision, std::mem::replace(&mut *contents, new))
             };
             pace::drop_all(old.entities);
+
             let local = self.local.clone();
-            let saved = pace::run_in_background(move || {
-                let saved = local.save_entities(revision, &entities);
-                pace::drop_all(entities);
-                saved
-            })
-            .await;
-            if let Err(error) = saved.unwrap_or_else(|panic| Err(std::io::Error::other(panic))) {
-                tracing::error!(%error, "cannot save the configuration for the next start");
-            }
+            let write = move || {
+                pace::lower_priority();
+                local.save_entities(revision, &entities).map(|()| pace::drop_all(entities.drain(..)))
+            };
+            let _ = self.writer.submit(self.local.path().to_owned(), write).wait(HANG_TIME).await;
             Ok(revision)
         })
     }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use aws_lc_rs::digest;
 use tidegate_base::durable_file;
 use tidegate_base::pace;
+use tidegate_base::write_watch;
 use tidegate_entity::{Entity, Kind};
 use tidegate_proto::{Revision, SNAPSHOT_LEN_MAX, Snapshot, SnapshotRecord, SnapshotWriter};
 use uuid::Uuid;
@@ -40,6 +41,7 @@ pub struct LocalSnapshot {
 /// Writes a file and computes its checksum.
 struct ChecksummedFile<'a> {
     file: &'a mut File,
+    path: &'a Path,
     checksum: digest::Context,
 }
 
@@ -65,6 +67,11 @@ impl LocalSnapshot {
     pub fn new(directory: &Path, name: &str, origin: impl Into<String>) -> Self {
         let file = |suffix: &str| directory.join(format!("{name}.snapshot{suffix}"));
         Self { current: file(""), previous: file(".previous"), origin: origin.into() }
+    }
+
+    /// Returns the path of the current snapshot.
+    pub(crate) fn path(&self) -> &Path {
+        &self.current
     }
 
     /// Loads the current snapshot, or the previous one if the current one cannot be read. Also returns the instances of
@@ -144,7 +151,8 @@ impl LocalSnapshot {
             text: &text,
         });
         let count = entities.len() + usize::from(confirmed.is_some()) + instances.len();
-        let mut checksummed = ChecksummedFile { file, checksum: digest::Context::new(&digest::SHA256) };
+        let mut checksummed =
+            ChecksummedFile { file, path: &self.current, checksum: digest::Context::new(&digest::SHA256) };
         let mut buffered = pace::yielding_writer(&mut checksummed);
         let mut pieces =
             SnapshotWriter::begin(&mut buffered, &self.origin, revision, count).map_err(io::Error::other)?;
@@ -161,7 +169,7 @@ impl LocalSnapshot {
         }
         buffered.flush()?;
         drop(buffered);
-        let ChecksummedFile { file, checksum } = checksummed;
+        let ChecksummedFile { file, checksum, .. } = checksummed;
         file.write_all(checksum.finish().as_ref())
     }
 }
@@ -188,6 +196,7 @@ impl Write for ChecksummedFile<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
         self.checksum.update(&bytes[..written]);
+        write_watch::note_progress(self.path);
         Ok(written)
     }
 

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use tidegate_base::durable_file;
+use tidegate_base::file_writer::{FileWriter, PendingWrite};
 use tidegate_base::order::Order;
 use tidegate_cluster::core::view::{ClusterView, Member, MemberState};
 
@@ -40,10 +41,11 @@ pub(super) fn load(path: &Path, seeds: &[String]) -> Vec<EarlierPeer> {
     Vec::new()
 }
 
-/// Replaces the file, and waits for the disk.
-pub(super) fn store(path: &Path, seeds: &[String], peers: &[EarlierPeer]) -> io::Result<()> {
+/// Replaces the file in the background.
+pub(super) fn store(writer: &FileWriter, path: &Path, seeds: &[String], peers: &[EarlierPeer]) -> PendingWrite {
     let file = PeerFile { seeds: seeds.to_vec(), peers: peers.to_vec() };
-    durable_file::replace(path, &serde_json::to_vec(&file)?)
+    let path = path.to_owned();
+    writer.submit(path.clone(), move || durable_file::replace(&path, &serde_json::to_vec(&file)?))
 }
 
 pub(super) fn of_view(view: &ClusterView) -> Vec<EarlierPeer> {

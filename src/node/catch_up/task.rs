@@ -6,6 +6,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tidegate_base::file_writer::FileWriter;
+use tidegate_base::problem_codes;
+use tidegate_base::write_watch::HANG_TIME;
 use tidegate_cluster::core::catch_up::{DatabaseProgress, StartEvidence, StartVerdict};
 use tidegate_cluster::core::databases::ReadStatus;
 use tidegate_cluster::core::refusal::RefusalCause;
@@ -13,7 +16,6 @@ use tidegate_cluster::core::view::Cluster;
 use tidegate_cluster::membership::seeds::look_up;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::oneshot;
-use tokio::task::block_in_place;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::node::catch_up::closed_ports::ClosedPorts;
@@ -33,7 +35,6 @@ const EXPECTED_MAX: Duration = Duration::from_secs(3_600);
 /// Minimum time between two writes of the list of peers.
 const WRITE_PAUSE: Duration = Duration::from_millis(100);
 
-const PROBLEM: &str = "not_caught_up";
 const FROM_DISK: &str = "this node serves the configuration from its disk, because it has caught up with neither a \
     database nor a peer since its start, and may accept credentials that were revoked meanwhile: check that they run \
     and can be reached";
@@ -83,7 +84,7 @@ impl CatchUpTask {
     pub(super) async fn run(&mut self) {
         self.catch_up().await;
         self.cluster.set_sought(Vec::new());
-        self.ledger.problems().clear(PROBLEM);
+        self.ledger.problems().clear(problem_codes::NOT_CAUGHT_UP);
         self.open(Duration::ZERO);
         self.keep_peers().await;
     }
@@ -110,7 +111,7 @@ impl CatchUpTask {
                 StartVerdict::CaughtUp => return,
                 StartVerdict::FromDisk if self.is_new => return,
                 StartVerdict::FromDisk => {
-                    self.ledger.problems().set(PROBLEM, FROM_DISK);
+                    self.ledger.problems().set(problem_codes::NOT_CAUGHT_UP, FROM_DISK);
                     self.open(waited);
                 }
             }
@@ -196,6 +197,7 @@ impl CatchUpTask {
     /// Stores each change of the members. The earlier peers stay until this process has found one.
     async fn keep_peers(&mut self) {
         let mut changes = self.cluster.member_changes();
+        let writer = FileWriter::default();
         let mut has_found_peer = false;
         loop {
             let current = earlier_peers::of_view(&self.cluster.view());
@@ -203,10 +205,8 @@ impl CatchUpTask {
             let peers = if has_found_peer { current } else { self.earlier_peers() };
 
             if peers != self.stored {
-                match block_in_place(|| earlier_peers::store(&self.path, &self.seeds, &peers)) {
-                    Ok(()) => self.stored = peers,
-                    Err(error) => tracing::warn!(%error, "cannot write {}", self.path.display()),
-                }
+                let _ = earlier_peers::store(&writer, &self.path, &self.seeds, &peers).wait(HANG_TIME).await;
+                self.stored = peers;
                 sleep(WRITE_PAUSE).await;
             }
             let _ = timeout(EXPECTED_MAX, changes.next()).await;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tidegate_base::clock::{unix_ms, unix_s, until_next};
+use tidegate_base::problem_codes;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_core::plugin::tools::Tools;
@@ -94,7 +95,7 @@ impl ThresholdMessages {
             let sentence = outbox.lasting_failure().map(|(plugin, reason)| {
                 format!("messages about quotas wait: {reason}; check the receiver at notify.url of the plugin {plugin}")
             });
-            self.problems.update("quota_messages", sentence);
+            self.problems.update(problem_codes::QUOTA_MESSAGES, sentence);
             tokio::select! {
                 Some((crossing, result)) = attempts.next() => outbox.finish(&crossing, result, poll(0)),
                 () = outbox.added() => {}

@@ -12,6 +12,8 @@ use std::{fs, io};
 use rustix::process::geteuid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use tidegate_base::file_writer::FileWriter;
+use tidegate_base::write_watch::HANG_TIME;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
@@ -68,8 +70,12 @@ impl ControlListener {
     pub(crate) fn bind(prefix: &Path) -> io::Result<Self> {
         let record = SocketRecord { name: Uuid::new_v4(), user: geteuid().as_raw() };
         let listener = UnixListener::bind(record.address())?;
+
+        let path = record_path(prefix);
+        let content = serde_json::to_vec(&record)?;
         // The record ends with this process, so it need not be durable.
-        fs::write(record_path(prefix), serde_json::to_vec(&record)?)?;
+        let write = move || path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, &content));
+        let _ = FileWriter::default().submit(record_path(prefix), write).wait_blocking(HANG_TIME);
         Ok(Self(listener))
     }
 

@@ -8,6 +8,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use tidegate_base::durable_file;
+use tidegate_base::file_writer::FileWriter;
 use uuid::Uuid;
 
 /// Returns the id of this node, a UUID that is stored in `prefix`. Creates it at the first start.
@@ -64,8 +65,13 @@ pub fn incarnation(prefix: &Path, now_ms: u64) -> io::Result<u64> {
     }
 }
 
-/// Replaces the stored incarnation.
-pub(crate) fn store_incarnation(prefix: &Path, incarnation: u64) -> io::Result<()> {
+/// Stores the incarnation again until that succeeds, so that a prefix is a problem for as long as it is unwritable.
+pub(crate) fn keep_incarnation(prefix: &Path, incarnation: u64) {
+    let prefix = prefix.to_owned();
+    FileWriter::default().submit(prefix.join("incarnation"), move || store_incarnation(&prefix, incarnation));
+}
+
+fn store_incarnation(prefix: &Path, incarnation: u64) -> io::Result<()> {
     store_line(prefix, "incarnation", &incarnation.to_string())
 }
 
@@ -90,8 +96,7 @@ fn load_or_create_file(
 }
 
 fn store_line(prefix: &Path, name: &str, line: &str) -> io::Result<()> {
-    fs::create_dir_all(prefix)?;
-    durable_file::replace(&prefix.join(name), format!("{line}\n").as_bytes())
+    durable_file::replace_in_folder(&prefix.join(name), format!("{line}\n").as_bytes())
 }
 
 /// Returns the host name of the machine.

@@ -9,7 +9,11 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+
+use tidegate_base::file_writer::FileWriter;
+use tidegate_base::write_watch::HANG_TIME;
 
 use crate::node::process::ownership;
 
@@ -20,7 +24,7 @@ const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// The lock on a prefix, held until the value is dropped or the process ends.
 #[derive(Debug)]
 pub struct PrefixLock {
-    _file: File,
+    _file: Arc<File>,
 }
 
 /// Creates the prefix directory and locks it. The error is a message for the user.
@@ -45,12 +49,9 @@ pub fn lock(prefix: &Path) -> Result<PrefixLock, String> {
         Err(TryLockError::WouldBlock) => return Err(format!("tidegate is already running in {}", prefix.display())),
         Err(TryLockError::Error(error)) => return Err(failed(&error)),
     }
-    // Overwriting needs no free space.
-    let line = format!("{}\n", std::process::id());
-    if file.write_all_at(line.as_bytes(), 0).and_then(|()| file.set_len(line.len() as u64)).is_err() {
-        // The file names another process, which must get no signal. A shared lock excludes only a second node.
-        file.unlock().and_then(|()| Ok(file.try_lock_shared()?)).map_err(|error| failed(&error))?;
-    }
+
+    let file = Arc::new(file);
+    record_pid(&file, path).map_err(|error| failed(&error))?;
     Ok(PrefixLock { _file: file })
 }
 
@@ -78,6 +79,41 @@ pub(crate) fn require_running(prefix: &Path, absence: String) -> Result<u32, Str
 pub fn signal(pid: u32, signal: &str) -> io::Result<()> {
     let status = Command::new("sh").arg("-c").arg(format!("kill -{signal} {pid}")).status()?;
     if status.success() { Ok(()) } else { Err(io::Error::other(format!("kill -{signal} {pid} failed"))) }
+}
+
+/// Writes the id of this process to the locked file. Until that succeeds, the file names another process, which must get
+/// no signal. So the lock is shared meanwhile, which excludes only a second node.
+fn record_pid(locked: &Arc<File>, path: PathBuf) -> io::Result<()> {
+    let writer = FileWriter::default();
+    let first_path = path.clone();
+    if writer.submit(path.clone(), move || write_pid(&first_path)).wait_blocking(HANG_TIME).is_ok() {
+        return Ok(());
+    }
+
+    let shared = Arc::downgrade(locked);
+    let downgraded = locked.try_lock_shared();
+    writer.submit(path.clone(), move || write_pid_and_lock(&shared, &path));
+    Ok(downgraded?)
+}
+
+fn write_pid_and_lock(shared: &Weak<File>, path: &Path) -> io::Result<()> {
+    let Some(file) = shared.upgrade() else { return Ok(()) };
+    write_pid(path)?;
+
+    let upgraded = file.try_lock();
+    if upgraded.is_err() {
+        // A failed conversion releases the shared lock; see flock(2).
+        file.try_lock_shared()?;
+    }
+    Ok(upgraded?)
+}
+
+/// Overwrites the file, which needs no free space.
+fn write_pid(path: &Path) -> io::Result<()> {
+    let line = format!("{}\n", std::process::id());
+    let file = open(path)?;
+    file.write_all_at(line.as_bytes(), 0)?;
+    file.set_len(line.len() as u64)
 }
 
 fn pid_file(prefix: &Path) -> PathBuf {

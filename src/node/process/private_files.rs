@@ -11,47 +11,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::Mode;
 use rustix::process::geteuid;
-
-/// The files of a node, by their paths below the prefix. `*` stands for hexadecimal numbers, dates and times.
-const OWN_FILES: &[&str] = &[
-    "acme.json",
-    "admitted",
-    "cluster_id",
-    "counts",
-    "credits.json",
-    "declarative.snapshot",
-    "endpoint_key",
-    "incarnation",
-    "key-uses",
-    "leases",
-    "node_id",
-    "openid-connect/*.json",
-    "peers.json",
-    "pids/listeners.json",
-    "pids/tidegate.control",
-    "pids/tidegate.pid",
-    "postgres.snapshot",
-    "replaced-*.yml",
-    "revocation-lists/*.crl",
-    "revocation-lists/*.older.crl",
-    "revocation-lists/*.partial.crl",
-    "rollouts.json",
-    "sessions",
-    "sessions.incomplete",
-    "ssl/admin-default.crt",
-    "ssl/admin-default.key",
-    "ssl/admin_gui-default.crt",
-    "ssl/admin_gui-default.key",
-    "ssl/proxy-default.crt",
-    "ssl/proxy-default.key",
-    "ssl/status-default.crt",
-    "ssl/status-default.key",
-    "strict.json",
-    "tidegate.redb",
-    "usage/*",
-];
-/// The endings of temporary and earlier copies of these files.
-const COPIES: [&str; 3] = [".new", ".previous", ".damaged"];
+use tidegate_base::node_files::NodeFile;
 
 /// Maximum number of entries of a folder that are examined at a start.
 const ENTRIES_MAX: usize = 100_000;
@@ -116,9 +76,10 @@ impl PrefixSurvey {
             let path = entry.path();
             let name = path.strip_prefix(prefix).unwrap_or(&path).to_string_lossy().into_owned();
 
-            if found.is_dir() && (is_own_folder(&name) || logs.iter().any(|log| log.starts_with(&path))) {
+            if found.is_dir() && (NodeFile::in_folder(&name).is_some() || logs.iter().any(|log| log.starts_with(&path)))
+            {
                 self.add_folder(&path, &found, prefix, logs);
-            } else if found.is_file() && is_own_file(&name) {
+            } else if found.is_file() && NodeFile::named(&name).is_some() {
                 self.files.push(path);
             } else if found.is_file() && logs.contains(&path.as_path()) {
                 self.folders_and_logs.push(path);
@@ -129,21 +90,6 @@ impl PrefixSurvey {
         }
         self.is_shared |= entries.next().is_some();
     }
-}
-
-fn is_own_folder(name: &str) -> bool {
-    OWN_FILES.iter().any(|pattern| pattern.split_once('/').is_some_and(|(folder, _)| folder == name))
-}
-
-/// Whether a node gives one of its files this path below the prefix.
-pub(crate) fn is_own_file(name: &str) -> bool {
-    let name = COPIES.iter().fold(name, |name, ending| name.strip_suffix(ending).unwrap_or(name));
-    let is_number = |text: &str| text.len() >= 16 && text.chars().all(|c| c.is_ascii_hexdigit() || "-.TZ".contains(c));
-
-    OWN_FILES.iter().any(|pattern| match pattern.split_once('*') {
-        Some((start, end)) => name.strip_prefix(start).and_then(|rest| rest.strip_suffix(end)).is_some_and(is_number),
-        None => name == *pattern,
-    })
 }
 
 fn restrict(path: &Path) -> io::Result<()> {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use tidegate_admin::config_file::ConfigFileLoader;
 use tidegate_admin::readiness::Readiness;
 use tidegate_base::pace;
+use tidegate_base::problem_codes;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::view::Cluster;
@@ -26,7 +27,6 @@ use crate::node::reload::sources::ReloadSources;
 use crate::node::telemetry::Telemetry;
 use crate::settings::Settings;
 
-const PROBLEM: &str = "reload_failed";
 /// Pause after a failure of the socket, such as a lack of file descriptors.
 const FAILURE_PAUSE: Duration = Duration::from_millis(100);
 
@@ -103,7 +103,10 @@ impl Reloader {
     async fn obey_signal(&mut self, targets: &ReloadTargets) {
         let report = self.reload(ReloadRequest::default(), targets).await;
         if !report.failures.is_empty() {
-            targets.problems.set(PROBLEM, "SIGHUP has not applied all changes: run `tidegate reload` to see why");
+            targets.problems.set(
+                problem_codes::RELOAD_FAILED,
+                "SIGHUP has not applied all changes: run `tidegate reload` to see why",
+            );
         }
     }
 
@@ -138,7 +141,7 @@ impl Reloader {
             tracing::error!("{sentence}");
         }
         if report.failures.is_empty() {
-            targets.problems.clear(PROBLEM);
+            targets.problems.clear(problem_codes::RELOAD_FAILED);
         }
         report
     }

@@ -24,8 +24,6 @@ use crate::node::rollouts::runner::RolloutRunner;
 const GUARD_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval at which duties are looked for while a rollout runs.
 const DUTY_INTERVAL: Duration = Duration::from_millis(250);
-/// Pause after the file could not be written.
-const SAVE_PAUSE: Duration = Duration::from_secs(1);
 
 /// Starts the tasks, and returns what the publisher needs.
 pub(super) fn start(
@@ -80,8 +78,10 @@ async fn keep_file(runner: &Arc<RolloutRunner>, stopping: &CancellationToken) {
         if is_draining || is_last {
             runner.stop();
         }
-        let saving = Arc::clone(runner);
-        let is_saved = runner.is_saved() || spawn_blocking(move || saving.save()).await.unwrap_or(false);
+        if !runner.is_saved() {
+            let saving = Arc::clone(runner);
+            let _ = spawn_blocking(move || saving.save()).await;
+        }
         if is_last {
             return;
         }
@@ -89,7 +89,6 @@ async fn keep_file(runner: &Arc<RolloutRunner>, stopping: &CancellationToken) {
             _ = changed.changed() => {}
             () = draining.cancelled(), if !is_draining => {}
             () = stopping.cancelled() => {}
-            () = sleep(SAVE_PAUSE), if !is_saved => {}
         }
     }
 }

@@ -10,7 +10,9 @@ use std::time::Instant;
 use tidegate_admin::AdminHandles;
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::durable_file;
+use tidegate_base::file_writer::FileWriter;
 use tidegate_base::lock::Lock;
+use tidegate_base::write_watch::HANG_TIME;
 use tidegate_cluster::core::rollout::node::{RolloutDuty, RolloutNode, RolloutTime, ServedStage};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::Catalog;
@@ -31,7 +33,8 @@ pub(in crate::node) struct RolloutRunner {
     pub(super) changed: watch::Sender<()>,
     state: Mutex<RunnerState>,
     path: PathBuf,
-    /// The content of the file. Locked while it is written.
+    writer: FileWriter,
+    /// The latest content that `writer` has got. Locked while `save` waits for the disk.
     saved: Mutex<RolloutMemory>,
     started: Instant,
 }
@@ -61,7 +64,15 @@ impl RolloutRunner {
         let node = RolloutNode::new(me.node_id.clone(), me.region.clone(), memory.clone(), time);
         let state = RunnerState { node, digests: [0; 2], trial: None, trial_ended_s: 0, announced: memory.clone() };
         let (state, saved) = (Mutex::new(state), Mutex::new(memory));
-        Self { handles, changed: watch::Sender::new(()), state, path, saved, started: Instant::now() }
+        Self {
+            handles,
+            changed: watch::Sender::new(()),
+            state,
+            path,
+            writer: FileWriter::default(),
+            saved,
+            started: Instant::now(),
+        }
     }
 
     /// Returns the stage that the snapshot of `catalog` has to serve.
@@ -118,22 +129,18 @@ impl RolloutRunner {
         self.saved.try_lock().is_ok_and(|saved| *saved == *self.state.locked().node.memory())
     }
 
-    /// Writes the file if it is outdated, and waits for the disk. Returns false after a failure.
-    pub(super) fn save(&self) -> bool {
+    /// Writes the file if it is outdated, and waits for the disk unless it hangs. A failed write is repeated.
+    pub(super) fn save(&self) {
         let mut saved = self.saved.locked();
         let memory = self.state.locked().node.memory().clone();
         if memory == *saved {
-            return true;
+            return;
         }
-        let written = durable_file::replace(&self.path, &serde_json::to_vec(&memory).unwrap_or_default());
-        let problem = written.err().map(|error| {
-            format!("cannot write {}, so a restart may forget the abort of a rollout: {error}", self.path.display())
-        });
-        if problem.is_none() {
-            *saved = memory;
-        }
-        self.handles.ledger.problems().update("rollouts_unsaved", problem.clone());
-        problem.is_none()
+
+        saved.clone_from(&memory);
+        let path = self.path.clone();
+        let write = move || durable_file::replace(&path, &serde_json::to_vec(&memory)?);
+        let _ = self.writer.submit(self.path.clone(), write).wait_blocking(HANG_TIME);
     }
 
     fn time(&self) -> RolloutTime {

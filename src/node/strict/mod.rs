@@ -59,7 +59,8 @@ impl StrictLimits {
         let state = (context.clone(), rights.config);
         supervisor.spawn("strict config", state, |(context, sender)| Box::pin(config::follow(context, sender)));
         supervisor.spawn("strict weights", context.clone(), |context| Box::pin(weights::maintain(context)));
-        supervisor.spawn("strict problems", context.clone(), |context| Box::pin(problems::report(context)));
+        let state = (context.clone(), settings.node.prefix.clone());
+        supervisor.spawn("strict problems", state, |(context, prefix)| Box::pin(problems::report(context, prefix)));
         Self(context)
     }
 

@@ -1,9 +1,13 @@
 //! Publishes this node's `StrictFacts`, and puts the problems of strict limits on the board.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use tidegate_base::lock::Lock;
+use tidegate_base::node_files::NODE_FILES;
+use tidegate_base::problem_codes;
+use tidegate_base::write_watch;
 use tidegate_limits::rights::{StrictFacts, Surroundings};
 use tokio::time::Instant;
 
@@ -27,16 +31,22 @@ const TIMED_OUT: &str = "strict limits refused requests within the last minute w
 struct Refusals(u64, Option<Instant>);
 
 /// Reports while the configuration has strict limits or automatic weights.
-pub(super) async fn report(context: &StrictContext) {
+pub(super) async fn report(context: &StrictContext, prefix: &Path) {
     let mut is_needed = context.is_needed.subscribe();
     let mut published = None;
     let mut since: BTreeMap<&'static str, Instant> = BTreeMap::new();
     let (mut full, mut timed_out) = (Refusals::default(), Refusals::default());
+    let mut had_limits = false;
     let board = context.ledger.problems();
     loop {
         let keeps_reporting = *is_needed.borrow_and_update() || full.is_recent() || timed_out.is_recent();
         let (condition, without_account, now) =
             context.rights.read(|rights, now| (rights.condition(now), rights.stats().accounts_refused, now));
+        let has_limits = !condition.periods.is_empty();
+        if std::mem::replace(&mut had_limits, has_limits) && !has_limits {
+            dismiss_failed_writes(prefix);
+        }
+
         let term = condition.facts.term.filter(|_| context.ledger.store().writable());
         let facts = StrictFacts { term, ..condition.facts.clone() };
         if published.as_ref() != Some(&facts) {
@@ -46,7 +56,10 @@ pub(super) async fn report(context: &StrictContext) {
         let (me, peers) = (context.cluster.view().me, context.donors());
         let without_weights = why_no_weights(context);
         let around = Surroundings { me: &me, peers: &peers, without_weights, now_s: now.cluster_ms / 1000 };
-        for (code, sentence) in condition.problems(&around) {
+        // The problem of the disk is reported with those of all other files.
+        for (code, sentence) in
+            condition.problems(&around).into_iter().filter(|(code, _)| *code != problem_codes::STRICT_DISK)
+        {
             if sentence.is_none() {
                 since.remove(code);
             }
@@ -57,10 +70,17 @@ pub(super) async fn report(context: &StrictContext) {
         }
         full.update(context.counters.strict().stats().table_full + without_account);
         timed_out.update(context.counters.strict().timed_out());
-        board.update("strict_table_full", full.is_recent().then(|| TABLE_FULL.to_owned()));
-        board.update("strict_timed_out", timed_out.is_recent().then(|| TIMED_OUT.to_owned()));
+        board.update(problem_codes::STRICT_TABLE_FULL, full.is_recent().then(|| TABLE_FULL.to_owned()));
+        board.update(problem_codes::STRICT_TIMED_OUT, timed_out.is_recent().then(|| TIMED_OUT.to_owned()));
         let pause = if keeps_reporting || !since.is_empty() { INTERVAL } else { MEMORY };
         let _ = tokio::time::timeout(pause, is_needed.changed()).await;
+    }
+}
+
+/// Without strict limits, failed writes of their files are not repeated, so their problem would never end.
+fn dismiss_failed_writes(prefix: &Path) {
+    for file in NODE_FILES.iter().filter(|file| file.problem.code == problem_codes::STRICT_DISK) {
+        write_watch::dismiss(&prefix.join(file.name));
     }
 }
 

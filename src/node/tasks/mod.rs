@@ -1,6 +1,7 @@
 //! The background tasks of a node.
 
 pub(super) mod cache_purges;
+pub(super) mod failing_files;
 pub(super) mod follow;
 pub(super) mod key_uses;
 pub(super) mod publisher;

@@ -1,5 +1,6 @@
 //! Writes the catalog to the local snapshot under `prefix`, so that the node can start while its store is unavailable.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +22,8 @@ const PAUSE_FACTOR: u32 = 20;
 /// Maximum pause after a write. If the node is killed during the pause and starts while its store is unavailable, it
 /// lacks the latest changes.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Minimum pause after a failed write.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// A pause lasts at least a millisecond for each this many bytes of history. The history grows even if the configuration is small, and
 /// writing it again after each change would cost more than the change.
@@ -37,7 +40,7 @@ pub async fn run(ledger: &Arc<Ledger>, local: &LocalSnapshot, stop: &Cancellatio
     let mut written = None;
     loop {
         let begun = Instant::now();
-        written = write(ledger, local, written).await;
+        let is_saved = write(ledger, local, &mut written).await.is_ok();
         let history_bytes = ledger.read(|catalog| retention::size(&Draft::new(catalog, 0)));
         let for_history = Duration::from_millis((history_bytes / HISTORY_BYTES_PER_MS) as u64);
         let pause_end = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).max(for_history).min(PAUSE_MAX);
@@ -45,6 +48,7 @@ pub async fn run(ledger: &Arc<Ledger>, local: &LocalSnapshot, stop: &Cancellatio
             () = stop.cancelled() => break,
             changed = revisions.changed() => if changed.is_err() { break },
             Ok(()) = database.changed() => {}
+            () = tokio::time::sleep(RETRY_PAUSE), if !is_saved => {}
         }
         tokio::select! {
             () = stop.cancelled() => break,
@@ -52,12 +56,13 @@ pub async fn run(ledger: &Arc<Ledger>, local: &LocalSnapshot, stop: &Cancellatio
         }
         revisions.borrow_and_update();
     }
-    write(ledger, local, written).await;
+    if let Err(error) = write(ledger, local, &mut written).await {
+        tracing::error!(%error, "cannot write the local snapshot: the next start may lack the latest changes");
+    }
 }
 
-/// Writes the snapshot if the catalog has changed since `written`, and returns the state on the disk. A failed write is
-/// logged and retried after the next change.
-async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: Option<WrittenState>) -> Option<WrittenState> {
+/// Writes the snapshot if the catalog has changed since `written`, the state on the disk.
+async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: &mut Option<WrittenState>) -> io::Result<()> {
     let (ledger, local, on_disk) = (ledger.clone(), local.clone(), written.clone());
     let save = move || {
         // Read first, so that the contents are not older than the instance.
@@ -73,17 +78,8 @@ async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: Option<Writ
         let writes = if hashed == on_disk.map_or(0, |(.., hashed)| hashed) { 1 } else { 2 };
         (0..writes).try_for_each(|_| local.save_with_instances(&contents, &database.instances)).map(|()| state)
     };
-    match pace::run_in_background(save).await {
-        Ok(Ok(state)) => state,
-        Ok(Err(error)) => {
-            tracing::error!(%error, "cannot write the local snapshot");
-            written
-        }
-        Err(error) => {
-            tracing::error!(%error, "cannot write the local snapshot");
-            written
-        }
-    }
+    *written = pace::run_in_background(save).await??;
+    Ok(())
 }
 
 /// Returns a number that changes with the set of the API keys that are stored as hashes, also in rollouts.
@@ -124,7 +120,9 @@ mod tests {
         local.save_entities(Revision::new(1, 9), &[]).unwrap();
         let ledger =
             Arc::new(Ledger::new(Arc::new(DeclarativeStore::open(folder.path(), None).0), StoreContents::default()));
-        assert_eq!(write(&ledger, &local, None).await, None);
+        let mut written = None;
+        write(&ledger, &local, &mut written).await.unwrap();
+        assert_eq!(written, None);
         assert_eq!(local.load().contents.unwrap().revision, Revision::new(1, 9));
     }
 }

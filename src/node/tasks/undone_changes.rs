@@ -4,11 +4,14 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use tidegate_base::durable_file;
+use tidegate_base::file_writer::FileWriter;
+use tidegate_base::node_files::NodeFile;
 use tidegate_base::pace;
 use tidegate_base::supervisor::Supervisor;
+use tidegate_base::write_watch::HANG_TIME;
 use tidegate_entity::{Entity, declarative};
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
@@ -19,14 +22,14 @@ use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
 
-use crate::node::process::private_files::is_own_file;
-
 /// Start and end of the names of saved files. The time between them makes the names sort by age.
 const FILE_NAME: (&str, &str) = ("replaced-", ".yml");
 /// Maximum number of saved files; the oldest are removed.
 const FILES_MAX: usize = 5;
 /// Maximum number of entities that the log lists for one replacement. The file lists all.
 const LOGGED_MAX: usize = 100;
+
+static WRITER: LazyLock<FileWriter> = LazyLock::new(FileWriter::default);
 
 struct ReplacementWatch {
     ledger: Arc<Ledger>,
@@ -87,7 +90,7 @@ fn save_and_log(prefix: &Path, Replacement { before, after }: &Replacement) {
     text.push_str(&declarative::export(&before.entities, &bundled::declarations()));
     let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
     let path = prefix.join(format!("{}{time}-{}{}", FILE_NAME.0, before.revision, FILE_NAME.1));
-    let saved = durable_file::replace(&path, text.as_bytes());
+    let saved = save(path.clone(), text);
     for line in lines.iter().take(LOGGED_MAX) {
         tracing::warn!("undone change: {line}");
     }
@@ -106,13 +109,18 @@ fn save_and_log(prefix: &Path, Replacement { before, after }: &Replacement) {
             entities,
             %before,
             %revision,
-            "the database lacks changes that were in effect, and the previous configuration is lost: cannot write \
-             {file}: {error}"
+            "the database lacks changes that were in effect, and the previous configuration is only in memory until \
+             the node can write {file}: {error}"
         ),
     }
     if let Err(error) = remove_old_files(prefix) {
         tracing::warn!(%error, "cannot remove old replaced configurations from {}", prefix.display());
     }
+}
+
+/// Returns the result of the first attempt. After a failure, the write is repeated.
+fn save(path: PathBuf, text: String) -> io::Result<()> {
+    WRITER.submit(path.clone(), move || durable_file::replace(&path, text.as_bytes())).wait_blocking(HANG_TIME)
 }
 
 /// Returns one line with the effect, the kind, the id and the name of an entity. Contains no credentials.
@@ -125,7 +133,8 @@ fn describe(effect: ReplacementEffect, entity: &Entity) -> String {
 
 fn remove_old_files(prefix: &Path) -> io::Result<()> {
     let names = fs::read_dir(prefix)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let mut saved: Vec<String> = names.filter(|name| name.starts_with(FILE_NAME.0) && is_own_file(name)).collect();
+    let mut saved: Vec<String> =
+        names.filter(|name| name.starts_with(FILE_NAME.0) && NodeFile::named(name).is_some()).collect();
     saved.sort_unstable();
     saved.iter().rev().skip(FILES_MAX).try_for_each(|name| fs::remove_file(prefix.join(name)))
 }

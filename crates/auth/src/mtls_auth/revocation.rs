@@ -195,8 +195,7 @@ impl RevocationCheck {
             lists.0.locked().entry(source.id).or_default().update(downloaded, clock.now_s());
             drop(guard);
             if let Some((files, body)) = files.zip(body) {
-                let source = Arc::clone(&source);
-                let _ = spawn_blocking(move || files.save(&source, &body, edition.as_ref(), clock.now_s())).await;
+                files.save(Arc::clone(&source), body, edition, clock.now_s()).await;
             }
         };
         self.tasks.spawn("download of a CRL", Box::new(|_| Box::pin(task))).ok().map(|()| running)

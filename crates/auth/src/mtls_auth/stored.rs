@@ -2,15 +2,18 @@
 //!
 //! A file has the bytes that the server sent, and is verified like a download. `ID.crl` is the list of a source,
 //! `ID.partial.crl` a later download that cannot replace it, such as one that is dated ahead, and `ID.older.crl` a later
-//! download with an earlier date. All functions block.
+//! download with an earlier date.
 
 use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
+use bytes::Bytes;
 use tidegate_base::durable_file;
+use tidegate_base::file_writer::FileWriter;
+use tidegate_base::write_watch::{self, HANG_TIME};
 use x509_parser::num_bigint::BigUint;
 
 use crate::mtls_auth::lists::{LIST_BYTES_MAX, ListEdition, RevocationList};
@@ -22,6 +25,8 @@ const FOLDER: &str = "revocation-lists";
 const FILES_MAX: usize = 1_024;
 const TOTAL_BYTES_MAX: u64 = 256 << 20;
 
+static WRITER: LazyLock<FileWriter> = LazyLock::new(FileWriter::default);
+
 /// The folder with the lists of all instances.
 pub(super) struct ListFiles(PathBuf);
 
@@ -30,7 +35,7 @@ impl ListFiles {
         Self(prefix.join(FOLDER))
     }
 
-    /// Returns the stored list, and the certificates in the files that cannot serve as that list.
+    /// Returns the stored list, and the certificates in the files that cannot serve as that list. Blocks.
     pub(super) fn load(&self, source: &Arc<ListSource>, now_s: i64) -> (Option<RevocationList>, HashSet<BigUint>) {
         let [whole, others @ ..] = self.paths(source);
         let mut serials = HashSet::new();
@@ -48,8 +53,26 @@ impl ListFiles {
         }
     }
 
-    /// Stores a download. `edition` is `None` for a partial list.
-    pub(super) fn save(&self, source: &Arc<ListSource>, body: &[u8], edition: Option<&ListEdition>, now_s: i64) {
+    /// Stores a download, and repeats a failed write. `edition` is `None` for a partial list.
+    pub(super) async fn save(
+        self: Arc<Self>,
+        source: Arc<ListSource>,
+        body: Bytes,
+        edition: Option<ListEdition>,
+        now_s: i64,
+    ) {
+        let [whole, ..] = self.paths(&source);
+        let write = move || self.store(&source, &body, edition.as_ref(), now_s);
+        let _ = WRITER.submit(whole, write).wait(HANG_TIME).await;
+    }
+
+    fn store(
+        &self,
+        source: &Arc<ListSource>,
+        body: &[u8],
+        edition: Option<&ListEdition>,
+        now_s: i64,
+    ) -> io::Result<()> {
         let [whole, partial, older] = self.paths(source);
         let other_list = || source.read(&content(&whole).filter(|stored| stored != body)?, now_s).ok();
         let path = match edition {
@@ -58,13 +81,17 @@ impl ListFiles {
             Some(_) => &whole,
         };
 
-        let is_unchanged = content(path).as_deref() == Some(body);
-        if !is_unchanged && let Err(error) = self.write(path, body) {
-            tracing::warn!(%error, file = %path.display(), "mtls-auth: cannot save the CRL for the next start");
-        } else if *path == whole {
-            let _ = fs::remove_file(&partial);
-            let _ = fs::remove_file(&older);
+        if content(path).as_deref() != Some(body) {
+            self.write(path, body)?;
         }
+        for other in [&partial, &older] {
+            if *path == whole {
+                let _ = fs::remove_file(other);
+            }
+            // The failed write of an earlier download is not repeated.
+            write_watch::dismiss(other);
+        }
+        Ok(())
     }
 
     fn paths(&self, source: &ListSource) -> [PathBuf; 3] {
@@ -72,8 +99,7 @@ impl ListFiles {
     }
 
     fn write(&self, path: &Path, body: &[u8]) -> io::Result<()> {
-        fs::create_dir_all(&self.0)?;
-        durable_file::replace(path, body)?;
+        durable_file::replace_in_folder(path, body)?;
         let described = |entry: fs::DirEntry| {
             let metadata = entry.metadata().ok()?;
             Some((entry.path() == path, metadata.modified().ok()?, metadata.len(), entry.path()))

@@ -6,10 +6,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Mutex;
 
-use tidegate_base::durable_file;
 use tidegate_base::lock::Lock;
+use tidegate_base::{appended_file, durable_file};
 use tidegate_limits::rights::{LeaseOutcome, LeaseWrite, Now, Rights, StoredLeases};
 use tokio::sync::Notify;
+use tokio::task::spawn_blocking;
 
 const NAME: &str = "leases";
 
@@ -29,7 +30,7 @@ pub(super) fn load(shares: &Path) -> Option<StoredLeases> {
 
 /// Performs the writes that `rights` decide, and notifies `changed` when they have to be polled. Never returns.
 pub(super) async fn keep(shares: &Path, rights: &Mutex<Rights>, changed: &Notify, now: impl Fn() -> Now) {
-    let (due, mut has_failed) = (rights.locked().leases_due(), false);
+    let due = rights.locked().leases_due();
     loop {
         let next = rights.locked().poll_leases(now());
         changed.notify_one();
@@ -37,32 +38,32 @@ pub(super) async fn keep(shares: &Path, rights: &Mutex<Rights>, changed: &Notify
             due.notified().await;
             continue;
         };
+
         let path = shares.with_file_name(NAME);
-        let written = tokio::task::spawn_blocking(move || match write(&path, &next) {
-            Ok(()) => LeaseOutcome::Written,
-            Err(error) => {
-                if !has_failed {
-                    tracing::error!(file = %path.display(), %error, "cannot write the leases of strict limits");
-                }
-                // That works on a full disk, too.
-                remove(&path).map_or(LeaseOutcome::Failed, |()| LeaseOutcome::Removed)
-            }
-        });
-        let outcome = written.await.unwrap_or(LeaseOutcome::Failed);
-        has_failed = outcome != LeaseOutcome::Written;
+        let outcome = spawn_blocking(move || write_or_remove(&path, &next)).await.unwrap_or(LeaseOutcome::Failed);
         rights.locked().leases_written(outcome, now());
     }
 }
 
-fn write(path: &Path, next: &LeaseWrite) -> io::Result<()> {
-    if let LeaseWrite::Replace(_) = next {
-        return durable_file::replace_with(path, |file| file.write_all(&next.to_bytes(stamp(file)?))).map(drop);
+/// Unlike other files, this one is removed after a failure, which works on a full disk. Requests then need not be
+/// refused: with outdated leases, a successor would spend their rights again.
+fn write_or_remove(path: &Path, next: &LeaseWrite) -> LeaseOutcome {
+    match write(path, next) {
+        Ok(()) => LeaseOutcome::Written,
+        Err(_) => remove(path).map_or(LeaseOutcome::Failed, |()| LeaseOutcome::Removed),
     }
-    let mut file = File::options().append(true).open(path)?;
-    file.write_all(&next.to_bytes(0))?;
-    file.sync_data()
 }
 
+fn write(path: &Path, next: &LeaseWrite) -> io::Result<()> {
+    match next {
+        LeaseWrite::Append(_) => appended_file::append_to(path, &next.to_bytes(0), true),
+        LeaseWrite::Replace(_) => {
+            durable_file::replace_with(path, |file| file.write_all(&next.to_bytes(stamp(file)?))).map(drop)
+        }
+    }
+}
+
+/// Not `durable_file::remove`, which would end the problem, and does not sync the folder.
 fn remove(path: &Path) -> io::Result<()> {
     fs::remove_file(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })?;
     File::open(path.with_file_name("."))?.sync_all()

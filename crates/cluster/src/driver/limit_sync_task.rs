@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_base::clock::until_next;
+use tidegate_base::problem_codes;
 use tidegate_limits::rights;
 use tidegate_limits::tally::{TallyInput, TallyOutput};
 use tidegate_proto::frame::Frame;
@@ -243,7 +244,7 @@ impl LimitSyncTask {
         // Clocks that are all set at once differ until they are measured again, so a problem has to be seen twice.
         let problem = self.handle.with_state(|state| state.clock.problem(&self.mesh().hello().node_id));
         if std::mem::replace(&mut self.clock_problem, problem.clone()) == problem {
-            self.handle.problems.update("clock_skew", problem);
+            self.handle.problems.update(problem_codes::CLOCK_SKEW, problem);
         }
         if self.in_use || self.tally_wake_ms() != u64::MAX || self.rtts_updated.elapsed() >= IDLE_RTT_INTERVAL {
             self.rtts_updated = Instant::now();

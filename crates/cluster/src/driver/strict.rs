@@ -78,14 +78,9 @@ pub fn write_file(file: &Path, shares: &PersistedShares) -> io::Result<()> {
 
 /// Writes the file on a thread for blocking operations. Returns the result as an input for `Rights`.
 pub async fn persist(file: PathBuf, shares: PersistedShares) -> RightsInput {
-    let path = file.display().to_string();
     match tokio::task::spawn_blocking(move || write_file(&file, &shares)).await {
         Ok(Ok(())) => RightsInput::Persisted,
-        Ok(Err(error)) => {
-            tracing::error!(file = path, %error, "cannot write the strict-limit file");
-            RightsInput::PersistFailed
-        }
-        Err(_) => RightsInput::PersistFailed,
+        Ok(Err(_)) | Err(_) => RightsInput::PersistFailed,
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use tidegate_base::problem_codes;
 
 use crate::counter::strict::share::SHARE_PLACES;
 use crate::counter::{AnyPeriod, Window};
@@ -69,10 +70,10 @@ impl StrictCondition {
         let unconfirmed = "strict limits refuse requests in new windows until this node reaches the database or most \
                            nodes, because it may have been removed while it did not run";
         [
-            ("strict_weights", self.of_weights(around)),
-            ("strict_disk", self.has_disk_failed.then(|| disk.to_owned())),
-            ("strict_unconfirmed", self.is_unconfirmed.then(|| unconfirmed.to_owned())),
-            ("strict_rights_missing", self.missing_rights(around)),
+            (problem_codes::STRICT_WEIGHTS, self.of_weights(around)),
+            (problem_codes::STRICT_DISK, self.has_disk_failed.then(|| disk.to_owned())),
+            (problem_codes::STRICT_UNCONFIRMED, self.is_unconfirmed.then(|| unconfirmed.to_owned())),
+            (problem_codes::STRICT_RIGHTS_MISSING, self.missing_rights(around)),
         ]
         .map(|(code, sentence)| (code, sentence.filter(|_| is_in_use)))
     }

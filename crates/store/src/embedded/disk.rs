@@ -14,6 +14,7 @@ use redb::{
     Database, ReadTransaction, ReadableDatabase, ReadableTable, ReadableTableMetadata, TableDefinition,
     WriteTransaction,
 };
+use tidegate_base::write_watch;
 use tidegate_cluster::core::writer;
 use tidegate_entity::rollout::keys::{has_clear_key, may_have_key, outdates_clear_keys};
 use tidegate_entity::{Change, Entity, Kind, StampedChange};
@@ -66,16 +67,32 @@ pub struct DatabaseFile {
 }
 
 impl DatabaseFile {
-    /// Runs `job` on the database. After an I/O error the database is closed, because redb cannot use the file any
-    /// more.
+    /// Runs a job that only reads.
     pub fn run<T>(&mut self, job: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, StoreError> {
-        let done = self.database().and_then(job);
-        done.map_err(|error| {
-            if matches!(error, redb::Error::Io(_) | redb::Error::PreviousIo) {
-                self.database = None;
-            }
-            self.store_error(&error)
-        })
+        match &self.database {
+            Some(database) => job(database).map_err(|error| self.fail(&error)),
+            // Opening the file writes to it.
+            None => self.write(job),
+        }
+    }
+
+    /// Runs a job that writes. An I/O error or a hang becomes a problem of the node.
+    pub fn write<T>(&mut self, job: impl FnOnce(&Database) -> Result<T, redb::Error>) -> Result<T, StoreError> {
+        let path = self.path.clone();
+        let watched = write_watch::watch(&path, || match self.database().and_then(job) {
+            Err(redb::Error::Io(error)) => Err(error),
+            Err(error @ redb::Error::PreviousIo) => Err(io::Error::other(error)),
+            done => Ok(done),
+        });
+        watched.unwrap_or_else(|error| Err(redb::Error::Io(error))).map_err(|error| self.fail(&error))
+    }
+
+    /// Converts the error of a job. After an I/O error the database is closed, because redb cannot use the file any more.
+    fn fail(&mut self, error: &redb::Error) -> StoreError {
+        if matches!(error, redb::Error::Io(_) | redb::Error::PreviousIo) {
+            self.database = None;
+        }
+        self.store_error(error)
     }
 
     /// Returns all entities at the start, also if the disk is full or read-only. Later jobs open the file again.

@@ -143,7 +143,7 @@ impl EmbeddedTransaction {
         let Self { jobs, mut write_lock, .. } = self;
         run_job(jobs, move |file| {
             // After a failed sync, only reopening the file shows whether the changes were written.
-            let committed = file.run(commit).map_err(|error| match error {
+            let committed = file.write(commit).map_err(|error| match error {
                 StoreError::Unavailable(reason) => StoreError::Unknown(reason),
                 other => other,
             });

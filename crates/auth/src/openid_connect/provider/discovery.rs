@@ -213,8 +213,11 @@ impl IdentityProvider {
         }
         let is_changed = documents != old.documents;
         let state = PublishedState::new(documents, old.version + u64::from(is_changed), problem);
-        if is_changed && !state.lacks_keys() {
-            self.save(state.documents.clone()).await;
+        if is_changed
+            && !state.lacks_keys()
+            && let Some(file) = &self.file
+        {
+            stored::save(file.clone(), state.documents.clone()).await;
         }
         let mut schedule = self.schedule.locked();
         schedule.is_fetching = false;
@@ -225,14 +228,6 @@ impl IdentityProvider {
             self.version.store(state.version, Ordering::Relaxed);
             *published = Arc::new(state);
         });
-    }
-
-    async fn save(&self, documents: ProviderDocuments) {
-        let Some(file) = self.file.clone() else { return };
-        let shown = file.display().to_string();
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || stored::save(&file, documents)).await {
-            tracing::warn!("openid-connect: cannot write {shown}, so the next start needs the provider: {error}");
-        }
     }
 }
 

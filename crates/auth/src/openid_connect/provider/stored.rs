@@ -2,10 +2,13 @@
 
 use std::fs;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidegate_base::durable_file;
+use tidegate_base::file_writer::FileWriter;
 
 use crate::openid_connect::provider::sources::ProviderDocuments;
 
@@ -14,6 +17,10 @@ pub(crate) const FOLDER: &str = "openid-connect";
 const FORMAT: u32 = 1;
 /// Maximum number of files. Each change of a provider's addresses leaves one behind; the oldest are deleted.
 const FILES_MAX: usize = 1_024;
+/// Maximum time for which new keys, and the requests that need them, wait for a disk that hangs.
+const DISK_WAIT: Duration = Duration::from_secs(1);
+
+static WRITER: LazyLock<FileWriter> = LazyLock::new(FileWriter::default);
 
 #[derive(Serialize, Deserialize)]
 struct StoredDocuments {
@@ -32,11 +39,16 @@ pub(crate) fn load(file: &Path) -> Option<ProviderDocuments> {
     documents
 }
 
-/// Replaces the file in one step.
-pub(crate) fn save(file: &Path, documents: ProviderDocuments) -> io::Result<()> {
+/// Replaces the file in one step. A failed write is repeated.
+pub(crate) async fn save(file: PathBuf, documents: ProviderDocuments) {
+    let stored = StoredDocuments { format: FORMAT, documents };
+    let _ = WRITER.submit(file.clone(), move || write(&file, &stored)).wait(DISK_WAIT).await;
+}
+
+fn write(file: &Path, stored: &StoredDocuments) -> io::Result<()> {
+    durable_file::replace_in_folder(file, &serde_json::to_vec(stored)?)?;
+
     let folder = file.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    fs::create_dir_all(folder)?;
-    durable_file::replace(file, &serde_json::to_vec(&StoredDocuments { format: FORMAT, documents })?)?;
     let dated = |entry: fs::DirEntry| Some((entry.metadata().ok()?.modified().ok()?, entry.path()));
     let mut files: Vec<_> = fs::read_dir(folder)?.flatten().filter_map(dated).collect();
     files.sort_unstable();

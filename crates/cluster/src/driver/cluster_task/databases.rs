@@ -1,6 +1,7 @@
 //! Runs `DatabaseComparison`: passes the state of this node's database to it, reads the database when a check is due,
 //! and lets `Replica` exchange configuration only with the peers that use the same database.
 
+use tidegate_base::problem_codes;
 use tidegate_proto::frame::{Busy, Frame, Hello};
 use tidegate_proto::{Revision, VersionVector};
 
@@ -17,7 +18,7 @@ const OTHER_PULL_RETRY_MS: u32 = 5_000;
 /// Code and sentence of the problem that alive peers use another database. The sentence names no nodes, so that a move
 /// of all nodes is logged once.
 const OTHER_DATABASE: (&str, &str) = (
-    "other_database",
+    problem_codes::OTHER_DATABASE,
     "some nodes use another database than this node, so they exchange no configuration with it: 'tidegate cluster \
      status' shows which; give all nodes the same database",
 );

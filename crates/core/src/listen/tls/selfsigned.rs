@@ -20,8 +20,11 @@ pub(super) fn load_or_create(prefix: &Path, name: &str) -> Result<CertifiedKey, 
     let key_path = folder.join(format!("{name}-default.key"));
     if !(cert_path.exists() && key_path.exists()) {
         let (cert, key) = create().map_err(|error| format!("cannot create a self-signed certificate: {error}"))?;
-        store(&folder, [(&key_path, &key), (&cert_path, &cert)])
-            .map_err(|error| format!("cannot store the self-signed certificate in {}: {error}", folder.display()))?;
+        // The key is the first, so that a certificate never exists without its key.
+        for (path, text) in [(&key_path, key), (&cert_path, cert)] {
+            store(&folder, path, &text)
+                .map_err(|error| format!("cannot store the self-signed certificate in {}: {error}", path.display()))?;
+        }
     }
     let read = |path: &Path| fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()));
     let (cert, key) = (read(&cert_path)?, read(&key_path)?);
@@ -36,8 +39,7 @@ fn create() -> Result<(String, String), rcgen::Error> {
     Ok((params.self_signed(&key)?.pem(), key.serialize_pem()))
 }
 
-/// Writes the files in their order. The key is the first, so that a certificate never exists without its key.
-fn store(folder: &Path, files: [(&Path, &str); 2]) -> io::Result<()> {
+fn store(folder: &Path, path: &Path, text: &str) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-    files.into_iter().try_for_each(|(path, text)| durable_file::replace(path, text.as_bytes()))
+    durable_file::replace(path, text.as_bytes())
 }
