@@ -4,6 +4,7 @@ mod certificates;
 mod connections;
 mod crash;
 mod databases;
+mod disks;
 mod far;
 mod going_back;
 mod history;

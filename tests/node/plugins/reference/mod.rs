@@ -1,7 +1,9 @@
 //! The pages in docs/reference that are generated from the plugins and the metrics must be current.
 
+mod files_page;
 mod metrics_page;
 mod plugin_pages;
+mod problems_page;
 mod tags_page;
 
 use std::path::{Path, PathBuf};

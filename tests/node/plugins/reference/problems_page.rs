@@ -1,0 +1,62 @@
+//! Generates docs/reference/problems.md from the declarations of problems, and checks that the code uses these.
+
+use std::fs;
+use std::path::Path;
+
+use regex::Regex;
+use tidegate_base::problem_codes::PROBLEMS;
+
+use crate::plugins::reference::{assert_current, code_list, in_repository, row, table_head};
+
+const INTRODUCTION: &str = "\
+# Problems
+
+A problem is a state of a node that needs an operator. It has a stable code, and a sentence with the cause and the way out.
+Each node reports its own problems, also without a [cluster](../operate/cluster.md).
+
+- `tidegate cluster status` prints the sentences. With `--check`, it then exits with 2.
+- `GET /cluster` lists them in `problems`, each with `code` and `message`.
+- The log shows when a problem begins, changes and ends. For a dead node, it shows the lost connection.
+- `tidegate check` warns of `seeds_without_secret`, `no_seeds` and `cluster_listen_off` before a start, and of
+  `counts_alone` in a declarative file.
+
+[Files](files.md) names the problem of each file, and says what a node does while its disk fails.
+
+";
+
+/// Returns the code of the Rust files below `path` that mention problems, without tests and the declarations.
+fn code_with_problems(path: &Path) -> String {
+    let name = path.file_name().unwrap().to_str().unwrap();
+    if ["tests", "tests.rs", "problem_codes.rs"].contains(&name) {
+        return String::new();
+    }
+    if path.is_dir() {
+        return fs::read_dir(path).unwrap().map(|entry| code_with_problems(&entry.unwrap().path())).collect();
+    }
+
+    let text = if name.ends_with(".rs") { fs::read_to_string(path).unwrap() } else { String::new() };
+    let code = text.split("\nmod tests {").next().unwrap();
+    if code.contains("problem") { code.to_owned() } else { String::new() }
+}
+
+#[test]
+fn the_page_of_problems_is_current() {
+    let mut page = INTRODUCTION.to_owned();
+    page += &table_head(&["code", "meaning", "way out"]);
+    page.extend(PROBLEMS.iter().map(|problem| row(&[&code_list([problem.code]), problem.meaning, problem.way_out])));
+    assert_current("docs/reference/problems.md", &page);
+}
+
+#[test]
+fn the_code_reports_exactly_the_declared_problems() {
+    let code = ["src", "crates"].map(|folder| code_with_problems(&in_repository(folder))).concat();
+    let constants = Vec::from_iter(PROBLEMS.iter().map(|problem| problem.code.to_uppercase()));
+    for constant in &constants {
+        assert!(code.contains(constant), "nothing uses problem_codes::{constant}");
+    }
+
+    let report = Regex::new(r#"(?-u)(?:problems|board)(?:\(\))?\s*\.(?:set|update)\(\s*("\w+"|[A-Z_]+)"#).unwrap();
+    for found in report.captures_iter(&code) {
+        assert!(constants.contains(&found[1].to_owned()), "use a constant of problem_codes: {}", &found[0]);
+    }
+}

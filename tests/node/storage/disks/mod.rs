@@ -1,0 +1,115 @@
+//! Each declared file of a node on a full, a read-only and a hanging disk: a problem names it, and it keeps its content.
+
+mod faulty_disk;
+mod scenes;
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::{fs, io, thread};
+
+use serde_json::{Value, json};
+use tidegate_base::node_files::NODE_FILES;
+
+use crate::harness::process::Node;
+use crate::harness::skip;
+use crate::storage::disks::faulty_disk::{Fault, FaultyDisk, problems, wait};
+
+/// Files, and a scene in which a node has to write them.
+type Row = (&'static [&'static str], fn(&mut FaultyDisk<'_>));
+
+const TABLE: &[Row] = &[
+    (
+        &["counts", "credits.json", "declarative.snapshot", "key-uses", "openid-connect/*.json", "sessions", "usage/*"],
+        scenes::traffic,
+    ),
+    (&["sessions.incomplete"], scenes::unsaved_logout),
+    (&["tidegate.redb"], scenes::change_of_entities),
+    (&["leases", "rollouts.json", "strict.json"], scenes::strict_limit_and_rollout),
+    (&["postgres.snapshot", "replaced-*.yml"], scenes::move_to_older_database),
+    (&["acme.json", "admitted", "cluster_id", "peers.json"], scenes::joining),
+    (&["revocation-lists/*.crl"], |disk| scenes::next_revocation_list(disk, "1 hour ago")),
+    (&["revocation-lists/*.older.crl"], |disk| scenes::next_revocation_list(disk, "3 hours ago")),
+    (&["revocation-lists/*.partial.crl"], |disk| scenes::next_revocation_list(disk, "2 hours")),
+    (&["pids/listeners.json", "pids/tidegate.control", "pids/tidegate.pid"], scenes::commands),
+    (&["incarnation"], scenes::next_incarnation),
+    (&["endpoint_key"], scenes::first_start),
+    (&["node_id"], scenes::first_start),
+    (&["ssl/admin-default.crt"], scenes::first_start),
+    (&["ssl/admin-default.key"], scenes::first_start),
+    (&["ssl/admin_gui-default.crt"], scenes::first_start),
+    (&["ssl/admin_gui-default.key"], scenes::first_start),
+    (&["ssl/proxy-default.crt"], scenes::first_start),
+    (&["ssl/proxy-default.key"], scenes::first_start),
+    (&["ssl/status-default.crt"], scenes::first_start),
+    (&["ssl/status-default.key"], scenes::first_start),
+];
+
+/// Runs all rows at once, because they mainly wait.
+fn check(fault: Fault) {
+    let [Some(compiler), Some(_), Some(_)] = ["cc", "curl", "openssl"].map(skip::program) else { return };
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let library = folder.path().join("faults.so");
+    let source = folder.path().join("faults.c");
+    fs::write(&source, include_str!("faults.c")).unwrap();
+    assert!(
+        Command::new(compiler).args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status().unwrap().success()
+    );
+
+    thread::scope(|scope| {
+        for (files, scene) in TABLE {
+            let mut disk = FaultyDisk::new(fault, files, &library);
+            thread::Builder::new().name(files.join(", ")).spawn_scoped(scope, move || scene(&mut disk)).unwrap();
+        }
+    });
+}
+
+#[test]
+fn each_declared_file_has_a_row() {
+    let mut tested: Vec<&str> = TABLE.iter().flat_map(|(files, _)| files.iter().copied()).collect();
+    tested.sort_unstable();
+    assert_eq!(tested, Vec::from_iter(NODE_FILES.iter().map(|file| file.name)));
+}
+
+#[test]
+fn each_file_is_named_and_kept_on_a_full_disk() {
+    check(Fault::Full);
+}
+
+#[test]
+fn each_file_is_named_and_kept_on_a_read_only_disk() {
+    check(Fault::ReadOnly);
+}
+
+#[test]
+fn each_file_is_named_and_kept_on_a_hanging_disk() {
+    check(Fault::Hanging);
+}
+
+/// The kernel's own fault: the prefix is a small tmpfs in a mount namespace of the node.
+#[test]
+fn a_volume_that_fills_up_is_a_problem_until_it_has_space() {
+    let mut node = Node::new([("database", "off")]);
+    let mount = format!("mount -t tmpfs -o size=1m tmpfs {:?}", node.prefix());
+    if !Command::new("unshare").args(["-Urm", "sh", "-c", &mount]).status().is_ok_and(|status| status.success()) {
+        return skip::without_root();
+    }
+    node.limits = Some(format!(r#"exec unshare -Urm sh -c '{mount} && exec "$0" "$@"' "$0" "$@""#));
+    let mut node = node.into_ready();
+
+    let volume = PathBuf::from(format!("/proc/{}/root{}", node.pid(), node.prefix().display()));
+    let snapshot = || fs::read(volume.join("declarative.snapshot")).unwrap();
+    let configuration = |name: &str| json!({"_format_version": "3.0", "consumers": [{"username": name}]});
+    node.admin_ok("POST", "/config", &configuration("ann"));
+    let earlier = snapshot();
+
+    let filled = fs::write(volume.join("filler"), vec![0; 2 << 20]);
+    assert_eq!(filled.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    node.admin_ok("POST", "/config", &configuration("bob"));
+    let is_named = |node: &Node| Value::from(problems(node)).to_string().contains("'declarative.snapshot'");
+    wait(&mut node, "no problem names the file", is_named);
+    assert_eq!(snapshot(), earlier);
+
+    fs::remove_file(volume.join("filler")).unwrap();
+    wait(&mut node, "the problem does not end", |node| !is_named(node));
+    assert_ne!(snapshot(), earlier);
+}

@@ -1,0 +1,272 @@
+//! Makes nodes write each of their files, first on a healthy disk where that is possible, and then on a failing one.
+
+use std::fs;
+use std::io::{BufReader, Write};
+use std::process::Command;
+
+use serde_json::{Value, json};
+use uuid::Uuid;
+
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::curl;
+use crate::harness::fleet::{Fleet, SECRET};
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, START_LIMIT, free_address, free_addresses, settings_of};
+use crate::lua::plugin_folder::add_route;
+use crate::rollouts;
+use crate::scenario::client::{Client, Response};
+use crate::storage::disks::faulty_disk::{Fault, FaultyDisk, wait, wait_for_file};
+
+/// Creates an authority, a client certificate that names the CRL `$1`, that CRL, and the next one with the date `$2`.
+const CREATE_LISTS: &str = r#"
+new="-x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+openssl req $new -subj /CN=Clients -keyout ca.key -out ca.pem
+openssl req $new -subj /CN=ann -CA ca.pem -CAkey ca.key -keyout - \
+    -addext basicConstraints=CA:false -addext "crlDistributionPoints=URI:$1" > ann.pem
+printf '[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncertificate=ca.pem\nprivate_key=ca.key\ndefault_md=sha256\n' > ca.cnf
+touch index
+list() { openssl ca -config ca.cnf -gencrl -crldays 1 -crl_lastupdate $(date -u -d "$1" +%Y%m%d%H%M%SZ) -out $2; }
+list '2 hours ago' list.pem; list "$2" next.pem
+"#;
+
+pub fn traffic(disk: &mut FaultyDisk<'_>) {
+    let provider = serving(|| json!({"issuer": "provider"}).to_string());
+    let visit = |node: &Node, consumer: &str| {
+        node.admin_ok("POST", "/config", &shop(&provider, consumer));
+        let cookie = log_in(node, consumer);
+        // On a failing disk, the results of these two may be errors.
+        send(node, "POST", "/shop?session_logout", ("Cookie", &cookie));
+        node.admin("POST", &format!("/consumers/{consumer}/usage/credit"), &json!({"amount": 3})).unwrap();
+        cookie
+    };
+    let mut node = disk.attach(Node::new([("database", "off")])).into_ready();
+    let before = visit(&node, "ann");
+    disk.wait_for_files(&mut node);
+
+    disk.fail(&node);
+    let during = visit(&node, "bob");
+    disk.expect_problems(&mut node);
+    let live = log_in(&node, "ann");
+    disk.expect_problems_until_repair(&mut node);
+
+    node.restart_with("database", "off");
+    let status = |cookie: String| send(&node, "GET", "/shop", ("Cookie", &cookie)).status;
+    assert_eq!([before, during, live].map(status), [401, 401, 200]);
+    for consumer in ["ann", "bob"] {
+        let usage = node.admin_ok("GET", &format!("/usage?consumer={consumer}"), &Value::Null);
+        assert_eq!(usage["data"][0]["credit"], 3, "{usage}");
+    }
+}
+
+pub fn unsaved_logout(disk: &mut FaultyDisk<'_>) {
+    let provider = serving(|| json!({"issuer": "provider"}).to_string());
+    let mut node = disk.attach(Node::new([("database", "off")])).into_ready();
+    node.admin_ok("POST", "/config", &shop(&provider, "issuer"));
+    let obstacle = node.prefix().join("sessions.new");
+    fs::create_dir(&obstacle).unwrap();
+
+    disk.fail(&node);
+    send(&node, "POST", "/shop?session_logout", ("Cookie", &log_in(&node, "ann")));
+    disk.expect_problems(&mut node);
+
+    disk.repair();
+    fs::remove_dir(obstacle).unwrap();
+    disk.expect_recovery(&mut node);
+}
+
+pub fn change_of_entities(disk: &mut FaultyDisk<'_>) {
+    let mut node = disk.attach(Node::new([("database", "embedded")])).into_ready();
+    node.admin_ok("PUT", "/consumers/before", &json!({}));
+
+    disk.fail(&node);
+    assert!(!node.admin("PUT", "/consumers/during", &json!({})).is_ok_and(|response| response.status < 500));
+    disk.expect_problems(&mut node);
+
+    disk.repair();
+    node.admin_ok("PUT", "/consumers/after", &json!({}));
+    disk.expect_recovery(&mut node);
+
+    node.kill();
+    node.into_ready().admin_ok("GET", "/consumers/before", &Value::Null);
+}
+
+pub fn strict_limit_and_rollout(disk: &mut FaultyDisk<'_>) {
+    let backend = Backend::responding_ok();
+    let mut node = disk.attach(Node::new([("database", "embedded")])).into_ready();
+    let limit =
+        json!({"year": 100, "policy": "cluster", "guarantee": "strict", "limit_by": "header", "header_name": "X-Who"});
+    add_route(&node, "shop", &backend.url(), &[("rate-limiting", limit)]);
+    rollouts::fill(&node, "next", &[("PATCH /services/shop", json!({"retries": 1}))]);
+    rollouts::start(&node, "next", json!([{"seconds": 600}]));
+    disk.wait_for_files(&mut node);
+    wait(&mut node, "the node has no rights", |node| send(node, "GET", "/shop", ("X-Who", "ann")).status == 200);
+
+    disk.fail(&node);
+    send(&node, "GET", "/shop", ("X-Who", "bob"));
+    node.admin_ok("POST", "/rollouts/next/abort", &json!({}));
+    disk.expect_problems_until_repair(&mut node);
+}
+
+pub fn move_to_older_database(disk: &mut FaultyDisk<'_>) {
+    let newer = Server::shared().create_database();
+    let older = Server::shared().create_database();
+    let mut node = disk.attach(Node::new(settings_of(&newer))).into_ready();
+    node.admin_ok("PUT", "/consumers/ann", &json!({}));
+    node.stop(START_LIMIT);
+
+    disk.fail(&node);
+    for (name, value) in settings_of(&older) {
+        node.change_setting(&name, &value);
+    }
+    disk.expect_problems_until_repair(&mut node.into_ready());
+}
+
+pub fn joining(disk: &mut FaultyDisk<'_>) {
+    let authority = format!("https://{}/dir", free_address());
+    let acme = json!({"api_uri": authority, "account_email": "ops@example.test", "domains": ["valid.test"]});
+    let file = json!({"_format_version": "3.0", "plugins": [{"name": "acme", "config": acme}]}).to_string();
+    let settings = [("database", "off"), ("declarative_config_string", &file)];
+    let mut fleet = Fleet::new(2, |_| settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into());
+
+    let seed = fleet.nodes.remove(0);
+    fs::write(seed.prefix().join("acme.json"), include_str!("../../../releases/acme-1.json")).unwrap();
+    let seed = seed.into_ready();
+
+    let node = disk.attach(fleet.nodes.remove(0));
+    let earlier_files = [
+        ("acme.json", json!({}).to_string()),
+        ("admitted", Uuid::new_v4().to_string()),
+        ("cluster_id", Uuid::now_v7().to_string()),
+        ("peers.json", json!({"seeds": [], "peers": []}).to_string()),
+    ];
+    for (name, content) in earlier_files {
+        fs::write(node.prefix().join(name), content).unwrap();
+    }
+
+    disk.fail(&node);
+    let mut node = started_slowly(node);
+    disk.expect_problems_until_repair(&mut node);
+    let cluster_id = |node: &Node| fs::read_to_string(node.prefix().join("cluster_id")).unwrap();
+    assert_eq!(cluster_id(&node), cluster_id(&seed));
+}
+
+/// The first list is two hours old, and the next one has the date `date`.
+pub fn next_revocation_list(disk: &mut FaultyDisk<'_>, date: &str) {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name);
+    let served = path("list.pem");
+    let lists = serving(move || fs::read_to_string(&served).unwrap());
+    let arguments = ["-ec", CREATE_LISTS, "sh", &lists.url(), date];
+    let created = Command::new("sh").args(arguments).current_dir(folder.path()).output().unwrap();
+    assert!(created.status.success(), "{created:?}");
+
+    let mut node = disk.attach(Node::new([("database", "embedded")])).into_ready();
+    let authority =
+        node.admin_ok("POST", "/ca_certificates", &json!({"cert": fs::read_to_string(path("ca.pem")).unwrap()}));
+    let config = json!({"ca_certificates": [authority["id"]], "skip_consumer_lookup": true, "cert_cache_ttl": 1});
+    add_route(&node, "shop", &lists.url(), &[("mtls-auth", config)]);
+    let url = format!("https://{}/shop", node.proxytls);
+    let visit = || assert_eq!(curl::fetch(&url, &["--cert", path("ann.pem").to_str().unwrap()]).status, 200);
+    visit();
+    wait_for_file(&mut node, "revocation-lists/*.crl");
+
+    disk.fail(&node);
+    fs::rename(path("next.pem"), path("list.pem")).unwrap();
+    visit();
+    disk.expect_problems_until_repair(&mut node);
+}
+
+pub fn commands(disk: &mut FaultyDisk<'_>) {
+    let node = disk.attach(Node::new([("database", "off")]));
+    let pid_file = node.prefix().join("pids/tidegate.pid");
+    fs::create_dir(node.prefix().join("pids")).unwrap();
+    fs::write(&pid_file, "").unwrap();
+
+    disk.fail(&node);
+    let mut node = started_slowly(node);
+    disk.expect_problems_until_repair(&mut node);
+
+    assert_eq!(fs::read_to_string(pid_file).unwrap(), format!("{}\n", node.pid()));
+    let reloaded = node.command("reload").output().unwrap();
+    assert!(reloaded.status.success(), "{reloaded:?}");
+}
+
+pub fn next_incarnation(disk: &mut FaultyDisk<'_>) {
+    let mut node = disk.attach(Node::new([("database", "off")]));
+    fs::write(node.prefix().join("incarnation"), "1\n").unwrap();
+
+    disk.fail(&node);
+    if disk.fault == Fault::Hanging {
+        node.start();
+        disk.expect_failed_start(&mut node);
+        disk.repair();
+        node.wait_ready(START_LIMIT);
+    } else {
+        disk.expect_problems_until_repair(&mut node.into_ready());
+    }
+}
+
+/// A node cannot run without these files.
+pub fn first_start(disk: &mut FaultyDisk<'_>) {
+    let mut node = disk.attach(Node::new([("database", "off"), ("cluster_secret", SECRET)]));
+    node.change_setting("cluster_listen", &free_addresses(1)[0].to_string());
+    for listener in ["admin_listen", "admin_gui_listen", "status_listen"] {
+        node.change_setting(listener, &format!("{} ssl", free_address()));
+    }
+
+    disk.fail(&node);
+    node.start();
+    disk.expect_failed_start(&mut node);
+}
+
+/// Returns a configuration in which requests to `/shop` use a key, get a session, and are counted and metered.
+fn shop(provider: &Backend, realm: &str) -> Value {
+    let consumer =
+        |name: &str| json!({"username": name, "keyauth_credentials": [{"key": name}], "acls": [{"group": "buyers"}]});
+    let plugins = json!([
+        {"name": "session", "config": {"secret": "secret"}},
+        {"name": "key-auth", "config": {"anonymous": "nobody"}},
+        {"name": "acl", "config": {"allow": ["buyers"]}},
+        {"name": "rate-limiting", "config": {"year": 100, "policy": "cluster"}},
+        {"name": "metering"},
+    ]);
+    let login = json!({"issuer": format!("{}/{realm}", provider.url()), "auth_methods": ["bearer"]});
+    json!({
+        "_format_version": "3.0",
+        "consumers": [consumer("ann"), consumer("bob"), {"username": "nobody"}],
+        "services": [{"name": "shop", "url": provider.url(), "routes": [
+            {"name": "shop", "paths": ["/shop"], "plugins": plugins},
+            {"name": "staff", "paths": ["/staff"], "plugins": [{"name": "openid-connect", "config": login}]},
+        ]}],
+    })
+}
+
+/// Returns the cookie of a new session.
+fn log_in(node: &Node, key: &str) -> String {
+    let response = send(node, "GET", "/shop", ("apikey", key));
+    assert_eq!(response.status, 200);
+    response.header("set-cookie").unwrap().split(';').next().unwrap().to_owned()
+}
+
+fn send(node: &Node, method: &str, path: &str, (name, value): (&str, &str)) -> Response {
+    let headers = [(name.to_owned(), value.to_owned())];
+    Client::new(node.proxy, false).request(method, path, &headers, b"", START_LIMIT).unwrap()
+}
+
+/// As `Node::into_ready`, with few requests, for a start that waits for the disk.
+fn started_slowly(mut node: Node) -> Node {
+    node.start();
+    let is_ready = |node: &Node| node.get(node.status, "/status/ready").is_ok_and(|response| response.status == 200);
+    wait(&mut node, "the node is not ready", is_ready);
+    node
+}
+
+fn serving(body: impl Fn() -> String + Send + Sync + 'static) -> Backend {
+    Backend::with_handler(move |stream| {
+        if read_head(&mut BufReader::new(stream.try_clone().unwrap())).is_some() {
+            let body = body();
+            let _ =
+                write!(&stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}", body.len());
+        }
+    })
+}
