@@ -148,6 +148,11 @@ declare! {
                   another panic",
         way_out: "Restart the node if the problem stays, and report the panic in its log",
     }
+    USAGE_DAMAGED = "usage_damaged" {
+        meaning: "A file in the folder `usage` is damaged or gone, and no peer or database has supplied it yet. Its \
+                  day is not final",
+        way_out: "[Restore the file, or accept the loss](../limits/metering.md#a-damaged-file)",
+    }
     USAGE_DATABASE = "usage_database" {
         meaning: "The node cannot store usage in PostgreSQL. It keeps counting, and tries again",
         way_out: "Repair the database, and keep the nodes or their disks until then",
