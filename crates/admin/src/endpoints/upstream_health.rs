@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 use tidegate_base::clock::unix_ms;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_core::balancer::places::Place;
+use tidegate_core::balancer::places::AddressPlace;
 use tidegate_core::balancer::pool::{AddressPool, PoolAddress, TargetResolution};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
@@ -144,7 +144,7 @@ impl HealthView {
             state.insert("connect_ms".to_owned(), connect_ms.into());
             state.insert("priority".to_owned(), address.priority().into());
         }
-        if let Place { region, machine: Some(machine) } = self.pool.place(&address.health) {
+        if let AddressPlace { region, machine: Some(machine) } = self.pool.place(&address.health) {
             state.insert("machine".to_owned(), (*machine).into());
             state.insert("region".to_owned(), region.as_deref().into());
         }

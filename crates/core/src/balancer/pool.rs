@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use crate::balancer::address_health::AddressHealth;
 use crate::balancer::levels::{self, LevelWeight};
-use crate::balancer::places::Place;
+use crate::balancer::places::AddressPlace;
 use crate::balancer::ring::{HashRing, RingMember};
 use crate::balancer::wheel;
 
@@ -117,7 +117,7 @@ pub struct AddressPool {
     pub addresses: Box<[PoolAddress]>,
     pub(super) levels: Box<[PoolLevel]>,
     /// The places of `addresses`, at the same positions.
-    pub(super) places: Box<[Place]>,
+    pub(super) places: Box<[AddressPlace]>,
     /// The regions of the addresses, the nearest first. Empty without `PoolOptions::locality`.
     pub(super) regions: Vec<Box<str>>,
     /// Token and position of each address, sorted by token. Empty unless the algorithm is `StickySessions`.
@@ -173,7 +173,7 @@ impl AddressPool {
     }
 
     /// Returns where the address with this health runs.
-    pub fn place(&self, health: &Arc<AddressHealth>) -> Place {
+    pub fn place(&self, health: &Arc<AddressHealth>) -> AddressPlace {
         let position = self.addresses.iter().position(|address| Arc::ptr_eq(&address.health, health));
         position.and_then(|at| self.places.get(at)).cloned().unwrap_or_default()
     }

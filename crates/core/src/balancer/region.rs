@@ -5,7 +5,7 @@ use tidegate_base::order::Order;
 use tidegate_entity::kinds::setting_tags::REGION;
 use tidegate_entity::syntax::fly_names::is_region;
 
-use crate::balancer::places::Place;
+use crate::balancer::places::AddressPlace;
 use crate::balancer::pool::{Algorithm, Locality, PoolAddress, PoolOptions, PoolTarget, UNUSED};
 
 /// Connect times are rounded to powers of this factor before they are compared, so that the order of the regions does
@@ -24,7 +24,7 @@ pub fn region_of<'a>(host: &'a str, mut tags: impl Iterator<Item = &'a str>) -> 
 
 /// Returns the regions of the targets, the nearest first. The distance of a region is the shortest connect time to one
 /// of its addresses. Regions without a measurement come last. Empty if the region does not matter.
-pub(super) fn by_distance(options: &PoolOptions, addresses: &[PoolAddress], places: &[Place]) -> Vec<Box<str>> {
+pub(super) fn by_distance(options: &PoolOptions, addresses: &[PoolAddress], places: &[AddressPlace]) -> Vec<Box<str>> {
     let Some(locality) = &options.locality else { return Vec::new() };
     let mut regions: Vec<(f64, &str)> = Vec::new();
     for (address, place) in addresses.iter().zip(places) {
@@ -51,7 +51,7 @@ pub(super) fn set_levels(
     options: &PoolOptions,
     targets: &[PoolTarget],
     regions: &[Box<str>],
-    (addresses, places): (&mut [PoolAddress], &[Place]),
+    (addresses, places): (&mut [PoolAddress], &[AddressPlace]),
 ) {
     let uses_failover = match options.algorithm {
         Algorithm::RoundRobin | Algorithm::LeastConnections | Algorithm::Latency => true,

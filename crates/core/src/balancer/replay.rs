@@ -152,7 +152,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::balancer::places::Place;
+    use crate::balancer::places::AddressPlace;
     use crate::balancer::pool::{Locality, PoolOptions, PoolTarget};
     use crate::balancer::shared_pool::SharedPool;
 
@@ -170,7 +170,7 @@ mod tests {
         let target = PoolTarget { host: host.into(), port: 80, weight: 1, ..PoolTarget::default() };
         shared.configure(PoolOptions { locality, ..PoolOptions::default() }, [target].into(), now);
         let place = |(at, (region, _)): (u8, (&str, u64))| {
-            (socket(at).ip(), Place { region: Some(region.into()), machine: Some(format!("m{at}").into()) })
+            (socket(at).ip(), AddressPlace { region: Some(region.into()), machine: Some(format!("m{at}").into()) })
         };
         shared.set_places(host, Some((0..).zip(MACHINES).map(place).collect()), now);
         shared.set_addresses(vec![(host.into(), Ok((0..5).map(|at| socket(at).ip().into()).collect()))], now);

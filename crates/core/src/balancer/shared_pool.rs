@@ -18,7 +18,7 @@ use uuid::Uuid;
 use crate::balancer::address_health::AddressHealth;
 use crate::balancer::capacity_queue::CapacityQueue;
 use crate::balancer::manual_health::ManualHealth;
-use crate::balancer::places::{AppPlaces, Place};
+use crate::balancer::places::{AddressPlace, AppPlaces};
 use crate::balancer::pool::{AddressPool, PoolAddress, PoolOptions, PoolTarget};
 use crate::balancer::region;
 use crate::balancer::resolved_hosts::{HostResult, PoolSources, SourceAddress};
@@ -149,9 +149,9 @@ impl SharedPool {
         };
         let place = |address: &SourceAddress<'_>| {
             let target = sources.targets.get(address.target as usize)?;
-            Some(Place::of(target.region.as_deref(), address.socket.ip(), sources.places.get(address.host)))
+            Some(AddressPlace::of(target.region.as_deref(), address.socket.ip(), sources.places.get(address.host)))
         };
-        let places: Box<[Place]> = addresses.iter().map(|address| place(address).unwrap_or_default()).collect();
+        let places: Box<[AddressPlace]> = addresses.iter().map(|address| place(address).unwrap_or_default()).collect();
         let mut addresses: Vec<PoolAddress> = addresses.iter().zip(health).map(address).collect();
         let regions = region::by_distance(&sources.options, &addresses, &places);
         region::set_levels(&sources.options, &sources.targets, &regions, (&mut addresses, &places));

@@ -112,7 +112,7 @@ impl OutlineReader {
 
     /// Reads a document. `None` if it is not an object.
     pub(super) fn read<'de, D: Deserializer<'de>>(&self, document: D) -> Result<Option<Outline>, D::Error> {
-        match (Part { reader: self, place: Place::Document }).deserialize(document)? {
+        match (Part { reader: self, position: Position::Document }).deserialize(document)? {
             Content::Object(outline) => Ok(Some(outline)),
             Content::Nothing | Content::List(_) | Content::Other => Ok(None),
         }
@@ -138,21 +138,21 @@ impl OutlineReader {
     }
 }
 
-/// Reads the value at one place of the document.
+/// Reads the value at one position of the document.
 #[derive(Clone, Copy)]
 struct Part<'r> {
     reader: &'r OutlineReader,
-    place: Place,
+    position: Position,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Position {
     Document,
     List(Kind),
     Entity(Kind),
 }
 
-/// What a place contains.
+/// What a position contains.
 enum Content {
     /// Null, or an empty object in place of a list. As in Kong, both are empty lists.
     Nothing,
@@ -169,12 +169,12 @@ impl Part<'_> {
             let mut names = std::iter::once(kind.declaration().name).chain(aliases.iter().copied());
             Some((kind, names.find(|known| *known == name)?))
         };
-        match self.place {
-            Place::Document if self.reader.finds_entities => {
+        match self.position {
+            Position::Document if self.reader.finds_entities => {
                 Kind::all().iter().find_map(|kind| named(*kind, kind.file_aliases))
             }
-            Place::Entity(kind) => nested_kinds(kind).iter().find_map(|(child, _)| named(*child, &[])),
-            Place::Document | Place::List(_) => None,
+            Position::Entity(kind) => nested_kinds(kind).iter().find_map(|(child, _)| named(*child, &[])),
+            Position::Document | Position::List(_) => None,
         }
     }
 
@@ -186,7 +186,7 @@ impl Part<'_> {
             let is_repeated = match self.list(&name) {
                 None => object.members.insert(name.clone(), members.next_value_seed(tree.value())?).is_some(),
                 Some((kind, name)) => {
-                    let entries = match members.next_value_seed(Self { place: Place::List(kind), ..self })? {
+                    let entries = match members.next_value_seed(Self { position: Position::List(kind), ..self })? {
                         Content::List(entries) => Some(entries),
                         Content::Nothing => Some(Vec::new()),
                         Content::Object(_) | Content::Other => None,
@@ -196,7 +196,7 @@ impl Part<'_> {
                     earlier > 0
                 }
             };
-            if is_repeated && self.place != Place::Document && self.reader.rejects_repeated_members {
+            if is_repeated && self.position != Position::Document && self.reader.rejects_repeated_members {
                 return Err(de::Error::custom(repeated_member(&name)));
             }
             if is_repeated && repeated.len() < REPEATED_MAX && !repeated.contains(&name) {
@@ -260,13 +260,13 @@ impl<'de> Visitor<'de> for Part<'_> {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<Content, A::Error> {
-        let Place::List(kind) = self.place else {
+        let Position::List(kind) = self.position else {
             return self
                 .reader
                 .with_tree(|tree| tree.read(SeqAccessDeserializer::new(elements)).map(|_| Content::Other));
         };
         let mut entries = Vec::new();
-        while let Some(content) = elements.next_element_seed(Self { place: Place::Entity(kind), ..self })? {
+        while let Some(content) = elements.next_element_seed(Self { position: Position::Entity(kind), ..self })? {
             pace::yield_point();
             self.reader.count_entity()?;
             entries.push(match content {
@@ -281,9 +281,9 @@ impl<'de> Visitor<'de> for Part<'_> {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, members: A) -> Result<Content, A::Error> {
-        self.reader.with_tree(|tree| match self.place {
-            Place::Document | Place::Entity(_) => self.read_members(tree, members).map(Content::Object),
-            Place::List(_) => match tree.read(MapAccessDeserializer::new(members))? {
+        self.reader.with_tree(|tree| match self.position {
+            Position::Document | Position::Entity(_) => self.read_members(tree, members).map(Content::Object),
+            Position::List(_) => match tree.read(MapAccessDeserializer::new(members))? {
                 Value::Object(members) if members.is_empty() => Ok(Content::Nothing),
                 _ => Ok(Content::Other),
             },

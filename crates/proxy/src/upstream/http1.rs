@@ -21,7 +21,7 @@ use crate::io::deadline::Deadline;
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::connection_count::UpstreamPermit;
 use crate::upstream::failure::ExchangeError;
-use crate::upstream::keepalive::address_pool::{AddressPool, FirstResponse, ResponseTimes, is_blocked_by_silence};
+use crate::upstream::keepalive::server_pool::{FirstResponse, ResponseTimes, ServerPool, is_blocked_by_silence};
 use crate::upstream::keepalive::times::announced_time;
 use crate::upstream::origin::IoTimeouts;
 use crate::upstream::retry::failed_try::TryProgress;
@@ -34,7 +34,7 @@ pub(super) const READ_BYTES: usize = 8 * 1024;
 const INTERIM_RESPONSES_MAX: usize = 64;
 
 /// The pool to which a connection returns.
-pub(super) type ConnectionHome = Weak<RefCell<AddressPool<Box<Http1Connection>>>>;
+pub(super) type ConnectionHome = Weak<RefCell<ServerPool<Box<Http1Connection>>>>;
 
 /// A connection to an upstream, with the state of its current exchange.
 pub struct Http1Connection {

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use tidegate_entity::kinds::service_tags::KeepaliveTags;
 
-use crate::upstream::keepalive::address_pool::{
-    AddressPool, FirstResponse, IdleSpell, PoolLimits, ResponseTimes, SweepRoom,
+use crate::upstream::keepalive::server_pool::{
+    FirstResponse, IdleSpell, PoolLimits, ResponseTimes, ServerPool, SweepRoom,
 };
 use crate::upstream::keepalive::times::{ConnectTime, SharedTimes};
 
@@ -56,7 +56,7 @@ enum Event {
 }
 
 struct Worker {
-    pool: AddressPool<Connection>,
+    pool: ServerPool<Connection>,
     /// Number of connections that are in use or being opened.
     others: usize,
 }
@@ -83,7 +83,7 @@ impl World {
     fn new(server: Server, workers: usize) -> Self {
         let (start, times) = (Instant::now(), SharedTimes::default());
         let limits = PoolLimits { size: 512, idle_timeout: Duration::from_millis(MINUTE_MS) };
-        let worker = |_| Worker { pool: AddressPool::new(limits, times.clone(), start), others: 0 };
+        let worker = |_| Worker { pool: ServerPool::new(limits, times.clone(), start), others: 0 };
         Self {
             start,
             now: 0,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tidegate_core::balancer::places::{AppPlaces, Place};
+use tidegate_core::balancer::places::{AddressPlace, AppPlaces};
 use tidegate_core::balancer::resolved_hosts::HostAddress;
 
 use crate::upstream::resolve::name_service::ResolveError;
@@ -30,7 +30,7 @@ impl LocatedHost {
             (self.addresses, self.searched) = (Arc::clone(addresses), None);
             self.retain_current();
         }
-        let is_whole = |place: &Place| place.region.is_some() && place.machine.is_some();
+        let is_whole = |place: &AddressPlace| place.region.is_some() && place.machine.is_some();
         let is_known =
             |address: &HostAddress| self.places.as_ref().and_then(|all| all.get(&address.ip)).is_some_and(is_whole);
         !addresses.iter().all(is_known) && self.searched.is_none_or(|(ended, pause)| now >= ended + pause)
@@ -68,7 +68,7 @@ mod tests {
     }
 
     fn places(lasts: &[u8]) -> AppPlaces {
-        let place = Place { region: Some("fra".into()), machine: Some("m".into()) };
+        let place = AddressPlace { region: Some("fra".into()), machine: Some("m".into()) };
         addresses(lasts).iter().map(|address| (address.ip, place.clone())).collect()
     }
 

@@ -1,4 +1,4 @@
-//! Keep-alive pool of one worker: drives an `AddressPool` for each server with sockets and a timer, and opens the spares
+//! Keep-alive pool of one worker: drives a `ServerPool` for each server with sockets and a timer, and opens the spares
 //! that these ask for.
 
 pub(crate) mod resources;
@@ -21,9 +21,9 @@ use crate::upstream::connect::{open_kept, within};
 use crate::upstream::connection_count::UpstreamPermit;
 use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::http1::{ConnectionHome, Http1Connection};
-use crate::upstream::keepalive::address_pool::{AddressPool, IdleSpell, PoolLimits, SWEEP_INTERVALS, SweepRoom};
 use crate::upstream::keepalive::demand::WORKER_SPARES_MAX;
 use crate::upstream::keepalive::recipe::{ServerUse, SpareRecipe};
+use crate::upstream::keepalive::server_pool::{IdleSpell, PoolLimits, SWEEP_INTERVALS, ServerPool, SweepRoom};
 use crate::upstream::options::UpstreamOptions;
 use crate::upstream::pool::resources::PoolResources;
 
@@ -46,7 +46,7 @@ pub(super) struct ConnectionPool {
 
 struct Server {
     /// Each connection has a weak reference, so their number is that of the connections.
-    pool: Rc<RefCell<AddressPool<Box<Http1Connection>>>>,
+    pool: Rc<RefCell<ServerPool<Box<Http1Connection>>>>,
     recipe: SpareRecipe,
     /// Shared with the tasks that are opening spares. Cancelling it ends them.
     openings: CancellationToken,
@@ -161,7 +161,7 @@ impl ConnectionPool {
     #[cold]
     fn new_server(self: &Rc<Self>, key: &ConnectionKey, now: Instant) -> Server {
         self.stir();
-        let pool = AddressPool::new(self.limits, self.resources.times_of(key), now);
+        let pool = ServerPool::new(self.limits, self.resources.times_of(key), now);
         Server { pool: Rc::new(RefCell::new(pool)), recipe: SpareRecipe::default(), openings: CancellationToken::new() }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures_util::future::join;
 use futures_util::{StreamExt, stream};
-use tidegate_core::balancer::places::{AppPlaces, Place};
+use tidegate_core::balancer::places::{AddressPlace, AppPlaces};
 
 use crate::upstream::resolve::name_service::{NameService, ResolveError};
 
@@ -31,14 +31,17 @@ pub(super) async fn search(service: &dyn NameService, app: &str, known: &AppPlac
     let machines = entries(&machines)
         .filter(|(machine, _)| !known.values().any(|place| place.machine.as_deref() == Some(*machine)))
         .map(|(machine, region)| (format!("{machine}.vm"), place(region, Some(machine))));
-    let resolve = |(label, place): (String, Place)| async move {
+    let resolve = |(label, place): (String, AddressPlace)| async move {
         let found = in_time(service.machines(&format!("{label}.{app}.internal."))).await;
         (found.iter().flat_map(|found| found.addresses.iter().map(|address| address.ip)).collect(), place)
     };
     let names = regions.take(NAMES_MAX).chain(machines.take(NAMES_MAX));
-    let found: Vec<(Vec<IpAddr>, Place)> = stream::iter(names).map(resolve).buffered(NAMES_AT_ONCE).collect().await;
+    let found: Vec<(Vec<IpAddr>, AddressPlace)> =
+        stream::iter(names).map(resolve).buffered(NAMES_AT_ONCE).collect().await;
     let mut places = known.clone();
-    for (ip, Place { region, machine }) in found.iter().flat_map(|(ips, place)| ips.iter().map(move |ip| (ip, place))) {
+    for (ip, AddressPlace { region, machine }) in
+        found.iter().flat_map(|(ips, place)| ips.iter().map(move |ip| (ip, place)))
+    {
         let place = places.entry(*ip).or_default();
         place.region = region.clone().or(place.region.take());
         place.machine = machine.clone().or(place.machine.take());
@@ -58,6 +61,6 @@ fn entries(list: &str) -> impl Iterator<Item = (&str, Option<&str>)> {
     })
 }
 
-fn place(region: Option<&str>, machine: Option<&str>) -> Place {
-    Place { region: region.map(Arc::from), machine: machine.map(Arc::from) }
+fn place(region: Option<&str>, machine: Option<&str>) -> AddressPlace {
+    AddressPlace { region: region.map(Arc::from), machine: machine.map(Arc::from) }
 }

@@ -72,7 +72,7 @@ pub(in crate::upstream) struct IdleSpell {
     is_spare: bool,
 }
 
-pub(in crate::upstream) struct AddressPool<C> {
+pub(in crate::upstream) struct ServerPool<C> {
     /// The longest idle first.
     idle: VecDeque<IdleConnection<C>>,
     limits: PoolLimits,
@@ -122,7 +122,7 @@ enum Warming {
     Running { has_probed: bool },
 }
 
-impl<C> AddressPool<C> {
+impl<C> ServerPool<C> {
     pub fn new(limits: PoolLimits, times: SharedTimes, now: Instant) -> Self {
         let mut pool = Self {
             idle: VecDeque::new(),
