@@ -1,8 +1,7 @@
 //! Generates HTTP/1 messages: valid ones of all forms, invalid ones, and mutations of both.
 
 use tidegate::http1::{FIELDS_MAX, HeadLimits};
-
-use crate::random::Random;
+use tidegate_base::random::Random;
 
 /// Input for both readers: a message, mostly valid, and the bytes that follow it on the connection.
 #[derive(Debug)]
@@ -354,7 +353,7 @@ fn any_byte(random: &mut Random) -> u8 {
     match random.below(3) {
         0 => SPECIAL[random.below(SPECIAL.len())],
         1 => b'!' + random.below(94) as u8,
-        _ => random.next() as u8,
+        _ => random.next_u64() as u8,
     }
 }
 

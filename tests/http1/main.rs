@@ -18,20 +18,17 @@ mod differences;
 mod generate;
 mod message;
 mod oracle;
-#[path = "../sim/random.rs"]
-#[allow(dead_code)]
-mod random;
 mod subject;
 
 use std::time::Instant;
 
 use tidegate::http1::HeadLimits;
+use tidegate_base::random::Random;
 
 use crate::differences::{CHUNKED, DifferingCase, KnownDifference, REQUESTS, RESPONSES};
 use crate::generate::Case;
 use crate::message::{ReadResult, differences_between};
 use crate::oracle::Oracle;
-use crate::random::Random;
 
 /// Total number of requests and responses if `TIDEGATE_CASES` is not set. A debug build reads them in less than 10 s.
 const CASES: u64 = 50_000;

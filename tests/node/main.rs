@@ -13,9 +13,6 @@ mod lua;
 mod mesh;
 mod plugins;
 mod proxy;
-#[allow(dead_code, clippy::print_stderr, reason = "shared with the simulations")]
-#[path = "../sim/random.rs"]
-mod random;
 mod rate_limits;
 mod revocations;
 mod rollouts;

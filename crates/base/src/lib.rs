@@ -12,6 +12,7 @@ pub mod order;
 pub mod pace;
 pub mod problem_codes;
 pub mod problems;
+pub mod random;
 pub mod record;
 pub mod supervisor;
 pub mod version;

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use tidegate_base::lock::Lock;
+use tidegate_base::random::mix;
 use tidegate_proto::rollout::{GuardFigures, RolloutQuery, RolloutReport};
 use uuid::Uuid;
 
@@ -61,7 +62,7 @@ impl Trial {
             IpAddr::V6(address) => address.to_bits(),
         };
         let (high, low) = Uuid::from_u128(address ^ self.rollout.as_u128()).as_u64_pair();
-        self.is_open() && mixed(mixed(high) ^ low) % 100 < u64::from(percent)
+        self.is_open() && mix(mix(high) ^ low) % 100 < u64::from(percent)
     }
 
     pub(crate) fn count(&self, old_route: Option<Uuid>, is_new: bool, status: u16) {
@@ -72,13 +73,6 @@ impl Trial {
         let outcomes = if is_new { &mut figures.new } else { &mut figures.old };
         outcomes.count(status, 1);
     }
-}
-
-/// The finalizer of SplitMix64. Not a seeded hasher, whose results differ between processes and versions.
-fn mixed(value: u64) -> u64 {
-    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    value ^ (value >> 31)
 }
 
 #[cfg(test)]

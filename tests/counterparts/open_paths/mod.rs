@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tidegate_base::random::Random;
 
 use crate::counterparts::programs::Programs;
 use crate::harness::process::{Node, free_address};
-use crate::random::Random;
 use crate::scenario::client::Client;
 
 const PATH_COUNT: usize = 2_000;

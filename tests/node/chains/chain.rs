@@ -4,13 +4,14 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidegate_base::random::Random;
 
+use crate::chains::choices::Mostly;
 use crate::chains::crowd::Crowd;
 use crate::chains::plugins::{COMPANIES, HOST, Row, TABLE};
 use crate::chains::promises::{Instance, Promise};
 use crate::chains::requests::{self, Protocol, Request};
 use crate::chains::service::{Ports, Style};
-use crate::random::Random;
 
 /// Number of requests for a chain without and with a cache.
 const REQUESTS: [usize; 2] = [4, 10];
@@ -43,7 +44,7 @@ pub enum Route {
 
 impl Chain {
     pub fn generate(seed: u64) -> Self {
-        let random = &mut Random(Random(seed).next());
+        let random = &mut Random(Random(seed).next_u64());
         let mut names = random.mostly(&[][..], 0.15, COMPANIES).to_vec();
         let is_implied = |protocol: &Protocol| protocol.transcoder().is_some_and(|name| names.contains(&name));
         let protocol = Protocol::ALL.into_iter().find(is_implied).unwrap_or_else(|| random.pick(&Protocol::ALL));

@@ -1,14 +1,14 @@
-//! Random choices from lists.
+//! Random choices that prefer one value.
 
-use crate::random::Random;
+use tidegate_base::random::Random;
 
-impl Random {
-    pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len())]
-    }
-
+pub trait Mostly {
     /// Returns `usual`, or with the probability `share` one of `odd`.
-    pub fn mostly<T: Copy>(&mut self, usual: T, share: f64, odd: &[T]) -> T {
+    fn mostly<T: Copy>(&mut self, usual: T, share: f64, odd: &[T]) -> T;
+}
+
+impl Mostly for Random {
+    fn mostly<T: Copy>(&mut self, usual: T, share: f64, odd: &[T]) -> T {
         if self.chance(share) { self.pick(odd) } else { usual }
     }
 }

@@ -4,11 +4,11 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use tidegate_base::random::Random;
 
 use crate::chains::plugins::{HOST, YEAR};
 use crate::chains::promises::{Instance, Promise};
 use crate::chains::service::Ports;
-use crate::random::Random;
 use crate::scenario::client::Response;
 
 pub const LAW: &str = "one node admits exactly its limit";
@@ -131,7 +131,7 @@ fn shared_limit(random: &mut Random, limit: u64) -> (&'static str, Value) {
         }
         "quota" => {
             // All routes of a node share the counter of a name.
-            let name = format!("n{}", random.next());
+            let name = format!("n{}", random.next_u64());
             let limits = [
                 json!({"name": name, "limit": limit, "period": "year", "mode": if is_strict { "strict" } else { "hard" }}),
                 json!({"name": "wide", "limit": 1_000_000_000, "period": "day"}),

@@ -1,12 +1,12 @@
 //! The Lua code of `pre-function` and `post-function`: checks and removals as users write them.
 
 use serde_json::json;
+use tidegate_base::random::Random;
 
 use crate::chains::promises::Promise::{Forbids, Guards, GuardsBy, HidesFromClient, HidesFromService, Supplies};
 use crate::chains::promises::{Input, Instance, Part, Promise};
 use crate::chains::requests::Facet;
 use crate::chains::service::{SECRET_HEADER, SECRET_MEMBER};
-use crate::random::Random;
 
 pub struct Function {
     /// Phases with their code.

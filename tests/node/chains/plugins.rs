@@ -2,7 +2,9 @@
 
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use serde_json::{Value, json};
+use tidegate_base::random::Random;
 
+use crate::chains::choices::Mostly;
 use crate::chains::functions::{self, AFTER_TRANSCODING, ANYWHERE};
 use crate::chains::promises::Input::{Body, Consumer};
 use crate::chains::promises::Instance;
@@ -12,7 +14,6 @@ use crate::chains::promises::Promise::{
 };
 use crate::chains::requests::{Request, SIGNING_SECRET, signature};
 use crate::chains::service::{ACTIVE_TOKEN, Ports, SECRET_HEADER, SECRET_MEMBER, SECRET_TRAILER};
-use crate::random::Random;
 
 /// The name of a plugin, its relative frequency in chains, and the generator of its instances.
 pub type Row = (&'static str, usize, fn(&mut Random, Ports) -> Instance);

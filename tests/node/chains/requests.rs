@@ -8,11 +8,12 @@ use std::fmt;
 use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
+use tidegate_base::random::Random;
 
+use crate::chains::choices::Mostly;
 use crate::chains::codings::{chunks, grpc_frame, gzip, protobuf};
 use crate::chains::service::Outcome;
 use crate::chains::stored;
-use crate::random::Random;
 
 /// The secret of all signatures.
 pub const SIGNING_SECRET: &str = "the signing secret";
@@ -76,12 +77,13 @@ impl Protocol {
 
 /// Returns an endless series of similar requests. `of_plugins`: the facets that add what the plugins look for.
 pub fn series(random: &mut Random, protocol: Protocol, of_plugins: &[Facet]) -> impl Iterator<Item = Request> {
-    let mut facets: Vec<_> = [MEANING, of_plugins, SPELLING].concat().into_iter().map(|f| (f, random.next())).collect();
+    let mut facets: Vec<_> =
+        [MEANING, of_plugins, SPELLING].concat().into_iter().map(|f| (f, random.next_u64())).collect();
     std::iter::repeat_with(move || {
         let mut request = Request::new(protocol);
         for (facet, seed) in &mut facets {
             if random.chance(0.12) {
-                *seed = random.next();
+                *seed = random.next_u64();
             }
             facet(&mut Random(*seed), &mut request);
         }

@@ -14,11 +14,12 @@ use h2::server::SendResponse;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidegate_base::random::Random;
 
+use crate::chains::choices::Mostly;
 use crate::chains::codings::{allows_gzip, chunks, grpc_frame, gunzip, gzip, protobuf};
 use crate::chains::stored;
 use crate::harness::backend::Backend;
-use crate::random::Random;
 use crate::scenario::stream::Stream;
 use crate::scenario::upstream::Upstream;
 use crate::scenario::upstream::http::{Request, read_request};

@@ -17,6 +17,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use tidegate_base::random::Random;
+
 /// Maximum number of packets in flight. Further packets are dropped, as by a router with a full queue.
 const IN_FLIGHT_MAX: usize = 100_000;
 /// Maximum number of packets recorded per link for [`Relay::replay`].
@@ -81,7 +83,7 @@ struct RelayState {
 /// A link with its random generator, recorded packets and counters.
 struct LinkState {
     link: Link,
-    random: u64,
+    random: Random,
     recording: bool,
     recorded: VecDeque<Vec<u8>>,
     forwarded: u64,
@@ -274,7 +276,7 @@ impl LinkState {
     fn new(seed: u64) -> Self {
         Self {
             link: Link::default(),
-            random: seed,
+            random: Random(seed),
             recording: false,
             recorded: VecDeque::new(),
             forwarded: 0,
@@ -286,7 +288,8 @@ impl LinkState {
     /// Returns the delays with which a packet is delivered: none if it is dropped, two if it is duplicated.
     fn next_deliveries(&mut self, bytes: &[u8]) -> [Option<Duration>; 2] {
         let link = self.link;
-        let (lost, twice) = (self.random_fraction() < link.loss, self.random_fraction() < link.duplicate);
+        let lost = self.random.chance(link.loss);
+        let twice = self.random.chance(link.duplicate);
         if lost || link.cut || bytes.len() > link.len_max {
             self.dropped += 1;
             return [None, None];
@@ -297,18 +300,9 @@ impl LinkState {
         }
         self.forwarded += 1;
         self.forwarded_bytes += bytes.len() as u64;
-        let first = link.delay + link.jitter.mul_f64(self.random_fraction());
-        let second = link.delay + link.jitter.mul_f64(self.random_fraction());
+        let first = link.delay + link.jitter.mul_f64(self.random.unit());
+        let second = link.delay + link.jitter.mul_f64(self.random.unit());
         [Some(first), twice.then_some(second)]
-    }
-
-    /// Returns a random number from 0 to 1 (SplitMix64).
-    fn random_fraction(&mut self) -> f64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.random;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) >> 11) as f64 / (1u64 << 53) as f64
     }
 }
 

@@ -10,13 +10,13 @@ use std::process::Command;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde_json::Value;
+use tidegate_base::random::Random;
 use tidegate_limits::meter::entry::{DAY_S, UsageCounts, UsageEntry, UsageKey, UsageNames};
 use tidegate_limits::metering::part::{PartHead, PartWriter};
 use uuid::Uuid;
 
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, other_program, settings_of};
-use crate::random::Random;
 
 const REGIONS: usize = 35;
 const DAYS: u32 = 400;
@@ -31,7 +31,7 @@ fn generate(prefix: &Path, consumers: usize, today: u32, days: u32) -> (usize, u
         let username = Some(format!("customer-{number}"));
         let names = UsageNames {
             username,
-            custom_id: Some(format!("cus_{:08x}", random.next() as u32)),
+            custom_id: Some(format!("cus_{:08x}", random.next_u64() as u32)),
             service: Some("api".into()),
         };
         for region in number..=number + usize::from(number % 25 < 5) {

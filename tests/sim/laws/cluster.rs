@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
+use tidegate_base::random::Random;
 use tidegate_limits::counter::{AnyWindow, Consistency, Period, Window};
 use tidegate_limits::keeper::{KeeperInput, KeeperTask};
 use tidegate_limits::places::PlaceReport;
@@ -18,7 +19,6 @@ use crate::laws::oracle::Oracle;
 use crate::laws::process::{CAPACITY, LimitProcess, ProcessOptions};
 use crate::laws::storage::{CountRows, StrictWrite, Volume};
 use crate::node::{Disk, EPOCH_MS};
-use crate::random::Random;
 use crate::world::World;
 
 /// Number of nodes that each region has, one after the other.

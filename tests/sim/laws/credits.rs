@@ -31,7 +31,7 @@ impl LimitCluster {
             return;
         }
         let (is_reset, amount) = (amount.is_none(), amount.unwrap_or(self.usage(node, customer).total[0]));
-        let (id, key) = (self.world.network.random.next(), Counters::key(subject.hash, window.period));
+        let (id, key) = (self.world.network.random.next_u64(), Counters::key(subject.hash, window.period));
         let credit = Credit { id: Uuid::from_u128(id.into()), is_reset, ..Credit::new(key, window, amount) };
         if self.store_credit(node, &credit) {
             self.oracle.corrections.push(Correction { customer, window, credit, is_revoked: false });

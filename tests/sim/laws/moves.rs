@@ -1,9 +1,9 @@
 //! The moves of customers, operators and faults, and the random sequences of them that a seed gives.
 
+use tidegate_base::random::Random;
 use tidegate_limits::counter::Consistency;
 
 use crate::laws::customers::{Customer, Plan};
-use crate::random::Random;
 
 /// Number of regions. Each has at most one node at a time.
 pub const REGIONS: usize = 5;

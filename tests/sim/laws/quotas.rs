@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use tidegate_base::random::Random;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
 use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily};
 use tidegate_limits::counter::usage::thresholds::{CHECK_MS, OutboxPoll, Threshold};
@@ -15,7 +16,6 @@ use uuid::Uuid;
 use crate::laws::cluster::LimitCluster;
 use crate::laws::moves::{Action, Ending, Move, REGIONS, random_moves};
 use crate::node::EPOCH_MS;
-use crate::random::Random;
 
 /// Number of seeds, and the same with `ALL_SEEDS`.
 const SEEDS: u64 = 30;

@@ -116,7 +116,7 @@ impl LimitCluster {
     pub fn flood(&mut self, region: usize) {
         let Some(node) = self.serving(region) else { return };
         for _ in 0..3 * CAPACITY {
-            let (subject, unix_ms) = (self.world.network.random.next(), self.unix_ms(node));
+            let (subject, unix_ms) = (self.world.network.random.next_u64(), self.unix_ms(node));
             let limits = [Limit { period: Period::Minute, limit: 10.0 }];
             self.enter(node).0.counters.hit(subject, Consistency::Cluster, &limits, unix_ms);
         }

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use tidegate_base::random::Random;
 use tidegate_limits::counter::attempt::{HitAttempt, ReportWait};
 use tidegate_limits::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Counters, Limit, LimitHit, Period, Window};
 use tidegate_limits::report::CounterUsage;
@@ -17,7 +18,6 @@ use crate::limits::traffic::{Phase, Traffic};
 use crate::network::event_queue::EventQueue;
 use crate::network::regions::REGIONS;
 use crate::network::{Delays, Network};
-use crate::random::Random;
 use crate::world::{Packet, Timer};
 
 /// Unix time in ms at the start of a simulation: the first second of a day.

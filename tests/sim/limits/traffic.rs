@@ -4,7 +4,7 @@
 //! equivalent to one Poisson process per node, and needs only one pending event. At the start of a phase the next time
 //! is drawn again, which changes nothing, because a Poisson process is memoryless.
 
-use crate::random::Random;
+use tidegate_base::random::Random;
 
 /// Distribution of requests over the nodes.
 #[derive(Clone, Debug, PartialEq)]

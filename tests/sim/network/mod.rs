@@ -10,9 +10,10 @@ pub mod regions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_base::random::Random;
+
 use crate::network::event_queue::EventQueue;
 use crate::network::links::Link;
-use crate::random::Random;
 
 /// Time without received packets after which an end closes its connection.
 pub const IDLE_US: u64 = 8_000_000;

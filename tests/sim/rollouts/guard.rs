@@ -1,10 +1,9 @@
 //! The guard of one node under 50 requests a second: it finds bad changes soon, and leaves harmless ones alone.
 
+use tidegate_base::random::Random;
 use tidegate_cluster::core::rollout::guard::{GuardVerdict, RolloutGuard};
 use tidegate_proto::rollout::{GuardFigures, OutcomeCounts};
 use uuid::Uuid;
-
-use crate::random::Random;
 
 /// The statuses that the guard compares.
 const ERRORS: [u16; 4] = [503, 401, 404, 429];

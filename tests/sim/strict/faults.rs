@@ -1,7 +1,7 @@
 //! The faults of a simulation, generated from its seed before the run, so that a run can be repeated with a part of
 //! them.
 
-use crate::random::Random;
+use tidegate_base::random::Random;
 
 /// Number of nodes.
 pub const NODES: usize = 5;

@@ -15,9 +15,10 @@ mod run;
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+use tidegate_base::random::Random;
 use tidegate_limits::counter::{Limit, Period};
 
-use crate::random::{Random, some_seeds};
+use crate::random::some_seeds;
 use crate::strict::faults::{Fault, NODES, plan};
 use crate::strict::run::{BEGIN_MS, StrictRun, Writer};
 

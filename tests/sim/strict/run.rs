@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
+use tidegate_base::random::Random;
 use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily, RightWait, StrictSubject};
 use tidegate_limits::counter::{Limit, Period, Window};
 use uuid::Uuid;
 
 use crate::laws::cluster::LimitCluster;
 use crate::network::Delays;
-use crate::random::Random;
 use crate::strict::faults::{MEMBERS, NODES, SUBJECTS};
 
 /// Unix time in ms at the start of a run.

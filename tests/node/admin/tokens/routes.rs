@@ -2,12 +2,12 @@
 
 use http::HeaderMap;
 use serde_json::{Value, json};
+use tidegate_base::random::Random;
 use tidegate_core::router::compiled::compile;
 use tidegate_core::router::flavor::RouterFlavor;
 use tidegate_core::router::{RouteQuery, RouteRule, Router};
 
 use crate::admin::tokens::gateway::{ROOT, TokenClient, guarded_node};
-use crate::random::Random;
 
 const HOSTS: [&str; 11] = [
     "a.test",

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use http::Method;
 use serde_json::json;
+use tidegate_base::random::Random;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::tools::Tools;
@@ -19,7 +20,6 @@ use tidegate_proto::call::messages::{LogoutAnswer, LogoutQuery, SessionAnswer, S
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::session::simulation::random::Random;
 use crate::testing::{ExchangeFixture, NOW_S, build_with, directory_of, principal};
 
 pub const NODES: usize = 4;

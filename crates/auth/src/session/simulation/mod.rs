@@ -7,19 +7,16 @@
 //! `SEED=7 ./tests/run.sh session::simulation` repeats one run; `FIRST_SEED` and `SEEDS` select a range.
 
 mod cluster;
-#[allow(dead_code)]
-#[path = "../../../../../tests/sim/random.rs"]
-mod random;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use http::Method;
+use tidegate_base::random::Random;
 use tokio::time::sleep;
 
 use crate::session::simulation::cluster::{DISCOVERY_MAX_MS, MARKS_MAX, NODES, RouteTimeouts, SessionCluster};
-use crate::session::simulation::random::Random;
 
 /// Number of seeds, and the same with `ALL_SEEDS`.
 const SEEDS: u64 = 40;

@@ -10,7 +10,6 @@
 
 mod connection;
 mod events;
-mod jitter;
 mod known_peer;
 mod peer_table;
 mod progress;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_base::random::Random;
 use tidegate_proto::frame::Hello;
 
 use crate::core::members::connection::PeerConnection;
-use crate::core::members::jitter::Jitter;
 use crate::core::members::known_peer::{KnownPeer, UNHEARD_MS, UNHEARD_UNTIL_MS};
 use crate::core::members::removals::{Removal, Removals};
 use crate::core::members::reports::{PeerReport, UNHEARD_MAX, names_that_fit};
@@ -64,7 +64,7 @@ pub struct PeerTable {
     lingering: BTreeMap<String, KnownPeer>,
     /// Time of the last new connection.
     connected_ms: u64,
-    jitter: Jitter,
+    jitter: Random,
 }
 
 impl PeerTable {
@@ -77,7 +77,7 @@ impl PeerTable {
             removals: Removals::default(),
             lingering: BTreeMap::new(),
             connected_ms: 0,
-            jitter: Jitter(seed),
+            jitter: Random(seed),
         }
     }
 
@@ -168,7 +168,7 @@ impl PeerTable {
         if has_restarted {
             self.plan_first_dial(node_id, now_ms);
         } else {
-            peer.next_dial_ms = now_ms + DIAL_PAUSE_MS + self.jitter.within((0, DIAL_JITTER_MS));
+            peer.next_dial_ms = now_ms + DIAL_PAUSE_MS + self.jitter.between(0, DIAL_JITTER_MS);
         }
     }
 
@@ -273,9 +273,9 @@ impl PeerTable {
     fn plan_first_dial(&mut self, node_id: &str, now_ms: u64) {
         let missing = self.missing_count();
         let delay_ms = if *self.me < *node_id {
-            self.jitter.within((0, DIAL_JITTER_MS))
+            self.jitter.between(0, DIAL_JITTER_MS)
         } else {
-            PASSIVE_MS + self.jitter.within((0, PASSIVE_PER_PEER_MS * missing))
+            PASSIVE_MS + self.jitter.between(0, PASSIVE_PER_PEER_MS * missing)
         };
         if let Some(peer) = self.peers.get_mut(node_id) {
             peer.next_dial_ms = now_ms + delay_ms;
@@ -339,11 +339,12 @@ impl PeerTable {
 
 /// Returns the time in ms until the next attempt to connect to `peer`, after one that starts now. `missing`: number
 /// of peers without a connection.
-fn dial_pause_ms(peer: &KnownPeer, missing: u64, jitter: &mut Jitter, now_ms: u64) -> u64 {
+fn dial_pause_ms(peer: &KnownPeer, missing: u64, jitter: &mut Random, now_ms: u64) -> u64 {
     if peer.left_ms.is_some() || peer.since_last_frame_ms(now_ms) > SLOW_DIAL_AFTER_MS {
-        return jitter.within(SLOW_DIAL_INTERVAL_MS);
+        let (least_ms, most_ms) = SLOW_DIAL_INTERVAL_MS;
+        return jitter.between(least_ms, most_ms);
     }
     let jitter_max_ms = (missing * DIAL_JITTER_PER_PEER_MS).max(DIAL_JITTER_MS);
     let doubled_ms = DIAL_JITTER_MS.saturating_mul(1 << peer.failed_dials.min(16));
-    DIAL_PAUSE_MS + jitter.within((0, doubled_ms.min(jitter_max_ms)))
+    DIAL_PAUSE_MS + jitter.between(0, doubled_ms.min(jitter_max_ms))
 }

@@ -7,6 +7,8 @@
 use std::cell::Cell;
 use std::hash::{BuildHasher, RandomState};
 
+use tidegate_base::random::Random;
+
 /// A SplitMix64 generator with a random seed.
 pub struct UniqueNumbers(Cell<u64>);
 
@@ -17,11 +19,10 @@ impl UniqueNumbers {
 
     #[inline]
     pub fn next(&self) -> u64 {
-        let next = self.0.get().wrapping_add(0x9e37_79b9_7f4a_7c15);
-        self.0.set(next);
-        let mixed = (next ^ (next >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        let mut random = Random(self.0.get());
+        let number = random.next_u64();
+        self.0.set(random.0);
+        number
     }
 }
 

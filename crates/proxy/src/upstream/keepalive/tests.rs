@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::{Duration, Instant};
 
+use tidegate_base::random::Random;
 use tidegate_entity::kinds::service_tags::KeepaliveTags;
 
 use crate::upstream::keepalive::server_pool::{
@@ -245,19 +246,16 @@ impl World {
     }
 }
 
-/// SplitMix64.
-struct Dice(u64);
+/// Random times and servers.
+struct Dice(Random);
 
 impl Dice {
     fn below(&mut self, end: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        (mixed ^ (mixed >> 31)) % end
+        self.0.between(0, end - 1)
     }
 
     fn pick<T: Copy>(&mut self, values: &[T]) -> T {
-        values[usize::try_from(self.below(values.len() as u64)).unwrap()]
+        self.0.pick(values)
     }
 
     fn server(&mut self) -> Server {
@@ -278,7 +276,7 @@ impl Dice {
 fn no_request_meets_a_close_once_the_idle_time_is_known() {
     let mut aimed_without_knowledge_and_lost = 0;
     for seed in 0..1_000 {
-        let mut dice = Dice(seed);
+        let mut dice = Dice(Random(seed));
         let (server, warms) = (dice.server(), dice.below(2) == 0);
         let mut world = World::new(server, 2);
         world.room.spares = warms.then_some(128);
@@ -312,7 +310,7 @@ fn no_request_meets_a_close_once_the_idle_time_is_known() {
 #[test]
 fn spares_stay_bounded_and_end_whatever_happens() {
     for seed in 0..200 {
-        let mut dice = Dice(seed);
+        let mut dice = Dice(Random(seed));
         let mut world = World::new(dice.server(), 2);
         for _ in 0..60 {
             match dice.below(13) {
