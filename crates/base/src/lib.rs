@@ -1,6 +1,7 @@
 //! What all parts of a node share: the clock, durable files, supervised tasks, and the board of problems.
 
 pub mod appended_file;
+pub mod backoff;
 pub mod clock;
 pub mod durable_file;
 pub mod file_problems;

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
+use tidegate_base::supervisor::retry_pauses;
 use tokio::net::TcpStream;
 
 use crate::client::accept::{self, HandshakePermits};
@@ -21,10 +22,7 @@ use crate::stream::tcp;
 use crate::stream::udp::UdpListener;
 
 /// The pauses after failed accepts, for example when no file descriptor is free. They double with each failure.
-const ACCEPT_PAUSES: ExponentialBuilder = ExponentialBuilder::new()
-    .with_min_delay(Duration::from_millis(10))
-    .with_max_delay(Duration::from_secs(1))
-    .without_max_times();
+const ACCEPT_PAUSES: ExponentialBuilder = retry_pauses(Duration::from_millis(10), Duration::from_secs(1));
 /// Maximum number of connections accepted per round of the event loop. A thousand connections accepted at once would
 /// delay all exchanges.
 const ACCEPTS_PER_ROUND: u32 = 16;

@@ -5,15 +5,14 @@
 
 use std::time::{Duration, Instant};
 
+use tidegate_base::backoff::Backoff;
+
 /// Number of seconds over which requests are counted. Each second has its own counts.
 const SLICES: usize = 10;
 /// Minimum number of counted requests for a pause. With fewer requests, the percentage of failures is not meaningful.
 const REQUESTS_MIN: u32 = 20;
-/// Length of the first pause. A pause that begins less than `SLICES` seconds after the end of the last one is twice as
-/// long as the last one.
-const PAUSE_MIN: Duration = Duration::from_secs(5);
-/// Maximum length of a pause.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The lengths of pauses. They double while each begins less than `SLICES` seconds after the end of the last one.
+const PAUSES: Backoff = Backoff::from_ms(5_000, 60_000);
 
 /// Results of the recent requests to an address, on all workers.
 #[derive(Debug, Default)]
@@ -62,7 +61,7 @@ impl CircuitBreaker {
 
     fn pause(&mut self, now: Instant) {
         let is_relapse = self.resumes_at.is_some_and(|end| now < end + Duration::from_secs(SLICES as u64));
-        let pause = if is_relapse { (self.last_pause * 2).min(PAUSE_MAX) } else { PAUSE_MIN };
+        let pause = if is_relapse { PAUSES.after(self.last_pause) } else { PAUSES.first };
         (self.last_pause, self.resumes_at, self.is_paused) = (pause, Some(now + pause), true);
         self.slices = [ResultSlice::default(); SLICES];
     }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use tidegate_base::lock::Lock;
+use tidegate_base::supervisor::retry_pauses;
 use tidegate_proto::Revision;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -29,9 +30,8 @@ const SESSION: &str = "SELECT pg_backend_pid(), source = 'client' FROM pg_settin
 /// Number of tests for a shared session. In one test, the pooler's other clients can hide the sharing by chance.
 const SHARING_TESTS: usize = 4;
 
-/// The pauses before the connection is retried: 1 s, and twice as long after each failure, up to a minute.
-const PAUSES: ExponentialBuilder =
-    ExponentialBuilder::new().with_max_delay(Duration::from_secs(60)).without_max_times();
+/// The pauses before the connection is retried.
+const PAUSES: ExponentialBuilder = retry_pauses(Duration::from_secs(1), Duration::from_secs(60));
 
 /// Time since the last call of `next` after which the connection is closed.
 const UNUSED_MAX: Duration = Duration::from_secs(60);

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use tidegate_base::backoff::Backoff;
 use tidegate_base::random::Random;
 use tidegate_proto::frame::Hello;
 
@@ -345,6 +346,6 @@ fn dial_pause_ms(peer: &KnownPeer, missing: u64, jitter: &mut Random, now_ms: u6
         return jitter.between(least_ms, most_ms);
     }
     let jitter_max_ms = (missing * DIAL_JITTER_PER_PEER_MS).max(DIAL_JITTER_MS);
-    let doubled_ms = DIAL_JITTER_MS.saturating_mul(1 << peer.failed_dials.min(16));
-    DIAL_PAUSE_MS + jitter.between(0, doubled_ms.min(jitter_max_ms))
+    let backoff = Backoff::from_ms(DIAL_JITTER_MS, jitter_max_ms);
+    DIAL_PAUSE_MS + jitter.between(0, backoff.pause_ms(peer.failed_dials))
 }

@@ -1,5 +1,6 @@
 //! What a connected peer has applied, and how reliably it answers pulls (requests for missing transactions).
 
+use tidegate_base::backoff::Backoff;
 use tidegate_proto::frame::{Heartbeat, extension};
 use tidegate_proto::{Revision, VersionVector};
 
@@ -10,8 +11,8 @@ use crate::core::members::RELAY_REQUEST;
 const DIFFERENCE_MS: u64 = 1_500;
 /// Maximum number of pulls of one peer that are answered per second.
 pub const PULLS_PER_S_MAX: u32 = 50;
-/// Shortest and longest time in ms before the next pull after a failed one. It doubles with each failure in a row.
-const BACKOFF_MS: (u64, u64) = (250, 8_000);
+/// The pauses before the next pull after a failed one.
+const BACKOFF: Backoff = Backoff::from_ms(250, 8_000);
 /// Maximum time in ms for which a peer can refuse pulls with one `Busy` frame.
 const BUSY_MAX_MS: u32 = 10_000;
 /// Response time in ms assumed for a peer that has not answered a pull yet.
@@ -157,8 +158,7 @@ impl ReplicaPeer {
 
     /// Delays the next pull from this peer.
     pub fn pull_failed(&mut self, now_ms: u64) {
-        let (least, most) = BACKOFF_MS;
-        let backoff_ms = (least << self.failures.min(16)).min(most);
+        let backoff_ms = BACKOFF.pause_ms(self.failures);
         self.failures = self.failures.saturating_add(1);
         // The peer may have demanded a longer delay.
         self.next_pull_ms = self.next_pull_ms.max(now_ms + backoff_ms);

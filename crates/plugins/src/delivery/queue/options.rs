@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::Value;
+use tidegate_base::backoff::Backoff;
 use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DescribedCheck, Field, Literal, RecordSchema};
 
@@ -104,8 +105,8 @@ impl QueueOptions {
 
     /// Returns the pause before the next attempt, after this number of failed attempts.
     pub fn retry_delay(&self, attempts: u32) -> Duration {
-        let factor = 1_u32.checked_shl(attempts.saturating_sub(1)).unwrap_or(u32::MAX);
-        self.initial_retry_delay.saturating_mul(factor).min(self.max_retry_delay)
+        let backoff = Backoff { first: self.initial_retry_delay, longest: self.max_retry_delay };
+        backoff.pause(attempts.saturating_sub(1))
     }
 }
 

@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use tidegate_base::backoff::Backoff;
 use tidegate_core::balancer::places::{AddressPlace, AppPlaces};
 use tidegate_core::balancer::resolved_hosts::HostAddress;
 
 use crate::upstream::resolve::name_service::ResolveError;
 
-/// First and longest pause between two searches for the places of the same addresses.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pauses between searches for the places of the same addresses.
+const PAUSES: Backoff = Backoff::from_ms(1_000, 60_000);
 
 /// The places of the addresses of one host name.
 #[derive(Clone, Default)]
@@ -39,7 +39,7 @@ impl LocatedHost {
     /// Stores the result of a DNS search. Returns true if it newly shows that DNS has no regions for this host.
     pub(super) fn searched(&mut self, result: Result<AppPlaces, ResolveError>, now: Instant) -> bool {
         let before = self.searched.map(|(_, pause)| pause);
-        self.searched = Some((now, before.map_or(PAUSE_MIN, |pause| (pause * 2).min(PAUSE_MAX))));
+        self.searched = Some((now, before.map_or(PAUSES.first, |pause| PAUSES.after(pause))));
         let had_places = self.places.is_some();
         match result {
             Ok(places) => self.places = Some(places),
@@ -77,7 +77,7 @@ mod tests {
         let (mut host, start) = (LocatedHost::default(), Instant::now());
         assert!(host.needs_search(&addresses(&[1, 2]), start));
         host.searched(Ok(places(&[1, 2, 3])), start);
-        assert!(!host.needs_search(&addresses(&[1]), start + PAUSE_MAX));
+        assert!(!host.needs_search(&addresses(&[1]), start + PAUSES.longest));
         let is_searched = |second: &u64| {
             let now = start + Duration::from_secs(*second);
             host.needs_search(&addresses(&[1, 2]), now) && !host.searched(Err(ResolveError::NotFound), now)
