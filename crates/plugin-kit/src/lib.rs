@@ -1,6 +1,7 @@
 //! The code that plugins of several crates share: decoders, fields of configs, the parts of limits, and AWS credentials.
 
 pub mod aws;
+pub mod bounded_map;
 pub mod decode;
 pub mod fields;
 pub mod identity;

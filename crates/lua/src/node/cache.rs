@@ -8,9 +8,8 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use tidegate_base::lock::Lock;
+use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize};
 use tokio::sync::watch;
-
-use crate::node::bounded::{BoundedMap, HeapSize};
 
 /// Maximum size in bytes of the cached misses, as in Kong. They have their own room, so that requests with ever new
 /// keys do not evict values.

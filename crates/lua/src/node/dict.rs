@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-
-use crate::node::bounded::{BoundedMap, HeapSize, NoRoom};
+use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize, NoRoom};
 
 /// Memory in bytes that an element of a list needs beside its text.
 const ELEMENT_BYTES: usize = 64;

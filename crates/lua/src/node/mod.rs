@@ -5,7 +5,6 @@
 //! with the settings, and gets its `LuaHost` later.
 #![cfg_attr(not(feature = "lua"), allow(dead_code))]
 
-mod bounded;
 pub(super) mod cache;
 pub(super) mod dict;
 mod entity_keys;

@@ -6,11 +6,11 @@ use lru::LruCache;
 const ENTRY_BYTES: usize = 176;
 
 /// A value that owns memory on the heap.
-pub(super) trait HeapSize {
+pub trait HeapSize {
     fn heap_bytes(&self) -> usize;
 }
 
-pub(super) struct BoundedMap<V> {
+pub struct BoundedMap<V> {
     entries: LruCache<Box<[u8]>, V>,
     bytes: usize,
     bytes_max: usize,
@@ -18,32 +18,32 @@ pub(super) struct BoundedMap<V> {
 
 /// The entry does not fit.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct NoRoom;
+pub struct NoRoom;
 
 impl<V: HeapSize> BoundedMap<V> {
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub fn new(bytes_max: usize) -> Self {
         Self { entries: LruCache::unbounded(), bytes: 0, bytes_max }
     }
 
-    pub(super) fn bytes_max(&self) -> usize {
+    pub fn bytes_max(&self) -> usize {
         self.bytes_max
     }
 
-    pub(super) fn free_bytes(&self) -> usize {
+    pub fn free_bytes(&self) -> usize {
         self.bytes_max.saturating_sub(self.bytes)
     }
 
     /// Returns a value and makes it the most recently used one.
-    pub(super) fn get(&mut self, key: &[u8]) -> Option<&V> {
+    pub fn get(&mut self, key: &[u8]) -> Option<&V> {
         self.entries.get(key)
     }
 
-    pub(super) fn peek(&self, key: &[u8]) -> Option<&V> {
+    pub fn peek(&self, key: &[u8]) -> Option<&V> {
         self.entries.peek(key)
     }
 
     /// Changes a value and makes it the most recently used one. The caller checks that a larger value fits.
-    pub(super) fn change<R>(&mut self, key: &[u8], change: impl FnOnce(&mut V) -> R) -> Option<R> {
+    pub fn change<R>(&mut self, key: &[u8], change: impl FnOnce(&mut V) -> R) -> Option<R> {
         let value = self.entries.get_mut(key)?;
         self.bytes -= value.heap_bytes();
         let result = change(value);
@@ -53,7 +53,7 @@ impl<V: HeapSize> BoundedMap<V> {
 
     /// Replaces the value of a key. To make room, evicts the least recently used entries while `may_evict` returns true
     /// for them. The previous value is removed even if the new one does not fit.
-    pub(super) fn insert(&mut self, key: &[u8], value: V, mut may_evict: impl FnMut(&V) -> bool) -> Result<(), NoRoom> {
+    pub fn insert(&mut self, key: &[u8], value: V, mut may_evict: impl FnMut(&V) -> bool) -> Result<(), NoRoom> {
         self.remove(key);
         let bytes = size(key, &value);
         if bytes > self.bytes_max {
@@ -70,7 +70,7 @@ impl<V: HeapSize> BoundedMap<V> {
     }
 
     /// Removes the least recently used entry if `is_evicted` returns true for it. Returns whether it did.
-    pub(super) fn evict_if(&mut self, is_evicted: impl FnOnce(&V) -> bool) -> bool {
+    pub fn evict_if(&mut self, is_evicted: impl FnOnce(&V) -> bool) -> bool {
         let is_evicted = self.entries.peek_lru().is_some_and(|(_, value)| is_evicted(value));
         if is_evicted && let Some((key, value)) = self.entries.pop_lru() {
             self.bytes -= size(&key, &value);
@@ -78,24 +78,24 @@ impl<V: HeapSize> BoundedMap<V> {
         is_evicted
     }
 
-    pub(super) fn remove(&mut self, key: &[u8]) {
+    pub fn remove(&mut self, key: &[u8]) {
         if let Some(value) = self.entries.pop(key) {
             self.bytes -= size(key, &value);
         }
     }
 
     /// Moves all entries into a new map, which can be dropped outside of a lock.
-    pub(super) fn take(&mut self) -> Self {
+    pub fn take(&mut self) -> Self {
         std::mem::replace(self, Self::new(self.bytes_max))
     }
 
     /// Returns the entries, the least recently used one first.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&[u8], &V)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&[u8], &V)> {
         self.entries.iter().rev().map(|(key, value)| (&**key, value))
     }
 
     /// Returns all values. The caller must not change their sizes.
-    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
+    pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.entries.iter_mut().map(|(_, value)| value)
     }
 }
