@@ -11,7 +11,6 @@ pub mod login;
 pub mod mtls_auth;
 pub mod oauth2;
 pub mod openid_connect;
-mod recently_used;
 pub mod session;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -69,6 +69,11 @@ impl<V: HeapSize> BoundedMap<V> {
         Ok(())
     }
 
+    /// Like `insert`, for a cache: any entry may be evicted, and a value larger than the whole map is not kept.
+    pub fn put(&mut self, key: &[u8], value: V) {
+        let _ = self.insert(key, value, |_| true);
+    }
+
     /// Removes the least recently used entry if `is_evicted` returns true for it. Returns whether it did.
     pub fn evict_if(&mut self, is_evicted: impl FnOnce(&V) -> bool) -> bool {
         let is_evicted = self.entries.peek_lru().is_some_and(|(_, value)| is_evicted(value));
@@ -127,6 +132,18 @@ mod tests {
         assert_eq!(map.insert(b"c", 1_000, |_| true), Err(NoRoom));
         assert_eq!(map.insert(b"c", 10, |_| true), Ok(()));
         assert_eq!(map.iter().map(|(key, _)| key).collect::<Vec<_>>(), [b"a", b"c"]);
+    }
+
+    #[test]
+    fn the_size_is_limited_and_entries_in_use_survive() {
+        let mut map = BoundedMap::new(100 * (ENTRY_BYTES + 12));
+        for number in 0..10_000_u16 {
+            map.put(&number.to_be_bytes(), 10_usize);
+            assert_eq!(map.get(&[0, 0]), Some(&10), "{number}");
+        }
+        assert_eq!(map.iter().count(), 100);
+        assert_eq!(map.peek(&[0, 1]), None);
+        assert_eq!(map.peek(&9_999_u16.to_be_bytes()), Some(&10));
     }
 
     proptest! {

@@ -5,9 +5,11 @@
 
 use std::cell::RefCell;
 use std::hash::BuildHasher;
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
+use lru::LruCache;
 use tidegate_core::plugin::directory::api_keys::{ClearKey, HashedKey};
 use tidegate_core::plugin::directory::{
     Credential, CredentialData, CredentialIndex, CredentialKind, VerificationData, uuid_header,
@@ -17,18 +19,16 @@ use tidegate_entity::kinds::credentials::keyauth_credential::KeyauthCredential;
 use tidegate_entity::syntax::key_hash::{hash, is_stored_form};
 use tidegate_entity::{Entity, Kind};
 
-use crate::recently_used::RecentlyUsed;
-
 pub(super) static CREDENTIALS: CredentialKind =
     CredentialKind { kind: Kind::KEYAUTH_CREDENTIALS, read: read_credential };
 
-/// Number of hints in each of the two generations of a worker; about 4 MB in all. Other keys are hashed again.
-const HINTS_MAX: usize = 14_000;
+/// Maximum number of hints of a worker; about 4 MB. Other keys are hashed again.
+const HINTS_MAX: usize = 28_000;
 
 thread_local! {
     /// The stored forms of valid keys, by the fingerprint of the key.
-    static HINTS: (RandomState, RefCell<RecentlyUsed<u64, Arc<str>>>) =
-        (RandomState::default(), RefCell::new(RecentlyUsed::new(HINTS_MAX)));
+    static HINTS: (RandomState, RefCell<LruCache<u64, Box<str>>>) =
+        (RandomState::default(), RefCell::new(LruCache::sparse(NonZeroUsize::new(HINTS_MAX).unwrap_or(NonZeroUsize::MIN))));
 }
 
 /// The credential of a key.
@@ -55,12 +55,12 @@ fn find_hashed<'a>(index: &'a CredentialIndex, key: &str) -> Option<FoundKey<'a>
     };
     let (credential, hashed) = HINTS.with(|(hasher, hints)| {
         let (fingerprint, mut hints) = (hasher.hash_one(key), hints.borrow_mut());
-        let hinted = hints.find(fingerprint).and_then(|stored| by_stored_form(&stored));
+        let hinted = hints.get(&fingerprint).and_then(|stored| by_stored_form(stored));
         hinted.filter(|(_, hashed)| hashed.verified.get().is_some_and(|verified| **verified == *key)).or_else(|| {
             let stored = hash(key);
             let (credential, hashed) = by_stored_form(&stored)?;
             hashed.verified.get_or_init(|| key.into());
-            hints.insert(fingerprint, stored.into(), 1);
+            hints.put(fingerprint, stored.into());
             Some((credential, hashed))
         })
     })?;

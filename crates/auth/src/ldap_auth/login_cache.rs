@@ -1,19 +1,19 @@
 //! Caches which logins the directory server accepted or rejected, so that it is not asked for every request.
 
+use std::num::NonZeroUsize;
 use std::sync::Mutex;
 
+use lru::LruCache;
 use tidegate_base::lock::Lock;
 
-use crate::recently_used::RecentlyUsed;
-
-/// Maximum number of entries of one generation. The cache has two generations and needs about 64 bytes per entry.
-const GENERATION_MAX: usize = 10_000;
+/// Maximum number of entries. Each needs about 90 bytes.
+const ENTRIES_MAX: usize = 20_000;
 
 /// SHA-256 of a user name, its password and the directory: server, attribute and base DN.
 pub(super) type LoginDigest = [u8; 32];
 
 /// The results of recent logins.
-pub(super) struct LoginCache(Mutex<RecentlyUsed<LoginDigest, CachedResult>>);
+pub(super) struct LoginCache(Mutex<LruCache<LoginDigest, CachedResult>>);
 
 #[derive(Clone, Copy)]
 struct CachedResult {
@@ -24,19 +24,19 @@ struct CachedResult {
 
 impl Default for LoginCache {
     fn default() -> Self {
-        Self(Mutex::new(RecentlyUsed::new(GENERATION_MAX)))
+        Self(Mutex::new(LruCache::sparse(NonZeroUsize::new(ENTRIES_MAX).unwrap_or(NonZeroUsize::MIN))))
     }
 }
 
 impl LoginCache {
     /// Returns whether the directory server accepted a login; `None` if there is no result or it has expired.
     pub(super) fn find(&self, login: &LoginDigest, now_ms: u64) -> Option<bool> {
-        let found = self.0.locked().find(*login)?;
+        let found = *self.0.locked().get(login)?;
         (found.end_ms > now_ms).then_some(found.is_accepted)
     }
 
     pub(super) fn insert(&self, login: LoginDigest, is_accepted: bool, end_ms: u64) {
-        self.0.locked().insert(login, CachedResult { is_accepted, end_ms }, 1);
+        self.0.locked().put(login, CachedResult { is_accepted, end_ms });
     }
 }
 
@@ -62,7 +62,7 @@ mod tests {
     #[test]
     fn the_size_is_limited_and_entries_in_use_survive() {
         let cache = LoginCache::default();
-        for number in 0..5 * GENERATION_MAX {
+        for number in 0..2 * ENTRIES_MAX {
             cache.insert(digest(number), true, 10);
             assert_eq!(cache.find(&digest(0), 0), Some(true), "{number}");
         }

@@ -10,22 +10,22 @@ use std::sync::Arc;
 
 use foldhash::fast::RandomState;
 use tidegate_entity::Doc;
+use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize};
 
 use crate::openid_connect::config::AuthMethod;
 use crate::openid_connect::headers::HeaderValues;
 use crate::openid_connect::policy::ClaimedIdentity;
 use crate::openid_connect::tokens::TokenSet;
-use crate::recently_used::RecentlyUsed;
 
-/// Bytes in each of the two generations of a worker's entries.
-const BYTES_MAX: usize = 8 << 20;
+/// Maximum memory in bytes of a worker's entries.
+const BYTES_MAX: usize = 16 << 20;
 /// Memory in bytes of an entry without its texts.
 const ENTRY_BYTES: usize = 1_024;
 /// Longest life of an entry in seconds. The next verification also notices whether the keys are old.
 const LIFE_MAX_S: f64 = 300.0;
 
 thread_local! {
-    static ADMITTED: RefCell<RecentlyUsed<u64, Rc<Entry>>> = RefCell::new(RecentlyUsed::new(BYTES_MAX));
+    static ADMITTED: RefCell<BoundedMap<Entry>> = RefCell::new(BoundedMap::new(BYTES_MAX));
     static HASHER: RandomState = RandomState::default();
 }
 
@@ -61,9 +61,21 @@ struct Entry {
     admission: Rc<Admission>,
 }
 
+impl HeapSize for Entry {
+    fn heap_bytes(&self) -> usize {
+        let Admission { tokens, upstream_headers, downstream_headers, .. } = &*self.admission;
+        let headers = upstream_headers.iter().chain(downstream_headers).flatten();
+        // The names in the identity come from the tokens, which count twice for them.
+        let tokens_len: usize = tokens.texts().iter().map(|text| 2 * text.len()).sum();
+        ENTRY_BYTES + self.text.len() + tokens_len + headers.map(|value| value.len()).sum::<usize>()
+    }
+}
+
 pub(crate) fn find(scope: AdmissionScope, text: &[u8], now_s: f64) -> Option<Rc<Admission>> {
-    let entry = ADMITTED.with_borrow_mut(|admitted| admitted.find(hash(scope, text)))?;
-    (entry.scope == scope && *entry.text == *text && now_s < entry.end_s).then(|| Rc::clone(&entry.admission))
+    ADMITTED.with_borrow_mut(|admitted| {
+        let entry = admitted.get(&hash(scope, text))?;
+        (entry.scope == scope && *entry.text == *text && now_s < entry.end_s).then(|| Rc::clone(&entry.admission))
+    })
 }
 
 pub(crate) fn store(scope: AdmissionScope, text: Box<[u8]>, admission: &Rc<Admission>, now_s: f64) {
@@ -71,15 +83,12 @@ pub(crate) fn store(scope: AdmissionScope, text: Box<[u8]>, admission: &Rc<Admis
     if end_s <= now_s {
         return;
     }
-    let headers = admission.upstream_headers.iter().chain(&admission.downstream_headers).flatten();
-    // The names in the identity come from the tokens, which count twice for them.
-    let tokens_len: usize = admission.tokens.texts().iter().map(|text| 2 * text.len()).sum();
-    let bytes = ENTRY_BYTES + text.len() + tokens_len + headers.map(|value| value.len()).sum::<usize>();
+
     let key = hash(scope, &text);
     let entry = Entry { scope, text, end_s, admission: Rc::clone(admission) };
-    ADMITTED.with_borrow_mut(|admitted| admitted.insert(key, Rc::new(entry), bytes));
+    ADMITTED.with_borrow_mut(|admitted| admitted.put(&key, entry));
 }
 
-fn hash(scope: AdmissionScope, text: &[u8]) -> u64 {
-    HASHER.with(|hasher| hasher.hash_one((scope, text)))
+fn hash(scope: AdmissionScope, text: &[u8]) -> [u8; 8] {
+    HASHER.with(|hasher| hasher.hash_one((scope, text))).to_ne_bytes()
 }

@@ -14,22 +14,22 @@ use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, OutboundError};
 use tidegate_core::plugin::tools::tasks::Tasks;
 use tidegate_entity::Doc;
+use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize};
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
 
 use crate::digest::digest;
 use crate::openid_connect::clock::RequestClock;
 use crate::openid_connect::failure::{AuthFailure, AuthResult, error_code};
-use crate::recently_used::RecentlyUsed;
 
 /// Maximum number of calls that are sent and not yet answered.
 pub(crate) const CALLS_MAX: usize = 64;
 /// Maximum number of calls that are sent or wait for their turn. Requests that need a further one are refused.
 pub(crate) const PENDING_MAX: usize = 1_024;
-/// Bytes in each of the two generations of accepted answers.
-const ACCEPTED_BYTES_MAX: usize = 16 << 20;
+/// Maximum memory in bytes of the accepted answers.
+const ACCEPTED_BYTES_MAX: usize = 32 << 20;
 /// The same for refusals. They are kept apart, so that invented tokens evict no valid one.
-const REFUSED_BYTES_MAX: usize = 1 << 20;
+const REFUSED_BYTES_MAX: usize = 2 << 20;
 /// Memory in bytes of a cached answer without its body.
 const ENTRY_BYTES: usize = 256;
 /// Estimated ratio of the memory of a parsed JSON object to the length of its text.
@@ -47,9 +47,21 @@ pub(crate) struct ProviderLookups {
 }
 
 struct LookupState {
-    accepted: RecentlyUsed<CallDigest, Arc<ProviderAnswer>>,
-    refused: RecentlyUsed<CallDigest, Arc<ProviderAnswer>>,
+    accepted: BoundedMap<CachedAnswer>,
+    refused: BoundedMap<CachedAnswer>,
     pending: HashMap<CallDigest, watch::Receiver<Option<Outcome>>, RandomState>,
+}
+
+struct CachedAnswer {
+    answer: Arc<ProviderAnswer>,
+    /// Length in bytes of the body before it was parsed; 0 for a refusal, whose body is not kept.
+    body_len: usize,
+}
+
+impl HeapSize for CachedAnswer {
+    fn heap_bytes(&self) -> usize {
+        ENTRY_BYTES + PARSED_FACTOR * self.body_len
+    }
 }
 
 /// A response with which the provider accepts or refuses a token or a grant.
@@ -77,8 +89,8 @@ pub(crate) struct AnswerRetention {
 impl ProviderLookups {
     pub(crate) fn new(tools: &Tools) -> Arc<Self> {
         let state = LookupState {
-            accepted: RecentlyUsed::new(ACCEPTED_BYTES_MAX),
-            refused: RecentlyUsed::new(REFUSED_BYTES_MAX),
+            accepted: BoundedMap::new(ACCEPTED_BYTES_MAX),
+            refused: BoundedMap::new(REFUSED_BYTES_MAX),
             pending: HashMap::default(),
         };
         let (outbound, tasks) = (Arc::clone(&tools.functions), Arc::clone(&tools.tasks));
@@ -95,9 +107,11 @@ impl ProviderLookups {
         let key = call_digest(&call, &retention);
         let (mut outcome, sender) = {
             let mut state = self.state.locked();
-            let is_valid = |answer: &Arc<ProviderAnswer>| answer.valid_until_s > clock.now_s();
-            let accepted = state.accepted.find(key).filter(is_valid);
-            if let Some(answer) = accepted.or_else(|| state.refused.find(key).filter(is_valid)) {
+            let valid = |CachedAnswer { answer, .. }: &CachedAnswer| {
+                (answer.valid_until_s > clock.now_s()).then(|| Arc::clone(answer))
+            };
+            let accepted = state.accepted.get(&key).and_then(valid);
+            if let Some(answer) = accepted.or_else(|| state.refused.get(&key).and_then(valid)) {
                 return Ok(answer);
             }
             match state.pending.get(&key).cloned() {
@@ -138,9 +152,10 @@ impl ProviderLookups {
         if let Ok((answer, body_len)) = &result
             && answer.valid_until_s > answer.received_s
         {
+            let cached = |body_len| CachedAnswer { answer: Arc::clone(answer), body_len };
             match answer.body {
-                Ok(_) => state.accepted.insert(key, Arc::clone(answer), ENTRY_BYTES + PARSED_FACTOR * body_len),
-                Err(_) => state.refused.insert(key, Arc::clone(answer), ENTRY_BYTES),
+                Ok(_) => state.accepted.put(&key, cached(*body_len)),
+                Err(_) => state.refused.put(&key, cached(0)),
             }
         }
         sender.send_replace(Some(result.map(|(answer, _)| answer)));

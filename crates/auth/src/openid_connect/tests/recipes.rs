@@ -18,7 +18,8 @@ const BYE: &str = "https://app.example.com/bye";
 
 /// Returns the config that the page has for all providers, with that under a heading.
 fn recipe(heading: &str) -> Value {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/access/openid-connect.md")).unwrap();
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/access/openid-connect.md")).unwrap();
     let page = page.replace("CLIENT_ID", "web").replace("SECRET", "secret-of-web").replace("TENANT", TENANT);
     let block = |heading: &str| {
         let (_, section) = page.split_once(&format!("# {heading}\n")).unwrap();
