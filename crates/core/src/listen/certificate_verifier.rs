@@ -8,12 +8,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::CertificateError;
+use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 use tidegate_entity::kinds::service::TlsSans;
 use tidegate_entity::syntax::pem;
 use tidegate_entity::syntax::x509::name::attribute_text;
@@ -25,6 +25,7 @@ use crate::listen::chain::extensions::ChainPurpose;
 use crate::listen::chain::path::ChainRules;
 use crate::listen::chain::signatures::{parse, verify_tls12, verify_tls13};
 pub use crate::listen::chain::trusted::TrustedCertificates;
+use crate::signature_methods;
 
 /// Returns the certificates in PEM files. The error names the file.
 pub fn read_bundles(bundles: &[PathBuf]) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -151,27 +152,7 @@ impl ServerCertVerifier for CertificateVerifier {
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls12(message, cert, signed, &self.algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13(message, cert, signed, &self.algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    signature_methods!(verify_tls12, verify_tls13);
 }
 
 impl fmt::Debug for CertificateVerifier {

@@ -17,6 +17,7 @@ use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, 
 use tidegate_core::listen::chain::extensions::ChainPurpose;
 use tidegate_core::listen::chain::path::ChainRules;
 use tidegate_core::listen::chain::trusted::TrustedCertificates;
+use tidegate_core::signature_methods;
 
 use crate::transport::auth::identity::Credentials;
 use crate::transport::auth::identity::certificate_name;
@@ -75,15 +76,6 @@ impl PeerVerifier {
         let leaf = leaves.iter().find(|leaf| trusted(&leaf.issuer)).or(leaves.first())?;
         Some(leaf.certified.clone())
     }
-
-    fn verify_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.algorithms)
-    }
 }
 
 impl ServerCertVerifier for PeerVerifier {
@@ -98,27 +90,7 @@ impl ServerCertVerifier for PeerVerifier {
         self.check(leaf, intermediates, now).map(|()| ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _certificate: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(only_tls13())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    signature_methods!(refuse_tls12, verify_tls13_signature);
 
     fn root_hint_subjects(&self) -> Option<&[DistinguishedName]> {
         (!self.authority_names.is_empty()).then_some(&self.authority_names)
@@ -139,27 +111,7 @@ impl ClientCertVerifier for PeerVerifier {
         self.check(leaf, intermediates, now).map(|()| ClientCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(
-        &self,
-        _message: &[u8],
-        _certificate: &CertificateDer<'_>,
-        _signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        Err(only_tls13())
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.verify_signature(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.algorithms.supported_schemes()
-    }
+    signature_methods!(refuse_tls12, verify_tls13_signature);
 }
 
 impl ResolvesServerCert for PeerVerifier {
@@ -179,8 +131,13 @@ impl ResolvesClientCert for PeerVerifier {
     }
 }
 
-fn only_tls13() -> Error {
-    Error::General("TLS 1.3 only".into())
+fn refuse_tls12(
+    _: &[u8],
+    _: &CertificateDer<'_>,
+    _: &DigitallySignedStruct,
+    _: &WebPkiSupportedAlgorithms,
+) -> Result<HandshakeSignatureValid, Error> {
+    Err(Error::General("TLS 1.3 only".into()))
 }
 
 #[cfg(test)]

@@ -8,6 +8,35 @@ use rustls::{CertificateError, DigitallySignedStruct, Error};
 use x509_parser::asn1_rs::Any;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+/// Defines the three methods about signatures that rustls requires of each verifier of certificates. The arguments are
+/// functions like `verify_tls12` and `verify_tls13`, which receive the verifier's field `algorithms`.
+#[macro_export]
+macro_rules! signature_methods {
+    ($tls12:path, $tls13:path) => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &rustls::pki_types::CertificateDer<'_>,
+            signed: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
+            $tls12(message, certificate, signed, &self.algorithms)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &rustls::pki_types::CertificateDer<'_>,
+            signed: &rustls::DigitallySignedStruct,
+        ) -> Result<rustls::client::danger::HandshakeSignatureValid, rustls::Error> {
+            $tls13(message, certificate, signed, &self.algorithms)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<rustls::SignatureScheme> {
+            self.algorithms.supported_schemes()
+        }
+    };
+}
+
 /// Whether `signature` was made of `message` with the key of `signer` and one of the algorithms.
 pub fn is_signed_by(
     signer: &X509Certificate<'_>,
