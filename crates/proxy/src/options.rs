@@ -117,8 +117,8 @@ impl Default for ClientTimeouts {
     }
 }
 
-/// The gateway's own response headers that the `headers` setting enables.
-#[derive(Clone, Copy, Debug)]
+/// The gateway's own response headers that the `headers` setting enables. The default has none.
+#[derive(Clone, Copy, Debug, Default)]
 pub struct EnabledHeaders {
     pub server: bool,
     pub via: bool,

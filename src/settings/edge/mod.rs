@@ -249,16 +249,7 @@ fn trusted_ips(reader: &mut SettingsReader) -> Vec<IpNet> {
 
 /// Reads which response headers the setting `headers` enables. `off` disables all.
 fn response_headers(reader: &mut SettingsReader) -> EnabledHeaders {
-    let none = EnabledHeaders {
-        server: false,
-        via: false,
-        proxy_latency: false,
-        response_latency: false,
-        upstream_latency: false,
-        admin_latency: false,
-        upstream_status: false,
-        request_id: false,
-    };
+    let none = EnabledHeaders::default();
     let mut headers = none;
     let parse = |item: &str| {
         let token = item.to_ascii_lowercase();

@@ -6,7 +6,8 @@ use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_plugin_kit::fields::{TEXT, enterprise_redis, flag};
-use tidegate_plugin_kit::limiting::checks::{PATH, check_not_negative, check_size, check_status, check_sync_rate};
+use tidegate_plugin_kit::limiting::advanced;
+use tidegate_plugin_kit::limiting::checks::{PATH, check_not_negative, check_size};
 use tidegate_plugin_kit::limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
 use uuid::Uuid;
 
@@ -31,18 +32,13 @@ pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
         ])]),
         Field::string("header_name").checks(&[Check::Format(&format::HEADER_NAME)]),
         Field::string("path").checks(&[Check::Described(&PATH)]),
-        Field::string("strategy")
-            .required()
-            .default(Literal::Str("local"))
-            .checks(&[Check::OneOf(&["cluster", "local", "redis"])]),
-        Field::number("sync_rate").checks(&[Check::Custom(check_sync_rate)]),
+        advanced::STRATEGY,
+        advanced::SYNC_RATE,
         Field::string("namespace"),
         flag("disable_penalty", false),
-        Field::number("retry_after_jitter_max").default(Literal::Int(0)).checks(&[Check::Custom(check_not_negative)]),
+        advanced::RETRY_AFTER_JITTER_MAX,
         flag("hide_client_headers", false),
-        Field::number("error_code")
-            .default(Literal::Int(429))
-            .checks(&[Check::GreaterThan(0), Check::Custom(check_status)]),
+        advanced::ERROR_CODE,
         Field::string("error_message").default(Literal::Str(ERROR_MESSAGE)),
         flag("error_hide_providers", false),
         Field::string("request_prompt_count_function").checks(NO_FUNCTION),

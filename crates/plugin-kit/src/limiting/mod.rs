@@ -1,5 +1,6 @@
 //! What the plugins with limits share: whose requests count together, strict limits, fields and headers.
 
+pub mod advanced;
 pub mod checks;
 pub mod header_names;
 pub mod identifier;

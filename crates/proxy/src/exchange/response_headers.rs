@@ -214,16 +214,7 @@ mod tests {
 
     #[test]
     fn disabled_headers_are_not_added() {
-        let off = EnabledHeaders {
-            server: false,
-            via: false,
-            proxy_latency: false,
-            response_latency: false,
-            upstream_latency: false,
-            admin_latency: false,
-            upstream_status: false,
-            request_id: false,
-        };
+        let off = EnabledHeaders::default();
         let started = Instant::now();
         let mut headers = HeaderMap::new();
         add_proxied(&mut headers, &off, started);

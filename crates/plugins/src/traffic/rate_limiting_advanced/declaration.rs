@@ -8,8 +8,9 @@ use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation, format};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
 use tidegate_plugin_kit::fields::{TEXT, enterprise_redis, flag};
+use tidegate_plugin_kit::limiting::advanced;
 use tidegate_plugin_kit::limiting::checks::{
-    PATH, SLIDING_LIMIT_MAX, STRICT_SECOND_MIN, check_not_negative, check_size, check_status, check_sync_rate,
+    PATH, SLIDING_LIMIT_MAX, STRICT_SECOND_MIN, check_not_negative, check_size,
 };
 use tidegate_plugin_kit::limiting::strict::{GUARANTEE_FIELD, WAIT_FIELD};
 
@@ -23,20 +24,13 @@ macro_rules! config {
                 .default(Literal::Str("sliding"))
                 .checks(&[Check::OneOf(&["fixed", "sliding"])]),
             $($identifier,)*
-            Field::string("strategy")
-                .required()
-                .default(Literal::Str("local"))
-                .checks(&[Check::OneOf(&["cluster", "local", "redis"])]),
-            Field::number("sync_rate").checks(&[Check::Custom(check_sync_rate)]),
+            advanced::STRATEGY,
+            advanced::SYNC_RATE,
             Field::string("namespace"),
             flag("disable_penalty", false),
-            Field::number("retry_after_jitter_max")
-                .default(Literal::Int(0))
-                .checks(&[Check::Custom(check_not_negative)]),
+            advanced::RETRY_AFTER_JITTER_MAX,
             flag("hide_client_headers", false),
-            Field::number("error_code")
-                .default(Literal::Int(429))
-                .checks(&[Check::GreaterThan(0), Check::Custom(check_status)]),
+            advanced::ERROR_CODE,
             Field::string("error_message").default(Literal::Str("API rate limit exceeded")),
             $($other,)*
             Field::string("dictionary_name").required().default(Literal::Str("kong_rate_limiting_counters")),
