@@ -54,7 +54,8 @@ impl Worker {
     ) -> io::Result<()> {
         let streams = Rc::new(StreamContext::new(Rc::clone(&self.context), options, self.handshakes.clone())?);
         for (socket, listener) in sockets {
-            let (streams, tasks) = (Rc::clone(&streams), &self.context.tasks);
+            let streams = Rc::clone(&streams);
+            let tasks = &self.context.tasks;
             match socket {
                 StreamSocket::Tcp(socket) => {
                     tasks.spawn_local(Rc::clone(self).listen(socket, Carried::Streams(streams, listener)))
@@ -93,7 +94,8 @@ impl Worker {
             Ok(socket) => socket,
             Err(error) => return tracing::error!(%error, "cannot use listening socket"),
         };
-        let (mut pauses, mut accepts) = (None, 0_u32);
+        let mut pauses = None;
+        let mut accepts = 0_u32;
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -150,14 +152,16 @@ impl Worker {
     fn spawn_connection(self: &Rc<Self>, stream: TcpStream, peer: SocketAddr, listener: &Carried) {
         self.context.traffic.accepted.fetch_add(1, Relaxed);
         self.context.traffic.handled.fetch_add(1, Relaxed);
-        let (connections, tasks) = (&self.context.open_connections, &self.context.tasks);
+        let connections = &self.context.open_connections;
+        let tasks = &self.context.tasks;
         let open = connections.open();
         let slot = open.slot();
         let memory = &self.context.task_memory;
         let task = match listener {
             Carried::Requests(listener) => {
-                let (context, listener, handshakes) =
-                    (Rc::clone(&self.context), Rc::clone(listener), self.handshakes.clone());
+                let context = Rc::clone(&self.context);
+                let listener = Rc::clone(listener);
+                let handshakes = self.handshakes.clone();
                 tasks.spawn_local(memory.task(|| accept::serve(context, listener, handshakes, stream, (peer, open))))
             }
             Carried::Streams(context, listener) => tasks

@@ -219,7 +219,8 @@ fn client_certificates(reader: &mut SettingsReader) -> ClientCertificates {
 /// Reads the certificate files and key files of a listener, which must be equal in number. Errors have Kong's wording.
 fn certificates(reader: &mut SettingsReader, cert: &str, key: &str) -> CertificateSources {
     let sources = CertificateSources { certs: reader.list(cert), keys: reader.list(key) };
-    let (certs, keys) = (sources.certs.len(), sources.keys.len());
+    let certs = sources.certs.len();
+    let keys = sources.keys.len();
     match (certs, keys) {
         (0, 0) => {}
         (_, 0) => reader.add_problem(format!("{key} must be specified")),
@@ -267,10 +268,15 @@ type Switch = fn(&mut EnabledHeaders);
 /// The items that the setting `headers` can have, in lower case.
 static RESPONSE_TOKENS: &[(&str, Switch)] = &[
     ("off", |_| {}),
-    ("server_tokens", |headers| (headers.server, headers.via) = (true, true)),
+    ("server_tokens", |headers| {
+        headers.server = true;
+        headers.via = true;
+    }),
     ("latency_tokens", |headers| {
-        (headers.proxy_latency, headers.response_latency) = (true, true);
-        (headers.upstream_latency, headers.admin_latency) = (true, true);
+        headers.proxy_latency = true;
+        headers.response_latency = true;
+        headers.upstream_latency = true;
+        headers.admin_latency = true;
     }),
     ("server", |headers| headers.server = true),
     ("via", |headers| headers.via = true),

@@ -54,7 +54,8 @@ fn find_hashed<'a>(index: &'a CredentialIndex, key: &str) -> Option<FoundKey<'a>
         Some((credential, credential.verification::<HashedKey>()?))
     };
     let (credential, hashed) = HINTS.with(|(hasher, hints)| {
-        let (fingerprint, mut hints) = (hasher.hash_one(key), hints.borrow_mut());
+        let fingerprint = hasher.hash_one(key);
+        let mut hints = hints.borrow_mut();
         let hinted = hints.get(&fingerprint).and_then(|stored| by_stored_form(stored));
         hinted.filter(|(_, hashed)| hashed.verified.get().is_some_and(|verified| **verified == *key)).or_else(|| {
             let stored = hash(key);

@@ -62,7 +62,9 @@ impl CircuitBreaker {
     fn pause(&mut self, now: Instant) {
         let is_relapse = self.resumes_at.is_some_and(|end| now < end + Duration::from_secs(SLICES as u64));
         let pause = if is_relapse { PAUSES.after(self.last_pause) } else { PAUSES.first };
-        (self.last_pause, self.resumes_at, self.is_paused) = (pause, Some(now + pause), true);
+        self.last_pause = pause;
+        self.resumes_at = Some(now + pause);
+        self.is_paused = true;
         self.slices = [ResultSlice::default(); SLICES];
     }
 

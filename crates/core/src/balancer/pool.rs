@@ -160,7 +160,9 @@ impl AddressPool {
             .max()
             .unwrap_or_default();
         let levels = (0..level_count).map(|level| level_of(&options, &targets, &addresses, level)).collect();
-        let (addresses, tokens, built_at) = (addresses.into(), Box::default(), Some(now));
+        let addresses = addresses.into();
+        let tokens = Box::default();
+        let built_at = Some(now);
         let places = Box::default();
         let mut pool = Self { options, targets, resolutions, addresses, levels, places, regions, tokens, built_at };
         if pool.options.algorithm == Algorithm::StickySessions {

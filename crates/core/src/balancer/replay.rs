@@ -104,7 +104,8 @@ impl ReplayChain {
     /// Returns all addresses, the nearest first. Each of equal distance comes first in proportion to its weight.
     fn candidates<'a>(&self, pool: &'a AddressPool) -> Vec<Candidate<'a>> {
         let candidate = |(at, address): (usize, &'a PoolAddress)| {
-            let (target, place) = (pool.targets.get(address.target as usize)?, pool.places.get(at)?.clone());
+            let target = pool.targets.get(address.target as usize)?;
+            let place = pool.places.get(at)?.clone();
             let instance = place.machine.as_deref().map_or_else(|| target.id.to_string(), str::to_owned);
             let draw = xxhash32(&[self.seed.to_le_bytes(), (at as u32).to_le_bytes()].concat());
             let turn = -((f64::from(draw) + 1.0) / 2_f64.powi(32)).ln() / f64::from(address.weight);

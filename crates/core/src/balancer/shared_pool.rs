@@ -76,7 +76,8 @@ impl SharedPool {
     /// Changes the configuration. Keeps the addresses of host names that were resolved before.
     pub fn configure(&self, options: PoolOptions, targets: Arc<[PoolTarget]>, now: Instant) {
         let mut sources = self.sources.locked();
-        (sources.options, sources.targets) = (options, targets);
+        sources.options = options;
+        sources.targets = targets;
         let names: hashbrown::HashSet<Box<str>> = sources.names().map(Box::from).collect();
         sources.hosts.retain(|name, _| names.contains(name));
         sources.places.retain(|name, _| names.contains(name));
@@ -98,7 +99,8 @@ impl SharedPool {
     /// the reasons.
     pub fn set_addresses(&self, results: Vec<(Box<str>, HostResult)>, now: Instant) -> Vec<(Box<str>, Arc<str>)> {
         let mut sources = self.sources.locked();
-        let (mut has_changed, mut failures) = (false, Vec::new());
+        let mut has_changed = false;
+        let mut failures = Vec::new();
         for (name, result) in results {
             let is_needed = sources.names().any(|needed| *needed == *name);
             if !is_needed || sources.hosts.get(&name) == Some(&result) {
@@ -175,7 +177,8 @@ impl SharedPool {
 
     /// Orders the regions again if the measured connect times have changed their distances.
     pub fn update_distances(&self, now: Instant) {
-        let (sources, pool) = (self.sources.locked(), self.current());
+        let sources = self.sources.locked();
+        let pool = self.current();
         if region::by_distance(&pool.options, &pool.addresses, &pool.places) != pool.regions {
             self.replace(self.build(&sources, now));
         }

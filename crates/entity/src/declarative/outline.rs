@@ -180,7 +180,8 @@ impl Part<'_> {
 
     /// Reads the members of the document or of an entity.
     fn read_members<'de, A: MapAccess<'de>>(self, tree: &TreeReader, mut members: A) -> Result<Outline, A::Error> {
-        let (mut object, mut repeated) = (Outline::default(), Vec::new());
+        let mut object = Outline::default();
+        let mut repeated = Vec::new();
         while let Some(name) = members.next_key::<String>()? {
             tree.charge_member(&name, object.members.len())?;
             let is_repeated = match self.list(&name) {

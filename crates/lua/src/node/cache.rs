@@ -61,7 +61,8 @@ struct RunningLoad {
 
 impl NodeCache {
     pub(super) fn new(name: &'static str, channel: &'static str, bytes_max: usize) -> Self {
-        let (values, misses) = (BoundedMap::new(bytes_max), BoundedMap::new(bytes_max.min(MISSES_BYTES_MAX)));
+        let values = BoundedMap::new(bytes_max);
+        let misses = BoundedMap::new(bytes_max.min(MISSES_BYTES_MAX));
         Self { name, channel, state: Mutex::new(CacheState { values, misses, loads: HashMap::new(), last_number: 0 }) }
     }
 

@@ -188,13 +188,17 @@ impl SharedDict {
 
     /// Lets all entries expire, without removing them.
     pub(crate) fn flush_all(&mut self) {
-        self.0.values_mut().for_each(|entry| entry.expires_at_ms = Some(1));
+        for entry in self.0.values_mut() {
+            entry.expires_at_ms = Some(1);
+        }
     }
 
     /// Removes at most `max` expired entries, and returns their number.
     pub(crate) fn flush_expired(&mut self, max: usize, now_ms: u64) -> usize {
         let expired = self.keys_where(max, |entry| !entry.is_live(now_ms));
-        expired.iter().for_each(|key| self.0.remove(key));
+        for key in &expired {
+            self.0.remove(key);
+        }
         expired.len()
     }
 

@@ -131,7 +131,8 @@ impl Http1Connection {
         });
         let ended = match outcome.await {
             Ok(head) => {
-                (self.keep_alive, self.has_read_body) = (keeps_alive(&head), false);
+                self.keep_alive = keeps_alive(&head);
+                self.has_read_body = false;
                 self.responded_at = progress.last_transfer_at;
                 if self.requests == 1 {
                     self.report_first_response(&head);

@@ -85,8 +85,9 @@ impl RevisionNotifications {
         *self.last_used.locked() = Instant::now();
         let mut listening = self.listening.locked();
         if listening.as_ref().is_none_or(AbortOnDropHandle::is_finished) {
-            let (connector, announced, last_used) =
-                (self.connector.clone(), self.announced.clone(), self.last_used.clone());
+            let connector = self.connector.clone();
+            let announced = self.announced.clone();
+            let last_used = self.last_used.clone();
             *listening = Some(AbortOnDropHandle::new(tokio::spawn(listen(connector, announced, last_used))));
         }
     }
@@ -123,10 +124,14 @@ async fn receive(
     is_used: &impl Fn() -> bool,
 ) -> Result<ListeningEnd, PostgresError> {
     let sender = announced.clone();
-    let receive =
-        move |payload: &str| payload.parse().into_iter().for_each(|revision| _ = sender.send_replace(revision));
+    let receive = move |payload: &str| {
+        if let Ok(revision) = payload.parse() {
+            sender.send_replace(revision);
+        }
+    };
     let connection = connector.connect_with_notifications(receive).await?;
-    let (client, timeout) = (&connection.client, connector.options.timeout);
+    let client = &connection.client;
+    let timeout = connector.options.timeout;
     let (process, is_direct) = within(timeout, session(client)).await?;
     // A pooler in session mode may have no connection left for the test.
     if !is_direct && matches!(within(timeout, is_shared(connector, client, process)).await, Ok(true)) {

@@ -93,7 +93,8 @@ impl ProviderLookups {
             refused: BoundedMap::new(REFUSED_BYTES_MAX),
             pending: HashMap::default(),
         };
-        let (outbound, tasks) = (Arc::clone(&tools.functions), Arc::clone(&tools.tasks));
+        let outbound = Arc::clone(&tools.functions);
+        let tasks = Arc::clone(&tools.tasks);
         Arc::new(Self { state: Mutex::new(state), turns: Semaphore::new(CALLS_MAX), outbound, tasks })
     }
 
@@ -173,7 +174,8 @@ impl ProviderLookups {
             OutboundError::Busy => AuthFailure::Busy,
             other => AuthFailure::Provider(other.to_string()),
         })?;
-        let (status, received_s) = (reply.status, clock.now_s());
+        let status = reply.status;
+        let received_s = clock.now_s();
         let body = match (status.as_u16(), serde_json::from_slice::<Doc>(&reply.body).ok()) {
             (200, Some(doc)) if doc.get("active") == Some(&Value::Bool(false)) => Err("not active".to_owned()),
             (200, Some(doc)) => Ok(Arc::new(doc)),

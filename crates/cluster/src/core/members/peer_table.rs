@@ -119,7 +119,8 @@ impl PeerTable {
             // A write may still wait for the confirmation of transactions that arrived over the replaced connection.
             let awaited = peer.connection.take().and_then(|replaced| replaced.awaited);
             let connection = peer.connection.insert(PeerConnection::new(incarnation, now_ms));
-            (connection.awaited, connection.unsent_removals) = (awaited, unsent_removals);
+            connection.awaited = awaited;
+            connection.unsent_removals = unsent_removals;
             peer.has_sent_leave = false;
             peer.frame_received(now_ms);
         }
@@ -182,7 +183,10 @@ impl PeerTable {
             return;
         }
         if known == Some(hello.incarnation) {
-            return self.peer_mut(&hello.node_id).into_iter().for_each(|peer| peer.gossip_received(now_ms));
+            if let Some(peer) = self.peer_mut(&hello.node_id) {
+                peer.gossip_received(now_ms);
+            }
+            return;
         }
         let node_id = hello.node_id.clone();
         self.removals.cancel(&node_id);

@@ -70,7 +70,9 @@ impl ReplicaPeer {
         self.wants_relay = extension(&heartbeat.extensions, RELAY_REQUEST).is_some();
         // A version vector that arrived over another stream may be newer than this heartbeat.
         if heartbeat.revision >= self.revision && heartbeat.digest != self.digest {
-            (self.revision, self.digest, self.vector) = (heartbeat.revision, heartbeat.digest, None);
+            self.revision = heartbeat.revision;
+            self.digest = heartbeat.digest;
+            self.vector = None;
         }
         let differs = self.revision < own && self.vector.is_none() && !is_own(self.digest);
         self.differs_since_ms = if differs { self.differs_since_ms.or(Some(now_ms)) } else { None };
@@ -86,7 +88,8 @@ impl ReplicaPeer {
     pub fn set_vector(&mut self, vector: &VersionVector) {
         let revision = vector.revision();
         if revision >= self.revision {
-            (self.revision, self.digest) = (revision, vector.digest());
+            self.revision = revision;
+            self.digest = vector.digest();
             self.vector = Some(vector.clone());
             self.differs_since_ms = None;
         }
@@ -136,7 +139,8 @@ impl ReplicaPeer {
 
     /// Records that a pull was sent to the peer.
     pub fn pull_sent(&mut self, now_ms: u64) {
-        (self.pulled_ms, self.revision_at_pull) = (now_ms, self.revision);
+        self.pulled_ms = now_ms;
+        self.revision_at_pull = self.revision;
     }
 
     pub fn revision_at_pull(&self) -> Revision {
@@ -148,7 +152,8 @@ impl ReplicaPeer {
     pub fn pull_answered(&mut self, useful: bool, now_ms: u64) -> u32 {
         self.response_ms = Some(now_ms.saturating_sub(self.pulled_ms));
         if useful {
-            (self.failures, self.useless_answers) = (0, 0);
+            self.failures = 0;
+            self.useless_answers = 0;
         } else {
             self.pull_failed(now_ms);
             self.useless_answers += 1;

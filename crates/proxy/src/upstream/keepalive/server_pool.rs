@@ -248,7 +248,8 @@ impl<C> ServerPool<C> {
         self.drop_useless(now, wanted > 0, room.is_scarce);
         let spares = self.missing(wanted.saturating_sub(in_use + self.opening), now).min(room.spares.unwrap_or(0));
         if spares > 0 {
-            (self.opening, self.warming) = (self.opening + spares, Warming::Running { has_probed: true });
+            self.opening += spares;
+            self.warming = Warming::Running { has_probed: true };
         }
         let youngest = self.idle.back().map_or(Duration::MAX, |idle| idle.seen_open);
         let interval = if wanted > 0 { Duration::ZERO } else { youngest / 8 };
@@ -291,7 +292,8 @@ impl<C> ServerPool<C> {
 
     /// Looks which connections are open, and learns from that.
     fn observe(&mut self, now: Instant, mut is_open: impl FnMut(&mut C) -> bool) {
-        let (mut open, mut closed) = (Vec::new(), Vec::new());
+        let mut open = Vec::new();
+        let mut closed = Vec::new();
         self.idle.retain_mut(|idle| {
             let is_open = is_open(&mut idle.connection);
             if !is_open {
@@ -310,7 +312,9 @@ impl<C> ServerPool<C> {
             true
         });
         let mut times = self.times.locked();
-        open.into_iter().for_each(|(age, is_spare)| times.record_open(age, is_spare));
+        for (age, is_spare) in open {
+            times.record_open(age, is_spare);
+        }
         for (seen_open, is_spare, was_usable) in closed {
             record_close(&mut times, seen_open, is_spare);
             if was_usable {

@@ -27,7 +27,8 @@ impl LocatedHost {
     /// Sets the current addresses. Returns whether their places have to be searched now.
     pub(super) fn needs_search(&mut self, addresses: &Arc<[HostAddress]>, now: Instant) -> bool {
         if self.addresses != *addresses {
-            (self.addresses, self.searched) = (Arc::clone(addresses), None);
+            self.addresses = Arc::clone(addresses);
+            self.searched = None;
             self.retain_current();
         }
         let is_whole = |place: &AddressPlace| place.region.is_some() && place.machine.is_some();

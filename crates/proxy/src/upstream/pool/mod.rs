@@ -108,12 +108,14 @@ impl ConnectionPool {
         now: Instant,
     ) -> PoolOffer {
         self.drop_if_suspended();
+
         let mut servers = self.servers.borrow_mut();
         let server = match servers.get_mut(key) {
             Some(server) => server,
             None => servers.entry(key.clone()).or_insert(self.new_server(key, now)),
         };
         server.recipe.update(usage);
+
         let mut pool = server.pool.borrow_mut();
         pool.begin_request(usage.tags, Rc::weak_count(&server.pool));
         match may_reuse.then(|| pool.take(now, |connection| connection.is_open())).flatten() {
@@ -132,7 +134,8 @@ impl ConnectionPool {
     /// Adds a connection that is ready for another request. Closes it if the limits do not allow keeping it.
     #[inline(always)]
     pub(super) fn put(self: &Rc<Self>, connection: Box<Http1Connection>) {
-        let (requests, response) = (connection.requests(), connection.response_times());
+        let requests = connection.requests();
+        let response = connection.response_times();
         if let Some(pool) = connection.home.upgrade().filter(|_| requests < self.requests_max) {
             pool.borrow_mut().put(connection, response, requests > 1);
             if self.sweeper.get() != Sweeper::Busy {
@@ -145,7 +148,10 @@ impl ConnectionPool {
     pub(super) fn close_longest_idle(&self) -> bool {
         let servers = self.servers.borrow();
         let idle = servers.values().filter_map(|server| Some((server, server.pool.borrow().longest_idle_since()?)));
-        idle.min_by_key(|(_, since)| *since).map(|(server, _)| server.pool.borrow_mut().close_longest_idle()).is_some()
+        let Some((server, _)) = idle.min_by_key(|(_, since)| *since) else { return false };
+
+        server.pool.borrow_mut().close_longest_idle();
+        true
     }
 
     /// Cancels the unfinished spares of the first server that has any. Returns false if no server has.
@@ -187,24 +193,29 @@ impl ConnectionPool {
     fn sweep(self: &Rc<Self>, now: Instant) -> Option<Duration> {
         self.drop_if_suspended();
         self.resources.counts().ready.fetch_add(self.unreported.take(), Relaxed);
-        let (mut servers, is_scarce) = (self.servers.borrow_mut(), SOCKETS.is_scarce());
+
+        let mut servers = self.servers.borrow_mut();
+        let is_scarce = SOCKETS.is_scarce();
         let spares: usize = servers.values().map(|server| server.pool.borrow().spares()).sum();
         let mut spares_left = WORKER_SPARES_MAX.saturating_sub(spares);
-        for (key, server) in servers.iter_mut().filter(|(_, it)| it.pool.borrow().sweep_at(now) <= now) {
+
+        for (key, server) in servers.iter_mut().filter(|(_, server)| server.pool.borrow().sweep_at(now) <= now) {
             let spares = self.resources.room_for_spares(&server.recipe).map(|files| files.min(spares_left));
             if spares.is_none() {
                 server.cancel_openings();
             }
-            let (Server { pool, recipe, openings }, room) = (&*server, SweepRoom { spares, is_scarce });
-            let wanted = pool.borrow_mut().sweep(now, Rc::weak_count(pool), room, |connection| connection.is_open());
+
+            let connections = Rc::weak_count(&server.pool);
+            let room = SweepRoom { spares, is_scarce };
+            let wanted = server.pool.borrow_mut().sweep(now, connections, room, |connection| connection.is_open());
             spares_left -= wanted;
+
             for _ in 0..wanted {
-                let (resources, home) = (Rc::clone(&self.resources), Rc::downgrade(pool));
-                let (permit, limits) =
-                    (resources.connection_count.permit(), (recipe.connect_timeout, openings.clone()));
-                tokio::task::spawn_local(open_spare(resources, key.clone(), limits, permit, home));
+                let spare = PlannedSpare::new(&self.resources, key, server);
+                tokio::task::spawn_local(spare.open());
             }
         }
+
         servers.retain(|_, server| Rc::weak_count(&server.pool) > 0);
         servers.values().map(|server| server.pool.borrow().sweep_at(now).saturating_duration_since(now)).min()
     }
@@ -216,7 +227,11 @@ async fn keep_sweeping(pool: Weak<ConnectionPool>, stirred: Rc<Notify>) {
     loop {
         tokio::time::sleep(shortest).await;
         let Some(pool) = pool.upgrade() else { return };
-        let Some(pause) = pool.sweep(Instant::now()) else { return pool.sweeper.set(Sweeper::Absent) };
+        let Some(pause) = pool.sweep(Instant::now()) else {
+            pool.sweeper.set(Sweeper::Absent);
+            return;
+        };
+
         if pause > shortest {
             pool.sweeper.set(Sweeper::Resting);
             drop(pool);
@@ -225,28 +240,53 @@ async fn keep_sweeping(pool: Weak<ConnectionPool>, stirred: Rc<Notify>) {
     }
 }
 
-/// Opens a spare and adds it to its pool. A failure concerns neither the health of the address nor its retries.
-async fn open_spare(
+/// A spare that a pool has asked for.
+struct PlannedSpare {
     resources: Rc<PoolResources>,
     key: ConnectionKey,
-    (timeout, cancel): (Duration, CancellationToken),
+    connect_timeout: Duration,
+    cancel: CancellationToken,
+    /// `None` if the worker may open no further connection.
     permit: Option<UpstreamPermit>,
     home: ConnectionHome,
-) {
-    let mut opened = None;
-    if let Some(permit) = permit {
-        resources.counts().spares.fetch_add(1, Relaxed);
-        match cancel.run_until_cancelled(within(timeout, open_kept(&resources.tls, &key, None))).await {
-            Some(Ok((stream, time))) => {
-                opened = Some((Box::new(Http1Connection::new(home.clone(), stream, permit)), time))
-            }
-            Some(Err(error)) => {
-                tracing::debug!(address = %key.address, reason = error.reason, "cannot open spare connection")
-            }
-            None => return home.upgrade().into_iter().for_each(|pool| pool.borrow_mut().spare_cancelled()),
+}
+
+impl PlannedSpare {
+    fn new(resources: &Rc<PoolResources>, key: &ConnectionKey, server: &Server) -> Self {
+        Self {
+            resources: Rc::clone(resources),
+            key: key.clone(),
+            connect_timeout: server.recipe.connect_timeout,
+            cancel: server.openings.clone(),
+            permit: resources.connection_count.permit(),
+            home: Rc::downgrade(&server.pool),
         }
     }
-    if let Some(pool) = home.upgrade() {
-        pool.borrow_mut().spare_opened(opened, Instant::now());
+
+    /// Opens the spare and adds it to its pool. A failure concerns neither the health of the address nor its retries.
+    async fn open(self) {
+        let Self { resources, key, connect_timeout, cancel, permit, home } = self;
+        let Some(permit) = permit else {
+            if let Some(pool) = home.upgrade() {
+                pool.borrow_mut().spare_opened(None, Instant::now());
+            }
+            return;
+        };
+
+        resources.counts().spares.fetch_add(1, Relaxed);
+        let outcome = cancel.run_until_cancelled(within(connect_timeout, open_kept(&resources.tls, &key, None))).await;
+
+        let Some(pool) = home.upgrade() else { return };
+        match outcome {
+            Some(Ok((stream, time))) => {
+                let connection = Box::new(Http1Connection::new(home, stream, permit));
+                pool.borrow_mut().spare_opened(Some((connection, time)), Instant::now());
+            }
+            Some(Err(error)) => {
+                tracing::debug!(address = %key.address, reason = error.reason, "cannot open spare connection");
+                pool.borrow_mut().spare_opened(None, Instant::now());
+            }
+            None => pool.borrow_mut().spare_cancelled(),
+        }
     }
 }
