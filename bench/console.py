@@ -15,19 +15,24 @@ import os
 import re
 import secrets
 import statistics
-import subprocess
 import sys
 import threading
 import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from launcher import Process, start_node, wait_until
+
 REGIONS = (
     "fra iad syd ams arn atl bog bom bos cdg den dfw ewr eze gdl gig gru hkg jnb lax lhr mad mia nrt ord otp phx qro "
     "scl sea sin sjc waw yul yyz"
 )
 PAGES = ["/console", "/console/limits", "/console/traffic", "/console/upstreams"]
-FIRST_LOAD_BYTES_MAX, CLUSTER_PAGE_MS_MAX, CPU_PERCENT_MAX = 150_000, 50, 2
+FIRST_LOAD_BYTES_MAX = 150_000
+CLUSTER_PAGE_MS_MAX = 50
+CPU_PERCENT_MAX = 2
+# Maximum time in seconds until a node has joined, and until all routes had a request.
+PREPARATION_S = 300
 
 
 def configuration(routes: int) -> str:
@@ -41,7 +46,7 @@ def configuration(routes: int) -> str:
     return json.dumps({"_format_version": "3.0", "services": services, "plugins": plugins})
 
 
-def start_node(program: str, folder: Path, number: int, first_port: int, secret: str) -> subprocess.Popen[bytes]:
+def start_member(program: str, folder: Path, number: int, first_port: int, secret: str) -> Process:
     """A node uses three consecutive ports: for the proxy, the Admin API and the cluster."""
     port, regions = first_port + 3 * number, REGIONS.split()
     settings = {
@@ -59,8 +64,7 @@ def start_node(program: str, folder: Path, number: int, first_port: int, secret:
         "nginx_worker_processes": 1,
         "drain_delay": 0,
     } | dict.fromkeys(["status_listen", "proxy_access_log", "admin_access_log"], "off")
-    environment = {f"TIDEGATE_{name.upper()}": str(value) for name, value in settings.items()}
-    return subprocess.Popen([program, "start"], env=environment, stderr=subprocess.DEVNULL)
+    return start_node(program, settings, log=folder / f"{number}.log")
 
 
 def get(connection: http.client.HTTPConnection, path: str, /, **headers: str) -> http.client.HTTPResponse:
@@ -75,21 +79,18 @@ def connect(port: int) -> http.client.HTTPConnection:
     return http.client.HTTPConnection("127.0.0.1", port, timeout=60)
 
 
-def wait_for_members(port: int, count: int) -> None:
-    for _ in range(600):
-        with contextlib.suppress(ConnectionError):
-            if sum(node["state"] == "alive" for node in json.load(get(connect(port), "/cluster"))["nodes"]) == count:
-                return
-        time.sleep(0.5)
-    sys.exit(f"{count} nodes did not form a cluster in five minutes")
+def wait_for_members(newest: Process, port: int, count: int) -> None:
+    def alive() -> int:
+        return sum(node["state"] == "alive" for node in json.load(get(connect(port), "/cluster"))["nodes"])
+
+    newest.wait_until(lambda: alive() == count, f"{count} nodes form a cluster", PREPARATION_S)
 
 
 def wait_for_requests(port: int, count: int) -> None:
-    for _ in range(60):
-        time.sleep(5)
-        if json.load(get(connect(port), "/cluster/traffic/timeline?window=900"))["total"]["requests"] >= count:
-            return
-    sys.exit(f"the nodes did not serve {count} requests in five minutes")
+    def served() -> int:
+        return int(json.load(get(connect(port), "/cluster/traffic/timeline?window=900"))["total"]["requests"])
+
+    wait_until(lambda: served() >= count, f"the nodes serve {count} requests", interval_s=5, limit_s=PREPARATION_S)
 
 
 def send_requests(ports: list[int], routes: int, per_s: int) -> None:
@@ -186,9 +187,9 @@ def main() -> int:
         folder, secret, nodes = Path(name), secrets.token_hex(32), []
         (folder / "routes.json").write_text(configuration(options.routes))
         for number in range(options.nodes):
-            nodes.append(stack.enter_context(start_node(options.program, folder, number, options.port, secret)))
+            nodes.append(stack.enter_context(start_member(options.program, folder, number, options.port, secret)))
             stack.callback(nodes[-1].kill)
-            wait_for_members(options.port + 1, number + 1)
+            wait_for_members(nodes[-1], options.port + 1, number + 1)
         proxies = [options.port + 3 * number for number in range(options.nodes)]
         threading.Thread(target=send_requests, args=[proxies, options.routes, options.rate], daemon=True).start()
         wait_for_requests(options.port + 1, options.routes)

@@ -9,7 +9,6 @@ import argparse
 import http.client
 import json
 import os
-import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -17,7 +16,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Barrier
 
-RATIO_MAX, WRITERS, START_S, FILL_S = 1.3, 10, 60, 600
+from launcher import start_node
+
+RATIO_MAX = 1.3
+WRITERS = 10
+FILL_S = 600
 
 
 def cpu_s(pid: int) -> float:
@@ -38,36 +41,27 @@ def write(port: int, service: int, count: int, rate: float | None = None) -> Non
             raise ConnectionError(f"status {response.status}: {text!r}")
 
 
-def wait_until_writable(port: int) -> None:
-    deadline = time.monotonic() + START_S
-    while True:
-        try:
-            return write(port, 0, 1)
-        except ConnectionError:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.1)
+def accepts_a_write(port: int) -> bool:
+    write(port, 0, 1)
+    return True
 
 
 def measure(program: str, database_url: str | None, port: int, filled: Barrier, options: argparse.Namespace) -> float:
     """Returns the CPU time of the node for one write, in milliseconds."""
-    with TemporaryDirectory() as prefix:
-        settings = {"prefix": prefix, "admin_listen": f"127.0.0.1:{port}", "drain_delay": "0"}
+    with TemporaryDirectory() as folder:
+        settings = {"prefix": f"{folder}/prefix", "admin_listen": f"127.0.0.1:{port}", "drain_delay": "0"}
         settings |= {"proxy_listen": f"127.0.0.1:{port + 1}", "status_listen": "off"}
         settings |= {"database": "postgres", "database_url": database_url} if database_url else {}
-        environment = {f"TIDEGATE_{name.upper()}": value for name, value in settings.items()}
-        command, quiet = [program, "start", "--run-migrations"], subprocess.DEVNULL
-        with subprocess.Popen(command, env=environment, stdout=quiet, stderr=quiet) as node:
-            try:
-                wait_until_writable(port)
-                with ThreadPoolExecutor(WRITERS) as pool:
-                    list(pool.map(lambda one: write(port, one, options.fill // WRITERS), range(WRITERS)))
-                filled.wait()
-                before = cpu_s(node.pid)
-                write(port, 0, options.writes, options.rate)
-                return (cpu_s(node.pid) - before) * 1000 / int(options.writes)
-            finally:
-                node.terminate()
+
+        with start_node(program, settings, "--run-migrations", log=Path(folder, "log")) as node:
+            node.wait_until(lambda: accepts_a_write(port), "the node accepts a write")
+            with ThreadPoolExecutor(WRITERS) as pool:
+                list(pool.map(lambda one: write(port, one, options.fill // WRITERS), range(WRITERS)))
+            filled.wait()
+
+            before = cpu_s(node.pid)
+            write(port, 0, options.writes, options.rate)
+            return (cpu_s(node.pid) - before) * 1000 / int(options.writes)
 
 
 def main() -> int:

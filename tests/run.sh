@@ -287,7 +287,7 @@ lint_other_languages() {
     if [ -x "$venv/bin/ruff" ]; then
         check "lints of Python (ruff)" "$venv/bin/ruff" check --no-cache
         check "format of Python (ruff)" "$venv/bin/ruff" format --no-cache --check
-        mapfile -t scripts < <(find bench crates -name target -prune -o -name '*.py' -print)
+        mapfile -t scripts < <(find bench crates tests/launcher.py -name target -prune -o -type f -name '*.py' -print)
         check "types of Python (mypy)" "$venv/bin/python" -m mypy --strict --cache-dir /dev/null "${scripts[@]}"
     else
         without_tool "lints and format of Python" "the Python packages cannot be installed"

@@ -4,13 +4,11 @@ import itertools
 import json
 import os
 import shutil
-import socket
-import subprocess
-import time
 from contextlib import ExitStack
 from pathlib import Path
 
-START_S = 60
+from launcher import Process, start_node
+
 PATH = f"{os.environ.get('PATH', '')}:/usr/sbin"
 # The namespace is new, so all ports are free. The port after that of a node is its status listener.
 PORTS = itertools.count(10_000, 2)
@@ -23,18 +21,9 @@ class Processes:
         self.folder, self.stack = folder, stack
 
     def start(self, command: list[str], listens: tuple[str, int], settings: dict[str, str] | None = None) -> None:
-        log_path = self.folder / f"{listens[1]}.log"
-        with log_path.open("w") as log:
-            process = subprocess.Popen(command, env={"PATH": PATH} | (settings or {}), stdout=log, stderr=log)
-        self.stack.enter_context(process)
-        self.stack.callback(process.terminate)
-        deadline = time.monotonic() + START_S
-        while process.poll() is None and time.monotonic() < deadline:
-            with socket.socket() as probe:
-                if probe.connect_ex(listens) == 0:
-                    return
-            time.sleep(0.05)
-        raise RuntimeError(f"{' '.join(command)} does not listen; its log:\n{log_path.read_text()}")
+        host, port = listens
+        process = Process(command, self.folder / f"{port}.log", env={"PATH": PATH} | (settings or {}))
+        self.stack.enter_context(process).wait_for_port(port, host)
 
     def file(self, name: str, text: str) -> str:
         (self.folder / name).write_text(text)
@@ -90,8 +79,8 @@ class Processes:
             "nginx_worker_processes": "2",
             "upstream_warm_connections": warm_connections,
         }
-        environment = {f"TIDEGATE_{name.upper()}": value for name, value in settings.items()}
-        self.start([program, "start"], ("127.0.0.1", port), environment)
+        node = start_node(program, settings, log=self.folder / f"{port}.log")
+        self.stack.enter_context(node).wait_for_port(port)
         return port
 
 

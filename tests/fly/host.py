@@ -4,13 +4,12 @@ import os
 import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Callable
 from pathlib import Path
 
+from launcher import Process, wait_until
+
 FOLDER = "FLY_LOOK_ALIKE_FOLDER"
-# Seconds until a condition must hold. Generous, because the machine may be busy.
-WAIT_LIMIT = 90
 
 
 def isolate() -> Path:
@@ -36,11 +35,9 @@ def run(*command: object, **options) -> str:
     return done.stdout
 
 
-def start(name: str, *command: object, **options) -> subprocess.Popen:
+def start(name: str, *command: object, **options) -> Process:
     """Starts a command whose output is appended to the log `name`."""
-    with log_path(name).open("a") as log:
-        words = [str(word) for word in command]
-        return subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=log, stderr=log, **options)
+    return Process(command, log_path(name), **options)
 
 
 def log_path(name: str) -> Path:
@@ -49,15 +46,7 @@ def log_path(name: str) -> Path:
 
 def wait_for(description: str, condition: Callable[[], object], interval: float = 0.2) -> None:
     """Waits until `condition` returns a true value. An OSError counts as false."""
-    deadline = time.monotonic() + WAIT_LIMIT
-    while True:
-        try:
-            if outcome := condition():
-                return
-        except OSError as error:
-            outcome = error
-        assert time.monotonic() < deadline, f"not within {WAIT_LIMIT} s: {description} (last result: {outcome})"
-        time.sleep(interval)
+    wait_until(condition, description, tolerated=OSError, interval_s=interval)
 
 
 def seconds(duration: str | float) -> float:

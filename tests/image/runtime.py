@@ -8,7 +8,8 @@ import subprocess
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from host import WAIT_LIMIT, run, start, wait_for
+from host import run, start, wait_for
+from launcher import WAIT_S
 from surroundings import Host
 
 NUMBERS = itertools.count(1)
@@ -103,9 +104,7 @@ class Container:
     def execute(self, words: list[str]) -> subprocess.CompletedProcess:
         """Like `docker exec`: runs a command without the entrypoint."""
         enter = ["nsenter", f"--target={self.pid()}", "--net", "--mount", "--pid", "--root"]
-        return subprocess.run(
-            enter + self.as_user(words), check=False, capture_output=True, text=True, timeout=WAIT_LIMIT
-        )
+        return subprocess.run(enter + self.as_user(words), check=False, capture_output=True, text=True, timeout=WAIT_S)
 
     def passes_probe(self, port: int, path: str) -> bool:
         self.pid()
@@ -132,7 +131,7 @@ class Container:
         os.kill(self.pid(), signal.Signals[signal_name or self.image.config["StopSignal"]])
         self.await_end(seconds)
 
-    def await_end(self, seconds: float = WAIT_LIMIT) -> None:
+    def await_end(self, seconds: float = WAIT_S) -> None:
         """The container must end by itself, and without an error."""
         status = self.process.wait(seconds)
         assert status == 0, f"{self.name} ended with status {status}"

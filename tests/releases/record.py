@@ -7,12 +7,13 @@ import http.client
 import json
 import os
 import shutil
-import socket
 import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
+
+from launcher import WAIT_S, environment, free_port, start_node, wait_until
 
 HERE = Path(__file__).resolve().parent
 PKI = HERE.parent / "scenarios" / "pki"
@@ -20,7 +21,6 @@ PKI = HERE.parent / "scenarios" / "pki"
 PG_HOST, PG_PORT = "127.0.9.9", "15432"
 TTL_MAX_S = 100_000_000
 SHORT_TTL_S = 8
-WAIT_MAX_S = 60
 ODD = "zoë 日本 🌊 \"double\" 'single' back\\slash: #not a comment {a} [b] & * ! % $1\ttab\nsecond line \u2028 "
 # Texts that YAML reads as other types unless they are quoted.
 LOOK_ALIKES = ["null", "true", "no", "~", "007", "1e3", "0x1F", "2001-12-14", "- a", " blank "]
@@ -43,7 +43,7 @@ class Node:
     def __init__(self, program, prefix, **settings):
         self.program, self.prefix = program, prefix
         self.admin, self.proxy = free_port(), free_port()
-        settings |= {
+        self.settings = settings | {
             "prefix": prefix,
             "admin_listen": f"127.0.0.1:{self.admin}",
             "proxy_listen": f"127.0.0.1:{self.proxy}",
@@ -53,20 +53,22 @@ class Node:
             "admin_access_log": "off",
             "log_level": "error",
         }
-        self.env = {f"TIDEGATE_{name.upper()}": str(value) for name, value in settings.items()}
 
     def run(self, *words):
-        subprocess.run([self.program, *words], env=self.env, check=True)
+        subprocess.run([self.program, *words], env=environment(self.settings), check=True)
 
     @contextlib.contextmanager
     def running(self):
-        process = subprocess.Popen([self.program, "start"], env=self.env)
-        try:
-            wait_until(lambda: call(self.admin, "GET", "/")[0] == 200)
+        with start_node(self.program, self.settings) as process:
+            process.wait_until(lambda: call(self.admin, "GET", "/")[0] == 200, "the Admin API responds")
             yield process
-        finally:
-            process.terminate()
-            process.wait()
+
+    @contextlib.contextmanager
+    def serving(self):
+        """Like `running`, and also waits for the proxy."""
+        with self.running() as process:
+            process.wait_until(lambda: call(self.proxy, "GET", "/")[0] == 404, "the proxy responds")
+            yield process
 
     def create(self, path, **entity):
         """Returns the new entity, or None if the release lacks its kind or plugin."""
@@ -78,27 +80,12 @@ class Node:
         return body
 
 
-def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return listener.getsockname()[1]
-
-
 def call(port, method, path, body=None, headers=None):
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_MAX_S)) as connection:
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=WAIT_S)) as connection:
         headers = (headers or {}) | ({"Content-Type": "application/json"} if body else {})
         connection.request(method, path, body and json.dumps(body), headers)
         response = connection.getresponse()
         return response.status, json.loads(response.read() or "null")
-
-
-def wait_until(condition):
-    deadline = time.monotonic() + WAIT_MAX_S
-    while True:
-        with contextlib.suppress(ConnectionError):
-            if condition():
-                return
-        assert time.monotonic() < deadline, "the node does not reach the expected state"
-        time.sleep(0.1)
 
 
 def pem(name):
@@ -220,7 +207,7 @@ def write_listing(node, requests, path):
     def lines(items):
         return "[\n" + ",\n".join(json.dumps(item, ensure_ascii=False) for item in items) + "\n]"
 
-    wait_until(lambda: all(map(has_status, requests)))
+    wait_until(lambda: all(map(has_status, requests)), "each request gets its status", tolerated=ConnectionError)
     listed_at = int(time.time())
     pages = {name: call(node.admin, "GET", name) for name in LISTS}
     # The uses of keys are no part of the configuration; record_whole.py records them.
@@ -308,8 +295,7 @@ def limited_routes(limits):
 
 def configure(node, config):
     """Writes the result of `limited_routes`. Not by `db_import`, which puts the name of this host into the history."""
-    with node.running():
-        wait_until(lambda: call(node.proxy, "GET", "/")[0] == 404)
+    with node.serving():
         for route in config["routes"]:
             node.create("/routes", name=route["name"], paths=route["paths"])
             node.create(f"/routes/{route['name']}/plugins", **route["plugins"][0])
@@ -322,8 +308,7 @@ def configure(node, config):
 def use_limits(node, limits, folder):
     """Uses and corrects the limits in two processes, and writes how many requests remain."""
     for corrects in (True, False):
-        with node.running():
-            wait_until(lambda: call(node.proxy, "GET", "/")[0] == 404)
+        with node.serving():
             for route in limits:
                 for consumer in ["ann"] * 7 + ["bob"] * 3:
                     assert call(node.proxy, "GET", f"/{route}", headers={"apikey": consumer})[0] == 503

@@ -13,19 +13,8 @@ import time
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
-from record import (
-    HERE,
-    PG_HOST,
-    PG_PORT,
-    WAIT_MAX_S,
-    Node,
-    call,
-    compress,
-    dump,
-    free_port,
-    postgres,
-    wait_until,
-)
+from launcher import WAIT_S, free_port
+from record import HERE, PG_HOST, PG_PORT, Node, call, compress, dump, postgres
 
 # tests/node/storage/releases/whole.rs has the same address.
 PROVIDER = (PG_HOST, 15433)
@@ -80,7 +69,7 @@ def token(key, purpose, **claims):
 
 def browse(node, method, path, cookie=""):
     """Returns the arguments of the redirect, and the cookies that the response sets."""
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.proxy, timeout=WAIT_MAX_S)) as connection:
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.proxy, timeout=WAIT_S)) as connection:
         connection.request(method, path, headers={"Cookie": cookie})
         response = connection.getresponse()
     assert response.status < 400, (path, response.status)
@@ -216,8 +205,7 @@ def ask_about_rollouts(talk, has_crashed):
 
 def record(node, work, folder, save_database, *, crashes):
     key = work / "provider.key"
-    with provider(key), node.running():
-        wait_until(lambda: call(node.proxy, "GET", "/")[0] == 404)
+    with provider(key), node.serving():
         create_plans(node)
         use_plans(node)
         kept, ended = create_sessions(node)
@@ -225,8 +213,7 @@ def record(node, work, folder, save_database, *, crashes):
         node.create("/services", name="orders", url="http://127.0.0.1:9", tags=["team"])
         assert call(node.admin, "PATCH", "/services/orders", {"port": 10}, tokens["team"])[0] == 200
 
-    with node.running() as process:
-        wait_until(lambda: call(node.proxy, "GET", "/")[0] == 404)
+    with node.serving() as process:
         use_plans(node)
         create_rollouts(node)
         time.sleep(SAVED_WITHIN_S)
@@ -241,8 +228,7 @@ def record(node, work, folder, save_database, *, crashes):
     save_database()
 
     talk = Conversation(node)
-    with node.running():
-        wait_until(lambda: call(node.proxy, "GET", "/")[0] == 404)
+    with node.serving():
         ask_about_usage(talk, crashes)
         bearer = {"Authorization": f"Bearer {token(key, 'at+jwt')}"}
         for headers, status in [({"Cookie": kept}, 503), ({"Cookie": ended}, 302), (bearer, 503)]:

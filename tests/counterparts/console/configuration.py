@@ -2,11 +2,9 @@
 
 import json
 import re
-import socket
-import subprocess
 
-from demo import free_port, wait_until
 from harness import HOSTILE_NAMES, Console
+from launcher import free_port
 from playwright.sync_api import Locator, Page, expect
 from round_trip import fill_in, key_pair
 
@@ -190,20 +188,15 @@ def check_a_new_password_and_a_membership_are_saved(console: Console) -> None:
 def check_a_declarative_node_lists_its_routes_and_says_why_it_has_no_forms(console: Console) -> None:
     page, main, port = console.page, console.page.locator("main"), free_port()
     routes = [{"name": f"route-{number:03}", "paths": [f"/p{number}/"]} for number in range(120)]
-    variables = {
-        "TIDEGATE_DATABASE": "off",
-        "TIDEGATE_DECLARATIVE_CONFIG_STRING": json.dumps({"_format_version": "3.0", "routes": routes}),
-        "TIDEGATE_ADMIN_LISTEN": f"127.0.0.1:{port}",
-        "TIDEGATE_PROXY_LISTEN": f"127.0.0.1:{free_port()}",
+    settings = {
+        "database": "off",
+        "declarative_config_string": json.dumps({"_format_version": "3.0", "routes": routes}),
+        "admin_listen": f"127.0.0.1:{port}",
+        "proxy_listen": f"127.0.0.1:{free_port()}",
     }
-    arguments = ["start", "-p", str(console.demo.folder / "declarative")]
-    node = console.demo.spawn(arguments, variables, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    node = console.demo.start("declarative", settings)
+    node.wait_for_port(port)
 
-    def listens() -> bool:
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", port)) == 0
-
-    wait_until(listens)
     console.open(f"http://127.0.0.1:{port}/console/config/routes?q=route")
     expect(main).to_contain_text("declarative file")
     expect(main.locator("a.button")).to_have_count(0)

@@ -7,16 +7,12 @@ import os
 import re
 import socket
 import subprocess
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
-# Maximum time for each wait, in seconds. Only a failure takes this long.
-WAIT_S = 90
-# Ports that no other test uses, if a test runs this script.
-SPARE_PORTS = [int(port) for port in os.environ.get("SPARE_PORTS", "").split()]
+from launcher import WAIT_S, Process, free_port, start_node
 
 
 class Region(NamedTuple):
@@ -55,11 +51,14 @@ class Api:
 class Demo:
     def __init__(self, program: str, folder: Path, stack: contextlib.ExitStack) -> None:
         self.program, self.folder, self.stack = program, folder, stack
-        process = self.spawn(["demo"], {"TMPDIR": str(folder)}, stdout=subprocess.PIPE)
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith(("KONG_", "TIDEGATE_"))}
+        process = Process([program, "demo"], env=inherited | {"TMPDIR": str(folder)}, stdout=subprocess.PIPE)
+        stack.enter_context(process)
+
         assert process.stdout
         guide = ""
         while "Ctrl-C ends all of it" not in guide:
-            line = process.stdout.readline()
+            line = process.stdout.readline().decode()
             assert line, f"the demo has ended:\n{guide}"
             guide += line
         rows = re.findall(r"(\w+) +proxy \S+:(\d+) +Admin API \S+:(\d+) +process (\d+)", guide)
@@ -75,42 +74,18 @@ class Demo:
         own |= {"proxy_listen": f"127.0.0.1:{proxy}", "admin_listen": f"127.0.0.1:{admin}"}
         file = self.folder / f"{node_id}.conf"
         file.write_text("".join(f"{name} = {value}\n" for name, value in (self.settings | own | settings).items()))
-        with (self.folder / f"{node_id}.log").open("w") as log:
-            arguments = ["start", "-c", str(file), "-p", str(self.folder / node_id)]
-            process = self.spawn(arguments, {}, stdout=log, stderr=log)
 
-        def serves() -> bool:
-            assert process.poll() is None, Path(log.name).read_text()
-            with socket.socket() as probe:
-                return probe.connect_ex(("127.0.0.1", proxy)) == 0
+        node = self.start(node_id, {}, "-c", file)
+        node.wait_for_port(proxy)
+        return Region(proxy, admin, node.pid)
 
-        wait_until(serves)
-        return Region(proxy, admin, process.pid)
-
-    def spawn(self, arguments: list[str], variables: dict[str, str], **streams: Any) -> subprocess.Popen[str]:
-        inherited = {name: value for name, value in os.environ.items() if not name.startswith(("KONG_", "TIDEGATE_"))}
-        process = subprocess.Popen([self.program, *arguments], env=inherited | variables, text=True, **streams)
-        self.stack.enter_context(process)
-        self.stack.callback(process.terminate)
-        return process
+    def start(self, name: str, settings: dict[str, str], *words: object) -> Process:
+        """Starts a node that has its files beside those of the demo, and ends with it."""
+        node = start_node(self.program, settings, "-p", self.folder / name, *words, log=self.folder / f"{name}.log")
+        return self.stack.enter_context(node)
 
 
 @contextlib.contextmanager
 def running(program: str) -> Iterator[Demo]:
     with TemporaryDirectory() as folder, contextlib.ExitStack() as stack:
         yield Demo(program, Path(folder), stack)
-
-
-def free_port(kind: socket.SocketKind = socket.SOCK_STREAM) -> int:
-    if SPARE_PORTS:
-        return SPARE_PORTS.pop()
-    with socket.socket(type=kind) as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
-
-
-def wait_until(condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + WAIT_S
-    while not condition():
-        assert time.monotonic() < deadline, "the condition was not met in time"
-        time.sleep(0.05)

@@ -4,8 +4,8 @@ import re
 import subprocess
 
 from configuration import SECRET, control, press
-from demo import wait_until
 from harness import TOKEN, Console
+from launcher import wait_until
 from playwright.sync_api import expect
 
 

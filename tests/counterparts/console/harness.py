@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from demo import WAIT_S, Api, Demo, free_port
+from demo import Api, Demo
+from launcher import WAIT_S, free_port
 from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Page, expect, sync_playwright
 
 TOKEN, READ_ONLY_TOKEN = "7c1e5a90d3b84f26a0c9e4b7f1d8a352", "e02b6f4c9a1d47d38b5c0f7e2a6d9c14"

@@ -5,8 +5,9 @@ from datetime import datetime
 from urllib.parse import quote
 from zoneinfo import ZoneInfo
 
-from demo import Api, wait_until
+from demo import Api
 from harness import HOSTILE_NAMES, ZONE, Console
+from launcher import wait_until
 from playwright.sync_api import expect
 
 

@@ -3,8 +3,9 @@
 import re
 
 from configuration import press
-from demo import Api, wait_until
+from demo import Api
 from harness import Console
+from launcher import wait_until
 from playwright.sync_api import expect
 
 
