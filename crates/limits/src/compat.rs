@@ -6,18 +6,30 @@ pub mod lock {
     pub use tidegate_base::lock::Lock;
 }
 
+pub mod usage {
+    pub use crate::counter::consumption::{CountQuery as UsageQuery, Meter, NodeCounts as NodeUsage};
+
+    pub mod credits {
+        pub use crate::counter::consumption::credits::{CREDITS_MAX, Credit, CreditRecord, Credits, WindowCredit};
+    }
+
+    pub mod thresholds {
+        pub use crate::counter::consumption::thresholds::{CHECK_MS, Crossing, Outbox, OutboxPoll, Threshold};
+    }
+}
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
 use crate::books::{CountBook, ProcessId, Total, current_counts};
+use crate::counter::consumption::credits::{Credit, Credits};
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{StrictCounters, StrictReading};
-use crate::counter::usage::credits::{Credit, Credits};
 use crate::counter::{
     AnyLimit, AnyPeriod, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period, Window,
 };
-use crate::report::{CounterUsage, of_calendar};
+use crate::report::{CounterSummary, of_calendar};
 use crate::rights::weights::StrictWeights;
 use crate::rights::{Now, Rights, ShareAssignment, StrictFacts};
 use crate::tally::Tally;
@@ -118,7 +130,7 @@ impl StrictCounters {
 #[doc(hidden)]
 impl Tally {
     /// Returns those of `most_used_any` whose period is one of the calendar.
-    pub fn most_used(&self, max: usize, now_ms: u64) -> Vec<CounterUsage> {
+    pub fn most_used(&self, max: usize, now_ms: u64) -> Vec<CounterSummary> {
         of_calendar(self.most_used_any(max, now_ms))
     }
 }
@@ -126,7 +138,7 @@ impl Tally {
 #[doc(hidden)]
 impl Rights {
     /// Returns those of `most_used_any` whose period is one of the calendar.
-    pub fn most_used(&self, max: usize, now: Now) -> Vec<CounterUsage> {
+    pub fn most_used(&self, max: usize, now: Now) -> Vec<CounterSummary> {
         of_calendar(self.most_used_any(max, now))
     }
 

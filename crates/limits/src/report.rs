@@ -1,10 +1,13 @@
-//! The usage of limits and their statistics, in plain values for the Admin API and metrics.
+//! Summaries of counters and the statistics of limits, in plain values for the Admin API and metrics.
 
 use crate::counter::{self, AnyPeriod, Consistency, CounterName, CounterReading, Period};
 
-/// Usage of one limit by one subject in the current window.
+#[doc(hidden)]
+pub use crate::report::CounterSummary as CounterUsage;
+
+/// The counts of one subject for one limit in the current window.
 #[derive(Clone, Debug, PartialEq)]
-pub struct CounterUsage<P = Period> {
+pub struct CounterSummary<P = Period> {
     /// Keyed hash that identifies the counter in frames between nodes.
     pub key: u64,
     pub period: P,
@@ -30,8 +33,8 @@ pub struct CounterUsage<P = Period> {
     pub name: Option<CounterName>,
 }
 
-impl<P: Copy + Into<AnyPeriod>> CounterUsage<P> {
-    /// Returns the usage by this node alone, without the counts of peers.
+impl<P: Copy + Into<AnyPeriod>> CounterSummary<P> {
+    /// Returns the summary of this node alone, without the counts of peers.
     pub fn from_reading(reading: &CounterReading<P>, name: Option<CounterName>) -> Self {
         let remaining = if reading.has_refusals { 0 } else { reading.limit.saturating_sub(reading.own) };
         Self {
@@ -55,23 +58,23 @@ impl<P: Copy + Into<AnyPeriod>> CounterUsage<P> {
         (self.own + self.remote) as f64 / self.limit.max(1) as f64
     }
 
-    pub fn with_period<Q>(self, period: Q) -> CounterUsage<Q> {
+    pub fn with_period<Q>(self, period: Q) -> CounterSummary<Q> {
         let Self { key, period: _, window_start_s, limit, own, remote, forecast, remaining, sources, strict, name } =
             self;
-        CounterUsage { key, period, window_start_s, limit, own, remote, forecast, remaining, sources, strict, name }
+        CounterSummary { key, period, window_start_s, limit, own, remote, forecast, remaining, sources, strict, name }
     }
 }
 
 /// Returns the counters whose period is one of the calendar.
-pub fn of_calendar(rows: Vec<CounterUsage<AnyPeriod>>) -> Vec<CounterUsage> {
+pub fn of_calendar(rows: Vec<CounterSummary<AnyPeriod>>) -> Vec<CounterSummary> {
     rows.into_iter().filter_map(|row| row.period.calendar().map(|period| row.with_period(period))).collect()
 }
 
 /// Sorts counters by the used fraction of their limit, largest first, and keeps the first `max`. Counters with the same
 /// fraction are sorted by their number of requests, largest first.
-pub fn keep_most_used<P: Copy + Into<AnyPeriod>>(rows: &mut Vec<CounterUsage<P>>, max: usize) {
-    let by_fraction = |a: &CounterUsage<P>, b: &CounterUsage<P>| b.used_fraction().total_cmp(&a.used_fraction());
-    let by_hits = |a: &CounterUsage<P>, b: &CounterUsage<P>| (b.own + b.remote).cmp(&(a.own + a.remote));
+pub fn keep_most_used<P: Copy + Into<AnyPeriod>>(rows: &mut Vec<CounterSummary<P>>, max: usize) {
+    let by_fraction = |a: &CounterSummary<P>, b: &CounterSummary<P>| b.used_fraction().total_cmp(&a.used_fraction());
+    let by_hits = |a: &CounterSummary<P>, b: &CounterSummary<P>| (b.own + b.remote).cmp(&(a.own + a.remote));
     rows.retain(|row| row.limit != counter::AUXILIARY_LIMIT);
     rows.sort_by(|a, b| by_fraction(a, b).then(by_hits(a, b)).then(a.key.cmp(&b.key)));
     rows.truncate(max);

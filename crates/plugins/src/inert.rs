@@ -3,19 +3,19 @@
 use tidegate_entity::declare::inert::InertValues::{Any, Declared, Elements, Unset, When};
 use tidegate_entity::declare::inert::{InertFields, InertValues, is_blank};
 
-type Places = &'static [(&'static str, &'static str)];
+type ConfigPaths = &'static [(&'static str, &'static str)];
 
 /// The records that describe a language model.
-const MODELS: Places = &[
+const MODELS: ConfigPaths = &[
     ("ai-proxy", "config"),
     ("ai-proxy-advanced", "config.targets[]"),
     ("ai-request-transformer", "config.llm"),
     ("ai-response-transformer", "config.llm"),
 ];
-const REWRITING_MODELS: Places = MODELS.split_at(2).1;
-const OPENTELEMETRY: Places = &[("opentelemetry", "config")];
-const LAMBDA: Places = &[("aws-lambda", "config")];
-const SESSION: Places = &[("session", "config")];
+const REWRITING_MODELS: ConfigPaths = MODELS.split_at(2).1;
+const OPENTELEMETRY: ConfigPaths = &[("opentelemetry", "config")];
+const LAMBDA: ConfigPaths = &[("aws-lambda", "config")];
+const SESSION: ConfigPaths = &[("session", "config")];
 
 pub(crate) static FIELDS: &[InertFields] = &[
     fields(
@@ -186,7 +186,7 @@ pub(crate) static FIELDS: &[InertFields] = &[
     fields(&[("datadog", "config")], &["route_name_tag"], Unset("a tag with the name of the route; remove the field")),
 ];
 
-const fn fields(places: Places, names: &'static [&'static str], accepted: InertValues) -> InertFields {
+const fn fields(places: ConfigPaths, names: &'static [&'static str], accepted: InertValues) -> InertFields {
     InertFields { places, names, accepted }
 }
 

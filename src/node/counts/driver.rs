@@ -10,7 +10,7 @@ use tidegate_base::lock::Lock;
 use tidegate_cluster::core::databases::ReadStatus;
 use tidegate_limits::books::CountBook;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::keeper::{BookQuestion, DatabaseReach, Keeper, KeeperInput, KeeperStatus, KeeperTask};
+use tidegate_limits::keeper::{BookQuestion, CountKeeper, DatabaseReach, KeeperInput, KeeperStatus, KeeperTask};
 use tidegate_limits::rights::Now;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{BookQuery, BookReceipt};
@@ -22,9 +22,9 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::node::counts::database::CountDatabase;
 
-/// Owns the `Keeper`. `run` polls it; the start, the stop and the calls of peers reach it through `change`.
+/// Owns the `CountKeeper`. `run` polls it; the start, the stop and the calls of peers reach it through `change`.
 pub(super) struct KeeperDriver {
-    keeper: Arc<tokio::sync::Mutex<Keeper>>,
+    keeper: Arc<tokio::sync::Mutex<CountKeeper>>,
     pub database: CountDatabase,
     live: Arc<LiveSnapshot>,
     pub clock: KeeperClock,
@@ -49,7 +49,12 @@ impl KeeperClock {
 }
 
 impl KeeperDriver {
-    pub(super) fn new(keeper: Keeper, database: CountDatabase, live: Arc<LiveSnapshot>, clock: KeeperClock) -> Self {
+    pub(super) fn new(
+        keeper: CountKeeper,
+        database: CountDatabase,
+        live: Arc<LiveSnapshot>,
+        clock: KeeperClock,
+    ) -> Self {
         let (keeper, status) = (Arc::new(tokio::sync::Mutex::new(keeper)), watch::Sender::default());
         let (error, is_merge_due, changed) = Default::default();
         Self { keeper, database, live, clock, status, error, is_merge_due, changed }
@@ -58,7 +63,7 @@ impl KeeperDriver {
     /// Runs `work` on a thread that may block, and has the keeper polled. `None` if it panics, or if the runtime stops.
     pub(super) async fn change<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut Keeper, Now) -> T + Send + 'static,
+        work: impl FnOnce(&mut CountKeeper, Now) -> T + Send + 'static,
     ) -> Option<T> {
         let (mut keeper, clock) = (self.keeper.clone().lock_owned().await, self.clock.clone());
         let result = tokio::task::spawn_blocking(move || work(&mut keeper, clock.now())).await.ok();

@@ -10,7 +10,7 @@ use tidegate_cluster::core::members::MemberEvent;
 use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_limits::counter::{CounterOptions, Counters};
-use tidegate_limits::keeper::{Keeper, KeeperInput, KeeperPeer, LoadedCounts, PolicyPeriods, StartWait};
+use tidegate_limits::keeper::{CountKeeper, KeeperInput, KeeperPeer, LoadedCounts, PolicyPeriods, StartWait};
 use tidegate_limits::places::{PeerPlaces, Place};
 use tidegate_limits::rights::{
     Now, PROMISE, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StoredLeases,
@@ -60,7 +60,7 @@ pub struct LimitProcess {
     pub counters: Arc<Counters>,
     pub tally: Arc<Mutex<TimedTally>>,
     pub rights: Rights,
-    pub keeper: Keeper,
+    pub keeper: CountKeeper,
     pub metering: Metering,
     pub clock: ClockSync,
     /// The plans by customer; `None` until the node has a configuration.
@@ -139,7 +139,7 @@ impl LimitCluster {
         self.processes[node] = Some(LimitProcess {
             id,
             metering: Metering::new(self, node, &me, counters.clone(), now),
-            keeper: Keeper::new(loaded, &me, has_database, Box::new(host), now),
+            keeper: CountKeeper::new(loaded, &me, has_database, Box::new(host), now),
             incarnation,
             counters,
             tally,

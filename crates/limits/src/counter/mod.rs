@@ -20,6 +20,7 @@ mod atomic;
 pub mod attempt;
 pub mod budget;
 mod calendar;
+pub mod consumption;
 mod dirty_queue;
 mod estimated;
 mod keys;
@@ -40,7 +41,6 @@ mod stats;
 mod stored;
 pub mod strict;
 mod table;
-pub mod usage;
 mod view;
 
 use std::hash::BuildHasher;
@@ -75,22 +75,26 @@ pub use crate::counter::view::CounterName;
 pub use crate::counter::view::CounterReading;
 pub use crate::counter::view::CounterStats;
 pub use crate::counter::view::DrainStatus;
-pub use crate::counter::view::PeerUsage;
+pub use crate::counter::view::PeerCounts;
 pub use crate::counter::view::ScanCursor;
 
+#[doc(hidden)]
+pub use crate::compat::usage;
+#[doc(hidden)]
+pub use crate::counter::view::PeerCounts as PeerUsage;
 #[doc(hidden)]
 pub use crate::places as in_progress;
 
 use crate::counter::admission::hit::HitKind;
 use crate::counter::admission::owners::Reservations;
 use crate::counter::atomic::Counter;
+use crate::counter::consumption::CountQuery;
+use crate::counter::consumption::NodeCounts;
+use crate::counter::consumption::credits::Credits;
+use crate::counter::consumption::thresholds::Outbox;
 use crate::counter::estimated::{EstimatedCounters, RefusingLimits};
 use crate::counter::limit::AdjustedLimits;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
-use crate::counter::usage::NodeUsage;
-use crate::counter::usage::UsageQuery;
-use crate::counter::usage::credits::Credits;
-use crate::counter::usage::thresholds::Outbox;
 use crate::meter::UsageMeter;
 use crate::places::InProgress;
 
@@ -314,9 +318,14 @@ impl Counters {
         Some(CounterHandle { entry, key })
     }
 
-    /// Stores the usage that peers reported for a counter. Returns `false`, and changes nothing, if the counter no
+    /// Stores the counts that peers reported for a counter. Returns `false`, and changes nothing, if the counter no
     /// longer exists, its period is another, the window has not begun, or a later window was published already.
-    pub fn publish<P: Copy + Into<AnyPeriod>>(&self, handle: CounterHandle, usage: &PeerUsage<P>, now_ms: u64) -> bool {
+    pub fn publish<P: Copy + Into<AnyPeriod>>(
+        &self,
+        handle: CounterHandle,
+        usage: &PeerCounts<P>,
+        now_ms: u64,
+    ) -> bool {
         self.estimated
             .table
             .with_period(handle, |counter, period| counter.publish(period, usage, now_ms))
@@ -414,7 +423,7 @@ impl Counters {
     }
 
     /// Returns the counts of this node, without credits, in the order of the query.
-    pub fn node_usage(&self, query: &UsageQuery) -> Vec<NodeUsage> {
+    pub fn node_usage(&self, query: &CountQuery) -> Vec<NodeCounts> {
         query.answer(&self.estimated, &self.strict, &self.in_progress)
     }
 

@@ -59,9 +59,9 @@ pub struct CounterReading<P = Period> {
 /// The numbers of a counter of any period.
 pub type AnyReading = CounterReading<AnyPeriod>;
 
-/// The usage that peers reported for one counter, and the admission mode that follows from it for this node.
+/// The counts that peers reported for one counter, and the admission mode that follows from them for this node.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct PeerUsage<P = Period> {
+pub struct PeerCounts<P = Period> {
     pub window: Window<P>,
     /// Requests that peers have admitted in `window`. A number lower than one published before is ignored.
     pub admitted: u64,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use crate::books::CountBook;
 use crate::keeper::events::{KeeperTask, StoredCounts};
-use crate::keeper::journal::Journal;
+use crate::keeper::replica::BookReplica;
 use crate::rights::Now;
 
 /// First and longest pause in ms after a failure.
@@ -62,20 +62,20 @@ enum Need {
 }
 
 impl DatabaseExchange {
-    pub(super) fn wake_ms(&self, journal: &Journal) -> u64 {
-        let store_ms = if journal.unsent.iter().flatten().next().is_some() { 0 } else { u64::MAX };
+    pub(super) fn wake_ms(&self, replica: &BookReplica) -> u64 {
+        let store_ms = if replica.unsent.iter().flatten().next().is_some() { 0 } else { u64::MAX };
         let probe_ms = if self.is_near { self.probed_ms + PROBE_INTERVAL_MS } else { u64::MAX };
         self.read_due_ms().min(store_ms).min(probe_ms).max(self.free_ms)
     }
 
     /// Returns the task that is due.
-    pub(super) fn next_task(&mut self, journal: &Journal, now: Now) -> Option<KeeperTask> {
-        if now.mono_ms < self.wake_ms(journal) {
+    pub(super) fn next_task(&mut self, replica: &BookReplica, now: Now) -> Option<KeeperTask> {
+        if now.mono_ms < self.wake_ms(replica) {
             return None;
         }
         self.free_ms = now.mono_ms + TASK_MAX_MS;
         // The first read brings the key that the rows are to have.
-        self.storing = journal.unsent.iter().flatten().next().filter(|_| self.has_read).cloned();
+        self.storing = replica.unsent.iter().flatten().next().filter(|_| self.has_read).cloned();
         if let Some(book) = &self.storing {
             return Some(KeeperTask::Store(book.clone()));
         }
@@ -84,12 +84,12 @@ impl DatabaseExchange {
         }
         let replaces = std::mem::take(&mut self.is_merge_due);
         self.merged_ms = replaces.then_some(now.mono_ms).or(self.merged_ms);
-        Some(KeeperTask::Read { rules: journal.rules(now), replaces })
+        Some(KeeperTask::Read { rules: replica.rules(now), replaces })
     }
 
-    pub(super) fn on_stored(&mut self, journal: &mut Journal) {
+    pub(super) fn on_stored(&mut self, replica: &mut BookReplica) {
         self.on_success();
-        if let (Some(stored), Some(unsent)) = (self.storing.take(), &mut journal.unsent) {
+        if let (Some(stored), Some(unsent)) = (self.storing.take(), &mut replica.unsent) {
             unsent.retain(|book| !Arc::ptr_eq(book, &stored));
         }
         self.need = self.need.max(Need::Regular);
@@ -104,20 +104,20 @@ impl DatabaseExchange {
     }
 
     /// Merges the contents of the database, and queues what it lacks. Returns whether it had news.
-    pub(super) fn on_read(&mut self, stored: StoredCounts, journal: &mut Journal, now: Now) -> bool {
+    pub(super) fn on_read(&mut self, stored: StoredCounts, replica: &mut BookReplica, now: Now) -> bool {
         self.on_success();
         let is_first = !std::mem::replace(&mut self.has_read, true);
         self.need = if is_first && stored.book.key.is_none() { Need::Recheck } else { Need::None };
         (self.read_ms, self.read_len) = (now.mono_ms, stored.len);
         (self.probed_ms, self.last_id) = (now.mono_ms, stored.last_id);
         self.has_later_rows = stored.has_later_rows;
-        journal.complete(now);
-        let me = journal.me.id();
-        let lacking = journal.book.beyond(&stored.book, |total| !total.counter.is_local || total.process == me);
+        replica.complete(now);
+        let me = replica.me.id();
+        let lacking = replica.book.beyond(&stored.book, |total| !total.counter.is_local || total.process == me);
         if !lacking.is_empty() || stored.book.key.is_none() && !is_first {
-            journal.queue(lacking, now);
+            replica.queue(lacking, now);
         }
-        journal.learn(vec![stored.book], now)
+        replica.learn(vec![stored.book], now)
     }
 
     pub(super) fn on_failure(&mut self, now_ms: u64) {

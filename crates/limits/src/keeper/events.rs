@@ -69,7 +69,7 @@ pub struct StartWait {
 /// Work that takes time. Its result is a `KeeperInput`.
 #[derive(Debug)]
 pub enum KeeperTask {
-    /// Call a peer, which answers with `Keeper::answer`.
+    /// Call a peer, which answers with `CountKeeper::answer`.
     Ask { node_id: String, incarnation: u64, question: BookQuestion },
     /// Add a row to the database.
     Store(Arc<CountBook>),

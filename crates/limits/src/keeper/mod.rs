@@ -2,7 +2,7 @@
 //! the peers. `books` defines their form.
 //!
 //! All of these hold copies of the same growing totals, so the cure for every lost or late count is the same: compare
-//! regularly (`peers`, `database`), and merge (`journal`).
+//! regularly (`peers`, `database`), and merge (`replica`).
 //!
 //! A state machine: the results of tasks and the time are inputs, and tasks are outputs. It finds the changed counters by
 //! reading the table, so requests do no work for it and never wait.
@@ -10,15 +10,18 @@
 mod database;
 mod digests;
 mod events;
-mod journal;
 mod peers;
 mod policies;
+mod replica;
 
 pub use crate::keeper::events::{
     BookQuestion, DatabaseReach, KeeperHost, KeeperInput, KeeperPeer, KeeperTask, PeerPresence, StartWait, StoredCounts,
 };
-pub use crate::keeper::journal::LoadedCounts;
 pub use crate::keeper::policies::PolicyPeriods;
+pub use crate::keeper::replica::LoadedCounts;
+
+#[doc(hidden)]
+pub use crate::keeper::CountKeeper as Keeper;
 
 use std::collections::VecDeque;
 
@@ -27,8 +30,8 @@ use tidegate_proto::call::CallError;
 use crate::books::{CountBook, CountingProcess};
 use crate::keeper::database::DatabaseExchange;
 use crate::keeper::digests::parts_of;
-use crate::keeper::journal::{Journal, processes_of};
 use crate::keeper::peers::PeerExchange;
+use crate::keeper::replica::{BookReplica, processes_of};
 use crate::rights::Now;
 use crate::tally::TallyIdentity;
 
@@ -40,8 +43,8 @@ const CHECK_INTERVAL_MS: u64 = 10;
 const DATABASE_WAIT_MAX_MS: u64 = 2_000;
 
 /// The counts of long windows of one process, and their exchange with the other copies.
-pub struct Keeper {
-    journal: Journal,
+pub struct CountKeeper {
+    replica: BookReplica,
     peers: PeerExchange,
     database: Option<DatabaseExchange>,
     phase: Phase,
@@ -81,7 +84,7 @@ pub struct KeeperStatus {
     pub is_finished: bool,
 }
 
-impl Keeper {
+impl CountKeeper {
     pub fn new(
         loaded: LoadedCounts,
         me: &TallyIdentity,
@@ -91,11 +94,11 @@ impl Keeper {
     ) -> Self {
         let (is_new_disk, expects_peers) =
             (loaded.book.key.is_none(), has_running_peer(&loaded.book, &me.node_id, now));
-        let mut journal =
-            Journal::new(loaded, CountingProcess::new(&me.node_id, me.incarnation, now.cluster_ms), host, now);
-        journal.unsent = has_database.then(VecDeque::new);
+        let mut replica =
+            BookReplica::new(loaded, CountingProcess::new(&me.node_id, me.incarnation, now.cluster_ms), host, now);
+        replica.unsent = has_database.then(VecDeque::new);
         Self {
-            journal,
+            replica,
             peers: PeerExchange::default(),
             database: has_database.then(DatabaseExchange::default),
             phase: Phase::Starting,
@@ -141,14 +144,14 @@ impl Keeper {
             }
             (KeeperInput::Read(stored), Some(database)) => {
                 if !database.has_read {
-                    self.expects_peers |= has_running_peer(&stored.book, &self.journal.me.node_id, now);
+                    self.expects_peers |= has_running_peer(&stored.book, &self.replica.me.node_id, now);
                     self.inheritance = self.is_new_disk.then(|| stored.book.select(|total| total.counter.is_local));
                 }
-                if database.on_read(stored, &mut self.journal, now) {
+                if database.on_read(stored, &mut self.replica, now) {
                     self.peers.compare_soon(false);
                 }
             }
-            (KeeperInput::Stored, Some(database)) => database.on_stored(&mut self.journal),
+            (KeeperInput::Stored, Some(database)) => database.on_stored(&mut self.replica),
             (KeeperInput::Probed(last_id), Some(database)) => database.on_probed(last_id, now.mono_ms),
             (KeeperInput::Failed, Some(database)) => database.on_failure(now.mono_ms),
             (KeeperInput::MergeDue, Some(database)) => database.request_merge(now.mono_ms),
@@ -159,12 +162,12 @@ impl Keeper {
     /// Does everything that is due, and returns the tasks to begin. Has to be called at `wake_ms`.
     pub fn poll(&mut self, reach: DatabaseReach, now: Now) -> Vec<KeeperTask> {
         self.database.iter_mut().for_each(|database| database.is_near = reach.is_near);
-        if !self.answers.is_empty() && self.journal.learn(std::mem::take(&mut self.answers), now) {
+        if !self.answers.is_empty() && self.replica.learn(std::mem::take(&mut self.answers), now) {
             self.peers.compare_soon(false);
             self.database.iter_mut().for_each(DatabaseExchange::compare_soon);
         }
         if !self.compared.is_empty() {
-            self.journal.digests.on_answer(std::mem::take(&mut self.compared), &self.journal.book);
+            self.replica.digests.on_answer(std::mem::take(&mut self.compared), &self.replica.book);
         }
         if let Phase::Waiting(since_ms, wait) = self.phase
             && self.may_open(now.mono_ms - since_ms, wait, reach)
@@ -172,18 +175,18 @@ impl Keeper {
             self.open(now);
         }
         if let Some(stored) = self.inheritance.take_if(|_| matches!(self.phase, Phase::Open)) {
-            self.journal.inherit(&stored, &self.peers.list, now);
+            self.replica.inherit(&stored, &self.peers.list, now);
             self.policies.1 = false;
         }
         if matches!(self.phase, Phase::Open) && !std::mem::replace(&mut self.policies.1, true) {
-            self.journal.share_local(&self.policies.0, now);
+            self.replica.share_local(&self.policies.0, now);
         }
         if self.save_due_ms <= now.mono_ms {
             self.save(now);
         }
-        let mut tasks = Vec::from_iter(self.database.as_mut().and_then(|it| it.next_task(&self.journal, now)));
-        self.peers.ask(self.journal.me.incarnation, now.mono_ms, &mut tasks);
-        let Journal { book, digests, .. } = &mut self.journal;
+        let mut tasks = Vec::from_iter(self.database.as_mut().and_then(|it| it.next_task(&self.replica, now)));
+        self.peers.ask(self.replica.me.incarnation, now.mono_ms, &mut tasks);
+        let BookReplica { book, digests, .. } = &mut self.replica;
         let question = |is_invited: bool| {
             let question = digests.question(book, now.mono_ms);
             (is_invited || !question.offered.is_empty() || !question.unwanted.is_empty())
@@ -197,20 +200,20 @@ impl Keeper {
     pub fn wake_ms(&self, now: Now) -> u64 {
         let check_ms =
             if matches!(self.phase, Phase::Waiting(..)) { now.mono_ms + CHECK_INTERVAL_MS } else { u64::MAX };
-        let database_ms = self.database.as_ref().map_or(u64::MAX, |database| database.wake_ms(&self.journal));
+        let database_ms = self.database.as_ref().map_or(u64::MAX, |database| database.wake_ms(&self.replica));
         self.save_due_ms.min(check_ms).min(database_ms).min(self.peers.wake_ms())
     }
 
     /// Whether a poll without an event before it cannot block, because the node has no counts.
     pub fn is_idle(&self, now: Now) -> bool {
-        self.inheritance.is_none() && self.journal.is_idle(now)
+        self.inheritance.is_none() && self.replica.is_idle(now)
     }
 
     pub fn status(&self) -> KeeperStatus {
         let has_failed = self.database.as_ref().is_some_and(|database| database.failures > 0);
-        let mut unsent = self.journal.unsent.iter().flatten();
-        let is_stored = unsent.all(|book| book.is_empty() && !self.journal.has_counted);
-        let is_compared = self.journal.book.is_empty() || self.database.as_ref().is_none_or(|it| !it.has_to_compare());
+        let mut unsent = self.replica.unsent.iter().flatten();
+        let is_stored = unsent.all(|book| book.is_empty() && !self.replica.has_counted);
+        let is_compared = self.replica.book.is_empty() || self.database.as_ref().is_none_or(|it| !it.has_to_compare());
         KeeperStatus {
             is_open: matches!(self.phase, Phase::Open | Phase::Stopped),
             is_blocked: has_failed && !is_stored,
@@ -221,38 +224,38 @@ impl Keeper {
     /// Returns the encoded book that answers a peer.
     pub fn answer(&mut self, question: &BookQuestion, now: Now) -> Vec<u8> {
         if let BookQuestion::Beyond(question) = question {
-            self.journal.collect(false, now);
-            let (lacking, has_more) = self.journal.digests.compare(question, &self.journal.book, now.mono_ms);
+            self.replica.collect(false, now);
+            let (lacking, has_more) = self.replica.digests.compare(question, &self.replica.book, now.mono_ms);
             if has_more {
                 self.peers.compare_soon(true);
             }
             return self
-                .journal
+                .replica
                 .excerpt(|total| !lacking.is_empty() && lacking.contains(&(total.process, total.counter.window)));
         }
-        self.journal.complete(now);
-        let own = processes_of(&self.journal.book, |node_id| node_id == self.journal.me.node_id);
-        self.journal.excerpt(|total| matches!(question, BookQuestion::Whole) || own.contains(&total.process))
+        self.replica.complete(now);
+        let own = processes_of(&self.replica.book, |node_id| node_id == self.replica.me.node_id);
+        self.replica.excerpt(|total| matches!(question, BookQuestion::Whole) || own.contains(&total.process))
     }
 
     /// Writes the changed counts to the disk now.
     pub fn save(&mut self, now: Now) {
         self.save_due_ms = (now.mono_ms + 1).next_multiple_of(SAVE_INTERVAL_MS);
-        self.journal.save(&self.peers.list, now);
+        self.replica.save(&self.peers.list, now);
     }
 
     /// Saves the counts after the last request. The connections to the peers must still be open.
     pub fn stop(&mut self, now: Now) {
         self.phase = Phase::Stopped;
-        self.journal.save_last(now);
-        let has_counts = self.journal.has_counted || !self.journal.book.is_empty();
+        self.replica.save_last(now);
+        let has_counts = self.replica.has_counted || !self.replica.book.is_empty();
         self.database.iter_mut().for_each(|database| database.stop(has_counts));
     }
 
     /// Only now are the local counts continued, because the peers may know that they have become shared ones.
     fn open(&mut self, now: Now) {
         self.phase = Phase::Open;
-        self.journal.continue_local(now);
+        self.replica.continue_local(now);
     }
 
     /// Whether the node has the counts of the database and of its peers, or has waited long enough.
@@ -260,7 +263,7 @@ impl Keeper {
         let has_database = self.database.as_ref().is_none_or(|database| database.has_read);
         let may_do_without = !self.is_new_disk && (reach.is_unreachable || waited_ms >= DATABASE_WAIT_MAX_MS);
         let has_peers = match self.peers.have_answered() {
-            Some(have_answered) => have_answered && self.journal.host.has_peer_slots(),
+            Some(have_answered) => have_answered && self.replica.host.has_peer_slots(),
             None => !(wait.has_mesh && (wait.has_seeds || self.expects_peers)),
         };
         if !(has_peers && (has_database || may_do_without)) && waited_ms < wait.timeout_ms {

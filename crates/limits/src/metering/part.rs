@@ -87,7 +87,7 @@ pub struct PartWriter {
     later: BTreeMap<UsageKey, UsageEntry>,
     is_folding: bool,
     block: Vec<UsageEntry>,
-    index: Vec<BlockPlace>,
+    index: Vec<IndexEntry>,
     blocks: Vec<u8>,
 }
 
@@ -97,7 +97,7 @@ struct PartMessage {
     #[prost(message, optional, tag = "1")]
     head: Option<PartHead>,
     #[prost(message, repeated, tag = "2")]
-    index: Vec<BlockPlace>,
+    index: Vec<IndexEntry>,
     #[prost(message, repeated, tag = "3")]
     entries: Vec<EntryMessage>,
     #[prost(uint64, tag = "4")]
@@ -105,7 +105,7 @@ struct PartMessage {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct BlockPlace {
+struct IndexEntry {
     #[prost(bytes = "vec", tag = "1")]
     last_consumer: Vec<u8>,
     #[prost(uint32, tag = "2")]
@@ -262,7 +262,7 @@ impl PartWriter {
         let Some(last_consumer) = self.block.last().map(|last| last.key.consumer.into()) else { return };
         let block = PartMessage { entries: self.block.drain(..).map(Into::into).collect(), ..PartMessage::default() };
         let record = block.to_record();
-        self.index.push(BlockPlace { last_consumer, len: record.len() as u32 });
+        self.index.push(IndexEntry { last_consumer, len: record.len() as u32 });
         self.blocks.extend(record);
     }
 }

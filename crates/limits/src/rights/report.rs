@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::counter::strict::share::SHARE_PLACES;
 use crate::counter::strict::{CounterFamily, WindowRights};
 use crate::counter::{AnyPeriod, Counters, Window};
-use crate::report::{CounterUsage, keep_most_used};
+use crate::report::{CounterSummary, keep_most_used};
 use crate::rights::Rights;
 use crate::rights::assignment::ShareAssignment;
 use crate::rights::automatic::Roster;
@@ -80,7 +80,7 @@ impl Rights {
     }
 
     /// Returns the strict counters that have used the largest part of their limit, at most `max`.
-    pub fn most_used_any(&self, max: usize, now: Now) -> Vec<CounterUsage<AnyPeriod>> {
+    pub fn most_used_any(&self, max: usize, now: Now) -> Vec<CounterSummary<AnyPeriod>> {
         let mut rows = strict_usage(&self.counters, max, now.cluster_ms);
         for row in &mut rows {
             let window = Window::at(row.period, row.window_start_s);
@@ -95,13 +95,13 @@ impl Rights {
 /// Returns the usage of strict counters in current windows: those that have used the largest part of their limit, at
 /// most `max`. `own` is the number of requests admitted here, `remote` the rights given to peers, and `remaining` the
 /// unspent rights of this node.
-fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterUsage<AnyPeriod>> {
+fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
     let mut rows = Vec::new();
     counters.strict().for_each_any(|reading| {
         let is_current =
             |rights: &&WindowRights<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
         if let Some(rights) = reading.windows.iter().find(is_current) {
-            rows.push(CounterUsage {
+            rows.push(CounterSummary {
                 key: reading.key,
                 period: rights.window.period,
                 window_start_s: rights.window.start_s(),

@@ -420,7 +420,7 @@ impl Tally {
             counter.advance_to(Window::at(counter.window.period, now_ms / 1_000));
             counter.update_forecast(&self.sources, &conditions);
             counter.updated_ms = now_ms;
-            let usage = counter.peer_usage(&conditions);
+            let usage = counter.peer_counts(&conditions);
             self.counters.publish(counter.handle, &usage, now_ms);
             self.counters.publish_previous(counter.handle, counter.window, counter.peers_previous);
             if now_ms > counter.touched_ms + ACTIVE_MS {

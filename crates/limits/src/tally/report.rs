@@ -1,15 +1,15 @@
-//! Counter usage and statistics for the Admin API and metrics.
+//! Summaries of counters, and statistics for the Admin API and metrics.
 
 use crate::counter::{AnyPeriod, Window};
-use crate::report::{CounterUsage, LimitStats, keep_most_used};
+use crate::report::{CounterSummary, LimitStats, keep_most_used};
 use crate::tally::Tally;
 use crate::tally::shared_counter::SharedCounter;
 
 impl Tally {
     /// Returns the shared counters that have used the largest part of their limit, at most `max`.
-    pub fn most_used_any(&self, max: usize, now_ms: u64) -> Vec<CounterUsage<AnyPeriod>> {
+    pub fn most_used_any(&self, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
         let mut rows: Vec<_> =
-            self.shared.iter().filter_map(|(key, counter)| self.usage(*key, counter, now_ms)).collect();
+            self.shared.iter().filter_map(|(key, counter)| self.summary(*key, counter, now_ms)).collect();
         keep_most_used(&mut rows, max);
         rows
     }
@@ -48,7 +48,7 @@ impl Tally {
         }
     }
 
-    fn usage(&self, key: u64, counter: &SharedCounter, now_ms: u64) -> Option<CounterUsage<AnyPeriod>> {
+    fn summary(&self, key: u64, counter: &SharedCounter, now_ms: u64) -> Option<CounterSummary<AnyPeriod>> {
         let reading = self.counters.read_any(counter.handle, now_ms)?;
         let current = Window::at(counter.window.period, now_ms / 1_000);
         let own = if reading.window == current { reading.own } else { 0 };
@@ -57,7 +57,7 @@ impl Tally {
         } else {
             (0, 0.0, 0)
         };
-        Some(CounterUsage {
+        Some(CounterSummary {
             key,
             period: counter.window.period,
             window_start_s: current.start_s(),

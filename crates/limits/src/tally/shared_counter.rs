@@ -1,7 +1,7 @@
 //! A counter that this node and its peers count together: the own count, the counts of the peers, and the resulting
 //! decision parameters for the request path.
 
-use crate::counter::{AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerUsage, WindowCounts};
+use crate::counter::{AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerCounts, WindowCounts};
 use crate::tally::batch::batch_interval_ms;
 use crate::tally::caps::{BurstCap, Quota};
 use crate::tally::conditions::Conditions;
@@ -15,7 +15,7 @@ use crate::tally::sources::{CountSources, SourceIndex};
 const DEMAND_CHANGE: f64 = 0.1;
 /// Hits per ms below which a reported demand is too small to be withdrawn.
 const DEMAND_MIN_PER_MS: f64 = 1e-3;
-/// Age in ms of the zero point of a forecast that does not grow. `PeerUsage` describes every forecast as a linear
+/// Age in ms of the zero point of a forecast that does not grow. `PeerCounts` describes every forecast as a linear
 /// function of time, so a constant one is encoded as a very flat line.
 const CONSTANT_MS: f64 = 1e8;
 /// Smallest burst, in hits, that a node admits in a window of a second if the limit allows it: a few clicks, or the
@@ -231,7 +231,7 @@ impl SharedCounter {
     }
 
     /// Returns the parameters by which the request path decides until the next update.
-    pub fn peer_usage(&mut self, conditions: &Conditions) -> PeerUsage<AnyPeriod> {
+    pub fn peer_counts(&mut self, conditions: &Conditions) -> PeerCounts<AnyPeriod> {
         let Forecast { reported, unreported, rate_per_ms, next_rate_per_ms, rival_per_ms, .. } = self.forecast;
         let rate_per_ms = if unreported > 0.0 { rate_per_ms.max(unreported / CONSTANT_MS) } else { rate_per_ms };
         // The request path reads a clock in whole ms, which is half a ms late on average.
@@ -251,7 +251,7 @@ impl SharedCounter {
         } else {
             AdmissionMode::Capped(self.burst_cap.update(&self.own, burst_max, conditions))
         };
-        PeerUsage {
+        PeerCounts {
             window: self.window,
             admitted: reported,
             rate_per_ms: rate_per_ms as f32,

@@ -7,7 +7,7 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::packed::{PackedRate, TaggedCount, WindowTag, pack_mode};
-use crate::counter::view::{AdmissionMode, PeerUsage};
+use crate::counter::view::{AdmissionMode, PeerCounts};
 
 impl Counter {
     /// Raises the counts of other processes in the previous and the current `window`. Returns whether one was lower; the
@@ -21,7 +21,7 @@ impl Counter {
         }
         let (rate_per_ms, next_rate_per_ms, mode) = (0.0, 0.0, AdmissionMode::Forecast);
         let usage =
-            PeerUsage { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
+            PeerCounts { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
         let is_published = self.publish(window.period, &usage, now_ms);
         if previous > 0 {
             self.publish_previous(window, previous);
@@ -34,7 +34,7 @@ impl Counter {
     pub(crate) fn publish<P: Copy + Into<AnyPeriod>>(
         &self,
         period: AnyPeriod,
-        update: &PeerUsage<P>,
+        update: &PeerCounts<P>,
         now_ms: u64,
     ) -> bool {
         let old = TaggedCount::unpack(self.peers.load(Relaxed));

@@ -7,7 +7,7 @@ use crate::counter::Consistency;
 use crate::counter::CounterOptions;
 use crate::counter::Counters;
 use crate::counter::Verdict;
-use crate::counter::usage::credits::Credit;
+use crate::counter::consumption::credits::Credit;
 
 const NOW_S: u64 = 1_795_519_380;
 const MINUTE: Period = Period::Minute;

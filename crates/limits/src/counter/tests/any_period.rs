@@ -50,7 +50,7 @@ fn the_previous_window_of_peers_counts_also_when_it_is_reported_late() {
     let publish = |after_ms: u64, admitted: u64| {
         let window = Window::at(limit.period, (START_MS + after_ms) / 1000);
         let mode = AdmissionMode::Forecast;
-        let usage = PeerUsage {
+        let usage = PeerCounts {
             window,
             admitted,
             rate_per_ms: 0.0,

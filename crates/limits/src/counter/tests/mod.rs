@@ -113,7 +113,7 @@ fn parallel_hits_admit_exactly_the_limit() {
 /// Cluster time of the tests: three minutes before the end of a month.
 const NOW_MS: u64 = 1_796_083_020_000;
 
-const NO_USAGE: PeerUsage = PeerUsage {
+const NO_USAGE: PeerCounts = PeerCounts {
     window: Window { period: Period::Minute, number: 0 },
     admitted: 0,
     rate_per_ms: 0.0,
@@ -144,7 +144,7 @@ fn admits(counters: &Counters, consistency: Consistency, limits: &[Limit], now_m
 fn requests_admitted_by_peers_count() {
     let limits = [limit(Period::Minute, 100.0)];
     let (counters, handle) = opened(Consistency::Cluster, &limits);
-    assert!(counters.publish(handle, &PeerUsage { window: minute(NOW_MS), admitted: 60, ..NO_USAGE }, NOW_MS));
+    assert!(counters.publish(handle, &PeerCounts { window: minute(NOW_MS), admitted: 60, ..NO_USAGE }, NOW_MS));
     assert_eq!(counters.hit(1, Consistency::Cluster, &limits, NOW_MS).usage[..], [61]);
     assert_eq!(counters.hit(1, Consistency::Local, &limits, NOW_MS).usage[..], [2]);
     assert_eq!(admits(&counters, Consistency::Cluster, &limits, NOW_MS, 100), 37);
@@ -157,16 +157,16 @@ fn the_forecast_closes_a_window_until_peers_are_idle() {
     let limits = [limit(Period::Minute, 100.0)];
     let (counters, handle) = opened(Consistency::Cluster, &limits);
     let window = minute(NOW_MS);
-    let usage = PeerUsage { window, admitted: 50, rate_per_ms: 0.5, next_rate_per_ms: 0.25, ..NO_USAGE };
+    let usage = PeerCounts { window, admitted: 50, rate_per_ms: 0.5, next_rate_per_ms: 0.25, ..NO_USAGE };
     counters.publish(handle, &usage, NOW_MS);
     assert_eq!(admits(&counters, Consistency::Cluster, &limits, NOW_MS + 60, 100), 19);
     assert_eq!(counters.hit(1, Consistency::Cluster, &limits, NOW_MS + 60).usage[..], [100]);
     assert_eq!(counters.stats().forecast_refused, 82);
     assert!(counters.read(handle, NOW_MS).unwrap().has_refusals);
     // Peers admitted fewer requests than forecast. The window stays closed, and the reported usage does not decrease.
-    counters.publish(handle, &PeerUsage { forecast_from_ms: NOW_MS + 60, admitted: 51, ..usage }, NOW_MS + 60);
+    counters.publish(handle, &PeerCounts { forecast_from_ms: NOW_MS + 60, admitted: 51, ..usage }, NOW_MS + 60);
     assert_eq!(admits(&counters, Consistency::Cluster, &limits, NOW_MS + 60, 9), 0);
-    let fill = PeerUsage { admitted: 51, mode: AdmissionMode::Quota(23), ..usage };
+    let fill = PeerCounts { admitted: 51, mode: AdmissionMode::Quota(23), ..usage };
     counters.publish(handle, &fill, NOW_MS + 60);
     let verdict = counters.hit(1, Consistency::Cluster, &limits, NOW_MS + 70);
     assert_eq!((verdict.admitted, &verdict.usage[..]), (true, &[100][..]));
@@ -174,7 +174,7 @@ fn the_forecast_closes_a_window_until_peers_are_idle() {
     // The next window begins with the forecast rate that was published for it.
     let next_ms = minute(NOW_MS).next().start_s() * 1000;
     assert_eq!(admits(&counters, Consistency::Cluster, &limits, next_ms + 200, 100), 50);
-    let idle = PeerUsage { window: minute(next_ms), ..NO_USAGE };
+    let idle = PeerCounts { window: minute(next_ms), ..NO_USAGE };
     counters.publish(handle, &idle, next_ms);
     assert_eq!(admits(&counters, Consistency::Cluster, &limits, next_ms + 200, 100), 50);
 }
@@ -183,10 +183,10 @@ fn the_forecast_closes_a_window_until_peers_are_idle() {
 fn a_cap_applies_until_another_mode_is_published() {
     let limits = [limit(Period::Minute, 100.0)];
     let (counters, handle) = opened(Consistency::Cluster, &limits);
-    let usage = PeerUsage { window: minute(NOW_MS), admitted: 3, mode: AdmissionMode::Capped(10), ..NO_USAGE };
+    let usage = PeerCounts { window: minute(NOW_MS), admitted: 3, mode: AdmissionMode::Capped(10), ..NO_USAGE };
     counters.publish(handle, &usage, NOW_MS);
     assert_eq!(admits(&counters, Consistency::Cluster, &limits, NOW_MS, 100), 9);
-    counters.publish(handle, &PeerUsage { mode: AdmissionMode::Forecast, ..usage }, NOW_MS);
+    counters.publish(handle, &PeerCounts { mode: AdmissionMode::Forecast, ..usage }, NOW_MS);
     assert_eq!(admits(&counters, Consistency::Cluster, &limits, NOW_MS, 100), 87);
 }
 
@@ -194,7 +194,7 @@ fn a_cap_applies_until_another_mode_is_published() {
 fn a_cap_does_not_apply_after_the_limit_was_raised() {
     let (low, high) = ([limit(Period::Minute, 10.0)], [limit(Period::Minute, 100.0)]);
     let (counters, handle) = opened(Consistency::Cluster, &low);
-    let usage = PeerUsage { window: minute(NOW_MS), admitted: 6, mode: AdmissionMode::Quota(3), ..NO_USAGE };
+    let usage = PeerCounts { window: minute(NOW_MS), admitted: 6, mode: AdmissionMode::Quota(3), ..NO_USAGE };
     counters.publish(handle, &usage, NOW_MS);
     assert_eq!(admits(&counters, Consistency::Cluster, &low, NOW_MS, 20), 2, "one request was admitted before");
     let verdict = counters.hit(1, Consistency::Cluster, &high, NOW_MS);
@@ -211,7 +211,7 @@ fn one_second_windows_begin_with_a_cap() {
     assert_eq!(admits(&counters, Consistency::Cluster, &second, NOW_MS, 2_000), 28);
     let handle = counters.find(Counters::key(1, Period::Second)).unwrap();
     let window = Window::at(Period::Second, NOW_MS / 1000);
-    counters.publish(handle, &PeerUsage { window, next_cap: 200, ..NO_USAGE }, NOW_MS);
+    counters.publish(handle, &PeerCounts { window, next_cap: 200, ..NO_USAGE }, NOW_MS);
     assert_eq!(admits(&counters, Consistency::Cluster, &second, NOW_MS, 2_000), 972);
     assert_eq!(admits(&counters, Consistency::Cluster, &second, NOW_MS + 1_000, 2_000), 200);
     assert_eq!(admits(&counters, Consistency::Local, &second, NOW_MS + 2_000, 2_000), 1_000);
@@ -244,18 +244,18 @@ fn published_counts_stay_in_their_window() {
     let limits = [limit(Period::Minute, 100.0)];
     let (counters, handle) = opened(Consistency::Cluster, &limits);
     let (this, next_ms) = (minute(NOW_MS), NOW_MS + 60_000);
-    counters.publish(handle, &PeerUsage { window: this, admitted: 90, rate_per_ms: 9.0, ..NO_USAGE }, NOW_MS);
+    counters.publish(handle, &PeerCounts { window: this, admitted: 90, rate_per_ms: 9.0, ..NO_USAGE }, NOW_MS);
     let usage = |now_ms| counters.hit(1, Consistency::Cluster, &limits, now_ms).usage[0];
     assert_eq!(usage(next_ms), 0);
     // A late report about the previous window.
-    let late = PeerUsage { window: this, admitted: 95, mode: AdmissionMode::Capped(0), ..NO_USAGE };
+    let late = PeerCounts { window: this, admitted: 95, mode: AdmissionMode::Capped(0), ..NO_USAGE };
     counters.publish(handle, &late, next_ms);
     assert_eq!(usage(next_ms), 1);
-    let current = PeerUsage { window: this.next(), admitted: 7, forecast_from_ms: next_ms, ..NO_USAGE };
+    let current = PeerCounts { window: this.next(), admitted: 7, forecast_from_ms: next_ms, ..NO_USAGE };
     counters.publish(handle, &current, next_ms);
     assert_eq!(usage(next_ms), 9);
-    let past = PeerUsage { window: this, admitted: 99, ..NO_USAGE };
-    let future = PeerUsage { window: this.next().next(), ..NO_USAGE };
+    let past = PeerCounts { window: this, admitted: 99, ..NO_USAGE };
+    let future = PeerCounts { window: this.next().next(), ..NO_USAGE };
     assert!(!counters.publish(handle, &past, next_ms), "the window is over");
     assert!(!counters.publish(handle, &future, next_ms), "the window has not begun");
     assert_eq!(usage(next_ms), 10);
@@ -298,7 +298,7 @@ fn published_counts_stay_in_their_window_under_concurrency() {
             let now_ms = NOW_MS + 1_000 * second;
             clock_ms.store(now_ms, Relaxed);
             let window = Window::at(Period::Second, now_ms / 1000);
-            let usage = PeerUsage { window, admitted: 1_000_000 * second, forecast_from_ms: now_ms, ..NO_USAGE };
+            let usage = PeerCounts { window, admitted: 1_000_000 * second, forecast_from_ms: now_ms, ..NO_USAGE };
             counters.publish(handle, &usage, now_ms);
         }
         clock_ms.store(u64::MAX, Relaxed);
@@ -608,7 +608,7 @@ proptest! {
             oracles[to].merge(received);
             let all: u64 = oracles[to].read().try_into().unwrap();
             let own = nodes[to].read(handles[to], NOW_MS).unwrap().own;
-            nodes[to].publish(handles[to], &PeerUsage { window, admitted: all - own, ..NO_USAGE }, NOW_MS);
+            nodes[to].publish(handles[to], &PeerCounts { window, admitted: all - own, ..NO_USAGE }, NOW_MS);
             for (node, oracle) in nodes.iter().zip(&mut oracles) {
                 let expected: u64 = oracle.read().try_into().unwrap();
                 let actor = nodes.iter().position(|other| std::ptr::eq(other, node)).unwrap();
@@ -699,7 +699,7 @@ enum Step {
     Clock(i64),
     Hit(u64, Consistency, u8, f64),
     Open(u64, Period),
-    Publish(u64, Period, i32, PeerUsage),
+    Publish(u64, Period, i32, PeerCounts),
     Peers(u32, u64),
 }
 
@@ -721,7 +721,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 /// Numbers that a peer could report; window and time are set by the caller.
-fn any_peer_usage() -> impl Strategy<Value = PeerUsage> {
+fn any_peer_usage() -> impl Strategy<Value = PeerCounts> {
     let mode = prop_oneof![
         4 => Just(AdmissionMode::Forecast),
         1 => (0..12_u64).prop_map(AdmissionMode::Capped),
@@ -729,7 +729,7 @@ fn any_peer_usage() -> impl Strategy<Value = PeerUsage> {
     ];
     let rate = prop_oneof![2 => Just(0.0_f32), 1 => Just(0.01), 1 => Just(0.5)];
     (0..14_u64, rate.clone(), rate, mode, 0..14_u64).prop_map(
-        |(admitted, rate_per_ms, next_rate_per_ms, mode, next_cap)| PeerUsage {
+        |(admitted, rate_per_ms, next_rate_per_ms, mode, next_cap)| PeerCounts {
             admitted,
             rate_per_ms,
             next_rate_per_ms,

@@ -26,7 +26,7 @@ pub(crate) struct ModelCounter {
     /// Whether a response has shown the window `refused_in` as full.
     is_shown_full: bool,
     /// What was published last.
-    usage: Option<PeerUsage>,
+    usage: Option<PeerCounts>,
     /// The admission mode that was published last, after the number of its window.
     mode: (u32, AdmissionMode),
 }
@@ -150,7 +150,7 @@ impl CounterModel {
         self.counters.entry(key).or_insert_with(|| ModelCounter::new(window, limit, Consistency::Cluster));
     }
 
-    pub(crate) fn publish(&mut self, key: u64, usage: &PeerUsage, now_ms: u64) -> bool {
+    pub(crate) fn publish(&mut self, key: u64, usage: &PeerCounts, now_ms: u64) -> bool {
         let Some(counter) = self.counters.get_mut(&key) else { return false };
         let running = Window::at(counter.window.period, now_ms / 1000);
         let mut usage = *usage;

@@ -243,7 +243,7 @@ fn a_credit_is_whole_where_the_share_is_lost_and_outlasts_a_crash() {
             (node.node.counters.clone(), StrictSubject { hash: 5, family: CounterFamily::UNKNOWN });
         let rights = counters.strict().prepare_credit(subject, (period.into(), 1_000), amount, BEGIN_MS);
         let window = crate::counter::Window::at(period.into(), BEGIN_MS / 1000);
-        let stored = crate::counter::usage::credits::Credit::new(Counters::key(5, period), window, amount);
+        let stored = crate::counter::consumption::credits::Credit::new(Counters::key(5, period), window, amount);
         counters.credits().merge([stored], "a", BEGIN_MS / 1000);
         drop(rights.map(|rights| counters.strict().add_credit(rights)));
         node.write();

@@ -34,7 +34,7 @@ pub struct LoadedCounts {
 }
 
 /// The counts of long windows as this node has them.
-pub(super) struct Journal {
+pub(super) struct BookReplica {
     pub host: Box<dyn KeeperHost>,
     counters: Arc<Counters>,
     pub me: CountingProcess,
@@ -74,10 +74,10 @@ impl LoadedCounts {
     }
 }
 
-impl Journal {
+impl BookReplica {
     pub(super) fn new(loaded: LoadedCounts, me: CountingProcess, host: Box<dyn KeeperHost>, now: Now) -> Self {
         let LoadedCounts { counters, key, book } = loaded;
-        let mut journal = Self {
+        let mut replica = Self {
             host,
             counters,
             me,
@@ -96,8 +96,8 @@ impl Journal {
             signed_ms: 0,
             saved_ms: now.cluster_ms,
         };
-        journal.publish(book, &CountBook::default(), now);
-        journal
+        replica.publish(book, &CountBook::default(), now);
+        replica
     }
 
     /// Whether `save` has nothing to do, because the node has no counts.

@@ -1,4 +1,4 @@
-//! What the Admin API needs to show and correct usage: where a plugin counts a client, and the counts of each node.
+//! Shows and corrects how much of its limits a client has consumed: where a plugin counts it, and the counts of each node.
 
 pub mod credits;
 pub mod thresholds;
@@ -33,7 +33,7 @@ pub struct Meter {
 
 /// The question to a node for its counts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct UsageQuery {
+pub struct CountQuery {
     /// Cluster time in Unix ms, so that all nodes read the same windows.
     at_ms: u64,
     counters: Vec<QueriedCounter>,
@@ -44,7 +44,7 @@ type QueriedCounter = (u64, Option<u32>, Option<(u64, CounterFamily)>);
 
 /// The counts of one node for one counter. The arrays have the current and the previous window.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeUsage {
+pub struct NodeCounts {
     /// The requests to this node.
     pub own: [u64; 2],
     /// The requests to all nodes, as far as they were reported to this one.
@@ -85,7 +85,7 @@ impl Meter {
     }
 }
 
-impl UsageQuery {
+impl CountQuery {
     /// `at_ms` is cluster time.
     pub fn new<'a>(meters: impl Iterator<Item = &'a Meter>, at_ms: u64) -> Self {
         let counter = |meter: &Meter| {
@@ -104,12 +104,12 @@ impl UsageQuery {
         estimated: &EstimatedCounters,
         strict: &StrictCounters,
         in_progress: &InProgress,
-    ) -> Vec<NodeUsage> {
+    ) -> Vec<NodeCounts> {
         let unix_ms = estimated.parameters.unix_ms(self.at_ms);
-        let usage = |&(subject, code, strict_limit): &QueriedCounter| {
+        let read = |&(subject, code, strict_limit): &QueriedCounter| {
             let Some(code) = code else {
                 let (held, waiting) = in_progress.read(subject);
-                return Some(NodeUsage { own: [held, 0], waiting, ..NodeUsage::default() });
+                return Some(NodeCounts { own: [held, 0], waiting, ..NodeCounts::default() });
             };
             let period = AnyPeriod::from_code(code)?;
             let available =
@@ -120,9 +120,9 @@ impl UsageQuery {
                 let strict_count = strict.carryover.strict_count(subject, consistency, period, unix_ms);
                 [counts.current + strict_count.max(admitted), counts.previous]
             });
-            Some(NodeUsage { own, total, waiting: 0, spare })
+            Some(NodeCounts { own, total, waiting: 0, spare })
         };
-        self.counters.iter().map(|counter| usage(counter).unwrap_or_default()).collect()
+        self.counters.iter().map(|counter| read(counter).unwrap_or_default()).collect()
     }
 }
 

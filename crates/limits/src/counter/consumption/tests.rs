@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::counter::usage::credits::{Credit, CreditRecord, Credits};
-use crate::counter::usage::{Meter, UsageQuery};
+use crate::counter::consumption::credits::{Credit, CreditRecord, Credits};
+use crate::counter::consumption::{CountQuery, Meter};
 use crate::counter::{AnyLimit, AnyPeriod, AnyWindow, Charge, Consistency, CounterOptions, Counters, Limit, Period};
 
 /// The start of a minute.
@@ -66,7 +66,7 @@ fn plugins_see_the_usage_without_the_credit_and_the_admin_api_the_whole_count() 
     assert_eq!(counters.hit(SUBJECT, local, &limits, START_MS).usage[..], [6]);
     assert_eq!(counters.window_counts(SUBJECT, local, Period::Minute.into(), START_MS).current, 7);
     let meters = Meter::new(SUBJECT, ("ip", String::new()), local, 0).for_limits(&limits);
-    assert_eq!(counters.node_usage(&UsageQuery::new(meters.iter(), START_MS))[0].own, [13, 0]);
+    assert_eq!(counters.node_usage(&CountQuery::new(meters.iter(), START_MS))[0].own, [13, 0]);
 }
 
 #[test]
