@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 /// Number of peers that a starting process requests slots from.
-pub const DONORS: usize = 2;
+const DONORS: usize = 2;
 /// Time in ms from the start to the first request, so that near peers can connect first.
 pub const FIRST_REQUEST_MS: u64 = 300;
 /// Time in ms that a peer needs to reply, in addition to the network delay.
@@ -20,12 +20,14 @@ pub struct SlotRequests {
     pub due_ms: u64,
     /// Time after which no more requests are sent.
     pub end_ms: u64,
-    /// Number of peers that received a request.
-    pub sent: usize,
+    /// The peers that have received a request.
+    donors: Vec<String>,
+    /// Whether a request became due after `end_ms`.
+    pub has_expired: bool,
     /// Time by which the replies to all requests have arrived.
     pub replied_ms: u64,
     /// Whether a peer may be connected that has not received a request.
-    pub has_candidates: bool,
+    has_candidates: bool,
 }
 
 /// Requests received from peers. Each connection gets one reply at most, because a reply reads all counters.
@@ -65,7 +67,8 @@ impl SlotRequests {
         Self {
             due_ms: now_ms + FIRST_REQUEST_MS,
             end_ms: now_ms + REQUESTS_END_MS,
-            sent: 0,
+            donors: Vec::new(),
+            has_expired: false,
             replied_ms: 0,
             has_candidates: false,
         }
@@ -75,8 +78,23 @@ impl SlotRequests {
         self.has_candidates = true;
     }
 
+    /// Returns the peers to send a request to now: the first of `nearest` that have not received one.
+    pub fn select_donors(&mut self, nearest: impl Iterator<Item = String>) -> Vec<String> {
+        let unasked = nearest.filter(|peer| !self.donors.contains(peer));
+        let selected: Vec<String> = unasked.take(DONORS - self.donors.len()).collect();
+
+        self.donors.extend_from_slice(&selected);
+        self.has_candidates = !selected.is_empty();
+        selected
+    }
+
+    /// Whether the replies have arrived, or no request will be sent.
+    pub fn is_answered(&self, now_ms: u64) -> bool {
+        (self.has_expired || !self.donors.is_empty()) && now_ms >= self.replied_ms
+    }
+
     /// Returns the time of the next request; `u64::MAX` when there is none to send.
     pub fn wake_ms(&self) -> u64 {
-        if self.has_candidates && self.sent < DONORS { self.due_ms } else { u64::MAX }
+        if self.has_candidates && !self.has_expired && self.donors.len() < DONORS { self.due_ms } else { u64::MAX }
     }
 }

@@ -9,7 +9,7 @@ use tidegate_proto::demand;
 use tidegate_proto::frame::{CountsPull, Frame, Slot};
 
 use crate::tally::batch::{ALL_PERIODS, SlotGroups};
-use crate::tally::recovery::{DONORS, FIRST_REQUEST_MS, REPLY_MARGIN_MS};
+use crate::tally::recovery::{FIRST_REQUEST_MS, REPLY_MARGIN_MS};
 use crate::tally::sources::{CountSource, FOLDED_NODE_ID};
 use crate::tally::{Tally, TallyOutput, URGENT_INTERVAL_MS};
 
@@ -38,7 +38,7 @@ impl Tally {
     /// Whether a starting process has the slots of all connected peers, and those of stopped processes. A reply to the
     /// request for these has no end mark, so it counts as complete after two round trips.
     pub fn has_peer_slots(&self, now_ms: u64) -> bool {
-        let has_replies = self.slot_requests.sent > 0 && now_ms >= self.slot_requests.replied_ms;
+        let has_replies = self.slot_requests.is_answered(now_ms);
         has_replies && self.sources.connected_sources().all(|(_, peer)| peer.watermarks.iter().all(|at_ms| *at_ms > 0))
     }
 
@@ -67,18 +67,17 @@ impl Tally {
         }
         self.slot_requests.due_ms = now_ms + URGENT_INTERVAL_MS.max(FIRST_REQUEST_MS);
         if now_ms > self.slot_requests.end_ms {
-            self.slot_requests.sent = DONORS;
+            self.slot_requests.has_expired = true;
             return;
         }
+
         let mut nearest: Vec<(u64, String)> = Vec::new();
         for (_, source) in self.sources.connected_sources() {
             nearest.push((source.one_way_ms, source.node_id.clone()));
         }
         nearest.sort_unstable();
-        let sent = self.slot_requests.sent;
-        let donors: Vec<String> = nearest.into_iter().map(|(_, peer)| peer).skip(sent).take(DONORS - sent).collect();
-        self.slot_requests.sent += donors.len();
-        self.slot_requests.has_candidates = !donors.is_empty();
+
+        let donors = self.slot_requests.select_donors(nearest.into_iter().map(|(_, peer)| peer));
         if !donors.is_empty() {
             self.slot_requests.replied_ms = now_ms + 4 * self.sources.one_way_max_ms() + REPLY_MARGIN_MS;
             let frame = Frame::CountsPull(CountsPull { extensions: Vec::new() });

@@ -165,6 +165,28 @@ fn all_counters_of_a_flood_are_sent_within_the_byte_budget() {
 }
 
 #[test]
+fn a_nearer_peer_that_connects_later_becomes_the_second_donor() {
+    let (mut tally, _) = Pair::new().nodes.remove(0);
+    let donors = |tally: &mut Tally, now_ms: u64| {
+        let requests = tally.poll(now_ms).into_iter().filter_map(|TallyOutput::Send { peers, frame, .. }| {
+            matches!(frame, Frame::CountsPull(_)).then_some(peers)
+        });
+        requests.flatten().collect::<Vec<_>>()
+    };
+    let connect = |tally: &mut Tally, peer: &str, now_ms: u64| {
+        tally.on(TallyInput::Connected { peer: peer.to_owned(), incarnation: 1 }, now_ms);
+        tally.on(TallyInput::Rtt { peer: peer.to_owned(), rtt_ms: 2 }, now_ms);
+    };
+    assert_eq!(donors(&mut tally, NOW_MS + 500), ["b"]);
+
+    connect(&mut tally, "c", NOW_MS + 600);
+    assert_eq!(donors(&mut tally, NOW_MS + 1_000), ["c"]);
+
+    connect(&mut tally, "d", NOW_MS + 1_100);
+    assert!(donors(&mut tally, NOW_MS + 1_500).is_empty());
+}
+
+#[test]
 fn repeated_slot_requests_get_one_reply_per_connection() {
     let mut pair = Pair::new();
     pair.run(1_500, |_| {});
