@@ -69,7 +69,8 @@ impl CountBook {
         let ids = std::iter::once(FOLDED).chain(self.processes.iter().map(|(id, _)| id));
         let positions: BTreeMap<ProcessId, u32> = ids.zip(0..).collect();
         let groups = columns.into_iter().filter_map(|((process, window, limit, is_local), [keys, counts])| {
-            let (process, period) = (*positions.get(&process)?, window.period.code());
+            let process = *positions.get(&process)?;
+            let period = window.period.code();
             Some(GroupMessage { process, period, window: window.number, limit, is_local, keys, counts })
         });
         let processes = self.processes.iter().map(|(_, process)| {
@@ -97,7 +98,8 @@ impl CountBook {
         let known = BookMessage::decode(message).map_err(|_| "the message is malformed")?;
         let mut is_whole = known.encoded_len() >= message.len();
         let BookMessage { key, key_created_ms, processes, groups } = known;
-        let (mut table, mut ids) = (ProcessTable::default(), vec![FOLDED]);
+        let mut table = ProcessTable::default();
+        let mut ids = vec![FOLDED];
         for ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms } in processes {
             if !record::is_name(&node_id) {
                 return Err("a node id is invalid");
@@ -112,7 +114,8 @@ impl CountBook {
             }
             is_whole &= AnyPeriod::from_code(period).is_some();
             let Some(period) = AnyPeriod::from_code(period) else { continue };
-            let (window, limit) = (Window { period, number: window }, limit.min(COUNT_MAX));
+            let window = Window { period, number: window };
+            let limit = limit.min(COUNT_MAX);
             let total = |(key, count)| Total { counter: CounterId { key, window, is_local }, process, count, limit };
             totals.extend(keys.into_iter().zip(counts).map(total));
         }

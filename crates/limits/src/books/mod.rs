@@ -185,7 +185,8 @@ impl CountBook {
             if total.process != me && !total.counter.is_local {
                 stored.others[at] = stored.others[at].saturating_add(total.count);
             } else if total.process == me && total.count > stored.own[at] {
-                (stored.own[at], stored.is_local) = (total.count, total.counter.is_local);
+                stored.own[at] = total.count;
+                stored.is_local = total.counter.is_local;
             }
             stored.limit = stored.limit.max(total.limit);
         }
@@ -227,7 +228,8 @@ impl CountBook {
     }
 
     fn remove_unused_processes(&mut self) {
-        let (mut counting, mut folded_windows) = (BTreeSet::new(), BTreeSet::new());
+        let mut counting = BTreeSet::new();
+        let mut folded_windows = BTreeSet::new();
         for total in &self.totals {
             match total.process {
                 FOLDED => folded_windows.insert(total.counter.window),
@@ -263,7 +265,9 @@ pub(crate) fn current_counts<'a>(
 
 /// Replaces the totals of each counter with their merge, in place: a merge has no more totals than its input.
 fn merge_counters(totals: &mut Vec<Total>, tables: &[&ProcessTable], union: &ProcessTable) {
-    let (mut read, mut written, mut counter) = (0, 0, VClock::new());
+    let mut read = 0;
+    let mut written = 0;
+    let mut counter = VClock::new();
     while let Some(first) = totals.get(read).copied() {
         let len = totals[read..].iter().take_while(|total| total.counter == first.counter).count();
         let of_counter = &totals[read..read + len];
@@ -271,7 +275,8 @@ fn merge_counters(totals: &mut Vec<Total>, tables: &[&ProcessTable], union: &Pro
             // A counter with one actor is its greatest total.
             let is_folded =
                 total::BOOK_POSITIONS.contains(&first.process) || union.is_folded(first.process, first.counter.window);
-            let (process, limit) = (if is_folded { FOLDED } else { first.process }, total::latest_limit(of_counter));
+            let process = if is_folded { FOLDED } else { first.process };
+            let limit = total::latest_limit(of_counter);
             let count = of_counter.iter().map(|total| total.count).fold(0, u64::max);
             totals[written] = Total { process, count, limit, ..first };
             written += 1;

@@ -74,8 +74,8 @@ impl CountingProcess {
 impl ProcessTable {
     /// Adds a process, or merges it with what is known of it. Returns its id.
     pub fn insert(&mut self, process: CountingProcess) -> ProcessId {
-        let (id, CountingProcess { seen_ms, ended_ms, folded_ms, .. }) = (process.id(), &process);
-        let times = (*seen_ms, *ended_ms, *folded_ms);
+        let id = process.id();
+        let times = (process.seen_ms, process.ended_ms, process.folded_ms);
         let known = self.0.entry(id).or_insert(process);
         known.seen_ms = known.seen_ms.max(times.0);
         known.ended_ms = known.ended_ms.max(times.1);
@@ -110,7 +110,8 @@ impl ProcessTable {
             let mut successor_ms = 0;
             for (successors, process) in of_node.iter_mut().enumerate() {
                 process.ended_ms = process.ended_ms.max(std::mem::replace(&mut successor_ms, process.incarnation));
-                let (has_ended, silent_ms) = (process.has_ended(), now_ms.saturating_sub(process.seen_ms));
+                let has_ended = process.has_ended();
+                let silent_ms = now_ms.saturating_sub(process.seen_ms);
                 let is_old = is_informed && silent_ms >= if has_ended { ENDED_MS } else { SILENT_MS };
                 if (is_old || has_ended && successors >= SUCCESSORS_MAX) && process.folded_ms < process.seen_ms {
                     process.folded_ms = now_ms;

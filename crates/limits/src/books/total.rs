@@ -51,7 +51,9 @@ pub(super) fn merge(
     let Some(last) = totals.last() else { return SmallVec::new() };
     let CounterId { window, is_local, .. } = last.counter;
     let is_fold = |total: &&Total| BOOK_POSITIONS.contains(&total.process);
-    totals.iter().filter(|total| !is_fold(total)).for_each(|it| counter.apply(Dot::new(it.process, it.count)));
+    for it in totals.iter().filter(|total| !is_fold(total)) {
+        counter.apply(Dot::new(it.process, it.count));
+    }
     let ended = || counter.iter().filter(|dot| union.is_folded(*dot.actor, window));
     let earlier_folds = totals.iter().filter(is_fold);
     let folded = if is_local {

@@ -100,7 +100,8 @@ impl DatabaseExchange {
         self.on_success();
         let need = if last_id < self.last_id { Need::Urgent } else { Need::Regular };
         self.need = if last_id == self.last_id { self.need } else { self.need.max(need) };
-        (self.last_id, self.probed_ms) = (last_id, now_ms);
+        self.last_id = last_id;
+        self.probed_ms = now_ms;
     }
 
     /// Merges the contents of the database, and queues what it lacks. Returns whether it had news.
@@ -108,8 +109,10 @@ impl DatabaseExchange {
         self.on_success();
         let is_first = !std::mem::replace(&mut self.has_read, true);
         self.need = if is_first && stored.book.key.is_none() { Need::Recheck } else { Need::None };
-        (self.read_ms, self.read_len) = (now.mono_ms, stored.len);
-        (self.probed_ms, self.last_id) = (now.mono_ms, stored.last_id);
+        self.read_ms = now.mono_ms;
+        self.read_len = stored.len;
+        self.probed_ms = now.mono_ms;
+        self.last_id = stored.last_id;
         self.has_later_rows = stored.has_later_rows;
         replica.complete(now);
         let me = replica.me.id();
@@ -151,7 +154,8 @@ impl DatabaseExchange {
     }
 
     fn on_success(&mut self) {
-        (self.free_ms, self.failures) = (0, 0);
+        self.free_ms = 0;
+        self.failures = 0;
     }
 
     fn read_due_ms(&self) -> u64 {

@@ -126,7 +126,10 @@ impl StoredCounts {
     /// Merges rows, each an id and an encoded book.
     pub fn read(rows: Vec<(i64, Vec<u8>)>, rules: MergeRules) -> Self {
         let last_id = rows.iter().map(|(id, _)| *id).max().unwrap_or(0);
-        let (mut ids, mut books, mut len, count) = (Vec::new(), Vec::new(), 0, rows.len());
+        let mut ids = Vec::new();
+        let mut books = Vec::new();
+        let mut len = 0;
+        let count = rows.len();
         for (id, bytes) in rows {
             let decoded = CountBook::decode_known(&mut &bytes[..]);
             // No version can read a damaged row, but a later one needs what it has written.

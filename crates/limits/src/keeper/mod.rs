@@ -54,8 +54,9 @@ pub struct CountKeeper {
     expects_peers: bool,
     /// Local counts in the database, until a node with a new disk has chosen those that it continues.
     inheritance: Option<CountBook>,
-    /// The configured limits, and whether the local counts were checked against them.
-    policies: (PolicyPeriods, bool),
+    policies: PolicyPeriods,
+    /// Whether the local counts were checked against `policies`.
+    are_policies_applied: bool,
     /// The answers of peers since the last poll. They are merged together, because each merge reads the whole book.
     answers: Vec<CountBook>,
     /// The digests of those that answer a comparison.
@@ -92,8 +93,8 @@ impl CountKeeper {
         host: Box<dyn KeeperHost>,
         now: Now,
     ) -> Self {
-        let (is_new_disk, expects_peers) =
-            (loaded.book.key.is_none(), has_running_peer(&loaded.book, &me.node_id, now));
+        let is_new_disk = loaded.book.key.is_none();
+        let expects_peers = has_running_peer(&loaded.book, &me.node_id, now);
         let mut replica =
             BookReplica::new(loaded, CountingProcess::new(&me.node_id, me.incarnation, now.cluster_ms), host, now);
         replica.unsent = has_database.then(VecDeque::new);
@@ -105,7 +106,8 @@ impl CountKeeper {
             is_new_disk,
             expects_peers,
             inheritance: None,
-            policies: Default::default(),
+            policies: PolicyPeriods::default(),
+            are_policies_applied: false,
             answers: Vec::new(),
             compared: Vec::new(),
             save_due_ms: now.mono_ms,
@@ -125,22 +127,17 @@ impl CountKeeper {
     pub fn on(&mut self, input: KeeperInput, now: Now) {
         match (input, &mut self.database) {
             (KeeperInput::Peers(peers), database) => {
-                if let (true, Some(database)) = (self.peers.set(peers), database) {
+                let has_lost_peer = self.peers.set(peers);
+                if has_lost_peer && let Some(database) = database {
                     database.compare_soon();
                 }
             }
-            (KeeperInput::Policies(periods), _) if periods != self.policies.0 => self.policies = (periods, false),
+            (KeeperInput::Policies(periods), _) if periods != self.policies => {
+                self.policies = periods;
+                self.are_policies_applied = false;
+            }
             (KeeperInput::Answer { node_id, incarnation, book }, _) => {
-                let decode = |bytes: Vec<u8>| {
-                    Ok((CountBook::decode(&mut &bytes[..]).map_err(|_| CallError::Lost)?, bytes.len()))
-                };
-                let answer = book.and_then(decode);
-                let len = answer.as_ref().map(|(_, len)| *len).map_err(|error| *error);
-                if let (true, Ok((book, _))) = (self.peers.on_answer(&node_id, incarnation, len, now.mono_ms), &answer)
-                {
-                    self.compared.extend(parts_of(book).into_values());
-                }
-                self.answers.extend(answer.map(|(book, _)| book));
+                self.on_answer(&node_id, incarnation, book, now);
             }
             (KeeperInput::Read(stored), Some(database)) => {
                 if !database.has_read {
@@ -161,14 +158,11 @@ impl CountKeeper {
 
     /// Does everything that is due, and returns the tasks to begin. Has to be called at `wake_ms`.
     pub fn poll(&mut self, reach: DatabaseReach, now: Now) -> Vec<KeeperTask> {
-        self.database.iter_mut().for_each(|database| database.is_near = reach.is_near);
-        if !self.answers.is_empty() && self.replica.learn(std::mem::take(&mut self.answers), now) {
-            self.peers.compare_soon(false);
-            self.database.iter_mut().for_each(DatabaseExchange::compare_soon);
+        if let Some(database) = &mut self.database {
+            database.is_near = reach.is_near;
         }
-        if !self.compared.is_empty() {
-            self.replica.digests.on_answer(std::mem::take(&mut self.compared), &self.replica.book);
-        }
+        self.merge_answers(now);
+
         if let Phase::Waiting(since_ms, wait) = self.phase
             && self.may_open(now.mono_ms - since_ms, wait, reach)
         {
@@ -176,14 +170,16 @@ impl CountKeeper {
         }
         if let Some(stored) = self.inheritance.take_if(|_| matches!(self.phase, Phase::Open)) {
             self.replica.inherit(&stored, &self.peers.list, now);
-            self.policies.1 = false;
+            self.are_policies_applied = false;
         }
-        if matches!(self.phase, Phase::Open) && !std::mem::replace(&mut self.policies.1, true) {
-            self.replica.share_local(&self.policies.0, now);
+        if matches!(self.phase, Phase::Open) && !self.are_policies_applied {
+            self.are_policies_applied = true;
+            self.replica.share_local(&self.policies, now);
         }
         if self.save_due_ms <= now.mono_ms {
             self.save(now);
         }
+
         let mut tasks = Vec::from_iter(self.database.as_mut().and_then(|it| it.next_task(&self.replica, now)));
         self.peers.ask(self.replica.me.incarnation, now.mono_ms, &mut tasks);
         let BookReplica { book, digests, .. } = &mut self.replica;
@@ -249,7 +245,34 @@ impl CountKeeper {
         self.phase = Phase::Stopped;
         self.replica.save_last(now);
         let has_counts = self.replica.has_counted || !self.replica.book.is_empty();
-        self.database.iter_mut().for_each(|database| database.stop(has_counts));
+        if let Some(database) = &mut self.database {
+            database.stop(has_counts);
+        }
+    }
+
+    fn on_answer(&mut self, node_id: &str, incarnation: u64, answer: Result<Vec<u8>, CallError>, now: Now) {
+        let len = answer.as_ref().map_or(0, Vec::len);
+        let book = answer.and_then(|bytes| CountBook::decode(&mut &bytes[..]).map_err(|_| CallError::Lost));
+        let outcome = book.as_ref().map(|_| len).map_err(|error| *error);
+        let is_comparison = self.peers.on_answer(node_id, incarnation, outcome, now.mono_ms);
+
+        let Ok(book) = book else { return };
+        if is_comparison {
+            self.compared.extend(parts_of(&book).into_values());
+        }
+        self.answers.push(book);
+    }
+
+    fn merge_answers(&mut self, now: Now) {
+        if !self.answers.is_empty() && self.replica.learn(std::mem::take(&mut self.answers), now) {
+            self.peers.compare_soon(false);
+            if let Some(database) = &mut self.database {
+                database.compare_soon();
+            }
+        }
+        if !self.compared.is_empty() {
+            self.replica.digests.on_answer(std::mem::take(&mut self.compared), &self.replica.book);
+        }
     }
 
     /// Only now are the local counts continued, because the peers may know that they have become shared ones.

@@ -73,7 +73,8 @@ impl PeerExchange {
             let mut queries = known.unwrap_or(PeerQueries { incarnation, due_ms: Some(0), ..PeerQueries::default() });
             queries.was_away |= matches!(presence, PeerPresence::Dead | PeerPresence::Indirect);
             if presence == PeerPresence::Connected && std::mem::take(&mut queries.was_away) {
-                (queries.due_ms, queries.failures) = (Some(0), 0);
+                queries.due_ms = Some(0);
+                queries.failures = 0;
             }
             (node_id.clone(), queries)
         };
@@ -144,7 +145,8 @@ impl PeerExchange {
             let Some(queries) = self.queries.get_mut(node_id) else { continue };
             let is_whole =
                 !queries.has_answered && donors < DONORS && incarnation.saturating_sub(started_ms) < DONOR_LATER_MAX_MS;
-            (queries.is_donor, queries.is_comparing) = (queries.is_donor || is_whole, false);
+            queries.is_donor = queries.is_donor || is_whole;
+            queries.is_comparing = false;
             queries.due_ms = Some(now_ms + CALL_MAX_MS);
             let question = if is_whole { BookQuestion::Whole } else { BookQuestion::Own };
             tasks.push(KeeperTask::Ask { node_id: node_id.clone(), incarnation: *incarnation, question });
@@ -168,7 +170,8 @@ impl PeerExchange {
             self.paused_until_ms = self.paused_until_ms.max(now_ms) + len.unwrap_or(0) as u64 / BYTES_PER_MS;
             return true;
         }
-        (queries.is_donor, queries.due_ms) = (queries.is_donor && error.is_none(), None);
+        queries.is_donor = queries.is_donor && error.is_none();
+        queries.due_ms = None;
         if error.is_some() && queries.unknown < UNKNOWN_MAX {
             let pause_ms = (RETRY_PAUSE_MIN_MS << queries.failures.min(16)).min(RETRY_PAUSE_MAX_MS);
             (queries.due_ms, queries.failures) = (Some(now_ms + pause_ms), queries.failures + 1);

@@ -16,8 +16,12 @@ impl PolicyPeriods {
     /// Adds the periods of other limits.
     #[must_use]
     pub fn union(mut self, other: &Self) -> Self {
-        other.local.iter().for_each(|period| self.add(Consistency::Local, *period));
-        other.shared.iter().for_each(|period| self.add(Consistency::Cluster, *period));
+        for period in &other.local {
+            self.add(Consistency::Local, *period);
+        }
+        for period in &other.shared {
+            self.add(Consistency::Cluster, *period);
+        }
         self
     }
 
@@ -37,7 +41,9 @@ impl PolicyPeriods {
 impl FromIterator<(Consistency, AnyPeriod)> for PolicyPeriods {
     fn from_iter<I: IntoIterator<Item = (Consistency, AnyPeriod)>>(limits: I) -> Self {
         let mut periods = Self::default();
-        limits.into_iter().for_each(|(consistency, period)| periods.add(consistency, period));
+        for (consistency, period) in limits {
+            periods.add(consistency, period);
+        }
         periods
     }
 }

@@ -128,7 +128,8 @@ impl BookReplica {
 
     /// Saves after the last request, and records the end of this process.
     pub(super) fn save_last(&mut self, now: Now) {
-        (self.me.ended_ms, self.disk_retry_ms) = (now.cluster_ms, self.disk_retry_ms.map(|_| 0));
+        self.me.ended_ms = now.cluster_ms;
+        self.disk_retry_ms = self.disk_retry_ms.map(|_| 0);
         self.collect(true, now);
         self.write(false, now);
     }
@@ -155,6 +156,7 @@ impl BookReplica {
         if let Some(key) = books.iter().filter_map(|book| book.key).min().filter(|key| *key < self.key) {
             self.adopt(key);
         }
+
         // The lengths spare the comparison when a node starts without counts.
         let has_news = |book: &CountBook| self.book.len() < book.len() || !book.shared_beyond(&self.book).is_empty();
         if !books.iter().any(has_news) {
@@ -163,11 +165,14 @@ impl BookReplica {
                 self.book.processes.find(*id).is_some_and(|known| known.ended_ms < process.ended_ms)
             });
             let mut ended = ProcessTable::default();
-            processes.for_each(|(_, process)| _ = ended.insert(CountingProcess { folded_ms: 0, ..process.clone() }));
+            for (_, process) in processes {
+                ended.insert(CountingProcess { folded_ms: 0, ..process.clone() });
+            }
             self.recent.extend((!ended.is_empty()).then(|| CountBook::new(None, ended, Vec::new())));
             self.write(false, now);
             return false;
         }
+
         self.complete(now);
         let merged = CountBook::merge(books.iter().chain([&*self.book]), self.rules(now));
         drop(books);
@@ -177,7 +182,8 @@ impl BookReplica {
         // The book has the changes already; they pass through `recent` only to reach the file.
         self.recent = vec![changed];
         self.write(false, now);
-        (self.recent, self.written) = (Vec::new(), 0);
+        self.recent = Vec::new();
+        self.written = 0;
         has_changed
     }
 
@@ -201,7 +207,8 @@ impl BookReplica {
         let is_member = |peer: &&KeeperPeer| matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect);
         let members =
             processes_of(stored, |node_id| peers.iter().filter(is_member).any(|peer| peer.node_id == node_id));
-        let (me, own) = (self.me.id(), processes_of(stored, |node_id| node_id == self.me.node_id));
+        let me = self.me.id();
+        let own = processes_of(stored, |node_id| node_id == self.me.node_id);
         let has_own = own.iter().any(|process| *process != me);
         let is_inherited = |total: &Total| {
             total.process != me
@@ -256,7 +263,8 @@ impl BookReplica {
         is_included: impl Fn(&Total, &Total) -> bool,
         now: Now,
     ) {
-        let (mut own_of, mut rests) = (self.book.reader(), Vec::new());
+        let mut own_of = self.book.reader();
+        let mut rests = Vec::new();
         for totals in book.by_key() {
             let shared = own_of(totals[0].counter.key).iter().filter(|total| !total.counter.is_local);
             rests.extend(totals.iter().filter(|total| is_selected(total)).map(|local| {
@@ -285,7 +293,8 @@ impl BookReplica {
     /// Adds the changed counts of this process and of its peers to `recent`. `is_sign_due`: whether this process is
     /// recorded even without a change.
     pub(super) fn collect(&mut self, is_sign_due: bool, now: Now) {
-        let (process, mut totals) = (self.me.id(), Vec::new());
+        let process = self.me.id();
+        let mut totals = Vec::new();
         self.counters.lasting_changes(&mut self.marks, now.cluster_ms, |reading| {
             let previous = reading.previous.filter(|_| reading.window.period.is_sliding());
             let counts = previous.into_iter().chain([(reading.window, reading.own)]).filter(|(_, count)| *count > 0);
@@ -295,6 +304,7 @@ impl BookReplica {
                 Total { counter, process, count, limit: reading.limit }
             }));
         });
+
         self.me.seen_ms = now.cluster_ms;
         self.has_counted |= !totals.is_empty();
         if is_sign_due {
@@ -310,6 +320,7 @@ impl BookReplica {
             self.digests.on_collected(&own);
             self.recent.push(own);
         }
+
         let received = self.host.take_received();
         self.digests.on_collected(&received);
         self.recent.extend(Some(received).filter(|received| !received.is_empty()));
@@ -369,7 +380,8 @@ impl BookReplica {
         let recent = std::mem::take(&mut self.recent);
         let merged = CountBook::merge([&*self.book].into_iter().chain(&recent), self.rules(now));
         // The tally has passed most received totals to their counters already.
-        let (me, mut behind) = (self.me.id(), Vec::new());
+        let me = self.me.id();
+        let mut behind = Vec::new();
         for total in recent.iter().flat_map(CountBook::totals).filter(|total| total.process != me) {
             behind.extend(self.raise(total, &merged, now).then_some(*total));
         }
@@ -379,13 +391,19 @@ impl BookReplica {
     /// Replaces the book, which has all of `recent`. The counters with totals in `changed` follow it.
     fn publish(&mut self, mut book: CountBook, changed: &CountBook, now: Now) {
         book.key = Some(self.key);
-        (self.book, self.written, self.merged_ms) = (Arc::new(book), 0, now.mono_ms);
+        self.book = Arc::new(book);
+        self.written = 0;
+        self.merged_ms = now.mono_ms;
         self.digests.on_merged(now.mono_ms);
-        let (book, me) = (self.book.clone(), self.me.id());
+
+        let book = self.book.clone();
+        let me = self.me.id();
         self.counters.use_stored(Box::new(move |key, window| book.recall(me, key, window)));
         let ranked = self.book.clone();
         self.counters.use_ranking(Box::new(move |max, now_ms| ranked.fullest(me, max, now_ms)));
-        changed.by_key().for_each(|totals| _ = self.raise(&totals[0], &self.book, now));
+        for totals in changed.by_key() {
+            self.raise(&totals[0], &self.book, now);
+        }
         self.host.use_book(self.book.clone(), changed);
     }
 

@@ -57,7 +57,9 @@ impl OwnParts {
             collected.days.entry(day).or_default();
         }
         let before = self.unwritten.len();
-        collected.days.into_iter().for_each(|(day, entries)| self.add(day, entries.into_values().collect()));
+        for (day, entries) in collected.days {
+            self.add(day, entries.into_values().collect());
+        }
         self.unwritten.range(before..).map(EncodedIncrement::piece).collect()
     }
 

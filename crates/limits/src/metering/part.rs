@@ -212,7 +212,9 @@ impl<R: Read + Seek> PartReader<R> {
             writer.add_later(next.entries);
         }
         for block in self.blocks(Uuid::nil()) {
-            block?.into_iter().for_each(|entry| writer.push(entry));
+            for entry in block? {
+                writer.push(entry);
+            }
         }
         self.head.is_folded = was_folded || is_folding;
         Ok((self.head.clone(), writer.finish(self.head)))
@@ -229,7 +231,9 @@ impl<R: Read + Seek> PartReader<R> {
 impl PartWriter {
     /// Adds the entries of an increment. Call it for each increment, the oldest first, before any call of `push`.
     pub fn add_later(&mut self, entries: impl IntoIterator<Item = UsageEntry>) {
-        entries.into_iter().for_each(|entry| self.later.entry(entry.key).or_default().merge(entry));
+        for entry in entries {
+            self.later.entry(entry.key).or_default().merge(entry);
+        }
     }
 
     /// Adds an entry whose key is not smaller than those that were pushed before.
@@ -242,7 +246,9 @@ impl PartWriter {
     }
 
     pub fn finish(mut self, head: PartHead) -> Vec<u8> {
-        std::mem::take(&mut self.later).into_values().for_each(|entry| self.write(entry));
+        for entry in std::mem::take(&mut self.later).into_values() {
+            self.write(entry);
+        }
         self.end_block();
         let front = PartMessage { head: Some(head), index: self.index, ..PartMessage::default() };
         [HEADER, &front.to_record(), &self.blocks].concat()

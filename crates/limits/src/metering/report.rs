@@ -124,14 +124,19 @@ impl UsagePeriod {
         let first = page.query.consumer.or(page.after.map(|after| after.consumer)).unwrap_or_default();
         for block in reader.blocks(first) {
             let block = block?;
-            block.iter().for_each(|entry| page.add(entry, start_of(id), &mut group));
+            for entry in &block {
+                page.add(entry, start_of(id), &mut group);
+            }
             if block.last().is_some_and(|last| page.ends_before(last.key.consumer)) {
                 break;
             }
         }
-        reader
-            .increments(|entries| entries.iter().for_each(|entry| page.add(entry, start_of(id), &mut group)))
-            .map(drop)
+        reader.increments(|entries| {
+            for entry in &entries {
+                page.add(entry, start_of(id), &mut group);
+            }
+        })?;
+        Ok(())
     }
 
     fn takes_whole_day(&self, query: &ReportQuery, start_s: u64) -> bool {
@@ -148,8 +153,9 @@ impl OpenPage<'_> {
         }
         let pick = |is_picked: bool, id: Uuid| if is_picked { id } else { Uuid::nil() };
         group.consumer = pick(query.by_consumer, key.consumer);
-        (group.credential, group.service) =
-            (pick(query.by_credential, key.credential), pick(query.by_service, key.service));
+        group.credential = pick(query.by_credential, key.credential);
+        group.service = pick(query.by_service, key.service);
+
         for (hour_s, counts) in hours.iter().map(|(hour, counts)| (day_s + u64::from(*hour) * HOUR_S, counts)) {
             group.start_s = query.step_s.map_or(0, |step_s| hour_s - hour_s % step_s);
             let is_outside =

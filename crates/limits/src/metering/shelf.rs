@@ -14,9 +14,11 @@ use crate::metering::part::{Increment, PartHead, PartId, PartReader, PartWriter,
 pub const HOURLY_DAYS: u32 = 35;
 /// A part is rewritten when its increments have as many bytes as its blocks, within these bounds. Each page of a report
 /// reads all increments.
-const TAIL_LEN: (usize, usize) = (64 << 10, 1 << 20);
+const TAIL_LEN_MIN: usize = 64 << 10;
+const TAIL_LEN_MAX: usize = 1 << 20;
 /// Maximum number and bytes of the increments that stay in memory for copies that are a little behind.
-const RECENT_MAX: (usize, usize) = (2_048, 8 << 20);
+const RECENT_MAX: usize = 2_048;
+const RECENT_LEN_MAX: usize = 8 << 20;
 
 /// The parts that reports could not read.
 pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
@@ -57,7 +59,8 @@ struct RecentIncrements {
 
 impl Shelf {
     pub(super) fn load(files: Arc<dyn UsageFiles>) -> Self {
-        let (listed, (parts, damaged, suspects, recent)) = (files.list(), Default::default());
+        let listed = files.list();
+        let (parts, damaged, suspects, recent) = Default::default();
         let failure = listed.as_ref().err().map(ToString::to_string);
         let files = Arc::new(BufferedFiles::new(files));
         let mut shelf = Self { files, parts, damaged, suspects, recent, failure };
@@ -105,7 +108,9 @@ impl Shelf {
         }
         let mut rest = &piece.bytes[..];
         let increment = Increment::decode(&mut rest)?;
-        let (id, after, version) = (increment.head.id(), increment.after, increment.head.version);
+        let id = increment.head.id();
+        let after = increment.after;
+        let version = increment.head.version;
         if after == self.version(id) {
             let bytes = piece.bytes[..piece.bytes.len() - rest.len()].to_vec();
             self.append(increment, &bytes, is_durable)?;
@@ -167,11 +172,12 @@ impl Shelf {
             writer.add_later(increment.entries);
             return self.replace(increment.head.clone(), &writer.finish(increment.head));
         };
-        let has_room = |len: &usize| *len < part.sorted_len.clamp(TAIL_LEN.0, TAIL_LEN.1) && !part.head.is_folded;
+        let has_room = |len: &usize| *len < part.sorted_len.clamp(TAIL_LEN_MIN, TAIL_LEN_MAX) && !part.head.is_folded;
         if let Some(tail_len) = part.tail_len.take_if(|len| has_room(len))
             && self.files.append(id, bytes, is_durable).is_ok()
         {
-            (part.head, part.tail_len) = (increment.head, Some(tail_len + bytes.len()));
+            part.head = increment.head;
+            part.tail_len = Some(tail_len + bytes.len());
             return self.note(Ok(()));
         }
         let (head, bytes) = self.rewritten(id, Some(increment), false)?;
@@ -179,7 +185,8 @@ impl Shelf {
     }
 
     fn replace(&mut self, head: PartHead, bytes: &[u8]) -> io::Result<()> {
-        let (id, written) = (head.id(), self.files.replace(head.id(), bytes));
+        let id = head.id();
+        let written = self.files.replace(id, bytes);
         self.note(written)?;
         self.damaged.remove(&id);
         self.parts.insert(id, ShelvedPart { head, sorted_len: bytes.len(), tail_len: Some(0) });
@@ -220,7 +227,7 @@ impl RecentIncrements {
     fn push(&mut self, increment: EncodedIncrement) {
         self.len += increment.bytes.len();
         self.increments.push_back(increment);
-        while self.increments.len() > RECENT_MAX.0 || self.len > RECENT_MAX.1 {
+        while self.increments.len() > RECENT_MAX || self.len > RECENT_LEN_MAX {
             self.len -= self.increments.pop_front().map_or(self.len, |oldest| oldest.bytes.len());
         }
     }
@@ -237,8 +244,8 @@ impl PartId {
     pub fn from_file_name(name: &str) -> Option<Self> {
         let (date, process) = name.split_once('.')?;
         let midnight: jiff::Timestamp = format!("{date}T00:00:00Z").parse().ok()?;
-        let (day, process) =
-            (u32::try_from(midnight.as_second() / 86_400).ok()?, u64::from_str_radix(process, 16).ok()?);
+        let day = u32::try_from(midnight.as_second() / 86_400).ok()?;
+        let process = u64::from_str_radix(process, 16).ok()?;
         Some(Self { day, process }).filter(|id| id.file_name() == name)
     }
 }

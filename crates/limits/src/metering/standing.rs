@@ -59,9 +59,12 @@ impl Evidence<'_> {
     /// `pending` has the sentences about the stores.
     pub(super) fn standing(&self, period: &Range<u64>, mut pending: Vec<String>) -> UsageStanding {
         let processes = Processes::of(self.heads.iter().copied().chain([self.me]));
-        let (mut missing, mut absent, mut is_closed) = (Vec::new(), Vec::new(), self.me.closed_s >= period.end);
+        let mut missing = Vec::new();
+        let mut absent = Vec::new();
+        let mut is_closed = self.me.closed_s >= period.end;
         for head in self.heads.iter().filter(|head| !head.has_ended && head.closed_s < period.end) {
-            let (member, is_latest) = (self.member(&head.node_id), processes.is_latest(head));
+            let member = self.member(&head.node_id);
+            let is_latest = processes.is_latest(head);
             let is_member = member.is_some_and(|peer| peer.incarnation <= head.incarnation);
             let is_mine = (&head.node_id, head.incarnation) == (&self.me.node_id, self.me.incarnation);
             let runs = is_mine || is_member && member.is_some_and(may_run);
@@ -72,7 +75,8 @@ impl Evidence<'_> {
             let is_over = is_replaced || processes.is_removed(&head.node_id, head.incarnation);
             let last_s = if is_latest { head.closed_s + OPEN_MAX_S } else { head.end_s() };
             if (is_over || is_member) && last_s > period.start {
-                let (node_id, region) = (head.node_id.clone(), head.region.clone());
+                let node_id = head.node_id.clone();
+                let region = head.region.clone();
                 missing.push(LostProcess { node_id, region, started_ms: head.incarnation, hour_s: head.closed_s });
             }
             is_closed &= is_over;
@@ -121,7 +125,8 @@ impl Evidence<'_> {
 
 impl<'a> Processes<'a> {
     fn of(heads: impl Iterator<Item = &'a PartHead>) -> Self {
-        let (mut latest, mut removed) = (BTreeMap::new(), BTreeMap::<&str, u64>::new());
+        let mut latest = BTreeMap::new();
+        let mut removed = BTreeMap::<&str, u64>::new();
         for head in heads {
             latest.insert((head.node_id.as_str(), head.incarnation), head);
             for (node_id, at_ms) in &head.removed {

@@ -40,7 +40,8 @@ pub struct Quota {
 impl BurstCap {
     /// Returns the own count that the node must not exceed now. `burst_max`: hits allowed within `delay_ms`.
     pub fn update(&mut self, own: &OwnCounts, burst_max: u64, conditions: &Conditions) -> u64 {
-        let (now_ms, delay_ms) = (conditions.now_ms, conditions.delay_ms.max(1));
+        let now_ms = conditions.now_ms;
+        let delay_ms = conditions.delay_ms.max(1);
         while self.history.len() > 1 && self.history[1].0 + delay_ms <= now_ms {
             self.history.pop_front();
         }
@@ -51,7 +52,8 @@ impl BurstCap {
             return own.admitted;
         }
         if self.paused_until_ms > 0 {
-            (self.paused_until_ms, self.resumed_at) = (0, own.admitted);
+            self.paused_until_ms = 0;
+            self.resumed_at = own.admitted;
         }
         let before = self.history.front().filter(|(at_ms, _)| at_ms + delay_ms <= now_ms).map_or(0, |(_, own)| *own);
         let cap = before.max(self.resumed_at) + burst_max;
@@ -65,7 +67,8 @@ impl BurstCap {
 
     pub fn reset(&mut self) {
         self.history.clear();
-        (self.paused_until_ms, self.resumed_at) = (0, 0);
+        self.paused_until_ms = 0;
+        self.resumed_at = 0;
     }
 }
 

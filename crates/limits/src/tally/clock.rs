@@ -64,13 +64,16 @@ impl Tally {
 
     /// Replaces each shared counter by a new one with the same counts, because rates and caps contain times.
     fn restart_forecasts(&mut self, by_ms: i64, now_ms: u64) {
-        let (mut kept, mut future) = (Vec::new(), Vec::new());
+        let mut kept = Vec::new();
+        let mut future = Vec::new();
         for (key, counter) in &mut self.shared {
             let old =
                 std::mem::replace(counter, SharedCounter::new(counter.handle, counter.window, counter.limit, now_ms));
-            (counter.slots, counter.own.admitted, counter.own.previous) =
-                (old.slots, old.own.admitted, old.own.previous);
-            (counter.sent.ended_window, counter.checked_window) = (old.sent.ended_window, old.checked_window);
+            counter.slots = old.slots;
+            counter.own.admitted = old.own.admitted;
+            counter.own.previous = old.own.previous;
+            counter.sent.ended_window = old.sent.ended_window;
+            counter.checked_window = old.checked_window;
             counter
                 .own
                 .skip_refused(self.counters.read_any(counter.handle, now_ms).map_or(0, |reading| reading.refused));
@@ -79,14 +82,20 @@ impl Tally {
             let is_future = counter.window.number > Window::at(counter.window.period, now_ms / 1_000).next().number;
             if is_future { future.push(*key) } else { kept.push(*key) }
         }
-        future.into_iter().for_each(|key| self.remove_counter(key));
+        for key in future {
+            self.remove_counter(key);
+        }
         // The book may have totals of the window in which the step ends.
-        kept.iter().for_each(|key| self.restore_slots(*key, now_ms));
+        for key in &kept {
+            self.restore_slots(*key, now_ms);
+        }
         self.update_counters(kept, now_ms);
     }
 }
 
 /// Moves all times but 0, which stands for "never".
 fn move_times<'a>(times: impl Iterator<Item = &'a mut u64>, by_ms: i64) {
-    times.filter(|time_ms| **time_ms > 0).for_each(|time_ms| *time_ms = time_ms.saturating_add_signed(by_ms));
+    for time_ms in times.filter(|time_ms| **time_ms > 0) {
+        *time_ms = time_ms.saturating_add_signed(by_ms);
+    }
 }

@@ -67,7 +67,9 @@ impl Tally {
         if peers.is_empty() {
             // Without connected peers, no changes are collected: a peer receives all slots when it connects.
             self.untracked.iter_mut().for_each(HashSet::clear);
-            self.pending.iter_mut().for_each(|pending| pending.own.clear());
+            for pending in &mut self.pending {
+                pending.own.clear();
+            }
             return outputs;
         }
         if now_ms >= self.last_urgent_ms + URGENT_INTERVAL_MS {
@@ -98,7 +100,8 @@ impl Tally {
     }
 
     fn flush_urgent(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<TallyOutput>) {
-        let (nodes, delay_ms) = (self.node_count(), self.delay_ms());
+        let nodes = self.node_count();
+        let delay_ms = self.delay_ms();
         let is_urgent = |key: &u64| self.shared.get(key).is_some_and(|counter| counter.is_urgent(nodes, delay_ms));
         let urgent: Vec<u64> = self.active.iter().copied().filter(is_urgent).collect();
         if urgent.is_empty() {
@@ -306,7 +309,8 @@ impl Tally {
     pub fn all_own_slots(&mut self, now_ms: u64) -> SlotGroups {
         let mut all = SlotGroups::default();
         for (key, counter) in &self.shared {
-            let (previous, count) = (counter.window.previous(), counter.own_previous());
+            let previous = counter.window.previous();
+            let count = counter.own_previous();
             if count > 0 {
                 all.add(None, previous, counter.limit, Slot { key: *key, count, demand: 0, stopped: true });
             }

@@ -86,7 +86,8 @@ impl Forecast {
             let per_ms = expected_demand(slot, source, window, conditions);
             let is_recent = now_ms <= slot.at_ms + 2 * conditions.round_interval_ms();
             let is_overloaded = if source.connected { now_ms } else { slot.at_ms } <= full_ms + OVERLOAD_MS;
-            let (is_fresh, is_quiet) = (source.is_fresh(interval_ms, now_ms), !is_recent && !is_overloaded);
+            let is_fresh = source.is_fresh(interval_ms, now_ms);
+            let is_quiet = !is_recent && !is_overloaded;
             forecast.is_awaited |= is_recent && slot.stopped;
             if per_ms < 1e-9 || (is_quiet && !is_fresh) {
                 continue;
@@ -186,7 +187,9 @@ fn expected_demand(slot: &PeerSlot, source: &CountSource, window: AnyWindow, con
         false => watermark_ms.saturating_sub(idle_since_ms),
     } as f64;
     let mut per_ms = slot.demand_per_ms * (-idle_ms / time_constant_ms(window.period.length_s())).exp();
-    if let (Some(gone_ms), true) = (source.gone_ms, conditions.releases_reserve) {
+    if conditions.releases_reserve
+        && let Some(gone_ms) = source.gone_ms
+    {
         per_ms *= (-(conditions.now_ms.saturating_sub(gone_ms) as f64) / HALF_LIFE_MS).exp2();
     }
     per_ms

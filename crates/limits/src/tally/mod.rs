@@ -310,7 +310,8 @@ impl Tally {
 
     /// Makes all batches due, with every count that peers do not know yet, also those that were too small to be sent.
     fn drain(&mut self, now_ms: u64) {
-        (self.is_draining, self.batch_due_ms) = (true, [now_ms; 6]);
+        self.is_draining = true;
+        self.batch_due_ms = [now_ms; 6];
         for (key, counter) in self.shared.iter().filter(|(_, counter)| counter.needs_batch()) {
             self.pending[counter.window.period.class()].own.insert(*key);
         }
@@ -397,7 +398,8 @@ impl Tally {
                 counter.own.raise_admitted(self.counters.stored_own(reading.key, counter.window));
             }
             counter.handle = handle;
-            (counter.touched_ms, counter.hit_ms) = (now_ms, now_ms);
+            counter.touched_ms = now_ms;
+            counter.hit_ms = now_ms;
         }
     }
 

@@ -60,7 +60,8 @@ impl OwnCounts {
     /// Starts counting for a later window; `number` is that of the window that ends.
     pub fn end_window(&mut self, number: u32) {
         self.previous = Some((number, self.admitted));
-        (self.admitted, self.stopped) = (0, false);
+        self.admitted = 0;
+        self.stopped = false;
     }
 
     /// Adds `hits` to the demand. Calls within the same millisecond are measured together.

@@ -66,13 +66,18 @@ impl PeerSlot {
         }
         if window > self.window {
             self.previous = Some((self.window, self.count));
-            (self.window, self.count, self.stopped, self.at_ms) = (window, 0, false, 0);
+            self.window = window;
+            self.count = 0;
+            self.stopped = false;
+            self.at_ms = 0;
         }
         let newer = report.at_ms > self.at_ms;
         let changed = report.count > self.count || newer;
         self.count = self.count.max(report.count);
         if newer {
-            (self.demand_per_ms, self.stopped, self.at_ms) = (report.demand_per_ms, report.stopped, report.at_ms);
+            self.demand_per_ms = report.demand_per_ms;
+            self.stopped = report.stopped;
+            self.at_ms = report.at_ms;
         }
         if changed { SlotChange::Updated } else { SlotChange::Unchanged }
     }

@@ -122,7 +122,8 @@ impl Tally {
             && let Some(reading) = self.counters.read_any(counter.handle, now_ms)
         {
             counter.add_reading(&reading, now_ms);
-            (counter.own.rate, counter.share_due_ms) = (Rate::default(), now_ms + SHARE_PAUSE_MS);
+            counter.own.rate = Rate::default();
+            counter.share_due_ms = now_ms + SHARE_PAUSE_MS;
         }
     }
 }

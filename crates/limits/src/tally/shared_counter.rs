@@ -326,7 +326,8 @@ impl SharedCounter {
     /// Returns this process's slot with its current values.
     pub fn current_slot(&self) -> SentSlot {
         let OwnCounts { admitted, stopped, rate, refused_ms, .. } = &self.own;
-        let (demand_per_ms, at_ms) = (rate.per_ms(), self.updated_ms);
+        let demand_per_ms = rate.per_ms();
+        let at_ms = self.updated_ms;
         SentSlot { count: *admitted, stopped: *stopped, demand_per_ms, refused_ms: *refused_ms, at_ms }
     }
 

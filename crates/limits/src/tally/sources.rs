@@ -74,13 +74,17 @@ impl CountSources {
             && self.source(old).is_some_and(|old| old.incarnation != incarnation)
         {
             self.change(old, |old| {
-                (old.connected, old.has_ended) = (false, true);
+                old.connected = false;
+                old.has_ended = true;
                 old.gone_ms = old.gone_ms.or(Some(now_ms));
             });
         }
         let index = self.find_or_insert(node_id, incarnation, now_ms)?;
         self.change(index, |source| {
-            (source.connected, source.gone_ms, source.has_ended, source.last_frame_ms) = (true, None, false, now_ms);
+            source.connected = true;
+            source.gone_ms = None;
+            source.has_ended = false;
+            source.last_frame_ms = now_ms;
         });
         self.latest.insert(node_id.to_owned(), index);
         Some(index)

@@ -26,7 +26,9 @@ impl Tally {
         let mut keys: Vec<u64> =
             self.shared.keys().copied().filter(|key| !changed.totals_of(*key).is_empty()).collect();
         keys.sort_unstable();
-        keys.iter().for_each(|key| self.restore_slots(*key, now_ms));
+        for key in &keys {
+            self.restore_slots(*key, now_ms);
+        }
         self.update_counters(keys, now_ms);
     }
 
@@ -38,7 +40,8 @@ impl Tally {
     /// Merges the totals of the book into the slots of a shared counter. The folded total replaces its parts.
     pub(super) fn restore_slots(&mut self, key: u64, now_ms: u64) {
         let Some(counter) = self.shared.get_mut(&key) else { return };
-        let (period, sources) = (counter.window.period, &mut self.sources);
+        let period = counter.window.period;
+        let sources = &mut self.sources;
         if !period.is_lasting() {
             return;
         }

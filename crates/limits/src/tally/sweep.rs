@@ -16,9 +16,10 @@ impl Tally {
     /// processes that are gone.
     pub(super) fn sweep(&mut self, now_ms: u64) {
         self.counters.expire(&mut self.expiry_cursor, now_ms, EXPIRE_MAX);
-        let (mut outdated, mut begun) = (BTreeSet::new(), Vec::new());
-        let (mut expired, is_crowded) =
-            (Vec::new(), self.book.is_some() && self.shared.len() > SHARED_COUNTERS_MAX / 2);
+        let mut outdated = BTreeSet::new();
+        let mut begun = Vec::new();
+        let mut expired = Vec::new();
+        let is_crowded = self.book.is_some() && self.shared.len() > SHARED_COUNTERS_MAX / 2;
         for (key, counter) in &self.shared {
             let length_ms = counter.window.period.length_s() * 1_000;
             let grace_ms = counter.window.period.grace_s() * 1_000;
@@ -40,11 +41,15 @@ impl Tally {
             }
         }
         // A peer whose time was ahead may have counted in a window before it began here.
-        begun.iter().for_each(|key| self.restore_slots(*key, now_ms));
+        for key in &begun {
+            self.restore_slots(*key, now_ms);
+        }
         outdated.extend(begun);
         self.measure_overshoot(now_ms);
         self.update_counters(outdated, now_ms);
-        expired.into_iter().for_each(|key| self.remove_counter(key));
+        for key in expired {
+            self.remove_counter(key);
+        }
         self.sources.remove_unused();
         self.update_parameters();
     }

@@ -128,7 +128,8 @@ impl CallPlanner {
             let copy = UsageCopy { survey_from: Some(0), is_invited: true, ..UsageCopy::default() };
             self.copies.entry(Some(peer.node_id.clone())).or_insert((peer.incarnation, copy));
         }
-        (self.members, self.eager_ticks) = (peers, EAGER.0);
+        self.members = peers;
+        self.eager_ticks = EAGER.0;
     }
 
     pub(super) fn on_collected(&mut self, pieces: Vec<UsagePiece>) {
@@ -141,7 +142,9 @@ impl CallPlanner {
     /// Stores what a peer offers. Returns whether this node still needs the peer.
     pub(super) fn on_offer(&mut self, peer: &str, offer: &UsageOffer, stock: &mut Stock, now: Now) -> bool {
         self.is_asked = true;
-        offer.pieces.iter().for_each(|piece| _ = stock.shelf.take(piece, false));
+        for piece in &offer.pieces {
+            let _ = stock.shelf.take(piece, false);
+        }
         // The offer can arrive before `set_peers` lists its sender. That call then plans to ask for the sender's versions.
         let Some((_, copy)) = self.copies.get_mut(&Some(peer.to_owned())) else { return true };
         copy.learn(&offer.versions, &stock.shelf, stock.first_day(now));
@@ -156,7 +159,9 @@ impl CallPlanner {
 
     /// Plans a survey of all copies, and returns its number.
     pub(super) fn refresh(&mut self, from_day: u32) -> u64 {
-        self.copies.values_mut().for_each(|(_, copy)| copy.request_survey(from_day));
+        for (_, copy) in self.copies.values_mut() {
+            copy.request_survey(from_day);
+        }
         (self.round, self.is_asked) = (self.round + 1, true);
         self.round
     }
@@ -165,10 +170,13 @@ impl CallPlanner {
     pub(super) fn tick(&mut self, is_near: bool, stock: &Stock, now: Now) {
         let is_eager = self.eager_ticks > 0 || self.members.iter().any(|peer| peer.presence == PeerPresence::Indirect);
         if is_eager || self.survey_ms <= now.mono_ms {
-            (self.eager_ticks, self.survey_ms) = (self.eager_ticks.saturating_sub(1), now.mono_ms + SURVEY_INTERVAL_MS);
+            self.eager_ticks = self.eager_ticks.saturating_sub(1);
+            self.survey_ms = now.mono_ms + SURVEY_INTERVAL_MS;
             let mut peers = Vec::from_iter(self.peers_mut());
             peers.sort_by_key(|copy| copy.surveyed_ms);
-            peers.into_iter().take(if is_eager { EAGER.1 } else { 1 }).for_each(|copy| copy.request_survey(0));
+            for copy in peers.into_iter().take(if is_eager { EAGER.1 } else { 1 }) {
+                copy.request_survey(0);
+            }
         }
         let has_deputy = self.peers_mut().any(|copy| !copy.is_older && copy.offer.failures == 0);
         let Some((_, database)) = self.copies.get_mut(&None) else { return };
@@ -185,12 +193,17 @@ impl CallPlanner {
 
     /// Plans the handover of all parts.
     pub(super) fn stop(&mut self) {
-        (self.is_stopping, self.is_store_due) = (true, true);
+        self.is_stopping = true;
+        self.is_store_due = true;
         for (id, (_, copy)) in &mut self.copies {
-            (copy.is_invited, copy.offer.failures, copy.survey.failures) = (true, 0, 0);
+            copy.is_invited = true;
+            copy.offer.failures = 0;
+            copy.survey.failures = 0;
             if id.is_none() {
                 copy.request_survey(0);
-                [&mut copy.offer, &mut copy.survey].into_iter().for_each(|lane| lane.free_ms = 0);
+                for lane in [&mut copy.offer, &mut copy.survey] {
+                    lane.free_ms = 0;
+                }
             }
         }
     }
@@ -211,7 +224,8 @@ impl CallPlanner {
 
     /// Returns the calls that are due.
     pub(super) fn begin(&mut self, stock: &mut Stock, now: Now) -> Vec<UsageCall> {
-        let (mut copies, mut calls) = (std::mem::take(&mut self.copies), Vec::new());
+        let mut copies = std::mem::take(&mut self.copies);
+        let mut calls = Vec::new();
         for (peer, (incarnation, copy)) in copies.iter_mut().filter(|(_, (_, copy))| !copy.is_older) {
             let offer = if peer.is_some() { self.offer(copy, stock, now) } else { self.store(copy, stock, now) };
             let due =
@@ -270,12 +284,14 @@ impl CallPlanner {
                 }
             }
             (Purpose::Offer { collection, invites }, _) => {
-                (copy.offered, copy.is_behind) = (collection, answer.is_behind);
+                copy.offered = collection;
+                copy.is_behind = answer.is_behind;
                 copy.is_invited &= !invites || collection != self.collection.0 && self.is_stopping;
                 copy.offer.free_ms += if answer.is_behind { HANDOVER_PAUSE_MS } else { 0 };
             }
             (Purpose::Survey { round, from_day }, stored) => {
-                (copy.answered_round, copy.closed_s) = (round, answer.closed_s);
+                copy.answered_round = round;
+                copy.closed_s = answer.closed_s;
                 if peer.is_none() {
                     let stored = stored.get_or_insert_default();
                     let before = stored.split_off(&PartId { day: from_day, process: 0 });
@@ -296,7 +312,9 @@ impl CallPlanner {
                     copy.request_survey(0);
                     copy.fetch.leave(true, now.mono_ms);
                 }
-                served.into_iter().for_each(|id| _ = copy.wanted.remove(id));
+                for id in served {
+                    copy.wanted.remove(id);
+                }
                 self.eager_ticks = self.eager_ticks.max(u32::from(answer.pieces.iter().any(|piece| piece.is_whole)));
             }
         }
@@ -315,7 +333,8 @@ impl CallPlanner {
         if !(has_parts && self.is_offer_due(copy) && copy.offer.enter(now.mono_ms)) {
             return None;
         }
-        let ((collection, pieces), invites) = (&self.collection, copy.is_invited);
+        let (collection, pieces) = &self.collection;
+        let invites = copy.is_invited;
         let pieces = if copy.offered < *collection { pieces.clone() } else { Vec::new() };
         let offer = UsageOffer { pieces, versions: stock.own.latest_versions(), invites };
         Some((Purpose::Offer { collection: *collection, invites }, UsageQuestion::Offer(offer)))
@@ -326,7 +345,8 @@ impl CallPlanner {
         let is_surveying = copy.survey_from.is_some() || copy.survey.free_ms > now.mono_ms;
         let is_due = self.is_store_due && copy.offer.free_ms <= now.mono_ms && !(self.is_stopping && is_surveying);
         let stored = self.stored.as_ref().filter(|_| is_due)?;
-        let (mut pieces, mut parts) = (Vec::new(), 0);
+        let mut pieces = Vec::new();
+        let mut parts = 0;
         for (id, version) in stock.own.versions(&stock.shelf, stock.first_day(now)).into_iter().rev() {
             let theirs = stored.get(&id).copied().unwrap_or_default();
             let head = stock.shelf.head(id).filter(|head| head.version >= theirs.version);
@@ -354,7 +374,8 @@ impl CallPlanner {
         now: Now,
     ) -> Option<(Purpose, UsageQuestion)> {
         let from_day = copy.survey_from.take_if(|_| copy.survey.enter(now.mono_ms))?;
-        let (first_day, is_for_report) = (stock.first_day(now), copy.answered_round < self.round);
+        let first_day = stock.first_day(now);
+        let is_for_report = copy.answered_round < self.round;
         copy.surveyed_ms = now.mono_ms;
         let mut survey = UsageSurvey { days: vec![from_day.max(first_day)], is_for_report, ..UsageSurvey::default() };
         if is_peer {
@@ -362,7 +383,8 @@ impl CallPlanner {
             survey.days = spans(first_day, today(now));
             survey.digests = by_span(&survey.days, &versions).map(digest).collect();
         } else if from_day == 0 {
-            (survey.retention_days, self.database_ms) = (stock.retention_days, now.mono_ms + DATABASE_INTERVAL_MS.1);
+            survey.retention_days = stock.retention_days;
+            self.database_ms = now.mono_ms + DATABASE_INTERVAL_MS.1;
         }
         Some((Purpose::Survey { round: self.round, from_day }, UsageQuestion::Survey(survey)))
     }

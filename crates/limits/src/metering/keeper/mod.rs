@@ -169,7 +169,8 @@ impl UsageKeeper {
 
     /// Returns the period with all that has arrived since `refresh`.
     pub fn period(&self, refresh: &UsageRefresh, now: Now) -> UsagePeriod {
-        let (Stock { shelf, own, .. }, days) = (&self.stock, refresh.days());
+        let Stock { shelf, own, .. } = &self.stock;
+        let days = refresh.days();
         let closed_s = |peer: &KeeperPeer| {
             let copy = self.calls.copy_of(peer).filter(|_| peer.presence == PeerPresence::Connected)?;
             if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
