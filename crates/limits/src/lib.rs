@@ -3,7 +3,7 @@
 //!
 //! `counter` decides on the request path. `tally` shares its counts with peers, `rights` does the same for strict limits,
 //! `books` is the stored form of counts, `keeper` stores and compares them, `places` counts requests in progress, and
-//! `metering` keeps the usage for invoices that `meter` counts.
+//! `metering` keeps the usage for invoices that `meter` counts. Both keepers time their calls with `pacing`.
 
 pub mod books;
 mod compat;
@@ -11,6 +11,7 @@ pub mod counter;
 pub mod keeper;
 pub mod meter;
 pub mod metering;
+mod pacing;
 pub mod places;
 mod record;
 pub mod report;

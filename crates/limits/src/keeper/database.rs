@@ -9,18 +9,14 @@ use std::sync::Arc;
 use crate::books::CountBook;
 use crate::keeper::events::{KeeperTask, StoredCounts};
 use crate::keeper::replica::BookReplica;
+use crate::pacing::CallLane;
 use crate::rights::Now;
 
-/// First and longest pause in ms after a failure.
-const RETRY_PAUSE_MIN_MS: u64 = 250;
-const RETRY_PAUSE_MAX_MS: u64 = 4_000;
-/// Time in ms after which a task whose result has not come is given up.
-const TASK_MAX_MS: u64 = 300_000;
 /// Interval in ms at which the id of the last row is read.
 const PROBE_INTERVAL_MS: u64 = 5_000;
-/// The shortest pause in ms between two comparisons, and the bytes of the rows for which it lasts a millisecond.
-const REGULAR_PACE: (u64, u64) = (5_000, 5);
-const URGENT_PACE: (u64, u64) = (2_000, 500);
+/// The pauses between two comparisons.
+const REGULAR_PAUSE: ReadPause = ReadPause { min_ms: 5_000, bytes_per_ms: 5 };
+const URGENT_PAUSE: ReadPause = ReadPause { min_ms: 2_000, bytes_per_ms: 500 };
 /// Size of the rows in bytes up to which a node compares once more when it stops.
 const LAST_READ_LEN_MAX: u64 = 4 << 20;
 /// Minimum time in ms between two merges of the rows by one node, and the same while rows of a later version remain.
@@ -32,11 +28,8 @@ const MIXED_MERGE_PAUSE_MS: u64 = 600_000;
 pub(super) struct DatabaseExchange {
     pub has_read: bool,
     pub is_near: bool,
-    /// Number of failures in a row.
-    pub failures: u32,
+    pub lane: CallLane,
     need: Need,
-    /// No task begins before this time, because one runs or has failed.
-    free_ms: u64,
     /// The book that is being stored.
     storing: Option<Arc<CountBook>>,
     /// Time of the last comparison, and the bytes that it read.
@@ -47,6 +40,12 @@ pub(super) struct DatabaseExchange {
     is_merge_due: bool,
     merged_ms: Option<u64>,
     has_later_rows: bool,
+}
+
+/// A pause that grows with the size of the rows.
+struct ReadPause {
+    min_ms: u64,
+    bytes_per_ms: u64,
 }
 
 /// How soon the next comparison has to be.
@@ -65,7 +64,7 @@ impl DatabaseExchange {
     pub(super) fn wake_ms(&self, replica: &BookReplica) -> u64 {
         let store_ms = if replica.unsent.iter().flatten().next().is_some() { 0 } else { u64::MAX };
         let probe_ms = if self.is_near { self.probed_ms + PROBE_INTERVAL_MS } else { u64::MAX };
-        self.read_due_ms().min(store_ms).min(probe_ms).max(self.free_ms)
+        self.read_due_ms().min(store_ms).min(probe_ms).max(self.lane.free_ms())
     }
 
     /// Returns the task that is due.
@@ -73,7 +72,8 @@ impl DatabaseExchange {
         if now.mono_ms < self.wake_ms(replica) {
             return None;
         }
-        self.free_ms = now.mono_ms + TASK_MAX_MS;
+        self.lane.begin(now.mono_ms);
+
         // The first read brings the key that the rows are to have.
         self.storing = replica.unsent.iter().flatten().next().filter(|_| self.has_read).cloned();
         if let Some(book) = &self.storing {
@@ -88,8 +88,10 @@ impl DatabaseExchange {
     }
 
     pub(super) fn on_stored(&mut self, replica: &mut BookReplica) {
-        self.on_success();
-        if let (Some(stored), Some(unsent)) = (self.storing.take(), &mut replica.unsent) {
+        self.lane.reset();
+        if let Some(stored) = self.storing.take()
+            && let Some(unsent) = &mut replica.unsent
+        {
             unsent.retain(|book| !Arc::ptr_eq(book, &stored));
         }
         self.need = self.need.max(Need::Regular);
@@ -97,7 +99,7 @@ impl DatabaseExchange {
 
     /// A smaller id shows that the database was restored or replaced.
     pub(super) fn on_probed(&mut self, last_id: i64, now_ms: u64) {
-        self.on_success();
+        self.lane.reset();
         let need = if last_id < self.last_id { Need::Urgent } else { Need::Regular };
         self.need = if last_id == self.last_id { self.need } else { self.need.max(need) };
         self.last_id = last_id;
@@ -106,7 +108,7 @@ impl DatabaseExchange {
 
     /// Merges the contents of the database, and queues what it lacks. Returns whether it had news.
     pub(super) fn on_read(&mut self, stored: StoredCounts, replica: &mut BookReplica, now: Now) -> bool {
-        self.on_success();
+        self.lane.reset();
         let is_first = !std::mem::replace(&mut self.has_read, true);
         self.need = if is_first && stored.book.key.is_none() { Need::Recheck } else { Need::None };
         self.read_ms = now.mono_ms;
@@ -114,6 +116,7 @@ impl DatabaseExchange {
         self.probed_ms = now.mono_ms;
         self.last_id = stored.last_id;
         self.has_later_rows = stored.has_later_rows;
+
         replica.complete(now);
         let me = replica.me.id();
         let lacking = replica.book.beyond(&stored.book, |total| !total.counter.is_local || total.process == me);
@@ -124,8 +127,7 @@ impl DatabaseExchange {
     }
 
     pub(super) fn on_failure(&mut self, now_ms: u64) {
-        self.free_ms = now_ms + (RETRY_PAUSE_MIN_MS << self.failures.min(16)).min(RETRY_PAUSE_MAX_MS);
-        self.failures += 1;
+        self.lane.fail(now_ms);
         self.compare_soon();
     }
 
@@ -140,8 +142,8 @@ impl DatabaseExchange {
 
     /// Makes a last attempt at once, with a comparison if that is short: this node may have the last copy of any count.
     pub(super) fn stop(&mut self, has_counts: bool) {
-        if std::mem::take(&mut self.failures) > 0 {
-            self.free_ms = 0;
+        if self.lane.has_failed() {
+            self.lane.reset();
         }
         if has_counts && self.is_near && self.read_len <= LAST_READ_LEN_MAX {
             self.need = Need::AtOnce;
@@ -153,20 +155,15 @@ impl DatabaseExchange {
         self.need == Need::AtOnce
     }
 
-    fn on_success(&mut self) {
-        self.free_ms = 0;
-        self.failures = 0;
-    }
-
     fn read_due_ms(&self) -> u64 {
-        let (pause_min_ms, bytes_per_ms) = match self.need {
+        let pause = match self.need {
             _ if self.is_merge_due => return 0,
             Need::AtOnce => return 0,
-            Need::Recheck => URGENT_PACE,
-            Need::Urgent if self.is_near => URGENT_PACE,
-            Need::Regular if self.is_near => REGULAR_PACE,
+            Need::Recheck => URGENT_PAUSE,
+            Need::Urgent if self.is_near => URGENT_PAUSE,
+            Need::Regular if self.is_near => REGULAR_PAUSE,
             Need::None | Need::Regular | Need::Urgent => return u64::MAX,
         };
-        self.read_ms + pause_min_ms.max(self.read_len / bytes_per_ms)
+        self.read_ms + pause.min_ms.max(self.read_len / pause.bytes_per_ms)
     }
 }

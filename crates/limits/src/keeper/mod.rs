@@ -206,7 +206,7 @@ impl CountKeeper {
     }
 
     pub fn status(&self) -> KeeperStatus {
-        let has_failed = self.database.as_ref().is_some_and(|database| database.failures > 0);
+        let has_failed = self.database.as_ref().is_some_and(|database| database.lane.has_failed());
         let mut unsent = self.replica.unsent.iter().flatten();
         let is_stored = unsent.all(|book| book.is_empty() && !self.replica.has_counted);
         let is_compared = self.replica.book.is_empty() || self.database.as_ref().is_none_or(|it| !it.has_to_compare());

@@ -7,30 +7,32 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::metering::message::PartVersion;
 use crate::metering::part::PartId;
 use crate::metering::shelf::Shelf;
+use crate::pacing::CallLane;
 
-/// Time in ms after which a call whose result has not come is given up.
-const CALL_MAX_MS: u64 = 300_000;
-/// First and longest pause in ms after a failed call.
-const RETRY_PAUSE_MS: (u64, u64) = (250, 4_000);
+/// Maximum number of parts in one call.
+pub(super) const PARTS_MAX: usize = 64;
 /// Maximum number of parts that are wanted from one copy. The next survey finds the others.
 const WANTED_MAX: usize = 200_000;
 /// Number of the last days that each have a span of their own in a survey, and of the days in the earlier spans.
-const SPANS: (u32, usize) = (3, 32);
+const SINGLE_DAYS: u32 = 3;
+const SPAN_DAYS: usize = 32;
 
 /// The three kinds of calls. One of each runs at a time. Times are monotonic.
 #[derive(Default)]
 pub(super) struct UsageCopy {
-    pub offer: Lane,
-    pub survey: Lane,
-    pub fetch: Lane,
+    /// 0 for the database.
+    pub incarnation: u64,
+    pub offer: CallLane,
+    pub survey: CallLane,
+    pub fetch: CallLane,
     /// The greater versions that it has.
     pub wanted: BTreeMap<PartId, u64>,
     /// The first day of the survey that is due.
     pub survey_from: Option<u32>,
     pub surveyed_ms: u64,
     /// The last refresh for a report that it has answered, and the last one during which a call failed.
-    pub answered_round: u64,
-    pub failed_round: u64,
+    pub answered_refresh: u64,
+    pub failed_refresh: u64,
     /// As of the last survey.
     pub closed_s: u64,
     /// Number of the last collection that it has received.
@@ -43,33 +45,30 @@ pub(super) struct UsageCopy {
     pub is_older: bool,
 }
 
-/// When the next call of one kind may begin.
-#[derive(Default)]
-pub(super) struct Lane {
-    pub free_ms: u64,
-    /// Number of failures in a row.
-    pub failures: u32,
-}
-
-impl Lane {
-    /// Occupies the lane if it is free.
-    pub(super) fn enter(&mut self, now_ms: u64) -> bool {
-        let is_free = self.free_ms <= now_ms;
-        if is_free {
-            self.free_ms = now_ms + CALL_MAX_MS;
-        }
-        is_free
-    }
-
-    pub(super) fn leave(&mut self, has_failed: bool, now_ms: u64) {
-        let pause_ms = (RETRY_PAUSE_MS.0 << self.failures.min(16)).min(RETRY_PAUSE_MS.1);
-        (self.free_ms, self.failures) = if has_failed { (now_ms + pause_ms, self.failures + 1) } else { (now_ms, 0) };
-    }
-}
-
 impl UsageCopy {
     pub(super) fn request_survey(&mut self, from_day: u32) {
         self.survey_from = Some(self.survey_from.map_or(from_day, |earlier| earlier.min(from_day)));
+    }
+
+    /// Whether a survey is due or runs.
+    pub(super) fn is_surveying(&self, now_ms: u64) -> bool {
+        self.survey_from.is_some() || !self.survey.is_free(now_ms)
+    }
+
+    /// Records that the copy has sent all that it has of these parts.
+    pub(super) fn on_fetched(&mut self, ids: &[PartId], shelf: &Shelf, now_ms: u64) {
+        let mut is_lacking = false;
+        for id in ids {
+            let wanted = self.wanted.remove(id);
+            is_lacking |= wanted.is_some_and(|version| version > shelf.version(*id));
+        }
+
+        // Only a new survey shows whether the copy has lost such a part, or has a later version by now.
+        if is_lacking {
+            self.answered_refresh = 0;
+            self.request_survey(0);
+            self.fetch.fail(now_ms);
+        }
     }
 
     /// Records the versions that the copy has, from `first_day` on.
@@ -89,8 +88,8 @@ impl UsageCopy {
 
 /// Returns the first days of the spans of a survey.
 pub(super) fn spans(first_day: u32, today: u32) -> Vec<u32> {
-    let recent = today.saturating_sub(SPANS.0 - 1).max(first_day);
-    (first_day..recent).step_by(SPANS.1).chain(recent..=today.max(recent)).collect()
+    let recent = today.saturating_sub(SINGLE_DAYS - 1).max(first_day);
+    (first_day..recent).step_by(SPAN_DAYS).chain(recent..=today.max(recent)).collect()
 }
 
 /// Returns the versions in each span.

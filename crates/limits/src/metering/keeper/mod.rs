@@ -5,6 +5,8 @@
 //! that has neither the plugin `metering` nor stored usage stays silent until a peer or a report asks it.
 
 mod calls;
+mod database;
+mod stock;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,8 +19,9 @@ use crate::meter::entry::{DAY_S, HOUR_S};
 use crate::meter::{day_of, hour_of};
 use crate::metering::copies::{UsageCopy, by_span, digest};
 use crate::metering::files::UsageFiles;
-use crate::metering::keeper::calls::{CallPlanner, Stock};
+use crate::metering::keeper::calls::CallPlanner;
 pub use crate::metering::keeper::calls::{UsageCall, UsageErrand};
+use crate::metering::keeper::stock::Stock;
 use crate::metering::message::{PIECES_LEN, UsageAnswer, UsageQuestion, len_of};
 use crate::metering::own::OwnParts;
 use crate::metering::part::PartHead;
@@ -56,7 +59,7 @@ pub struct UsageKeeper {
 
 /// A request for the news of a period.
 pub struct UsageRefresh {
-    round: u64,
+    number: u64,
     range: Range<u64>,
 }
 
@@ -149,7 +152,7 @@ impl UsageKeeper {
     pub fn refresh(&mut self, period: Range<u64>, now: Now) -> UsageRefresh {
         self.collect(now);
         let UsageRefresh { range, .. } = self.unrefreshed(period, now);
-        UsageRefresh { round: self.calls.refresh(day_of(range.start)), range }
+        UsageRefresh { number: self.calls.refresh(day_of(range.start)), range }
     }
 
     /// Like `refresh`, for the parts that are on the shelf. No copy is asked, so the period is final only on a lone node.
@@ -157,14 +160,14 @@ impl UsageKeeper {
         let first_s = u64::from(self.stock.first_day(now)) * DAY_S;
         let [start, end] =
             [period.start, period.end].map(|unix_s| hour_of(unix_s.saturating_add(HOUR_S - 1)).max(first_s));
-        UsageRefresh { round: u64::MAX, range: start..end }
+        UsageRefresh { number: u64::MAX, range: start..end }
     }
 
     /// Whether all copies that can be reached have answered or failed, and their news are on the shelf.
     pub fn is_refreshed(&self, refresh: &UsageRefresh) -> bool {
-        self.calls
-            .connected()
-            .all(|copy| copy.failed_round >= refresh.round || copy.is_older || self.closed_by(copy, refresh).is_some())
+        self.calls.connected().all(|copy| {
+            copy.failed_refresh >= refresh.number || copy.is_older || self.closed_by(copy, refresh).is_some()
+        })
     }
 
     /// Returns the period with all that has arrived since `refresh`.
@@ -216,7 +219,7 @@ impl UsageKeeper {
     pub fn stop(&mut self, now: Now) {
         self.stock.own.next.has_ended = true;
         self.collect(now);
-        if !self.stock.shelf.is_empty() || self.stock.own.has_parts() {
+        if self.stock.has_parts() {
             self.calls.stop();
         }
     }
@@ -239,11 +242,11 @@ impl UsageKeeper {
     pub fn is_blocked(&self) -> bool {
         self.calls
             .database()
-            .is_some_and(|copy| copy.offer.failures > 0 && copy.survey.failures > 0 || copy.offer.failures > 2)
+            .is_some_and(|copy| copy.offer.has_failed() && copy.survey.has_failed() || copy.offer.failures() > 2)
     }
 
     fn is_active(&self) -> bool {
-        self.is_metered || !self.stock.shelf.is_empty() || self.stock.own.has_parts() || self.calls.is_asked
+        self.is_metered || self.stock.has_parts() || self.calls.is_asked
     }
 
     fn collect(&mut self, now: Now) {
@@ -280,7 +283,7 @@ impl UsageKeeper {
 
     /// Returns the time up to which a copy has closed its hours, if the shelf has all that it had of the period then.
     fn closed_by(&self, copy: &UsageCopy, refresh: &UsageRefresh) -> Option<u64> {
-        let is_merged = copy.answered_round >= refresh.round && !copy.has_more(&self.stock.shelf, &refresh.days());
+        let is_merged = copy.answered_refresh >= refresh.number && !copy.has_more(&self.stock.shelf, &refresh.days());
         is_merged.then_some(copy.closed_s)
     }
 }

@@ -1,0 +1,98 @@
+//! Tracks the versions of the parts in the database, and finds the pieces that it lacks.
+
+use std::collections::BTreeMap;
+
+use crate::metering::copies::PARTS_MAX;
+use crate::metering::keeper::stock::{Stock, today};
+use crate::metering::message::{PIECES_LEN, PartVersion, UsagePiece, len_of};
+use crate::metering::part::PartId;
+use crate::rights::Now;
+
+/// Intervals in ms at which the last two days are surveyed, and all days.
+const RECENT_SURVEY_INTERVAL_MS: u64 = 5_000;
+const FULL_SURVEY_INTERVAL_MS: u64 = 600_000;
+/// Number of increments of a part above which it is replaced with the whole part.
+const INCREMENTS_MAX: u32 = 500;
+
+#[derive(Default)]
+pub(super) struct StoredParts {
+    /// `None` before the first survey.
+    versions: Option<BTreeMap<PartId, PartVersion>>,
+    /// Whether the database may lack something.
+    pub is_write_due: bool,
+    /// Monotonic time in ms of the next survey of all days.
+    full_survey_ms: u64,
+}
+
+impl StoredParts {
+    /// Returns the first day of the survey that is due. `surveyed_ms` is the time of the last one.
+    pub(super) fn due_survey(&self, surveyed_ms: u64, now: Now) -> Option<u32> {
+        if self.full_survey_ms <= now.mono_ms {
+            return Some(0);
+        }
+        if now.mono_ms < surveyed_ms + RECENT_SURVEY_INTERVAL_MS {
+            return None;
+        }
+
+        // An earlier day that has parts shows whether the database was replaced, even after a long downtime.
+        let earlier = self.versions.iter().flat_map(BTreeMap::keys).rfind(|id| id.day < today(now));
+        Some(earlier.map_or(today(now).saturating_sub(1), |id| id.day))
+    }
+
+    pub(super) fn begin_full_survey(&mut self, now: Now) {
+        self.full_survey_ms = now.mono_ms + FULL_SURVEY_INTERVAL_MS;
+    }
+
+    pub(super) fn on_surveyed(&mut self, from_day: u32, found: &[PartVersion]) {
+        let versions = self.versions.get_or_insert_default();
+        let before = versions.split_off(&PartId { day: from_day, process: 0 });
+        versions.extend(found.iter().map(|new| (new.id(), *new)));
+
+        // Versions go back if the database was restored or replaced.
+        if before.iter().any(|(id, old)| versions.get(id).is_none_or(|new| new.version < old.version)) {
+            self.full_survey_ms = 0;
+        }
+    }
+
+    pub(super) fn on_written(&mut self, results: &[PartVersion]) {
+        let Some(versions) = &mut self.versions else { return };
+        for new in results {
+            let before = versions.insert(new.id(), *new);
+            self.is_write_due |= before != Some(*new);
+            if before.is_some_and(|old| new.version < old.version) {
+                self.full_survey_ms = 0;
+            }
+        }
+    }
+
+    /// Returns the pieces that the database lacks, the latest days first. `None` if no write is due.
+    pub(super) fn take_lacking(&mut self, stock: &mut Stock, now: Now) -> Option<Vec<UsagePiece>> {
+        let versions = self.versions.as_ref().filter(|_| self.is_write_due)?;
+        self.is_write_due = false;
+
+        let mut pieces = Vec::new();
+        let mut parts = 0;
+        for (id, version) in stock.own.versions(&stock.shelf, stock.first_day(now)).into_iter().rev() {
+            let stored = versions.get(&id).copied().unwrap_or_default();
+            let head = stock.shelf.head(id).filter(|head| head.version >= stored.version);
+            let needs_whole =
+                head.is_some_and(|head| stored.increments > INCREMENTS_MAX || head.is_folded && !stored.is_folded);
+            if !needs_whole && version <= stored.version {
+                continue;
+            }
+
+            let mut after = stored.version;
+            if needs_whole {
+                pieces.extend(stock.shelf.whole(id));
+                after = stock.shelf.version(id);
+            }
+            pieces.extend(stock.own.excerpt(&mut stock.shelf, id, after));
+
+            parts += 1;
+            if parts == PARTS_MAX || len_of(&pieces) >= PIECES_LEN {
+                break;
+            }
+        }
+        Some(pieces)
+    }
+}

@@ -1,0 +1,147 @@
+//! Decides when the keepers of counts and of usage call another copy of their totals. Times are monotonic, in ms.
+//!
+//! A [`CallLane`] lets one call run at a time, and backs off after failures. [`Rounds`] selects the peers to compare
+//! with: one at a time, and for a while several after anything that may have left a node behind.
+
+use tidegate_base::backoff::Backoff;
+
+/// The pauses after failed calls, unless a lane has its own.
+const BACKOFF: Backoff = Backoff::from_ms(250, 4_000);
+/// Time in ms after which a call without a result is given up, unless a lane has its own.
+const CALL_TIMEOUT_MS: u64 = 300_000;
+/// Interval in ms of the regular rounds.
+const ROUND_INTERVAL_MS: u64 = 30_000;
+/// Number of peers in an eager round.
+const EAGER_PEERS: usize = 4;
+
+/// The calls of one kind to one peer or to the database.
+pub(crate) struct CallLane {
+    backoff: Backoff,
+    timeout_ms: u64,
+    free_ms: u64,
+    failures: u32,
+}
+
+/// The rounds in which a node compares its totals with those of its peers.
+#[derive(Default)]
+pub(crate) struct Rounds {
+    last_ms: u64,
+    /// Number of eager rounds to come.
+    eager: u32,
+}
+
+impl CallLane {
+    pub(crate) fn new(backoff: Backoff, timeout_ms: u64) -> Self {
+        Self { backoff, timeout_ms, free_ms: 0, failures: 0 }
+    }
+
+    /// Returns the earliest time of the next call.
+    pub(crate) fn free_ms(&self) -> u64 {
+        self.free_ms
+    }
+
+    pub(crate) fn is_free(&self, now_ms: u64) -> bool {
+        self.free_ms <= now_ms
+    }
+
+    /// Returns the number of failures in a row.
+    pub(crate) fn failures(&self) -> u32 {
+        self.failures
+    }
+
+    pub(crate) fn has_failed(&self) -> bool {
+        self.failures > 0
+    }
+
+    /// Occupies the lane until the result of a call, or its timeout.
+    pub(crate) fn begin(&mut self, now_ms: u64) {
+        self.free_ms = now_ms + self.timeout_ms;
+    }
+
+    /// Frees the lane after a success, or for an attempt that cannot wait.
+    pub(crate) fn reset(&mut self) {
+        self.reset_at(0);
+    }
+
+    /// Like `reset`, with the earliest time of the next call.
+    pub(crate) fn reset_at(&mut self, free_ms: u64) {
+        self.free_ms = free_ms;
+        self.failures = 0;
+    }
+
+    /// Frees the lane after a pause that grows with each failure in a row.
+    pub(crate) fn fail(&mut self, now_ms: u64) {
+        self.free_ms = now_ms + self.backoff.pause_ms(self.failures);
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    /// Clears the failures. A running call or a pause continues.
+    pub(crate) fn clear_failures(&mut self) {
+        self.failures = 0;
+    }
+}
+
+impl Default for CallLane {
+    fn default() -> Self {
+        Self::new(BACKOFF, CALL_TIMEOUT_MS)
+    }
+}
+
+impl Rounds {
+    /// Makes at least the next `count` rounds eager.
+    pub(crate) fn hurry(&mut self, count: u32) {
+        self.eager = self.eager.max(count);
+    }
+
+    pub(crate) fn is_eager(&self) -> bool {
+        self.eager > 0
+    }
+
+    /// Returns the time of the next round.
+    pub(crate) fn due_ms(&self, eager_interval_ms: u64) -> u64 {
+        self.last_ms + if self.is_eager() { eager_interval_ms } else { ROUND_INTERVAL_MS }
+    }
+
+    /// Begins a round. Of the candidates, each with the time of its last comparison, returns those that have waited
+    /// longest. Not the next positions in the list, because peers come and go.
+    pub(crate) fn begin<P>(&mut self, mut candidates: Vec<(u64, P)>, now_ms: u64) -> Vec<P> {
+        let count = if self.is_eager() { EAGER_PEERS } else { 1 };
+        self.last_ms = now_ms;
+        self.eager = self.eager.saturating_sub(1);
+
+        candidates.sort_by_key(|(compared_ms, _)| *compared_ms);
+        candidates.into_iter().take(count).map(|(_, peer)| peer).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lane_waits_for_its_call_and_backs_off_until_a_success() {
+        let mut lane = CallLane::new(Backoff::from_ms(10, 30), 500);
+        lane.begin(1_000);
+        assert!(!lane.is_free(1_499) && lane.is_free(1_500));
+
+        for pause_ms in [10, 20, 30, 30] {
+            lane.fail(2_000);
+            assert_eq!(lane.free_ms(), 2_000 + pause_ms);
+        }
+
+        lane.reset();
+        assert!(lane.is_free(2_000) && !lane.has_failed());
+    }
+
+    #[test]
+    fn a_round_takes_the_peers_that_have_waited_longest() {
+        let candidates = || vec![(50, 'a'), (10, 'b'), (40, 'c'), (0, 'd'), (30, 'e')];
+        let mut rounds = Rounds::default();
+        rounds.hurry(1);
+        assert_eq!(rounds.due_ms(100), 100);
+        assert_eq!(rounds.begin(candidates(), 100), ['d', 'b', 'e', 'c']);
+
+        assert_eq!(rounds.due_ms(100), 100 + ROUND_INTERVAL_MS);
+        assert_eq!(rounds.begin(candidates(), 100 + ROUND_INTERVAL_MS), ['d']);
+    }
+}
