@@ -3,26 +3,18 @@
 //! It is a log: small books with the latest changes are appended, and from time to time the merge of all books replaces
 //! them. Not a B-tree with an entry per counter, because keys are hashes, so each change would rewrite a page.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::fs;
+use std::io;
+use std::path::Path;
 
-use tidegate_base::durable_file;
+use tidegate_base::appended_file::AppendedFile;
 use tidegate_limits::books::CountBook;
 
 /// The first bytes of the file, with the version of its format.
 const HEADER: &[u8] = b"tidegate counts 1\n";
-/// Number of appended bytes below which the file is not rewritten, however small its first book is.
-const APPENDED_MIN: usize = 256 << 10;
 
 /// The file `counts`: a header, and encoded books.
-pub struct CountFile {
-    path: PathBuf,
-    /// `None` until the file is rewritten, and after a failed write, which may have left a part of a book.
-    open: Option<File>,
-    /// Number of bytes that may be appended until the file should be rewritten.
-    room: usize,
-}
+pub struct CountFile(AppendedFile);
 
 /// What a process found in the file.
 #[derive(Default)]
@@ -34,17 +26,17 @@ pub struct FoundCounts {
 
 impl CountFile {
     pub fn new(prefix: &Path) -> Self {
-        Self { path: prefix.join("counts"), open: None, room: 0 }
+        Self(AppendedFile::new(prefix.join("counts")))
     }
 
     pub fn path(&self) -> &Path {
-        &self.path
+        self.0.path()
     }
 
     /// Reads all intact books. A missing file has none.
     pub fn load(&self) -> FoundCounts {
         let defective = |defect: String| FoundCounts { books: Vec::new(), defect: Some(defect) };
-        let bytes = match fs::read(&self.path) {
+        let bytes = match fs::read(self.path()) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return FoundCounts::default(),
             Err(error) => return defective(error.to_string()),
@@ -66,32 +58,23 @@ impl CountFile {
 
     /// Whether `append` can be called.
     pub fn is_open(&self) -> bool {
-        self.open.is_some()
+        self.0.can_append()
     }
 
-    /// Whether the appended books are larger than the first one.
+    /// Whether the file should be rewritten: it is not open, or the appended books are larger than the first one.
     pub fn is_full(&self) -> bool {
-        self.room == 0
+        self.0.needs_rewrite()
     }
 
     /// Appends books. They are durable when this function returns.
     pub fn append(&mut self, books: &[CountBook]) -> io::Result<()> {
-        let mut file = self.open.take().ok_or_else(|| io::Error::other("the file is not open"))?;
-        let bytes = books.iter().map(CountBook::encode).collect::<Vec<_>>().concat();
-        file.write_all(&bytes)?;
-        file.sync_data()?;
-        (self.open, self.room) = (Some(file), self.room.saturating_sub(bytes.len()));
-        Ok(())
+        let records: Vec<Vec<u8>> = books.iter().map(CountBook::encode).collect();
+        self.0.append(&records.concat())
     }
 
     /// Atomically replaces the file with one that has only this book.
     pub fn rewrite(&mut self, book: &CountBook) -> io::Result<()> {
-        self.open = None;
-        let bytes = book.encode();
-        let write = |file: &mut File| file.write_all(HEADER).and_then(|()| file.write_all(&bytes));
-        let file = durable_file::replace_with(&self.path, write)?;
-        (self.open, self.room) = (Some(file), bytes.len().max(APPENDED_MIN));
-        Ok(())
+        self.0.rewrite(HEADER, &book.encode())
     }
 }
 

@@ -1,10 +1,10 @@
 //! The folder in which a node keeps the parts of the usage, one file for each.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{self, File};
+use std::io;
 use std::path::{Path, PathBuf};
 
-use tidegate_base::durable_file;
+use tidegate_base::{appended_file, durable_file};
 use tidegate_limits::metering::files::{PartSource, UsageFiles};
 use tidegate_limits::metering::part::PartId;
 
@@ -35,18 +35,14 @@ impl UsageFiles for UsageFolder {
     }
 
     fn append(&self, id: PartId, bytes: &[u8], is_durable: bool) -> io::Result<()> {
-        let mut file = OpenOptions::new().append(true).open(self.path(id))?;
-        file.write_all(bytes)?;
-        if is_durable { file.sync_data() } else { Ok(()) }
+        appended_file::append_to(&self.path(id), bytes, is_durable)
     }
 
     fn replace(&self, id: PartId, bytes: &[u8]) -> io::Result<()> {
-        fs::create_dir_all(&self.0)?;
-        durable_file::replace(&self.path(id), bytes)
+        durable_file::replace_in_folder(&self.path(id), bytes)
     }
 
     fn remove(&self, id: PartId) -> io::Result<()> {
-        fs::remove_file(self.path(id))
-            .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+        durable_file::remove(&self.path(id))
     }
 }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
+use tidegate_base::record::{self, RecordDefect};
 use tidegate_proto::frame::COUNT_MAX;
 
 use crate::books::processes::{CountingProcess, FOLDED, ProcessId, ProcessTable};
 use crate::books::total::{CounterId, Total};
 use crate::books::{CountBook, HashKey};
 use crate::counter::{AnyPeriod, AnyWindow, Window};
-use crate::record;
+use crate::node_name;
 
 #[derive(Clone, PartialEq, Message)]
 struct BookMessage {
@@ -94,14 +95,14 @@ impl CountBook {
 
     /// Like `decode`. Also returns whether that is all, because a later version may have further fields and periods.
     pub(crate) fn decode_known(bytes: &mut &[u8]) -> Result<(Self, bool), &'static str> {
-        let message = record::take(bytes)?;
+        let message = record::take(bytes).map_err(RecordDefect::as_str)?;
         let known = BookMessage::decode(message).map_err(|_| "the message is malformed")?;
         let mut is_whole = known.encoded_len() >= message.len();
         let BookMessage { key, key_created_ms, processes, groups } = known;
         let mut table = ProcessTable::default();
         let mut ids = vec![FOLDED];
         for ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms } in processes {
-            if !record::is_name(&node_id) {
+            if !node_name::is_valid(&node_id) {
                 return Err("a node id is invalid");
             }
             ids.push(table.insert(CountingProcess { node_id, incarnation, seen_ms, ended_ms, folded_ms }));

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::io::{self, Read, Seek, SeekFrom};
 
 use prost::Message;
+use tidegate_base::record;
 use uuid::Uuid;
 
 use crate::books::{CountingProcess, ProcessId};
 use crate::meter::entry::{DAY_S, EntryMessage, UsageEntry, UsageKey};
-use crate::record;
+use crate::node_name;
 
 /// The first bytes of a part, with the version of its format.
 const HEADER: &[u8] = b"tidegate usage 1\n";
@@ -134,7 +135,7 @@ impl PartHead {
         let names = [&self.node_id, &self.region].into_iter().chain(self.removed.keys());
         let are_small =
             i64::try_from(self.incarnation | self.version).is_ok() && self.closed_s / DAY_S <= DAY_MAX.into();
-        self.day <= DAY_MAX && are_small && names.map(String::as_str).all(record::is_name)
+        self.day <= DAY_MAX && are_small && names.map(String::as_str).all(node_name::is_valid)
     }
 }
 
@@ -282,7 +283,7 @@ impl PartMessage {
     }
 
     fn from_record(bytes: &mut &[u8]) -> io::Result<Self> {
-        let decoded = match record::take(bytes).map_err(damage)? {
+        let decoded = match record::take(bytes).map_err(|defect| damage(defect.as_str()))? {
             [0, plain @ ..] => Self::decode(plain),
             [1, compressed @ ..] => {
                 let len = zstd::zstd_safe::get_frame_content_size(compressed).ok().flatten().unwrap_or(0);

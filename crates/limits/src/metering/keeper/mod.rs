@@ -28,6 +28,7 @@ use crate::metering::part::PartHead;
 use crate::metering::report::UsagePeriod;
 use crate::metering::shelf::Shelf;
 use crate::metering::standing::Evidence;
+use crate::node_name;
 use crate::rights::Now;
 
 /// Interval in ms at which the meter is collected. A crash loses the requests of this time.
@@ -206,7 +207,7 @@ impl UsageKeeper {
 
     /// Records that the processes of a node have ended. `poll` has to follow.
     pub fn remove_node(&mut self, node_id: &str, now: Now) {
-        if !self.stock.shelf.is_empty() && crate::record::is_name(node_id) {
+        if !self.stock.shelf.is_empty() && node_name::is_valid(node_id) {
             let known = self.stock.shelf.heads(0).filter(|(_, head)| head.node_id == node_id);
             let last_ms = known.map(|(_, head)| head.incarnation).fold(now.cluster_ms, u64::max);
             self.stock.own.record_removal(node_id, last_ms);
