@@ -1,22 +1,20 @@
-//! Performs the keeper's tasks for PostgreSQL.
+//! Reads and writes the count books in PostgreSQL.
 //!
 //! A node that keeps no connection sends its changes to a peer that does, and connects only if that fails.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_cluster::core::view::Cluster;
 use tidegate_limits::books::{CountBook, MergeRules};
 use tidegate_limits::keeper::StoredCounts;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::topics::STORE_COUNTS;
-use tidegate_store::ledger::Ledger;
 use tidegate_store::ledger::near_peers::{NearPeer, NearPeers};
 use tidegate_store::{CountTable, StoreError};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use crate::node::database_access::DatabaseAccess;
+use crate::node::counts::context::KeeperContext;
 
 /// Number of totals, and maximum number of bytes, in one call. A `Query` frame has at most 256 KiB.
 const PART_LEN: usize = 12_000;
@@ -27,64 +25,64 @@ const FORWARDED_LEN_MAX: usize = 16 * PART_LEN;
 const CONTACT_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 const CONTACT_CHECKS_MAX: usize = 500;
 
-/// The table `counts` as a node reaches it.
-pub(super) struct CountDatabase {
-    pub ledger: Arc<Ledger>,
-    pub cluster: Arc<dyn Cluster>,
-    /// `None` without a database.
-    pub access: Option<DatabaseAccess>,
+/// Returns the merge of all rows. With `replaces`, it replaces them.
+pub(super) async fn read(
+    context: &KeeperContext,
+    rules: MergeRules,
+    replaces: bool,
+) -> Result<StoredCounts, StoreError> {
+    // The configuration is read over the same connection, and comes first.
+    for _ in (0..CONTACT_CHECKS_MAX).take_while(|_| context.ledger.store().round_trip().is_none()) {
+        sleep(CONTACT_CHECK_INTERVAL).await;
+    }
+
+    let rows = table(context)?.load().await?;
+    let (stored, merged) = blocking(move || {
+        let stored = StoredCounts::read(rows, rules);
+        let merged = replaces.then(|| stored.book.encode());
+        (stored, merged)
+    })
+    .await?;
+
+    if let Some(merged) = merged
+        && let Err(error) = table(context)?.replace(&stored.ids, &merged).await
+    {
+        tracing::warn!(%error, "cannot merge the rows of the table counts: trying again later");
+    }
+    Ok(stored)
 }
 
-impl CountDatabase {
-    /// Returns the merge of all rows. With `replaces`, it replaces them.
-    pub(super) async fn read(&self, rules: MergeRules, replaces: bool) -> Result<StoredCounts, StoreError> {
-        // The configuration is read over the same connection, and comes first.
-        for _ in (0..CONTACT_CHECKS_MAX).take_while(|_| self.ledger.store().round_trip().is_none()) {
-            sleep(CONTACT_CHECK_INTERVAL).await;
-        }
-        let rows = self.table()?.load().await?;
-        let (stored, merged) = blocking(move || {
-            let stored = StoredCounts::read(rows, rules);
-            let merged = replaces.then(|| stored.book.encode());
-            (stored, merged)
-        })
-        .await?;
-        if let Some(merged) = merged
-            && let Err(error) = self.table()?.replace(&stored.ids, &merged).await
-        {
-            tracing::warn!(%error, "cannot merge the rows of the table counts: trying again later");
-        }
-        Ok(stored)
-    }
-
-    /// Writes one book, through a peer if this node keeps no connection. Returns whether the rows should be merged.
-    pub(super) async fn store(&self, book: Arc<CountBook>) -> Result<bool, StoreError> {
-        let is_forwarded = !self.ledger.store().keeps_connections() && book.len() <= FORWARDED_LEN_MAX;
-        let access = self.access.as_ref().filter(|_| is_forwarded);
-        if let Some((access, peer)) = access.and_then(|access| Some((access, access.best()?))) {
-            let whole = book.clone();
-            let parts: Vec<Vec<u8>> =
-                blocking(move || whole.parts(PART_LEN).iter().map(CountBook::encode).collect()).await?;
-            if parts.iter().all(|part| part.len() <= PART_BYTES_MAX) {
-                if self.forward(&peer, parts).await.is_ok() {
-                    return Ok(false);
-                }
-                access.avoid(&peer);
+/// Writes one book, through a peer if this node keeps no connection. Returns whether the rows should be merged.
+pub(super) async fn store(context: &KeeperContext, book: Arc<CountBook>) -> Result<bool, StoreError> {
+    let is_forwarded = !context.ledger.store().keeps_connections() && book.len() <= FORWARDED_LEN_MAX;
+    if is_forwarded
+        && let Some(access) = &context.access
+        && let Some(peer) = access.best()
+    {
+        let whole = book.clone();
+        let parts: Vec<Vec<u8>> =
+            blocking(move || whole.parts(PART_LEN).iter().map(CountBook::encode).collect()).await?;
+        if parts.iter().all(|part| part.len() <= PART_BYTES_MAX) {
+            if forward(context, &peer, parts).await.is_ok() {
+                return Ok(false);
             }
+            access.avoid(&peer);
         }
-        self.table()?.append(&blocking(move || book.encode()).await?).await
     }
 
-    pub(super) fn table(&self) -> Result<&dyn CountTable, StoreError> {
-        self.ledger.store().count_table().ok_or(StoreError::ReadOnly)
-    }
+    let bytes = blocking(move || book.encode()).await?;
+    table(context)?.append(&bytes).await
+}
 
-    async fn forward(&self, peer: &NearPeer, books: Vec<Vec<u8>>) -> Result<(), CallError> {
-        for book in books {
-            self.cluster.call(STORE_COUNTS, &peer.node_id, &book).await?;
-        }
-        Ok(())
+pub(super) fn table(context: &KeeperContext) -> Result<&dyn CountTable, StoreError> {
+    context.ledger.store().count_table().ok_or(StoreError::ReadOnly)
+}
+
+async fn forward(context: &KeeperContext, peer: &NearPeer, books: Vec<Vec<u8>>) -> Result<(), CallError> {
+    for book in books {
+        context.cluster.call(STORE_COUNTS, &peer.node_id, &book).await?;
     }
+    Ok(())
 }
 
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, StoreError> {

@@ -1,169 +1,267 @@
-//! The task that polls the keeper, and performs what it asks for.
+//! The task that polls a keeper of totals, and performs its calls.
+//!
+//! A keeper writes its files itself, so it runs on threads that may block. Each keeper has a driver of its own, so
+//! that a long merge of counts delays no usage. Whoever waits for a keeper needs a time limit, because a disk can hang.
 
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::SeqCst;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 
-use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
-use tidegate_cluster::core::databases::ReadStatus;
-use tidegate_limits::books::CountBook;
-use tidegate_limits::counter::Counters;
-use tidegate_limits::keeper::{BookQuestion, CountKeeper, DatabaseReach, KeeperInput, KeeperStatus, KeeperTask};
+use tidegate_base::problems::ProblemBoard;
+use tidegate_base::supervisor::Supervisor;
+use tidegate_limits::keeper::{DatabaseReach, KeeperPeer};
 use tidegate_limits::rights::Now;
-use tidegate_proto::call::CallError;
-use tidegate_proto::call::messages::{BookQuery, BookReceipt};
-use tidegate_proto::call::topics::{COUNT_BOOK, COUNT_PARTS};
-use tidegate_snapshot::live::LiveSnapshot;
 use tokio::sync::{Notify, watch};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until};
+use tokio::task::{JoinError, JoinSet, spawn_blocking};
+use tokio::time::{sleep, timeout};
 
-use crate::node::counts::database::CountDatabase;
+use crate::node::counts::context::{ConfiguredLimits, KeeperContext};
 
-/// Owns the `CountKeeper`. `run` polls it; the start, the stop and the calls of peers reach it through `change`.
-pub(super) struct KeeperDriver {
-    keeper: Arc<tokio::sync::Mutex<CountKeeper>>,
-    pub database: CountDatabase,
-    live: Arc<LiveSnapshot>,
-    pub clock: KeeperClock,
-    pub status: watch::Sender<KeeperStatus>,
-    /// Why the last task for the database has failed.
-    pub error: Mutex<String>,
-    is_merge_due: AtomicBool,
+/// Time after which the start, the stop and the removal of a node continue without a keeper whose disk hangs.
+pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time limit for the last calls to the peers and the database.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A state machine that keeps the totals of processes on the disk, at the peers and in the database.
+pub(super) trait Keeper: Send + Sized + 'static {
+    /// A call to a peer or to the database.
+    type Call: Send + 'static;
+    type Outcome: Send + 'static;
+    /// What other tasks can leave for the keeper without waiting for it.
+    type Requests: Default + Send + 'static;
+
+    /// The name of the task.
+    const NAME: &'static str;
+    /// The totals, as messages name them.
+    const TOTALS: &'static str;
+    /// The code of the problem while `waits_for_database` holds.
+    const DATABASE_PROBLEM: &'static str;
+
+    /// Applies the present members and limits, which may be unchanged, and the requests since the last update.
+    fn update(&mut self, surroundings: Surroundings, requests: Self::Requests, now: Now);
+
+    /// Applies the outcomes of calls, and does everything that is due.
+    fn advance(&mut self, outcomes: Vec<Self::Outcome>, reach: DatabaseReach, now: Now) -> NextCalls<Self::Call>;
+
+    /// Whether `advance` may use the disk even without an outcome or an update before it.
+    fn may_block(&self, _now: Now) -> bool {
+        true
+    }
+
+    fn perform(driver: Arc<KeeperDriver<Self>>, call: Self::Call) -> impl Future<Output = Self::Outcome> + Send;
+
+    /// Whether totals wait for a database that fails.
+    fn waits_for_database(&self) -> bool;
+
+    /// Reports the problems that only this keeper has.
+    fn report(&self, _problems: &ProblemBoard) {}
+
+    /// Saves the totals after the last request, and plans the last calls.
+    fn begin_handover(&mut self, now: Now);
+
+    /// Whether the last calls have succeeded or failed.
+    fn is_handover_done(&self) -> bool;
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Surroundings {
+    pub peers: Vec<KeeperPeer>,
+    pub limits: ConfiguredLimits,
+}
+
+pub(super) struct NextCalls<Call> {
+    /// The calls to begin now.
+    pub calls: Vec<Call>,
+    /// Monotonic time in ms at which the keeper has to be polled at the latest.
+    pub wake_ms: u64,
+}
+
+/// Owns a keeper. Its task polls it; other tasks reach it through `change` and `request`.
+pub(super) struct KeeperDriver<K: Keeper> {
+    pub context: Arc<KeeperContext>,
+    keeper: Arc<tokio::sync::Mutex<LazyKeeper<K>>>,
+    /// As of the keeper's last update.
+    surroundings: Mutex<Surroundings>,
+    requests: Mutex<K::Requests>,
+    /// Why the last call to the database has failed.
+    database_error: Mutex<String>,
+    /// Has the keeper polled.
     changed: Notify,
+    /// Announces each poll.
+    polls: watch::Sender<()>,
 }
 
-#[derive(Clone)]
-pub(super) struct KeeperClock {
-    pub started: Instant,
-    pub counters: Arc<Counters>,
-}
+type LazyKeeper<K> = LazyLock<K, Box<dyn FnOnce() -> K + Send>>;
 
-impl KeeperClock {
-    pub(super) fn now(&self) -> Now {
-        let mono_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        Now { mono_ms, cluster_ms: self.counters.cluster_ms(unix_ms()) }
+impl<K: Keeper> KeeperDriver<K> {
+    /// Starts the task. `load` runs on a thread that may block.
+    pub(super) fn start(
+        load: Box<dyn FnOnce() -> K + Send>,
+        context: Arc<KeeperContext>,
+        supervisor: &Supervisor,
+    ) -> Arc<Self> {
+        let driver = Arc::new(Self {
+            context,
+            keeper: Arc::new(tokio::sync::Mutex::new(LazyLock::new(load))),
+            surroundings: Mutex::default(),
+            requests: Mutex::default(),
+            database_error: Mutex::default(),
+            changed: Notify::new(),
+            polls: watch::Sender::default(),
+        });
+        supervisor.spawn(K::NAME, driver.clone(), |driver| Box::pin(driver.run()));
+        driver
     }
-}
 
-impl KeeperDriver {
-    pub(super) fn new(
-        keeper: CountKeeper,
-        database: CountDatabase,
-        live: Arc<LiveSnapshot>,
-        clock: KeeperClock,
-    ) -> Self {
-        let (keeper, status) = (Arc::new(tokio::sync::Mutex::new(keeper)), watch::Sender::default());
-        let (error, is_merge_due, changed) = Default::default();
-        Self { keeper, database, live, clock, status, error, is_merge_due, changed }
-    }
-
-    /// Runs `work` on a thread that may block, and has the keeper polled. `None` if it panics, or if the runtime stops.
+    /// Runs `work` on the updated keeper, and has the keeper polled. `None` if it panics, or if the runtime stops.
     pub(super) async fn change<T: Send + 'static>(
-        &self,
-        work: impl FnOnce(&mut CountKeeper, Now) -> T + Send + 'static,
+        self: &Arc<Self>,
+        work: impl FnOnce(&mut K, Now) -> T + Send + 'static,
     ) -> Option<T> {
-        let (mut keeper, clock) = (self.keeper.clone().lock_owned().await, self.clock.clone());
-        let result = tokio::task::spawn_blocking(move || work(&mut keeper, clock.now())).await.ok();
-        self.changed.notify_one();
-        result
+        let driver = self.clone();
+        let notifying = move |keeper: &mut K, now: Now| {
+            // Not after the result, because the caller may stop waiting for it.
+            driver.changed.notify_one();
+            work(keeper, now)
+        };
+        self.enter(notifying).await.ok()
     }
 
-    pub(super) async fn run(self: &Arc<Self>) {
-        let CountDatabase { ledger, cluster, .. } = &self.database;
-        let (mut running, mut members) = (JoinSet::new(), cluster.member_changes());
-        let mut peers = cluster.view().keeper_peers();
-        let mut publications = self.live.publications();
-        let configured = || self.live.load().map(|snapshot| snapshot.limits.periods.clone()).unwrap_or_default();
-        let mut periods = configured();
-        let mut inputs = vec![KeeperInput::Peers(peers.clone()), KeeperInput::Policies(periods.clone())];
+    /// Adds to the requests for the next update, and has the keeper polled.
+    pub(super) fn request(&self, add: impl FnOnce(&mut K::Requests)) {
+        add(&mut self.requests.locked());
+        self.changed.notify_one();
+    }
+
+    /// Waits until a condition holds, which is checked after each poll.
+    pub(super) async fn wait_for(&self, condition: impl Fn(&K) -> bool) {
+        let mut polls = self.polls.subscribe();
+        while !self.check(&condition).await && polls.changed().await.is_ok() {}
+    }
+
+    /// Hands the totals over after the last request. The connections to the peers must still be open.
+    pub(super) async fn stop(self: &Arc<Self>) {
+        if timeout(DISK_TIMEOUT, self.change(K::begin_handover)).await.is_err() {
+            tracing::warn!("cannot save {} before the stop: the disk does not respond", K::TOTALS);
+            return;
+        }
+
+        let has_failed = async {
+            self.wait_for(K::is_handover_done).await;
+            self.check(K::waits_for_database).await
+        };
+        let error = match timeout(HANDOVER_TIMEOUT, has_failed).await {
+            Ok(false) => return,
+            Ok(true) => self.database_error.locked().clone(),
+            Err(_) => "timeout".to_owned(),
+        };
+        tracing::warn!(error, "cannot hand over {} to the peers or the database: keep this node's disk", K::TOTALS);
+    }
+
+    pub(super) fn on_database_error(&self, error: &dyn std::fmt::Display) {
+        tracing::debug!(%error, "cannot exchange {} with the database", K::TOTALS);
+        *self.database_error.locked() = error.to_string();
+    }
+
+    async fn run(self: &Arc<Self>) {
+        let mut members = self.context.cluster.member_changes();
+        let mut publications = self.context.live.publications();
+        let mut running = JoinSet::new();
+        let mut outcomes = Vec::new();
+        let mut has_news = true;
+
         loop {
-            inputs.extend(self.is_merge_due.swap(false, SeqCst).then_some(KeeperInput::MergeDue));
-            let is_unreachable = ledger.database().borrow().status == ReadStatus::Unreachable;
-            let reach = DatabaseReach { is_unreachable, is_near: ledger.store().keeps_connections() };
-            let (mut keeper, clock) = (self.keeper.clone().lock_owned().await, self.clock.clone());
-            let (is_idle, events) = (inputs.is_empty() && keeper.is_idle(clock.now()), std::mem::take(&mut inputs));
-            let step = move || {
-                events.into_iter().for_each(|input| keeper.on(input, clock.now()));
-                (keeper.poll(reach, clock.now()), keeper.status(), keeper.wake_ms(clock.now()))
+            let next = match self.poll(std::mem::take(&mut outcomes), has_news).await {
+                Ok(next) => next,
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                Err(_) => return,
             };
-            let stepped = if is_idle { Ok(step()) } else { tokio::task::spawn_blocking(step).await };
-            let (tasks, status, wake_ms) = match stepped.map_err(tokio::task::JoinError::try_into_panic) {
-                Ok(stepped) => stepped,
-                Err(Ok(panic)) => std::panic::resume_unwind(panic),
-                Err(Err(_)) => return,
-            };
-            tasks.into_iter().for_each(|task| drop(running.spawn(self.clone().perform(task))));
-            self.report(status);
-            while inputs.is_empty() {
-                tokio::select! {
+            for call in next.calls {
+                running.spawn(K::perform(self.clone(), call));
+            }
+            self.polls.send_replace(());
+
+            let pause = sleep(Duration::from_millis(next.wake_ms.saturating_sub(self.context.now().mono_ms)));
+            tokio::pin!(pause);
+            has_news = false;
+            while !has_news {
+                has_news = tokio::select! {
                     Some(first) = running.join_next() => {
-                        inputs.extend([first].into_iter().chain(std::iter::from_fn(|| running.try_join_next())).flatten());
+                        outcomes.extend(first);
+                        outcomes.extend(std::iter::from_fn(|| running.try_join_next()).flatten());
+                        true
                     }
-                    () = members.next() => {
-                        let before = std::mem::replace(&mut peers, cluster.view().keeper_peers());
-                        inputs.extend((before != peers).then(|| KeeperInput::Peers(peers.clone())));
-                    }
-                    Ok(()) = publications.changed() => {
-                        let before = std::mem::replace(&mut periods, configured());
-                        inputs.extend((before != periods).then(|| KeeperInput::Policies(periods.clone())));
-                    }
-                    () = self.changed.notified() => break,
-                    () = sleep_until(self.clock.started + Duration::from_millis(wake_ms)) => break,
-                }
+                    () = members.next() => self.context.peers() != self.surroundings.locked().peers,
+                    Ok(()) = publications.changed() => self.context.limits() != self.surroundings.locked().limits,
+                    () = self.changed.notified() => true,
+                    () = &mut pause => break,
+                };
             }
         }
     }
 
-    pub(super) async fn answer(self: Arc<Self>, question: BookQuestion) -> Result<Vec<u8>, CallError> {
-        self.change(move |keeper, now| keeper.answer(&question, now)).await.ok_or(CallError::Lost)
-    }
-
-    /// Writes a book that a peer has sent.
-    pub(super) async fn store_for_peer(self: Arc<Self>, book: Vec<u8>) -> Result<BookReceipt, CallError> {
-        CountBook::decode(&mut &book[..]).map_err(|_| CallError::Unknown)?;
-        let appended = self.database.table().map_err(|_| CallError::Lost)?.append(&book).await;
-        self.is_merge_due.fetch_or(appended.map_err(|_| CallError::Lost)?, SeqCst);
-        Ok(BookReceipt::Stored)
-    }
-
-    async fn perform(self: Arc<Self>, task: KeeperTask) -> KeeperInput {
-        let result = match task {
-            KeeperTask::Ask { node_id, incarnation, question } => {
-                let (cluster, whole) = (&self.database.cluster, matches!(question, BookQuestion::Whole));
-                let book = match question {
-                    BookQuestion::Beyond(digests) => cluster.call(COUNT_PARTS, &node_id, &digests).await,
-                    BookQuestion::Whole | BookQuestion::Own => {
-                        cluster.call(COUNT_BOOK, &node_id, &BookQuery { whole }).await
-                    }
-                };
-                return KeeperInput::Answer { node_id, incarnation, book };
-            }
-            KeeperTask::Probe => async { self.database.table()?.last_id().await }.await.map(KeeperInput::Probed),
-            KeeperTask::Read { rules, replaces } => self.database.read(rules, replaces).await.map(KeeperInput::Read),
-            KeeperTask::Store(book) => self.database.store(book).await.map(|is_merge_due| {
-                self.is_merge_due.fetch_or(is_merge_due, SeqCst);
-                KeeperInput::Stored
-            }),
+    async fn poll(
+        self: &Arc<Self>,
+        outcomes: Vec<K::Outcome>,
+        has_news: bool,
+    ) -> Result<NextCalls<K::Call>, JoinError> {
+        let driver = self.clone();
+        let advance = move |keeper: &mut K, now: Now| {
+            let next = keeper.advance(outcomes, driver.context.database_reach(), now);
+            driver.report(keeper);
+            next
         };
-        result.unwrap_or_else(|error| {
-            tracing::debug!(%error, "cannot exchange counts with the database");
-            *self.error.locked() = error.to_string();
-            KeeperInput::Failed
-        })
+
+        // An idle node wakes no other thread.
+        if !has_news {
+            let mut keeper = self.keeper.lock().await;
+            let now = self.context.now();
+            if !keeper.may_block(now) {
+                return Ok(advance(&mut keeper, now));
+            }
+        }
+        self.enter(advance).await
     }
 
-    fn report(&self, status: KeeperStatus) {
+    /// Updates the keeper and runs `work`, on a thread that may block.
+    async fn enter<T: Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&mut K, Now) -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
+        let mut guard = self.keeper.clone().lock_owned().await;
+        let driver = self.clone();
+        let blocking = move || {
+            let keeper: &mut K = &mut guard;
+            driver.update(keeper);
+            work(keeper, driver.context.now())
+        };
+        spawn_blocking(blocking).await
+    }
+
+    fn update(&self, keeper: &mut K) {
+        let surroundings = Surroundings { peers: self.context.peers(), limits: self.context.limits() };
+        *self.surroundings.locked() = surroundings.clone();
+
+        let requests = std::mem::take(&mut *self.requests.locked());
+        keeper.update(surroundings, requests, self.context.now());
+    }
+
+    async fn check(&self, condition: impl Fn(&K) -> bool) -> bool {
+        let keeper = self.keeper.lock().await;
+        condition(&keeper)
+    }
+
+    fn report(&self, keeper: &K) {
         let sentence = || {
-            let error = self.error.locked();
+            let totals = K::TOTALS;
+            let error = self.database_error.locked();
             format!(
-                "cannot store the counts of rate limits in the database: {error}: keep the nodes or their disks until it works again"
+                "cannot store {totals} in the database: {error}: keep the nodes or their disks until it works again"
             )
         };
-        if self.status.send_if_modified(|known| std::mem::replace(known, status) != status) {
-            self.database.ledger.problems().update("counts_database", status.is_blocked.then(sentence));
-        }
+        let problems = self.context.ledger.problems();
+        let code = K::DATABASE_PROBLEM;
+        problems.update(code, keeper.waits_for_database().then(sentence));
+        keeper.report(problems);
     }
 }

@@ -154,7 +154,7 @@ fn a_disk_that_fails_is_reported_and_requests_pass() {
     std::fs::create_dir(nodes[0].prefix().join("counts.new")).unwrap();
     start_all(&mut nodes);
     configure(&nodes[0], "cluster", QUOTA);
-    nodes[0].wait_for_log("cannot write the counts of rate limits");
+    nodes[0].wait_for_log("write 'counts'");
     assert_eq!(admitted(&nodes, 20), 20);
     std::fs::remove_dir(nodes[0].prefix().join("counts.new")).unwrap();
     stop_all(&mut nodes);

@@ -22,7 +22,8 @@ use crate::metering::standing::UsageStanding;
 
 /// The usage of the cluster, as the Admin API reaches it.
 pub trait UsageArchive: Send + Sync {
-    /// Asks the other copies for news, and returns the usage between two Unix times in seconds; `None` if the node stops.
+    /// Asks the other copies for news, and returns the usage between two Unix times in seconds; `None` if the node
+    /// stops, or its disk hangs.
     fn period(self: Arc<Self>, period: Range<u64>) -> Awaited<Option<UsagePeriod>>;
 
     /// Whether a node has parts.

@@ -219,5 +219,5 @@ fn may_lack_peers(handles: &AdminHandles) -> bool {
 }
 
 fn stopping() -> Reply {
-    reply::message(StatusCode::SERVICE_UNAVAILABLE, "this node stops: ask another")
+    reply::message(StatusCode::SERVICE_UNAVAILABLE, "this node stops, or its disk does not respond: ask another")
 }

@@ -1,0 +1,54 @@
+//! The parts of the node that the keepers of counts and of usage work with.
+
+use std::sync::Arc;
+
+use tidegate_base::clock::unix_ms;
+use tidegate_cluster::core::databases::ReadStatus;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::keeper::{DatabaseReach, KeeperPeer, PolicyPeriods};
+use tidegate_limits::rights::Now;
+use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_store::ledger::Ledger;
+use tokio::time::Instant;
+
+use crate::node::database_access::DatabaseAccess;
+
+pub(super) struct KeeperContext {
+    pub ledger: Arc<Ledger>,
+    pub cluster: Arc<dyn Cluster>,
+    pub live: Arc<LiveSnapshot>,
+    pub counters: Arc<Counters>,
+    /// `None` without a database.
+    pub access: Option<DatabaseAccess>,
+    /// The origin of the monotonic time.
+    pub started: Instant,
+}
+
+/// What the plugins of the live configuration count.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct ConfiguredLimits {
+    pub periods: PolicyPeriods,
+    pub is_metered: bool,
+}
+
+impl KeeperContext {
+    pub(super) fn now(&self) -> Now {
+        let mono_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+        Now { mono_ms, cluster_ms: self.counters.cluster_ms(unix_ms()) }
+    }
+
+    pub(super) fn peers(&self) -> Vec<KeeperPeer> {
+        self.cluster.view().keeper_peers()
+    }
+
+    pub(super) fn limits(&self) -> ConfiguredLimits {
+        let Some(snapshot) = self.live.load() else { return ConfiguredLimits::default() };
+        ConfiguredLimits { periods: snapshot.limits.periods.clone(), is_metered: snapshot.limits.is_metered }
+    }
+
+    pub(super) fn database_reach(&self) -> DatabaseReach {
+        let is_unreachable = self.ledger.database().borrow().status == ReadStatus::Unreachable;
+        DatabaseReach { is_unreachable, is_near: self.ledger.store().keeps_connections() }
+    }
+}
