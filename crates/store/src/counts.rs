@@ -94,7 +94,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let file = CountFile::new(folder.path());
         fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/counts-1.bin"), file.path()).unwrap();
-        let (found, rules) = (file.load(), MergeRules { now_ms: 1_795_519_399_000, capacity: 9, is_informed: true });
+        let found = file.load();
+        let rules = MergeRules { now_ms: 1_795_519_399_000, capacity: 9, is_informed: true };
         let book = CountBook::merge(&found.books, rules);
         assert_eq!((found.defect, book.key.map(|key| key.bytes[15])), (None, Some(15)));
         let totals = book.totals().iter().map(|total| (total.counter.key, total.counter.is_local, total.count));

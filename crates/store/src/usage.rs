@@ -1,12 +1,16 @@
 //! The folder in which a node keeps the parts of the usage, one file for each.
 
+use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use tidegate_base::{appended_file, durable_file};
+use tidegate_base::{appended_file, durable_file, write_watch};
 use tidegate_limits::metering::files::{PartSource, UsageFiles};
 use tidegate_limits::metering::part::PartId;
+
+/// The ending of the copy of a damaged file. The copy of a file that was gone is empty.
+const DAMAGED: &str = ".damaged";
 
 /// The folder `usage`. It is created with the first part.
 pub struct UsageFolder(PathBuf);
@@ -19,15 +23,24 @@ impl UsageFolder {
     fn path(&self, id: PartId) -> PathBuf {
         self.0.join(id.file_name())
     }
+
+    fn damaged_path(&self, id: PartId) -> PathBuf {
+        self.0.join(id.file_name() + DAMAGED)
+    }
+
+    /// Returns the parts that have a file with this ending.
+    fn ids(&self, ending: &str) -> io::Result<Vec<PartId>> {
+        let names: Vec<OsString> = write_watch::watch(&self.0, || match fs::read_dir(&self.0) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            entries => entries?.map(|entry| Ok(entry?.file_name())).collect(),
+        })?;
+        Ok(names.iter().filter_map(|name| PartId::from_file_name(name.to_str()?.strip_suffix(ending)?)).collect())
+    }
 }
 
 impl UsageFiles for UsageFolder {
     fn list(&self) -> io::Result<Vec<PartId>> {
-        let names = match fs::read_dir(&self.0) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?,
-        };
-        Ok(names.iter().filter_map(|name| PartId::from_file_name(name.to_str()?)).collect())
+        self.ids("")
     }
 
     fn open(&self, id: PartId) -> io::Result<Box<dyn PartSource>> {
@@ -43,6 +56,26 @@ impl UsageFiles for UsageFolder {
     }
 
     fn remove(&self, id: PartId) -> io::Result<()> {
+        durable_file::remove(&self.damaged_path(id))?;
         durable_file::remove(&self.path(id))
+    }
+
+    fn keep_damaged(&self, id: PartId) -> io::Result<()> {
+        // Neither a failed append to this file nor a failed copy is repeated, so their problems would never end.
+        write_watch::dismiss(&self.path(id));
+        let copy = self.damaged_path(id);
+        if copy.exists() {
+            return Ok(());
+        }
+
+        let bytes = match fs::read(self.path(id)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            read => read?,
+        };
+        durable_file::replace_in_folder(&copy, &bytes).inspect_err(|_| write_watch::dismiss(&copy))
+    }
+
+    fn list_damaged(&self) -> io::Result<Vec<PartId>> {
+        self.ids(DAMAGED)
     }
 }

@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_base::problem_codes::USAGE_DATABASE;
+use tidegate_base::problem_codes::{USAGE_DAMAGED, USAGE_DATABASE};
+use tidegate_base::problems::ProblemBoard;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_limits::keeper::DatabaseReach;
 use tidegate_limits::metering::keeper::{UsageCall, UsageErrand, UsageKeeper};
@@ -68,6 +69,10 @@ impl Keeper for UsageKeeper {
 
     fn waits_for_database(&self) -> bool {
         self.is_blocked()
+    }
+
+    fn report(&self, problems: &ProblemBoard) {
+        problems.update(USAGE_DAMAGED, self.damage_problem());
     }
 
     fn begin_handover(&mut self, now: Now) {

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tidegate_limits::metering::part::{PartHead, PartWriter};
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::{Clock, HOUR};
@@ -106,6 +107,45 @@ fn a_report_has_the_units_and_refusals_of_each_consumer_also_after_its_deletion(
         let response = node.get(node.admin, &format!("/usage/report?{query}")).unwrap();
         assert!(response.status == 400 && response.text().contains(allowed), "{query}: {}", response.text());
     }
+}
+
+#[test]
+fn a_day_whose_only_file_is_damaged_is_not_final_until_the_file_is_restored() {
+    let mut node = Node::new([("database", "off")]);
+    let day = u32::try_from(node.clock.now().as_secs() / 86_400).unwrap() - 2;
+    let head = PartHead {
+        day,
+        node_id: "old".into(),
+        region: "fra".into(),
+        version: 1,
+        has_ended: true,
+        ..PartHead::default()
+    };
+    let name = head.id().file_name();
+    let intact = PartWriter::default().finish(head);
+
+    let folder = node.prefix().join("usage");
+    let period = format!("from={}&to={}", u64::from(day) * 86_400, u64::from(day + 1) * 86_400);
+    let mut expect_final = |is_final: bool| {
+        start_all(std::slice::from_mut(&mut node));
+        assert_eq!(report(&node, &period)["final"], is_final);
+        node.wait_for("the problems are wrong", START_LIMIT, |node| {
+            let problems = node.admin_ok("GET", "/cluster", &Value::Null)["problems"].to_string();
+            (problems.contains("usage_damaged") && problems.contains(&name)) != is_final
+        });
+        node.stop(START_LIMIT);
+    };
+
+    std::fs::create_dir_all(&folder).unwrap();
+    std::fs::write(folder.join(&name), &intact[1..]).unwrap();
+    expect_final(false);
+
+    std::fs::remove_file(folder.join(&name)).unwrap();
+    expect_final(false);
+
+    std::fs::write(folder.join(&name), &intact).unwrap();
+    expect_final(true);
+    assert_eq!(std::fs::read(folder.join(format!("{name}.damaged"))).unwrap(), intact[1..]);
 }
 
 /// Sets the clock to some seconds before the end of the month, and returns the periods of this month and of the next.

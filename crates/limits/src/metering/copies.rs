@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use crate::metering::message::PartVersion;
+use crate::metering::message::{DAMAGED_VERSION, PartVersion, UsageAnswer};
 use crate::metering::part::PartId;
 use crate::metering::shelf::Shelf;
 use crate::pacing::CallLane;
@@ -27,6 +27,8 @@ pub(super) struct UsageCopy {
     pub fetch: CallLane,
     /// The greater versions that it has.
     pub wanted: BTreeMap<PartId, u64>,
+    /// The parts whose files are damaged there, as of the last survey.
+    pub damaged: Vec<PartId>,
     /// The first day of the survey that is due.
     pub survey_from: Option<u32>,
     pub surveyed_ms: u64,
@@ -53,6 +55,14 @@ impl UsageCopy {
     /// Whether a survey is due or runs.
     pub(super) fn is_surveying(&self, now_ms: u64) -> bool {
         self.survey_from.is_some() || !self.survey.is_free(now_ms)
+    }
+
+    pub(super) fn on_surveyed(&mut self, refresh: u64, answer: &UsageAnswer) {
+        self.answered_refresh = refresh;
+        self.closed_s = answer.closed_s;
+
+        let damaged = answer.versions.iter().filter(|theirs| theirs.version == DAMAGED_VERSION);
+        self.damaged = damaged.map(PartVersion::id).take(WANTED_MAX).collect();
     }
 
     /// Records that the copy has sent all that it has of these parts.

@@ -22,7 +22,18 @@ pub trait UsageFiles: Send + Sync {
     fn append(&self, id: PartId, bytes: &[u8], is_durable: bool) -> io::Result<()>;
     /// Creates or replaces a file, atomically and durably.
     fn replace(&self, id: PartId, bytes: &[u8]) -> io::Result<()>;
+    /// Removes a file, and what `keep_damaged` has kept of it.
     fn remove(&self, id: PartId) -> io::Result<()>;
+
+    /// Keeps the bytes of a damaged file apart, or the fact that it is gone, for the operator and for later processes.
+    fn keep_damaged(&self, _id: PartId) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Returns the parts of which `keep_damaged` has kept something. Their files may be intact by now.
+    fn list_damaged(&self) -> io::Result<Vec<PartId>> {
+        Ok(Vec::new())
+    }
 }
 
 pub trait PartSource: Read + Seek {}
@@ -106,5 +117,13 @@ impl UsageFiles for BufferedFiles {
     fn remove(&self, id: PartId) -> io::Result<()> {
         self.unsaved.locked().remove(&id);
         self.disk.remove(id)
+    }
+
+    fn keep_damaged(&self, id: PartId) -> io::Result<()> {
+        self.disk.keep_damaged(id)
+    }
+
+    fn list_damaged(&self) -> io::Result<Vec<PartId>> {
+        self.disk.list_damaged()
     }
 }

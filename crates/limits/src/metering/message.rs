@@ -94,6 +94,8 @@ pub struct PartVersion {
     pub increments: u32,
 }
 
+/// The version with which the answer to a survey lists a part whose file is damaged.
+pub(super) const DAMAGED_VERSION: u64 = 0;
 /// Length in bytes of the pieces of an answer, or of an offer to the database, after which no further part is added.
 pub const PIECES_LEN: usize = 4 << 20;
 

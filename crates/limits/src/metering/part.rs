@@ -22,6 +22,8 @@ const BLOCK_ENTRIES: usize = 128;
 const COMPRESSED_MIN: usize = 512;
 /// Maximum length of a message in bytes, before compression.
 const MESSAGE_LEN_MAX: usize = 64 << 20;
+/// Maximum number of checksums that the search for an intact increment behind an unreadable one computes.
+const SEARCHED_RECORDS_MAX: usize = 256;
 /// The last day of the year 9999.
 const DAY_MAX: u32 = 2_932_896;
 
@@ -190,7 +192,14 @@ impl<R: Read + Seek> PartReader<R> {
         let mut rest = &tail[..];
         while !rest.is_empty() {
             let is_next = |next: &Increment| next.after == self.head.version && next.head.id() == self.head.id();
-            let Some(next) = Increment::decode(&mut rest).ok().filter(is_next) else { return Ok(None) };
+            let unread = rest;
+            let Some(next) = Increment::decode(&mut rest).ok().filter(is_next) else {
+                return if self.has_later_increment(unread) {
+                    Err(damage("an increment is unreadable"))
+                } else {
+                    Ok(None)
+                };
+            };
             self.head = next.head;
             visit(next.entries);
         }
@@ -219,6 +228,17 @@ impl<R: Read + Seek> PartReader<R> {
         }
         self.head.is_folded = was_folded || is_folding;
         Ok((self.head.clone(), writer.finish(self.head)))
+    }
+
+    /// Whether an intact increment begins anywhere in `bytes`. A crash cuts only the last one short, so this tells
+    /// damage from an incomplete write.
+    fn has_later_increment(&self, bytes: &[u8]) -> bool {
+        let ends = (0..bytes.len()).map(|start| &bytes[start..]);
+        let records = ends.filter(|end| (1..end.len() as u64).contains(&record::message_len(end)));
+        records
+            .take(SEARCHED_RECORDS_MAX)
+            .filter_map(|mut record| Increment::decode(&mut record).ok())
+            .any(|later| later.head.id() == self.head.id() && later.after > self.head.version)
     }
 
     fn read(&mut self, start: u64, len: u64) -> io::Result<Vec<u8>> {

@@ -5,6 +5,7 @@ use std::io::{self, Cursor};
 use std::sync::{Arc, Mutex};
 
 use tidegate_base::lock::Lock;
+use uuid::Uuid;
 
 use crate::metering::files::{BufferedFiles, PartSource, UsageFiles};
 use crate::metering::message::UsagePiece;
@@ -26,12 +27,14 @@ pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
 pub(super) struct Shelf {
     pub files: Arc<BufferedFiles>,
     parts: BTreeMap<PartId, ShelvedPart>,
-    /// Files that are no parts. They stay until a copy replaces them.
+    /// The parts whose files are unreadable or gone. They stay here until a copy replaces them, or they expire.
     pub damaged: BTreeSet<PartId>,
     pub suspects: Suspects,
     recent: RecentIncrements,
     /// Why the last write has failed, if not even the memory has taken it.
     pub failure: Option<String>,
+    /// Why the files could not be listed, so that any part may be lacking.
+    pub list_failure: Option<String>,
 }
 
 struct ShelvedPart {
@@ -59,22 +62,22 @@ struct RecentIncrements {
 
 impl Shelf {
     pub(super) fn load(files: Arc<dyn UsageFiles>) -> Self {
-        let listed = files.list();
-        let (parts, damaged, suspects, recent) = Default::default();
-        let failure = listed.as_ref().err().map(ToString::to_string);
-        let files = Arc::new(BufferedFiles::new(files));
-        let mut shelf = Self { files, parts, damaged, suspects, recent, failure };
-        for id in listed.unwrap_or_default() {
-            let read = shelf.reader(id).and_then(|mut reader| {
-                let tail_len = reader.increments(drop)?;
-                Ok(ShelvedPart { sorted_len: reader.sorted_len() as usize, head: reader.head, tail_len })
-            });
-            match read {
-                Ok(part) => _ = shelf.parts.insert(id, part),
-                Err(error) => shelf.set_aside(id, &error),
-            }
-        }
+        let mut shelf = Self {
+            files: Arc::new(BufferedFiles::new(files)),
+            parts: BTreeMap::new(),
+            damaged: BTreeSet::new(),
+            suspects: Suspects::default(),
+            recent: RecentIncrements::default(),
+            failure: None,
+            list_failure: None,
+        };
+        shelf.scan();
         shelf
+    }
+
+    /// Reads the heads of all files, and sets `list_failure`.
+    pub(super) fn scan(&mut self) {
+        self.list_failure = self.read_heads().err().map(|error| error.to_string());
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -133,7 +136,10 @@ impl Shelf {
     /// Rewrites one part that is due, if there is one: to fold its hours, or because its increments have ended.
     pub(super) fn tidy(&mut self, today: u32) {
         for id in std::mem::take(&mut *self.suspects.clone().locked()) {
-            let _ = self.rewritten(id, None, false);
+            // A report may have failed because the part has just expired.
+            if self.parts.contains_key(&id) {
+                let _ = self.rewritten(id, None, false);
+            }
         }
         let is_old = |head: &PartHead| head.day.saturating_add(HOURLY_DAYS) < today;
         let due = self.parts.iter().find(|(_, ShelvedPart { head, tail_len, .. })| {
@@ -159,10 +165,28 @@ impl Shelf {
         }
     }
 
-    /// Forgets the damaged files that an operator has deleted.
-    pub(super) fn recheck_damaged(&mut self) {
-        let is_gone = |id: PartId| self.files.open(id).is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
-        self.damaged = self.damaged.iter().copied().filter(|id| !is_gone(*id)).collect();
+    fn read_heads(&mut self) -> io::Result<()> {
+        let listed = BTreeSet::from_iter(self.files.list()?);
+        let once_damaged = BTreeSet::from_iter(self.files.list_damaged()?);
+        for id in listed.union(&once_damaged) {
+            match self.read_head(*id, once_damaged.contains(id)) {
+                Ok(part) => _ = self.parts.insert(*id, part),
+                Err(error) => self.set_aside(*id, &error),
+            }
+        }
+        Ok(())
+    }
+
+    fn read_head(&self, id: PartId, checks_blocks: bool) -> io::Result<ShelvedPart> {
+        let mut reader = self.reader(id)?;
+        if checks_blocks {
+            for block in reader.blocks(Uuid::nil()) {
+                block?;
+            }
+        }
+
+        let tail_len = reader.increments(drop)?;
+        Ok(ShelvedPart { sorted_len: reader.sorted_len() as usize, head: reader.head, tail_len })
     }
 
     fn append(&mut self, increment: Increment, bytes: &[u8], is_durable: bool) -> io::Result<()> {
@@ -210,11 +234,15 @@ impl Shelf {
         if reader.head.id() == id { Ok(reader) } else { Err(damage("it has the name of another part")) }
     }
 
-    /// Treats a part as absent, so that it is fetched again.
+    /// Treats a part as absent, so that it is fetched again. Its day is not final until then.
     fn set_aside(&mut self, id: PartId, error: &io::Error) {
         tracing::warn!("cannot read the file usage/{}: {error}: fetching it from the other copies", id.file_name());
         self.parts.remove(&id);
         self.damaged.insert(id);
+
+        if let Err(error) = self.files.keep_damaged(id) {
+            tracing::warn!("cannot keep a copy of the file usage/{}: {error}", id.file_name());
+        }
     }
 
     fn note(&mut self, written: io::Result<()>) -> io::Result<()> {

@@ -6,9 +6,11 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 
 use proptest::prelude::*;
+use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
 use crate::counter::{CounterOptions, Counters};
+use crate::keeper::{KeeperPeer, PeerPresence};
 use crate::meter::MeteredRequest;
 use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageKey};
 use crate::metering::files::{PartSource, UsageFiles};
@@ -30,7 +32,11 @@ const BY_CONSUMER: ReportQuery = ReportQuery {
 };
 
 #[derive(Default)]
-struct Files(Mutex<BTreeMap<PartId, Vec<u8>>>);
+struct Files {
+    parts: Mutex<BTreeMap<PartId, Vec<u8>>>,
+    damaged: Mutex<Vec<PartId>>,
+    is_unlistable: Mutex<bool>,
+}
 
 struct LoneNode {
     files: Arc<Files>,
@@ -41,33 +47,60 @@ struct LoneNode {
 
 impl UsageFiles for Files {
     fn list(&self) -> io::Result<Vec<PartId>> {
-        Ok(self.0.lock().unwrap().keys().copied().collect())
+        if *self.is_unlistable.locked() {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        Ok(self.parts.locked().keys().copied().collect())
     }
 
     fn open(&self, id: PartId) -> io::Result<Box<dyn PartSource>> {
-        Ok(Box::new(Cursor::new(self.0.lock().unwrap().get(&id).ok_or(io::ErrorKind::NotFound)?.clone())))
+        Ok(Box::new(Cursor::new(self.parts.locked().get(&id).ok_or(io::ErrorKind::NotFound)?.clone())))
     }
 
     fn append(&self, id: PartId, bytes: &[u8], _: bool) -> io::Result<()> {
-        self.0.lock().unwrap().get_mut(&id).map(|file| file.extend(bytes)).ok_or(io::ErrorKind::NotFound.into())
+        self.parts.locked().get_mut(&id).map(|file| file.extend(bytes)).ok_or(io::ErrorKind::NotFound.into())
     }
 
     fn replace(&self, id: PartId, bytes: &[u8]) -> io::Result<()> {
-        self.0.lock().unwrap().insert(id, bytes.to_vec());
+        self.parts.locked().insert(id, bytes.to_vec());
         Ok(())
     }
 
     fn remove(&self, id: PartId) -> io::Result<()> {
-        self.0.lock().unwrap().remove(&id);
+        self.parts.locked().remove(&id);
         Ok(())
+    }
+
+    fn keep_damaged(&self, id: PartId) -> io::Result<()> {
+        self.damaged.locked().push(id);
+        Ok(())
+    }
+
+    fn list_damaged(&self) -> io::Result<Vec<PartId>> {
+        Ok(self.damaged.locked().clone())
     }
 }
 
 impl LoneNode {
     fn start(files: Arc<Files>, unix_s: u64) -> Self {
+        Self::named("a", files, unix_s)
+    }
+
+    /// Returns a node whose first day has ended with 2 units, and the part of that day.
+    fn after_one_day() -> (Self, PartId) {
+        let mut node = Self::start(Arc::default(), START_S);
+        node.request(1, "ann");
+        node.pass(2);
+        node.pass(2 * DAY_S);
+        let id = node.files.list().unwrap()[0];
+        (node, id)
+    }
+
+    fn named(node_id: &str, files: Arc<Files>, unix_s: u64) -> Self {
         let counters = Arc::new(Counters::new(CounterOptions { capacity: 16, key: [0; 16] }));
         let now = Now { mono_ms: 0, cluster_ms: unix_s * 1_000 };
-        let (node_id, region) = ("a".to_owned(), "fra".to_owned());
+        let node_id = node_id.to_owned();
+        let region = "fra".to_owned();
         let options =
             UsageOptions { node_id, incarnation: now.cluster_ms, region, retention_days: 400, has_database: false };
         let mut keeper = UsageKeeper::new(options, counters.clone(), files.clone(), now);
@@ -92,6 +125,24 @@ impl LoneNode {
         self.keeper.period(&refresh, self.now)
     }
 
+    /// Returns the first day, after all calls to a peer with this name.
+    fn first_day_with(&mut self, name: &str, peer: &mut Self) -> UsagePeriod {
+        let incarnation = peer.now.cluster_ms;
+        let member = KeeperPeer { node_id: name.to_owned(), incarnation, presence: PeerPresence::Connected };
+        self.keeper.set_peers(vec![member]);
+
+        let refresh = self.keeper.refresh(START_S..START_S + DAY_S, self.now);
+        while let calls = self.keeper.poll(true, self.now)
+            && !calls.is_empty()
+        {
+            for call in calls {
+                let answer = peer.keeper.answer(&call.errand.sender, call.question, peer.now);
+                self.keeper.on_answer(call.errand, Ok(answer), self.now);
+            }
+        }
+        self.keeper.period(&refresh, self.now)
+    }
+
     fn units(&mut self, hours: Range<u64>) -> (u64, bool) {
         let period = self.period(hours);
         (
@@ -104,7 +155,8 @@ impl LoneNode {
 #[test]
 fn an_hour_waits_for_its_responses_but_not_for_ever() {
     let mut node = LoneNode::start(Arc::default(), START_S + HOUR_S - 1);
-    let (mut slow, mut endless) = (node.request(1, "ann"), node.request(1, "ann"));
+    let mut slow = node.request(1, "ann");
+    let mut endless = node.request(1, "ann");
     node.pass(60);
     slow.admit(Some(30));
     assert_eq!(node.units(0..1), (30, false));
@@ -150,7 +202,7 @@ fn a_crash_within_a_write_loses_only_that_write_and_is_named() {
         node.request(1, "ann");
         node.pass(2);
     }
-    node.files.0.lock().unwrap().values_mut().for_each(|file| file.truncate(file.len() - 1));
+    node.files.parts.locked().values_mut().for_each(|file| file.truncate(file.len() - 1));
     let mut node = LoneNode::start(node.files, START_S + 3 * HOUR_S);
     node.pass(2);
     assert_eq!((node.units(0..1), node.period(0..1).standing.missing.len()), ((4, true), 1));
@@ -158,37 +210,98 @@ fn a_crash_within_a_write_loses_only_that_write_and_is_named() {
 }
 
 #[test]
-fn a_damaged_file_fails_a_report_and_keeps_its_day_open_until_it_is_deleted() {
-    let mut node = LoneNode::start(Arc::default(), START_S);
-    node.request(1, "ann");
-    node.pass(2);
-    node.pass(2 * DAY_S);
-    let id = node.files.list().unwrap()[0];
-    *node.files.0.lock().unwrap().get_mut(&id).unwrap().last_mut().unwrap() ^= 1;
+fn a_damaged_file_fails_a_report_and_keeps_its_day_open_also_after_its_deletion() {
+    let (mut node, id) = LoneNode::after_one_day();
+    *node.files.parts.locked().get_mut(&id).unwrap().last_mut().unwrap() ^= 1;
     assert!(node.period(0..24).page(&BY_CONSUMER, None, 9).unwrap_err().contains(&id.file_name()));
     node.pass(2);
     assert_eq!(node.units(0..24), (0, false));
-    node.files.remove(id).unwrap();
+
+    let mut node = LoneNode::start(node.files, START_S + 3 * DAY_S);
+    assert!(node.keeper.damage_problem().unwrap().contains(&id.file_name()));
+    node.files.parts.locked().remove(&id);
     node.pass(2);
-    assert_eq!(node.units(0..24), (0, true));
+    assert_eq!(node.units(0..24), (0, false));
+
+    let mut node = LoneNode::start(node.files, START_S + 4 * DAY_S);
+    assert_eq!(node.units(0..24), (0, false));
+    assert_eq!(node.units(24..48), (0, true));
+}
+
+#[test]
+fn a_damaged_day_is_open_at_the_peers_too_until_one_supplies_it() {
+    let (node, id) = LoneNode::after_one_day();
+    let later_s = START_S + 3 * DAY_S;
+    let intact = Files { parts: Mutex::new(node.files.parts.locked().clone()), ..Files::default() };
+    node.files.replace(id, b"damaged").unwrap();
+    let mut node = LoneNode::start(node.files, later_s);
+
+    let standing = LoneNode::named("new", Arc::default(), later_s).first_day_with("a", &mut node).standing;
+    assert!(!standing.is_final);
+    assert_eq!(standing.pending, [node.keeper.damage_problem().unwrap()]);
+
+    let period = node.first_day_with("b", &mut LoneNode::named("b", Arc::new(intact), later_s));
+    assert!(period.standing.is_final && node.keeper.damage_problem().is_none());
+    assert_eq!(LoneNode::start(node.files, later_s + 1).units(0..24), (2, true));
+}
+
+#[test]
+fn damage_before_the_last_increment_is_not_taken_for_a_crash() {
+    let mut node = LoneNode::start(Arc::default(), START_S);
+    let [(id, first), (_, second), (_, third)] = [(); 3].map(|()| {
+        node.request(1, "ann");
+        node.pass(2);
+        node.files.parts.locked().clone().pop_first().unwrap()
+    });
+
+    for at in first.len()..second.len() {
+        let mut bytes = third.clone();
+        bytes[at] ^= 1;
+        let files = Arc::new(Files::default());
+        files.replace(id, &bytes).unwrap();
+
+        let mut node = LoneNode::start(files, START_S + 2 * DAY_S);
+        node.pass(2);
+        assert!(!node.period(0..24).standing.is_final, "byte {at}");
+        assert_eq!(node.files.parts.locked()[&id], bytes);
+    }
+}
+
+#[test]
+fn no_period_is_final_until_the_files_can_be_listed() {
+    let (node, _) = LoneNode::after_one_day();
+    *node.files.is_unlistable.locked() = true;
+    let mut node = LoneNode::start(node.files, START_S + 3 * DAY_S);
+    node.pass(2);
+    assert_eq!(node.units(0..24), (0, false));
+
+    *node.files.is_unlistable.locked() = false;
+    node.pass(2);
+    assert_eq!(node.units(0..24), (2, true));
 }
 
 #[test]
 fn a_node_whose_files_are_deleted_goes_on_counting() {
     let mut node = LoneNode::start(Arc::default(), START_S);
+    node.request(1, "ann");
     node.pass(2);
-    node.files.0.lock().unwrap().clear();
+    node.files.parts.locked().clear();
+
+    // The next write finds the loss, and the one after it begins another part.
+    node.pass(HOUR_S);
+    node.pass(2);
     for _ in 0..5 {
         node.request(1, "ann");
         node.pass(2);
     }
-    assert_eq!(node.units(0..1), (10, false));
+    node.pass(DAY_S);
+    assert_eq!(node.units(0..24), (10, false));
 }
 
 #[test]
 fn the_sample_of_the_first_format_opens() {
-    let (files, folder) =
-        (Arc::new(Files::default()), concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/usage-1"));
+    let files = Arc::new(Files::default());
+    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/usage-1");
     for file in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
         let id = PartId::from_file_name(file.file_name().to_str().unwrap()).unwrap();
         files.replace(id, &std::fs::read(file.path()).unwrap()).unwrap();
@@ -212,7 +325,8 @@ proptest! {
         by_consumer: bool,
         step_s in prop::sample::select(vec![None, Some(HOUR_S), Some(DAY_S)]),
     ) {
-        let (mut node, mut expected) = (LoneNode::start(Arc::default(), START_S), BTreeMap::new());
+        let mut node = LoneNode::start(Arc::default(), START_S);
+        let mut expected = BTreeMap::new();
         for (first, count, pause_s) in bursts {
             let start_s = step_s.map_or(0, |step_s| node.now.cluster_ms / 1_000 / step_s * step_s);
             for consumer in first..first + count {
@@ -221,8 +335,10 @@ proptest! {
             }
             node.pass(pause_s);
         }
-        let (period, query) = (node.period(0..999), ReportQuery { by_consumer, step_s, ..BY_CONSUMER });
-        let (size, mut rows) = (if by_consumer { size } else { 1 }, BTreeMap::new());
+        let period = node.period(0..999);
+        let query = ReportQuery { by_consumer, step_s, ..BY_CONSUMER };
+        let size = if by_consumer { size } else { 1 };
+        let mut rows = BTreeMap::new();
         while let page = period.page(&query, rows.keys().next_back(), size).unwrap() && !page.is_empty() {
             rows.extend(page);
         }

@@ -278,8 +278,7 @@ impl CallPlanner {
                 }
             }
             Purpose::Survey { refresh, from_day } => {
-                copy.answered_refresh = refresh;
-                copy.closed_s = answer.closed_s;
+                copy.on_surveyed(refresh, &answer);
                 if peer.is_none() {
                     self.stored.on_surveyed(from_day, &answer.versions);
                     self.stored.is_write_due |= self.is_stopping;

@@ -22,9 +22,11 @@ use crate::metering::files::UsageFiles;
 use crate::metering::keeper::calls::CallPlanner;
 pub use crate::metering::keeper::calls::{UsageCall, UsageErrand};
 use crate::metering::keeper::stock::Stock;
-use crate::metering::message::{PIECES_LEN, UsageAnswer, UsageQuestion, len_of};
+use crate::metering::message::{
+    DAMAGED_VERSION, PIECES_LEN, PartVersion, UsageAnswer, UsageFetch, UsageQuestion, UsageSurvey, len_of,
+};
 use crate::metering::own::OwnParts;
-use crate::metering::part::PartHead;
+use crate::metering::part::{PartHead, PartId};
 use crate::metering::report::UsagePeriod;
 use crate::metering::shelf::Shelf;
 use crate::metering::standing::Evidence;
@@ -119,34 +121,14 @@ impl UsageKeeper {
 
     /// Answers the question of a peer. `poll` has to follow.
     pub fn answer(&mut self, peer: &str, question: UsageQuestion, now: Now) -> UsageAnswer {
-        let mut answer = UsageAnswer::default();
         match question {
-            UsageQuestion::Offer(offer) => answer.is_behind = self.calls.on_offer(peer, &offer, &mut self.stock, now),
-            UsageQuestion::Survey(survey) => {
-                if survey.is_for_report {
-                    self.collect(now);
-                }
-                let versions = self.stock.own.versions(&self.stock.shelf, 0);
-                let differing = by_span(&survey.days, &versions)
-                    .enumerate()
-                    .filter(|(at, span)| survey.digests.get(*at) != Some(&digest(span.clone())));
-                answer.versions = differing.flat_map(|(_, span)| span).take(VERSIONS_MAX).collect();
-                answer.closed_s = self.stock.own.next.closed_s;
+            UsageQuestion::Offer(offer) => {
+                let is_behind = self.calls.on_offer(peer, &offer, &mut self.stock, now);
+                UsageAnswer { is_behind, ..UsageAnswer::default() }
             }
-            UsageQuestion::Fetch(fetch) => {
-                for theirs in &fetch.versions {
-                    if len_of(&answer.pieces) < PIECES_LEN {
-                        answer.pieces.extend(self.stock.own.excerpt(
-                            &mut self.stock.shelf,
-                            theirs.id(),
-                            theirs.version,
-                        ));
-                        answer.served += 1;
-                    }
-                }
-            }
+            UsageQuestion::Survey(survey) => self.answer_survey(&survey, now),
+            UsageQuestion::Fetch(fetch) => self.answer_fetch(&fetch),
         }
-        answer
     }
 
     /// Has all copies asked for their news. An hour belongs to the period in which it begins. `poll` has to follow.
@@ -173,24 +155,14 @@ impl UsageKeeper {
 
     /// Returns the period with all that has arrived since `refresh`.
     pub fn period(&self, refresh: &UsageRefresh, now: Now) -> UsagePeriod {
-        let Stock { shelf, own, .. } = &self.stock;
+        let shelf = &self.stock.shelf;
         let days = refresh.days();
         let closed_s = |peer: &KeeperPeer| {
             let copy = self.calls.copy_of(peer).filter(|_| peer.presence == PeerPresence::Connected)?;
             if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
         };
-        let is_unsaved = shelf.files.failure().is_some();
-        let mut pending = Vec::from_iter(self.disk_problem().filter(|_| !own.is_written() || is_unsaved));
-        pending.extend(
-            shelf
-                .damaged
-                .iter()
-                .filter(|id| days.contains(&id.day))
-                .map(|id| format!("the file usage/{} is damaged: restore a copy of it, or delete it", id.file_name())),
-        );
-        if self.calls.database().is_some_and(|copy| self.closed_by(copy, refresh).is_none()) {
-            pending.push("the database has not answered: ask again".to_owned());
-        }
+
+        let pending = self.pending_stores(refresh);
         let parts = shelf.heads(*days.start()).take_while(|(id, _)| days.contains(&id.day));
         UsagePeriod {
             standing: self.evidence(closed_s, now).standing(&refresh.range, pending),
@@ -239,6 +211,13 @@ impl UsageKeeper {
         })
     }
 
+    /// Returns a sentence while this node has no intact copy of a damaged file.
+    pub fn damage_problem(&self) -> Option<String> {
+        let damaged = &self.stock.shelf.damaged;
+        let sentence = damage_sentence(*damaged.last()?, &self.stock.own.next.node_id);
+        Some(if damaged.len() > 1 { format!("{sentence}; the log names further files") } else { sentence })
+    }
+
     /// Whether usage waits for a database that fails.
     pub fn is_blocked(&self) -> bool {
         self.calls
@@ -246,8 +225,61 @@ impl UsageKeeper {
             .is_some_and(|copy| copy.offer.has_failed() && copy.survey.has_failed() || copy.offer.failures() > 2)
     }
 
+    fn answer_survey(&mut self, survey: &UsageSurvey, now: Now) -> UsageAnswer {
+        if survey.is_for_report {
+            self.collect(now);
+        }
+
+        let Stock { shelf, own, .. } = &self.stock;
+        let known = own.versions(shelf, 0);
+        let differing = by_span(&survey.days, &known)
+            .enumerate()
+            .filter(|(at, span)| survey.digests.get(*at) != Some(&digest(span.clone())))
+            .flat_map(|(_, span)| span);
+        let damaged = shelf.damaged.iter().map(|id| PartVersion::new(*id, DAMAGED_VERSION));
+        let versions = damaged.chain(differing).take(VERSIONS_MAX).collect();
+        UsageAnswer { versions, closed_s: own.next.closed_s, ..UsageAnswer::default() }
+    }
+
+    fn answer_fetch(&mut self, fetch: &UsageFetch) -> UsageAnswer {
+        let Stock { shelf, own, .. } = &mut self.stock;
+        let mut answer = UsageAnswer::default();
+        for theirs in &fetch.versions {
+            answer.pieces.extend(own.excerpt(shelf, theirs.id(), theirs.version));
+            answer.served += 1;
+            if len_of(&answer.pieces) >= PIECES_LEN {
+                break;
+            }
+        }
+        answer
+    }
+
+    /// Returns a sentence for each disk, file or database that keeps a period from being final.
+    fn pending_stores(&self, refresh: &UsageRefresh) -> Vec<String> {
+        let Stock { shelf, own, .. } = &self.stock;
+        let mut pending = Vec::new();
+        if !own.is_written() || shelf.files.failure().is_some() {
+            pending.extend(self.disk_problem());
+        }
+        if let Some(error) = &shelf.list_failure {
+            pending.push(format!("cannot read the folder 'usage' under prefix: {error}: repair the disk"));
+        }
+
+        let is_lacking = |id: &&PartId| refresh.days().contains(&id.day) && shelf.head(**id).is_none();
+        pending.extend(shelf.damaged.iter().filter(is_lacking).map(|id| damage_sentence(*id, &own.next.node_id)));
+        for peer in &self.calls.members {
+            let first = self.calls.copy_of(peer).and_then(|copy| copy.damaged.iter().find(is_lacking));
+            pending.extend(first.map(|id| damage_sentence(*id, &peer.node_id)));
+        }
+
+        if self.calls.database().is_some_and(|copy| self.closed_by(copy, refresh).is_none()) {
+            pending.push("the database has not answered: ask again".to_owned());
+        }
+        pending
+    }
+
     fn is_active(&self) -> bool {
-        self.is_metered || self.stock.has_parts() || self.calls.is_asked
+        self.is_metered || self.stock.has_parts() || self.calls.is_asked || self.stock.shelf.list_failure.is_some()
     }
 
     fn collect(&mut self, now: Now) {
@@ -259,7 +291,9 @@ impl UsageKeeper {
     }
 
     fn maintain(&mut self, now: Now) {
-        self.stock.shelf.recheck_damaged();
+        if self.stock.shelf.list_failure.is_some() {
+            self.stock.shelf.scan();
+        }
         self.stock.shelf.tidy(day_of(now.cluster_ms / 1_000));
         if self.expiry_ms <= now.mono_ms {
             let first_day = self.stock.first_day(now);
@@ -293,4 +327,12 @@ impl UsageRefresh {
     fn days(&self) -> std::ops::RangeInclusive<u32> {
         day_of(self.range.start)..=day_of(self.range.end.saturating_sub(1))
     }
+}
+
+fn damage_sentence(id: PartId, node_id: &str) -> String {
+    format!(
+        "the file usage/{} of the node {node_id} is damaged or gone, so its day is incomplete: unless a peer or the \
+         database supplies it, restore it from a backup and restart that node",
+        id.file_name()
+    )
 }
