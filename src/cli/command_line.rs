@@ -13,7 +13,7 @@ const HELP_TEMPLATE: &str = "{usage-heading} {usage}\n\n{about}\n\n{all-args}{af
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum EarlyExit {
     Help(String),
-    UsageError(String),
+    ConsumptionError(String),
 }
 
 /// Parses the name of the program and its arguments.
@@ -55,7 +55,7 @@ fn early_exit(error: &clap::Error, words: &[String]) -> EarlyExit {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let last_option = words.last().filter(|word| word.starts_with('-'));
     let mistake = match (error.kind(), last_option) {
-        (ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, _) => return EarlyExit::UsageError(text),
+        (ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, _) => return EarlyExit::ConsumptionError(text),
         (ErrorKind::InvalidSubcommand, _) => {
             let parent = parent(words).map(|name| format!(" for {name}")).unwrap_or_default();
             format!("No such command{parent}: {}", context(ContextKind::InvalidSubcommand))
@@ -66,13 +66,13 @@ fn early_exit(error: &clap::Error, words: &[String]) -> EarlyExit {
         (ErrorKind::InvalidValue, Some(option)) if context(ContextKind::InvalidValue).is_empty() => {
             format!("tidegate: {option} needs a value")
         }
-        _ => return EarlyExit::UsageError(format!("tidegate: {}", text.trim_start_matches("error: "))),
+        _ => return EarlyExit::ConsumptionError(format!("tidegate: {}", text.trim_start_matches("error: "))),
     };
     let suggestion = suggestion(error).map(|word| format!("Did you mean '{word}'?"));
     let help = "For more information, try '--help'.".to_owned();
     let parts = [without_controls(&mistake), suggestion.unwrap_or_default(), context(ContextKind::Usage), help];
     let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
-    EarlyExit::UsageError(parts.join("\n\n") + "\n")
+    EarlyExit::ConsumptionError(parts.join("\n\n") + "\n")
 }
 
 /// Returns the command among `words`, if it has subcommands.
@@ -102,7 +102,7 @@ mod tests {
 
     fn check_wrong(line: &str, beginning: &str) {
         match parsed(line) {
-            Err(EarlyExit::UsageError(text)) => assert!(text.starts_with(beginning), "{line}: {text}"),
+            Err(EarlyExit::ConsumptionError(text)) => assert!(text.starts_with(beginning), "{line}: {text}"),
             other => panic!("{line}: {other:?}"),
         }
     }
@@ -125,7 +125,7 @@ mod tests {
         for example in examples.lines().skip(1).map(str::trim) {
             assert!(example.starts_with(path), "{path}: {example}");
             let words = example.split(['|', '>']).next().unwrap().trim_start_matches("tidegate");
-            assert!(!matches!(parsed(words), Err(EarlyExit::UsageError(_))), "{example}");
+            assert!(!matches!(parsed(words), Err(EarlyExit::ConsumptionError(_))), "{example}");
         }
         command.get_subcommands().for_each(|below| check_documented(below, &format!("{path} {}", below.get_name())));
     }

@@ -53,7 +53,7 @@ pub fn run() -> ExitCode {
             print(&text);
             return ExitCode::SUCCESS;
         }
-        Err(EarlyExit::UsageError(text)) => {
+        Err(EarlyExit::ConsumptionError(text)) => {
             print_error(&text);
             return ExitCode::FAILURE;
         }

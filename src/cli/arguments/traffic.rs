@@ -35,7 +35,7 @@ pub(crate) struct ExplainOptions {
 pub(crate) enum LimitsCommand {
     /// Set the usage in the current windows to 0, on all nodes
     #[command(after_help = examples!("tidegate limits reset --ip 192.0.2.7 --route login"))]
-    Reset(UsageOptions),
+    Reset(ConsumptionOptions),
     /// Allow more requests in the current window of one limit, on all nodes
     #[command(after_help = examples!("tidegate limits credit 5000 --consumer ann --period month"))]
     Credit {
@@ -45,11 +45,11 @@ pub(crate) enum LimitsCommand {
         #[arg(long, value_name = "KEY")]
         idempotency_key: Option<HeaderValue>,
         #[command(flatten)]
-        options: UsageOptions,
+        options: ConsumptionOptions,
     },
     /// List the credits of a client, or all credits
     #[command(after_help = examples!("tidegate limits credits", "tidegate limits credits --consumer ann"))]
-    Credits(UsageOptions),
+    Credits(ConsumptionOptions),
     /// Take a credit back, on all nodes
     #[command(after_help = examples!("tidegate limits revoke 0b9f6c1e-52d4-4c8a-9e37-6a1d2f8b4c70"))]
     Revoke {
@@ -62,7 +62,7 @@ pub(crate) enum LimitsCommand {
 
 /// The options that select counters. Without any, `limits` lists the most used counters.
 #[derive(Debug, Args)]
-pub(crate) struct UsageOptions {
+pub(crate) struct ConsumptionOptions {
     /// The consumer of the client, by name or id
     #[arg(long, value_name = "NAME")]
     pub consumer: Option<String>,

@@ -9,14 +9,14 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use tidegate_admin::answers::counters::{CounterList, FullCounter};
 use tidegate_admin::answers::shared::{ClusterRows, EntityId, NamedEntity};
-use tidegate_admin::answers::usage::{CreditRow, UsageList, UsageRow};
+use tidegate_admin::answers::usage::{ConsumptionList, ConsumptionRow, CreditRow};
 use tidegate_admin::answers::word::Word;
 use tidegate_limits::counter::Consistency;
 use uuid::Uuid;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::remote::RemoteOptions;
-use crate::cli::arguments::traffic::{LimitsCommand, UsageOptions};
+use crate::cli::arguments::traffic::{ConsumptionOptions, LimitsCommand};
 use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::cluster::degraded;
 use crate::cli::selected_node::SelectedNode;
@@ -46,7 +46,7 @@ struct ScopeNames(BTreeMap<(&'static str, Uuid), String>);
 pub(crate) async fn run(
     global: &GlobalOptions,
     command: Option<LimitsCommand>,
-    shown: UsageOptions,
+    shown: ConsumptionOptions,
 ) -> Result<(), String> {
     let admin = |remote: &RemoteOptions| SelectedNode::new(global, remote)?.admin().cloned();
     let text = match command {
@@ -84,7 +84,7 @@ pub(crate) async fn run(
 async fn correct(
     admin: &NodeClient,
     path: &str,
-    options: &UsageOptions,
+    options: &ConsumptionOptions,
     further: &[(&str, &str)],
 ) -> Result<String, String> {
     let form =
@@ -99,7 +99,7 @@ async fn usage(admin: &NodeClient, response: NodeResponse, is_json: bool) -> Res
         return Ok(pretty(&response.json()?));
     }
 
-    let list: UsageList = response.read()?;
+    let list: ConsumptionList = response.read()?;
     let names = ScopeNames::fetch(admin, list.data.iter().map(|row| (row.service, row.route))).await;
     Ok(format_usage(&list, &names))
 }
@@ -120,7 +120,7 @@ async fn most_used(admin: &NodeClient, is_json: bool) -> Result<String, String> 
 }
 
 /// Returns the selected credits of all pages.
-async fn credits<T: DeserializeOwned>(admin: &NodeClient, options: &UsageOptions) -> Result<Vec<T>, String> {
+async fn credits<T: DeserializeOwned>(admin: &NodeClient, options: &ConsumptionOptions) -> Result<Vec<T>, String> {
     let mut arguments = arguments(options);
     arguments.push(("size", "1000"));
     admin.list("/usage/credits", &arguments).await
@@ -146,7 +146,7 @@ impl ScopeNames {
     }
 }
 
-fn arguments(options: &UsageOptions) -> Vec<(&'static str, &str)> {
+fn arguments(options: &ConsumptionOptions) -> Vec<(&'static str, &str)> {
     let named = [
         ("consumer", &options.consumer),
         ("credential", &options.credential),
@@ -193,7 +193,7 @@ fn most_used_row(counter: &FullCounter, names: &ScopeNames) -> [String; 8] {
     ]
 }
 
-fn format_usage(list: &UsageList, names: &ScopeNames) -> String {
+fn format_usage(list: &ConsumptionList, names: &ScopeNames) -> String {
     if list.data.is_empty() {
         return "No limit counts such requests\n".to_owned();
     }
@@ -205,7 +205,7 @@ fn format_usage(list: &UsageList, names: &ScopeNames) -> String {
     text + &missing(&list.missing)
 }
 
-fn usage_row(row: &UsageRow, names: &ScopeNames) -> [String; 12] {
+fn usage_row(row: &ConsumptionRow, names: &ScopeNames) -> [String; 12] {
     [
         printable(row.plugin.instance_name.as_deref().unwrap_or(&row.plugin.name)),
         names.of("services", row.service),

@@ -22,7 +22,7 @@ use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::{Cluster, ClusterView, MemberState};
 use tidegate_entity::{Entity, Kind};
 use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::usage::credits::CreditRecord;
+use tidegate_limits::counter::consumption::credits::CreditRecord;
 use tidegate_proto::call::{Call, topics};
 use tidegate_store::ledger::Ledger;
 use tokio::time::sleep;

@@ -13,7 +13,7 @@ use tidegate_base::supervisor::Supervisor;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::Outbound;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::usage::thresholds::{CHECK_MS, OutboxPoll};
+use tidegate_limits::counter::consumption::thresholds::{CHECK_MS, OutboxPoll};
 use tidegate_plugins::traffic::quota::{NotifyingPlans, PLUGIN};
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::live::LiveSnapshot;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_limits::counter::usage::credits::{Credit, CreditRecord, WindowCredit};
+use tidegate_limits::counter::consumption::credits::{Credit, CreditRecord, WindowCredit};
 use tidegate_limits::counter::{Consistency, Counters};
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_limits::counter::usage::credits::Credit;
+use tidegate_limits::counter::consumption::credits::Credit;
 use tidegate_limits::counter::{AnyWindow, Consistency, Verdict};
 use tidegate_limits::meter::entry::UsageCounts;
 

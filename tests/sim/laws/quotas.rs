@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tidegate_base::random::Random;
+use tidegate_limits::counter::consumption::thresholds::{CHECK_MS, OutboxPoll, Threshold};
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
 use tidegate_limits::counter::strict::{ConfiguredLimit, CounterFamily};
-use tidegate_limits::counter::usage::thresholds::{CHECK_MS, OutboxPoll, Threshold};
 use tidegate_limits::counter::{AnyPeriod, Period, Window};
 use uuid::Uuid;
 

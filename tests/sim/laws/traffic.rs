@@ -1,8 +1,8 @@
 //! Requests of customers, and requests in progress.
 
 use tidegate_limits::counter::attempt::{HitAttempt, ReportWait};
+use tidegate_limits::counter::consumption::{CountQuery, Meter, NodeCounts};
 use tidegate_limits::counter::strict::RightWait;
-use tidegate_limits::counter::usage::{Meter, NodeUsage, UsageQuery};
 use tidegate_limits::counter::{Charge, Consistency, Limit, LimitHit, Period, Verdict, Window};
 use tidegate_limits::places::{PlaceLimit, PlaceOutcome, PlaceReport};
 
@@ -105,12 +105,12 @@ impl LimitCluster {
     }
 
     /// Returns what a node answers when `/usage` asks for its counts.
-    pub fn usage(&self, node: usize, customer: Customer) -> NodeUsage {
+    pub fn usage(&self, node: usize, customer: Customer) -> NodeCounts {
         let (counters, plan) = (&self.process(node).counters, self.process(node).plan(customer));
         let meter =
             Meter::new(customer.subject(counters).hash, ("consumer", String::new()), plan.consistency, plan.limit);
         let meter = Meter { period: Some(customer.period()), family: customer.family(), ..meter };
-        counters.node_usage(&UsageQuery::new([&meter].into_iter(), self.now(node).cluster_ms))[0]
+        counters.node_usage(&CountQuery::new([&meter].into_iter(), self.now(node).cluster_ms))[0]
     }
 
     pub fn flood(&mut self, region: usize) {

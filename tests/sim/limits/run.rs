@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use tidegate_base::random::Random;
 use tidegate_limits::counter::attempt::{HitAttempt, ReportWait};
 use tidegate_limits::counter::{AnyPeriod, AnyWindow, Charge, Consistency, Counters, Limit, LimitHit, Period, Window};
-use tidegate_limits::report::CounterUsage;
+use tidegate_limits::report::CounterSummary;
 use tidegate_proto::frame::Frame;
 
 use crate::laws::cluster::LimitCluster;
@@ -178,7 +178,7 @@ impl TrafficRun {
     }
 
     /// Returns the counters that a node reports, by index of the key.
-    pub fn reported_counters(&mut self, index: usize) -> HashMap<u16, CounterUsage> {
+    pub fn reported_counters(&mut self, index: usize) -> HashMap<u16, CounterSummary> {
         let (process, now) = (self.cluster.process(index), self.cluster.now(index));
         let reported_counters = process.tally.lock().unwrap().tally.most_used(self.keys.len() + 1, now.cluster_ms);
         reported_counters.into_iter().filter_map(|row| Some((*self.key_indices.get(&row.key)?, row))).collect()

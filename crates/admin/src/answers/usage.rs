@@ -15,9 +15,9 @@ use crate::answers::word::{Vocabulary, Word};
 #[serde(default)]
 #[schemars(!default, rename = "Usage")]
 #[non_exhaustive]
-pub struct UsageList {
+pub struct ConsumptionList {
     /// One element for each counter.
-    pub data: Vec<UsageRow>,
+    pub data: Vec<ConsumptionRow>,
     /// The nodes that did not answer; their requests may not be included.
     pub missing: Vec<String>,
     /// In the answer to a credit: its id.
@@ -30,7 +30,7 @@ pub struct UsageList {
 #[serde(default)]
 #[schemars(!default, rename = "UsageOfLimit")]
 #[non_exhaustive]
-pub struct UsageRow {
+pub struct ConsumptionRow {
     /// The plugin entity with the limit.
     pub plugin: CountingPlugin,
     /// The route of the plugin entity.

@@ -1,6 +1,6 @@
 //! The operations that read and correct the usage of limits.
 
-use crate::answers::usage::{CreditPage, UsageList};
+use crate::answers::usage::{ConsumptionList, CreditPage};
 use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, empty, json};
 use crate::contract::shape::JsonShape::{Integer, List, Named, Object, Text, Uuid};
 use crate::contract::shape::{JsonMember, member, optional, shape_of};
@@ -81,9 +81,9 @@ const SELECTION: &[JsonMember] = ARGUMENTS.split_at(ARGUMENTS.len() - 1).0;
 const WITHOUT_CONSUMER: &[JsonMember] = SELECTION.split_at(1).1;
 
 const SHOWN: &[ApiResponse] =
-    &[json(200, "The counters.", shape_of::<UsageList>()), json(404, "An argument names no entity.", ERROR)];
+    &[json(200, "The counters.", shape_of::<ConsumptionList>()), json(404, "An argument names no entity.", ERROR)];
 const CORRECTED: &[ApiResponse] = &[
-    json(200, "The counters after the correction.", shape_of::<UsageList>()),
+    json(200, "The counters after the correction.", shape_of::<ConsumptionList>()),
     json(404, "An argument names no entity, or no rate limit counts such requests.", ERROR),
     json(422, "The header `Idempotency-Key` has a key that was used with other arguments.", ERROR),
 ];

@@ -5,8 +5,9 @@
 //! serves requests normally.
 
 use tidegate_base::order::Order;
-use tidegate_cluster::core::view::{ClusterView, CounterUsage, LimitStats, Member, MemberState};
+use tidegate_cluster::core::view::{ClusterView, LimitStats, Member, MemberState};
 use tidegate_limits::counter::{AnyPeriod, Window};
+use tidegate_limits::report::CounterSummary;
 
 use crate::answers::counters::{CountCoverage, CounterList, LimitMode, LimitSummary, NodeCounter};
 use crate::answers::shared::EntityId;
@@ -87,7 +88,7 @@ pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: 
 }
 
 /// Returns the fullest counters with the limits that apply now, including their credits.
-fn most_used(handles: &AdminHandles, size: usize) -> Vec<(CounterUsage<AnyPeriod>, CurrentLimit)> {
+fn most_used(handles: &AdminHandles, size: usize) -> Vec<(CounterSummary<AnyPeriod>, CurrentLimit)> {
     let read = |max: usize| {
         let usages = counters::most_used(&*handles.cluster, max);
         let rows = counters::rows(&*handles.cluster, &usages);
@@ -114,7 +115,7 @@ fn most_used(handles: &AdminHandles, size: usize) -> Vec<(CounterUsage<AnyPeriod
 }
 
 /// Returns a counter as the answer has it. The forecast is rounded to one decimal.
-fn row(row: &CounterUsage<AnyPeriod>, current: &CurrentLimit, identifiers: bool) -> NodeCounter {
+fn row(row: &CounterSummary<AnyPeriod>, current: &CurrentLimit, identifiers: bool) -> NodeCounter {
     let window = Window::at(row.period, row.window_start_s);
     let name = current.name.as_ref();
     NodeCounter {

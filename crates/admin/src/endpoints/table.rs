@@ -21,7 +21,7 @@ use crate::contract::{
 };
 use crate::endpoints::config::{self, ConfigLoader};
 use crate::endpoints::info::{self, NodeInfo};
-use crate::endpoints::usage::{self, UsageAction};
+use crate::endpoints::usage::{self, ConsumptionAction};
 use crate::endpoints::{
     acme, api_keys, audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, models, of_plugins,
     overview, schemas, shadow, strict, tags, tail, traffic,
@@ -114,14 +114,14 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/config", Right::ADMIN, configuration::CONFIG, declarative)
         .with(BodyUse::Configuration, WriteEffect::ChangesUnlessDryRun),
     awaited("/consumers/{consumers}/usage", Right::USAGE, of_usage::SHOW_OF_CONSUMER, |call| {
-        usage_of(call, UsageAction::Show)
+        usage_of(call, ConsumptionAction::Show)
     }),
     awaited("/consumers/{consumers}/usage/credit", Right::USAGE, of_usage::CREDIT_OF_CONSUMER, |call| {
-        usage_of(call, UsageAction::Credit)
+        usage_of(call, ConsumptionAction::Credit)
     }),
     awaited("/consumers/{consumers}/usage/credits", Right::USAGE, of_usage::CREDITS_OF_CONSUMER, credits),
     awaited("/consumers/{consumers}/usage/reset", Right::USAGE, of_usage::RESET_OF_CONSUMER, |call| {
-        usage_of(call, UsageAction::Reset)
+        usage_of(call, ConsumptionAction::Reset)
     }),
     direct("/debug/cluster/log-level/{log_level}", Right::CLUSTER, node::SET_CLUSTER_LOG_LEVEL, set_log_level),
     awaited("/debug/match", Right::CLUSTER, node::EXPLAIN, |call| {
@@ -190,8 +190,8 @@ static TABLE: &[FixedEndpoint] = &[
         tags::list(&call.entities, Some(call.key()), &call.request)
     }),
     direct("/timers", Right::ANY, node::TIMERS, |_| reply::ok(&info::timers())),
-    awaited("/usage", Right::USAGE, of_usage::SHOW, |call| usage_of(call, UsageAction::Show)),
-    awaited("/usage/credit", Right::USAGE, of_usage::CREDIT, |call| usage_of(call, UsageAction::Credit)),
+    awaited("/usage", Right::USAGE, of_usage::SHOW, |call| usage_of(call, ConsumptionAction::Show)),
+    awaited("/usage/credit", Right::USAGE, of_usage::CREDIT, |call| usage_of(call, ConsumptionAction::Credit)),
     awaited("/usage/credits", Right::USAGE, of_usage::CREDITS, credits),
     awaited("/usage/credits/{id}", Right::USAGE, of_usage::REVOKE, |call| {
         usage::credits::revoke(call.handles, call.entities.caller, &call.keys[0]).boxed()
@@ -199,7 +199,7 @@ static TABLE: &[FixedEndpoint] = &[
     report("/usage/report", Right::USAGE, usage_report::REPORT, |handles, query| {
         usage::report::respond(handles, query).boxed()
     }),
-    awaited("/usage/reset", Right::USAGE, of_usage::RESET, |call| usage_of(call, UsageAction::Reset)),
+    awaited("/usage/reset", Right::USAGE, of_usage::RESET, |call| usage_of(call, ConsumptionAction::Reset)),
 ];
 
 static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> = LazyLock::new(|| {
@@ -403,7 +403,7 @@ fn declarative(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
         .boxed()
 }
 
-fn usage_of(call: EndpointCall<'_>, action: UsageAction) -> BoxFuture<'_, Reply> {
+fn usage_of(call: EndpointCall<'_>, action: ConsumptionAction) -> BoxFuture<'_, Reply> {
     let consumer = call.keys.first().map(|key| &**key);
     usage::respond(call.handles, call.entities.caller, action, consumer, call.headers, call.request).boxed()
 }

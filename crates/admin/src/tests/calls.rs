@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
-use tidegate_limits::counter::usage::credits::CreditRecord;
+use tidegate_limits::counter::consumption::credits::CreditRecord;
 use tidegate_proto::call::{Call, Extent, topics};
 use tidegate_store::ledger::near_peers::WRITE;
 

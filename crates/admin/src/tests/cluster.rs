@@ -6,13 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
-use tidegate_cluster::core::view::{
-    Cluster, ClusterStats, ClusterView, CounterUsage, LimitStats, Member, MemberState, Reachability,
-};
+use tidegate_cluster::core::view::{Cluster, ClusterStats, ClusterView, LimitStats, Member, MemberState, Reachability};
 use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_core::listen::bind::ListenAddress;
 use tidegate_entity::{Change, Entity, Kind, StampedChange};
 use tidegate_limits::counter::{CounterName, Period};
+use tidegate_limits::report::CounterSummary;
 use tidegate_proto::{Revision, Stamp, VersionVector};
 use tidegate_store::{ReplicatedContents, StoreContents};
 use uuid::Uuid;
@@ -26,7 +25,7 @@ pub(crate) struct FakeCluster {
     /// All members except this node.
     pub peers: Mutex<Vec<Member>>,
     pub stats: Mutex<ClusterStats>,
-    pub counters: Mutex<Vec<CounterUsage>>,
+    pub counters: Mutex<Vec<CounterSummary>>,
     /// Address of this node in the mesh; empty if it has no mesh.
     pub address: Mutex<String>,
     pub vector: Mutex<VersionVector>,
@@ -70,7 +69,7 @@ impl Cluster for FakeCluster {
         self.stats.lock().unwrap().clone()
     }
 
-    fn top_counters(&self, max: usize) -> Vec<CounterUsage> {
+    fn top_counters(&self, max: usize) -> Vec<CounterSummary> {
         self.counters.lock().unwrap().iter().take(max).cloned().collect()
     }
 
@@ -145,8 +144,8 @@ async fn both_listeners_show_the_cluster_members() {
 }
 
 /// Returns a counter of a consumer.
-fn usage_of(consumer: &str) -> CounterUsage {
-    CounterUsage {
+fn usage_of(consumer: &str) -> CounterSummary {
+    CounterSummary {
         key: 0xab,
         period: Period::Month,
         window_start_s: 1_793_491_200,
@@ -170,7 +169,7 @@ fn usage_of(consumer: &str) -> CounterUsage {
 async fn both_listeners_show_the_most_used_counters() {
     let node = AdminTestNode::new();
     let one = usage_of("ann");
-    let unnamed = CounterUsage { key: 0xac, name: None, ..one.clone() };
+    let unnamed = CounterSummary { key: 0xac, name: None, ..one.clone() };
     *node.cluster.counters.lock().unwrap() = std::iter::once(one).chain(std::iter::repeat_n(unnamed, 1_100)).collect();
     node.cluster.stats.lock().unwrap().limits =
         LimitStats { counters: 7, tracked: 5, offset_ms: -3, ..LimitStats::default() };

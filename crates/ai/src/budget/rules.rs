@@ -7,8 +7,8 @@ use http::StatusCode;
 use smallvec::SmallVec;
 use tidegate_core::plugin::{Exchange, Scope};
 use tidegate_limits::counter::budget::Budget;
+use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Consistency, CounterName};
 use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
 

@@ -7,12 +7,12 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_limits::counter::{AnyPeriod, AnyWindow, Consistency, Counters, ScanCursor, Window};
-use tidegate_limits::report::of_calendar;
+use tidegate_limits::report::{CounterSummary, of_calendar};
 use tidegate_limits::rights::StrictStatus;
 use tidegate_proto::VersionVector;
 use uuid::Uuid;
 
-use crate::core::view::{Cluster, ClusterStats, ClusterView, CounterUsage, LimitStats, Member, keep_most_used};
+use crate::core::view::{Cluster, ClusterStats, ClusterView, LimitStats, Member, keep_most_used};
 
 /// Number of counters read at a time, which bounds the memory of a scan.
 const PART: usize = 4_096;
@@ -62,11 +62,11 @@ impl Cluster for SingleNodeCluster {
         ClusterStats { limits, ..ClusterStats::default() }
     }
 
-    fn top_counters(&self, max: usize) -> Vec<CounterUsage> {
+    fn top_counters(&self, max: usize) -> Vec<CounterSummary> {
         of_calendar(self.top_counters_any(max))
     }
 
-    fn top_counters_any(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
+    fn top_counters_any(&self, max: usize) -> Vec<CounterSummary<AnyPeriod>> {
         let (now_ms, mut cursor, mut rows) = ((self.unix_ms)(), ScanCursor::default(), Vec::new());
         loop {
             let part: Vec<_> = self.counters.scan(&mut cursor, PART).collect();
@@ -76,7 +76,7 @@ impl Cluster for SingleNodeCluster {
             let readings = part.into_iter().filter_map(|handle| self.counters.read_any(handle, now_ms));
             let is_current = |window: AnyWindow| window == Window::at(window.period, now_ms / 1000);
             let usages = readings.filter(|reading| is_current(reading.window)).map(|reading| {
-                let (usage, period) = (CounterUsage::from_reading(&reading, None), reading.window.period);
+                let (usage, period) = (CounterSummary::from_reading(&reading, None), reading.window.period);
                 if !period.is_lasting() {
                     return usage;
                 }
@@ -84,7 +84,7 @@ impl Cluster for SingleNodeCluster {
                 let subject = Counters::subject_of(reading.key, period);
                 let all = self.counters.window_counts(subject, reading.consistency, period, now_ms).current;
                 let remote = all.saturating_sub(reading.own);
-                CounterUsage { remote, remaining: usage.remaining.saturating_sub(remote), ..usage }
+                CounterSummary { remote, remaining: usage.remaining.saturating_sub(remote), ..usage }
             });
             rows.extend(usages.filter(|usage| usage.own + usage.remote > 0));
             keep_most_used(&mut rows, max);

@@ -10,7 +10,10 @@ use tidegate_limits::books::CountBook;
 use tidegate_limits::counter::{self, AnyPeriod};
 use tidegate_limits::keeper::{KeeperPeer, PeerPresence};
 #[doc(hidden)]
-pub use tidegate_limits::report::{CounterUsage, LimitStats, keep_most_used};
+use tidegate_limits::report::CounterSummary;
+#[doc(hidden)]
+pub use tidegate_limits::report::CounterSummary as CounterUsage;
+pub use tidegate_limits::report::{LimitStats, keep_most_used};
 use tidegate_proto::call::{CallError, Priority, Topic};
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::watch;
@@ -213,10 +216,10 @@ pub trait Cluster: Send + Sync {
         std::collections::BTreeMap::new()
     }
     /// Returns those of `top_counters_any` whose period is one of the calendar.
-    fn top_counters(&self, max: usize) -> Vec<CounterUsage>;
+    fn top_counters(&self, max: usize) -> Vec<CounterSummary>;
     /// Returns the counters that have used the largest part of their limit, at most `max`.
-    fn top_counters_any(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
-        let any = |row: CounterUsage| {
+    fn top_counters_any(&self, max: usize) -> Vec<CounterSummary<AnyPeriod>> {
+        let any = |row: CounterSummary| {
             let period = row.period.into();
             row.with_period(period)
         };

@@ -17,7 +17,7 @@ use tidegate_core::balancer::manual_health::ManualHealth;
 use tidegate_limits::books::CountBook;
 use tidegate_limits::counter::AnyPeriod;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::report::of_calendar;
+use tidegate_limits::report::{CounterSummary, of_calendar};
 use tidegate_proto::VersionVector;
 use tidegate_proto::call::Topic;
 use tidegate_proto::frame::{Frame, Query, TargetHealth};
@@ -29,9 +29,7 @@ use crate::core::clock_sync::ClockSync;
 use crate::core::databases::{DatabaseComparison, DatabaseRelation};
 use crate::core::members::Members;
 use crate::core::refusal::HandshakeRefusal;
-use crate::core::view::{
-    Cluster, ClusterChanges, ClusterStats, ClusterView, CounterUsage, Member, MemberState, PeerAnswer, Reports,
-};
+use crate::core::view::{Cluster, ClusterChanges, ClusterStats, ClusterView, Member, MemberState, PeerAnswer, Reports};
 use crate::driver::limit_sync::LimitSync;
 use crate::driver::peer_positions::PeerPositions;
 use crate::driver::target_health;
@@ -251,11 +249,11 @@ impl Cluster for ClusterHandle {
         }
     }
 
-    fn top_counters(&self, max: usize) -> Vec<CounterUsage> {
+    fn top_counters(&self, max: usize) -> Vec<CounterSummary> {
         of_calendar(self.top_counters_any(max))
     }
 
-    fn top_counters_any(&self, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
+    fn top_counters_any(&self, max: usize) -> Vec<CounterSummary<AnyPeriod>> {
         self.limit_sync.most_used(max)
     }
 

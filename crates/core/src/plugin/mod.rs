@@ -39,7 +39,7 @@ use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 use serde_json::Value;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::counter::consumption::Meter;
 use uuid::Uuid;
 
 #[doc(hidden)]

@@ -15,8 +15,8 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::streams::STREAM_PROTOCOLS;
+use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit, LimitHit};
 use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
 use uuid::Uuid;

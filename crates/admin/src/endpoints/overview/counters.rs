@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use tidegate_base::clock::unix_ms;
 use tidegate_base::order::Order;
-use tidegate_cluster::core::view::{Cluster, CounterUsage};
+use tidegate_cluster::core::view::Cluster;
 use tidegate_limits::counter::strict::StrictCounters;
 use tidegate_limits::counter::{AnyPeriod, Consistency, Counters, ScanCursor, Window};
-use tidegate_limits::report::keep_most_used;
+use tidegate_limits::report::{CounterSummary, keep_most_used};
 use tidegate_proto::call::messages::{CounterRow, RowName};
 use tidegate_proto::call::topics::FULLEST_COUNTERS;
 use uuid::Uuid;
@@ -40,7 +40,7 @@ pub(crate) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
 }
 
 /// Returns the fullest counters of this node. Each is measured against the limit that applied at its last request.
-pub(crate) fn most_used(cluster: &dyn Cluster, max: usize) -> Vec<CounterUsage<AnyPeriod>> {
+pub(crate) fn most_used(cluster: &dyn Cluster, max: usize) -> Vec<CounterSummary<AnyPeriod>> {
     let mut usages = cluster.top_counters_any(max);
     let Some(counters) = cluster.counters() else { return usages };
     // With a mesh, these are only the shared ones.
@@ -53,27 +53,27 @@ pub(crate) fn most_used(cluster: &dyn Cluster, max: usize) -> Vec<CounterUsage<A
         let readings = part.into_iter().filter_map(|handle| counters.read_any(handle, now_ms));
         let readings = readings.filter(|it| it.consistency == Consistency::Local && it.own > 0);
         let current = readings.filter(|it| it.window == Window::at(it.window.period, now_ms / 1000));
-        local.extend(current.map(|reading| CounterUsage::from_reading(&reading, None)));
+        local.extend(current.map(|reading| CounterSummary::from_reading(&reading, None)));
         if local.len() > 2 * max {
             keep_most_used(&mut local, max);
         }
     }
     for (reading, remote) in counters.fullest_stored(max, now_ms) {
-        let usage = CounterUsage::from_reading(&reading, None);
+        let usage = CounterSummary::from_reading(&reading, None);
         if usage.own + remote > 0 && counters.strict().counted_by(usage.key, usage.period).is_none() {
-            local.push(CounterUsage { remote, remaining: usage.remaining.saturating_sub(remote), ..usage });
+            local.push(CounterSummary { remote, remaining: usage.remaining.saturating_sub(remote), ..usage });
         }
     }
     let mut listed: HashSet<u64> = usages.iter().map(|usage| usage.key).collect();
     local.retain(|usage| listed.insert(usage.key));
-    usages.extend(local.into_iter().map(|usage| CounterUsage { name: counters.name_of(usage.key), ..usage }));
+    usages.extend(local.into_iter().map(|usage| CounterSummary { name: counters.name_of(usage.key), ..usage }));
     keep_most_used(&mut usages, max);
     usages
 }
 
-pub(crate) fn rows(cluster: &dyn Cluster, usages: &[CounterUsage<AnyPeriod>]) -> Vec<CounterRow> {
+pub(crate) fn rows(cluster: &dyn Cluster, usages: &[CounterSummary<AnyPeriod>]) -> Vec<CounterRow> {
     let me = cluster.view().me;
-    let row = |usage: &CounterUsage<AnyPeriod>| {
+    let row = |usage: &CounterSummary<AnyPeriod>| {
         let window = Window::at(usage.period, usage.window_start_s);
         let credit = cluster.counters().map(|it| it.credits().in_window(usage.key, window).on_node(Some(&me)));
         // `remote` of a strict counter are rights. Its twin has the requests of all nodes, also of those that have ended.

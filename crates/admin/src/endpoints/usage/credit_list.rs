@@ -5,14 +5,14 @@ use std::collections::HashMap;
 
 use tidegate_base::clock::unix_ms;
 use tidegate_base::order::Order;
-use tidegate_limits::counter::usage::credits::CreditRecord;
+use tidegate_limits::counter::consumption::credits::CreditRecord;
 use tidegate_limits::counter::{AnyWindow, Counters};
 use uuid::Uuid;
 
 use crate::answers::usage::{CreditPage, CreditRow, CreditState};
 use crate::endpoints::usage::credits::{CreditNote, hashing, is_listed};
 use crate::endpoints::usage::probe::{self, FoundMeter};
-use crate::endpoints::usage::selection::{UsageArguments, UsageError};
+use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::query::{encode_offset, link};
@@ -23,26 +23,26 @@ const PAGING: [&str; 2] = ["size", "offset"];
 
 /// `consumer` is from the path.
 pub(crate) async fn respond(handles: &AdminHandles, consumer: Option<&str>, request: AdminRequest<'_>) -> Reply {
-    page(handles, consumer, request).await.map_or_else(UsageError::reply, typed::ok)
+    page(handles, consumer, request).await.map_or_else(ConsumptionError::reply, typed::ok)
 }
 
 async fn page(
     handles: &AdminHandles,
     consumer: Option<&str>,
     request: AdminRequest<'_>,
-) -> Result<CreditPage, UsageError> {
+) -> Result<CreditPage, ConsumptionError> {
     let path = request.path;
     let query = request.query.clone();
     let size = query.size().map_err(reply::rejected)?;
     let after = query.offset::<(u64, Uuid)>().map_err(reply::rejected)?;
-    let arguments = UsageArguments::new(request, consumer, &PAGING)?;
+    let arguments = ConsumptionArguments::new(request, consumer, &PAGING)?;
     let is_all = arguments.0.iter().all(|(name, _)| PAGING.contains(&name.as_str()));
     let meters = if is_all { Vec::new() } else { probe::search(handles, &arguments).await? };
     let by_key = meters.iter().filter_map(|it| Some((Counters::key(it.meter.subject, it.meter.period?), it)));
     let by_key: HashMap<_, _> = by_key.collect();
     let found = |record: &CreditRecord| by_key.get(&record.credit.key()?).copied();
     let position = |record: &CreditRecord| (record.created_ms.unwrap_or(0), record.credit.id);
-    let counters = handles.cluster.counters().ok_or_else(UsageError::without_configuration)?;
+    let counters = handles.cluster.counters().ok_or_else(ConsumptionError::without_configuration)?;
     let mut records = counters.credits().records();
     records.retain(|record| is_listed(&record.credit) && (is_all || found(record).is_some()));
     records.retain(|record| after.is_none_or(|after| position(record) < after));

@@ -18,7 +18,7 @@ use tidegate_entity::stored::checked::Checked;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{Intent, prepare_standalone};
 use tidegate_entity::{Entity, Kind, history};
-use tidegate_limits::counter::usage::credits::{Credit, CreditRecord};
+use tidegate_limits::counter::consumption::credits::{Credit, CreditRecord};
 use tidegate_limits::counter::{AnyWindow, Counters};
 use tidegate_proto::Revision;
 use tidegate_proto::call::topics::CREDIT;
@@ -26,10 +26,10 @@ use tidegate_store::ledger::{Ledger, WriteError};
 use uuid::Uuid;
 
 use crate::answers::shared::EntityId;
-use crate::answers::usage::{CreditedCounter, UsageList};
+use crate::answers::usage::{ConsumptionList, CreditedCounter};
 use crate::caller::Caller;
 use crate::endpoints::usage::probe::FoundMeter;
-use crate::endpoints::usage::selection::{UsageArguments, UsageError};
+use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
 
@@ -73,13 +73,13 @@ pub(super) struct CreditAuthor {
 }
 
 impl IdempotencyKey {
-    pub(super) fn of(headers: &HeaderMap, arguments: &UsageArguments) -> Result<Option<Self>, UsageError> {
+    pub(super) fn of(headers: &HeaderMap, arguments: &ConsumptionArguments) -> Result<Option<Self>, ConsumptionError> {
         let id = match Vec::from_iter(headers.get_all(IDEMPOTENCY_KEY))[..] {
             [] => return Ok(None),
             [key] if (1..=KEY_LEN_MAX).contains(&key.len()) => Uuid::new_v5(&KEYS, key.as_bytes()),
             _ => {
                 let text = format!("Idempotency-Key: send one value of 1 to {KEY_LEN_MAX} bytes, such as a UUID");
-                return Err(UsageError::Invalid(text));
+                return Err(ConsumptionError::Invalid(text));
             }
         };
         let mut pairs = arguments.0.clone();
@@ -178,7 +178,7 @@ pub(super) async fn commit(
     records: Vec<Arc<CreditRecord>>,
     key: Option<IdempotencyKey>,
     answer: Option<Value>,
-) -> Result<Reply, UsageError> {
+) -> Result<Reply, ConsumptionError> {
     let first = records.first().cloned();
     let (earlier, revision) = apply(handles, author, records).await?;
     let answer = match (answer.filter(|_| earlier.is_none()), earlier.or(first)) {
@@ -188,7 +188,8 @@ pub(super) async fn commit(
                 let text = "nothing was changed: this Idempotency-Key was used with other arguments; use a new key";
                 return Err(reply::message(StatusCode::UNPROCESSABLE_ENTITY, text).into());
             }
-            note.answer.unwrap_or_else(|| json!(UsageList { id: Some(record.credit.id), ..UsageList::default() }))
+            note.answer
+                .unwrap_or_else(|| json!(ConsumptionList { id: Some(record.credit.id), ..ConsumptionList::default() }))
         }
         (answer, _) => answer.unwrap_or_default(),
     };
@@ -223,8 +224,8 @@ async fn apply(
     handles: &AdminHandles,
     author: &CreditAuthor,
     records: Vec<Arc<CreditRecord>>,
-) -> Result<Stored, UsageError> {
-    let counters = handles.cluster.counters().ok_or_else(UsageError::without_configuration)?;
+) -> Result<Stored, ConsumptionError> {
+    let counters = handles.cluster.counters().ok_or_else(ConsumptionError::without_configuration)?;
     let (credits, now_s) = (counters.credits(), counters.cluster_ms(unix_ms()) / 1000);
     let stored = store_by(&handles.ledger, Some(author), &records, unix_s()).await;
     let (mut earlier, revision) = stored.map_err(reply::write_failed)?;
@@ -279,7 +280,7 @@ fn entity(record: &CreditRecord, now_s: i64) -> Result<Checked, Rejection> {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use tidegate_limits::counter::Period;
-    use tidegate_limits::counter::usage::credits::Credits;
+    use tidegate_limits::counter::consumption::credits::Credits;
 
     use super::*;
 

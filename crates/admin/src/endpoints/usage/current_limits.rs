@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 use crate::endpoints::usage::probe::{FoundMeter, MeterSearch};
 use crate::endpoints::usage::reading::is_shadow;
-use crate::endpoints::usage::selection::{UsageSelection, credential_kinds, period};
+use crate::endpoints::usage::selection::{ConsumptionSelection, credential_kinds, period};
 use crate::handles::AdminHandles;
 
 /// Maximum number of visits of plugin instances on behalf of consumers in one search; they take about 0.1 s.
@@ -84,7 +84,7 @@ pub(crate) fn find(handles: &AdminHandles, rows: &[CounterRow]) -> HashMap<u64, 
         probe: MeterSearch {
             snapshot: snapshot.clone(),
             counters,
-            selection: UsageSelection::default(),
+            selection: ConsumptionSelection::default(),
             now_ms: unix_ms(),
         },
         plans: snapshot.plans().map(|plan| (plan, plan.chain.applicable(None).any(authenticates))).collect(),

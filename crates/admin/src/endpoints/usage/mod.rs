@@ -19,14 +19,14 @@ use tidegate_base::clock::unix_ms;
 use tidegate_entity::Kind;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_limits::counter::Consistency;
-use tidegate_limits::counter::usage::credits::{CREDITS_MAX, Credit, CreditRecord, Credits};
+use tidegate_limits::counter::consumption::credits::{CREDITS_MAX, Credit, CreditRecord, Credits};
 
-use crate::answers::usage::{CreditedCounter, UsageList};
+use crate::answers::usage::{ConsumptionList, CreditedCounter};
 use crate::caller::Caller;
 use crate::endpoints::usage::credits::{CreditAuthor, CreditNote, IdempotencyKey};
 use crate::endpoints::usage::probe::FoundMeter;
-use crate::endpoints::usage::reading::UsageReading;
-use crate::endpoints::usage::selection::{UsageArguments, UsageError};
+use crate::endpoints::usage::reading::ConsumptionReading;
+use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::reply::Reply;
@@ -41,7 +41,7 @@ const GROUP: &str = "consumer-group";
 
 /// What a request does with the counters that it selects.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum UsageAction {
+pub(crate) enum ConsumptionAction {
     Show,
     Reset,
     Credit,
@@ -51,26 +51,26 @@ pub(crate) enum UsageAction {
 pub(crate) async fn respond(
     handles: &AdminHandles,
     caller: &Caller,
-    action: UsageAction,
+    action: ConsumptionAction,
     consumer: Option<&str>,
     headers: &HeaderMap,
     request: AdminRequest<'_>,
 ) -> Reply {
-    execute(handles, caller, action, consumer, headers, request).await.unwrap_or_else(UsageError::reply)
+    execute(handles, caller, action, consumer, headers, request).await.unwrap_or_else(ConsumptionError::reply)
 }
 
 async fn execute(
     handles: &AdminHandles,
     caller: &Caller,
-    action: UsageAction,
+    action: ConsumptionAction,
     consumer: Option<&str>,
     headers: &HeaderMap,
     request: AdminRequest<'_>,
-) -> Result<Reply, UsageError> {
-    let is_credit = action == UsageAction::Credit;
-    let arguments = UsageArguments::new(request, consumer, if is_credit { &["amount"] } else { &[] })?;
+) -> Result<Reply, ConsumptionError> {
+    let is_credit = action == ConsumptionAction::Credit;
+    let arguments = ConsumptionArguments::new(request, consumer, if is_credit { &["amount"] } else { &[] })?;
     let amount = is_credit.then(|| amount(arguments.first("amount"))).transpose()?;
-    let key = if action == UsageAction::Show { None } else { IdempotencyKey::of(headers, &arguments)? };
+    let key = if action == ConsumptionAction::Show { None } else { IdempotencyKey::of(headers, &arguments)? };
     if let Some(key) = key
         && let Some(first) = credits::find(handles, key.id).await
     {
@@ -78,23 +78,27 @@ async fn execute(
         return credits::commit(handles, &author, vec![first], Some(key), None).await;
     }
     let mut meters = probe::search(handles, &arguments).await?;
-    if action != UsageAction::Show {
+    if action != ConsumptionAction::Show {
         meters = correctable(meters, &arguments)?;
     }
-    let counters = handles.cluster.counters().ok_or_else(UsageError::without_configuration)?;
+    let counters = handles.cluster.counters().ok_or_else(ConsumptionError::without_configuration)?;
     let now_ms = unix_ms();
     let (mut readings, missing) = reading::read(&*handles.cluster, counters, meters, now_ms).await;
     for reading in &mut readings {
         reading.new_rights = amount.unwrap_or(0);
     }
     let rows = |credits: &Credits| {
-        let row = |reading: &UsageReading| {
+        let row = |reading: &ConsumptionReading| {
             let plugin = handles.ledger.read(|catalog| catalog.get(Kind::PLUGINS, reading.found.plugin_id).cloned());
             reading.row(credits, &plugin.map_or(Value::Null, |plugin| plugin.doc().into()))
         };
-        UsageList { data: readings.iter().map(row).collect(), missing: missing.iter().cloned().collect(), id: None }
+        ConsumptionList {
+            data: readings.iter().map(row).collect(),
+            missing: missing.iter().cloned().collect(),
+            id: None,
+        }
     };
-    let first = readings.first().filter(|_| action != UsageAction::Show);
+    let first = readings.first().filter(|_| action != ConsumptionAction::Show);
     let Some((found, (counter, window))) = first.and_then(|first| Some((&first.found, first.counter()?))) else {
         return Ok(typed::ok(rows(counters.credits())));
     };
@@ -113,7 +117,7 @@ async fn execute(
     let after = Credits::default();
     after.add(counters.credits().records().into_iter().chain(records.clone()), "", counters.cluster_ms(now_ms) / 1000);
     let id = records.first().filter(|_| is_credit).map(|record| record.credit.id);
-    let answer = json!(UsageList { id, ..rows(&after) });
+    let answer = json!(ConsumptionList { id, ..rows(&after) });
     if let Some(record) = records.first_mut().filter(|_| is_credit || key.is_some()).map(Arc::make_mut) {
         let note = CreditNote::new(found, window, counters).answering(key, &answer);
         record.created_ms = Some(unix_ms());
@@ -131,14 +135,17 @@ async fn execute(
 
 /// Returns the counters that a correction applies to. The counter of a consumer group is shared with other consumers,
 /// so it is included only if the request names its plugin.
-fn correctable(mut meters: Vec<FoundMeter>, arguments: &UsageArguments) -> Result<Vec<FoundMeter>, UsageError> {
+fn correctable(
+    mut meters: Vec<FoundMeter>,
+    arguments: &ConsumptionArguments,
+) -> Result<Vec<FoundMeter>, ConsumptionError> {
     let names_plugin = arguments.first("plugin").is_some();
     meters.retain(|found| found.meter.period.is_some());
     let of_group = meters.extract_if(.., |found| !names_plugin && found.meter.limit_by == [GROUP]).last();
     if !meters.is_empty() {
         return Ok(meters);
     }
-    Err(UsageError::Missing(match (of_group, arguments.first("unit")) {
+    Err(ConsumptionError::Missing(match (of_group, arguments.first("unit")) {
         (Some(FoundMeter { plugin_id, .. }), _) => format!(
             "only a consumer group counts such requests: to correct the counter of all its members, add \
              plugin={plugin_id}, or in a command --plugin {plugin_id}"
@@ -151,16 +158,22 @@ fn correctable(mut meters: Vec<FoundMeter>, arguments: &UsageArguments) -> Resul
     }))
 }
 
-fn amount(text: Option<&str>) -> Result<u64, UsageError> {
-    let text = text.ok_or_else(|| UsageError::Invalid("amount: required, as in amount=100".into()))?;
+fn amount(text: Option<&str>) -> Result<u64, ConsumptionError> {
+    let text = text.ok_or_else(|| ConsumptionError::Invalid("amount: required, as in amount=100".into()))?;
     let amount = text.parse().ok().filter(|amount| (1..=AMOUNT_MAX).contains(amount));
-    amount.ok_or_else(|| UsageError::Invalid(format!("amount: '{text}' is not a whole number from 1 to {AMOUNT_MAX}")))
+    amount.ok_or_else(|| {
+        ConsumptionError::Invalid(format!("amount: '{text}' is not a whole number from 1 to {AMOUNT_MAX}"))
+    })
 }
 
 /// Returns the credits to store. With `amount`: one credit, for which the readings must be of one counter. Without
 /// `amount`: a reset of each counter. Fails for a reset of a strict limit, and beyond `CREDITS_MAX` credits.
-fn corrections(readings: &[UsageReading], credits: &Credits, amount: Option<u64>) -> Result<Vec<Credit>, UsageError> {
-    let refuse = |text: String| Err(UsageError::Invalid(format!("nothing was changed: {text}")));
+fn corrections(
+    readings: &[ConsumptionReading],
+    credits: &Credits,
+    amount: Option<u64>,
+) -> Result<Vec<Credit>, ConsumptionError> {
+    let refuse = |text: String| Err(ConsumptionError::Invalid(format!("nothing was changed: {text}")));
     let strict = readings.iter().find(|reading| reading.found.meter.consistency == Consistency::Strict);
     if let (Some(strict), None) = (strict, amount) {
         return refuse(format!(
@@ -193,7 +206,7 @@ fn corrections(readings: &[UsageReading], credits: &Credits, amount: Option<u64>
     Ok(new)
 }
 
-fn describe(reading: &UsageReading) -> String {
+fn describe(reading: &ConsumptionReading) -> String {
     let found = &reading.found;
     let meter = &reading.found.meter;
     let period = meter.period.map(|period| period.to_string()).unwrap_or_default();

@@ -15,13 +15,13 @@ use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::CredentialRef;
 use tidegate_core::plugin::exchange::details::WithoutConnection;
 use tidegate_entity::catalog::draft::Draft;
-use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::{AnyPeriod, Counters};
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
-use crate::endpoints::usage::selection::{UsageArguments, UsageError, UsageSelection};
+use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError, ConsumptionSelection};
 use crate::handles::AdminHandles;
 use crate::message::reply;
 
@@ -40,15 +40,18 @@ pub(super) struct FoundMeter {
 pub(super) struct MeterSearch {
     pub snapshot: Arc<Snapshot>,
     pub counters: Arc<Counters>,
-    pub selection: UsageSelection,
+    pub selection: ConsumptionSelection,
     pub now_ms: u64,
 }
 
 /// Returns the counters that the arguments select.
-pub(super) async fn search(handles: &AdminHandles, arguments: &UsageArguments) -> Result<Vec<FoundMeter>, UsageError> {
+pub(super) async fn search(
+    handles: &AdminHandles,
+    arguments: &ConsumptionArguments,
+) -> Result<Vec<FoundMeter>, ConsumptionError> {
     let selection = handles.ledger.read(|catalog| arguments.select(&Draft::new(catalog, unix_s())))?;
     let (Some(snapshot), Some(counters)) = (handles.live.load(), handles.cluster.counters().cloned()) else {
-        return Err(UsageError::without_configuration());
+        return Err(ConsumptionError::without_configuration());
     };
     let search = MeterSearch { snapshot, counters, selection, now_ms: unix_ms() };
     tokio::task::spawn_blocking(move || search.meters()).await.map_err(|error| reply::unexpected(&error))?
@@ -56,8 +59,8 @@ pub(super) async fn search(handles: &AdminHandles, arguments: &UsageArguments) -
 
 impl MeterSearch {
     /// Returns the selected counters. The time that this takes grows with the number of routes.
-    pub(super) fn meters(&self) -> Result<Vec<FoundMeter>, UsageError> {
-        let UsageSelection { consumer, credentials, route, service, plugin, period, unit, .. } = &self.selection;
+    pub(super) fn meters(&self) -> Result<Vec<FoundMeter>, ConsumptionError> {
+        let ConsumptionSelection { consumer, credentials, route, service, plugin, period, unit, .. } = &self.selection;
         let mut request = RequestHead::default();
         request.headers = self.selection.headers.clone();
         let credentials = if credentials.is_empty() { vec![None] } else { credentials.iter().map(Some).collect() };
@@ -88,7 +91,7 @@ impl MeterSearch {
             }
             if found.len() > METERS_MAX {
                 let text = format!("more than {METERS_MAX} counters match: add service, route or plugin");
-                return Err(UsageError::Invalid(text));
+                return Err(ConsumptionError::Invalid(text));
             }
         }
         found.order_by(|a, b| (&a.plugin_name, a.plugin_id).cmp(&(&b.plugin_name, b.plugin_id)));

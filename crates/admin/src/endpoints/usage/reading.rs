@@ -5,30 +5,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use serde_json::Value;
 use tidegate_cluster::core::view::{Cluster, MemberState};
-use tidegate_limits::counter::usage::credits::{Credit, Credits};
-use tidegate_limits::counter::usage::{NodeUsage, UsageQuery};
+use tidegate_limits::counter::consumption::credits::{Credit, Credits};
+use tidegate_limits::counter::consumption::{CountQuery, NodeCounts};
 use tidegate_limits::counter::{AnyWindow, Consistency, Counters, WindowCounts};
 use tidegate_proto::call::{Call, topics};
 
 use crate::answers::shared::EntityId;
-use crate::answers::usage::{CountingPlugin, UsageRow};
+use crate::answers::usage::{ConsumptionRow, CountingPlugin};
 use crate::endpoints::usage::probe::FoundMeter;
 
-pub(crate) const USAGE: Call<UsageQuery, Vec<NodeUsage>> = topics::usage();
+pub(crate) const USAGE: Call<CountQuery, Vec<NodeCounts>> = topics::usage();
 
 /// Maximum number of counters in one query, which then fits the 4 KiB that nodes of all versions accept.
 const QUERY_LEN: usize = 80;
 
 /// The counts of all nodes for one counter.
-pub(super) struct UsageReading {
+pub(super) struct ConsumptionReading {
     pub found: FoundMeter,
     /// The rights of a credit that is being given, which no node has yet.
     pub new_rights: u64,
     /// Cluster time of the reading in Unix ms.
     at_ms: u64,
-    by_node: BTreeMap<String, NodeUsage>,
+    by_node: BTreeMap<String, NodeCounts>,
     /// The part of these counts that consists of penalties.
-    penalties: Option<Box<UsageReading>>,
+    penalties: Option<Box<ConsumptionReading>>,
 }
 
 /// Asks all nodes. Also returns the members that did not answer.
@@ -37,16 +37,16 @@ pub(super) async fn read(
     counters: &Counters,
     meters: Vec<FoundMeter>,
     unix_ms: u64,
-) -> (Vec<UsageReading>, BTreeSet<String>) {
+) -> (Vec<ConsumptionReading>, BTreeSet<String>) {
     let view = cluster.view();
     let at_ms = counters.cluster_ms(unix_ms);
-    let unread = |found| UsageReading { found, new_rights: 0, at_ms, by_node: BTreeMap::new(), penalties: None };
+    let unread = |found| ConsumptionReading { found, new_rights: 0, at_ms, by_node: BTreeMap::new(), penalties: None };
     let apart = |it: &FoundMeter| Some(FoundMeter { meter: it.meter.penalties()?, plugin_name: "".into(), ..*it });
     let mut penalties: Vec<_> = meters.iter().filter_map(apart).map(unread).collect();
     let mut readings: Vec<_> = meters.into_iter().map(unread).collect();
     let mut queries = Vec::new();
     for part in readings.chunks_mut(QUERY_LEN).chain(penalties.chunks_mut(QUERY_LEN)) {
-        let query = UsageQuery::new(part.iter().map(|reading| &reading.found.meter), at_ms);
+        let query = CountQuery::new(part.iter().map(|reading| &reading.found.meter), at_ms);
         let own = (view.me.clone(), Ok(counters.node_usage(&query)));
         let peers = cluster.call_all(USAGE, &query);
         queries.push(async move {
@@ -66,7 +66,7 @@ pub(super) async fn read(
     (readings, missing)
 }
 
-impl UsageReading {
+impl ConsumptionReading {
     /// Returns the key of the counter and its current window; `None` for requests in progress.
     pub(super) fn counter(&self) -> Option<(u64, AnyWindow)> {
         let subject = self.found.meter.subject;
@@ -94,7 +94,7 @@ impl UsageReading {
     }
 
     /// Returns the counter as responses show it. `plugin` is the document of its plugin entity.
-    pub(super) fn row(&self, credits: &Credits, plugin: &Value) -> UsageRow {
+    pub(super) fn row(&self, credits: &Credits, plugin: &Value) -> ConsumptionRow {
         let FoundMeter { plugin_id, plugin_name, meter } = &self.found;
         let counter = self.counter();
         let totals = self.counts().into_iter().map(|(node, counts)| {
@@ -119,7 +119,7 @@ impl UsageReading {
             used = used.max(meter.limit.saturating_sub(remaining));
         }
         let instance_name = plugin["instance_name"].as_str().map(str::to_owned);
-        UsageRow {
+        ConsumptionRow {
             plugin: CountingPlugin { id: *plugin_id, name: plugin_name.clone(), instance_name },
             route: EntityId::of(&plugin["route"]),
             service: EntityId::of(&plugin["service"]),
@@ -166,7 +166,7 @@ impl UsageReading {
         })
     }
 
-    fn sum(&self, number: impl Fn(&NodeUsage) -> u64) -> u64 {
+    fn sum(&self, number: impl Fn(&NodeCounts) -> u64) -> u64 {
         self.by_node.values().map(number).fold(0, u64::saturating_add)
     }
 }

@@ -24,18 +24,18 @@ pub(crate) const FILTERS: [&str; 3] = ["plugin", "period", "unit"];
 const GENERAL: [&str; 3] = ["wait", "timeout_ms", "dry_run"];
 
 /// The message of a response with status 400 or 404, or another response.
-pub(super) enum UsageError {
+pub(super) enum ConsumptionError {
     Invalid(String),
     Missing(String),
     Failed(Box<Reply>),
 }
 
 /// The arguments in the query and the body of a request.
-pub(super) struct UsageArguments(pub Vec<(String, String)>);
+pub(super) struct ConsumptionArguments(pub Vec<(String, String)>);
 
 /// A client, or without one a route or service, and the filters.
 #[derive(Default)]
-pub(super) struct UsageSelection {
+pub(super) struct ConsumptionSelection {
     pub consumer: Option<Uuid>,
     /// The credential that was named, or else all credentials of the consumer.
     pub credentials: Vec<Uuid>,
@@ -51,7 +51,7 @@ pub(super) struct UsageSelection {
     pub unit: Option<String>,
 }
 
-impl UsageError {
+impl ConsumptionError {
     pub(super) fn reply(self) -> Reply {
         match self {
             Self::Invalid(text) => reply::bad_request(&text),
@@ -65,16 +65,20 @@ impl UsageError {
     }
 }
 
-impl From<Reply> for UsageError {
+impl From<Reply> for ConsumptionError {
     fn from(reply: Reply) -> Self {
         Self::Failed(Box::new(reply))
     }
 }
 
-impl UsageArguments {
+impl ConsumptionArguments {
     /// Rejects unknown and repeated arguments, because a correction would otherwise apply to other counters than were
     /// meant. `consumer` is from the path, and `extra` names the further arguments of the endpoint.
-    pub(super) fn new(request: AdminRequest<'_>, consumer: Option<&str>, extra: &[&str]) -> Result<Self, UsageError> {
+    pub(super) fn new(
+        request: AdminRequest<'_>,
+        consumer: Option<&str>,
+        extra: &[&str],
+    ) -> Result<Self, ConsumptionError> {
         let mut pairs = request.query.pairs().to_vec();
         pairs.retain(|(name, _)| !GENERAL.contains(&name.as_str()));
         pairs.extend(consumer.map(|consumer| ("consumer".to_owned(), consumer.to_owned())));
@@ -84,16 +88,16 @@ impl UsageArguments {
                 match value {
                     Value::String(text) => pairs.push((name.clone(), text)),
                     Value::Number(number) => pairs.push((name.clone(), number.to_string())),
-                    _ => return Err(UsageError::Invalid(format!("{name}: expected a string or a number"))),
+                    _ => return Err(ConsumptionError::Invalid(format!("{name}: expected a string or a number"))),
                 }
             }
         }
         let (arguments, known) = (Self(pairs), [&IDENTIFIERS[..], &FILTERS, extra].concat());
         if let Some((name, _)) = arguments.0.iter().find(|(name, _)| !known.contains(&name.as_str())) {
-            return Err(UsageError::Invalid(format!("unknown argument '{name}': use {}", known.join(", "))));
+            return Err(ConsumptionError::Invalid(format!("unknown argument '{name}': use {}", known.join(", "))));
         }
         if let Some(name) = known.iter().find(|name| **name != "header" && arguments.all(name).count() > 1) {
-            return Err(UsageError::Invalid(format!("{name}: give it only once")));
+            return Err(ConsumptionError::Invalid(format!("{name}: give it only once")));
         }
         Ok(arguments)
     }
@@ -107,22 +111,22 @@ impl UsageArguments {
     }
 
     /// Looks up the entities that the arguments name.
-    pub(super) fn select(&self, draft: &Draft<'_>) -> Result<UsageSelection, UsageError> {
+    pub(super) fn select(&self, draft: &Draft<'_>) -> Result<ConsumptionSelection, ConsumptionError> {
         if !IDENTIFIERS.iter().any(|name| self.first(name).is_some()) {
-            return Err(UsageError::Invalid(format!("name at least one of: {}", IDENTIFIERS.join(", "))));
+            return Err(ConsumptionError::Invalid(format!("name at least one of: {}", IDENTIFIERS.join(", "))));
         }
         let find = |kind: Kind, key: &str| Some(EntityAddress::parse(kind, key).ok()?.find(kind, draft)?.id());
         let entity = |kind: Kind, name: &str| {
-            let missing = |key: &str| UsageError::Missing(format!("{name}: none has the id or name '{key}'"));
+            let missing = |key: &str| ConsumptionError::Missing(format!("{name}: none has the id or name '{key}'"));
             self.first(name).map(|key| find(kind, key).ok_or_else(|| missing(key))).transpose()
         };
-        let invalid_ip = |text: &str| UsageError::Invalid(format!("ip: '{text}' is not an IP address"));
+        let invalid_ip = |text: &str| ConsumptionError::Invalid(format!("ip: '{text}' is not an IP address"));
         let (consumer, credentials) = self.identity(entity(Kind::CONSUMERS, "consumer")?, draft)?;
         let plugin = match self.first("plugin") {
             Some(name) if bundled::definition(name).is_some() => Some(name.to_owned()),
             _ => entity(Kind::PLUGINS, "plugin")?.map(|id| id.to_string()),
         };
-        Ok(UsageSelection {
+        Ok(ConsumptionSelection {
             consumer,
             credentials,
             ip: self.first("ip").map(|text| text.parse().map_err(|_| invalid_ip(text))).transpose()?,
@@ -138,7 +142,11 @@ impl UsageArguments {
 
     /// Returns the consumer and the credentials of the client. A credential without an entity, such as one of LDAP, has
     /// no consumer.
-    fn identity(&self, consumer: Option<Uuid>, draft: &Draft<'_>) -> Result<(Option<Uuid>, Vec<Uuid>), UsageError> {
+    fn identity(
+        &self,
+        consumer: Option<Uuid>,
+        draft: &Draft<'_>,
+    ) -> Result<(Option<Uuid>, Vec<Uuid>), ConsumptionError> {
         let mut kinds = credential_kinds();
         let Some(text) = self.first("credential") else {
             let entities =
@@ -146,17 +154,18 @@ impl UsageArguments {
             return Ok((consumer, entities.map(|entity| entity.id()).collect()));
         };
         // The text is not repeated, because it may be a key.
-        let id: Uuid =
-            text.parse().map_err(|_| UsageError::Invalid("credential: expected the id of a credential".into()))?;
+        let id: Uuid = text
+            .parse()
+            .map_err(|_| ConsumptionError::Invalid("credential: expected the id of a credential".into()))?;
         let owner = kinds.find_map(|kind| foreign_id(draft.get(kind, id)?.doc().get("consumer")?));
         if consumer.is_some() && owner.is_some() && consumer != owner {
-            return Err(UsageError::Invalid(format!("credential: {id} belongs to another consumer")));
+            return Err(ConsumptionError::Invalid(format!("credential: {id} belongs to another consumer")));
         }
         Ok((consumer.or(owner), vec![id]))
     }
 }
 
-impl UsageSelection {
+impl ConsumptionSelection {
     /// Whether a counter belongs to the selected client. `limit_by`: the attributes that identify the counter.
     ///
     /// The counter of a whole route or service does not belong to any of its clients.
@@ -184,7 +193,7 @@ pub(crate) fn credential_kinds() -> impl Iterator<Item = Kind> {
 }
 
 /// Parses a period in the form in which responses show it.
-pub(super) fn period(text: &str) -> Result<AnyPeriod, UsageError> {
+pub(super) fn period(text: &str) -> Result<AnyPeriod, ConsumptionError> {
     let of_length =
         |suffix: &str, period: fn(u64) -> Option<AnyPeriod>| period(text.strip_suffix(suffix)?.parse().ok()?);
     let calendar = Period::ALL.into_iter().find(|period| period.name() == text).map(AnyPeriod::from);
@@ -192,16 +201,16 @@ pub(super) fn period(text: &str) -> Result<AnyPeriod, UsageError> {
     let period = calendar.or(of_length("s", AnyPeriod::fixed)).or(of_length("s sliding", AnyPeriod::sliding));
     period.ok_or_else(|| {
         let names = Period::ALL.map(Period::name).join(", ");
-        UsageError::Invalid(format!(
+        ConsumptionError::Invalid(format!(
             "period: '{text}' is not one of {names}, week, or a length such as '30s' or '30s sliding'"
         ))
     })
 }
 
 /// Parses `NAME:VALUE`. The error does not repeat the value, which may be a key.
-fn header(line: &str) -> Result<(HeaderName, HeaderValue), UsageError> {
+fn header(line: &str) -> Result<(HeaderName, HeaderValue), ConsumptionError> {
     let parsed = line.split_once(':').and_then(|(name, value)| {
         Some((HeaderName::try_from(name.trim()).ok()?, HeaderValue::try_from(value.trim()).ok()?))
     });
-    parsed.ok_or_else(|| UsageError::Invalid("header: expected NAME:VALUE, as in X-Tenant:acme".into()))
+    parsed.ok_or_else(|| ConsumptionError::Invalid("header: expected NAME:VALUE, as in X-Tenant:acme".into()))
 }

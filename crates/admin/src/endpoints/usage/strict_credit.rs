@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use http::StatusCode;
 use tidegate_limits::counter::Counters;
+use tidegate_limits::counter::consumption::Meter;
+use tidegate_limits::counter::consumption::credits::CreditRecord;
 use tidegate_limits::counter::strict::{CreditRights, StrictSubject};
-use tidegate_limits::counter::usage::Meter;
-use tidegate_limits::counter::usage::credits::CreditRecord;
 use tokio::time::{sleep, timeout};
 
 use crate::endpoints::usage::credits;
-use crate::endpoints::usage::selection::UsageError;
+use crate::endpoints::usage::selection::ConsumptionError;
 use crate::handles::AdminHandles;
 use crate::message::reply;
 
@@ -27,7 +27,7 @@ pub(super) fn prepare(
     meter: &Meter,
     amount: u64,
     now_ms: u64,
-) -> Result<CreditRights, UsageError> {
+) -> Result<CreditRights, ConsumptionError> {
     let subject = StrictSubject { hash: meter.subject, family: meter.family };
     let prepare = |period| counters.strict().prepare_credit(subject, (period, meter.limit), amount, now_ms);
     meter.period.and_then(prepare).ok_or_else(|| {

@@ -17,7 +17,7 @@ use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginD
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_limits::counter::Consistency;
-use tidegate_limits::counter::usage::Meter;
+use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::places::{Place, PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 

@@ -11,7 +11,7 @@ use tidegate_core::plugin::chain::selection::InstanceSelection;
 use tidegate_core::plugin::directory::Directory;
 use tidegate_core::plugin::tools::outbound::Outbound;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::usage::thresholds::Crossing;
+use tidegate_limits::counter::consumption::thresholds::Crossing;
 use uuid::Uuid;
 
 use crate::traffic::quota::plan::QuotaPlan;

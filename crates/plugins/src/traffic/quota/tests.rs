@@ -11,10 +11,10 @@ use tidegate_core::plugin::{Exchange, Plugin};
 use tidegate_entity::kinds::consumer::Consumer;
 use tidegate_entity::write::{Intent, prepare_standalone, warnings};
 use tidegate_entity::{Entity, Kind};
+use tidegate_limits::counter::consumption::CountQuery;
+use tidegate_limits::counter::consumption::thresholds::OutboxPoll;
 use tidegate_limits::counter::strict::ShareSchedule;
 use tidegate_limits::counter::strict::share::Share;
-use tidegate_limits::counter::usage::UsageQuery;
-use tidegate_limits::counter::usage::thresholds::OutboxPoll;
 use tidegate_limits::counter::{Counters, Window};
 use uuid::Uuid;
 
@@ -83,7 +83,7 @@ impl Shop {
     /// Returns the count of each limit.
     fn counted(&self, plugin: &dyn Plugin) -> Vec<u64> {
         let meters = self.with(1, |exchange| plugin.meters(exchange)).0;
-        let query = UsageQuery::new(meters.iter(), self.now_s * 1_000);
+        let query = CountQuery::new(meters.iter(), self.now_s * 1_000);
         self.counters.node_usage(&query).iter().map(|usage| usage.total[0]).collect()
     }
 }

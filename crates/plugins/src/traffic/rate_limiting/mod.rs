@@ -25,8 +25,8 @@ use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
 use tidegate_entity::Doc;
 use tidegate_limits::counter::attempt::Ruling;
+use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit, LimitHit, Period};
 use uuid::Uuid;
 

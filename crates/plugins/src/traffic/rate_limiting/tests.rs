@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::{Value, json};
 use tidegate_core::plugin::Scope;
 use tidegate_core::plugin::directory::CredentialRef;
-use tidegate_limits::counter::{AdmissionMode, Counters, PeerUsage, Window};
+use tidegate_limits::counter::{AdmissionMode, Counters, PeerCounts, Window};
 
 use super::*;
 use crate::testing::{ExchangeFixture, NOW_S, build, describe, directory, principal};
@@ -139,7 +139,7 @@ fn with_remote(limit: f64, consistency: Consistency, known: u64) -> SharedCounte
     node.0.hit(subject, consistency, &[Limit { period: Period::Minute, limit }], NOW_S * 1000);
     // Strict limits do not depend on the counts of other nodes, so there is no counter that receives them.
     let Some(handle) = node.0.find(Counters::key(subject, Period::Minute)) else { return node };
-    let remote = PeerUsage {
+    let remote = PeerCounts {
         window: Window::at(Period::Minute, NOW_S),
         admitted: known,
         rate_per_ms: 0.0,

@@ -28,8 +28,8 @@ use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Scope, Step};
 use tidegate_limits::counter::attempt::Ruling;
+use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{AnyLimit, Charge, Consistency, CounterName, Counters, LimitHit, Verdict, Window};
 use uuid::Uuid;
 

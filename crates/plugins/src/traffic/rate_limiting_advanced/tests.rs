@@ -6,7 +6,7 @@ use tidegate_core::plugin::tools::Tools;
 use tidegate_entity::Kind;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{Intent, prepare_standalone};
-use tidegate_limits::counter::{AdmissionMode, AnyPeriod, PeerUsage};
+use tidegate_limits::counter::{AdmissionMode, AnyPeriod, PeerCounts};
 
 use super::*;
 use crate::bundled::{declarations, definition};
@@ -268,8 +268,15 @@ async fn a_refusal_by_forecast_comes_after_a_wait_and_has_no_penalty() {
     let (subject, period) = (plugin.meters(&exchange)[0].subject, AnyPeriod::sliding(3_600).unwrap());
     let (window, mode) = (Window::at(period, NOW_S), AdmissionMode::Forecast);
     let forecast_from_ms = NOW_S * 1_000 - 100;
-    let rush =
-        PeerUsage { window, admitted: 7, rate_per_ms: 1.0, forecast_from_ms, next_rate_per_ms: 0.0, mode, next_cap: 0 };
+    let rush = PeerCounts {
+        window,
+        admitted: 7,
+        rate_per_ms: 1.0,
+        forecast_from_ms,
+        next_rate_per_ms: 0.0,
+        mode,
+        next_cap: 0,
+    };
     assert!(counters.publish(counters.find(Counters::key(subject, period)).unwrap(), &rush, NOW_S * 1_000));
     let [first, second, third] = [(); 3].map(|()| plugin.access(&mut exchange));
     assert_eq!([&first, &second, &third].map(describe), ["wait", "wait", REFUSED], "the counts have room for two");

@@ -17,8 +17,8 @@ use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Pha
 use tidegate_entity::Doc;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
+use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::usage::Meter;
 use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit};
 use tidegate_plugin_kit::decode::header_config::header_name;
 use tidegate_plugin_kit::fields::redis::{self};

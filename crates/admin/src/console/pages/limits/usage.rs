@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tidegate_limits::counter::Consistency;
 use uuid::Uuid;
 
-use crate::answers::usage::{UsageList, UsageRow};
+use crate::answers::usage::{ConsumptionList, ConsumptionRow};
 use crate::console::page::Outcome;
 use crate::console::pages::limits::cells;
 use crate::console::pages::limits::search::ClientSearch;
@@ -19,7 +19,7 @@ use crate::message::query::link;
 /// Returns the counters of a client on all nodes.
 pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
     let title = Vec::from_iter(client.0.iter().map(|(_, value)| value.as_str())).join(", ");
-    let content = match visit.shared::<UsageList>(&client.link("/usage", &[])).await {
+    let content = match visit.shared::<ConsumptionList>(&client.link("/usage", &[])).await {
         Ok(usage) if usage.data.is_empty() => parts::empty(
             "No limit counts the requests of this client",
             html! { "Add " code { "rate-limiting" } " to a route, a service or a consumer in the " a href="/console/config/plugins" { "plugins" } "." },
@@ -65,7 +65,7 @@ pub(crate) async fn correct(visit: &Visit, action: &str) -> Outcome {
     })
 }
 
-fn table(visit: &Visit, client: &ClientSearch, counters: &[UsageRow]) -> Markup {
+fn table(visit: &Visit, client: &ClientSearch, counters: &[ConsumptionRow]) -> Markup {
     let mut columns = vec!["Plugin", "Applies to", "Usage", ">Used", ">Share", "Window ends"];
     columns.extend(visit.may_write().then_some(">Correct"));
     let rows = html! {
@@ -97,7 +97,7 @@ fn table(visit: &Visit, client: &ClientSearch, counters: &[UsageRow]) -> Markup 
 }
 
 /// Returns the forms for one counter. Their hidden fields select no other.
-fn corrections(visit: &Visit, client: &ClientSearch, row: &UsageRow) -> Markup {
+fn corrections(visit: &Visit, client: &ClientSearch, row: &ConsumptionRow) -> Markup {
     // An identifier of several attributes is `NAME=VALUE, NAME=VALUE`.
     let attributes = row.identifier.split(", ").map(|part| part.split_once('=').unwrap_or((&row.limit_by, part)));
     let by_id =

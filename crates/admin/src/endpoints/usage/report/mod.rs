@@ -53,8 +53,8 @@ pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments) -> R
             Err(invalid) => return Ok(invalid.reply()),
         };
     let (size, offset) = (query.size()?, query.offset::<(UsageGroup, bool)>()?);
-    let Some(archive) = handles.live.usage.get().and_then(Weak::upgrade) else { return Ok(stopping()) };
-    let Some(mut period) = archive.period(arguments.period.clone()).await else { return Ok(stopping()) };
+    let Some(archive) = handles.live.usage.get().and_then(Weak::upgrade) else { return Ok(unavailable()) };
+    let Some(mut period) = archive.period(arguments.period.clone()).await else { return Ok(unavailable()) };
     if period.range.is_empty() {
         let first = timestamp(period.range.start).strftime("%F");
         return Ok(reply::bad_request(&format!(
@@ -218,6 +218,6 @@ fn may_lack_peers(handles: &AdminHandles) -> bool {
         && (!handles.is_proxy_open.load(Ordering::Relaxed) || is_cut_off())
 }
 
-fn stopping() -> Reply {
+fn unavailable() -> Reply {
     reply::message(StatusCode::SERVICE_UNAVAILABLE, "this node stops, or its disk does not respond: ask another")
 }
