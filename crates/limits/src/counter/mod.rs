@@ -145,7 +145,7 @@ impl Counters {
 
     /// Returns the keyed hash of a subject: route and service (nil if the limit is not scoped to one) and the
     /// identifier of the client. It is equal on all nodes of a cluster.
-    #[inline]
+    // Not `#[inline]`: in a crate that is optimized for size, the hash takes five times the instructions.
     pub fn subject(&self, route: Uuid, service: Uuid, identifier: &[u8]) -> u64 {
         siphash::hash(&self.hash_key(), route, service, identifier)
     }
