@@ -48,17 +48,19 @@ pub(crate) enum Treatment {
 /// `content.` precedes both the members and the types of parts. The treatments are in the order of `Recipient`.
 #[rustfmt::skip]
 pub(crate) const TABLE: &[(&str, [Treatment; 10])] = &[
-    ("messages model stream max_tokens o:max_completion_tokens o:prompt a:system messages.role messages.content \
-      content.type content.text o:content.refusal a:output_config", [C, C, C, C, C, C, C, C, C, C]),
-    ("o:stream_options", [F, F, F, F, F, F, F, F, F, F]),
+    ("messages stream max_tokens o:max_completion_tokens o:prompt a:system messages.role messages.content \
+      content.type content.text o:content.refusal", [C, C, C, C, C, C, C, C, C, C]),
+    ("model", [C, C, C, C, C, C, C, C, C, H]),
+    ("a:output_config", [F, F, F, C, F, F, F, F, F, F]),
+    ("o:stream_options", [F, F, H, H, H, H, H, H, H, H]),
     ("o:stop a:stop_sequences", [C, C, C, C, C, C, C, C, C, C]),
     ("temperature top_p", [C, C, C, F, C, F, C, C, C, C]),
     ("top_k", [N, F, C, F, C, F, C, C, C, C]),
     ("seed", [C, C, F, N, C, N, C, C, C, N]),
     ("frequency_penalty presence_penalty", [C, C, C, N, N, N, C, C, C, N]),
     ("tools tools.type tools.name tools.description o:tools.function o:tools.parameters a:tools.input_schema",
-     [C, C, C, C, C, C, C, R, C, R]),
-    ("tools.strict", [F, F, F, F, F, F, F, R, N, R]),
+     [C, C, C, C, C, C, C, C, C, R]),
+    ("tools.strict", [F, F, F, F, F, F, F, F, N, R]),
     ("tool_choice tool_choice.type a:tool_choice.name o:tool_choice.function", [C, C, C, C, C, F, F, H, F, H]),
     ("o:parallel_tool_calls a:tool_choice.disable_parallel_tool_use", [C, C, C, C, N, N, N, H, N, H]),
     ("o:messages.tool_calls o:tool_calls.type o:tool_calls.function o:tool_calls.name o:tool_calls.arguments \
@@ -68,15 +70,18 @@ pub(crate) const TABLE: &[(&str, [Treatment; 10])] = &[
     ("a:content.is_error", [N, N, N, C, F, C, N, R, N, R]),
     ("o:reasoning_effort thinking a:output_config.effort", [F, F, F, F, F, F, F, N, F, N]),
     ("o:messages.reasoning_content o:messages.reasoning o:messages.thinking_blocks a:content.thinking \
-      a:content.signature a:content.redacted_thinking a:content.data", [N, F, N, F, F, F, F, N, F, N]),
+      a:content.redacted_thinking a:content.data", [N, F, N, F, F, F, F, N, F, N]),
+    ("a:content.signature", [N, F, N, F, F, F, F, N, H, N]),
     ("o:tool_calls.extra_content", [N, C, N, N, C, N, N, R, N, R]),
     ("cache_control content.cache_control tools.cache_control o:messages.cache_control o:tool_calls.cache_control",
      [N, N, N, C, N, F, N, N, N, N]),
     ("o:content.prompt_cache_breakpoint", [C, C, N, F, N, F, N, N, N, N]),
-    ("o:response_format o:response_format.type o:response_format.json_schema o:json_schema.name o:json_schema.schema \
-      o:json_schema.strict a:output_config.format a:output_format", [F, F, F, F, C, F, C, C, C, R]),
+    ("o:response_format o:response_format.type o:response_format.json_schema o:json_schema.schema \
+      a:output_config.format a:output_format", [F, F, F, F, C, F, C, C, C, R]),
+    ("o:json_schema.name o:json_schema.strict", [C, C, C, H, H, H, H, H, H, R]),
     ("o:content.image_url o:image_url.url a:content.image a:content.source o:content.file o:file.file_data \
-      o:file.filename a:content.document", [F, F, F, F, F, F, F, R, F, R]),
+      a:content.document", [F, F, F, F, F, F, F, R, F, R]),
+    ("o:file.filename", [C, C, H, H, H, H, H, R, H, R]),
     ("o:logprobs o:top_logprobs o:service_tier o:image_url.detail o:json_schema.description o:messages.name \
       o:messages.prefix o:prompt_cache_key", [C, C, C, N, N, N, N, N, N, N]),
     ("o:logit_bias o:verbosity o:echo o:messages.refusal o:prompt_cache_options o:prompt_cache_retention o:store",

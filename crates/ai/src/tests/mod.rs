@@ -93,11 +93,30 @@ fn model(provider: &str, name: &str) -> Value {
 
 /// Returns the body that a model gets for a request in this format and the names of the dropped members, or the refusal.
 fn translated(format: &str, model: &Value, body: &Value) -> Result<(Value, String), String> {
-    let (plugin, mut fixture) = (proxy(json!({"llm_format": format, "model": model})), request(&body.to_string()));
-    Some(access(&*plugin, &mut fixture)).filter(|result| result != "continue").map_or(Ok(()), Err)?;
-    respond(&*plugin, &mut fixture, "application/json");
+    let plugin = proxy(json!({"llm_format": format, "model": model}));
+    forward(&*plugin, body).map(|forwarded| (forwarded.body, forwarded.dropped))
+}
+
+/// What the gateway makes of a request that it accepts.
+struct Forwarded {
+    path: String,
+    body: Value,
+    /// The header that names the dropped members.
+    dropped: String,
+}
+
+/// Passes a request through a plugin. The error is its refusal.
+fn forward(plugin: &dyn Plugin, body: &Value) -> Result<Forwarded, String> {
+    let mut fixture = request(&body.to_string());
+    let result = access(plugin, &mut fixture);
+    if result != "continue" {
+        return Err(result);
+    }
+
+    respond(plugin, &mut fixture, "application/json");
+    let (path, body) = sent(&fixture);
     let dropped = fixture.response_headers.iter().find(|(name, _)| name.header == "x-tidegate-dropped");
-    Ok((sent(&fixture).1, dropped.map_or("", |(_, value)| value.to_str().unwrap()).to_owned()))
+    Ok(Forwarded { path, body, dropped: dropped.map_or("", |(_, value)| value.to_str().unwrap()).to_owned() })
 }
 
 /// Ends the current try.
