@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -165,8 +164,28 @@ fn a_new_strict_limit_is_committed_without_stages() {
 
 #[test]
 #[ignore = "measures memory, which is larger in a debug build"]
-fn a_rollout_takes_at_most_a_tenth_more_memory_with_10_000_routes() {
-    let (backend, node) = (Backend::responding_ok(), Node::new([("region", "fra")]));
+fn a_rollout_adds_at_most_10_percent_of_data_or_15_if_it_changes_all_10_000_routes() {
+    let backend = Backend::responding_ok();
+    let (_, plugin) = marking();
+    let one_service = [("PATCH /services/s1", json!({"retries": 1})), ("POST /services/s1/plugins", plugin)];
+    // Both rollouts copy the index of the routes. With a global plugin, each route also needs a second plan of 140 bytes.
+    for (name, writes, ratio_max) in [("one-service", &one_service[..], 1.10), ("all-routes", &[marking()], 1.15)] {
+        // A new node for each rollout, because a rollout could reuse the memory that an earlier write has left.
+        let node = node_with_10_000_routes(&backend);
+        let before_mb = data_after_requests_mb(&node);
+
+        fill(&node, name, writes);
+        start(&node, name, json!([{"seconds": 600}]));
+        let after_mb = data_after_requests_mb(&node);
+
+        println!("{name}: {before_mb:.1} MB without the rollout, {after_mb:.1} MB with it");
+        assert!(node.get(node.proxy, "/s1/r1").unwrap().header("x-new").is_some(), "{name} is not served");
+        assert!(after_mb <= before_mb * ratio_max, "{name}");
+    }
+}
+
+fn node_with_10_000_routes(backend: &Backend) -> Node {
+    let mut node = Node::new([("region", "fra")]);
     let service = |number| {
         let routes =
             (0..10).map(|at| json!({"name": format!("r{number}-{at}"), "paths": [format!("/s{number}/r{at}")]}));
@@ -176,24 +195,15 @@ fn a_rollout_takes_at_most_a_tenth_more_memory_with_10_000_routes() {
     let services: Vec<_> = (0..1_000).map(service).collect();
     std::fs::write(&file, json!({"_format_version": "3.0", "services": services}).to_string()).unwrap();
     assert!(node.command(&format!("config db_import {}", file.display())).status().unwrap().success());
-    let node = node.into_ready();
-    let measure = || {
-        (0..200).for_each(|number| assert_eq!(node.get(node.proxy, &format!("/s{number}/r1")).unwrap().status, 200));
-        // The allocator returns what a compilation has freed within 10 seconds.
-        std::thread::sleep(Duration::from_secs(12));
-        node.memory_mb("RssAnon:")
-    };
-    // An ordinary write of each kind has then taken its memory.
-    node.admin_ok("PATCH", "/services/s1", &json!({"retries": 2}));
-    let plugin = node.admin_ok("POST", "/plugins", &marking().1);
-    node.admin_ok("DELETE", &format!("/plugins/{}", plugin["id"].as_str().unwrap()), &Value::Null);
-    let before = measure();
-    for (name, write) in [("one-service", ("PATCH /services/s1", json!({"retries": 1}))), ("all-routes", marking())] {
-        fill(&node, name, &[write]);
-        start(&node, name, json!([{"seconds": 600}]));
-        let after = measure();
-        println!("{name}: {before:.1} MB without the rollout, {after:.1} MB with it");
-        assert!(after <= before * 1.1);
-        node.admin_ok("POST", &format!("/rollouts/{name}/abort"), &json!({}));
+
+    // The allocator then returns free pages at once.
+    node.limits = Some("export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0".to_owned());
+    node.into_ready()
+}
+
+fn data_after_requests_mb(node: &Node) -> f64 {
+    for number in 0..200 {
+        assert_eq!(node.get(node.proxy, &format!("/s{number}/r1")).unwrap().status, 200);
     }
+    node.memory_mb("RssAnon:") + node.memory_mb("VmSwap:")
 }
