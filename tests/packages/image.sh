@@ -40,6 +40,13 @@ words_of() { instruction "$1" | sed -e 's/.*\[//' -e 's/[]",]//g' -e "s|^/|$root
 packaging/image/lay-out.sh "$program" "$root"
 mkdir "$root/tmp"
 touch "$log"
+
+# `cargo fetch` checks the manifests as a build does, and compiles nothing.
+mkdir "$root/context"
+sed -n 's/^!//p' .dockerignore | xargs cp --archive --parents --target-directory "$root/context"
+cargo fetch --quiet --locked --target host-tuple --manifest-path "$root/context/Cargo.toml" ||
+    fail "cargo cannot read the workspace from the files that .dockerignore admits"
+
 read -ra entrypoint < <(words_of ENTRYPOINT)
 read -ra default_command < <(words_of CMD)
 read -ra health_check < <(words_of HEALTHCHECK)
