@@ -202,7 +202,7 @@ fn rust_files() -> &'static [Source] {
 }
 
 fn read_rust_files() -> Vec<Source> {
-    let read = files(|path| path.ends_with(".rs")).into_iter();
+    let read = files(|path| path.ends_with(".rs") && !root().join(path).is_symlink()).into_iter();
     let mut sources: Vec<_> = read.map(|(path, text)| Source::new(path, without_released_paths(&text))).collect();
     assert!(sources.len() > 20, "too few source files were found");
     let tests: Vec<String> = sources.iter().flat_map(test_modules).collect();

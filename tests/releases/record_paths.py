@@ -10,8 +10,6 @@ from collections.abc import Iterator
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-LIBRARIES = ("limits", "core", "plugins", "snapshot", "cluster", "store", "proxy", "admin")
-CRATES = {"tidegate": "src", "proto": "proto/src"} | {name: f"crates/{name}/src" for name in LIBRARIES}
 LUA = '#[cfg(feature = "lua")]\n'
 ATTRIBUTES = r"((?:^ *(?:#\[|///).*\n)*)"
 ITEM = re.compile(
@@ -29,6 +27,13 @@ METHOD = re.compile(ATTRIBUTES + r"^    pub (?:const |async )*fn (\w+)(?:<'\w+(?
 Methods = dict[str, dict[str, list[str]]]
 
 
+def crates(release: str) -> dict[str, str]:
+    """Returns the source folder of each crate of a release."""
+    command = ["git", "ls-tree", "--full-tree", "-d", "--name-only", f"{release}:crates"]
+    libraries = subprocess.check_output(command, text=True).split()
+    return {"tidegate": "src", "proto": "proto/src"} | {name: f"crates/{name}/src" for name in libraries}
+
+
 def source(release: str, module: str) -> str:
     """Returns the text of a module, given its path without an extension."""
     for name in (f"{module}.rs", f"{module}/mod.rs", f"{module}/lib.rs"):
@@ -40,7 +45,7 @@ def source(release: str, module: str) -> str:
 
 def condition(attributes: str, outer: str) -> str | None:
     """Returns the attribute under which an item exists; None if it exists only in tests or without Lua."""
-    if re.search(r"cfg\((test|not|any\(test|all\(test)", attributes):
+    if re.search(r'cfg\((test|not|any\(test|all\(test|feature = "testing")', attributes):
         return None
     return LUA if 'feature = "lua"' in attributes else outer
 
@@ -101,7 +106,7 @@ def main() -> None:
     release = sys.argv[1]
     folder = HERE / release / "paths"
     folder.mkdir(parents=True, exist_ok=True)
-    for crate, module in CRATES.items():
+    for crate, module in crates(release).items():
         lines = "\n".join(statements(release, module, "released", "", public_methods(release, module))) + "\n"
         (folder / f"{crate}.rs.in").write_text(lines)
         subprocess.run(["rustfmt", "--edition", "2024", folder / f"{crate}.rs.in"], check=True)

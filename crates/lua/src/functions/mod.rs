@@ -133,6 +133,7 @@ impl Plugin for FunctionPlugin {
     }
 }
 
+#[cfg(feature = "lua")]
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;
