@@ -155,13 +155,20 @@ def cpu_percent_with_pages(pid: int, port: int, paths: list[str], seconds: int) 
     return used
 
 
-def measure(pid: int, port: int, seconds: int) -> bool:
-    """Prints all figures. Returns whether they are within their bounds."""
+def measure_size(port: int) -> bool:
+    """Prints the size of the first load. Returns whether it is within its bound."""
+    sent, unpacked = first_load(port)
+    print(
+        f"first load of the cluster page: {sent:,} bytes sent, at most {FIRST_LOAD_BYTES_MAX:,}; {unpacked:,} unpacked"
+    )
+    return sent <= FIRST_LOAD_BYTES_MAX
+
+
+def measure_times(pid: int, port: int, seconds: int) -> bool:
+    """Prints the times. Returns whether they are within their bounds."""
     times = {path: [time_in_node_ms(port, path) for _ in range(5)] for path in PAGES}
     for path, times_ms in times.items():
         print(f"{path}: {statistics.median(times_ms)} ms in the node (median), at most {max(times_ms)} ms")
-    sent, unpacked = first_load(port)
-    print(f"first load of the cluster page: {sent:,} bytes sent, {unpacked:,} unpacked")
     idle_workers, idle_others = cpu_percent(pid, seconds)
     print(f"no open page: workers {idle_workers:.2f} % of a core, other threads {idle_others:.2f} %")
     costs = []
@@ -169,14 +176,13 @@ def measure(pid: int, port: int, seconds: int) -> bool:
         workers, others = cpu_percent_with_pages(pid, port, paths, seconds)
         costs.append(others - idle_others)
         print(f"{name}: workers {workers - idle_workers:+.2f} %, other threads {costs[-1]:+.2f} %")
-    return (
-        sent <= FIRST_LOAD_BYTES_MAX and max(times[PAGES[0]]) <= CLUSTER_PAGE_MS_MAX and max(costs) <= CPU_PERCENT_MAX
-    )
+    return max(times[PAGES[0]]) <= CLUSTER_PAGE_MS_MAX and max(costs) <= CPU_PERCENT_MAX
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="path of tidegate")
+    parser.add_argument("--no-times", action="store_true", help="measure only the size")
     parser.add_argument("--nodes", type=int, default=35)
     parser.add_argument("--routes", type=int, default=10_000)
     parser.add_argument("--rate", type=int, default=100, help="requests per second to all nodes together")
@@ -194,7 +200,8 @@ def main() -> int:
         threading.Thread(target=send_requests, args=[proxies, options.routes, options.rate], daemon=True).start()
         wait_for_requests(options.port + 1, options.routes)
         print(f"{options.nodes} nodes, {options.routes:,} routes, load average {os.getloadavg()[0]:.1f}")
-        return 0 if measure(nodes[0].pid, options.port + 1, options.seconds) else 1
+        is_fast = options.no_times or measure_times(nodes[0].pid, options.port + 1, options.seconds)
+        return 0 if measure_size(options.port + 1) and is_fast else 1
 
 
 if __name__ == "__main__":

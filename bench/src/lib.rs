@@ -1,6 +1,7 @@
 //! Code shared by the benchmark programs: other gateways, load generator and backend, an HTTP client, CPU time,
-//! medians, and deterministic permutations.
+//! counts of instructions and their baselines, medians, and deterministic permutations.
 
+pub mod baseline;
 pub mod client;
 pub mod cpu;
 pub mod event_loop;
@@ -9,6 +10,7 @@ pub mod load;
 pub mod message;
 pub mod random;
 pub mod summary;
+pub mod valgrind;
 pub mod workload;
 
 /// The result of a benchmark function. Errors end the program and are printed.

@@ -56,6 +56,9 @@ struct Arguments {
     /// Without names, run only a few scenarios
     #[arg(long)]
     quick: bool,
+    /// Run only the scenarios that have a required accuracy
+    #[arg(long, conflicts_with_all = ["names", "quick"])]
+    required: bool,
     /// Seed of the random numbers
     #[arg(long, value_name = "N", default_value = "1")]
     seed: u64,
@@ -78,6 +81,9 @@ pub fn main() -> ExitCode {
 
 impl Arguments {
     fn selects(&self, scenario: &Scenario) -> bool {
+        if self.required {
+            return scenario.required != RequiredAccuracy::default();
+        }
         let named = self.names.iter().any(|name| name == scenario.name);
         named || (self.names.is_empty() && (!self.quick || QUICK.contains(&scenario.name)))
     }

@@ -43,10 +43,14 @@ struct DecisionOptions {
     /// Send ten million different keys to a table of this many counters instead
     #[arg(long, value_name = "COUNTERS")]
     flood: Option<usize>,
+    /// Only count the allocations of decisions
+    #[arg(long, conflicts_with = "flood")]
+    no_times: bool,
 }
 
 fn main() -> ExitCode {
-    let is_within_limits = DecisionOptions::parse().flood.map_or_else(decisions, flood);
+    let options = DecisionOptions::parse();
+    let is_within_limits = options.flood.map_or_else(|| decisions(!options.no_times), flood);
     ExitCode::from(u8::from(!is_within_limits))
 }
 
@@ -61,7 +65,7 @@ fn decide(counters: &Counters, number: u64, now_ms: u64) -> u64 {
     verdict.usage[0]
 }
 
-fn decisions() -> bool {
+fn decisions(with_times: bool) -> bool {
     let counters = Counters::new(CounterOptions { capacity: 1 << 20, key: HASH_KEY });
     counters.set_peers(35, 0, 0);
     let mut order: Vec<u64> = (0..KEYS).collect();
@@ -72,16 +76,20 @@ fn decisions() -> bool {
     // In a node, a task removes changed counters from the list of changes. Here they stay in it, as under constant
     // traffic.
     shuffle(&mut order);
+    let zipf = zipf(&order);
+    // Stores all display names before the measurement, so that it includes none of their allocations.
+    for &number in &zipf {
+        decide(&counters, number, NOW_MS);
+    }
+    let mut is_within_limits = decide_without_allocations(&counters, &[&zipf[..], &order].concat());
+    if !with_times {
+        return is_within_limits;
+    }
+
     let mut clock: Vec<u32> = (0..KEYS).map(|_| timed(|| 0)).collect();
     clock.sort_unstable();
     let clock_ns = clock[clock.len() / 2];
     println!("decisions on {KEYS} counters, including the hash, without {clock_ns} ns for reading the clock");
-    let mut is_within_limits = true;
-    let zipf = zipf(&order);
-    // Stores all display names before the measurement, so that it includes none of their allocations.
-    zipf.iter().for_each(|&number| {
-        decide(&counters, number, NOW_MS);
-    });
     for (name, keys) in [("by Zipf's law", &zipf), ("in random order", &order)] {
         is_within_limits &= timed_decisions(&counters, name, keys, clock_ns);
     }
@@ -94,21 +102,28 @@ fn decisions() -> bool {
     is_within_limits
 }
 
+/// Decides a request for each key. Returns whether no decision allocated memory.
+fn decide_without_allocations(counters: &Counters, keys: &[u64]) -> bool {
+    let region = Region::new(ALLOCATOR);
+    for &number in keys {
+        black_box(decide(counters, number, NOW_MS + 1));
+    }
+    let allocations = region.change().allocations + region.change().reallocations;
+    let result = if allocations == 0 { "ok" } else { "EXCEEDED" };
+    println!("{} decisions: {allocations} allocations, at most 0: {result}", keys.len());
+    allocations == 0
+}
+
 fn timed_decisions(counters: &Counters, name: &str, keys: &[u64], clock_ns: u32) -> bool {
     let mut ns: Vec<u32> = vec![0; keys.len()];
-    let region = Region::new(ALLOCATOR);
     for (ns, &number) in ns.iter_mut().zip(keys) {
         *ns = timed(|| decide(counters, number, NOW_MS + 1)).saturating_sub(clock_ns);
     }
-    let allocations = region.change().allocations + region.change().reallocations;
     ns.sort_unstable();
     let [p50, p90, p99, p999] = [0.5, 0.9, 0.99, 0.999].map(|share| ns[((ns.len() - 1) as f64 * share) as usize]);
-    let is_within_limits = p50 <= 150 && p99 <= 1_000 && allocations == 0;
-    println!("{name}: p50 {p50} ns, p90 {p90} ns, p99 {p99} ns, p99.9 {p999} ns, {allocations} allocations");
-    println!(
-        "{name}: required p50 <= 150 ns, p99 <= 1 us, no allocation: {}",
-        if is_within_limits { "ok" } else { "EXCEEDED" }
-    );
+    let is_within_limits = p50 <= 150 && p99 <= 1_000;
+    println!("{name}: p50 {p50} ns, p90 {p90} ns, p99 {p99} ns, p99.9 {p999} ns");
+    println!("{name}: required p50 <= 150 ns, p99 <= 1 us: {}", if is_within_limits { "ok" } else { "EXCEEDED" });
     is_within_limits
 }
 

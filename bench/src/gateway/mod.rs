@@ -77,7 +77,7 @@ const GATEWAY_CORE: &str = "0";
 /// Name of the file with a gateway's certificate.
 const CERTIFICATE_FILE: &str = "cert.pem";
 /// Maximum time until a started gateway listens; enough for 100,000 entities or valgrind on a busy machine.
-const START_MAX: Duration = Duration::from_secs(120);
+const START_MAX: Duration = Duration::from_secs(900);
 /// Maximum time from the first accepted connection until the first correct response.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 /// Maximum time until a gateway has ended after SIGTERM. Then it is killed.
@@ -131,6 +131,13 @@ impl RunningGateway {
     /// Whether the process has ended by itself.
     pub fn has_ended(&mut self) -> bool {
         !matches!(self.child.try_wait(), Ok(None))
+    }
+
+    /// Ends the process by a signal that tidegate does not handle. After SIGKILL, valgrind could not write its counts.
+    pub fn abort(mut self) -> BenchResult<()> {
+        kill_process(Pid::from_child(&self.child), Signal::VTALARM)?;
+        self.child.wait()?;
+        Ok(())
     }
 
     pub fn pid(&self) -> u32 {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use tidegate_bench::BenchResult;
+use tidegate_bench::{BenchResult, valgrind};
 
 /// A process that runs under callgrind.
 pub struct Callgrind {
@@ -21,28 +21,10 @@ pub struct InstructionCounts {
     threads: BTreeMap<u32, u64>,
 }
 
-/// Returns the installed version of valgrind, for example `valgrind-3.19.0`.
-pub fn version() -> BenchResult<String> {
-    let output = Command::new("valgrind").arg("--version").output();
-    let output =
-        output.map_err(|error| format!("cannot run valgrind: {error}: install it with `apt-get install valgrind`"))?;
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-}
-
-/// Returns a command that runs `command` under callgrind. Its environment has the variables of `command` and `PATH`
-/// only, because the size of the environment changes stack addresses.
+/// Returns a command that runs `command` under callgrind.
 pub fn under(command: &Command, prefix: &Path) -> Command {
-    let mut under = Command::new("env");
-    under.arg("-i").arg(format!("PATH={}", std::env::var("PATH").unwrap_or_default()));
-    for (name, value) in command.get_envs() {
-        if let Some(value) = value {
-            under.arg(format!("{}={}", name.to_string_lossy(), value.to_string_lossy()));
-        }
-    }
-    under.args(["valgrind", "--tool=callgrind", "--separate-threads=yes"]);
-    under.arg(format!("--callgrind-out-file={}", prefix.display()));
-    under.arg(command.get_program()).args(command.get_args());
-    under
+    let output = format!("--callgrind-out-file={}", prefix.display());
+    valgrind::under(command, &["--tool=callgrind", "--separate-threads=yes", &output])
 }
 
 impl Callgrind {

@@ -19,10 +19,11 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::Parser;
+use tidegate_bench::baseline::Baseline;
 use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::{GatewayOptions, GatewayProgram, RunningGateway, TlsFiles, free_address, tidegate};
 use tidegate_bench::workload::{Workload, WorkloadKind};
-use tidegate_bench::{BenchResult, cpu};
+use tidegate_bench::{BenchResult, cpu, valgrind};
 
 use crate::callgrind::{Callgrind, InstructionCounts};
 use crate::client::TestClient;
@@ -44,7 +45,7 @@ fn main() -> BenchResult<ExitCode> {
     }
     println!(
         "{}; {requests} and {} requests after {requests} to warm up, {runs} runs of each build, interleaved",
-        callgrind::version()?,
+        valgrind::version()?,
         2 * requests,
     );
     let mut rows = Vec::new();
@@ -65,7 +66,20 @@ fn main() -> BenchResult<ExitCode> {
         println!("{}", row.progress());
         rows.push(row);
     }
-    Ok(if table::print(&rows) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    let is_within_limits =
+        if options.baseline { compare_with_baseline(&rows, options.save)? } else { table::print(&rows) };
+    Ok(if is_within_limits { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns whether the counts agree with the baseline, or have replaced it.
+fn compare_with_baseline(rows: &[WorkloadCosts], save: bool) -> BenchResult<bool> {
+    let counted: Vec<_> = rows.iter().map(|row| (row.workload, row.current())).collect();
+    let baseline = Baseline::read("node-baseline.json")?;
+    let agrees = baseline.compare(&counted, table::INCREASE_MAX);
+    if save {
+        baseline.save(&counted)?;
+    }
+    Ok(agrees || save)
 }
 
 /// Starts a build under callgrind, sends the requests of one workload, and returns the instructions per request.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
 
+use crate::table::LIMITED_WORKLOADS;
 use crate::workloads::WORKLOADS;
 
 /// Counts the instructions per request of the proxy's worker thread, with callgrind in a running node
@@ -19,6 +20,12 @@ pub struct InstructionOptions {
     /// Another build, measured in the same run for comparison
     #[arg(long, value_name = "PROGRAM")]
     pub before: Option<PathBuf>,
+    /// Compare plain and limited with bench/node-baseline.json, instead of another build
+    #[arg(long, conflicts_with_all = ["before", "works", "waits"])]
+    pub baseline: bool,
+    /// Save the counts as the new baseline
+    #[arg(long, requires = "baseline")]
+    pub save: bool,
     /// Workloads [default: all]
     #[arg(long, value_name = "A,B", value_delimiter = ',', value_parser = workload_names())]
     works: Vec<String>,
@@ -38,6 +45,9 @@ pub struct InstructionOptions {
 
 impl InstructionOptions {
     pub fn includes(&self, workload: &str) -> bool {
+        if self.baseline {
+            return LIMITED_WORKLOADS.contains(&workload);
+        }
         self.works.is_empty() || self.works.iter().any(|name| name == workload)
     }
 }

@@ -16,9 +16,9 @@ pub struct WorkloadCosts {
     pub builds: Vec<Vec<RequestCost>>,
 }
 
-/// Maximum increase of [`LIMITED_WORKLOADS`] over the previous build in percent.
-const INCREASE_MAX: f64 = 2.0;
-const LIMITED_WORKLOADS: [&str; 2] = ["plain", "limited"];
+/// Maximum increase of [`LIMITED_WORKLOADS`] over the previous build or the baseline, in percent.
+pub const INCREASE_MAX: f64 = 2.0;
+pub const LIMITED_WORKLOADS: [&str; 2] = ["plain", "limited"];
 
 impl WorkloadCosts {
     /// Returns all counts of the worker as one line, printed while later workloads are running.
@@ -28,6 +28,11 @@ impl WorkloadCosts {
             each.join(" ")
         };
         format!("  {}: {}", self.workload, self.builds.iter().map(build).collect::<Vec<_>>().join(" | "))
+    }
+
+    /// Returns the median of the worker's counts in the current build.
+    pub fn current(&self) -> f64 {
+        self.builds.last().map_or(f64::NAN, |counts| median(counts, |count| count.worker))
     }
 
     /// Returns the change of the worker's median in percent, or `None` if there is only one build.

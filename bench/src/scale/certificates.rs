@@ -6,7 +6,6 @@
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
@@ -25,9 +24,6 @@ use crate::node::{self, ConfigurationSize, MeasuredNode, NodeStore};
 const ROUNDS: usize = 5;
 /// Number of handshakes in a round.
 const HANDSHAKES: usize = 200;
-/// Time after which the node has returned the memory of its start to the system. The allocator keeps free memory for ten
-/// seconds.
-const SETTLE: Duration = Duration::from_secs(15);
 
 /// Results of a measurement. Times are CPU times of the node per handshake, in microseconds.
 pub struct CertificateCosts {
@@ -55,7 +51,7 @@ pub fn measure(program: &Path, count: usize) -> BenchResult<CertificateCosts> {
 }
 
 fn settled_kb(node: &MeasuredNode) -> u64 {
-    std::thread::sleep(SETTLE);
+    std::thread::sleep(node::SETTLE);
     node.gateway.resident_kb()
 }
 

@@ -30,8 +30,13 @@ use crate::memory_growth::MemoryGrowth;
 use crate::node::{ConfigurationSize, MeasuredNode, NodeStore};
 use crate::table::ReloadResult;
 
-/// Maximum resident memory in MB of a node with 10,000 routes, key-auth and rate-limiting.
-const RESIDENT_MAX_MB: f64 = 30.0;
+/// Maximum memory in MB for the data of a node with 10,000 routes, key-auth and rate-limiting: a goal of 30 MB, less 9 MB
+/// that it allows for code. The pages of the program's file are not measured. They grow with the features and not with
+/// the configuration, most are mapped only because a neighbour was used, and the kernel can drop them at any time.
+const DATA_MAX_MB: f64 = 21.0;
+
+/// Number of consumers or routes in a start that is counted in instructions. Valgrind needs minutes for 100,000.
+const COUNTED_ENTITIES: usize = 10_000;
 
 /// Number of idle clients without TLS.
 const IDLE_CLIENTS: usize = 10_000;
@@ -52,7 +57,7 @@ const WRITES: usize = 2_000;
 /// Maximum CPU time of a single write in microseconds.
 const WRITE_CPU_MAX_US: f64 = 2_000.0;
 
-const MEASUREMENTS: [&str; 6] = ["idle", "entities", "import", "certificates", "reload", "writes"];
+const MEASUREMENTS: [&str; 7] = ["idle", "entities", "import", "growth", "certificates", "reload", "writes"];
 
 /// Measures memory, the import of and the start with a large configuration, and latencies while it changes
 #[derive(Parser)]
@@ -64,6 +69,9 @@ struct ScaleOptions {
     /// Measurements [default: all]
     #[arg(long, value_name = "PARTS", value_delimiter = ',', value_parser = MEASUREMENTS)]
     only: Vec<String>,
+    /// Check only the limits on bytes, instructions and failed requests
+    #[arg(long)]
+    no_times: bool,
     /// Number of configuration changes of each kind; the result is their median
     #[arg(long, value_name = "N", default_value = "5")]
     rounds: usize,
@@ -93,15 +101,22 @@ fn main() -> BenchResult<ExitCode> {
         }
     }
     if is_selected("entities") {
-        is_within_limit &= entities(&program, divisor)?;
+        if !options.no_times {
+            print_entities(&program, divisor)?;
+        }
+        is_within_limit &= check_data(&program)?;
     }
     if is_selected("import") {
         is_within_limit &= import::measure(&program, 100_000 / divisor, options.postgres)?;
     }
+    if is_selected("growth") {
+        is_within_limit &= import::growth_of_starts(&program, COUNTED_ENTITIES)?;
+        is_within_limit &= options.no_times || import::growth_of_writes(&program, 100_000 / divisor, options.postgres)?;
+    }
     if is_selected("certificates") {
         let costs = certificates::measure(&program, 10_000 / divisor)?;
         is_within_limit &= costs.memory.print_with_limit("RSA certificates", CERTIFICATE_MAX_BYTES);
-        is_within_limit &= table::print_handshakes(&costs);
+        is_within_limit &= options.no_times || table::print_handshakes(&costs);
     }
     if is_selected("reload") {
         let routes = 100_000 / divisor;
@@ -115,10 +130,11 @@ fn main() -> BenchResult<ExitCode> {
             }
         }
         for (kind, rounds) in kinds.iter().zip(&rounds) {
-            is_within_limit &= table::print_median(kind, rounds);
+            is_within_limit &= table::print_failed(kind, rounds);
+            is_within_limit &= options.no_times || table::print_median(kind, rounds);
         }
     }
-    if is_selected("writes") {
+    if is_selected("writes") && !options.no_times {
         let consumers = CONSUMERS / divisor;
         let cost = writes::measure(&program, consumers, WRITES / divisor)?;
         is_within_limit &= table::print_writes(consumers, &cost, WRITE_CPU_MAX_US);
@@ -126,9 +142,8 @@ fn main() -> BenchResult<ExitCode> {
     Ok(if is_within_limit { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Measures memory and start with many routes and consumers. Returns whether the configuration with a limit is within
-/// it.
-fn entities(program: &Path, divisor: usize) -> BenchResult<bool> {
+/// Prints memory and start with many routes and consumers.
+fn print_entities(program: &Path, divisor: usize) -> BenchResult<()> {
     let small = ConfigurationSize::default();
     let (before_kb, start_time) = memory_and_start(program, small)?;
     table::print_smallest(before_kb);
@@ -142,15 +157,27 @@ fn entities(program: &Path, divisor: usize) -> BenchResult<bool> {
         MemoryGrowth { count: size.routes + size.consumers, before_kb, after_kb }.print(label);
         table::print_start(start_time);
     }
-    let (kb, _) = memory_and_start(program, ConfigurationSize { routes: 10_000, with_plugins: true, ..small })?;
-    Ok(table::print_resident("10,000 routes, key-auth + rate-limiting", kb, RESIDENT_MAX_MB))
+    Ok(())
 }
 
-/// Returns the resident memory in kB of a node with a declarative file of this size, and the duration of its start.
+/// Prints the size of the data of a node with 10,000 routes. Returns whether it is within its limit.
+fn check_data(program: &Path) -> BenchResult<bool> {
+    let node = warm_node(program, ConfigurationSize { routes: 10_000, consumers: 0, with_plugins: true })?;
+    std::thread::sleep(node::SETTLE);
+    Ok(table::print_data("10,000 routes, key-auth + rate-limiting", cpu::data_kb(node.gateway.pid()), DATA_MAX_MB))
+}
+
+/// Returns the resident memory in kB of a node of this size, and the duration of its start.
 fn memory_and_start(program: &Path, size: ConfigurationSize) -> BenchResult<(u64, Duration)> {
+    let node = warm_node(program, size)?;
+    Ok((node.gateway.resident_kb(), node.start_time))
+}
+
+/// Starts a node with a declarative file of this size, and sends its first requests.
+fn warm_node(program: &Path, size: ConfigurationSize) -> BenchResult<MeasuredNode> {
     let mut event_loop = EventLoop::open(node::RESPONSE_LEN)?;
     let (node, _) =
         MeasuredNode::start(program, NodeStore::Off, false, &node::configuration(size, event_loop.backend, "a"))?;
     node.warm_up(&mut event_loop)?;
-    Ok((node.gateway.resident_kb(), node.start_time))
+    Ok(node)
 }

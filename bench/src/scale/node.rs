@@ -10,11 +10,15 @@ use tidegate_bench::BenchResult;
 use tidegate_bench::event_loop::EventLoop;
 use tidegate_bench::gateway::{RunningGateway, TlsFiles, free_address, tidegate};
 use tidegate_bench::load::{Load, LoadPace};
+use tidegate_bench::valgrind::InstructionCounter;
 use tidegate_bench::workload::KEY;
 
 use crate::command::{self, ProcessCost};
 
 const WARM_UP: Duration = Duration::from_secs(1);
+/// Time after which the node has returned the memory of its start to the system. The allocator keeps free memory for ten
+/// seconds.
+pub const SETTLE: Duration = Duration::from_secs(15);
 /// Length of the backend's response bodies in bytes.
 pub const RESPONSE_LEN: usize = 1024;
 
@@ -74,6 +78,17 @@ impl MeasuredNode {
         tls: bool,
         configuration: &Value,
     ) -> BenchResult<(MeasuredNode, Option<Vec<u8>>)> {
+        Self::start_counted(program, store, tls, configuration, None)
+    }
+
+    /// Like `start`. A counter gets the instructions of the node, without those of the import into its store.
+    pub fn start_counted(
+        program: &Path,
+        store: NodeStore,
+        tls: bool,
+        configuration: &Value,
+        counter: Option<&InstructionCounter>,
+    ) -> BenchResult<(MeasuredNode, Option<Vec<u8>>)> {
         let folder = tempfile::tempdir()?;
         let address = free_address()?;
         let (admin, status) = (free_address()?, free_address()?);
@@ -85,10 +100,20 @@ impl MeasuredNode {
             command.env("TIDEGATE_DATABASE", "embedded").env_remove("TIDEGATE_DECLARATIVE_CONFIG");
             import(&command, folder.path())?;
         }
+        if let Some(counter) = counter {
+            command = counter.wrap(&command);
+        }
         let start = Instant::now();
         let mut gateway = RunningGateway::launch(&command, folder, address, tls.map(|tls| tls.address))?;
         gateway.wait_until_it_listens()?;
         Ok((MeasuredNode { gateway, admin, start_time: start.elapsed() }, pem))
+    }
+
+    /// Ends the node, and returns what it has used.
+    pub fn finish(self) -> BenchResult<ProcessCost> {
+        let cost = ProcessCost::of(self.gateway.pid());
+        self.gateway.abort()?;
+        Ok(cost)
     }
 
     /// Sends requests at the maximum rate for [`WARM_UP`], so that buffers and connections exist afterwards.

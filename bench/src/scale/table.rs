@@ -53,14 +53,21 @@ impl ReloadResult {
     }
 }
 
-/// Prints the median ratio of all rounds. Returns whether it is within its limit and no request failed.
+/// Prints the number of failed requests in all rounds. Returns whether there were none.
+pub fn print_failed(label: &str, rounds: &[ReloadResult]) -> bool {
+    let failed: usize = rounds.iter().map(ReloadResult::failed).sum();
+    println!("{label:<28} {failed} failed requests, at most 0: {}", if failed == 0 { "ok" } else { "EXCEEDED" });
+    failed == 0
+}
+
+/// Prints the median ratio of all rounds. Returns whether it is within its limit.
 pub fn print_median(label: &str, rounds: &[ReloadResult]) -> bool {
     let mut ratios: Vec<f64> = rounds.iter().map(ReloadResult::p99_ratio).collect();
     ratios.sort_by(f64::total_cmp);
-    let (ratio, failed) = (ratios[ratios.len() / 2], rounds.iter().map(ReloadResult::failed).sum::<usize>());
-    let is_within_limit = ratio <= P99_RATIO_MAX && failed == 0;
+    let ratio = ratios[ratios.len() / 2];
+    let is_within_limit = ratio <= P99_RATIO_MAX;
     println!(
-        "{label:<28} {} rounds: p99 during a change {ratio:.2} times as long as before (median; {:.2} to {:.2}), at most {P99_RATIO_MAX:.1}; {failed} failed: {}",
+        "{label:<28} {} rounds: p99 during a change {ratio:.2} times as long as before (median; {:.2} to {:.2}), at most {P99_RATIO_MAX:.1}: {}",
         rounds.len(),
         ratios[0],
         ratios[ratios.len() - 1],
@@ -96,11 +103,11 @@ pub fn print_handshakes(costs: &CertificateCosts) -> bool {
     is_within_limit
 }
 
-/// Prints a memory size with its limit. Returns whether it is within the limit.
-pub fn print_resident(label: &str, kb: u64, mb_max: f64) -> bool {
+/// Prints the size of the data in memory with its limit. Returns whether it is within the limit.
+pub fn print_data(label: &str, kb: u64, mb_max: f64) -> bool {
     let is_within_limit = mb(kb) <= mb_max;
     println!(
-        "{label:<44} {:>8} {:>9.1} MB, at most {mb_max:.0} MB: {}",
+        "{label:<44} {:>8} {:>9.1} MB of data, at most {mb_max:.0} MB: {}",
         "",
         mb(kb),
         if is_within_limit { "ok" } else { "EXCEEDED" }
