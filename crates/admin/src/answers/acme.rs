@@ -1,10 +1,9 @@
-//! The answer with the names of the plugin `acme`.
+//! The answer to `GET /acme/names`.
 
 use schemars::JsonSchema;
 use serde::Serialize;
 use tidegate_snapshot::acme::NameState;
 
-/// The response to `GET /acme/names`.
 #[derive(Serialize, JsonSchema)]
 #[schemars(inline)]
 pub(crate) struct AcmeNames {
