@@ -29,9 +29,9 @@ class Process(subprocess.Popen[bytes]):
             options = streams | options
             super().__init__(words, **options)
 
-    def __exit__(self, *error: Any) -> None:
+    def __exit__(self, *error: object) -> None:
         self.stop()
-        super().__exit__(*error)
+        super().__exit__(None, None, None)
 
     def wait_until(self, condition: Callable[[], object], description: str, limit_s: float = WAIT_S) -> None:
         """Waits for a state of the program, which may refuse connections until then. Fails at once if it ends."""

@@ -68,7 +68,9 @@ def add_service_that_is_down(running: demo.Demo, port: int) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("program", help="path of tidegate")
-    parser.add_argument("--into", type=Path, default=Path(__file__).parents[3] / "docs/operate/console", help="target folder")
+    parser.add_argument(
+        "--into", type=Path, default=Path(__file__).parents[3] / "docs/operate/console", help="target folder"
+    )
     parser.add_argument("--assets", type=Path, help="folder with a style sheet and a script to use instead")
     parser.add_argument("--only", nargs="+", metavar="NAME", help="make only these pictures")
     options = parser.parse_args()
