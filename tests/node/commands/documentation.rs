@@ -36,6 +36,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("packaging/deb/build.sh ", "`tests/packages/install.sh` tests it"),
     ("sudo ", "changes the system"),
     ("deck ", "needs decK; `tests/node/admin/tokens` runs its engine"),
+    ("openapi-python-client ", "needs that generator of clients"),
     ("helm ", "needs Kubernetes"),
     ("kubectl ", "needs Kubernetes"),
     ("fly ", "needs an account at Fly.io"),

@@ -11,16 +11,16 @@ use tidegate_plugins::descriptions::of_plugin;
 
 use crate::plugins::reference::{assert_current, code_list, in_repository, row, table_head};
 
-/// The folders of plugins, with the titles of their pages.
-const CATEGORIES: &[(&str, &str)] = &[
-    ("ai", "AI plugins"),
-    ("auth", "Authentication plugins"),
-    ("logging", "Log plugins"),
-    ("monitoring", "Plugins for metrics and traces"),
-    ("security", "Security plugins"),
-    ("serverless", "Plugins that run functions"),
-    ("traffic", "Plugins that control traffic"),
-    ("transform", "Plugins that change requests and responses"),
+/// The name and the title of each page, and the folders in `crates` that have its plugins.
+const CATEGORIES: &[(&str, &str, &[&str])] = &[
+    ("ai", "AI plugins", &["ai/src"]),
+    ("auth", "Authentication plugins", &["auth/src"]),
+    ("logging", "Log plugins", &["plugins/src/logging"]),
+    ("monitoring", "Plugins for metrics and traces", &["plugins/src/monitoring"]),
+    ("security", "Security plugins", &["plugins/src/security"]),
+    ("serverless", "Plugins that run functions", &["plugins/src/serverless", "lua/src"]),
+    ("traffic", "Plugins that control traffic", &["plugins/src/traffic"]),
+    ("transform", "Plugins that change requests and responses", &["plugins/src/transform"]),
 ];
 
 const INTRODUCTION: &str = "\
@@ -51,25 +51,24 @@ fn the_reference_of_plugins_is_current() {
         index += &row(&[&link, &priority.to_string(), of_plugin(name, "").unwrap()]);
     }
     assert_current("docs/reference/plugins.md", &index);
-    for (folder, title) in CATEGORIES {
-        let mut plugins: Vec<_> =
-            PLUGINS.iter().filter(|plugin| category(plugin.declaration.name) == *folder).collect();
+    for (page, title, _) in CATEGORIES {
+        let mut plugins: Vec<_> = PLUGINS.iter().filter(|plugin| category(plugin.declaration.name) == *page).collect();
         plugins.sort_by_key(|plugin| plugin.declaration.name);
         let sections: String = plugins.into_iter().map(|plugin| section(plugin)).collect();
-        assert_current(&format!("docs/reference/plugins/{folder}.md"), &format!("# {title}\n\n{NOTATION}{sections}"));
+        assert_current(&format!("docs/reference/plugins/{page}.md"), &format!("# {title}\n\n{NOTATION}{sections}"));
     }
 }
 
-/// Returns the folder that has the descriptions of a plugin.
+/// Returns the page whose folders have the descriptions of a plugin.
 fn category(name: &str) -> &'static str {
     let describes = |folder: &&str| {
-        let folder = in_repository(&format!("crates/plugins/src/{folder}"));
+        let folder = in_repository(&format!("crates/{folder}"));
         let inner = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
         let mut texts =
             inner.chain([folder]).filter_map(|path| std::fs::read_to_string(path.join("descriptions.txt")).ok());
         texts.any(|text| text.contains(&format!("\n[{name}] ")))
     };
-    let found = CATEGORIES.iter().map(|(folder, _)| *folder).find(describes);
+    let found = CATEGORIES.iter().find(|(_, _, folders)| folders.iter().any(describes)).map(|(page, ..)| *page);
     found.unwrap_or_else(|| panic!("add the folder of {name} to CATEGORIES"))
 }
 
