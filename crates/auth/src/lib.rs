@@ -1,5 +1,6 @@
-//! Plugins that identify the consumer of a request.
+//! Plugins that identify the consumer of a request, and `acl`, which checks its groups.
 
+pub mod acl;
 pub mod authentication;
 pub mod basic_auth;
 mod digest;

@@ -8,6 +8,7 @@ use tidegate_entity::kind::plugin_declaration::Plugins;
 use crate::openid_connect::review::OpenidReview;
 
 static PLUGINS: &[&PluginDefinition] = &[
+    &crate::acl::PLUGIN,
     &crate::basic_auth::PLUGIN,
     &crate::hmac_auth::PLUGIN,
     &crate::jwt::PLUGIN,

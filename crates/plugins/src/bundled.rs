@@ -8,7 +8,7 @@ use tidegate_ai::{
     ai_request_transformer, ai_response_transformer,
 };
 use tidegate_auth::openid_connect::review::OpenidReview;
-use tidegate_auth::{basic_auth, hmac_auth, jwt, key_auth, ldap_auth, mtls_auth, oauth2, openid_connect, session};
+use tidegate_auth::{acl, basic_auth, hmac_auth, jwt, key_auth, ldap_auth, mtls_auth, oauth2, openid_connect, session};
 use tidegate_core::plugin::directory::tickets::TicketKind;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_core::plugin::limits::DeclaredLimits;
@@ -27,7 +27,7 @@ use crate::monitoring::{datadog, opentelemetry, prometheus, statsd, zipkin};
 use crate::reach::Reach::{self, Always, ByConfig, ByFields, OwnRequests};
 use crate::reach::{CERTIFICATES, CODE, ERROR_LOG, FILES, LUA_FIELDS, PROTO_FILE, of_lambda, of_models, of_templates};
 use crate::security::issuance::config::AcmeReview;
-use crate::security::{acl, acme, bot_detection, cors, ip_restriction, standard_webhooks};
+use crate::security::{acme, bot_detection, cors, ip_restriction, standard_webhooks};
 use crate::serverless::{aws_lambda, azure_functions};
 #[cfg(any(test, feature = "testing"))]
 use crate::test_plugins;

@@ -1,5 +1,8 @@
 //! The released names of modules that are now in other crates. These lists are closed.
 
+pub mod acl {
+    pub use tidegate_auth::acl::PLUGIN;
+}
 pub mod ai {
     pub mod ai_prompt_decorator {
         pub use tidegate_ai::ai_prompt_decorator::PLUGIN;
