@@ -3,7 +3,7 @@
 #
 #     tests/run.sh            all checks that a change is likely to break
 #     tests/run.sh --long     also slow tests, ignored tests in a release build, rustdoc, other selections of features,
-#                             licences, and the packages; as root also the image, and a look-alike of Fly.io
+#                             benchmarks, licences and packages; as root also the image, and a look-alike of Fly.io
 #     tests/run.sh CRATE      the unit tests and lints of one crate, without compiling the crates above or beside it: a
 #                             folder of crates, or proto, program, bench, or sim for the simulator
 #     tests/run.sh SUBJECT    all tests whose name contains this text, such as acme, and the lints of Rust
@@ -126,7 +126,7 @@ install_missing_packages() {
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
     for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base h2load:nghttp2-client \
-        ${long:+ip:iproute2 gunicorn:gunicorn git:git dpkg-shlibdeps:dpkg-dev mvn:maven}; do
+        ${long:+ip:iproute2 gunicorn:gunicorn git:git dpkg-shlibdeps:dpkg-dev mvn:maven valgrind:valgrind}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
     if [ -n "$long" ] && can_run_containers; then
@@ -350,8 +350,8 @@ run_ring() { start_ring "$@" && finish_ring "$1"; }
 # Runs the tests that a debug build ignores, in a release build.
 run_ignored_tests() {
     local ring names
-    step "release build of the ignored tests"
-    cargo test "${workspace[@]}" --locked --release --test node --test sim --no-run
+    step "release build of the ignored tests and the benchmarks"
+    cargo build "${workspace[@]}" --locked --release --bins --test node --test sim
     for ring in node sim; do
         cargo test "${workspace[@]}" --locked --quiet --test "$ring" -- --ignored --list >"$logs/$ring-ignored.txt"
         mapfile -t names < <(sed -n 's/: test$//p' "$logs/$ring-ignored.txt")
@@ -485,7 +485,7 @@ report() {
     for file in "$skipped_tests"/*; do
         [ ! -f "$file" ] || skipped+=("${file##*/}: $(<"$file")")
     done
-    [ -n "$long$crate" ] || skipped+=("slow and ignored tests, rustdoc, licences and packages: --long runs them")
+    [ -n "$long$crate" ] || skipped+=("slow and ignored tests, benchmarks, rustdoc, licences and packages: --long runs them")
     if [ ${#skipped[@]} != 0 ]; then
         step "SKIPPED:"
         printf '  %s\n' "${skipped[@]}"
@@ -509,6 +509,7 @@ if [ -n "$long" ]; then
     check_other_builds
     check_dependencies
     run_ignored_tests
+    check "bounds of the benchmarks" timeout "$job_limit" bench/check.sh "$target/release"
     check_deployments
 fi
 report
