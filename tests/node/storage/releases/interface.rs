@@ -52,7 +52,7 @@ fn the_public_interface_keeps_all_recorded_entries() {
     let new: Vec<_> = present.difference(&recorded).collect();
     assert!(
         is_recording || new.is_empty(),
-        "record these new entries with `{RECORD}=1 cargo test --workspace --test node public_interface`: {new:#?}"
+        "record these new entries with `{RECORD}=1 cargo test --test node public_interface`: {new:#?}"
     );
 }
 
