@@ -111,7 +111,7 @@ pub struct CreditRow {
     pub amount: u64,
     /// Only an `active` credit has an effect. `detached`: it was imported into a cluster with other counters.
     pub state: Word<CreditState>,
-    /// When the credit was given, in Unix seconds; null if by build 6f5f7513.
+    /// When the credit was given, in Unix seconds; null if its node did not record that.
     pub created_at: Option<u64>,
     /// The hash that identifies the counter on all nodes.
     pub key: String,

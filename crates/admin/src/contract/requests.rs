@@ -80,7 +80,7 @@ const TAIL_REQUEST: JsonShape = Named(
         optional(
             "scheme",
             Text,
-            "`http`, `https`, or the protocol of a stream. Nodes of build 6f5f7513 omit the members from here to `tries`.",
+            "`http`, `https`, or the protocol of a stream. Older nodes may omit the members from here to `tries`.",
         ),
         optional("port", Integer, "The port in the `Host` header, or else that of the listener."),
         optional(
