@@ -111,7 +111,7 @@ fn a_report_has_the_units_and_refusals_of_each_consumer_also_after_its_deletion(
 
 #[test]
 fn a_day_whose_only_file_is_damaged_is_not_final_until_the_file_is_restored() {
-    let mut node = Node::new([("database", "off")]);
+    let mut node = Node::new([("database", "embedded")]);
     let day = u32::try_from(node.clock.now().as_secs() / 86_400).unwrap() - 2;
     let head = PartHead {
         day,
