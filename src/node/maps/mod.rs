@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
+use tidegate_base::problem_codes;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::view::Cluster;
@@ -49,14 +50,14 @@ impl SharedMaps {
             let copies = Vec::from_iter(copies.into_iter().flatten()).join(", ");
 
             if copies.is_empty() {
-                problems.clear("damaged_file");
+                problems.clear(problem_codes::DAMAGED_FILE);
                 select_all(self.0.iter().map(|map| Box::pin(map.file().copied.notified()))).await;
             } else {
                 let sentence = format!(
                     "this node has replaced a damaged file, and may lack entries that no peer had: check and delete \
                      {copies} in its prefix"
                 );
-                problems.set("damaged_file", sentence);
+                problems.set(problem_codes::DAMAGED_FILE, sentence);
                 sleep(COPY_CHECK_INTERVAL).await;
             }
         }

@@ -9,6 +9,7 @@ use futures_util::future::OptionFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
 use tidegate_base::pace;
+use tidegate_base::problem_codes;
 use tidegate_base::version::split_build;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
@@ -74,9 +75,9 @@ pub(crate) fn problems(handles: &AdminHandles, view: &ClusterView) -> Vec<(&'sta
         )),
     };
     let outage = "the node cannot use its database, and serves the configuration that it has: its log names the cause";
-    let outage = (!handles.ledger.reachable()).then(|| ("database_unreachable", outage.to_owned()));
-    let dead = sentence.map(|sentence| ("nodes_dead", sentence));
-    let missing = missing_plugins(handles, view).map(|sentence| ("plugin_missing", sentence));
+    let outage = (!handles.ledger.reachable()).then(|| (problem_codes::DATABASE_UNREACHABLE, outage.to_owned()));
+    let dead = sentence.map(|sentence| (problem_codes::NODES_DEAD, sentence));
+    let missing = missing_plugins(handles, view).map(|sentence| (problem_codes::PLUGIN_MISSING, sentence));
     dead.into_iter().chain(outage).chain(missing).chain(handles.ledger.problems().list()).collect()
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
+use tidegate_base::problem_codes;
 use tidegate_cluster::core::view::MemberState;
 use tidegate_cluster::core::weights_entity;
 use tidegate_entity::Kind;
@@ -80,7 +81,8 @@ pub(crate) async fn after_write(handles: &AdminHandles, reply: Reply, began_s: i
         .map(|it| (it.family, Window::at(it.period, began_s.unsigned_abs())));
     let lost = windows.filter(|(family, window)| is_lost(*family, *window)).map(|(_, window)| window.period);
     // A node that has stopped regularly has given its rights to a peer.
-    let is_missing = view.nodes.len() == 1 || ledger.problems().list().iter().any(|it| it.0 == "strict_rights_missing");
+    let is_missing =
+        view.nodes.len() == 1 || ledger.problems().list().iter().any(|it| it.0 == problem_codes::STRICT_RIGHTS_MISSING);
     if let Some(period) = lost.max_by_key(|period| period.length_s()).filter(|_| is_missing) {
         let text = format!(
             "this node has no rights of the strict limit per {period} until the window ends, because an earlier process \

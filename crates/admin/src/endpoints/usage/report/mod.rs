@@ -13,6 +13,7 @@ use http::StatusCode;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName, HeaderValue};
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::order::Order;
+use tidegate_base::problem_codes;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_limits::meter::entry::DAY_S;
 use tidegate_limits::metering::report::{ReportQuery, UsageGroup, UsagePeriod};
@@ -212,7 +213,8 @@ impl MissingProcess {
 
 /// Whether the node looks for its first peer. Without a database, it cannot know what the others have recorded.
 fn may_lack_peers(handles: &AdminHandles) -> bool {
-    let is_cut_off = || handles.ledger.problems().list().iter().any(|(code, _)| *code == "seeds_unreachable");
+    let is_cut_off =
+        || handles.ledger.problems().list().iter().any(|(code, _)| *code == problem_codes::SEEDS_UNREACHABLE);
     handles.ledger.store().usage_table().is_none()
         && handles.cluster.view().nodes.len() == 1
         && (!handles.is_proxy_open.load(Ordering::Relaxed) || is_cut_off())
