@@ -26,7 +26,8 @@ const TABLE: &[Row] = &[
     (&["tidegate.redb"], scenes::change_of_entities),
     (&["leases", "rollouts.json", "strict.json"], scenes::strict_limit_and_rollout),
     (&["postgres.snapshot", "replaced-*.yml"], scenes::move_to_older_database),
-    (&["acme.json", "admitted", "cluster_id", "peers.json"], scenes::joining),
+    (&["acme.json"], scenes::certificates_of_a_peer),
+    (&["admitted", "cluster_id", "peers.json"], scenes::joining),
     (&["revocation-lists/*.crl"], |disk| scenes::next_revocation_list(disk, "1 hour ago")),
     (&["revocation-lists/*.older.crl"], |disk| scenes::next_revocation_list(disk, "3 hours ago")),
     (&["revocation-lists/*.partial.crl"], |disk| scenes::next_revocation_list(disk, "2 hours")),
@@ -88,7 +89,7 @@ fn each_file_is_named_and_kept_on_a_hanging_disk() {
 /// The kernel's own fault: the prefix is a small tmpfs in a mount namespace of the node.
 #[test]
 fn a_volume_that_fills_up_is_a_problem_until_it_has_space() {
-    let mut node = Node::new([("database", "off")]);
+    let mut node = scenes::without_database();
     let mount = format!("mount -t tmpfs -o size=1m tmpfs {:?}", node.prefix());
     if !Command::new("unshare").args(["-Urm", "sh", "-c", &mount]).status().is_ok_and(|status| status.success()) {
         return skip::without_root();

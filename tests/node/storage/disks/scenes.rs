@@ -17,7 +17,8 @@ use crate::rollouts;
 use crate::scenario::client::{Client, Response};
 use crate::storage::disks::faulty_disk::{Fault, FaultyDisk, wait, wait_for_file};
 
-/// Creates an authority, a client certificate that names the CRL `$1`, that CRL, and the next one with the date `$2`.
+/// Creates an authority, a client certificate that names the CRL `$1`, that CRL, and the next one with the date `$2`,
+/// which revokes another certificate.
 const CREATE_LISTS: &str = r#"
 new="-x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 openssl req $new -subj /CN=Clients -keyout ca.key -out ca.pem
@@ -26,7 +27,9 @@ openssl req $new -subj /CN=ann -CA ca.pem -CAkey ca.key -keyout - \
 printf '[ca]\ndefault_ca=own\n[own]\ndatabase=index\ncertificate=ca.pem\nprivate_key=ca.key\ndefault_md=sha256\n' > ca.cnf
 touch index
 list() { openssl ca -config ca.cnf -gencrl -crldays 1 -crl_lastupdate $(date -u -d "$1" +%Y%m%d%H%M%SZ) -out $2; }
-list '2 hours ago' list.pem; list "$2" next.pem
+list '2 hours ago' list.pem
+printf 'R\t491231000000Z\t200101000000Z\t01\tunknown\t/CN=bob\n' > index
+list "$2" next.pem
 "#;
 
 pub fn traffic(disk: &mut FaultyDisk<'_>) {
@@ -39,7 +42,7 @@ pub fn traffic(disk: &mut FaultyDisk<'_>) {
         node.admin("POST", &format!("/consumers/{consumer}/usage/credit"), &json!({"amount": 3})).unwrap();
         cookie
     };
-    let mut node = disk.attach(Node::new([("database", "off")])).into_ready();
+    let mut node = started(disk.attach(without_database()));
     let before = visit(&node, "ann");
     disk.wait_for_files(&mut node);
 
@@ -49,7 +52,7 @@ pub fn traffic(disk: &mut FaultyDisk<'_>) {
     let live = log_in(&node, "ann");
     disk.expect_problems_until_repair(&mut node);
 
-    node.restart_with("database", "off");
+    node.restart_with("declarative_config_string", &shop(&provider, "bob").to_string());
     let status = |cookie: String| send(&node, "GET", "/shop", ("Cookie", &cookie)).status;
     assert_eq!([before, during, live].map(status), [401, 401, 200]);
     for consumer in ["ann", "bob"] {
@@ -60,7 +63,7 @@ pub fn traffic(disk: &mut FaultyDisk<'_>) {
 
 pub fn unsaved_logout(disk: &mut FaultyDisk<'_>) {
     let provider = serving(|| json!({"issuer": "provider"}).to_string());
-    let mut node = disk.attach(Node::new([("database", "off")])).into_ready();
+    let mut node = started(disk.attach(without_database()));
     node.admin_ok("POST", "/config", &shop(&provider, "issuer"));
     let obstacle = node.prefix().join("sessions.new");
     fs::create_dir(&obstacle).unwrap();
@@ -75,7 +78,7 @@ pub fn unsaved_logout(disk: &mut FaultyDisk<'_>) {
 }
 
 pub fn change_of_entities(disk: &mut FaultyDisk<'_>) {
-    let mut node = disk.attach(Node::new([("database", "embedded")])).into_ready();
+    let mut node = started(disk.attach(Node::new([("database", "embedded")])));
     node.admin_ok("PUT", "/consumers/before", &json!({}));
 
     disk.fail(&node);
@@ -87,12 +90,12 @@ pub fn change_of_entities(disk: &mut FaultyDisk<'_>) {
     disk.expect_recovery(&mut node);
 
     node.kill();
-    node.into_ready().admin_ok("GET", "/consumers/before", &Value::Null);
+    started(node).admin_ok("GET", "/consumers/before", &Value::Null);
 }
 
 pub fn strict_limit_and_rollout(disk: &mut FaultyDisk<'_>) {
     let backend = Backend::responding_ok();
-    let mut node = disk.attach(Node::new([("database", "embedded")])).into_ready();
+    let mut node = started(disk.attach(Node::new([("database", "embedded")])));
     let limit =
         json!({"year": 100, "policy": "cluster", "guarantee": "strict", "limit_by": "header", "header_name": "X-Who"});
     add_route(&node, "shop", &backend.url(), &[("rate-limiting", limit)]);
@@ -110,7 +113,7 @@ pub fn strict_limit_and_rollout(disk: &mut FaultyDisk<'_>) {
 pub fn move_to_older_database(disk: &mut FaultyDisk<'_>) {
     let newer = Server::shared().create_database();
     let older = Server::shared().create_database();
-    let mut node = disk.attach(Node::new(settings_of(&newer))).into_ready();
+    let mut node = started(disk.attach(Node::new(settings_of(&newer))));
     node.admin_ok("PUT", "/consumers/ann", &json!({}));
     node.stop(START_LIMIT);
 
@@ -118,10 +121,10 @@ pub fn move_to_older_database(disk: &mut FaultyDisk<'_>) {
     for (name, value) in settings_of(&older) {
         node.change_setting(&name, &value);
     }
-    disk.expect_problems_until_repair(&mut node.into_ready());
+    disk.expect_problems_until_repair(&mut started(node));
 }
 
-pub fn joining(disk: &mut FaultyDisk<'_>) {
+pub fn certificates_of_a_peer(disk: &mut FaultyDisk<'_>) {
     let authority = format!("https://{}/dir", free_address());
     let acme = json!({"api_uri": authority, "account_email": "ops@example.test", "domains": ["valid.test"]});
     let file = json!({"_format_version": "3.0", "plugins": [{"name": "acme", "config": acme}]}).to_string();
@@ -130,11 +133,20 @@ pub fn joining(disk: &mut FaultyDisk<'_>) {
 
     let seed = fleet.nodes.remove(0);
     fs::write(seed.prefix().join("acme.json"), include_str!("../../../releases/acme-1.json")).unwrap();
-    let seed = seed.into_ready();
+    let _seed = started(seed);
+
+    let node = disk.attach(fleet.nodes.remove(0));
+    fs::write(node.prefix().join("acme.json"), "{}").unwrap();
+    disk.fail(&node);
+    disk.expect_problems_until_repair(&mut started(node));
+}
+
+pub fn joining(disk: &mut FaultyDisk<'_>) {
+    let mut fleet = Fleet::new(2, |_| vec![("database".to_owned(), "embedded".to_owned())]);
+    let seed = started(fleet.nodes.remove(0));
 
     let node = disk.attach(fleet.nodes.remove(0));
     let earlier_files = [
-        ("acme.json", json!({}).to_string()),
         ("admitted", Uuid::new_v4().to_string()),
         ("cluster_id", Uuid::now_v7().to_string()),
         ("peers.json", json!({"seeds": [], "peers": []}).to_string()),
@@ -144,7 +156,7 @@ pub fn joining(disk: &mut FaultyDisk<'_>) {
     }
 
     disk.fail(&node);
-    let mut node = started_slowly(node);
+    let mut node = started(node);
     disk.expect_problems_until_repair(&mut node);
     let cluster_id = |node: &Node| fs::read_to_string(node.prefix().join("cluster_id")).unwrap();
     assert_eq!(cluster_id(&node), cluster_id(&seed));
@@ -160,7 +172,7 @@ pub fn next_revocation_list(disk: &mut FaultyDisk<'_>, date: &str) {
     let created = Command::new("sh").args(arguments).current_dir(folder.path()).output().unwrap();
     assert!(created.status.success(), "{created:?}");
 
-    let mut node = disk.attach(Node::new([("database", "embedded")])).into_ready();
+    let mut node = started(disk.attach(Node::new([("database", "embedded")])));
     let authority =
         node.admin_ok("POST", "/ca_certificates", &json!({"cert": fs::read_to_string(path("ca.pem")).unwrap()}));
     let config = json!({"ca_certificates": [authority["id"]], "skip_consumer_lookup": true, "cert_cache_ttl": 1});
@@ -177,13 +189,13 @@ pub fn next_revocation_list(disk: &mut FaultyDisk<'_>, date: &str) {
 }
 
 pub fn commands(disk: &mut FaultyDisk<'_>) {
-    let node = disk.attach(Node::new([("database", "off")]));
+    let node = disk.attach(without_database());
     let pid_file = node.prefix().join("pids/tidegate.pid");
     fs::create_dir(node.prefix().join("pids")).unwrap();
     fs::write(&pid_file, "").unwrap();
 
     disk.fail(&node);
-    let mut node = started_slowly(node);
+    let mut node = started(node);
     disk.expect_problems_until_repair(&mut node);
 
     assert_eq!(fs::read_to_string(pid_file).unwrap(), format!("{}\n", node.pid()));
@@ -192,7 +204,7 @@ pub fn commands(disk: &mut FaultyDisk<'_>) {
 }
 
 pub fn next_incarnation(disk: &mut FaultyDisk<'_>) {
-    let mut node = disk.attach(Node::new([("database", "off")]));
+    let mut node = disk.attach(without_database());
     fs::write(node.prefix().join("incarnation"), "1\n").unwrap();
 
     disk.fail(&node);
@@ -202,7 +214,7 @@ pub fn next_incarnation(disk: &mut FaultyDisk<'_>) {
         disk.repair();
         node.wait_ready(START_LIMIT);
     } else {
-        disk.expect_problems_until_repair(&mut node.into_ready());
+        disk.expect_problems_until_repair(&mut started(node));
     }
 }
 
@@ -217,6 +229,11 @@ pub fn first_start(disk: &mut FaultyDisk<'_>) {
     disk.fail(&node);
     node.start();
     disk.expect_failed_start(&mut node);
+}
+
+pub fn without_database() -> Node {
+    let file = json!({"_format_version": "3.0", "consumers": [{"username": "nobody"}]}).to_string();
+    Node::new([("database", "off"), ("declarative_config_string", &file)])
 }
 
 /// Returns a configuration in which requests to `/shop` use a key, get a session, and are counted and metered.
@@ -253,8 +270,8 @@ fn send(node: &Node, method: &str, path: &str, (name, value): (&str, &str)) -> R
     Client::new(node.proxy, false).request(method, path, &headers, b"", START_LIMIT).unwrap()
 }
 
-/// As `Node::into_ready`, with few requests, for a start that waits for the disk.
-fn started_slowly(mut node: Node) -> Node {
+/// As `Node::into_ready`, with fewer requests, because many nodes start at once.
+fn started(mut node: Node) -> Node {
     node.start();
     let is_ready = |node: &Node| node.get(node.status, "/status/ready").is_ok_and(|response| response.status == 200);
     wait(&mut node, "the node is not ready", is_ready);
