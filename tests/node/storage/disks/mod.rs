@@ -77,6 +77,7 @@ fn each_file_is_named_and_kept_on_a_full_disk() {
 }
 
 #[test]
+#[ignore = "starts many nodes, and a full disk fails the same writes"]
 fn each_file_is_named_and_kept_on_a_read_only_disk() {
     check(Fault::ReadOnly);
 }
