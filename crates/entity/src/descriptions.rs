@@ -9,6 +9,7 @@
 //!
 //! [http-log] Sentence about the kind or plugin.
 //! dotted.path: Sentence about a field.
+//! other.path: ! Sentence about a field that has no effect.
 //! queue = @queue
 //! ```
 //!
@@ -26,6 +27,9 @@ static KINDS: LazyLock<Descriptions> = LazyLock::new(|| {
     Descriptions::parse(&[include_str!("kinds/descriptions.txt"), include_str!("kinds/credentials/descriptions.txt")])
 });
 
+/// Precedes the sentence of a field that exists only because Kong has it.
+const NO_EFFECT: &str = "! ";
+
 /// The sentences of a set of files.
 #[derive(Debug, Default)]
 pub struct Descriptions {
@@ -39,6 +43,11 @@ pub struct Descriptions {
 /// sentence about the kind itself.
 pub fn of_kind(kind_name: &str, path: &str) -> Option<&'static str> {
     KINDS.find(kind_name, path)
+}
+
+/// Whether the field at the dotted `path` of a kind changes anything.
+pub fn has_effect_in_kind(kind_name: &str, path: &str) -> bool {
+    KINDS.has_effect(kind_name, path)
 }
 
 /// Returns `fields` and all fields inside of them with their dotted paths, each before its members.
@@ -73,6 +82,15 @@ impl Descriptions {
 
     /// Returns the sentence for a path in the section of a kind or plugin.
     pub fn find(&self, name: &str, path: &str) -> Option<&'static str> {
+        Some(self.marked_sentence(name, path)?.trim_start_matches(NO_EFFECT))
+    }
+
+    /// Whether the field at a path changes anything.
+    pub fn has_effect(&self, name: &str, path: &str) -> bool {
+        !self.marked_sentence(name, path).is_some_and(|sentence| sentence.starts_with(NO_EFFECT))
+    }
+
+    fn marked_sentence(&self, name: &str, path: &str) -> Option<&'static str> {
         self.sections.get(name)?.iter().find(|(other, _)| other == path).map(|(_, sentence)| *sentence)
     }
 
@@ -90,6 +108,7 @@ impl Descriptions {
                     Some(count) => *count += 1,
                     None => problems.push(format!("[{name}] {path}: is not declared")),
                 }
+                let sentence = sentence.trim_start_matches(NO_EFFECT);
                 if !sentence.starts_with(|first: char| first.is_uppercase() || first == '`')
                     || !sentence.ends_with('.')
                     || sentence.contains(". ")

@@ -29,6 +29,11 @@ pub fn of_plugin(plugin_name: &str, path: &str) -> Option<&'static str> {
     }
 }
 
+/// Whether the field at the dotted `path` in the `config` of a plugin changes anything.
+pub fn has_effect_in_plugin(plugin_name: &str, path: &str) -> bool {
+    registry::named(plugin_name).is_some() || DESCRIPTIONS.has_effect(plugin_name, path)
+}
+
 #[cfg(test)]
 mod tests {
     use tidegate_entity::descriptions::nested_fields;
@@ -44,6 +49,13 @@ mod tests {
         });
         let problems = DESCRIPTIONS.problems(declared);
         assert!(problems.is_empty(), "mend descriptions.txt in the folder of the plugin: {problems:#?}");
+    }
+
+    #[test]
+    fn the_mark_of_a_field_without_effect_is_not_part_of_its_sentence() {
+        assert!(has_effect_in_plugin("rate-limiting", "minute"));
+        assert!(!has_effect_in_plugin("rate-limiting", "fault_tolerant"));
+        assert!(of_plugin("rate-limiting", "fault_tolerant").is_some_and(|text| text.starts_with("Has no effect")));
     }
 
     #[test]

@@ -16,11 +16,8 @@ use rustix::process::geteuid;
 const FILES_MAX: usize = 1_000;
 const ROOT: u32 = 0;
 
-/// Adds the cause and the way out to an error, if access was denied and a file in `prefix` belongs to another user.
+/// Adds the cause and the way out to an error, if a file in `prefix` belongs to another user and denies access.
 pub(crate) fn explain(prefix: &Path, error: String) -> String {
-    if !error.to_ascii_lowercase().contains("permission denied") {
-        return error;
-    }
     let is_named = |path: &&PathBuf| error.contains(&*path.to_string_lossy());
     let is_about_prefix = error.contains(&*prefix.to_string_lossy());
     let unwritable = if is_about_prefix { foreign_files(prefix, Access::WRITE_OK) } else { Vec::new() };

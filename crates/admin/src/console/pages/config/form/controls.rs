@@ -48,7 +48,7 @@ impl FormView<'_> {
         let fields = |members: &[&FormField]| {
             html! { @for member in members { (self.field(member, &joined(name, member.name))) } }
         };
-        let (effective, idle): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.has_effect());
+        let (effective, idle): (Vec<_>, Vec<_>) = members.into_iter().partition(|member| member.has_effect);
         html! {
             (fields(&effective))
             @if effective.is_empty() {

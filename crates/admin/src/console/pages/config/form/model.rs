@@ -3,11 +3,11 @@
 use serde_json::Value;
 use tidegate_entity::declare::rules::is_vault_reference;
 use tidegate_entity::declare::{Auto, Check, Field, FieldType, Literal, Variants};
-use tidegate_entity::descriptions::of_kind;
+use tidegate_entity::descriptions::{has_effect_in_kind, of_kind};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::credentials::keyauth_credential::HASH_KEY;
 use tidegate_entity::{Doc, Kind};
-use tidegate_plugins::descriptions::of_plugin;
+use tidegate_plugins::descriptions::{has_effect_in_plugin, of_plugin};
 
 use crate::secret_fields::is_secret;
 
@@ -38,6 +38,8 @@ pub(crate) struct FormField {
     pub name: &'static str,
     pub control: FormControl,
     pub description: Option<&'static str>,
+    /// False for a field that exists only because Kong has it.
+    pub has_effect: bool,
     pub deprecation: Option<&'static str>,
     /// Null if the field has no default.
     pub default: Value,
@@ -135,13 +137,6 @@ impl FormField {
         }
     }
 
-    /// Whether the field changes anything. Others only exist because Kong has them, and their sentences say so.
-    pub(crate) fn has_effect(&self) -> bool {
-        !self
-            .description
-            .is_some_and(|text| text.starts_with("Has no effect") || text.starts_with("Stored without effect"))
-    }
-
     /// Whether `value` is masked. A reference to a vault only names a secret.
     pub(crate) fn hides(&self, value: &Value) -> bool {
         matches!(self.control, FormControl::Secret { .. }) && !value.is_null() && !is_vault_reference(value)
@@ -160,8 +155,16 @@ impl FormField {
     }
 
     pub(crate) fn plain(name: &'static str, control: FormControl) -> Self {
-        let (description, deprecation) = (None, None);
-        Self { name, control, description, deprecation, default: Value::Null, is_required: false, is_generated: false }
+        Self {
+            name,
+            control,
+            description: None,
+            has_effect: true,
+            deprecation: None,
+            default: Value::Null,
+            is_required: false,
+            is_generated: false,
+        }
     }
 
     /// Returns the form of a declared field, or of the elements of the list or map, at the dotted `path`.
@@ -169,6 +172,10 @@ impl FormField {
         Self {
             name: field.name,
             control: control(field, owner, path),
+            has_effect: match owner {
+                Owner::Kind(kind) => has_effect_in_kind(kind.name, path),
+                Owner::Plugin(name) => has_effect_in_plugin(name, path),
+            },
             description: match owner {
                 Owner::Kind(kind) => of_kind(kind.name, path),
                 Owner::Plugin(plugin) => of_plugin(plugin, path),
