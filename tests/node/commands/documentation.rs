@@ -51,9 +51,14 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
 /// `mtls.md` need the files of OpenSSL. `tests/node/plugins` tests both.
 const PAGES_NOT_EXECUTED: &[&str] = &["docs/access/acme.md", "docs/access/mtls.md"];
 
-/// Programs that the test does not have, and their replacements. Both commands write a file in Kong's declarative
-/// format.
-const REPLACEMENTS: &[(&str, &str)] = &[("kong config db_export", "tidegate config init")];
+/// Parts of commands, and their replacements.
+const REPLACEMENTS: &[(&str, &str)] = &[
+    // Both commands write a file in Kong's declarative format.
+    ("kong config db_export", "tidegate config init"),
+    // Health checks connect to the private addresses of the examples.
+    ("=10.", "=127."),
+    ("/10.", "/127."),
+];
 
 /// Ports of the demo on a machine where all of them are free: proxy and Admin API of each region.
 const DEMO_PORTS: [u16; 6] = [8000, 8001, 8010, 8011, 8020, 8021];
@@ -70,7 +75,7 @@ struct PageRun {
 
 impl PageRun {
     fn start(page: &str) -> Self {
-        let settings = match page {
+        let mut settings = match page {
             "docs/operate/backup.md"
             | "docs/operate/postgres.md"
             | "docs/operate/upgrade.md"
@@ -81,6 +86,8 @@ impl PageRun {
             ],
             _ => Vec::new(),
         };
+        // No server answers, so the host names of the examples lead nowhere.
+        settings.push(("dns_resolver".to_owned(), free_address().to_string()));
         let folder = tempfile::tempdir().unwrap();
         // Makes curl fail on status 400 and above.
         std::fs::write(folder.path().join(".curlrc"), "fail-with-body\n").unwrap();
