@@ -96,7 +96,8 @@ impl Counts {
                 let added = slot.len() + if group_open { 0 } else { head };
                 if len + added > len_max && !part.is_empty() {
                     parts.push(Self { time_ms, complete_periods: 0, groups: std::mem::take(&mut part) });
-                    (len, group_open) = (HEADER_LEN_MAX, false);
+                    len = HEADER_LEN_MAX;
+                    group_open = false;
                 }
                 if !group_open {
                     part.push(SlotGroup { source: source.clone(), period, window, limit, slots: Vec::new() });

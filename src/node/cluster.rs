@@ -131,7 +131,9 @@ pub fn wait_for_configuration(
     let is_new = matches!(settings.database, Database::Embedded) && ledger.vector().counts.is_empty();
     let seeds = seeds(&settings.cluster, listen.port());
     let waits = is_new && !seeds.is_empty();
-    let (cluster, timeout, started) = (cluster.clone(), settings.cluster.join_timeout, std::time::Instant::now());
+    let cluster = cluster.clone();
+    let timeout = settings.cluster.join_timeout;
+    let started = std::time::Instant::now();
     waits.then_some(async move {
         admitted.cancelled().await;
         join::wait_for_configuration(&*cluster, &seeds, listen, timeout.saturating_sub(started.elapsed())).await;
@@ -168,7 +170,9 @@ pub fn load_identity(settings: &ClusterSettings) -> Result<Option<Identity>, Str
         return Ok(None);
     }
     if let (Some(cert), Some(key), Some(authority)) = (cert, cert_key, ca_cert) {
-        let (cert, key, authority) = (cert.clone(), key.clone(), authority.clone());
+        let cert = cert.clone();
+        let key = key.clone();
+        let authority = authority.clone();
         return Ok(Some(Identity::Files { cert, key, authority }));
     }
     let derive = |text: &String| ClusterSecret::derive(text).map_err(|error| error.to_string());
@@ -213,7 +217,8 @@ fn single_node(
 
 /// Removes expired counters at regular intervals.
 async fn expire_counters(counters: &Counters) {
-    let (mut ticks, mut cursor) = (tokio::time::interval(EXPIRE_INTERVAL), ScanCursor::default());
+    let mut ticks = tokio::time::interval(EXPIRE_INTERVAL);
+    let mut cursor = ScanCursor::default();
     loop {
         ticks.tick().await;
         counters.expire(&mut cursor, unix_ms(), EXPIRE_COUNTERS_MAX);

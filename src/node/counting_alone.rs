@@ -53,7 +53,8 @@ impl CountingAlone {
 
     /// Keeps the problem `counts_alone` up to date, until the ledger is closed.
     pub(crate) async fn run(self, ledger: &Ledger) {
-        let (mut revisions, mut searched) = (ledger.revisions(), None);
+        let mut revisions = ledger.revisions();
+        let mut searched = None;
         loop {
             let started = Instant::now();
             let changed = ledger.read(|catalog| {
@@ -76,7 +77,8 @@ impl CountingAlone {
         // This test spares most plugins the parsing.
         self.shared_values.iter().find(|value| plugin.contains(value))?;
         let doc = plugin.doc();
-        let (name, config) = (doc.get("name")?.as_str()?, doc.get("config")?);
+        let name = doc.get("name")?.as_str()?;
+        let config = doc.get("config")?;
         let shared_value = |field| Some((field, *self.shared_values.iter().find(|value| config[field] == **value)?));
         let (field, value) = SHARING_FIELDS.into_iter().find_map(shared_value)?;
         let is_enabled = doc.get("enabled").is_none_or(|enabled| *enabled != false);

@@ -60,7 +60,9 @@ impl DatabaseAccess {
         let spread = INFREQUENT_POLL / 2_000 * u32::try_from(uuid::Uuid::new_v4().as_u128() % 1_000).unwrap_or(0);
         let infrequent = configured.max(INFREQUENT_POLL + spread);
         let joined_at = Instant::now() + if has_seeds { JOIN_TIME } else { Duration::ZERO };
-        let (mut published, mut changes, mut database) = (None, self.cluster.member_changes(), self.ledger.database());
+        let mut published = None;
+        let mut changes = self.cluster.member_changes();
+        let mut database = self.ledger.database();
         loop {
             published = self.own_distance().map(|measured| database_distance::to_publish(published, measured));
             let is_first = published.is_none() && self.ledger.reachable();
@@ -69,7 +71,8 @@ impl DatabaseAccess {
                 self.cluster.publish(DISTANCE, value.unwrap_or_default());
             }
             let (me, keepers) = self.keepers(published);
-            let (is_keeper, has_joined) = (keepers.iter().any(|node| node.node_id == me), joined_at <= Instant::now());
+            let is_keeper = keepers.iter().any(|node| node.node_id == me);
+            let has_joined = joined_at <= Instant::now();
             self.ledger.store().keep_connections(is_keeper && has_joined);
             let interval = if is_keeper || !has_joined || published.is_none() { configured } else { infrequent };
             poll_interval.send_if_modified(|current| std::mem::replace(current, interval) != interval);
@@ -89,7 +92,9 @@ impl DatabaseAccess {
 
     /// Returns this node's id, and the nodes that keep connections. `own`: this node's distance.
     fn keepers(&self, own: Option<Duration>) -> (String, Vec<Candidate>) {
-        let (view, distances, now) = (self.cluster.view(), self.cluster.published(DISTANCE), Instant::now());
+        let view = self.cluster.view();
+        let distances = self.cluster.published(DISTANCE);
+        let now = Instant::now();
         let mut avoided = self.avoided.locked();
         avoided.retain(|_, (_, until)| now < *until);
         let candidate = |node: &Member| {

@@ -25,7 +25,8 @@ const CATCH_UP_MAX: Duration = Duration::from_secs(60);
 /// peers; see `CATCH_UP_MAX`.
 pub async fn wait_for_configuration(cluster: &dyn Cluster, seeds: &[String], listen: SocketAddr, timeout: Duration) {
     let started = Instant::now();
-    let (mut found, mut next_lookup) = (BTreeSet::new(), started);
+    let mut found = BTreeSet::new();
+    let mut next_lookup = started;
     let mut changes = cluster.view_changes();
     loop {
         if Instant::now() >= next_lookup {

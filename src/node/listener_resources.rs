@@ -42,8 +42,11 @@ pub struct ListenerResources {
 impl ListenerResources {
     /// Loads the certificates of TLS listeners and opens the access logs.
     pub fn open(settings: &Settings) -> Result<Self, String> {
-        let (logs, prefix) = (&settings.logs, settings.node.prefix.as_path());
-        let (proxy, admin, console) = (&settings.proxy, &settings.admin, &settings.console);
+        let logs = &settings.logs;
+        let prefix = settings.node.prefix.as_path();
+        let proxy = &settings.proxy;
+        let admin = &settings.admin;
+        let console = &settings.console;
         let log = |target: &LogTarget, format, lines_max| {
             AccessLog::open(target.clone(), format, lines_max).map_err(|error| error.to_string())
         };

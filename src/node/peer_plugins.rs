@@ -39,7 +39,8 @@ impl ConfigReview for PeerPlugins {
         if !installed::can_run(plugin) {
             return Vec::new();
         }
-        let (view, published) = (self.0.view(), self.0.published(plugin_lists::KEY));
+        let view = self.0.view();
+        let published = self.0.published(plugin_lists::KEY);
         let lacking = plugin_lists::some_nodes(&PeerPluginLists::new(&view, &published).lacking(plugin));
         Vec::from_iter(lacking.map(|nodes| {
             if registry::named(plugin).is_some() {

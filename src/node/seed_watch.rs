@@ -75,7 +75,9 @@ struct SeedContacts {
 impl SeedWatch {
     /// Returns `None` for a node without a mesh, and reports if such a node has other settings of a cluster.
     pub fn new(settings: &Settings, identity: Option<&Identity>, ledger: &Ledger) -> Result<Option<Self>, String> {
-        let (options, prefix, problems) = (&settings.cluster, settings.node.prefix.clone(), ledger.problems().clone());
+        let options = &settings.cluster;
+        let prefix = settings.node.prefix.clone();
+        let problems = ledger.problems().clone();
         let (Some(listen), Some(identity)) = (options.listen, identity) else {
             if let Some((code, sentence)) = options.isolation() {
                 problems.set(code, sentence);
@@ -129,8 +131,10 @@ impl SeedWatch {
     }
 
     async fn watch_until_first_peer(&self, cluster: &dyn Cluster, readiness: &Readiness, admitted: &CancellationToken) {
-        let (started, mut changes) = (Instant::now(), cluster.member_changes());
-        let (mut resolved, mut next_lookup) = (vec![Vec::new(); self.seeds.len()], started);
+        let started = Instant::now();
+        let mut changes = cluster.member_changes();
+        let mut resolved = vec![Vec::new(); self.seeds.len()];
+        let mut next_lookup = started;
         loop {
             if Instant::now() >= next_lookup {
                 let found = join_all(self.seeds.iter().map(|seed| look_up(vec![seed.clone()]))).await;
@@ -141,7 +145,8 @@ impl SeedWatch {
             }
             let now = Instant::now();
             // Read before the members: a connection removes the refusal of its address.
-            let (refusals, nodes) = (cluster.refusals(), cluster.view().nodes);
+            let refusals = cluster.refusals();
+            let nodes = cluster.view().nodes;
             let [me] = &nodes[..] else { return };
             let own_addresses = me.address.parse::<SocketAddr>().into_iter().chain([self.listen]).collect();
             let contacts = SeedContacts { resolved: resolved.clone(), own_addresses, refusals };

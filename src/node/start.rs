@@ -170,16 +170,20 @@ impl Node {
         let plugins = settings.node.enabled_plugins();
         let listener_resources = ListenerResources::open(&settings)?;
         let opened = stores::open(&settings, &plugins).await?;
-        let (ledger, live, traffic) =
-            (opened.ledger.clone(), Arc::new(LiveSnapshot::default()), Arc::new(Traffic::default()));
-        let (draining, supervisor) = (CancellationToken::new(), Supervisor::new(ledger.problems().clone()));
+        let ledger = opened.ledger.clone();
+        let live = Arc::new(LiveSnapshot::default());
+        let traffic = Arc::new(Traffic::default());
+        let draining = CancellationToken::new();
+        let supervisor = Supervisor::new(ledger.problems().clone());
         let mut counting = CounterOptions { capacity: settings.node.limit_counters_max, ..CounterOptions::default() };
         let identity = cluster::load_identity(&settings.cluster)?;
         if let Some(identity) = &identity {
             counting.key = cluster::counter_key(identity)?;
         }
         let loaded = load_counts(&settings.node.prefix, counting);
-        let (counters, calls, mut handlers) = (loaded.counters.clone(), CallTable::default(), Handlers::default());
+        let counters = loaded.counters.clone();
+        let calls = CallTable::default();
+        let mut handlers = Handlers::default();
         let probe_sharing = Arc::<ProbeSharing>::default();
         let queries = Arc::new(NodeQueries {
             node_id: node_id.clone(),
@@ -215,7 +219,8 @@ impl Node {
         let outbound = NodeOutbound::new(settings.proxy.upstream.trusted_certificates.clone());
         let entity_writer = LedgerEntityWriter::new(ledger.clone(), live.clone(), plugins.clone());
         let node = NodeIdentity { id: uuid_of_node(&node_id), hostname: hostname() };
-        let (exchange_metrics, response_cache) = (Arc::<ExchangeMetrics>::default(), Arc::<ResponseCache>::default());
+        let exchange_metrics = Arc::<ExchangeMetrics>::default();
+        let response_cache = Arc::<ResponseCache>::default();
 
         let prefix = settings.node.prefix.clone();
         let sessions = SessionMap::open(&settings, &cluster, &mut handlers, &supervisor);
@@ -274,7 +279,8 @@ impl Node {
         if let Some(seed_watch) = seed_watch {
             seed_watch.start(cluster.clone(), admin.readiness.clone(), admitted.clone(), &supervisor);
         }
-        let (unsupported, flavor) = (settings.node.unsupported_plugins, settings.node.router_flavor);
+        let unsupported = settings.node.unsupported_plugins;
+        let flavor = settings.node.router_flavor;
         let region = settings.node.region.as_str().into();
         let publisher = Publisher::new(ledger.clone(), live.clone(), tools, unsupported, flavor, region);
         let publisher = publisher.with_lua(lua).with_candidates(candidates);
@@ -337,7 +343,9 @@ impl Node {
         } else if opened.loaded {
             self.start_publisher();
         }
-        let (supervisor, ledger, cluster) = (&self.supervisor, &self.ledger, &self.cluster);
+        let supervisor = &self.supervisor;
+        let ledger = &self.ledger;
+        let cluster = &self.cluster;
         if let Some(local) = opened.local {
             let moved_from = if opened.loaded { None } else { local.load_foreign() };
             undone_changes::start(ledger, self.settings.node.prefix.clone(), moved_from, supervisor);
@@ -406,7 +414,9 @@ impl Node {
             .spawn_once("resets", self.supervisor.stopping().run_until_cancelled_owned(resets).map(drop).boxed());
         self.acme.prepare();
         let options = self.listener_resources.proxy_options(&self.settings)?;
-        let (live, counters, traffic) = (self.live.clone(), self.counters.clone(), self.traffic.clone());
+        let live = self.live.clone();
+        let counters = self.counters.clone();
+        let traffic = self.traffic.clone();
         self.proxy = Some(
             Proxy::start_with(
                 options,
@@ -455,7 +465,8 @@ impl Node {
         let limit = self.settings.node.drain.timeout;
         self.draining.cancel();
         tracing::info!(delay_s = delay.as_secs(), limit_s = limit.as_secs(), "draining");
-        let (admin, proxy) = (self.admin, self.proxy);
+        let admin = self.admin;
+        let proxy = self.proxy;
         let wind_down = async {
             tokio::time::sleep(delay).await;
             admin.drain(ADMIN_DRAIN_MAX.min(limit)).await;

@@ -50,7 +50,8 @@ pub struct ClusterSettings {
 impl ClusterSettings {
     pub fn read(reader: &mut SettingsReader, environment: &BTreeMap<String, String>) -> Self {
         let fly = |name: &str| environment.get(name).filter(|value| !value.is_empty());
-        let (secret, cert) = (reader.text("cluster_secret"), reader.text("cluster_cert").map(PathBuf::from));
+        let secret = reader.text("cluster_secret");
+        let cert = reader.text("cluster_cert").map(PathBuf::from);
         let configured = reader.parsed("cluster_listen", "off, or one IP:PORT", |text| match text {
             "off" => Some(None),
             _ => listen_address(text).map(Some),

@@ -47,7 +47,8 @@ fn split_comment(line: &str) -> (String, &str) {
     let mut result = String::with_capacity(line.len());
     let mut rest = line;
     while let Some(at) = rest.find('#') {
-        let (before, after) = (&rest[..at], &rest[at + 1..]);
+        let before = &rest[..at];
+        let after = &rest[at + 1..];
         let Some(before) = before.strip_suffix('\\') else {
             result.push_str(before);
             return (result, after);

@@ -179,7 +179,8 @@ fn split(text: &str) -> Result<UrlParts, String> {
         return Err(STRAY.to_owned());
     }
     let (hosts, ports): (Vec<_>, Vec<_>) = servers.split(',').map(host_and_port).unzip();
-    let (hosts, ports) = (hosts.join(","), ports.join(","));
+    let hosts = hosts.join(",");
+    let ports = ports.join(",");
     let mut parts = UrlParts::new();
     for (name, value) in
         [("user", user), ("password", password), ("host", &*hosts), ("port", &*ports), ("dbname", database)]

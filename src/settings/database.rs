@@ -70,7 +70,9 @@ impl Database {
 impl PostgresSettings {
     fn read(reader: &mut SettingsReader) -> Self {
         let text = |name| reader.text(name).unwrap_or_default();
-        let (host, user, database) = (text("pg_host"), text("pg_user"), text("pg_database"));
+        let host = text("pg_host");
+        let user = text("pg_user");
+        let database = text("pg_database");
         if let Some(Err(why)) = reader.text("pg_host").map(|host| ServerAddress::parse_list(&host, 1)) {
             reader.add_problem(format!("pg_host is not valid: {why}; a URL belongs into database_url"));
         }

@@ -270,7 +270,9 @@ impl Statement {
 
 /// Splits a part of nginx's configuration at the `;`, `{` and `}` outside of quotes, comments and `${variables}`.
 fn statements(text: &str) -> Vec<Statement> {
-    let (mut all, mut words, mut depth) = (Vec::new(), String::new(), 0_usize);
+    let mut all = Vec::new();
+    let mut words = String::new();
+    let mut depth = 0_usize;
     let mut closer = None;
     let mut finish = |words: &mut String, depth| {
         let (directive, value) = words.trim().split_once(char::is_whitespace).unwrap_or((words.trim(), ""));

@@ -225,7 +225,8 @@ fn history_limits(reader: &mut SettingsReader) -> HistoryLimits {
     // A node transfers at most 1 GB of entities to a peer.
     let in_range =
         |text: &str| usize::try_from(size(text)?).ok().filter(|bytes| (64 << 10..=512 << 20).contains(bytes));
-    let (days, default) = (reader.whole("history_retention_days", 1..=36_500), HistoryLimits::DEFAULT);
+    let days = reader.whole("history_retention_days", 1..=36_500);
+    let default = HistoryLimits::DEFAULT;
     let bytes = reader.parsed("history_max_size", "a size from 64k to 512m", in_range);
     HistoryLimits { days: days.map_or(default.days, |days| days as u32), bytes: bytes.unwrap_or(default.bytes) }
 }

@@ -47,7 +47,8 @@ fn words(text: &str) -> Option<Vec<String>> {
 
 /// Parses `gzip_proxied`. `off` overrides all other words.
 fn proxied(text: &str) -> Option<Vec<ProxiedCondition>> {
-    let (mut conditions, mut is_off) = (Vec::new(), false);
+    let mut conditions = Vec::new();
+    let mut is_off = false;
     for word in words(text)? {
         match word.as_str() {
             "off" => is_off = true,

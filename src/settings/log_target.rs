@@ -16,7 +16,8 @@ pub(super) fn read(reader: &mut SettingsReader, name: &str, prefix: &Path) -> (L
         reader.add_problem(format!("{name} has an invalid value: '{text}' ({why})"));
         (LogTarget::Off, Vec::new())
     });
-    let (mut format, has_format) = (None, ["proxy_access_log", "proxy_stream_access_log"].contains(&name));
+    let mut format = None;
+    let has_format = ["proxy_access_log", "proxy_stream_access_log"].contains(&name);
     for (at, word) in words.into_iter().enumerate().skip(1) {
         let instead = match word.split_once('=').map_or(word.as_str(), |(option, _)| option) {
             // Lines are always written in batches.

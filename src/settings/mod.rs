@@ -156,7 +156,8 @@ impl Settings {
     /// Returns what the Lua states of this process share. The first call creates it from these settings.
     pub(crate) fn install_lua_node(&self) -> Arc<LuaNode> {
         let mut options = self.lua_shared.clone();
-        (options.workers, options.configuration) = (self.node.workers, self.document.clone());
+        options.workers = self.node.workers;
+        options.configuration = self.document.clone();
         options.configuration["loaded_plugins"] = self.lua.loaded_plugins();
         LuaNode::install(&options)
     }

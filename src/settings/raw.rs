@@ -302,7 +302,8 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
 /// Returns the environment variables with UTF-8 values, and errors for variables with the prefix `TIDEGATE_` or `KONG_`
 /// that have others.
 pub fn environment() -> (BTreeMap<String, String>, Vec<String>) {
-    let (mut text, mut problems) = (BTreeMap::new(), Vec::new());
+    let mut text = BTreeMap::new();
+    let mut problems = Vec::new();
     for (name, value) in std::env::vars_os() {
         let Ok(name) = name.into_string() else { continue };
         match value.into_string() {

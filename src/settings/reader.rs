@@ -217,7 +217,9 @@ pub fn duration(text: &str) -> Option<Duration> {
         ("s", 1_000),
         ("ms", 1),
     ];
-    let (mut rest, mut units, mut total_ms) = (text, UNITS_MS.into_iter(), 0_u64);
+    let mut rest = text;
+    let mut units = UNITS_MS.into_iter();
+    let mut total_ms = 0_u64;
     loop {
         let (digits, after) = rest.split_at(rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len()));
         let (unit, after) = after.split_at(after.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(after.len()));

@@ -29,7 +29,8 @@ impl StreamPorts {
 
     fn route_notice(&self, route: &Doc) -> Option<&'static str> {
         let list = |field: &str| route.get(field).and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-        let (protocols, destinations) = (list("protocols"), list("destinations"));
+        let protocols = list("protocols");
+        let destinations = list("destinations");
         let serves = |(port, served): &(u16, &[&str])| {
             let has_port = |destination: &Value| destination["port"].is_null() || destination["port"] == *port;
             served.iter().any(|name| protocols.iter().any(|protocol| protocol == name))

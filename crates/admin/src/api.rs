@@ -183,7 +183,9 @@ impl AdminService for AdminApi {
         let reply = match &target {
             Target::Fixed(endpoint, keys) => {
                 let Self { node_info, handles, loader, .. } = self;
-                let (headers, raw_body, is_open) = (&head.headers, (media, body), self.auth.is_open());
+                let headers = &head.headers;
+                let raw_body = (media, body);
+                let is_open = self.auth.is_open();
                 endpoint
                     .respond(EndpointCall {
                         node_info,

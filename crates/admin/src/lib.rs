@@ -191,7 +191,8 @@ fn node_info(options: &AdminOptions) -> NodeInfo {
 
 /// Returns the console, which contains the Admin API, and the service of the status listener.
 fn services(options: &AdminOptions, handles: AdminHandles) -> (Arc<Console>, StatusApi) {
-    let (node_info, loader) = (Arc::new(node_info(options)), Arc::new(ConfigLoader::default()));
+    let node_info = Arc::new(node_info(options));
+    let loader = Arc::new(ConfigLoader::default());
     let api = AdminApi {
         node_info: node_info.clone(),
         handles: handles.clone(),

@@ -125,7 +125,8 @@ impl Templates {
 /// Replaces each `{{NAME}}` by the property, escaped for a JSON string. Values are not searched for further names.
 fn fill(template: &str, properties: &serde_json::Map<String, Value>, bytes_max: usize) -> Result<String, String> {
     let mut parts = template.split("{{");
-    let (mut filled, mut missing) = (parts.next().unwrap_or_default().to_owned(), BTreeSet::new());
+    let mut filled = parts.next().unwrap_or_default().to_owned();
+    let mut missing = BTreeSet::new();
     for part in parts {
         let Some((name, rest)) = part.split_once("}}").filter(|(name, _)| !name.contains('"')) else {
             filled.extend(["{{", part]);

@@ -127,7 +127,8 @@ struct WeightedTarget {
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    let (mut balanced, mut targets) = (Vec::<BalancedTarget>::new(), Vec::new());
+    let mut balanced = Vec::<BalancedTarget>::new();
+    let mut targets = Vec::new();
     for WeightedTarget { weight, target } in config.targets {
         let mut identity = xxhash32(target.identity().as_bytes());
         // Such as one model with several keys.

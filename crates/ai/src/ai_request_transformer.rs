@@ -46,8 +46,8 @@ struct RequestRewriting {
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let limit = BodyLimit::deserialize(build.config.get("max_request_body_size").unwrap_or_default());
-    let (rewriter, limit) =
-        (Rewriter::new(&build, "ai.ai-request-transformer")?, limit.map_err(|error| error.to_string())?);
+    let rewriter = Rewriter::new(&build, "ai.ai-request-transformer")?;
+    let limit = limit.map_err(|error| error.to_string())?;
     Ok(Box::new(RequestRewriting { rewriter, limit }))
 }
 

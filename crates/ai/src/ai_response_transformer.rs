@@ -74,7 +74,8 @@ impl Plugin for ResponseRewriting {
     }
 
     fn response(&self, exchange: &mut Exchange<'_>) -> Step {
-        let (format, has_instructions) = (ClientFormat::OpenAi.or_detected(exchange), self.has_instructions);
+        let format = ClientFormat::OpenAi.or_detected(exchange);
+        let has_instructions = self.has_instructions;
         let of_model = exchange.extensions.remove::<ReadAnswer>().map(|answer| answer.0);
         let body = of_model.or(exchange.extensions.find::<BufferedResponse>().map(|response| response.body.clone()));
         let (Some(body), Some(ResponseInPhase(head))) =
@@ -82,7 +83,8 @@ impl Plugin for ResponseRewriting {
         else {
             return Step::Continue;
         };
-        let (status, coding) = (head.status, ContentCoding::of(head.headers.get_all(CONTENT_ENCODING).iter()));
+        let status = head.status;
+        let coding = ContentCoding::of(head.headers.get_all(CONTENT_ENCODING).iter());
         for name in [CONTENT_ENCODING, CONTENT_LENGTH, ETAG] {
             head.headers.remove(name);
         }

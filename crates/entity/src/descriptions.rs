@@ -62,7 +62,8 @@ pub fn nested_fields(fields: &'static [Field]) -> Vec<(String, &'static Field)> 
 impl Descriptions {
     /// Reads files in their order. `problems` reports the lines that are skipped because they do not have the format.
     pub fn parse(files: &[&'static str]) -> Self {
-        let (mut parsed, mut section) = (Self::default(), "");
+        let mut parsed = Self::default();
+        let mut section = "";
         let lines = files.iter().flat_map(|file| file.lines());
         for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
             let entries = match line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {

@@ -40,7 +40,8 @@ impl BodyFilter for LuaFilter {
             FilterState::Running => {}
             FilterState::BrokenOff | FilterState::Ended => return,
         }
-        (chunk.data, chunk.is_last) = (data.to_vec(), is_last);
+        chunk.data = data.to_vec();
+        chunk.is_last = is_last;
         let phase = LuaPhase::BodyFilter(chunk);
         if !run(&mut exchange.exchange(), phase) {
             *state = FilterState::BrokenOff;

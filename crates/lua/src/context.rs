@@ -164,7 +164,8 @@ impl LuaContext {
 
     /// Returns the table of `values` if it exists, with the state that must outlive it.
     pub(super) fn existing_values(&self) -> Option<(Lua, Table)> {
-        let (key, lua) = (self.0.values.get()?, self.0.state.get()?.0.try_upgrade()?);
+        let key = self.0.values.get()?;
+        let lua = self.0.state.get()?.0.try_upgrade()?;
         let table = lua.registry_value(key).ok()?;
         Some((lua, table))
     }
@@ -175,7 +176,8 @@ impl LuaContext {
 
     /// Drops the changes of these headers that were made for a response that does not exist yet.
     pub(super) fn forget_response_headers<'n>(&self, names: impl Iterator<Item = &'n http::HeaderName>) {
-        let (mut edits, mut kept) = (self.0.response_headers.borrow_mut(), HeaderMap::new());
+        let mut edits = self.0.response_headers.borrow_mut();
+        let mut kept = HeaderMap::new();
         std::mem::take(&mut *edits).apply(&mut kept);
         names.for_each(|name| drop(kept.remove(name)));
         kept.keys().for_each(|name| edits.remove(name));

@@ -32,7 +32,8 @@ pub struct LuaOptions {
 impl LuaOptions {
     /// Returns the templates of the setting, of the variable `LUA_PATH` and of the standard places, each once.
     pub fn search_path(&self) -> String {
-        let (from_environment, mut templates) = (std::env::var("LUA_PATH").unwrap_or_default(), Vec::new());
+        let from_environment = std::env::var("LUA_PATH").unwrap_or_default();
+        let mut templates = Vec::new();
         let paths = [self.package_path.as_str(), &from_environment, STANDARD_PATH];
         for template in paths.iter().flat_map(|path| path.split(';')).map(str::trim) {
             if !template.is_empty() && !templates.contains(&template) {

@@ -114,11 +114,14 @@ impl StoredExchange {
         use tidegate_core::http1::target::RequestTarget;
         use tidegate_limits::counter::CounterOptions;
 
-        let ((head, body), mut request) = (request.into_parts(), RequestHead::default());
+        let (head, body) = request.into_parts();
+        let mut request = RequestHead::default();
         let stated = || head.headers.get(http::header::HOST)?.to_str().ok()?.parse().ok();
         let authority: Option<http::uri::Authority> = head.uri.authority().cloned().or_else(stated);
         request.target = RequestTarget::parse(head.uri.path_and_query()?.to_string().into())?;
-        (request.method, request.version, request.headers) = (head.method, head.version, head.headers);
+        request.method = head.method;
+        request.version = head.version;
+        request.headers = head.headers;
         Some(Self {
             path: request.target.path().to_vec(),
             request,

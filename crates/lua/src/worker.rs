@@ -114,7 +114,8 @@ impl Worker {
     }
 
     fn reset(&self, exhausted: OwnedState) -> Result<Lua, String> {
-        let (options, tools) = (Arc::clone(&exhausted.data.options), Rc::clone(&exhausted.data.tools.borrow()));
+        let options = Arc::clone(&exhausted.data.options);
+        let tools = Rc::clone(&exhausted.data.tools.borrow());
         exhausted.data.retire(&exhausted.lua);
         self.retired.replace(Some((exhausted, Instant::now())));
         self.close_retired();

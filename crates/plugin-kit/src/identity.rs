@@ -80,7 +80,8 @@ pub fn accept_token(exchange: &mut Exchange<'_>, token: Box<[u8]>) {
 /// Removes the identity headers that the client sent, also those with `_` in place of `-`. Values that plugins have set
 /// remain. Every path on which an authentication plugin lets a request pass must call this function.
 pub fn remove_forged_headers(exchange: &mut Exchange<'_>) {
-    let (received, edits) = (exchange.request.fields(), &mut exchange.request_edits.headers);
+    let received = exchange.request.fields();
+    let edits = &mut exchange.request_edits.headers;
     let forged = received.lines().filter(|line| line.begins_with("x") && is_identity_header(line.name));
     for name in forged.filter_map(|line| HeaderName::from_bytes(line.name).ok()) {
         remove_received(edits, &name);

@@ -19,7 +19,9 @@ static ABSENT: OnceLock<Vec<String>> = OnceLock::new();
 pub fn load(enabled: &[&str], tools: &Tools) -> Result<(), Vec<String>> {
     registry::set_once(|| {
         let search_path = options::current().search_path();
-        let (mut plugins, mut absent, mut problems) = (Vec::new(), Vec::new(), Vec::new());
+        let mut plugins = Vec::new();
+        let mut absent = Vec::new();
+        let mut problems = Vec::new();
         for name in enabled.iter().copied() {
             let loaded = if has_handler(name, &search_path) { custom::load(name, tools) } else { Ok(None) };
             match loaded {

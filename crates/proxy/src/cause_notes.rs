@@ -68,7 +68,8 @@ impl CauseNotes {
     pub(crate) fn failed(&self, reason: &str, now: Instant) {
         self.response.set(None);
         if let Some((address, began)) = self.current.take() {
-            let (outcome, duration_ms) = (shorten(reason).into(), span_ms(began, now));
+            let outcome = shorten(reason).into();
+            let duration_ms = span_ms(began, now);
             self.add_try(ShownTry { address, status: None, outcome, duration_ms });
         }
     }

@@ -10,7 +10,8 @@ pub(super) fn start(live: &Arc<LiveSnapshot>) {
     if registry::all().is_empty() {
         return;
     }
-    let (mut publications, live) = (live.publications(), Arc::clone(live));
+    let mut publications = live.publications();
+    let live = Arc::clone(live);
     custom::start_worker(move || live.load()?.custom_instances.clone());
     tokio::task::spawn_local(async move {
         while publications.changed().await.is_ok() {

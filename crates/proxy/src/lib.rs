@@ -155,7 +155,8 @@ impl Proxy {
             shared,
             shutdown: shutdown_receiver,
         };
-        let (names, live) = (arguments.names.clone(), arguments.live.clone());
+        let names = arguments.names.clone();
+        let live = arguments.live.clone();
         let monitor =
             monitor::start(&arguments.options.upstream, names, live, probe_sharing, arguments.shutdown.clone())?;
         let started =

@@ -49,7 +49,8 @@ pub(crate) fn certificate(
         Ok(parsed) => parsed,
         Err(reason) => return (None, Some(reason)),
     };
-    let (entity, secrets) = (Arc::clone(entity), Arc::clone(&tools.secrets));
+    let entity = Arc::clone(entity);
+    let secrets = Arc::clone(&tools.secrets);
     let parse_again = move || Some(parse(&read(&entity, &secrets).ok()?).ok()?.0);
     (Some(StoredCertificate::new(&parsed, parse_again, cache)), problem)
 }

@@ -163,7 +163,8 @@ fn compile_rule(mut route: Route, flavor: RouterFlavor) -> Result<CompiledRule, 
         with_expressions.then(|| (route.protocols.clone(), route.sources.clone(), route.destinations.clone()));
     let mut rule = compile(&rule(route)).map_err(|error| error.reason)?;
     if let Some((protocols, sources, destinations)) = conditions {
-        let (sources, destinations) = (sources.unwrap_or_default(), destinations.unwrap_or_default());
+        let sources = sources.unwrap_or_default();
+        let destinations = destinations.unwrap_or_default();
         expression::compile::restrict(&mut rule, &protocols, &sources, &destinations);
     }
     Ok(rule)
@@ -309,7 +310,8 @@ fn build(
         PluginCode::Bundled(build_instance) => build_instance(build),
         PluginCode::Custom(custom) => {
             if let Err(violations) = recheck(entity, &Plugins::new([declaration])) {
-                let (name, reason) = (declaration.name, violations.message());
+                let name = declaration.name;
+                let reason = violations.message();
                 tracing::warn!(plugin = %plugin.id, "the config does not fit the schema of '{name}', update it: {reason}");
             }
             let doc = entity.doc();

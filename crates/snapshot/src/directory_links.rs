@@ -94,7 +94,8 @@ pub(crate) fn update_credentials(
     }
     for compiled in changed.into_iter().filter_map(|id| credentials.get(id)) {
         pace::yield_point();
-        let (id, data) = (compiled.id, &compiled.data);
+        let id = compiled.id;
+        let data = &compiled.data;
         let Some(consumer) = directory.consumers.get(&data.consumer) else {
             index.remove_if(&data.lookup_key, |credential| credential.reference.id == id);
             directory.credentials_by_id.remove_if(&id, |_| true);

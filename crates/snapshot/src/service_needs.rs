@@ -66,7 +66,8 @@ impl RegionalService {
     /// Returns the name, the settings and the only target of the upstream, if the host is an app on Fly.io. The target's
     /// id depends on the name alone. With a locality, the upstream has checks that only open a connection.
     pub(crate) fn upstream(&self, own_region: &str) -> Option<(String, UpstreamSettings, PoolTarget)> {
-        let (host, port) = (self.host.to_ascii_lowercase(), self.port);
+        let host = self.host.to_ascii_lowercase();
+        let port = self.port;
         app_of(&host)?;
         let tag = self.tags.locality.map(|locality| match locality {
             LocalityTag::Nearest => "locality:nearest".to_owned(),

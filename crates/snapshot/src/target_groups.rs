@@ -139,7 +139,8 @@ impl TargetGroups {
             let own = groups.iter().filter(|(id, group)| live.get(*id).is_none_or(|live| !Arc::ptr_eq(live, group)));
             own.map(|(id, group)| (*id, Arc::clone(group))).collect()
         };
-        let (by_id, of_apps) = (own(&self.by_id, &live.by_id), own(&self.of_apps, &live.of_apps));
+        let by_id = own(&self.by_id, &live.by_id);
+        let of_apps = own(&self.of_apps, &live.of_apps);
         Self { by_id, of_apps, followed: self.followed.clone(), ..Self::default() }
     }
 
@@ -217,7 +218,8 @@ fn group(
     if previous.is_some_and(|group| ends_checks(&group.settings)) {
         pool.reset_health();
     }
-    let (name, settings) = (upstream.name.clone(), upstream.settings.clone());
+    let name = upstream.name.clone();
+    let settings = upstream.settings.clone();
     Arc::new(UpstreamGroup { id: upstream.id, name, settings, targets, pool, probe_tls })
 }
 

@@ -101,7 +101,8 @@ impl LocalSnapshot {
 
     /// Whether there is a current snapshot of this store. Reads only the beginning of the file, which has the origin.
     pub fn exists(&self) -> bool {
-        let (mut beginning, origin) = (Vec::new(), self.origin.as_bytes());
+        let mut beginning = Vec::new();
+        let origin = self.origin.as_bytes();
         let read = File::open(&self.current).and_then(|file| file.take(1024).read_to_end(&mut beginning));
         read.is_ok() && beginning.windows(origin.len().max(1)).any(|bytes| bytes == origin)
     }

@@ -82,7 +82,8 @@ impl<T> Copy for Format<T> {}
 
 /// Returns parts that each fit into a report, unless a single row is too long for one.
 pub(super) fn split_rows<Row>(rows: &[Row], write: &dyn Fn(&[Row]) -> Vec<u8>) -> Vec<Vec<u8>> {
-    let (mut parts, mut pending) = (Vec::new(), Vec::from_iter(rows.chunks(ROWS_MAX).rev()));
+    let mut parts = Vec::new();
+    let mut pending = Vec::from_iter(rows.chunks(ROWS_MAX).rev());
     while let Some(rows) = pending.pop() {
         let part = write(rows);
         if part.len() + FRAME_OVERHEAD <= FrameKind::Report.len_max() || rows.len() == 1 {

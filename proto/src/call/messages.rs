@@ -269,7 +269,8 @@ impl BequestPart {
             let (id, rest) = parts.first()?.split_first_chunk()?;
             let (offset, rest) = rest.split_first_chunk()?;
             let (len, bytes) = rest.split_first_chunk()?;
-            let (offset, len) = (u32::from_le_bytes(*offset), u32::from_le_bytes(*len));
+            let offset = u32::from_le_bytes(*offset);
+            let len = u32::from_le_bytes(*len);
             Some(Self { id: Uuid::from_bytes(*id), offset, len, bytes: bytes.to_vec() })
         },
     };

@@ -184,7 +184,8 @@ impl HttpClient for AuthorityClient {
                 ));
             }
             let mut response = Response::new(Full::new(reply.body));
-            (*response.status_mut(), *response.headers_mut()) = (reply.status, reply.headers);
+            *response.status_mut() = reply.status;
+            *response.headers_mut() = reply.headers;
             Ok(response.into())
         })
     }

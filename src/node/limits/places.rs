@@ -70,7 +70,8 @@ impl PlaceExchange {
         handlers: &mut Handlers,
         supervisor: &Supervisor,
     ) -> Self {
-        let (view, known) = (cluster.view(), watch::Sender::default());
+        let view = cluster.view();
+        let known = watch::Sender::default();
         let exchange = Self { counters: counters.clone(), live: live.clone(), cluster: cluster.clone(), known };
         if view.has_mesh() {
             let feed = PlaceFeed::new(&view.me, counters.clone());
@@ -106,8 +107,10 @@ impl PlaceExchange {
 
     /// Receives the reports of all peers whenever the configuration needs them.
     async fn follow(&self) {
-        let (mut publications, mut changes) = (self.live.publications(), self.cluster.member_changes());
-        let (mut followed, mut answers) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut publications = self.live.publications();
+        let mut changes = self.cluster.member_changes();
+        let mut followed = BTreeSet::new();
+        let mut answers = FuturesUnordered::new();
         loop {
             let peers = self.peers();
             let is_needed = peers.is_some();
@@ -118,8 +121,8 @@ impl PlaceExchange {
             for peer in
                 peers.into_iter().flatten().map(|peer| peer.node_id).filter(|peer| followed.insert(peer.clone()))
             {
-                let (parts, places) =
-                    (self.cluster.follow(IN_PROGRESS, &peer, &()), self.counters.in_progress().peer(&peer));
+                let parts = self.cluster.follow(IN_PROGRESS, &peer, &());
+                let places = self.counters.in_progress().peer(&peer);
                 let name = peer.clone();
                 let on_known = move || _ = self.known.send_if_modified(|known| known.insert(name.clone()));
                 answers.push(receive(parts, places, on_known).map(|()| peer));
@@ -146,8 +149,8 @@ impl PlaceFeed {
         let table = self.counters.in_progress();
         loop {
             table.changed().await;
-            let (peers, changes) =
-                (self.parts.receiver_count() as u32, table.report(self.counters.cluster_ms(unix_ms())));
+            let peers = self.parts.receiver_count() as u32;
+            let changes = table.report(self.counters.cluster_ms(unix_ms()));
             for part in changes.chunks(PART_LEN) {
                 let _ = self.parts.send(rows(part));
             }

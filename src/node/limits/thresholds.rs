@@ -45,7 +45,9 @@ pub(crate) fn start(
     problems: &Arc<ProblemBoard>,
     supervisor: &Supervisor,
 ) {
-    let (live, counters, outbound) = (live.clone(), counters.clone(), tools.outbound.clone());
+    let live = live.clone();
+    let counters = counters.clone();
+    let outbound = tools.outbound.clone();
     let task = ThresholdMessages { live, counters, outbound, problems: problems.clone(), stop: supervisor.stopping() };
     supervisor.spawn("review of quotas", task.clone(), |task| Box::pin(task.review()));
     supervisor.spawn("messages about quotas", task, |task| Box::pin(task.deliver()));
@@ -53,7 +55,8 @@ pub(crate) fn start(
 
 impl ThresholdMessages {
     async fn review(&self) {
-        let (mut publications, mut known) = (self.live.publications(), KnownPlans::default());
+        let mut publications = self.live.publications();
+        let mut known = KnownPlans::default();
         loop {
             let began = Instant::now();
             let pause = || sleep((began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX));
@@ -67,7 +70,8 @@ impl ThresholdMessages {
                 }
                 continue;
             };
-            let (counters, stop) = (Arc::clone(&self.counters), self.stop.clone());
+            let counters = Arc::clone(&self.counters);
+            let stop = self.stop.clone();
             let now_ms = move || (!stop.is_cancelled()).then(unix_ms);
             let _ = spawn_blocking(move || plans.review(&directory, &counters, now_ms)).await;
             pause().await;
@@ -76,9 +80,11 @@ impl ThresholdMessages {
     }
 
     async fn deliver(&self) {
-        let (outbox, began) = (self.counters.outbox(), Instant::now());
-        let (node, mut known, mut attempts) =
-            (RandomState::new().hash_one(0), KnownPlans::default(), FuturesUnordered::new());
+        let outbox = self.counters.outbox();
+        let began = Instant::now();
+        let node = RandomState::new().hash_one(0);
+        let mut known = KnownPlans::default();
+        let mut attempts = FuturesUnordered::new();
         let poll = |attempts_max| OutboxPoll {
             mono_ms: began.elapsed().as_millis() as u64,
             unix_ms: unix_ms(),
@@ -113,7 +119,8 @@ impl KnownPlans {
     async fn current(&mut self, live: &LiveSnapshot) -> Arc<NotifyingPlans> {
         let name = PLUGIN.declaration.name;
         if let Some(snapshot) = live.load().filter(|snapshot| Arc::as_ptr(snapshot) != self.0.as_ptr()) {
-            let (read, has_quotas) = (Arc::downgrade(&snapshot), snapshot.plugin_names.contains(name));
+            let read = Arc::downgrade(&snapshot);
+            let has_quotas = snapshot.plugin_names.contains(name);
             let find = move || NotifyingPlans::of(snapshot.plans().filter_map(|plan| plan.chain.selection(name)));
             let plans = if has_quotas { spawn_blocking(find).await.ok() } else { None };
             *self = Self(read, Arc::new(plans.unwrap_or_default()));

@@ -52,7 +52,8 @@ impl EventOutbox {
 
     /// Returns the next events for a peer that has all before the number `next`.
     pub(super) fn batch(&self, process: Uuid, next: u64) -> EventBatch {
-        let (first, mut bytes) = (next.max(self.first), 0);
+        let first = next.max(self.first);
+        let mut bytes = 0;
         let has_room = |event: &&EncodedEvent| {
             let has_room = bytes < BATCH_BYTES;
             bytes += size(event);

@@ -62,8 +62,10 @@ impl EventRelay {
 
     /// Runs one delivery for each peer, from the first event after the peer became a member. Never ends.
     async fn run(&self, cluster: &Arc<dyn Cluster>) {
-        let (mut outbox, mut next) = (self.outbox.subscribe(), 0);
-        let (mut served, mut deliveries) = (BTreeSet::new(), JoinSet::new());
+        let mut outbox = self.outbox.subscribe();
+        let mut next = 0;
+        let mut served = BTreeSet::new();
+        let mut deliveries = JoinSet::new();
         while let Ok(end) = outbox.wait_for(|outbox| outbox.end() > next).await.map(|outbox| outbox.end()) {
             while let Some(ended) = deliveries.try_join_next() {
                 served.retain(|peer| ended.as_ref().ok() != Some(peer));
@@ -78,7 +80,8 @@ impl EventRelay {
 
     /// Sends a peer all events from the number `next` on. Returns the peer when it is no longer a member.
     async fn deliver(self, cluster: Arc<dyn Cluster>, peer: String, mut next: u64) -> String {
-        let (mut outbox, mut pauses) = (self.outbox.subscribe(), RETRIES.build());
+        let mut outbox = self.outbox.subscribe();
+        let mut pauses = RETRIES.build();
         while let Ok(batch) = outbox.wait_for(|it| it.end() > next).await.map(|it| it.batch(self.process, next)) {
             if cluster.call(LUA_EVENTS, &peer, &batch).await.is_ok() {
                 (next, pauses) = (batch.end(), RETRIES.build());

@@ -43,7 +43,8 @@ impl<C> IdlePool<C> {
     /// Returns the most recently used connection to a server, with its address. Closes the connections to addresses
     /// that the server's name has lost.
     pub(super) fn take(&self, ResolvedServer { remote, addresses }: &ResolvedServer<'_>) -> Option<(C, SocketAddr)> {
-        let (now, mut connections) = (aging_now(), self.lock());
+        let now = aging_now();
+        let mut connections = self.lock();
         connections.retain(|idle| addresses.contains(&idle.address) || idle.remote != **remote);
         let index = connections.iter().rposition(|idle| idle.remote == **remote && !idle.is_expired(now))?;
         let IdleConnection { connection, address, .. } = connections.remove(index);

@@ -109,7 +109,8 @@ impl NodeOutbound {
         let Ok(accepted) = self.shared.accepted.clone().try_acquire_owned() else {
             return Box::pin(std::future::ready(Err(OutboundError::Busy)));
         };
-        let (shared, call) = (self.shared.clone(), call(self.shared.clone()));
+        let shared = self.shared.clone();
+        let call = call(self.shared.clone());
         let task = self.runtime.spawn(async move {
             let _accepted = accepted;
             let _running = shared.running.acquire().await.map_err(|_| OutboundError::Stopped("the node stops"))?;

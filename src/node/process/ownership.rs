@@ -63,7 +63,8 @@ fn foreign_files(prefix: &Path, access: Access) -> Vec<PathBuf> {
         let above = above.and_then(|path| path.ancestors().find(|path| path.exists()).map(Path::to_owned));
         return Vec::from_iter(above.filter(|path| access == Access::WRITE_OK && is_denied(path, access)));
     }
-    let (mut waiting, mut found) = (VecDeque::from([prefix.to_owned()]), Vec::new());
+    let mut waiting = VecDeque::from([prefix.to_owned()]);
+    let mut found = Vec::new();
     for _ in 0..FILES_MAX {
         let Some(path) = waiting.pop_front() else { break };
         if path == prefix || !path.is_symlink() {
@@ -89,7 +90,8 @@ fn other_owner(path: &Path) -> Option<u32> {
 
 /// Returns the sentence with the owner of `path`, the user of this process and the way out; `None` if they are the same.
 fn sentence(prefix: &Path, path: &Path) -> Option<String> {
-    let (owner, me) = (other_owner(path)?, geteuid().as_raw());
+    let owner = other_owner(path)?;
+    let me = geteuid().as_raw();
     let command = if path.starts_with(prefix) { "chown -R" } else { "install -d -o" };
     Some(format!(
         "{} belongs to {}, but tidegate runs as {}: run '{command} {me} {}' as root, or run tidegate as the owner",
@@ -102,7 +104,8 @@ fn sentence(prefix: &Path, path: &Path) -> Option<String> {
 
 /// Returns `user ID`, with the name if `/etc/passwd` has one.
 fn user(id: u32) -> String {
-    let (users, id) = (fs::read_to_string("/etc/passwd").unwrap_or_default(), id.to_string());
+    let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
+    let id = id.to_string();
     let line = users.lines().find(|line| line.split(':').nth(2) == Some(&id));
     line.and_then(|line| line.split(':').next()).map_or(format!("user {id}"), |name| format!("user {id} ({name})"))
 }

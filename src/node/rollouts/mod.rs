@@ -72,9 +72,11 @@ async fn perform_duties(runner: &RolloutRunner) {
 
 /// Saves each change of the memory. A stop is recorded when the drain begins, because a platform may kill a slow one.
 async fn keep_file(runner: &Arc<RolloutRunner>, stopping: &CancellationToken) {
-    let (mut changed, draining) = (runner.changed.subscribe(), &runner.handles.draining);
+    let mut changed = runner.changed.subscribe();
+    let draining = &runner.handles.draining;
     loop {
-        let (is_draining, is_last) = (draining.is_cancelled(), stopping.is_cancelled());
+        let is_draining = draining.is_cancelled();
+        let is_last = stopping.is_cancelled();
         if is_draining || is_last {
             runner.stop();
         }

@@ -60,10 +60,12 @@ impl RolloutRunner {
                 RolloutMemory::default()
             }
         };
-        let (me, time) = (&handles.queries, RolloutTime { now_ms: 0, unix_ms: unix_ms() });
+        let me = &handles.queries;
+        let time = RolloutTime { now_ms: 0, unix_ms: unix_ms() };
         let node = RolloutNode::new(me.node_id.clone(), me.region.clone(), memory.clone(), time);
         let state = RunnerState { node, digests: [0; 2], trial: None, trial_ended_s: 0, announced: memory.clone() };
-        let (state, saved) = (Mutex::new(state), Mutex::new(memory));
+        let state = Mutex::new(state);
+        let saved = Mutex::new(memory);
         Self {
             handles,
             changed: watch::Sender::new(()),
@@ -86,7 +88,8 @@ impl RolloutRunner {
 
     /// Records the next snapshot, as `RolloutNode::publish` does. Returns its trial if it has the changes.
     pub(super) fn publish(&self, built: Option<(ServedStage, Option<String>)>) -> Option<Arc<Trial>> {
-        let (mut state, now_s) = (self.state.locked(), unix_s().unsigned_abs());
+        let mut state = self.state.locked();
+        let now_s = unix_s().unsigned_abs();
         let served = built.as_ref().filter(|(_, obstacle)| obstacle.is_none()).map(|(stage, _)| stage.rollout);
         if state.trial.as_ref().map(|trial| trial.rollout) != served {
             self.end_trial(&mut state);
@@ -156,8 +159,8 @@ impl RolloutRunner {
     }
 
     fn follow(&self, catalog: &Catalog) -> MutexGuard<'_, RunnerState> {
-        let (mut state, digests) =
-            (self.state.locked(), [Kind::ROLLOUTS, Kind::ROLLOUT_EVENTS].map(|it| catalog.digest(it)));
+        let mut state = self.state.locked();
+        let digests = [Kind::ROLLOUTS, Kind::ROLLOUT_EVENTS].map(|it| catalog.digest(it));
         if std::mem::replace(&mut state.digests, digests) != digests {
             let all = StoredRollout::all(&Draft::new(catalog, unix_s()));
             state.node.follow(all.into_iter().map(|rollout| (rollout.id, rollout.course)).collect());

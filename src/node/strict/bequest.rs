@@ -60,7 +60,8 @@ pub(super) async fn send(context: &StrictContext, estate: Estate, heirs: &[Strin
 
 /// Sends a bequest. The first part is empty, so that a peer that has just failed costs no rights.
 async fn may_have_taken(context: &StrictContext, heir: &str, packed: &[u8], deadline: Instant) -> bool {
-    let (id, mut offset) = (Uuid::now_v7(), 0);
+    let id = Uuid::now_v7();
+    let mut offset = 0;
     for bytes in std::iter::once(&[][..]).chain(packed.chunks(PART_LEN)) {
         let part = BequestPart { id, offset: offset as u32, len: packed.len() as u32, bytes: bytes.to_vec() };
         let deadline = if bytes.is_empty() { Instant::now() + FIRST_TIMEOUT } else { deadline };
@@ -94,7 +95,9 @@ impl Heir {
     }
 
     fn add(&self, part: BequestPart) -> Received {
-        let (offset, len, mut incomplete) = (part.offset as usize, part.len as usize, self.incomplete.locked());
+        let offset = part.offset as usize;
+        let len = part.len as usize;
+        let mut incomplete = self.incomplete.locked();
         let mut bytes = incomplete.remove(&part.id).unwrap_or_default();
         if offset != bytes.len() || offset + part.bytes.len() > len || len > PACKED_LEN_MAX {
             return Received::Invalid;

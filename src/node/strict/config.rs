@@ -35,7 +35,8 @@ async fn follow_changes(context: &StrictContext, sender: &watch::Sender<StrictCo
         if let Some(entities) = changed {
             plugins.refresh_all(entities, |plugin, _| (Some(strict_limits(plugin)), None));
             let limits: BTreeSet<ConfiguredLimit> = plugins.compiled().flatten().copied().collect();
-            let (in_use, weights) = (!limits.is_empty(), context.stored_weights());
+            let in_use = !limits.is_empty();
+            let weights = context.stored_weights();
             // Before `sender`, because unknown strict limits may have any family and period.
             context.rights.change(|rights, now| rights.set_limits(limits, now));
             sender.send_replace(Some((weights.in_force, in_use)));

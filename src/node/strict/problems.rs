@@ -35,7 +35,8 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path) {
     let mut is_needed = context.is_needed.subscribe();
     let mut published = None;
     let mut since: BTreeMap<&'static str, Instant> = BTreeMap::new();
-    let (mut full, mut timed_out) = (Refusals::default(), Refusals::default());
+    let mut full = Refusals::default();
+    let mut timed_out = Refusals::default();
     let mut had_limits = false;
     let board = context.ledger.problems();
     loop {
@@ -53,7 +54,8 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path) {
             context.cluster.publish(FACTS, serde_json::to_string(&facts).unwrap_or_default());
             published = Some(facts);
         }
-        let (me, peers) = (context.cluster.view().me, context.donors());
+        let me = context.cluster.view().me;
+        let peers = context.donors();
         let without_weights = why_no_weights(context);
         let around = Surroundings { me: &me, peers: &peers, without_weights, now_s: now.cluster_ms / 1000 };
         // The problem of the disk is reported with those of all other files.

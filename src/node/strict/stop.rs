@@ -42,7 +42,8 @@ pub(super) async fn pass_on(context: &StrictContext) {
 
 /// Takes this node out of the automatic weights, if it can come back in the same way.
 async fn depart(context: &StrictContext) {
-    let (roster, stored) = (context.roster(), context.stored_weights());
+    let roster = context.roster();
+    let stored = context.stored_weights();
     let may_depart = !stored.is_manual() && stored.automatic.is_some_and(|weights| roster.may_depart(&weights));
     let is_reachable = may_depart && (!context.has_database() || context.ledger.catch_up().await.is_ok());
     if !is_reachable || !context.rights.change(|rights, _| rights.depart(false)) {
@@ -56,7 +57,8 @@ async fn depart(context: &StrictContext) {
 
 /// Returns the peers that can take all rights of this node, in the order in which they are asked.
 fn heirs(context: &StrictContext) -> Vec<String> {
-    let (me, databases) = (context.cluster.view().me, context.cluster.database_relations());
+    let me = context.cluster.view().me;
+    let databases = context.cluster.database_relations();
     let (stopping, staying): (Vec<_>, Vec<_>) = context.peers().into_iter().partition(|(peer, _)| peer.draining);
     let staying = staying.into_iter().filter_map(|(peer, facts)| Some((peer.node_id, facts?)));
     let staying = staying.filter(|(peer, _)| databases.get(peer) != Some(&DatabaseRelation::Other));

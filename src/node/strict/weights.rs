@@ -23,10 +23,12 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Keeps the automatic weights current while the configuration needs them.
 pub(super) async fn maintain(context: &StrictContext) {
-    let (mut is_needed, mut members) = (context.is_needed.subscribe(), context.cluster.member_changes());
+    let mut is_needed = context.is_needed.subscribe();
+    let mut members = context.cluster.member_changes();
     let mut due_since: Option<Instant> = None;
     while context.ledger.store().writable() && is_needed.wait_for(|is_needed| *is_needed).await.is_ok() {
-        let (roster, stored) = (context.roster(), context.stored_weights());
+        let roster = context.roster();
+        let stored = context.stored_weights();
         let is_due = next_weights(context, &roster, &stored).is_some();
         due_since = is_due.then(|| due_since.unwrap_or_else(Instant::now));
         let is_asked = stored.automatic.is_some_and(|weights| weights.number == 0);

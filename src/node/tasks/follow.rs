@@ -69,7 +69,8 @@ impl StoreFollower {
 
     pub async fn run(&mut self) {
         let retries = |interval: Duration| retry_pauses(interval.min(PAUSE_MIN), PAUSE_MAX).build();
-        let (mut pause, mut pauses) = (*self.poll_interval.borrow(), None);
+        let mut pause = *self.poll_interval.borrow();
+        let mut pauses = None;
         let mut outage = None;
         loop {
             match self.ledger.catch_up().await {

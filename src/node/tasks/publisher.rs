@@ -97,7 +97,8 @@ impl Publisher {
         router_flavor: RouterFlavor,
         region: Arc<str>,
     ) -> Self {
-        let (logged, published) = (HashSet::new(), watch::Sender::new(None));
+        let logged = HashSet::new();
+        let published = watch::Sender::new(None);
         let builder = SnapshotBuilder::new(tools.clone(), unsupported)
             .with_router_flavor(router_flavor)
             .with_region(region.clone());
@@ -148,7 +149,8 @@ impl Publisher {
 
     /// Publishes the current revision if it is not live yet, and then every new one, until the ledger is dropped.
     pub async fn run(&mut self) {
-        let (mut revisions, mut published_rollbacks) = (self.ledger.revisions(), 0);
+        let mut revisions = self.ledger.revisions();
+        let mut published_rollbacks = 0;
         loop {
             let revision = *revisions.borrow_and_update();
             let rollbacks = self.ledger.rollbacks();
@@ -165,7 +167,8 @@ impl Publisher {
 
     /// Answers with a snapshot that is never published. After a panic of its build there is no answer.
     async fn preview(&mut self, (changes, answer): PreviewRequest) {
-        let (live, revision) = (self.builder.clone(), self.published.borrow().unwrap_or_default());
+        let live = self.builder.clone();
+        let revision = self.published.borrow().unwrap_or_default();
         let build = move || CandidateBuilder::new(&live, changes).update(&live, Vec::new(), revision).0;
         if let Ok(snapshot) = pace::run_in_background(build).await {
             drop(answer.send(snapshot));
@@ -183,7 +186,8 @@ impl Publisher {
 
     async fn publish(&mut self) {
         let (ledger, builder, position) = self.take_builder();
-        let (lua, candidates) = (self.lua.clone(), self.candidates.clone());
+        let lua = self.lua.clone();
+        let candidates = self.candidates.clone();
         let build = move || FinishedBuild::build(&ledger, (lua.as_deref(), candidates.as_deref()), builder, position);
         match pace::run_in_background(build).await {
             Ok(built) => self.publish_built(built),
@@ -203,7 +207,8 @@ impl Publisher {
     /// Makes a finished snapshot the current one, and logs its new problems.
     fn publish_built(&mut self, built: FinishedBuild) {
         let FinishedBuild { builder, position, snapshot, problems, cpu_time } = built;
-        (self.builder, self.position) = (builder, Some(position));
+        self.builder = builder;
+        self.position = Some(position);
         let revision = snapshot.revision;
         self.live.publish(Arc::new(snapshot), cpu_time);
         self.published.send_replace(Some(revision));

@@ -22,9 +22,11 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(200);
 /// Watches the clocks. `has_database`: whether other nodes can write to the store.
 pub(crate) async fn run(ledger: &Ledger, cluster: &dyn Cluster, has_database: bool) {
     loop {
-        let (read_at, read_ms) = (Instant::now(), unix_ms());
+        let read_at = Instant::now();
+        let read_ms = unix_ms();
         sleep(until_next(CHECK_INTERVAL)).await;
-        let (counted, by_wall) = (read_at.elapsed(), Duration::from_millis(unix_ms().saturating_sub(read_ms)));
+        let counted = read_at.elapsed();
+        let by_wall = Duration::from_millis(unix_ms().saturating_sub(read_ms));
         if counted.max(by_wall) < SUSPENSION_MIN {
             continue;
         }

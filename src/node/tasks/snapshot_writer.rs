@@ -36,7 +36,8 @@ type WrittenState = (Revision, u64, Vec<u64>, u128);
 /// Writes the latest revision after each change, with a pause between two writes, and once more when `stop` is
 /// cancelled.
 pub async fn run(ledger: &Arc<Ledger>, local: &LocalSnapshot, stop: &CancellationToken) {
-    let (mut revisions, mut database) = (ledger.revisions(), ledger.database());
+    let mut revisions = ledger.revisions();
+    let mut database = ledger.database();
     let mut written = None;
     loop {
         let begun = Instant::now();
@@ -63,7 +64,9 @@ pub async fn run(ledger: &Arc<Ledger>, local: &LocalSnapshot, stop: &Cancellatio
 
 /// Writes the snapshot if the catalog has changed since `written`, the state on the disk.
 async fn write(ledger: &Arc<Ledger>, local: &LocalSnapshot, written: &mut Option<WrittenState>) -> io::Result<()> {
-    let (ledger, local, on_disk) = (ledger.clone(), local.clone(), written.clone());
+    let ledger = ledger.clone();
+    let local = local.clone();
+    let on_disk = written.clone();
     let save = move || {
         // Read first, so that the contents are not older than the instance.
         let database = ledger.database().borrow().clone();

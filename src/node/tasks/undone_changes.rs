@@ -94,7 +94,10 @@ fn save_and_log(prefix: &Path, Replacement { before, after }: &Replacement) {
     for line in lines.iter().take(LOGGED_MAX) {
         tracing::warn!("undone change: {line}");
     }
-    let (file, entities, before, revision) = (path.display(), lines.len(), before.revision, after.revision);
+    let file = path.display();
+    let entities = lines.len();
+    let before = before.revision;
+    let revision = after.revision;
     let has_reappeared = undone.iter().any(|(effect, _)| *effect == ReplacementEffect::Reappeared);
     let next_step = if has_reappeared { "; then delete the entities that reappeared" } else { "" };
     match saved {

@@ -111,7 +111,8 @@ fn hosts_overlap(one: &str, other: &str) -> bool {
         (None, Some(prefix)) => name.starts_with(prefix),
         (None, None) => pattern == name,
     };
-    let (one, other) = (split_port(one).0, split_port(other).0);
+    let one = split_port(one).0;
+    let other = split_port(other).0;
     matches(one, other) || matches(other, one)
 }
 

@@ -90,7 +90,8 @@ fn lack_of_role(token: &NamedToken, entity: &Entity, reach: fn(&Entity) -> Optio
 }
 
 fn refusal(token: &NamedToken, entity: &Entity, reason: &str) -> String {
-    let (kind, members) = (entity.kind(), entity.indexed_members());
+    let kind = entity.kind();
+    let members = entity.indexed_members();
     let fields = ["name"].into_iter().chain(kind.endpoint_key.filter(|_| !ADDRESSED_BY_SECRET.contains(&kind)));
     let name = fields.filter_map(|field| members.get(field)?.as_str()).map(|name| format!("'{name}'")).next();
     let name = name.unwrap_or_else(|| "this entity".to_owned());

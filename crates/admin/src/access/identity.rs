@@ -86,7 +86,8 @@ impl Identity {
 
     /// Returns why a request that needs `right` is refused, or `None` if it is allowed.
     pub(crate) fn lack(&self, right: Right, is_write: bool) -> Option<String> {
-        let (name, role) = (self.name(), self.role());
+        let name = self.name();
+        let role = self.role();
         Some(match self {
             _ if self.has(right, is_write) => return None,
             Self::Named { is_read_only: true, .. } if is_write => {
@@ -127,7 +128,8 @@ impl NamedTokens {
     /// Makes the stream of a response end when the token of `identity` is deleted or expires.
     pub(crate) fn limit_stream(&self, identity: &Identity, reply: &Reply) {
         let Some((token, stream)) = identity.token().zip(reply.extensions().get::<ReplyStream>()) else { return };
-        let (tokens, id) = (self.clone(), token.id);
+        let tokens = self.clone();
+        let id = token.id;
         stream.end_with(async move {
             let mut revisions = tokens.ledger.revisions();
             while tokens.by_id(id).is_some() {

@@ -23,7 +23,8 @@ const MATCH_FIELDS: [&str; 7] = ["protocols", "methods", "hosts", "paths", "head
 
 /// Returns why an entity cannot be written because of what it refers to.
 pub(super) fn misuse(view: &ScopeView<'_>, entity: &Entity) -> Option<String> {
-    let (kind, doc) = (entity.kind(), entity.doc());
+    let kind = entity.kind();
+    let doc = entity.doc();
     let outside = |field| Some(Outside::Reference(field).explain(view.scope));
     if let Some((field, ..)) = references(kind, &doc).into_iter().find(|(_, kind, id)| !view.contains_id(*kind, *id)) {
         return outside(field);

@@ -54,7 +54,8 @@ impl ScopeView<'_> {
     }
 
     pub(super) fn check(&self, entity: &Entity) -> Result<(), Outside> {
-        let (kind, members) = (entity.kind(), entity.indexed_members());
+        let kind = entity.kind();
+        let members = entity.indexed_members();
         let has_tag = |tag: &String| strings(&members, "tags").any(|own| own == tag);
         let follows_owner = is_part(kind) && strings(&members, "tags").next().is_none();
         if !follows_owner && !self.scope.tags.iter().all(has_tag) {

@@ -123,7 +123,8 @@ impl Page {
 
 impl PageDocument {
     pub(crate) fn new(title: String, content: Markup) -> Self {
-        let (parents, status) = (Vec::new(), StatusCode::OK);
+        let parents = Vec::new();
+        let status = StatusCode::OK;
         Self { section: None, title, content, lead: None, parents, actions: None, status, is_live: false }
     }
 }

@@ -69,7 +69,8 @@ impl Console {
             refusal.extensions_mut().insert(OwnPagesOnly);
             return Some(refusal);
         }
-        let (path, is_post) = (head.uri.path(), head.method == Method::POST);
+        let path = head.uri.path();
+        let is_post = head.method == Method::POST;
         if !is_post && assets::find(path).is_some() {
             return None;
         }

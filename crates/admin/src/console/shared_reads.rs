@@ -49,7 +49,8 @@ pub(super) struct SharedRead {
 impl SharedReads {
     /// Returns the answers for a path. Runs `fetch` as a task unless an answer can be reused or is on its way.
     pub(super) fn read(&self, path: &str, fetch: BoxFuture<'static, Fetched>) -> SharedRead {
-        let (mut reads, now) = (self.0.locked(), Instant::now());
+        let mut reads = self.0.locked();
+        let now = Instant::now();
         reads.retain(|_, read| now < read.started + REUSE_MAX);
         let previous = match reads.get(path).map(|read| (read, read.current.peek())) {
             Some((_, Some((answer, until)))) if *until <= now => Some(answer.clone()),
@@ -87,7 +88,8 @@ impl SharedRead {
 }
 
 async fn measured(fetch: impl Future<Output = Fetched>) -> (SharedAnswer, Instant) {
-    let (mut fetch, mut cpu_time) = (pin!(fetch), Duration::ZERO);
+    let mut fetch = pin!(fetch);
+    let mut cpu_time = Duration::ZERO;
     let (answer, nodes) = std::future::poll_fn(|context| {
         let before = thread_cpu_time();
         let polled = fetch.as_mut().poll(context);

@@ -166,7 +166,8 @@ impl Visit {
     }
 
     fn shared_read(&self, target: &str) -> SharedRead {
-        let (visit, owned) = (self.clone(), target.to_owned());
+        let visit = self.clone();
+        let owned = target.to_owned();
         let fetch = async move {
             let answer = visit.read(&owned).await;
             (answer, visit.handles().cluster.view().nodes.len())
@@ -188,7 +189,9 @@ impl Visit {
         if body.is_some() {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
-        (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, uri, headers);
+        *request.method_mut() = method;
+        *request.uri_mut() = uri;
+        *request.headers_mut() = headers;
         if let Some(client) = self.caller.client {
             request.extensions_mut().insert(ClientIp(client));
         }

@@ -24,7 +24,8 @@ const TRANSACTION_KEYS_MAX: usize = 500;
 
 /// Hashes the keys in several transactions. After a failure, a repeated request continues with the remaining ones.
 pub(super) async fn hash_all(handles: &AdminHandles, entities: EntityApi<'_>, is_dry_run: bool) -> Reply {
-    let (ledger, now_s) = (&handles.ledger, entities.now_s);
+    let ledger = &handles.ledger;
+    let now_s = entities.now_s;
     if !ledger.store().writable() {
         let message = "cannot hash keys when not using a database: put their stored forms into the file".to_owned();
         return reply::rejected(Rejection::Unsupported { message });
@@ -39,7 +40,9 @@ pub(super) async fn hash_all(handles: &AdminHandles, entities: EntityApi<'_>, is
         Ok(ids) => ids,
         Err(error) => return reply::unexpected(&error),
     };
-    let (mut hashed, mut failed, mut revision) = (0, Vec::new(), ledger.read(|catalog| catalog.revision()));
+    let mut hashed = 0;
+    let mut failed = Vec::new();
+    let mut revision = ledger.read(|catalog| catalog.revision());
     for ids in ids.chunks(TRANSACTION_KEYS_MAX) {
         let outcome = if is_dry_run {
             tokio::task::yield_now().await;
@@ -81,8 +84,10 @@ pub(super) async fn hash_all(handles: &AdminHandles, entities: EntityApi<'_>, is
 
 /// Returns the number of the keys that were hashed, and the ids of those that cannot be written.
 fn hash(entities: EntityApi<'_>, ids: &[Uuid], draft: &mut Draft<'_>) -> (usize, Vec<Uuid>) {
-    let (writer, input) = (entities.writer(KEYS), Doc::from_iter([(HASH_KEY.to_owned(), true.into())]));
-    let (mut hashed, mut failed) = (0, Vec::new());
+    let writer = entities.writer(KEYS);
+    let input = Doc::from_iter([(HASH_KEY.to_owned(), true.into())]);
+    let mut hashed = 0;
+    let mut failed = Vec::new();
     for id in ids {
         match writer.update(draft, &EntityAddress::Id(*id), input.clone()) {
             Ok(_) => hashed += 1,

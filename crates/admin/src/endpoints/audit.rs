@@ -120,8 +120,11 @@ fn redact_received(entry: &mut AuditEntry) {
 
 #[test]
 fn entries_of_earlier_versions_lose_their_secrets() {
-    let (kind, id) = (Some("keyauth_credentials".to_owned()), Some("hunter2".to_owned()));
-    let (node, method, path) = (String::new(), "DELETE".to_owned(), "/key-auths/hunter2".to_owned());
+    let kind = Some("keyauth_credentials".to_owned());
+    let id = Some("hunter2".to_owned());
+    let node = String::new();
+    let method = "DELETE".to_owned();
+    let path = "/key-auths/hunter2".to_owned();
     let mut entry =
         AuditEntry { time_ms: 0, node, client: None, method, path, kind, id, fields: Vec::new(), revision: None };
     redact_received(&mut entry);

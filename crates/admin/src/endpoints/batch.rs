@@ -60,12 +60,14 @@ fn execute_all(
     methods_of: FixedMethods,
     draft: &mut Draft<'_>,
 ) -> Reply {
-    let (mut results, mut notices) = (Vec::with_capacity(operations.len()), Vec::new());
+    let mut results = Vec::with_capacity(operations.len());
+    let mut notices = Vec::new();
     for (index, operation) in operations.iter().enumerate() {
         pace::yield_point();
         let name = format!("{} {}", operation.method, operation.path);
         let reply = operation.execute(entities, methods_of, draft);
-        let (status, body) = (reply.status(), serde_json::from_slice(reply.body()).unwrap_or(Value::Null));
+        let status = reply.status();
+        let body = serde_json::from_slice(reply.body()).unwrap_or(Value::Null);
         if !status.is_success() {
             draft.reset();
             return failed(index, &shorten(&name), status, &body);

@@ -83,13 +83,15 @@ pub(crate) fn problems(handles: &AdminHandles, view: &ClusterView) -> Vec<(&'sta
 
 /// Returns a sentence about the custom plugins that have enabled instances, and that some nodes lack.
 fn missing_plugins(handles: &AdminHandles, view: &ClusterView) -> Option<String> {
-    let (snapshot, published) = (handles.live.load()?, handles.cluster.published(plugin_lists::KEY));
+    let snapshot = handles.live.load()?;
+    let published = handles.cluster.published(plugin_lists::KEY);
     // Without a database, each node has a configuration of its own.
     let peers = handles.ledger.store().writable().then(|| PeerPluginLists::new(view, &published));
     let peers_with =
         |name: &str, has_it| peers.as_ref().map(|peers| peers.with_custom(name, has_it)).unwrap_or_default();
     let clauses = snapshot.plugin_names.iter().filter_map(|name| {
-        let (is_here, is_bundled) = (registry::named(name).is_some(), bundled::definition(name).is_some());
+        let is_here = registry::named(name).is_some();
+        let is_bundled = bundled::definition(name).is_some();
         let is_custom = is_here || !peers_with(name, true).is_empty();
         let mut lacking = if is_custom { peers_with(name, false) } else { Vec::new() };
         // A name that is neither custom nor bundled can be that of a newer version's plugin, which peers have.

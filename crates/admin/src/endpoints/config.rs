@@ -75,7 +75,8 @@ pub(super) async fn respond(
     (media, body): (MediaType, Bytes),
 ) -> Reply {
     if request.method == Method::GET && request.query.is_on("export") {
-        let (loader, handles) = (loader.clone(), handles.clone());
+        let loader = loader.clone();
+        let handles = handles.clone();
         let export = pace::run_in_background(move || loader.export(&handles, credits::unstored(&handles)));
         return export.await.unwrap_or_else(|panic| reply::unexpected(&panic));
     }
@@ -85,7 +86,10 @@ pub(super) async fn respond(
     if request.method == Method::GET {
         return loader.export(handles, Vec::new());
     }
-    let (loader, handles, headers, query) = (loader.clone(), handles.clone(), headers.clone(), request.query);
+    let loader = loader.clone();
+    let handles = handles.clone();
+    let headers = headers.clone();
+    let query = request.query;
     let load = async move { loader.load(&handles, &author, &headers, &query, (media, body), unix_s()).await };
     pace::run_async_in_background(load).await.unwrap_or_else(|panic| reply::unexpected(&panic))
 }

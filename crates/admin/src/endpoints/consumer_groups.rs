@@ -101,9 +101,11 @@ impl MembershipSide {
 
     /// GET of one listed entity, such as `/consumer_groups/{group}/consumers/{consumer}`.
     pub(crate) fn single(&self, entities: &EntityApi<'_>, owner: &str, member: &str) -> ReplyResult {
-        let (owner, member) = (EntityAddress::parse(self.owner, owner)?, EntityAddress::parse(self.member, member)?);
+        let owner = EntityAddress::parse(self.owner, owner)?;
+        let member = EntityAddress::parse(self.member, member)?;
         Ok(entities.show_found(|draft| {
-            let (owner, member) = (owner.find(self.owner, draft)?, member.find(self.member, draft)?);
+            let owner = owner.find(self.owner, draft)?;
+            let member = member.find(self.member, draft)?;
             self.membership(draft, owner.id(), member.id()).map(|_| member)
         }))
     }

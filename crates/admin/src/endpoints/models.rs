@@ -40,7 +40,8 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
         row: ModelRow { provider, model, usage },
         consumer: consumer.map(|id| NamedEntity { id, name: name(handles, id) }),
     });
-    let (total, consumers) = (figures(&total), consumers.collect());
+    let total = figures(&total);
+    let consumers = consumers.collect();
     Ok(typed::ok(ModelReport { hours, total, models, consumers, missing }))
 }
 

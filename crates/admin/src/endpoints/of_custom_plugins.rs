@@ -34,7 +34,8 @@ pub(crate) async fn respond(
     members: Doc,
     client: Option<IpAddr>,
 ) -> Reply {
-    let (request, client) = (Request::from_parts(head.clone(), body), client.unwrap_or(Ipv4Addr::UNSPECIFIED.into()));
+    let request = Request::from_parts(head.clone(), body);
+    let client = client.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
     match admin_calls::call(AdminRouteCall { route, request, members, client }).await {
         Ok(reply) => reply,
         Err(AdminRouteFailure::Unavailable(text)) => reply::message(StatusCode::SERVICE_UNAVAILABLE, text),

@@ -19,7 +19,9 @@ pub(crate) async fn respond(
     request: AdminRequest<'_>,
     now_s: i64,
 ) -> Reply {
-    let (method, body, response_cache) = (&request.method, &request.body.into_doc(), &*handles.response_cache);
+    let method = &request.method;
+    let body = &request.body.into_doc();
+    let response_cache = &*handles.response_cache;
     let decide = |catalog: &_| (endpoint.handler)(&PluginCall { method, keys, body, now_s, catalog, response_cache });
     match handles.ledger.read(decide) {
         EndpointOutcome::Show(document) => reply::ok(&document),

@@ -22,7 +22,8 @@ use crate::message::typed;
 /// Returns this node's answer to `SHADOW`.
 pub(super) fn answer(cluster: &dyn Cluster) -> Vec<ShadowRow> {
     let row = |ShadowedSubject { plugin, subject, name, requests, first_ms, last_ms }| {
-        let (limit_by, identifier) = (name.limit_by.to_owned(), name.identifier);
+        let limit_by = name.limit_by.to_owned();
+        let identifier = name.identifier;
         ShadowRow { plugin, subject, limit_by, identifier, requests, first_ms, last_ms }
     };
     cluster.counters().into_iter().flat_map(|counters| counters.shadow().subjects(unix_ms())).map(row).collect()

@@ -67,7 +67,8 @@ pub(crate) fn is_mentioned(body: &[u8]) -> bool {
 /// Returns the response to a write once strict limits have weights, or with a warning if they do not get any or have
 /// lost rights. `began_s` is the Unix time at which the write began.
 pub(crate) async fn after_write(handles: &AdminHandles, reply: Reply, began_s: i64) -> Reply {
-    let (ledger, view) = (&handles.ledger, handles.cluster.view());
+    let ledger = &handles.ledger;
+    let view = handles.cluster.view();
     let mut plugins: Vec<_> = ledger.read(|catalog| catalog.all(Kind::PLUGINS).cloned().collect());
     plugins.retain(|plugin| !strict_limits(plugin).is_empty());
     if !reply.status().is_success() || plugins.is_empty() {

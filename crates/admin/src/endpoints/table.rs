@@ -145,7 +145,9 @@ static TABLE: &[FixedEndpoint] = &[
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
     awaited("/history/{id}", Right::ANY, of_history::SHOW, |call| {
-        let (entities, id, query) = (call.entities, &call.keys[0], call.request.query);
+        let entities = call.entities;
+        let id = &call.keys[0];
+        let query = call.request.query;
         async move { history::entry(&call.handles.ledger, entities, id, &query).await.unwrap_or_else(reply::rejected) }
             .boxed()
     }),
@@ -304,7 +306,8 @@ impl FixedEndpoint {
     }
 
     const fn with(mut self, body: BodyUse, effect: WriteEffect) -> Self {
-        (self.body, self.effect) = (body, effect);
+        self.body = body;
+        self.effect = effect;
         self
     }
 }
@@ -374,7 +377,8 @@ fn description(call: EndpointCall<'_>) -> Reply {
 
 fn validate(call: EndpointCall<'_>) -> Reply {
     let kind = call.keys.first().map_or("plugins", |kind| kind);
-    let (doc, identity) = (call.request.body.into_doc(), &call.entities.caller.identity);
+    let doc = call.request.body.into_doc();
+    let identity = &call.entities.caller.identity;
     // The validation of such a plugin reads files and runs code, too.
     if let Some(reach) = reach::of_plugin(&doc).filter(|_| kind == "plugins" && !identity.has(Right::ADMIN, true)) {
         return reply::message(StatusCode::FORBIDDEN, &format!("the plugin {reach}, which needs the role admin"));

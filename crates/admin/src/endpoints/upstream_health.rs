@@ -138,7 +138,8 @@ impl HealthView {
     /// Returns the state of an address that belongs to features which Kong does not have. Contains only the features
     /// that the upstream uses.
     fn own_state(&self, address: &PoolAddress) -> Map<String, Value> {
-        let (mut state, options) = (Map::new(), &self.pool.options);
+        let mut state = Map::new();
+        let options = &self.pool.options;
         if options.locality.is_some() {
             let connect_ms = address.health.connect_time().map(|time| time.as_micros() as f64 / 1e3);
             state.insert("connect_ms".to_owned(), connect_ms.into());
@@ -228,7 +229,8 @@ fn is_available(address: &PoolAddress) -> bool {
 
 /// Returns the sums of the weights of all addresses, of the available ones and of the others.
 fn weights<'a>(addresses: impl Iterator<Item = &'a PoolAddress>) -> Value {
-    let (mut total, mut available) = (0, 0);
+    let mut total = 0;
+    let mut available = 0;
     for address in addresses {
         total += u64::from(address.weight);
         available += if is_available(address) { u64::from(address.weight) } else { 0 };

@@ -99,7 +99,8 @@ fn parse_tags(text: &str, element: &Field) -> Result<TagFilter, Rejection> {
     if text.is_empty() {
         return reject("cannot be null");
     }
-    let (all, any) = (text.contains(','), text.contains('/'));
+    let all = text.contains(',');
+    let any = text.contains('/');
     let tags: Vec<String> = text.split([',', '/']).map(str::to_owned).collect();
     let is_tag = |tag: &String| check::all(element, &tag.as_str().into()).is_ok();
     if (all && any) || !tags.iter().all(is_tag) {

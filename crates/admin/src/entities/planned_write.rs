@@ -63,7 +63,8 @@ impl<'a> EntityApi<'a> {
     pub(crate) fn plan_single(self, kind: Kind, key: &str, request: AdminRequest<'_>) -> PlanResult<'a> {
         let address = EntityAddress::parse(kind, key).map_err(reply::rejected)?;
         let writer = self.writer(kind);
-        let (method, body) = (request.method, request.body);
+        let method = request.method;
+        let body = request.body;
         let target =
             (method == Method::DELETE).then(|| DeletionTarget { kind, parent: None, address: address.clone() });
         let write = self.planned(kind, body.warnings(kind), move |draft| {
@@ -103,7 +104,8 @@ impl<'a> EntityApi<'a> {
         let kind = nested.child;
         let (parent_in_path, address) = ParentInPath::parse_with_child(nested, key).map_err(reply::rejected)?;
         let writer = self.writer(kind);
-        let (method, body) = (request.method, request.body);
+        let method = request.method;
+        let body = request.body;
         let target = (method == Method::DELETE).then(|| DeletionTarget {
             kind,
             parent: Some(parent_in_path.clone()),
@@ -142,7 +144,8 @@ impl<'a> EntityApi<'a> {
         let address = EntityAddress::parse(child, key).map_err(reply::rejected)?;
         let child_in_path = ChildInPath { kind: child, address, field };
         let writer = self.writer(kind);
-        let (method, of_body) = (request.method, request.body.warnings(kind));
+        let method = request.method;
+        let of_body = request.body.warnings(kind);
         let input = request.body.into_entity_doc(kind, self.plugins, None);
         Ok(self.planned(kind, of_body, move |draft| match method {
             Method::PUT => writer.replace_parent(draft, &child_in_path, input.clone()),
@@ -194,7 +197,8 @@ impl<'a> EntityApi<'a> {
     /// rollout that changes the same entities.
     pub(crate) fn record(&self, draft: &mut Draft<'_>) {
         if self.caller.rollout.is_none() {
-            let (edits, author) = (draft.take_edits(), self.caller.author());
+            let edits = draft.take_edits();
+            let author = self.caller.author();
             rollout::abort_concerned(draft, &author.actor, &edits, unix_ms());
             rollout::keys::follow(draft, &edits);
             history::record_as(draft, &author, edits);

@@ -25,7 +25,8 @@ pub(crate) async fn collect<Request: 'static, T: Send + 'static>(
     let responses = results.await.into_iter().filter_map(|(node, result)| Some((node, result.ok()?)));
     let view = handles.cluster.view();
     let mut responses: BTreeMap<_, _> = responses.chain([(view.me, own)]).collect();
-    let (mut answers, mut missing) = (Vec::new(), Vec::new());
+    let mut answers = Vec::new();
+    let mut missing = Vec::new();
     for member in view.nodes {
         match responses.remove(&member.node_id) {
             Some(response) => answers.push(NodeAnswer { node: member.node_id, region: member.region, response }),

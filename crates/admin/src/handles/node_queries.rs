@@ -58,7 +58,8 @@ impl NodeQueries {
     /// Returns requests as they end; `None` if too many watch them.
     pub(crate) fn requests(&self, filter: RequestFilter) -> Option<BoxStream<'static, NodeEvent<FeedEvent>>> {
         let mut events = Some(self.traffic.feed.follow(filter)).filter(|events| !events.is_closed())?;
-        let (node, region) = (self.node_id.clone(), self.region.clone());
+        let node = self.node_id.clone();
+        let region = self.region.clone();
         let with_node = move |event| NodeEvent { event, node: node.clone(), region: region.clone() };
         Some(stream::poll_fn(move |cx| events.poll_recv(cx)).map(with_node).boxed())
     }
@@ -68,7 +69,8 @@ impl NodeQueries {
 #[doc(hidden)]
 impl QueryResponder for NodeQueries {
     fn answer(&self, topic: &str, arguments: &[u8]) -> BoxStream<'static, Vec<u8>> {
-        let (table, mut handlers) = (CallTable::default(), Handlers::default());
+        let table = CallTable::default();
+        let mut handlers = Handlers::default();
         self.add_handlers(&mut handlers);
         table.open(handlers);
         table.answer(topic, arguments)

@@ -42,7 +42,8 @@ pub(super) fn add_all(paths: &mut DescribedPaths<'_>, plugins: &Plugins) {
 impl Subject<'_> {
     /// Adds the operations of the collection at `path`, such as `/services`, and those of a single entity below it.
     fn add_collection(&self, paths: &mut DescribedPaths<'_>, path: &str) {
-        let (kind, query) = (self.kind, self.list_query());
+        let kind = self.kind;
+        let query = self.list_query();
         let page = [json(200, "A page.", JsonShape::EntityPage(kind))];
         self.add(paths, path, ApiOperation::kong("GET", "list", "Lists the", &page).query(&query));
         let created = [json(201, "The new entity.", JsonShape::Entity(kind, EntityForm::Shown))];

@@ -177,7 +177,8 @@ impl<'a> DescribedPaths<'a> {
 
 /// Returns a path in which placeholders that name a kind are singular, and the parameters for all its placeholders.
 fn path_and_keys(pattern: &str) -> (String, Vec<Value>) {
-    let (mut segments, mut keys) = (Vec::new(), Vec::new());
+    let mut segments = Vec::new();
+    let mut keys = Vec::new();
     for segment in pattern.split('/') {
         let Some(name) = segment.strip_prefix('{').and_then(|rest| rest.strip_suffix('}')) else {
             segments.push(segment.to_owned());

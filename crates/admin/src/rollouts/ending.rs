@@ -112,7 +112,8 @@ pub(super) fn by_id(draft: &Draft<'_>, id: Uuid) -> RolloutResult<StoredRollout>
 
 /// Sends the abort in `query` to all nodes, and then stores it.
 pub(super) async fn announce(handles: &AdminHandles, query: RolloutQuery) -> RolloutResult<Revision> {
-    let (id, mut abort) = (query.rollout, query.abort.clone());
+    let id = query.rollout;
+    let mut abort = query.abort.clone();
     let figures = survey(handles, query).await.figures();
     abort.iter_mut().filter(|abort| abort.figures == GuardFigures::default()).for_each(|abort| abort.figures = figures);
     transact(handles, &|draft| {
@@ -135,7 +136,8 @@ pub(super) async fn commit(
 ) -> RolloutResult<Revision> {
     let begun = Instant::now();
     loop {
-        let (hold, asked) = (Uuid::new_v4(), Instant::now());
+        let hold = Uuid::new_v4();
+        let asked = Instant::now();
         let (rollout, digest) = handles.ledger.read(|catalog| {
             let draft = Draft::new(catalog, unix_s());
             by_id(&draft, id).map(|rollout| (rollout, changes::digest(&draft, id)))

@@ -51,7 +51,8 @@ pub(crate) async fn respond(
     (path, name): (RolloutPath, &str),
     request: AdminRequest<'_>,
 ) -> Reply {
-    let (call, is_read) = (RolloutCall { handles, caller, name }, request.method == Method::GET);
+    let call = RolloutCall { handles, caller, name };
+    let is_read = request.method == Method::GET;
     let with_changes = request.query.first("changes") != Some("false");
     let result = match path {
         RolloutPath::Collection if is_read => Ok(show::list(handles, caller)),
@@ -139,7 +140,8 @@ impl RolloutCall<'_> {
     }
 
     async fn start(&self, body: &Doc) -> RolloutResult<Reply> {
-        let (handles, id) = (self.handles, self.rollout(&[RolloutState::Draft])?.id);
+        let handles = self.handles;
+        let id = self.rollout(&[RolloutState::Draft])?.id;
         let stages = stages::parse(body).map_err(|text| reply::bad_request(&text))?;
         let refused = |why: &str| RolloutFailure::conflict(&format!("cannot start the rollout '{}': {why}", self.name));
         let begun = Instant::now();
@@ -158,7 +160,8 @@ impl RolloutCall<'_> {
         let ended: Vec<_> =
             show::all(handles).iter().filter(|it| it.course.state().has_ended()).map(|it| it.id).collect();
         let revision = transact(handles, &|draft| {
-            let (mut rollout, changes) = (by_id(draft, id)?, changes::digest(draft, id));
+            let mut rollout = by_id(draft, id)?;
+            let changes = changes::digest(draft, id);
             if rollout.course.state() != RolloutState::Draft {
                 return Err(RolloutFailure::of_state(&rollout));
             }
@@ -197,7 +200,8 @@ impl RolloutCall<'_> {
 
     async fn abort(&self) -> RolloutResult<Reply> {
         let states = [RolloutState::Draft, RolloutState::Running, RolloutState::Aborted];
-        let (hold, begun) = (Some(Uuid::new_v4()), Instant::now());
+        let hold = Some(Uuid::new_v4());
+        let begun = Instant::now();
         // A commit that has the hold of this node ends first.
         let id = loop {
             let StoredRollout { id, course, .. } = self.rollout(&states)?;

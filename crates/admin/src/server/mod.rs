@@ -251,7 +251,8 @@ async fn serve_http2<S: AdminService>(
     let open = Arc::new(open);
     let close = open.close.clone();
     let service = service_fn(move |request| {
-        let (context, open) = (context.clone(), open.clone());
+        let context = context.clone();
+        let open = open.clone();
         async move { exchange(&context, client, &open, request).await }
     });
     let connection = http2::Builder::new(TokioExecutor::new())
@@ -363,7 +364,8 @@ async fn collect_body(
     mut body: Limited<Incoming>,
     lease: &MemoryLease,
 ) -> Result<Option<Bytes>, Box<dyn std::error::Error + Send + Sync>> {
-    let (mut first, mut all) = (Bytes::new(), BytesMut::new());
+    let mut first = Bytes::new();
+    let mut all = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
         if !lease.grow(data.len()) {

@@ -79,7 +79,8 @@ impl BudgetConfig {
         if self.llm_providers.is_empty() == self.policies.is_empty() {
             return Err("set exactly one of llm_providers and policies".to_owned());
         }
-        let (mut policies, mut keys) = (Vec::new(), HashSet::new());
+        let mut policies = Vec::new();
+        let mut keys = HashSet::new();
         let of_providers = self.llm_providers.drain(..).map(|it| it.policy()).collect::<Result<Vec<_>, _>>()?;
         let is_of_provider = !of_providers.is_empty();
         for (number, config) in (1..).zip(of_providers.into_iter().chain(std::mem::take(&mut self.policies))) {
@@ -122,11 +123,12 @@ impl BudgetConfig {
         let period = if is_fixed { AnyPeriod::fixed } else { AnyPeriod::sliding };
         let amount_max = if is_fixed { STRICT_LIMIT_MAX } else { SLIDING_LIMIT_MAX as u64 };
         let limit = |config: &LimitConfig| {
-            let (size, measure) =
-                (config.window_size, config.tokens_count_strategy.unwrap_or(self.tokens_count_strategy));
+            let size = config.window_size;
+            let measure = config.tokens_count_strategy.unwrap_or(self.tokens_count_strategy);
             let amount = if measure == Measure::Cost { (config.limit * 1e6).round() } else { config.limit.floor() };
             if amount > amount_max as f64 {
-                let (kind, most) = (if is_fixed { "fixed" } else { "sliding" }, measure.shown(amount_max));
+                let kind = if is_fixed { "fixed" } else { "sliding" };
+                let most = measure.shown(amount_max);
                 return Err(format!("the limit of a {kind} window is at most {most}, not {}", config.limit));
             }
             let window = Period::ALL.into_iter().find(|period| period.length_s() == size);

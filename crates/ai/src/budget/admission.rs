@@ -94,7 +94,9 @@ impl ExchangeBudgets {
         call: &PlannedCall<'_>,
         waited: Duration,
     ) -> Result<BudgetAdmission, Refusal> {
-        let (rules, counters, now_ms) = (&*self.rules, exchange.counters, self.now_ms());
+        let rules = &*self.rules;
+        let counters = exchange.counters;
+        let now_ms = self.now_ms();
         if call.request.api == Api::Free {
             return Ok(BudgetAdmission::Unlimited);
         }
@@ -144,7 +146,8 @@ impl ExchangeBudgets {
                 exceeded.filter_map(|(position, (BudgetClaim { budget, needed, .. }, (applied, balance)))| {
                     // What other calls have reserved is free again soon.
                     let wait_ms = if needed > balance.left { counters.refill_ms(&budget, needed, now_ms) } else { 0 };
-                    let (wait_s, never_fits) = (wait_ms.div_ceil(1_000).max(1), needed > budget.limit.max_requests());
+                    let wait_s = wait_ms.div_ceil(1_000).max(1);
+                    let never_fits = needed > budget.limit.max_requests();
                     (needed > balance.left || position == shortage.position).then_some(Exceeded {
                         applied,
                         wait_s,

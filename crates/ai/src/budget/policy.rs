@@ -188,7 +188,8 @@ impl Condition {
     /// Returns the value of a call; `None` if it has none, or none of the listed ones.
     fn value(&self, exchange: &Exchange<'_>, names: CallNames<'_>) -> Option<Vec<u8>> {
         let is_listed = |value: &[u8]| self.values.is_empty() || self.values.iter().any(|it| it.as_bytes() == value);
-        let (consumer, address) = (exchange.consumer, exchange.client_ip.to_canonical());
+        let consumer = exchange.consumer;
+        let address = exchange.client_ip.to_canonical();
         let value = match &self.property {
             Property::ConsumerId => consumer?.id_header.as_bytes(),
             Property::Username => consumer?.username.as_deref()?.as_bytes(),

@@ -143,7 +143,8 @@ impl BudgetRules {
             let values = self.policies.iter().flat_map(|policy| policy.listed(&property)).map(String::as_str);
             values.chain([""]).collect::<std::collections::BTreeSet<_>>()
         };
-        let (models, mut meters) = (listed(Property::Model), Vec::new());
+        let models = listed(Property::Model);
+        let mut meters = Vec::new();
         for provider in listed(Property::Provider) {
             for names in models.iter().map(|model| CallNames { provider, model, aliased: None }) {
                 // The counters of names that no policy lists cannot be enumerated.
@@ -156,7 +157,9 @@ impl BudgetRules {
                 meters.extend(self.applied(exchange, names).into_iter().filter(is_named).map(|applied| {
                     let (limit_by, identifier) = self.identity(applied.policy, exchange, names);
                     let Budget { subject, family, consistency, limit } = applied.budget;
-                    let (unit, period, limit) = (Some(applied.unit()), Some(limit.period), limit.max_requests());
+                    let unit = Some(applied.unit());
+                    let period = Some(limit.period);
+                    let limit = limit.max_requests();
                     Meter { limit_by, identifier, unit, subject, family, consistency, period, limit }
                 }));
             }

@@ -120,7 +120,8 @@ impl AnswerFilter {
     fn read_frame(&mut self, frame: &StreamFrame<'_>, passes: bool, out: &mut Vec<u8>) {
         let (AnswerPlan { record, dialect, translation, hides_usage, secrets, .. }, start) =
             (&mut self.plan, out.len());
-        let (mut end, has_ended) = (None, self.has_ended);
+        let mut end = None;
+        let has_ended = self.has_ended;
         let is_usage = dialect.read(frame, &mut |event| match event {
             _ if has_ended => {}
             AnswerEvent::End => end = Some(Ok(())),
@@ -211,7 +212,8 @@ impl AnswerFilter {
 
 impl BodyFilter for AnswerFilter {
     fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) {
-        let (start, is_passed) = (out.len(), self.keeps_length());
+        let start = out.len();
+        let is_passed = self.keeps_length();
         let mut reading = std::mem::replace(&mut self.reading, Reading::Whole(Vec::new(), None));
         match &mut reading {
             Reading::Frames(frames) => {

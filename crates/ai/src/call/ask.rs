@@ -145,7 +145,8 @@ fn read_reply(reply: Result<HttpReply, OutboundError>, plan: AnswerPlan) -> Resu
         plan.record.end(CallEnd::NotServed);
         return Err(failed(&format!("status code {}", status.as_u16())));
     }
-    let (mut head, mut answer) = (ResponseHead::default(), Vec::new());
+    let mut head = ResponseHead::default();
+    let mut answer = Vec::new();
     head.headers = headers;
     let mut filter = AnswerFilter::new(plan, status, &mut head);
     filter.filter(&body, true, &mut answer);
@@ -153,7 +154,8 @@ fn read_reply(reply: Result<HttpReply, OutboundError>, plan: AnswerPlan) -> Resu
     let choice =
         serde_json::from_slice::<Value>(&answer).unwrap_or_default().pointer_mut("/choices/0").map(Value::take);
     let choice = choice.ok_or("no 'choices' in upstream AI service response")?;
-    let (message, reason) = (&choice["message"], &choice["finish_reason"]);
+    let message = &choice["message"];
+    let reason = &choice["finish_reason"];
     let is_refused = message["refusal"].as_str().is_some_and(|text| !text.is_empty());
     let finish = if is_refused { Some(Finish::Filtered) } else { reason.as_str().and_then(Finish::named) };
     match (finish, message["content"].as_str()) {

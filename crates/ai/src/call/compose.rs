@@ -79,7 +79,8 @@ impl Composition<'_> {
     ) -> Result<(HttpCall, Secrets), Refusal> {
         let Self { request, model, auth, .. } = *self;
         let received = exchange.request_edits.path.as_deref().unwrap_or(exchange.path);
-        let (path, query) = (model.path(request, self.name, received)?, self.query(exchange));
+        let path = model.path(request, self.name, received)?;
+        let query = self.query(exchange);
         let target = if query.is_empty() { path } else { format!("{path}?{query}") };
         let mut call = HttpCall::post(model.url.remote.clone(), target, self.body()?);
         call.headers = model.headers.clone();
@@ -201,7 +202,8 @@ impl Composition<'_> {
                 Api::Messages => anthropic::read(&source, dropped)?,
                 _ => return Err("the provider does not have this API".to_owned()),
             };
-            (chat.max_tokens, chat.is_stream) = (request.max_tokens, request.is_stream);
+            chat.max_tokens = request.max_tokens;
+            chat.is_stream = request.is_stream;
             if model.drops("reasoning_content") {
                 chat.retain_thoughts(|_| false);
             }

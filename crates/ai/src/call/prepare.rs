@@ -82,7 +82,8 @@ impl Draft {
             apply_options(&mut request, &model.options);
         }
         let prompt = if request.api == Api::Free { PromptSize::default() } else { PromptSize::of(&request.body) };
-        let (is_proxied, format) = (format.is_some(), request.api.format().or(format).unwrap_or_default());
+        let is_proxied = format.is_some();
+        let format = request.api.format().or(format).unwrap_or_default();
         Ok(Self { caller, target, model, name, request, prompt, format, is_proxied, cloud: None, first_attempt: None })
     }
 
@@ -190,7 +191,8 @@ impl Draft {
             (Translation::new(writer, head, request.api, wraps_signatures), composition.format_name())
         });
         let output_max = request.max_tokens.unwrap_or(u64::MAX).saturating_mul(request.answers);
-        let (dialect, logging) = (model.dialect(&request), target.logging);
+        let dialect = model.dialect(&request);
+        let logging = target.logging;
         let has_unseen_work = hold.is_some() && (is_reasoning(&name) || billing::has_unseen_work(&request.body));
         let has_only_input = match request.api {
             Api::Unknown => billing::has_only_input(&request.path),

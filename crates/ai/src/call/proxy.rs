@@ -100,8 +100,8 @@ pub(crate) fn build(build: &BuildContext<'_>, targets: Vec<TargetConfig>, balanc
         target.price_list = Arc::clone(&price_list);
         Arc::new(target)
     };
-    let (caller, targets) =
-        (Caller { id: build.id, log_name: "ai.proxy" }, targets.into_iter().map(with_prices).collect());
+    let caller = Caller { id: build.id, log_name: "ai.proxy" };
+    let targets = targets.into_iter().map(with_prices).collect();
     Ok(Box::new(ProxyPlugin(Arc::new(ModelProxy { caller, options, targets, balancer }))))
 }
 
@@ -124,7 +124,8 @@ impl Plugin for ProxyPlugin {
         if exchange.extensions.find::<ProxiedCall>().is_some() {
             return Step::Continue;
         }
-        let (proxy, format) = (Arc::clone(&self.0), self.0.options.llm_format.or_detected(exchange));
+        let proxy = Arc::clone(&self.0);
+        let format = self.0.options.llm_format.or_detected(exchange);
         if model_list::is_requested(exchange) && proxy.targets.iter().all(|it| it.route_type != RouteType::Preserve) {
             return model_list::respond(&proxy.model_names(), format, exchange);
         }
@@ -321,13 +322,15 @@ impl Tries {
     }
 
     fn divert(mut self, position: u32, PreparedCall { call, plan }: PreparedCall, exchange: &mut Exchange<'_>) -> Step {
-        let (auth, edits) = (&self.proxy.targets[position as usize].auth, &mut *exchange.request_edits);
+        let auth = &self.proxy.targets[position as usize].auth;
+        let edits = &mut *exchange.request_edits;
         let (path, query) = call.target.split_once('?').unwrap_or((&call.target, ""));
         let destination = edits.destination.get_or_insert_default();
         destination.target = Some(TargetEdit::Host { host: (*call.remote.host).into(), port: call.remote.port });
         destination.uses_tls = Some(call.remote.is_encrypted());
         if let Some(balancer) = &self.proxy.balancer {
-            (destination.retries, destination.timeouts_ms) = (Some(0), Some(balancer.timeouts_ms));
+            destination.retries = Some(0);
+            destination.timeouts_ms = Some(balancer.timeouts_ms);
         }
         (edits.method, edits.path) = (Some(call.method), Some(path.into()));
         let has_secret_body = auth.parameter.as_ref().is_some_and(|parameter| parameter.is_in_body);
@@ -340,7 +343,8 @@ impl Tries {
         let own = call.headers.iter().filter(|(name, _)| ![HOST, CONTENT_LENGTH].contains(name));
         let headers =
             hidden.map(|name| (name.clone(), None)).chain(own.map(|(name, value)| (name.clone(), Some(value.clone()))));
-        let (headers, query) = (headers.collect(), query.to_owned());
+        let headers = headers.collect();
+        let query = query.to_owned();
         let verifies_certificate = plan.record.facts.model.options.upstream_url.is_none();
         if plan.translation.is_some() && !plan.record.facts.is_stream {
             ResponseBuffering::enable(exchange.extensions);

@@ -214,7 +214,8 @@ impl CallRecord {
             (state.seen() + unseen).max(least.completion).min(*output_max).max(reported.unwrap_or(0))
         });
         let prompt = usage.prompt().unwrap_or_else(|| target.calibration.tokens(self.facts.prompt).max(least.prompt));
-        let (mut tokens, mut millionths) = (TokenCounts::default(), prices.hour_surcharge(usage.written_for_an_hour()));
+        let mut tokens = TokenCounts::default();
+        let mut millionths = prices.hour_surcharge(usage.written_for_an_hour());
         for (model, part) in usage.billed(usage.with(prompt, completion)) {
             let listed = model.filter(|model| **model != *self.facts.name).and_then(|model| target.prices_of(model));
             millionths += listed.unwrap_or(*prices).millionths(part);
@@ -243,7 +244,8 @@ impl CallRecord {
 
     fn log_member(&self, state: &CallState, outcome: Outcome) -> Value {
         let CallFacts { caller, logging, model, name, is_stream, payload, .. } = &self.facts;
-        let (tokens, latency_ms) = (outcome.tokens.unwrap_or_default(), outcome.latency.as_millis() as u64);
+        let tokens = outcome.tokens.unwrap_or_default();
+        let latency_ms = outcome.latency.as_millis() as u64;
         let azure = |option: &Option<String>| option.clone().filter(|_| model.provider == Provider::Azure);
         let meta = json!({
             "plugin_id": caller.id,
@@ -256,7 +258,8 @@ impl CallRecord {
             "azure_deployment_id": azure(&model.options.azure_deployment_id),
             "azure_api_version": azure(&model.options.azure_api_version),
         });
-        let (mut usage, cost) = (openai::usage(tokens), outcome.millionths / 1e6);
+        let mut usage = openai::usage(tokens);
+        let cost = outcome.millionths / 1e6;
         usage["cost"] = if cost > 0.0 { json!(cost) } else { json!(0) };
         usage["time_per_token"] = json!(latency_ms as f64 / tokens.completion.max(1) as f64);
         usage["time_to_first_token"] = json!(state.first_piece.map_or(latency_ms, |it| it.as_millis() as u64));

@@ -210,7 +210,8 @@ impl<'a> Tool<'a> {
     pub(crate) fn read(tool: &'a Value, schema_name: &str) -> Result<Self, String> {
         let without_arguments = || serde_json::json!({"type": "object", "properties": {}});
         let schema = Some(&tool[schema_name]).filter(|it| !it.is_null()).map_or_else(without_arguments, Value::clone);
-        let (description, is_strict) = (tool["description"].as_str(), tool["strict"] == true);
+        let description = tool["description"].as_str();
+        let is_strict = tool["strict"] == true;
         Ok(Self { name: required(tool, "name")?, description, schema, is_strict, cache_mark: &tool["cache_control"] })
     }
 

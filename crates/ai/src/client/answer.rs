@@ -204,8 +204,8 @@ impl Translation {
         if !self.is_started && self.finish.is_none() {
             return Err(ModelError::new("the response of the provider contains no answer"));
         }
-        let (calls, is_cut) =
-            (std::mem::take(&mut self.calls), matches!(self.finish, Some(Finish::Length | Finish::Filtered)));
+        let calls = std::mem::take(&mut self.calls);
+        let is_cut = matches!(self.finish, Some(Finish::Length | Finish::Filtered));
         let mut without_arguments = Vec::new();
         for (position, call) in calls.iter().enumerate() {
             let is_last = position + 1 == calls.len();

@@ -73,7 +73,9 @@ fn parts(content: &Value) -> Result<Vec<Part<'_>>, String> {
             ("image", Some("url")) => found.push(Part::ImageUrl(required(source, "url")?)),
             ("document", Some("text")) => found.extend(Part::text(required(source, "data")?)),
             ("tool_use", _) => {
-                let (id, name, signature) = (required(block, "id")?, required(block, "name")?, signatures.pop_front());
+                let id = required(block, "id")?;
+                let name = required(block, "name")?;
+                let signature = signatures.pop_front();
                 found.push(Part::Call { id, name, arguments: call_arguments(id, &block["input"])?, signature });
             }
             ("tool_result", _) => {

@@ -62,7 +62,8 @@ impl BodyLimit {
 pub(crate) fn is_plain(exchange: &Exchange<'_>) -> bool {
     let is_harmless = |parameter: &[u8]| {
         let mut parts = parameter.splitn(2, |byte| *byte == b'=').map(<[u8]>::trim_ascii);
-        let (name, value) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let name = parts.next().unwrap_or_default();
+        let value = parts.next().unwrap_or_default();
         let value = value.strip_prefix(b"\"").and_then(|it| it.strip_suffix(b"\"")).unwrap_or(value);
         !name.get(..7).is_some_and(|start| start.eq_ignore_ascii_case(b"charset"))
             || ["utf-8", "utf8", "us-ascii", "iso-8859-1"].iter().any(|it| value.eq_ignore_ascii_case(it.as_bytes()))

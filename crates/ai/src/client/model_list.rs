@@ -41,7 +41,8 @@ pub(crate) fn respond(names: &[&str], format: ClientFormat, exchange: &Exchange<
             return Refusal::new(StatusCode::NOT_FOUND, message).respond(format);
         }
     };
-    let (headers, body) = (vec![(CONTENT_TYPE, JSON)], document.to_string().into());
+    let headers = vec![(CONTENT_TYPE, JSON)];
+    let body = document.to_string().into();
     Step::Respond(PluginResponse::Exit { status: StatusCode::OK, headers, body })
 }
 

@@ -35,7 +35,8 @@ pub(crate) fn read<'a>(
     } else {
         items(&source["messages"]).iter().map(message).collect::<Result<_, _>>()?
     };
-    let (choice, format) = (&source["tool_choice"], &source["response_format"]);
+    let choice = &source["tool_choice"];
+    let format = &source["response_format"];
     Ok(Chat {
         source,
         dropped,
@@ -97,7 +98,8 @@ fn message(message: &Value) -> Result<Message<'_>, String> {
         other => return Err(format!("the role '{other}' is not supported")),
     };
     for call in items(&message["tool_calls"]) {
-        let (id, name) = (required(call, "id")?, required(&call["function"], "name")?);
+        let id = required(call, "id")?;
+        let name = required(&call["function"], "name")?;
         let arguments = call_arguments(id, &call["function"]["arguments"])?;
         let signature = call["extra_content"]["google"]["thought_signature"].as_str();
         parts.push(Part::Call { id, name, arguments, signature });
@@ -156,7 +158,8 @@ fn completion(answer: &WholeAnswer, head: &AnswerHead, finish: Option<Finish>, t
 
 fn document(head: &AnswerHead, object: &str, choice: Option<Value>, tokens: Option<TokenCounts>) -> Value {
     let AnswerHead { id, model, created, .. } = head;
-    let (choices, usage) = (choice.as_slice(), tokens.map(usage));
+    let choices = choice.as_slice();
+    let usage = tokens.map(usage);
     present(json!({"id": id, "object": object, "created": created, "model": model, "choices": choices, "usage": usage}))
 }
 

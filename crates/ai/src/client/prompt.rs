@@ -101,7 +101,9 @@ pub(crate) struct PromptText {
 
 impl PromptSize {
     pub(crate) fn of(body: &JsonObject) -> Self {
-        let (mut bytes, mut quarters, mut media) = (0, 0, 0);
+        let mut bytes = 0;
+        let mut quarters = 0;
+        let mut media = 0;
         for (name, value) in body.members() {
             let is_scalar = !matches!(value.first(), Some(b'"' | b'[' | b'{'));
             if is_scalar || NOT_READ.iter().any(|other| name == other.as_bytes()) {

@@ -167,7 +167,8 @@ impl ReceivedBody {
             }
             _ => self.object.as_ref().and_then(|object| object.text("model")),
         };
-        let (model, addressed) = (model.filter(|name| !name.is_empty()), if self.is_read { Api::Free } else { api });
+        let model = model.filter(|name| !name.is_empty());
+        let addressed = if self.is_read { Api::Free } else { api };
         Self { model, path: path.to_owned(), addressed, is_stream_path: ending.contains("stream"), ..self }
     }
 
@@ -245,7 +246,9 @@ impl ModelRequest {
             _ => body.read("stream", "true or false")?.unwrap_or(false),
         };
         let (max_tokens, answers) = output_size(api, &body)?;
-        let (text, model, is_preserved) = (received.text, received.model, route_type == RouteType::Preserve);
+        let text = received.text;
+        let model = received.model;
+        let is_preserved = route_type == RouteType::Preserve;
         Ok(Self { api, body, text, model, path: received.path, is_stream, max_tokens, answers, is_preserved })
     }
 

@@ -22,7 +22,8 @@ pub(crate) struct PromptCalibration([AtomicU64; 24]);
 impl PromptCalibration {
     pub(crate) fn record(&self, prompt: PromptSize, reported: u64) {
         let Some(ratio) = (reported * ONE).checked_div(prompt.estimate) else { return };
-        let (mean, ratio) = (self.mean(prompt), ratio.clamp(RATIO_MIN, RATIO_MAX));
+        let mean = self.mean(prompt);
+        let ratio = ratio.clamp(RATIO_MIN, RATIO_MAX);
         let before = Some(mean.load(Relaxed)).filter(|mean| *mean > 0).unwrap_or(ratio);
         mean.store((before * (MEAN_CALLS - 1) + ratio) / MEAN_CALLS, Relaxed);
     }

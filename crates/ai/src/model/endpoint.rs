@@ -41,7 +41,8 @@ impl Model {
         let from_environment = || AwsEnvironment { variable: &|name| std::env::var(name).ok() }.region();
         let region =
             (provider == Provider::Bedrock).then(|| options.bedrock.aws_region.clone().or_else(from_environment));
-        let (region, mut headers) = (region.flatten(), HeaderMap::new());
+        let region = region.flatten();
+        let mut headers = HeaderMap::new();
         let url = match &options.upstream_url {
             Some(url) => url.clone(),
             None => format!("https://{}", default_host(provider, &options, region.as_deref())?),
@@ -182,7 +183,8 @@ impl Model {
                 let start = match vertex.project_id {
                     None => "/v1beta".to_owned(),
                     Some(_) => {
-                        let (project, location) = (option(&vertex.project_id)?, option(&vertex.location_id)?);
+                        let project = option(&vertex.project_id)?;
+                        let location = option(&vertex.location_id)?;
                         format!("/v1/projects/{project}/locations/{location}/publishers/google")
                     }
                 };

@@ -63,7 +63,8 @@ impl GoogleTokens {
     /// Returns the value of `Authorization`.
     pub(super) fn authorization(&self, now_s: u64) -> impl Future<Output = Result<HeaderValue, String>> + use<> {
         self.authorization.current(now_s, &|_| {
-            let (call, outbound) = (self.call(now_s), Arc::clone(&self.outbound));
+            let call = self.call(now_s);
+            let outbound = Arc::clone(&self.outbound);
             Box::pin(async move {
                 let reply = outbound.http(call?).await.map_err(|error| format!("no token from Google: {error}"))?;
                 let token: TokenReply = serde_json::from_slice(&reply.body).map_err(|_| {
@@ -87,7 +88,8 @@ impl GoogleTokens {
         let claims = json!({"iss": file.client_email, "scope": SCOPE, "aud": file.token_uri, "iat": now_s, "exp": now_s + 3_600});
         let parts =
             [json!({"alg": "RS256", "typ": "JWT"}), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
-        let (message, mut signature) = (parts.join("."), vec![0; key.public_modulus_len()]);
+        let message = parts.join(".");
+        let mut signature = vec![0; key.public_modulus_len()];
         key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), message.as_bytes(), &mut signature)
             .map_err(|_| "cannot sign with the key of the service account")?;
         let grant = "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer";

@@ -55,7 +55,8 @@ enum ModelSource {
 impl TargetConfig {
     /// Returns a text that names the model and its server, without prices and keys, which change.
     pub(crate) fn identity(&self) -> String {
-        let (model, options) = (&self.model, &self.model["options"]);
+        let model = &self.model;
+        let options = &self.model["options"];
         json!([model["provider"], model["name"], options["upstream_url"], options["azure_instance"]]).to_string()
     }
 }
@@ -70,7 +71,8 @@ impl ModelTarget {
             true => ModelSource::Templated(config.model),
             false => ModelSource::Fixed(Arc::new(Model::new(model)?)),
         };
-        let (route_type, logging) = (config.route_type, config.logging);
+        let route_type = config.route_type;
+        let logging = config.logging;
         Ok(Self {
             route_type,
             auth,
@@ -105,7 +107,8 @@ impl ModelTarget {
 
     /// Returns the prices of the model `name`, if a target of the plugin has them.
     pub(crate) fn prices_of(&self, name: &str) -> Option<Prices> {
-        let (name, list) = (ModelName::new(name), || self.price_list.iter());
+        let name = ModelName::new(name);
+        let list = || self.price_list.iter();
         let found = list().find(|(own, _)| *own == name).or_else(|| list().find(|(own, _)| own.overlaps(&name)));
         found.map(|(_, prices)| *prices)
     }

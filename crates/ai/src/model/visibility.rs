@@ -46,7 +46,8 @@ impl VisibilityTable {
     /// Returns the entry for a model, the model's key, and its state.
     fn entry(&self, model: &str) -> (&AtomicU64, u64, u64) {
         let hash = xxhash32(model.as_bytes());
-        let (entry, key) = (&self.0[hash as usize % self.0.len()], u64::from(hash) << 8);
+        let entry = &self.0[hash as usize % self.0.len()];
+        let key = u64::from(hash) << 8;
         (entry, key, Some(entry.load(Relaxed) ^ key).filter(|state| *state <= HIDDEN).unwrap_or(0))
     }
 }

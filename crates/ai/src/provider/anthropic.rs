@@ -37,7 +37,9 @@ pub(super) fn write(chat: &mut Chat<'_>, model: &str) -> Result<Value, String> {
         })
     };
     (body["model"], body["stream"], body["stop_sequences"]) = (model.into(), chat.is_stream.into(), json!(chat.stop));
-    (body["temperature"], body["top_p"], body["top_k"]) = (parameters.temperature, parameters.top_p, parameters.top_k);
+    body["temperature"] = parameters.temperature;
+    body["top_p"] = parameters.top_p;
+    body["top_k"] = parameters.top_k;
     Ok(body)
 }
 
@@ -88,7 +90,8 @@ fn content(parts: Vec<&Part<'_>>) -> Result<Value, String> {
 }
 
 pub(super) fn read(document: &Value, emit: Emit<'_>) {
-    let (slot, delta) = (document["index"].as_u64().unwrap_or(0), &document["delta"]);
+    let slot = document["index"].as_u64().unwrap_or(0);
+    let delta = &document["delta"];
     match document["type"].as_str().unwrap_or("message") {
         "message" | "completion" => read_message(document, emit),
         "message_start" => read_message(&document["message"], emit),

@@ -34,7 +34,8 @@ struct BlockWriter<'c, 'a> {
 }
 
 pub(super) fn write(chat: &mut Chat<'_>, model: &str) -> Result<Value, String> {
-    let (source, vendor) = (chat.source, other_vendor(model));
+    let source = chat.source;
+    let vendor = other_vendor(model);
     if let Some(last) = chat.messages.iter_mut().rfind(|message| message.role != Role::System) {
         last.parts.extend(Part::cache_mark(source));
     }
@@ -101,10 +102,12 @@ fn plain_parameters<'a>(chat: &Chat<'a>) -> ClaudeParameters<'a> {
 
 fn tool_config(chat: &Chat<'_>, model: &str) -> Option<Value> {
     let called = chat.parts().filter_map(|part| if let Part::Call { name, .. } = part { Some(*name) } else { None });
-    let (called, is_claude) = (called.collect::<BTreeSet<_>>(), other_vendor(model).is_none());
+    let called = called.collect::<BTreeSet<_>>();
+    let is_claude = other_vendor(model).is_none();
     // The API needs tools if the messages have calls, and has no choice that forbids them.
     if chat.tools.is_empty() {
-        let (description, schema) = ("No longer available. Do not call it.", json!({"json": {"type": "object"}}));
+        let description = "No longer available. Do not call it.";
+        let schema = json!({"json": {"type": "object"}});
         let spec = |name| json!({"toolSpec": {"name": name, "description": description, "inputSchema": schema}});
         return (!called.is_empty()).then(|| json!({"tools": called.into_iter().map(spec).collect::<Value>()}));
     }
@@ -142,7 +145,8 @@ fn cache_point(mark: &Value) -> Value {
 
 impl BlockWriter<'_, '_> {
     fn messages(&mut self) -> Result<Vec<Value>, String> {
-        let (turns, mut messages) = (self.chat.turns(), Vec::new());
+        let turns = self.chat.turns();
+        let mut messages = Vec::new();
         if turns.first().is_none_or(|(role, _)| *role != Role::User) {
             messages.push(json!({"role": "user", "content": [{"text": FILLER}]}));
         }
@@ -168,7 +172,8 @@ impl BlockWriter<'_, '_> {
                     json!({"toolUse": {"toolUseId": id, "name": name, "input": arguments}})
                 }
                 Part::Result { id, text, is_error } => {
-                    let (text, status) = (if text.trim().is_empty() { FILLER } else { text }, is_error.then_some("error"));
+                    let text = if text.trim().is_empty() { FILLER } else { text };
+                    let status = is_error.then_some("error");
                     json!({"toolResult": present(json!({"toolUseId": id, "content": [{"text": text}], "status": status}))})
                 }
                 Part::Thought { text, signature } => {
@@ -214,7 +219,8 @@ pub(super) fn read(name: &str, document: &Value, emit: Emit<'_>) {
 
 /// Reads a block, or a piece of one.
 fn read_block(slot: u64, block: &Value, emit: Emit<'_>) {
-    let (call, reasoning) = (&block["toolUse"], &block["reasoningContent"]);
+    let call = &block["toolUse"];
+    let reasoning = &block["reasoningContent"];
     let signed = reasoning.get("reasoningText").unwrap_or(reasoning);
     emit_reasoning(&signed["text"], emit);
     emit_signed(&signed["signature"], &reasoning["redactedContent"], emit);

@@ -15,7 +15,8 @@ const BUDGET_MAX: u64 = 24_576;
 pub(super) fn write(chat: &mut Chat<'_>, model: &str) -> Result<Value, String> {
     chat.retain_thoughts(|signature| !is_signed(signature));
     let chat = &*chat;
-    let (source, system) = (chat.source, only_text(chat.system())?);
+    let source = chat.source;
+    let system = only_text(chat.system())?;
     let turn = |(role, parts): (Role, Vec<&Part<'_>>)| {
         let mut parts = parts.into_iter().map(|it| part(chat, it)).collect::<Result<Vec<_>, String>>()?;
         let first_call = parts.iter_mut().find(|part| part.get("functionCall").is_some());
@@ -111,7 +112,8 @@ pub(super) fn read(document: &Value, emit: Emit<'_>) {
     emit(AnswerEvent::Start { id: &document["responseId"], model: &document["modelVersion"], created: &Value::Null });
     for candidate in items(&document["candidates"]) {
         for part in items(&candidate["content"]["parts"]) {
-            let (call, signature) = (&part["functionCall"], part["thoughtSignature"].as_str());
+            let call = &part["functionCall"];
+            let signature = part["thoughtSignature"].as_str();
             match part["text"].as_str() {
                 _ if part["thought"] == true => emit_reasoning(&part["text"], emit),
                 Some(text) => emit(AnswerEvent::Text(text)),

@@ -43,7 +43,9 @@ pub(super) fn write(chat: &Chat<'_>, model: &str) -> Result<Value, String> {
 fn messages(chat: &Chat<'_>) -> Result<Vec<Value>, String> {
     let mut messages = Vec::new();
     for message in &chat.messages {
-        let (mut texts, mut images, mut calls) = (Vec::new(), Vec::new(), Vec::new());
+        let mut texts = Vec::new();
+        let mut images = Vec::new();
+        let mut calls = Vec::new();
         let mut thinking = String::new();
         for part in &message.parts {
             match part {
@@ -63,8 +65,10 @@ fn messages(chat: &Chat<'_>) -> Result<Vec<Value>, String> {
             }
         }
         if texts.len() + images.len() + calls.len() + thinking.len() > 0 {
-            let (role, text, images, calls) =
-                (message.role.name(), texts.join("\n"), list_or_null(images), list_or_null(calls));
+            let role = message.role.name();
+            let text = texts.join("\n");
+            let images = list_or_null(images);
+            let calls = list_or_null(calls);
             let thinking = Some(thinking).filter(|text| !text.is_empty());
             messages.push(present(
                 json!({"role": role, "content": text, "thinking": thinking, "images": images, "tool_calls": calls}),

@@ -84,8 +84,10 @@ fn add_message(
     recipient: Recipient,
     messages: &mut Vec<Value>,
 ) -> Result<(), String> {
-    let (mut calls, mut content, mut reasoning, mut reasoning_name) =
-        (Vec::new(), Vec::new(), String::new(), "reasoning_content");
+    let mut calls = Vec::new();
+    let mut content = Vec::new();
+    let mut reasoning = String::new();
+    let mut reasoning_name = "reasoning_content";
     for part in &message.parts {
         match part {
             Part::Text(text) => content.push(json!({"type": "text", "text": text})),
@@ -185,7 +187,8 @@ pub(super) fn read(document: &Value, emit: Emit<'_>) {
         let images = items(&message["images"]).iter().filter_map(|it| Media::of_url(it["image_url"]["url"].as_str()?));
         images.for_each(|image| emit(AnswerEvent::Media(image)));
         for (position, call) in (0..).zip(items(&message["tool_calls"])) {
-            let (slot, function) = (call["index"].as_u64().unwrap_or(position), &call["function"]);
+            let slot = call["index"].as_u64().unwrap_or(position);
+            let function = &call["function"];
             emit_call(slot, [&call["id"], &function["name"], &function["arguments"]], None, emit);
         }
         // vLLM has this member.

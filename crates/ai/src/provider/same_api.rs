@@ -41,7 +41,8 @@ pub(crate) fn fit(
                 if effort.is_none() {
                     dropped.add("thinking");
                 }
-                (request["reasoning_effort"], request["thinking"]) = (effort.into(), Value::Null);
+                request["reasoning_effort"] = effort.into();
+                request["thinking"] = Value::Null;
             }
         }
     }

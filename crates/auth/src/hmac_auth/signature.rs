@@ -97,7 +97,8 @@ fn parameter<'h>(text: &'h str, start: &str) -> Option<(&'h str, &'h str)> {
 /// target. The line of an absent header is `NAME:`.
 fn sign_part(signed: &mut hmac::Context, name: &str, request: &RequestHead) {
     let mut add = |parts: &[&[u8]]| parts.iter().for_each(|part| signed.update(part));
-    let (method, target) = (request.method.as_str(), request.target.path_and_query());
+    let method = request.method.as_str();
+    let target = request.target.path_and_query();
     // The host in the target, which is `:authority` in HTTP/2, takes precedence in routing.
     let authority = request.target.authority().filter(|_| name.eq_ignore_ascii_case("host")).map(|host| &host[..]);
     match (authority.or_else(|| request.header_map().get(name).map(HeaderValue::as_bytes)), name) {

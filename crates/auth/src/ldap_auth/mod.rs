@@ -146,7 +146,8 @@ impl Plugin for LdapAuth {
             self.0.hide_unused(exchange);
             return Step::Continue;
         }
-        let (logins, now_ms) = (self.0.logins(exchange), exchange.now_ms);
+        let logins = self.0.logins(exchange);
+        let now_ms = exchange.now_ms;
         if let Some(accepted) = self.0.find_cached(&logins, now_ms) {
             return self.0.finish(exchange, accepted);
         }
@@ -234,7 +235,8 @@ impl LdapLogin {
             keepalive: self.config.keepalive,
         };
         let reply = self.outbound.call(call).await.map_err(|error| error.to_string())?;
-        let (server, base_dn) = (&self.remote, &*self.config.base_dn);
+        let server = &self.remote;
+        let base_dn = &*self.config.base_dn;
         let result = message::bind_result(&reply).ok_or_else(|| format!("{server} sent no response to the bind"))?;
         match result.code {
             message::SUCCESS => {}

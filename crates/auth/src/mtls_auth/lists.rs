@@ -83,7 +83,8 @@ impl ListSource {
                 _ => self.read_der(body, now_s),
             };
         };
-        let (mut lists, mut failure) = (Vec::new(), ListFailure::default());
+        let mut lists = Vec::new();
+        let mut failure = ListFailure::default();
         for block in CertificateRevocationListDer::pem_slice_iter(&body[start..]).take(BLOCKS_MAX) {
             match block
                 .map_err(|_| ListFailure::unreadable("its PEM is damaged"))
@@ -190,7 +191,8 @@ impl ListFailure {
 
 /// Unlike a certificate, a list may be signed with SHA-1: to ignore it would admit all certificates in it.
 fn has_signed(issuer: &X509Certificate<'_>, list: &CertificateRevocationList<'_>) -> bool {
-    let (message, signature) = (list.tbs_cert_list.as_ref(), &*list.signature_value.data);
+    let message = list.tbs_cert_list.as_ref();
+    let signature = &*list.signature_value.data;
     let key = &*issuer.public_key().subject_public_key.data;
     let with_sha1: [&'static dyn VerificationAlgorithm; 2] =
         [&RSA_PKCS1_2048_8192_SHA1_FOR_LEGACY_USE_ONLY, &ECDSA_P256_SHA1_ASN1];

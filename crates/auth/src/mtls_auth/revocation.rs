@@ -100,7 +100,8 @@ impl RevocationCheck {
             http_proxy: proxy(&config.http_proxy_host, config.http_proxy_port),
             https_proxy: proxy(&config.https_proxy_host, config.https_proxy_port),
         };
-        let (mode, ttl_ms) = (config.revocation_check_mode.unwrap_or_default(), ms(config.cert_cache_ttl, LIST_TTL_MS));
+        let mode = config.revocation_check_mode.unwrap_or_default();
+        let ttl_ms = ms(config.cert_cache_ttl, LIST_TTL_MS);
         let files = tools.tasks.directory().map(|prefix| Arc::new(ListFiles::in_prefix(prefix)));
         Self { lists, mode, ttl_ms, client: Arc::new(client), files, tasks: Arc::clone(&tools.tasks) }
     }
@@ -153,8 +154,8 @@ impl RevocationCheck {
         let is_current = kept.is_current((now_ms / 1000).cast_signed());
         if kept.download.is_none() && kept.is_due(self.ttl_ms, now_ms) {
             let is_overdue = now_ms.saturating_sub(kept.downloaded_ms) >= self.ttl_ms.saturating_mul(2);
-            (kept.download, kept.downloaded_ms) =
-                (self.start_download(source, kept.downloaded_ms == 0, now_ms), now_ms);
+            kept.download = self.start_download(source, kept.downloaded_ms == 0, now_ms);
+            kept.downloaded_ms = now_ms;
             if let Some(download) = kept.download.as_ref().filter(|_| is_current && !is_overdue) {
                 download.released.cancel();
             }
@@ -165,12 +166,15 @@ impl RevocationCheck {
 
     /// The first download of a list begins with the stored one. Returns `None` if the node is stopping.
     fn start_download(&self, source: &Arc<ListSource>, is_first: bool, now_ms: u64) -> Option<RunningDownload> {
-        let (client, lists, source) = (Arc::clone(&self.client), Arc::clone(&self.lists), Arc::clone(source));
+        let client = Arc::clone(&self.client);
+        let lists = Arc::clone(&self.lists);
+        let source = Arc::clone(source);
         let files = self.files.clone();
         let ended = CancellationToken::new();
         let clock = DownloadClock::starting_at(now_ms);
         let running = RunningDownload { released: ended.child_token(), ended: ended.clone() };
-        let (guard, released) = (ended.drop_guard(), running.released.clone());
+        let guard = ended.drop_guard();
+        let released = running.released.clone();
         let task = async move {
             if let Some(files) = files.clone().filter(|_| is_first) {
                 let own = Arc::clone(&source);
@@ -273,7 +277,8 @@ impl ListClient {
         source: &Arc<ListSource>,
         clock: DownloadClock,
     ) -> (Result<RevocationList, ListFailure>, Option<Bytes>) {
-        let (mut failures, mut partial) = (ListFailure::default(), None);
+        let mut failures = ListFailure::default();
+        let mut partial = None;
         for url in &source.urls {
             let failure = match self.body_at(url).await {
                 Ok(body) => match read(Arc::clone(source), body.clone(), clock.now_s()).await {
@@ -308,7 +313,8 @@ impl ListClient {
             let mut parts = HttpUrl::parse(&url, self.verifies_tls).map_err(ListFailure::new)?;
             let proxy = if parts.remote.is_encrypted() { &self.https_proxy } else { &self.http_proxy };
             parts.remote.proxy.clone_from(proxy);
-            let (timeout, get) = (self.timeout, HttpCall::get(parts.remote.clone(), parts.target()));
+            let timeout = self.timeout;
+            let get = HttpCall::get(parts.remote.clone(), parts.target());
             let call = HttpCall { connect_timeout: timeout, timeout, body_max: LIST_BYTES_MAX, ..get };
             let reply = self.outbound.http(call).await.map_err(|error| match error {
                 OutboundError::ReplyTooLarge { .. } => ListFailure::unreadable(error.to_string()),

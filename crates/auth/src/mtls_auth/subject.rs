@@ -46,7 +46,8 @@ impl CertificateSubject {
         // The last common name is the most specific one.
         let common_name = certificate.subject().iter_common_name().last().and_then(text);
         let common_name = common_name.as_deref().filter(is_permitted);
-        let (issuer, subject) = (distinguished_name(certificate.issuer()), distinguished_name(certificate.subject()));
+        let issuer = distinguished_name(certificate.issuer());
+        let subject = distinguished_name(certificate.subject());
         Self {
             id: Uuid::new_v5(&Uuid::NAMESPACE_X500, format!("{issuer}\n{subject}\n{alternatives:?}").as_bytes()),
             names: permitted().chain(common_name.filter(|_| extension.is_none())).map(SubjectName::new).collect(),
@@ -99,7 +100,8 @@ fn text<'a>(attribute: &'a AttributeTypeAndValue<'_>) -> Option<Cow<'a, str>> {
 
 /// Whether the type of an attribute is listed, in one of the forms `CN`, `commonName` and `2.5.4.3`.
 fn has_type(attribute: &AttributeTypeAndValue<'_>, types: &[String]) -> bool {
-    let (oid, registry) = (attribute.attr_type(), oid_registry());
+    let oid = attribute.attr_type();
+    let registry = oid_registry();
     let dotted = oid.to_id_string();
     let forms = [attribute_type(attribute), oid2abbrev(oid, registry).ok(), oid2sn(oid, registry).ok(), Some(&dotted)];
     types.iter().any(|listed| forms.contains(&Some(listed)))

@@ -114,7 +114,8 @@ impl AuthorizationServer {
             Err(reason) => return Step::Fail(reason.into()),
         };
         let Authorization { response_type, client, redirect_uri, user_id, scope, challenge } = authorization;
-        let (redirect_uri, client) = (redirect_uri.to_owned(), client.id);
+        let redirect_uri = redirect_uri.to_owned();
+        let client = client.id;
         match response_type {
             ResponseType::Token => {
                 let grant = Grant { service, client, user_id: Some(user_id), scope };

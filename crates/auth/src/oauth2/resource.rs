@@ -58,7 +58,9 @@ impl AuthorizationServer {
     /// Removes valid tokens that `identify` has not removed: a second copy, or any if another plugin has identified the
     /// consumer. Other values may be credentials for the upstream.
     fn hide_unused(&self, exchange: &mut Exchange<'_>) {
-        let (parameters, directory, now_s) = (Parameters::of(exchange), exchange.directory, exchange.now_s);
+        let parameters = Parameters::of(exchange);
+        let directory = exchange.directory;
+        let now_s = exchange.now_s;
         let is_known = |text: &str| by_access_token(directory, text, now_s).is_some();
         if self.sent_token(exchange, &parameters).is_some_and(|sent| sent.is_in_header && is_known(&sent.text)) {
             self.hide_token(exchange, true);

@@ -101,7 +101,8 @@ impl AuthorizationServer {
         if parameters.text("grant_type").as_deref() != Some("client_credentials") {
             check_redirect_uri(client, parameters).map_err(refused)?;
         }
-        let (grant_type, client) = (grant_type?, client.ok_or(INVALID_CLIENT)?);
+        let grant_type = grant_type?;
+        let client = client.ok_or(INVALID_CLIENT)?;
         let service = self.service(exchange).map_err(TokenError::Failed)?;
         let grant = Grant { service, client: client.id, user_id: None, scope: None };
         match grant_type {

@@ -97,7 +97,8 @@ fn with_session(
     mut session: BrowserSession,
     context: CallContext,
 ) -> Step {
-    let (need, client) = (sessions.need(&session, exchange.now_s), context.client);
+    let need = sessions.need(&session, exchange.now_s);
+    let client = context.client;
     let scope = engine.scope(client, false);
     let key = |session: &BrowserSession| {
         let method = format!("{:?}", session.content.method);
@@ -143,7 +144,8 @@ fn without_session(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>) -> S
     if let Some(admission) = admitted_before(exchange, scope, &token) {
         return finish(engine, exchange, Ok(admission), Arrival::Presented(place), client);
     }
-    let (token, context) = (token_text(&token), engine.endpoints().context(&request, client, false));
+    let token = token_text(&token);
+    let context = engine.endpoints().context(&request, client, false);
     wait(
         engine,
         async move |engine| {
@@ -159,7 +161,8 @@ fn without_token(engine: &Arc<OpenidEngine>, exchange: &mut Exchange<'_>, client
     let Some((grants, place)) = engine.search.grants(&request) else {
         return without_credentials(engine, exchange, client);
     };
-    let (scope, key) = (engine.scope(client, false), digest(grants.iter().flat_map(TokenGrant::parts)));
+    let scope = engine.scope(client, false);
+    let key = digest(grants.iter().flat_map(TokenGrant::parts));
     if let Some(admission) = admitted_before(exchange, scope, &key) {
         return finish(engine, exchange, Ok(admission), Arrival::Presented(place), client);
     }

@@ -143,7 +143,8 @@ impl CredentialSearch {
                 RequestPart::Header => basic_login(request),
                 _ => request.text(part, names[0]).zip(request.text(part, names[1])),
             };
-            let (user_names, client_names) = (["username", "password"], ["client_id", "client_secret"]);
+            let user_names = ["username", "password"];
+            let client_names = ["client_id", "client_secret"];
             let user =
                 pair(&self.password_parts, user_names).map(|(user, password)| TokenGrant::Password { user, password });
             let client = pair(&self.client_parts, client_names);

@@ -67,7 +67,8 @@ impl ClaimPolicy {
     pub(crate) fn new(config: &EngineConfig) -> Result<Self, String> {
         let requirement = |name: &'static str| {
             let option = format!("{name}_required");
-            let (claim, alternatives) = (config.texts(&format!("{name}_claim")), config.texts(&option));
+            let claim = config.texts(&format!("{name}_claim"));
+            let alternatives = config.texts(&option);
             (!alternatives.is_empty()).then_some(Requirement { name, claim, alternatives })
         };
         let mut consumer_claims: Vec<ClaimPath> = config.list("consumer_claims")?;

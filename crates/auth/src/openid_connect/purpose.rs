@@ -30,7 +30,8 @@ impl TokenPurpose {
             let json: SmallVec<[u8; 512]> = lenient_base64::decode(&URL_SAFE, part.as_bytes())?;
             serde_json::from_slice::<Doc>(&json).ok()
         });
-        let (header, claims) = (parts.next().flatten(), parts.next().flatten());
+        let header = parts.next().flatten();
+        let claims = parts.next().flatten();
         let media_type = header.as_ref().and_then(|header| header.get("typ")?.as_str());
         // The types for one purpose have a suffix, as in `logout+jwt`.
         let of_header = media_type.map_or(Self::Access, |name| Self::named(name, name.contains('+')));

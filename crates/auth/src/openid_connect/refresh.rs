@@ -29,7 +29,8 @@ pub(crate) async fn provide_tokens(
     context: &CallContext,
 ) -> AuthResult<()> {
     let Some(sessions) = &engine.sessions else { return Ok(()) };
-    let (records, now_s) = (&sessions.records, || context.clock.now_s() as u64);
+    let records = &sessions.records;
+    let now_s = || context.clock.now_s() as u64;
     records.check_open(&session.key, now_s()).await?;
 
     for _ in 0..ROUNDS_MAX {
@@ -61,14 +62,17 @@ async fn refresh_once(
     session: &BrowserSession,
     context: &CallContext,
 ) -> AuthResult<(TokenSet, bool)> {
-    let (key, old) = (session.key, session.content.tokens.clone());
+    let key = session.key;
+    let old = session.content.tokens.clone();
     let claimed = records.replica.claim(key.tokens_id, old.received_s, context.clock.now_s() as u64);
     let claim = match timeout(CLAIM_WAIT, claimed).await.map_err(|_| AuthFailure::Busy)? {
         ClaimOutcome::Granted(claim) => claim,
         ClaimOutcome::Outdated(record) => return Ok((key.open(&record)?, false)),
     };
     let (sender, result) = oneshot::channel();
-    let (engine, context, own_records) = (Arc::clone(engine), context.clone(), records.clone());
+    let engine = Arc::clone(engine);
+    let context = context.clone();
+    let own_records = records.clone();
     // A task, because the old refresh token is spent even if the client leaves.
     spawn(&*records.tasks, async move {
         let refreshed = engine.refresh(&old, &context).await.and_then(|new| {

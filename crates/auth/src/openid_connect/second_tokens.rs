@@ -115,7 +115,8 @@ impl TokenAudit<'_> {
     fn cookies(&mut self, exchange: &Exchange<'_>, name: &str) -> AuthResult<()> {
         for cookie in cookies(exchange) {
             let mut parts = cookie.splitn(2, |byte| *byte == b'=');
-            let (found, token) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+            let found = parts.next().unwrap_or_default();
+            let token = parts.next().unwrap_or_default();
             if !token.is_empty() && found.eq_ignore_ascii_case(name.as_bytes()) {
                 self.token(token, CredentialPlace::In(RequestPart::Cookie, vec![name.to_owned()]))?;
             } else if !token.is_empty() && is_read_as(found, name) {

@@ -62,7 +62,8 @@ impl TokenRules {
         if state.lacks_keys() && state.text("issuer").is_none() {
             return Err(state.failure());
         }
-        let (issuers, has) = (&endpoints.issuers, |name: &str| token.claims.contains_key(name));
+        let issuers = &endpoints.issuers;
+        let has = |name: &str| token.claims.contains_key(name);
         ensure(has("iss") || !self.checks_issuer(issuers), "the token has no issuer")?;
         ensure(has("exp") || !self.verifies_claims, "the token has no expiry")?;
         self.check_issuer(&token.claims, issuers, &state)?;
@@ -102,7 +103,8 @@ impl TokenRules {
         let discovered = state.text("issuer");
         issuers.check_discovered(discovered)?;
         let Some(issuer) = claims.get("iss").filter(|_| self.checks_issuer(issuers)) else { return Ok(()) };
-        let (issuer, tenant) = (issuer.as_str(), claims.get("tid").and_then(Value::as_str).unwrap_or_default());
+        let issuer = issuer.as_str();
+        let tenant = claims.get("tid").and_then(Value::as_str).unwrap_or_default();
         match issuer.is_some_and(|issuer| issuers.accepts(issuer, Some(tenant), discovered)) {
             true => Ok(()),
             false => Err(issuers.refusal(issuer.unwrap_or_default(), discovered)),
@@ -122,7 +124,8 @@ impl TokenRules {
         };
         let valid_until_s = time("exp", f64::MAX)? + self.leeway_s;
         ensure(now_s < valid_until_s, "the token has expired")?;
-        let (not_before_s, issued_s) = (time("nbf", 0.0)?, time("iat", 0.0)?);
+        let not_before_s = time("nbf", 0.0)?;
+        let issued_s = time("iat", 0.0)?;
         // An `nbf` that is no later than `iat` only repeats the provider's clock.
         let start_s = if not_before_s > issued_s { not_before_s } else { issued_s - ISSUE_TIME_SKEW_S };
         ensure(start_s <= now_s + self.leeway_s, "the token is not yet valid")?;

@@ -102,7 +102,8 @@ impl TokenVerifier {
         let introspects = methods.contains(&AuthMethod::Introspection);
         match signed {
             Ok(Some((claims, valid_until_s))) => {
-                (evidence.claims.access_token, evidence.valid_until_s) = (Some(claims), valid_until_s);
+                evidence.claims.access_token = Some(claims);
+                evidence.valid_until_s = valid_until_s;
                 if self.introspects_signed_tokens {
                     self.introspect(&mut evidence, context).await?;
                 }
@@ -179,7 +180,8 @@ impl TokenVerifier {
     /// Returns the claims of a signed token and their end; `None` for an opaque token.
     async fn bearer(&self, text: &str, context: &CallContext) -> AuthResult<Option<(Doc, f64)>> {
         let Some(token) = UnverifiedToken::parse(text) else { return Ok(None) };
-        let (algorithms, audiences) = (&self.bearer_algorithms, &self.bearer_audiences);
+        let algorithms = &self.bearer_algorithms;
+        let audiences = &self.bearer_audiences;
         ensure(algorithms.is_empty() || algorithms.contains(&token.algorithm), "the algorithm is not accepted")?;
         ensure(audiences.is_empty() || has_audience(&token.claims, audiences), "the token is for another audience")?;
         let checks = TokenChecks { signature: true, expiry: true };

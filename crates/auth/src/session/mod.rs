@@ -334,7 +334,8 @@ impl Session {
             return Step::wait_for(marked.map(|()| Step::Respond(response)));
         }
 
-        let (replica, writer) = (Arc::clone(&self.replica), Arc::clone(&self.tools.entity_writer));
+        let replica = Arc::clone(&self.replica);
+        let writer = Arc::clone(&self.tools.entity_writer);
         let deleted = async move {
             // A deletion before the write would end nothing.
             for _ in 0..WRITE_WAIT_STEPS {
@@ -365,7 +366,8 @@ impl Session {
             self.timeouts.rolling.or(self.timeouts.absolute).map(|ttl| ttl.max(remembered.unwrap_or(0.0)) as u64);
         let stale = replaced.map(|id| (id, Some(self.stale_ttl_s.max(1))));
         let writer = Arc::clone(&self.tools.entity_writer);
-        let (replica, id) = (Arc::clone(&self.replica), ticket.id);
+        let replica = Arc::clone(&self.replica);
+        let id = ticket.id;
         let sent = replica.keep(stand_in(id), 0, &[], now_s + STAND_IN_S, now_s);
         let write = async move {
             let replace = |id, ttl_s| writer.replace(SESSIONS.kind, id, session_doc(id, ttl_s, now_s));

@@ -95,7 +95,8 @@ impl QueryResponder for CallTable {
     }
 
     fn serve(&self, topic: &str, arguments: Vec<u8>) -> Reports {
-        let (handlers, topic) = (self.0.clone(), topic.to_owned());
+        let handlers = self.0.clone();
+        let topic = topic.to_owned();
         let reports = stream::once(async move { handlers.wait().await.begin(&topic, arguments) }).try_flatten();
         // Otherwise the answer of a handler that panics would end like a complete one.
         AssertUnwindSafe(reports).catch_unwind().map(|report| report.unwrap_or(Err(CallError::Lost))).boxed()
@@ -163,7 +164,8 @@ pub async fn read_answer<Request, Response>(
 
 async fn collect(topic: Topic, mut reports: Reports) -> Result<Vec<Vec<u8>>, CallError> {
     let Extent::Finite { len_max, .. } = topic.extent else { return Err(CallError::Lost) };
-    let (mut all, mut len) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut len = 0;
     while let Some(report) = reports.try_next().await? {
         // Empty reports take memory, too.
         len += report.len() + size_of_val(&report);

@@ -67,7 +67,9 @@ impl Cluster for SingleNodeCluster {
     }
 
     fn top_counters_any(&self, max: usize) -> Vec<CounterSummary<AnyPeriod>> {
-        let (now_ms, mut cursor, mut rows) = ((self.unix_ms)(), ScanCursor::default(), Vec::new());
+        let now_ms = (self.unix_ms)();
+        let mut cursor = ScanCursor::default();
+        let mut rows = Vec::new();
         loop {
             let part: Vec<_> = self.counters.scan(&mut cursor, PART).collect();
             if part.is_empty() {
@@ -76,7 +78,8 @@ impl Cluster for SingleNodeCluster {
             let readings = part.into_iter().filter_map(|handle| self.counters.read_any(handle, now_ms));
             let is_current = |window: AnyWindow| window == Window::at(window.period, now_ms / 1000);
             let usages = readings.filter(|reading| is_current(reading.window)).map(|reading| {
-                let (usage, period) = (CounterSummary::from_reading(&reading, None), reading.window.period);
+                let usage = CounterSummary::from_reading(&reading, None);
+                let period = reading.window.period;
                 if !period.is_lasting() {
                     return usage;
                 }
@@ -93,7 +96,9 @@ impl Cluster for SingleNodeCluster {
             row.name = self.counters.name_of(row.key);
             if let Some(strict) = self.counters.strict().counted_by(row.key, row.period) {
                 row.remaining = strict.windows.first().map_or(0, |rights| rights.spare());
-                (row.key, row.name, row.strict) = (strict.key, strict.name, true);
+                row.key = strict.key;
+                row.name = strict.name;
+                row.strict = true;
             }
             if row.period.is_sliding() {
                 let subject = Counters::subject_of(row.key, row.period);

@@ -49,7 +49,8 @@ impl AnnouncedVector {
             self.waiting.truncate(WAITING_MAX - 1);
             self.waiting.push_back(applied.clone());
         }
-        let (revision, serves) = (self.published.borrow().0, self.serves());
+        let revision = self.published.borrow().0;
+        let serves = self.serves();
         let in_use = self.waiting.iter().take_while(|vector| !serves || vector.revision() <= revision).count();
         let newest = self.waiting.drain(..in_use).next_back();
         newest.map(|vector| self.announced = vector).is_some()

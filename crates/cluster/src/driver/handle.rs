@@ -110,7 +110,9 @@ impl ClusterHandle {
     ) -> Self {
         let (changed, _) = watch::channel(());
         let cluster_id = watch::Sender::new(state.members.cluster_id().to_owned());
-        let (state, stats, started) = (Mutex::new(state), ClusterTaskStats::default(), Instant::now());
+        let state = Mutex::new(state);
+        let stats = ClusterTaskStats::default();
+        let started = Instant::now();
         Self {
             state,
             changed,
@@ -155,7 +157,8 @@ impl ClusterHandle {
 
     /// Returns a hash of all that `member_changes` announces, except for the facts.
     pub(super) fn members_digest(&self) -> u64 {
-        let (mut hasher, now_ms) = (DefaultHasher::new(), self.now_ms());
+        let mut hasher = DefaultHasher::new();
+        let now_ms = self.now_ms();
         self.with_state(|state| {
             for node in state.members.view(now_ms).nodes {
                 let has_same_database = state.relation(&node) == Some(DatabaseRelation::Same);

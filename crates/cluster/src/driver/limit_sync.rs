@@ -43,7 +43,8 @@ impl LimitSync {
         let wake = Arc::new(Notify::new());
         let notify = wake.clone();
         counters.on_wakeup(Arc::new(move || notify.notify_one()));
-        let (started, started_ms) = (Instant::now(), unix_ms());
+        let started = Instant::now();
+        let started_ms = unix_ms();
         let rights = {
             let me =
                 rights::RightsIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation, standalone: false };
@@ -122,8 +123,8 @@ impl LimitSync {
     /// Requests a call of `set_clock` if the machine's clock or its correction has jumped since the last one. Returns
     /// the cluster time until then.
     pub(super) fn compare_clock(&self, mono_ms: u64, unix_ms: u64, offset_ms: i64) -> u64 {
-        let (steady_ms, cluster_ms) =
-            (self.origin_ms.load(Ordering::Relaxed) + mono_ms, unix_ms.saturating_add_signed(offset_ms));
+        let steady_ms = self.origin_ms.load(Ordering::Relaxed) + mono_ms;
+        let cluster_ms = unix_ms.saturating_add_signed(offset_ms);
         let change_ms = steady_ms.abs_diff(cluster_ms).max(offset_ms.abs_diff(self.offset_ms.load(Ordering::Relaxed)));
         if change_ms < CLOCK_STEP_MIN_MS {
             return cluster_ms;

@@ -64,7 +64,8 @@ pub struct LimitSyncTask {
 
 impl LimitSyncTask {
     pub fn new(handle: Arc<ClusterHandle>, strict: strict::StrictOptions) -> Self {
-        let (limit_sync, now) = (handle.limit_sync.clone(), Instant::now());
+        let limit_sync = handle.limit_sync.clone();
+        let now = Instant::now();
         let persist_results = mpsc::channel(1);
         let peers = BTreeMap::new();
         Self {
@@ -151,7 +152,8 @@ impl LimitSyncTask {
 
     /// Polls both state machines and executes their outputs.
     fn poll(&mut self) {
-        (self.last_poll, self.woken) = (Instant::now(), false);
+        self.last_poll = Instant::now();
+        self.woken = false;
         let outputs = self.limit_sync.with_tally(|tally| tally.poll(self.limit_sync.now_ms()));
         outputs.into_iter().for_each(|output| self.perform(output));
         let outputs = self.limit_sync.with_rights(|rights| rights.poll(self.limit_sync.now()));
@@ -183,7 +185,8 @@ impl LimitSyncTask {
                 self.mesh().send(&peer, &frame);
             }
             rights::RightsOutput::Persist(persisted) => {
-                let (sender, file) = (self.persist_results.0.clone(), self.strict.file.clone());
+                let sender = self.persist_results.0.clone();
+                let file = self.strict.file.clone();
                 tokio::spawn(async move {
                     let _ = sender.send(strict::persist(file, persisted).await).await;
                 });
@@ -204,7 +207,8 @@ impl LimitSyncTask {
         match event {
             MeshEvent::Connected(hello) => {
                 self.peers.insert(hello.node_id.clone(), true);
-                let (peer, incarnation) = (hello.node_id.clone(), hello.incarnation);
+                let peer = hello.node_id.clone();
+                let incarnation = hello.incarnation;
                 self.step_rights(rights::RightsInput::Connected { peer, incarnation });
                 self.step_tally(TallyInput::Connected { peer: hello.node_id.clone(), incarnation: hello.incarnation });
                 self.report_rtt(&hello.node_id);

@@ -110,7 +110,8 @@ pub fn spawn(
         probe_sharing,
         queries,
     } = options;
-    let (advertise, listen) = (transport.advertise, transport.listen);
+    let advertise = transport.advertise;
+    let listen = transport.listen;
     transport.hello.extensions.push((HOSTNAME, hostname.into_bytes()));
     if let Some(own) = storage.database() {
         add_address(own.borrow().address, &mut transport.hello.extensions);
@@ -133,7 +134,8 @@ pub fn spawn(
         let me = tally::TallyIdentity { node_id: me.node_id.clone(), incarnation: me.incarnation };
         Arc::new(LimitSync::new(me, counters, limits, &strict.file))
     };
-    let ((leave_sender, leave), (drain_sender, drain)) = (mpsc::channel(1), mpsc::channel(1));
+    let (leave_sender, leave) = mpsc::channel(1);
+    let (drain_sender, drain) = mpsc::channel(1);
     let shutdown = ShutdownSenders { leave: leave_sender, drain: drain_sender };
     let handle = Arc::new(ClusterHandle::new(state, mesh.clone(), limit_sync, storage.problems(), shutdown));
 

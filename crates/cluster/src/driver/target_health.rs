@@ -98,7 +98,8 @@ impl HealthExchange {
 /// Returns the form of a change in frames.
 pub fn encode(upstream: Uuid, change: &ManualHealth) -> HealthChange {
     let ManualHealth { target, address, is_healthy, at_ms } = *change;
-    let (upstream, target) = (upstream.into_bytes(), target.into_bytes());
+    let upstream = upstream.into_bytes();
+    let target = target.into_bytes();
     HealthChange { upstream, target, address, is_healthy, time_ms: at_ms }
 }
 

@@ -178,7 +178,8 @@ impl GossipTask {
         let _listener = node.0.chitchat().lock().await.subscribe_event("", move |_| notify.notify_one());
         let mut own_facts = self.facts.own();
         let mut rounds = 0;
-        let (mut interval, mut next_report) = (SPREAD_INTERVAL, Instant::now());
+        let mut interval = SPREAD_INTERVAL;
+        let mut next_report = Instant::now();
         loop {
             tokio::select! {
                 end = &mut ended => return end.err().map_or_else(|| "protocol ended without an error".to_owned(), |error| error.to_string()),

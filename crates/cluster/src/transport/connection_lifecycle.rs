@@ -158,7 +158,8 @@ async fn dial_handshake(
     address: SocketAddr,
     started: Instant,
 ) -> Option<Result<Connection, ConnectionError>> {
-    let (answered, limit) = (Arc::new(Notify::new()), mesh.dials().answer_timeout());
+    let answered = Arc::new(Notify::new());
+    let limit = mesh.dials().answer_timeout();
     let client = mesh.configs.load().client(answered.clone());
     let mut connecting = mesh.endpoint.connect_with(client, address, "tidegate").ok()?;
     tokio::select! {
@@ -245,8 +246,8 @@ async fn run_connection(mesh: Arc<MeshState>, link: Arc<PeerLink>, send: SendStr
     if link.is_open() {
         link.close(CloseReason::Stopping, "ended");
     }
-    let (events_permit, limits_permit) =
-        (mesh.events.cluster.reserve().await.ok(), mesh.events.limits.reserve().await.ok());
+    let events_permit = mesh.events.cluster.reserve().await.ok();
+    let limits_permit = mesh.events.limits.reserve().await.ok();
     let in_use = {
         let mut table = mesh.table();
         mesh.metrics.add_closed_connection(&link.connection.stats());

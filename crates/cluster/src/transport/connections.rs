@@ -61,7 +61,9 @@ struct Candidate {
 
 impl PeerLink {
     pub fn new(connection: Connection, hello: Hello, version: u8, outbound: bool) -> Self {
-        let (outbox, replaced, close_reason) = (Outbox::new(), CancellationToken::new(), OnceLock::new());
+        let outbox = Outbox::new();
+        let replaced = CancellationToken::new();
+        let close_reason = OnceLock::new();
         let addresses = [Some(connection.remote_address()), hello.address.parse().ok()];
         Self { connection, addresses, hello, version, outbound, outbox, replaced, close_reason }
     }

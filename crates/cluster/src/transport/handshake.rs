@@ -221,7 +221,8 @@ async fn register(mesh: &MeshState, link: &Arc<PeerLink>) -> Result<(), CloseRea
     if let Some(earlier) = earlier
         && liveness::is_alive(&earlier.connection).await
     {
-        let (address, in_use) = (link.connection.remote_address(), earlier.connection.remote_address());
+        let address = link.connection.remote_address();
+        let in_use = earlier.connection.remote_address();
         if mesh.refusals.incoming_refused(address, RefusalCause::IdInUse) {
             tracing::warn!(peer = link.hello.node_id, %address, %in_use, "connection rejected: its node id is in use");
         }

@@ -54,8 +54,8 @@ pub async fn read(mesh: &Arc<MeshState>, link: &Arc<PeerLink>, control: RecvStre
         }
         FramingError::Violation(reason) => mesh.close_for_violation(link, CloseReason::Malformed, reason),
     };
-    let ((spans, spans_streams), (counts, counts_streams)) =
-        (mpsc::channel(WAITING_STREAMS_MAX), mpsc::channel(WAITING_STREAMS_MAX));
+    let (spans, spans_streams) = mpsc::channel(WAITING_STREAMS_MAX);
+    let (counts, counts_streams) = mpsc::channel(WAITING_STREAMS_MAX);
     // Unlike `join!`, this polls only the reader that was woken.
     let mut readers = FuturesUnordered::from_iter([
         read_control(mesh, link, control).boxed(),

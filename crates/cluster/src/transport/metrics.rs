@@ -76,7 +76,8 @@ impl MeshMetrics {
     /// Returns all counters, including the bytes of the connections in `open`.
     pub fn stats(&self, open: impl Iterator<Item = ConnectionStats>) -> ClusterStats {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        let (mut sent, mut received) = (load(&self.bytes_sent), load(&self.bytes_received));
+        let mut sent = load(&self.bytes_sent);
+        let mut received = load(&self.bytes_received);
         for stats in open {
             sent += stats.udp_tx.bytes;
             received += stats.udp_rx.bytes;

@@ -64,7 +64,8 @@ pub async fn prove_as_acceptor(
     let session = ExchangeSession { id: &id, dialer: peer_id.as_bytes(), acceptor: own_id.as_bytes() };
     let peer = read_shares(recv).await?;
     let own = own_shares(credentials, &id)?;
-    let (mut answer, mut expected) = (encode_shares(&own), Vec::new());
+    let mut answer = encode_shares(&own);
+    let mut expected = Vec::new();
     for peer in &peer {
         for share in &own {
             let tags = share.tags_as_acceptor(peer, session).ok_or(CloseReason::Malformed)?;

@@ -35,7 +35,9 @@ pub fn ask<T: Send + 'static>(
     convert: fn(Result<Vec<u8>, CallError>) -> Option<T>,
 ) -> mpsc::Receiver<T> {
     let (sender, receiver) = mpsc::channel(WAITING_REPORTS_MAX);
-    let (mesh, span, trips) = (mesh.clone(), span(&link, &query), 2 * link.connection.rtt());
+    let mesh = mesh.clone();
+    let span = span(&link, &query);
+    let trips = 2 * link.connection.rtt();
     let (whole_max, silence_max) = match extent {
         Extent::Finite { timeout, .. } => (Some(timeout + trips), Duration::MAX),
         Extent::Endless { silence_max } => (None, silence_max.map_or(Duration::MAX, |limit| limit + trips)),
@@ -87,7 +89,8 @@ pub fn ask<T: Send + 'static>(
 /// Answers a query of a peer.
 pub async fn answer(mesh: &MeshState, link: &PeerLink, query: Query, mut send: SendStream) {
     let _ = send.set_priority(stream_priority(mesh.queries.priority(&query.topic)));
-    let (span, stopped) = (span(link, &query), send.stopped());
+    let span = span(link, &query);
+    let stopped = send.stopped();
     let answered = async {
         let mut reports = mesh.queries.serve(&query.topic, query.arguments);
         while let Some(body) = reports.try_next().await? {

@@ -111,7 +111,8 @@ async fn send_chunks(
     // and the peer pulls them afterwards.
     let vector = mesh.storage.vector();
     loop {
-        let (storage, vector) = (mesh.storage.clone(), vector.clone());
+        let storage = mesh.storage.clone();
+        let vector = vector.clone();
         let encoded = pace::run_in_background(move || next_chunk(&*storage, vector, after)).await;
         let (chunk, next) = encoded.map_err(|_| FramingError::Disconnected)?.map_err(|error| {
             tracing::error!(error, "cannot encode records for a peer");

@@ -60,7 +60,8 @@ impl ProbeSchedule {
         mut random: impl FnMut() -> f64,
     ) -> (Vec<usize>, Option<Instant>) {
         let mut running = self.planned.values().filter(|probe| probe.is_running).count();
-        let (mut started, mut next): (_, Option<Instant>) = (Vec::new(), None);
+        let mut started = Vec::new();
+        let mut next: Option<Instant> = None;
         let mut planned =
             HashMap::with_capacity_and_hasher(pool.addresses.len(), foldhash::fast::RandomState::default());
         for (position, address) in pool.addresses.iter().enumerate() {
@@ -87,7 +88,8 @@ impl ProbeSchedule {
                 probe.due = now + interval.mul_f64(1.0 + JITTER * (2.0 * random() - 1.0));
                 if is_for_this_node {
                     running += 1;
-                    (probe.last, probe.is_running) = (Some(now), true);
+                    probe.last = Some(now);
+                    probe.is_running = true;
                     started.push(position);
                 }
             }

@@ -87,7 +87,8 @@ impl Ranking {
     /// Changes the rank of an address, if the address is available, and moves it to its new place in the heap.
     fn update(&mut self, address: usize, change: impl Fn(&mut Rank)) {
         let Some((level, at)) = self.places.get(address).copied().filter(|(_, at)| *at != ABSENT) else { return };
-        let (heap, mut at) = (&mut self.heaps[level as usize], at as usize);
+        let heap = &mut self.heaps[level as usize];
+        let mut at = at as usize;
         let mut rank = heap[at];
         change(&mut rank);
         let mut place = |heap: &mut Vec<Rank>, at: usize, rank: Rank| {

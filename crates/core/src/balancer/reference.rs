@@ -127,7 +127,9 @@ impl Model {
             self.latency[host] = (average, self.now_s);
             self.active[host] = 0;
         }
-        (self.turn, self.chosen, self.ring) = (0, [0; HOSTS], HashMap::new());
+        self.turn = 0;
+        self.chosen = [0; HOSTS];
+        self.ring = HashMap::new();
         self.fill_ring();
     }
 
@@ -136,7 +138,8 @@ impl Model {
         let total: u32 = listed.iter().map(|host| self.weights[*host]).sum();
         for host in &listed {
             let part = f64::from(self.weights[*host]) / f64::from(total);
-            let (points, mut number) = ((part * listed.len() as f64 * 160.0) as u32, 1);
+            let points = (part * listed.len() as f64 * 160.0) as u32;
+            let mut number = 1;
             let mut last = points.max(1);
             while number <= last {
                 let slot = xxhash32(format!("10.0.0.{host}::80 {number}").as_bytes()) % SLOTS;
@@ -201,17 +204,17 @@ impl Model {
 }
 
 fn compare(algorithm: Algorithm, weights: [u32; HOSTS], operations: Vec<Operation>) {
-    let (shared, epoch, mut model) = (Arc::new(SharedPool::default()), Instant::now(), Model::default());
+    let shared = Arc::new(SharedPool::default());
+    let epoch = Instant::now();
+    let mut model = Model::default();
     shared.replace(pool(&shared, algorithm, &weights, epoch));
     model.reconfigure(weights);
     let selector = Rc::new(std::cell::RefCell::new(Selector::new(Arc::clone(&shared), epoch)));
     let mut leases: Vec<(usize, u32, Option<TargetLease>)> = Vec::new();
-    let (mut failed, mut last, mut hash, mut configurations): (
-        Vec<Rc<WorkerAddress>>,
-        Option<Rc<WorkerAddress>>,
-        _,
-        _,
-    ) = (Vec::new(), None, 0, 0);
+    let mut failed: Vec<Rc<WorkerAddress>> = Vec::new();
+    let mut last: Option<Rc<WorkerAddress>> = None;
+    let mut hash = 0;
+    let mut configurations = 0;
     for operation in operations {
         match operation {
             Operation::Choose(_) | Operation::Retry => {
@@ -262,7 +265,9 @@ fn compare(algorithm: Algorithm, weights: [u32; HOSTS], operations: Vec<Operatio
             Operation::Reconfigure(weights) => {
                 // Requests in progress end first, so that the model need not follow addresses that leave and return.
                 leases.clear();
-                (last, failed, model.active) = (None, Vec::new(), [0; HOSTS]);
+                last = None;
+                failed = Vec::new();
+                model.active = [0; HOSTS];
                 selector.borrow_mut().choose(&ChoiceInput::default());
                 let now = epoch + Duration::from_secs_f64(model.now_s);
                 shared.replace(pool(&shared, algorithm, &weights, now));
@@ -328,7 +333,8 @@ fn a_cookie_selects_its_address_even_if_the_address_is_unhealthy() {
 
 #[test]
 fn retries_use_untried_addresses_of_the_region_and_then_of_the_next() {
-    let (shared, now) = (Arc::new(SharedPool::default()), Instant::now());
+    let shared = Arc::new(SharedPool::default());
+    let now = Instant::now();
     for algorithm in
         [Algorithm::RoundRobin, Algorithm::ConsistentHashing, Algorithm::LeastConnections, Algorithm::Latency]
     {
@@ -352,7 +358,8 @@ fn retries_use_untried_addresses_of_the_region_and_then_of_the_next() {
 
 #[test]
 fn the_share_of_a_returning_address_grows_during_its_slow_start() {
-    let (shared, start) = (Arc::new(SharedPool::default()), Instant::now());
+    let shared = Arc::new(SharedPool::default());
+    let start = Instant::now();
     let limits = HealthLimits { successes: 1, http_failures: 1, ..HealthLimits::default() };
     for algorithm in [Algorithm::RoundRobin, Algorithm::LeastConnections] {
         let mut new = pool(&shared, algorithm, &[1, 1], start);

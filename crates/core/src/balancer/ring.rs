@@ -74,7 +74,8 @@ fn fill(slot_count: u32, members: &[RingMember], points: impl Fn(&RingMember) ->
     let mut taken = vec![EMPTY; slot_count as usize];
     let mut name = String::new();
     for member in members {
-        let (mut missing, mut number) = (points(member), 0);
+        let mut missing = points(member);
+        let mut number = 0;
         while missing > 0 {
             number += 1;
             if number > slot_count {

@@ -249,7 +249,8 @@ impl Selector {
 
     /// Returns the position of the selected address of one level; `None` if none is available.
     fn choose_in(&mut self, level: usize, input: &ChoiceInput<'_>, avoids_failed: bool) -> Option<u32> {
-        let (addresses, options) = (&self.pool.addresses, &self.pool.options);
+        let addresses = &self.pool.addresses;
+        let options = &self.pool.options;
         let has_capacity = |at: u32| {
             let has_capacity = |max| addresses.get(at as usize).is_some_and(|address| address.health.has_capacity(max));
             options.max_connections.is_none_or(has_capacity)
@@ -259,7 +260,8 @@ impl Selector {
         let is_usable = |at: u32| has_capacity(at) && !(avoids_failed && has_failed(at));
         match &self.pool.levels.get(level)?.order {
             LevelOrder::Turns(turns) => {
-                let (rotation, addresses) = (self.rotations.get_mut(level)?, &self.addresses);
+                let rotation = self.rotations.get_mut(level)?;
+                let addresses = &self.addresses;
                 let accepts =
                     |at: u32| addresses.get(at as usize).is_none_or(|address| address.takes_turn()) && is_usable(at);
                 let accepted = if self.warming.is_empty() { None } else { rotation.next(turns, accepts) };
@@ -323,7 +325,8 @@ impl Selector {
                 Some(address.level).filter(|level| *available && *level != UNUSED)
             };
             let levels: Vec<_> = levels.map(level_of).collect();
-            let (algorithm, addresses) = (pool.options.algorithm, &self.addresses);
+            let algorithm = pool.options.algorithm;
+            let addresses = &self.addresses;
             self.ranking
                 .rebuild(pool.levels.len(), &levels, |at| score(algorithm, &addresses[at], pool.addresses[at].weight));
         }

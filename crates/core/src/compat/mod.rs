@@ -212,8 +212,11 @@ impl RequestHead {
     #[must_use]
     pub fn with_headers(&self, headers: HeaderMap) -> Self {
         let mut copy = Self::default();
-        (copy.method, copy.target, copy.version) = (self.method.clone(), self.target.clone(), self.version);
-        (copy.headers, copy.spelling) = (headers, self.spelling.clone());
+        copy.method = self.method.clone();
+        copy.target = self.target.clone();
+        copy.version = self.version;
+        copy.headers = headers;
+        copy.spelling = self.spelling.clone();
         copy
     }
 }

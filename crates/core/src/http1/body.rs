@@ -101,7 +101,8 @@ impl BodyDecoder {
         let start = self.decoded + skip;
         (self.decoded, self.ready) = (start + length, self.ready + length);
         // The casts are lossless: buffers are far smaller than 4 GiB.
-        let (start, length) = (start as u32, length as u32);
+        let start = start as u32;
+        let length = length as u32;
         match self.segments.last_mut() {
             Some((last, before)) if *last + *before == start => *before += length,
             _ => self.segments.push((start, length)),

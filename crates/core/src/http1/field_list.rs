@@ -90,7 +90,8 @@ impl FieldList {
             Span::from(start..start.wrapping_add(part.len()))
         };
         for line in lines {
-            let (name, bloom_bit) = (line.name.as_bytes(), bloom_bit(line.name.as_bytes()));
+            let name = line.name.as_bytes();
+            let bloom_bit = bloom_bit(line.name.as_bytes());
             self.positions.push(Position { name: span(name), value: span(line.value), bloom_bit });
             self.bloom_filter |= bloom_bit;
         }
@@ -123,7 +124,8 @@ impl FieldList {
         }
         self.text.clear();
         self.positions.clear();
-        (self.bloom_filter, self.usual_bytes) = (0, 0);
+        self.bloom_filter = 0;
+        self.usual_bytes = 0;
     }
 
     /// Whether the list needs so little memory that it can be kept for another head.
@@ -230,7 +232,8 @@ impl FieldList {
         if is_found {
             return self.set_first(lower, value);
         }
-        let (name, value) = (self.append_text(lower.as_bytes()), self.append_text(value.as_bytes()));
+        let name = self.append_text(lower.as_bytes());
+        let value = self.append_text(value.as_bytes());
         self.positions.push(Position { name, value, bloom_bit: bloom_bit(lower.as_bytes()) });
         self.bloom_filter |= bloom_bit(lower.as_bytes());
     }

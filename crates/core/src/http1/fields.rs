@@ -45,7 +45,9 @@ impl RequestFields {
 
     /// Reads and checks the fields like `read`, but needs no `HeaderMap`.
     pub fn of(headers: HeadFields<'_>, version: Version) -> Result<Self, InvalidHead> {
-        let (mut fields, mut upgrades, mut lists_upgrade) = (Self::default(), 0, false);
+        let mut fields = Self::default();
+        let mut upgrades = 0;
+        let mut lists_upgrade = false;
         for line in headers.lines() {
             fields.bloom_filter |= line.bloom_bit;
             if HOP_BY_HOP.bloom_filter() & line.bloom_bit == 0 {

@@ -59,7 +59,8 @@ pub struct NameSet {
 
 impl NameSet {
     pub const fn new(names: &'static [&'static str]) -> Self {
-        let (mut bloom_filter, mut index) = (0, 0);
+        let mut bloom_filter = 0;
+        let mut index = 0;
         while index < names.len() {
             bloom_filter |= bloom_bit(names[index].as_bytes());
             index += 1;
@@ -91,7 +92,8 @@ pub fn is_spelling_of(text: &[u8], lower: &[u8]) -> bool {
         false
     } else if let Some((text_end, lower_end)) = text.last_chunk().zip(lower.last_chunk()) {
         // Without `zip`, which crates that are compiled for size do not inline.
-        let (text, lower) = (text.as_chunks().0, lower.as_chunks().0);
+        let text = text.as_chunks().0;
+        let lower = lower.as_chunks().0;
         is_equal(text_end, lower_end) && (0..text.len()).all(|at| is_equal(&text[at], &lower[at]))
     } else if let Some((text, lower)) = both_ends(text).zip(both_ends(lower)) {
         to_lowercase(text) == lower
@@ -132,7 +134,9 @@ pub const fn capitalise(name: &mut [u8]) {
 
 /// Returns the capitalised form of a lower-case name of `N` bytes.
 pub const fn capitalised<const N: usize>(lower: &str) -> [u8; N] {
-    let (lower, mut text, mut at) = (lower.as_bytes(), [0; N], 0);
+    let lower = lower.as_bytes();
+    let mut text = [0; N];
+    let mut at = 0;
     while at < N {
         text[at] = lower[at];
         at += 1;

@@ -191,7 +191,8 @@ impl RequestHead {
             return ParsedHead::Invalid(InvalidHead::Malformed("request target without a host"));
         }
         self.clear_maps();
-        (self.method, self.version) = (method, line.version);
+        self.method = method;
+        self.version = line.version;
         ParsedHead::Complete(length)
     }
 
@@ -199,7 +200,8 @@ impl RequestHead {
     /// response depends on these two fields, and the access log shows the request line.
     pub fn salvage(&mut self, bytes: &[u8], limits: &HeadLimits) {
         self.clear();
-        (self.method, self.version) = (Method::GET, Version::HTTP_11);
+        self.method = Method::GET;
+        self.version = Version::HTTP_11;
         let bytes = &bytes[..bytes.len().min(limits.head_bytes)];
         if let Ok(Some(line)) = RequestLine::parse(bytes, limits) {
             self.method = Method::from_bytes(line.method).unwrap_or(Method::GET);

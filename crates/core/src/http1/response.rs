@@ -95,7 +95,8 @@ impl ResponseHead {
             Some(standard) if reason == standard => Bytes::from_static(standard),
             _ => Bytes::copy_from_slice(reason),
         };
-        (self.version, self.status) = (version, status);
+        self.version = version;
+        self.status = status;
     }
 
     #[inline(never)]

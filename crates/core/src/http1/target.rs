@@ -87,7 +87,9 @@ impl RequestTarget {
             self.text = Vec::new();
         }
         self.text.clear();
-        (self.shared, self.path_len, self.authority) = (OnceLock::new(), 0, None);
+        self.shared = OnceLock::new();
+        self.path_len = 0;
+        self.authority = None;
     }
 
     /// Returns the path as sent, without decoding.

@@ -15,7 +15,8 @@ const DELETE: u8 = 0x7f;
 
 /// `is_token` for each byte.
 static TOKENS: [bool; 256] = {
-    let (mut tokens, mut byte) = ([false; 256], 0);
+    let mut tokens = [false; 256];
+    let mut byte = 0;
     while byte < tokens.len() {
         tokens[byte] = is_token(byte as u8);
         byte += 1;

@@ -136,7 +136,8 @@ fn write_received(
     }
     let mut next = 0;
     for line in fields.lines().filter(|line| !is_left_out(*line)) {
-        let (start, original) = (out.len(), spelling.original(line.name, line.bloom_bit, &mut next));
+        let start = out.len();
+        let original = spelling.original(line.name, line.bloom_bit, &mut next);
         write_line(out, original.unwrap_or(line.name), line.value);
         if original.is_none() && name_case == NameCase::Capitalised {
             capitalise(&mut out[start..start + line.name.len()]);

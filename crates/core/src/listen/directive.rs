@@ -4,13 +4,15 @@
 /// double quotes can contain blanks. As in nginx, `\"`, `\'`, `\\`, `\t`, `\r` and `\n` are escapes, and any other
 /// backslash is kept.
 pub fn arguments(text: &str) -> Result<Vec<String>, String> {
-    let (mut rest, mut arguments) = (text.trim().trim_end_matches(';').chars().peekable(), Vec::new());
+    let mut rest = text.trim().trim_end_matches(';').chars().peekable();
+    let mut arguments = Vec::new();
     loop {
         while rest.next_if(|next| next.is_whitespace()).is_some() {}
         if rest.peek().is_none() {
             return Ok(arguments);
         }
-        let (quote, mut argument) = (rest.next_if(|next| matches!(next, '"' | '\'')), String::new());
+        let quote = rest.next_if(|next| matches!(next, '"' | '\''));
+        let mut argument = String::new();
         loop {
             match (rest.next(), quote) {
                 (None, Some(quote)) => return Err(format!("the closing {quote} is missing")),

@@ -62,7 +62,8 @@ impl Router {
 }
 
 fn mismatches(rule: &CompiledRule, group: &PathGroup, request: EvaluatedRequest<'_>) -> Vec<&'static str> {
-    let (query, budget) = (request.query, request.budget);
+    let query = request.query;
+    let budget = request.budget;
     let condition = rule.condition.as_ref().is_none_or(|condition| condition.find(request).is_some());
     if rule.is_expression {
         return if condition { Vec::new() } else { vec!["expression"] };

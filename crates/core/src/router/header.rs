@@ -109,7 +109,8 @@ pub(crate) fn in_lower_case<T>(line: &[u8], then: impl FnOnce(&[u8]) -> T) -> T 
 
 /// Whether `other` equals `name` if its `_` are replaced by `-`.
 fn equals_with_underscores(other: &HeaderName, name: &HeaderName) -> bool {
-    let (other, name) = (other.as_str().as_bytes(), name.as_str().as_bytes());
+    let other = other.as_str().as_bytes();
+    let name = name.as_str().as_bytes();
     other.len() == name.len() && other.iter().zip(name).all(|(&a, &b)| a == b || (a == b'_' && b == b'-'))
 }
 

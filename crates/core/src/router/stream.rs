@@ -105,7 +105,8 @@ impl StreamRule {
         let mut protocols = Vec::from_iter(route.protocols.iter().filter_map(|name| StreamProtocol::of_route(name)));
         if let Some(expression) = &route.expression {
             let (condition, names) = compile_for_streams(expression)?;
-            let (rank, condition) = (Rank::Expression(route.priority), Some(condition));
+            let rank = Rank::Expression(route.priority);
+            let condition = Some(condition);
             return Ok(Self { id: route.id, rank, protocols: protocols.into(), names: names.into(), condition });
         }
         let names = route.snis.iter().flatten().map(|name| NamePattern::parse_sni(&name.to_ascii_lowercase()));
@@ -146,7 +147,8 @@ impl<T> Default for StreamRouter<T> {
 impl<T> StreamRouter<T> {
     pub fn new(mut routes: Vec<(Arc<StreamRule>, T)>) -> Self {
         routes.sort_unstable_by_key(|(rule, _)| Reverse((rule.rank, rule.id)));
-        let (mut by_name, mut others) = (HashMap::<Box<str>, Vec<usize>, _>::default(), Vec::new());
+        let mut by_name = HashMap::<Box<str>, Vec<usize>, _>::default();
+        let mut others = Vec::new();
         for (position, (rule, _)) in routes.iter().enumerate() {
             match plain_names(&rule.names).filter(|_| *rule.protocols == [StreamProtocol::Tls]) {
                 Some(names) => {
@@ -161,8 +163,11 @@ impl<T> StreamRouter<T> {
     /// Returns the value of the first rule that matches. As for requests, no rule matches if the regular expressions
     /// take too long.
     pub fn find(&self, stream: &StreamQuery<'_>) -> Option<&T> {
-        let (headers, budget, port) = (HeaderMap::new(), SearchBudget::default(), stream.destination.port());
-        let (sni, origin) = (stream.server_name, Some(stream as &dyn RequestOrigin));
+        let headers = HeaderMap::new();
+        let budget = SearchBudget::default();
+        let port = stream.destination.port();
+        let sni = stream.server_name;
+        let origin = Some(stream as &dyn RequestOrigin);
         let query = RouteQuery { method: "", host: "", path: b"", headers: &headers, sni, port, origin };
         let request = EvaluatedRequest { query: &query, host: "", port: port.into(), budget: &budget };
         let first = |positions: &Vec<usize>| {

@@ -130,7 +130,8 @@ impl RecentFailures {
 
 impl Entry {
     fn is_selected(&self, query: &FailureQuery) -> bool {
-        let (request, [route, service, consumer]) = (&self.report.request, self.ids);
+        let request = &self.report.request;
+        let [route, service, consumer] = self.ids;
         let entities = [(route, &request.route), (service, &request.service), (consumer, &request.consumer)];
         let entities = entities.map(|(id, name)| id.map(|id| NamedId { id, name: name.as_deref() }));
         query.request_id.as_ref().is_none_or(|id| *id == request.request_id)

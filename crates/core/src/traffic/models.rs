@@ -77,7 +77,8 @@ impl ModelTotals {
     }
 
     pub fn add(&mut self, other: &Self) {
-        let (own, more) = (self.tokens, other.tokens);
+        let own = self.tokens;
+        let more = other.tokens;
         self.tokens = TokenCounts {
             prompt: own.prompt.saturating_add(more.prompt),
             completion: own.completion.saturating_add(more.completion),
@@ -93,11 +94,13 @@ impl ModelTotals {
 impl ModelHistory {
     /// Records a call that ended at the Unix time `now_s`.
     pub fn record(&self, consumer: Option<Uuid>, call: &ModelCall, now_s: u64) {
-        let (mut hours, hour) = (self.0.locked(), now_s / 3_600);
+        let mut hours = self.0.locked();
+        let hour = now_s / 3_600;
         if !hours.contains_key(&hour) {
             hours.retain(|other, _| other.abs_diff(hour) < HOURS_MAX);
         }
-        let (rows, key) = (hours.entry(hour).or_default(), (consumer, call.provider, Arc::clone(&call.model)));
+        let rows = hours.entry(hour).or_default();
+        let key = (consumer, call.provider, Arc::clone(&call.model));
         let has_room = rows.len() < ROWS_PER_HOUR_MAX || rows.contains_key(&key);
         let key = if has_room { key } else { (None, call.provider, "other".into()) };
         rows.entry(key).or_default().add(&ModelTotals::of(call));

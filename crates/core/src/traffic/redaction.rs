@@ -57,7 +57,8 @@ pub(crate) fn proxy_target(target: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow
 #[inline]
 pub fn proxy_path(path: &[u8]) -> Cow<'_, [u8]> {
     let is_collection = |at: usize| {
-        let (before, after) = (&path[..at], &path[at + 1..]);
+        let before = &path[..at];
+        let after = &path[at + 1..];
         (before.ends_with(b"/key") && after.starts_with(b"auth"))
             || (before.ends_with(b"/oauth2") && after.starts_with(b"tokens"))
     };
@@ -70,11 +71,14 @@ pub fn proxy_path(path: &[u8]) -> Cow<'_, [u8]> {
 /// Returns a query without the values of the arguments in which authentication plugins expect a credential by default,
 /// and without the values for which `is_key` is true.
 pub(crate) fn proxy_query(query: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow<'_, [u8]> {
-    let (mut shown, mut copied, mut start) = (Vec::new(), 0, 0);
+    let mut shown = Vec::new();
+    let mut copied = 0;
+    let mut start = 0;
     for end in memchr::memchr_iter(b'&', query).chain([query.len()]) {
         let argument = &query[start..end];
         if let Some(at) = argument.iter().position(|byte| *byte == b'=') {
-            let (name, value) = (&argument[..at], &argument[at + 1..]);
+            let name = &argument[..at];
+            let value = &argument[at + 1..];
             if !value.is_empty() && (names_credential(name) || is_key(value)) {
                 shown.extend([&query[copied..=start + at], REDACTED.as_bytes()].concat());
                 copied = end;

@@ -256,7 +256,8 @@ impl Watcher {
         }
         let second = request.time_ms / 1_000;
         if pace.second != second {
-            (pace.second, pace.shown) = (second, 0);
+            pace.second = second;
+            pace.shown = 0;
         }
         if pace.shown >= EVENTS_PER_S {
             pace.left_out += 1;

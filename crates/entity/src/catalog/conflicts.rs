@@ -112,7 +112,8 @@ impl Catalog {
     /// Returns the form in which the data plane uses an entity: if it has unique keys without owning them, they are set
     /// to null, or the entity is left out.
     fn without_lost_keys(&self, entity: &Arc<Entity>) -> Option<Arc<Entity>> {
-        let (kind, mut doc) = (entity.kind(), entity.doc());
+        let kind = entity.kind();
+        let mut doc = entity.doc();
         let is_lost = |key: &str| self.by_key_text(kind, key).is_none_or(|owner| owner.id() != entity.id());
         let mut lost = index_keys(kind, &doc).into_iter().filter(|(key, _)| is_lost(key)).peekable();
         if lost.peek().is_none() {
@@ -128,7 +129,9 @@ impl Catalog {
     }
 
     fn dangling_of(&self, entity: &Entity) -> Vec<DanglingReference> {
-        let (kind, id, doc) = (entity.kind(), entity.id(), entity.doc());
+        let kind = entity.kind();
+        let id = entity.id();
+        let doc = entity.doc();
         let exists = |kind: &str, id| self.tables.get(kind).is_some_and(|table| table.entities.contains_key(&id));
         let dangling = foreign_keys(kind, &doc).filter(|key| !exists(key.kind, key.id));
         dangling.map(|key| DanglingReference { kind, id, field: key.field, to_kind: key.kind, to_id: key.id }).collect()

@@ -59,7 +59,8 @@ impl<'a> Draft<'a> {
     /// Starts a transaction that follows on `earlier`: changes of other transactions that will be committed together
     /// with this one. `into_changes` returns them too.
     pub fn following(catalog: &'a Catalog, earlier: &'a [Change], now_s: i64) -> Self {
-        let (written, hidden) = (Catalog::default(), HashSet::new());
+        let written = Catalog::default();
+        let hidden = HashSet::new();
         let mut draft = Self { catalog, earlier, now_s, written, hidden, replaced: BTreeMap::new(), lookups: None };
         draft.apply(earlier);
         draft.replaced.clear();
@@ -310,7 +311,8 @@ impl<'a> Draft<'a> {
 
     /// Stores an entity in the transaction after checking its references. `doc` has the indexed members of the entity.
     fn write(&mut self, entity: Checked, doc: &Doc) -> Result<Arc<Entity>, Rejection> {
-        let (kind, id) = (entity.kind(), entity.id());
+        let kind = entity.kind();
+        let id = entity.id();
         for key in foreign_keys(kind, doc) {
             let exists = self.kind_named(key.kind).is_some_and(|kind| self.get(kind, key.id).is_some());
             let is_self_reference = key.kind == kind.name && key.id == id;

@@ -235,7 +235,9 @@ impl Catalog {
     }
 
     fn put(&mut self, entity: Arc<Entity>) {
-        let (kind, id, doc) = (entity.kind(), entity.id(), entity.indexed_members());
+        let kind = entity.kind();
+        let id = entity.id();
+        let doc = entity.indexed_members();
         self.remove(kind, id);
         self.journal.record(kind, id);
         let table = self.tables.entry(kind.name).or_insert_with(|| KindTable::of(kind));

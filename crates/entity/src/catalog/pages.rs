@@ -28,7 +28,8 @@ impl Draft<'_> {
         size: usize,
     ) -> Vec<(String, Kind, Uuid)> {
         let mut rows = self.written.tagged(tag, after, size);
-        let (end, mut last) = (rows.len() + size, after.map(|(tag, kind, id)| (tag.to_owned(), kind, id)));
+        let end = rows.len() + size;
+        let mut last = after.map(|(tag, kind, id)| (tag.to_owned(), kind, id));
         while rows.len() < end {
             let part = self.catalog.tagged(tag, last.as_ref().map(|(tag, kind, id)| (tag.as_str(), *kind, *id)), size);
             let Some(next) = part.last().cloned() else { break };

@@ -73,7 +73,8 @@ impl GroupMembers {
         if self.0.is_empty() {
             return;
         }
-        let (mut index, mut pairs) = (NameIndex::default(), HashSet::new());
+        let mut index = NameIndex::default();
+        let mut pairs = HashSet::new();
         for (at, entity) in entities.iter().enumerate().filter(|(_, entity)| member_list(entity.kind).is_some()) {
             pace::yield_point();
             index.insert(entity.kind, &entity.input(), at);
@@ -82,7 +83,8 @@ impl GroupMembers {
             pace::yield_point();
             let mut entry = ConfigEntity::new(kind, place, fields, None);
             entry.listed_in = Some(Box::new(entities[owner].place));
-            let (input, is_group) = (entry.input(), place.0 == GROUPS);
+            let input = entry.input();
+            let is_group = place.0 == GROUPS;
             let named = match index.find(kind, &input) {
                 Some(named) => named,
                 None if is_group || keys(&input).all(|(key, _)| key == "id") => {

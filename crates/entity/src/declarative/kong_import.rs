@@ -108,7 +108,8 @@ impl<'a> KongImport<'a> {
             convert(&mut input);
         }
         let text = |name: &str| input.get(name).and_then(Value::as_str).map(str::to_owned);
-        let (id, name) = (text("id").unwrap_or_default(), text("name").or_else(|| text("username")));
+        let id = text("id").unwrap_or_default();
+        let name = text("name").or_else(|| text("username"));
         match self.check(kind, input) {
             Ok(()) => self.accepted += 1,
             Err(Rejection::UniqueTaken { .. }) if self.needs_newest_first(kind) => self.skipped.superseded += 1,

@@ -50,7 +50,8 @@ pub(super) fn path_step(name: &str) -> String {
 impl Places {
     /// Finds the parts of `text`, which is YAML or JSON, that the tree `errors` names. Ends at a syntax error.
     pub(super) fn find(text: &str, errors: &Doc) -> Self {
-        let (mut places, mut levels) = (Self::default(), Vec::<Level<'_>>::new());
+        let mut places = Self::default();
+        let mut levels = Vec::<Level<'_>>::new();
         for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
             let (scalar, inside) = match &event {
                 Event::Scalar(text, ..) => (Some(&**text), None),
@@ -98,7 +99,8 @@ impl Places {
             Errors::Below(Value::Array(elements)) => elements.get(step.parse::<usize>().ok()?),
             Errors::Below(errors) => errors.get(&step),
         };
-        let (below, path) = (below.filter(|below| !below.is_null())?, format!("{path}/{}", path_step(&step)));
+        let below = below.filter(|below| !below.is_null())?;
+        let path = format!("{path}/{}", path_step(&step));
         self.0.insert(path.clone(), DocumentPlace { line, name: None });
         Some((path, Errors::Below(below)))
     }

@@ -40,7 +40,8 @@ impl Report<'_> {
         for (name, value) in members {
             let hinted = value.as_str().and_then(|error| Some(format!("{error}: {}", hint(name, error, known)?)));
             let known_below = Kind::named(name).map(names_of).unwrap_or_default();
-            let (head, path) = (format!("in '{name}'"), format!("{path}/{}", path_step(name)));
+            let head = format!("in '{name}'");
+            let path = format!("{path}/{}", path_step(name));
             self.entry(&head, name, hinted.map(Value::from).as_ref().unwrap_or(value), &known_below, &path);
         }
     }

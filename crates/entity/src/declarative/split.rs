@@ -55,7 +55,8 @@ pub(super) struct SplitDocument {
 
 /// Splits a document. Reports members that are neither lists of entities nor metadata as errors.
 pub(super) fn split(Outline { members: mut document, mut lists, warnings, .. }: Outline) -> SplitDocument {
-    let (entities, errors) = (Vec::with_capacity(count(&lists)), ConfigErrors::default());
+    let entities = Vec::with_capacity(count(&lists));
+    let errors = ConfigErrors::default();
     let mut result = SplitDocument {
         entities,
         hashes_secrets: true,
@@ -171,7 +172,9 @@ impl SplitDocument {
 
     /// Adds an entity and the entities in its `lists`.
     fn add_entity(&mut self, mut entity: ConfigEntity, mut lists: Vec<OutlineList>, path: &mut Vec<PathStep>) {
-        let (at, kind, mut input) = (self.entities.len(), entity.kind, entity.input());
+        let at = self.entities.len();
+        let kind = entity.kind;
+        let mut input = entity.input();
         let members = input.len();
         self.take_comments(&mut input, path);
         self.refuse_templates(&input, path);

@@ -29,6 +29,7 @@ pub(super) fn in_yaml(text: &str) -> Option<String> {
 }
 
 fn describe(line: usize, character: char) -> Option<String> {
-    let (name, code) = (invisible::name(character)?, u32::from(character));
+    let name = invisible::name(character)?;
+    let code = u32::from(character);
     Some(format!("line {line} has the {name} U+{code:04X}, which does not count as a space: replace or remove it"))
 }

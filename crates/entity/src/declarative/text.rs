@@ -126,7 +126,8 @@ fn yaml(text: &str, reader: NewReader) -> Result<Outline, String> {
     if rest.lines().filter_map(after_marker).nth(LATER_MARKERS_MAX).is_some() {
         return Err(format!("the text has more than {LATER_MARKERS_MAX} YAML documents: send only the configuration"));
     }
-    let (mut first, mut repeated_keys) = (Cow::Borrowed(first), DuplicateKeyPolicy::Error);
+    let mut first = Cow::Borrowed(first);
+    let mut repeated_keys = DuplicateKeyPolicy::Error;
     let mut reparsed_bytes = 0;
     let mut outline = loop {
         let error = match yaml_with(&first, &reader(first.len()).rejecting_repeated_members(), repeated_keys) {
@@ -153,7 +154,8 @@ fn yaml(text: &str, reader: NewReader) -> Result<Outline, String> {
 
 /// Splits a YAML text at the first marker `---` or `...` that follows content.
 fn first_document(text: &str) -> (&str, &str) {
-    let (mut len, mut has_begun) = (0, false);
+    let mut len = 0;
+    let mut has_begun = false;
     for line in text.split_inclusive('\n') {
         if has_begun && after_marker(line).is_some() {
             break;

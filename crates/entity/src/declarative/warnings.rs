@@ -41,7 +41,8 @@ pub(super) fn of_entities(all: &[Checked], plugins: &Plugins) -> Vec<String> {
     let find = |kind: Kind, id| by_id.get(&(kind.declaration().name, id)).copied().cloned();
     for checked in all.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
         pace::yield_point();
-        let (kind, doc) = (checked.kind(), checked.doc());
+        let kind = checked.kind();
+        let doc = checked.doc();
         for text in
             write::warnings(kind, &doc, plugins).into_iter().chain(write::parent_warning(checked.entity(), find))
         {
@@ -68,7 +69,8 @@ impl SharedWarning {
             Some(format!("{field} {}", quoted_name(&find(Kind::named(kind)?, foreign_id(doc.get(*field)?)?)?.doc())))
         };
         let scopes: Vec<String> = self.kind.plugin_fields().iter().flat_map(|it| it.scopes).filter_map(scope).collect();
-        let (name, place) = (quoted_name(doc), scopes.join(" and "));
+        let name = quoted_name(doc);
+        let place = scopes.join(" and ");
         match self.names.iter_mut().find(|(other, _)| *other == name) {
             Some((_, places)) => places.push(place),
             None => self.names.push((name, vec![place])),

@@ -126,7 +126,8 @@ fn path(text: &str) -> Result<(), String> {
 
 fn router_path(text: &str) -> Result<(), String> {
     check_empty_segments(text)?;
-    let (prefix, regex) = (text.starts_with('/'), text.starts_with("~/"));
+    let prefix = text.starts_with('/');
+    let regex = text.starts_with("~/");
     if !prefix && !regex {
         return Err("should start with: / (fixed path) or ~/ (regex path)".to_owned());
     }

@@ -251,7 +251,8 @@ fn compressed(text: String) -> Option<String> {
 
 fn expanded(stored: &str) -> Option<Cow<'_, str>> {
     let Some(encoded) = stored.strip_prefix(COMPRESSED) else { return Some(stored.into()) };
-    let (bytes, mut text) = (STANDARD_NO_PAD.decode(encoded).ok()?, String::new());
+    let bytes = STANDARD_NO_PAD.decode(encoded).ok()?;
+    let mut text = String::new();
     DeflateDecoder::new(&bytes[..]).take(TEXT_LEN_MAX as u64 + 1).read_to_string(&mut text).ok()?;
     (text.len() <= TEXT_LEN_MAX).then_some(text.into())
 }

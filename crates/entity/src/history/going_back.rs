@@ -108,7 +108,8 @@ type EarlierStates = BTreeMap<(Kind, Uuid), EarlierState>;
 impl GoingBack<'_> {
     /// Makes the changes in `draft`.
     pub fn execute(&self, draft: &mut Draft<'_>) -> Result<WentBack, HistoryRefusal> {
-        let (history, mut outcome) = (StoredHistory::of(draft), WentBack::default());
+        let history = StoredHistory::of(draft);
+        let mut outcome = WentBack::default();
         let states = match self.target {
             HistoryTarget::Revert(id) => {
                 // A lookup, so that a forwarded write is decided again if this node lacks the entry.
@@ -138,7 +139,8 @@ impl GoingBack<'_> {
         if let HistoryTarget::Restore(id) = self.target {
             history.position(id).ok_or(HistoryRefusal::NoEntry(id))?;
         }
-        let (mut later, mut last_kept) = (Vec::new(), None);
+        let mut later = Vec::new();
+        let mut last_kept = None;
         for entity in history.entities().iter().rev() {
             let entry: HistoryEntry = entity.read().map_err(|_| HistoryRefusal::Incomplete(entity.id()))?;
             let is_kept = match self.target {
@@ -185,7 +187,8 @@ impl GoingBack<'_> {
         // The kind and the consumer of each deleted credential that is left out.
         let mut replaced = BTreeSet::new();
         for ((kind, id), EarlierState { entity, names }) in states {
-            let (current, earlier) = (draft.get(kind, id), entity.map(|entity| entity.doc()));
+            let current = draft.get(kind, id);
+            let earlier = entity.map(|entity| entity.doc());
             let earlier = earlier.filter(|doc| !expired(kind, doc, now_s));
             let gives_access = kind.is_credential()
                 && earlier.as_ref().is_some_and(|earlier| {
@@ -242,7 +245,8 @@ impl GoingBack<'_> {
 
     /// Validates an earlier state with the rules and plugins of today.
     fn checked(&self, entity: &Entity, now_s: i64) -> Result<Checked, Rejection> {
-        let (kind, doc) = (entity.kind(), entity.doc());
+        let kind = entity.kind();
+        let doc = entity.doc();
         if kind.is_configuration() {
             let input = present_for_export(kind, doc.clone(), self.plugins);
             let intent = Intent::Document { hashes_secrets: false };
@@ -342,7 +346,8 @@ fn with_storable_key(kind: Kind, mut doc: Doc, current: Option<&Doc>) -> Doc {
         return doc;
     }
     let clear = current.filter(|current| !is_hashed(current)).and_then(key_of);
-    let (clear, end) = (clear.filter(|key| Some(&*stored_form(key)) == key_of(&doc)), expires_at(&doc));
+    let clear = clear.filter(|key| Some(&*stored_form(key)) == key_of(&doc));
+    let end = expires_at(&doc);
     doc.shift_remove(EXPIRES_AT);
     doc.extend(clear.map(|key| ("key".to_owned(), key.into())));
     let expiry = if clear.is_some() { end.map(|end| json!(end)) } else { Some(json!([end])) };

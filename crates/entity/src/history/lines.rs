@@ -44,7 +44,8 @@ pub struct ChangeNames {
 impl<'t> ChangeLine<'t> {
     pub fn parse(line: &'t str) -> Option<Self> {
         let mut fields = line.split('\t');
-        let (kind, id) = (fields.next()?, fields.next()?.parse().ok()?);
+        let kind = fields.next()?;
+        let id = fields.next()?.parse().ok()?;
         Some(Self { kind, id, names: fields.next()?, before: fields.next()?, after: fields.next()? })
     }
 
@@ -95,7 +96,8 @@ fn line(draft: &Draft<'_>, edits: &[EntityEdit], edit: &EntityEdit) -> Option<St
         return None;
     }
     let latest = after.as_ref().or(before.as_ref())?;
-    let (name, blank) = (name_of(latest), blank(*kind, *id));
+    let name = name_of(latest);
+    let blank = blank(*kind, *id);
     let parent = references(*kind, latest).into_iter().find_map(|(_, kind, id)| {
         Some((kind.declaration().name, name_of(&find(draft, edits, kind, id)?.indexed_members())?.to_owned()))
     });

@@ -59,7 +59,8 @@ pub fn of_replacement(catalog: &Catalog, entities: &[Arc<Entity>], author: &Hist
     let mut edits = Vec::with_capacity(entities.len());
     for entity in entities {
         pace::yield_point();
-        let (kind, id) = (entity.kind(), entity.id());
+        let kind = entity.kind();
+        let id = entity.id();
         edits.push(EntityEdit { kind, id, before: old.remove(&(kind, id)).cloned(), after: Some(entity.clone()) });
     }
     let deleted =

@@ -59,9 +59,11 @@ pub fn trim(draft: &mut Draft<'_>) -> usize {
 
 /// Deletes up to `expired_max` expired entries, and further ones until `needed` more bytes fit. Returns their number.
 pub(super) fn make_room(draft: &mut Draft<'_>, needed: usize, expired_max: usize, limits: HistoryLimits) -> usize {
-    let (mut used, horizon_ms) = (size(draft) + needed, limits.horizon_ms(draft.beginning().1));
+    let mut used = size(draft) + needed;
+    let horizon_ms = limits.horizon_ms(draft.beginning().1);
     let allowed = if used > limits.bytes { limits.bytes - SLACK_BYTES.min(limits.bytes / 8) } else { limits.bytes };
-    let (mut deletions, mut count) = (Vec::new(), 0);
+    let mut deletions = Vec::new();
+    let mut count = 0;
     for entry in draft.peek_all(Kind::HISTORY_ENTRIES) {
         if used <= allowed && (count >= expired_max || time_of(entry.id()) >= horizon_ms) {
             break;

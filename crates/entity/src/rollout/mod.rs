@@ -86,7 +86,8 @@ impl StoredRollout {
     }
 
     pub fn record(&mut self, draft: &mut Draft<'_>, event: RolloutEvent) {
-        let (id, text) = (part_id(self.id, &event.slot()), serde_json::to_string(&event).unwrap_or_default());
+        let id = part_id(self.id, &event.slot());
+        let text = serde_json::to_string(&event).unwrap_or_default();
         write(draft, Kind::ROLLOUT_EVENTS, &EventRecord { id, rollout: RolloutReference { id: self.id }, event: text });
         self.course.add(event);
         if self.course.state().has_ended() {

@@ -17,7 +17,8 @@ pub fn shorten(text: &str) -> Cow<'_, str> {
     if text.len() <= TEXT_BYTES_MAX {
         return Cow::Borrowed(text);
     }
-    let (from, to) = (text.floor_char_boundary(END_BYTES), text.ceil_char_boundary(text.len() - END_BYTES));
+    let from = text.floor_char_boundary(END_BYTES);
+    let to = text.ceil_char_boundary(text.len() - END_BYTES);
     Cow::Owned(format!("{}[... {} bytes ...]{}", &text[..from], to - from, &text[to..]))
 }
 

@@ -36,7 +36,8 @@ impl Replay {
     /// Parses a value such as `region="iad,us";state=write`. The error is the cause.
     pub fn from_header(value: &[u8]) -> Result<Self, String> {
         let text = str::from_utf8(value).map_err(|_| "the header is not UTF-8")?;
-        let (mut replay, mut is_quoted) = (Self::default(), false);
+        let mut replay = Self::default();
+        let mut is_quoted = false;
         let fields = text.split(|character| {
             is_quoted ^= character == '"';
             character == ';' && !is_quoted

@@ -81,7 +81,8 @@ pub fn escape(path: &[u8]) -> Cow<'_, str> {
 #[inline]
 pub fn needs_escapes(path: &[u8]) -> bool {
     static IS_SENDABLE: [bool; 256] = {
-        let (mut table, mut byte) = ([false; 256], 0);
+        let mut table = [false; 256];
+        let mut byte = 0;
         while byte < table.len() {
             table[byte] = is_sendable(byte as u8);
             byte += 1;

@@ -93,7 +93,8 @@ fn split_segment(path: &[u8]) -> (&[u8], Option<&[u8]>) {
 /// Returns `.` or `..` if the segment is one of them, with or without parameters. A URL parser that gets the decoded path
 /// also takes `%2e` for a dot, and skips tabs and line breaks.
 fn dots(segment: &[u8]) -> Option<&'static [u8]> {
-    let (mut rest, mut count) = (without_parameters(segment), 0);
+    let mut rest = without_parameters(segment);
+    let mut count = 0;
     loop {
         rest = match rest {
             [b'.', after @ ..] | [b'%', b'2', b'5', b'2', b'e' | b'E', after @ ..] => {

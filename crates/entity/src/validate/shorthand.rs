@@ -75,7 +75,9 @@ fn rename(old: &str, path: &[&str], value: Value, doc: &mut Doc) -> Result<(), S
         Some(Value::Null) | None => {}
         Some(_) if value.is_null() => return Ok(()),
         Some(new) if *new != value => {
-            let (new_text, old_text, path) = (display(new), display(&value), path.join("."));
+            let new_text = display(new);
+            let old_text = display(&value);
+            let path = path.join(".");
             return Err(format!(
                 "both deprecated and new field are used but their values mismatch: \
                  {old} = {old_text} vs {path} = {new_text}"

@@ -30,7 +30,8 @@ impl SentValues {
         plugins: &Plugins,
         input: &mut Doc,
     ) -> Result<Self, Violations> {
-        let (mut sent, mut refusals) = (Self::default(), Value::Null);
+        let mut sent = Self::default();
+        let mut refusals = Value::Null;
         let mut entity = Value::Object(std::mem::take(input));
         let of_plugin = bundled.map(|plugin| (plugin.name, plugins.inert_fields()));
         for (owner, table) in [(kind.declaration().name, INERT_FIELDS)].into_iter().chain(of_plugin) {

@@ -59,7 +59,8 @@ impl AnyPeriod {
     /// Both count from 1. Other periods stay as they are.
     #[must_use]
     pub fn beginning_on(self, month: u8, day: u8) -> AnyPeriod {
-        let (days, months) = (day.clamp(1, 31) - 1, month.clamp(1, 12) - 1);
+        let days = day.clamp(1, 31) - 1;
+        let months = month.clamp(1, 12) - 1;
         let shifted = match self.calendar() {
             Some(Period::Month) => AnyPeriod::shifted(Period::Month, Shift { days, ..Shift::default() }),
             Some(Period::Year) => AnyPeriod::shifted(Period::Year, Shift { days, months, ..Shift::default() }),

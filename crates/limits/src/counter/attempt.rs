@@ -281,7 +281,8 @@ impl ReportWait {
             let [first, last] =
                 [arrival_ms, unix_ms].map(|ms| Window::at(limit.period, counters.cluster_ms(ms) / 1_000));
             if first != last {
-                let (late, amount) = (hit.subject ^ LATE, hit.charge.amount);
+                let late = hit.subject ^ LATE;
+                let amount = hit.charge.amount;
                 counters.estimated.add_auxiliary(late, Consistency::Local, limit.period, amount, unix_ms);
             }
         }

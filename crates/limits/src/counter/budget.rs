@@ -92,7 +92,8 @@ impl Counters {
 
     /// Returns the time in ms until `amount` is left of a budget that has less now, if nothing more is counted.
     pub fn refill_ms(&self, budget: &Budget, amount: u64, unix_ms: u64) -> u64 {
-        let (period, at_ms) = (budget.limit.period, self.cluster_ms(unix_ms));
+        let period = budget.limit.period;
+        let at_ms = self.cluster_ms(unix_ms);
         if !period.is_sliding() {
             return (Window::at(period, at_ms / 1000).end_s() * 1000).saturating_sub(at_ms);
         }

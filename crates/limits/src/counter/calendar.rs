@@ -147,7 +147,8 @@ fn month(day: u64) -> u64 {
 fn month_start(number: u64) -> u64 {
     // In a year that begins with March, the leap day comes last, and every five months have 153 days.
     let since_march = number + 12 * 1970 - 2;
-    let (year, month) = (since_march / 12, since_march % 12);
+    let year = since_march / 12;
+    let month = since_march % 12;
     let leap_days = year / 4 - year / 100 + year / 400;
     365 * year + leap_days + (153 * month + 2) / 5 - DAYS_BEFORE_1970
 }

@@ -286,7 +286,8 @@ impl EstimatedCounters {
         Charge { amount, has_penalty, .. }: Charge,
         now_ms: u64,
     ) -> bool {
-        let (kind, mut needs_name) = (if has_penalty { HitKind::Spent } else { HitKind::ByCounts }, false);
+        let kind = if has_penalty { HitKind::Spent } else { HitKind::ByCounts };
+        let mut needs_name = false;
         for limit in limits {
             let hit = CounterHit { amount, kind, ..self.one_hit(subject, consistency, &limit.any(), now_ms) };
             needs_name |= hit_counter(self, &hit).needs_name;

@@ -179,7 +179,8 @@ impl Counters {
         if consistency == Consistency::Strict {
             return self.strict.hit(StrictSubject { hash: subject, family: CounterFamily::UNKNOWN }, limits, unix_ms);
         }
-        let (hit, mut refusing) = (LimitHit { subject, consistency, charge, is_held: false }, RefusingLimits::new());
+        let hit = LimitHit { subject, consistency, charge, is_held: false };
+        let mut refusing = RefusingLimits::new();
         let mut verdict = self.hit_at_once((&hit, HitKind::First), limits, unix_ms, &mut refusing);
         if !verdict.admitted {
             self.estimated.refuse(&hit, (&refusing, 0), &mut verdict, unix_ms);

@@ -56,7 +56,8 @@ impl ClusterParameters {
 
     /// Returns the cluster time for a Unix time of this node, or a plausible one in its place.
     pub(crate) fn cluster_ms(&self, unix_ms: u64) -> u64 {
-        let (cluster_ms, earliest_ms) = (self.past_cluster_ms(unix_ms), self.earliest_ms.load(Relaxed));
+        let cluster_ms = self.past_cluster_ms(unix_ms);
+        let earliest_ms = self.earliest_ms.load(Relaxed);
         if cluster_ms < earliest_ms { earliest_ms + PLAUSIBLE_MS } else { cluster_ms }
     }
 

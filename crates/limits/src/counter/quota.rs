@@ -128,7 +128,8 @@ impl QuotaLimit {
     /// Returns the state with this count, where credits make the limit `raised`.
     #[inline]
     fn state(&self, raised: u64, counted: u64, held: u64) -> QuotaUse {
-        let (used, remaining) = ((counted + self.limit).saturating_sub(raised), raised.saturating_sub(counted + held));
+        let used = (counted + self.limit).saturating_sub(raised);
+        let remaining = raised.saturating_sub(counted + held);
         QuotaUse { used, remaining, refuses: false, needs_name: false }
     }
 }
@@ -163,7 +164,8 @@ impl Counters {
             }
             let raised = self.raised_quota(limit, unix_ms);
             let ready = self.estimated.ready(&self.quota_hit(limit, raised, now_ms)).filter(|it| it.usage < raised)?;
-            (*state, *counter) = (limit.state(raised, ready.usage + 1, 0), Some(ready));
+            *state = limit.state(raised, ready.usage + 1, 0);
+            *counter = Some(ready);
         }
         for (limit, counter) in limits.iter().zip(&counters) {
             if !counter.is_some_and(|ready| self.estimated.count_ready(ready)) {

@@ -57,7 +57,8 @@ impl CounterState {
     /// Returns the count of this node and its peers in the previous window. Each count is still in its word if nothing
     /// was counted or published since that window.
     fn previous_count(&self) -> u64 {
-        let (tag, history) = (self.tag.previous(), CounterHistory::unpack(self.history));
+        let tag = self.tag.previous();
+        let history = CounterHistory::unpack(self.history);
         let recorded = (self.own.tag == self.tag && history.tag == tag.low_8()).then_some(history.count.into());
         let peers = match self.peer_count() {
             Some(_) => PackedRate::unpack(self.next_window).value.into(),
@@ -111,7 +112,8 @@ impl CounterState {
 
     /// `carried` is the part of the limit that the previous window still uses.
     fn admission_check(&self, hit: &CounterHit<'_>, carried: u64, held: u64) -> AdmissionCheck {
-        let (peer_count, parameters) = (self.peer_count(), hit.parameters);
+        let peer_count = self.peer_count();
+        let parameters = hit.parameters;
         let start_ms = || self.window.start_s().saturating_mul(1000);
         let (rate, forecast, next) = if peer_count.is_some() {
             let packed = PackedRate::unpack(self.forecast);

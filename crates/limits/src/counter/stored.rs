@@ -27,7 +27,8 @@ impl Counters {
     pub fn set_hash_key(&self, key: [u8; 16]) {
         if key != self.hash_key() {
             self.strict.lose_open_windows();
-            let ([low, high], key) = (&self.key, u128::from_le_bytes(key));
+            let [low, high] = &self.key;
+            let key = u128::from_le_bytes(key);
             low.store(key as u64, Relaxed);
             high.store((key >> 64) as u64, Relaxed);
         }
@@ -55,7 +56,8 @@ impl Counters {
         let Some(ranking) = self.estimated.table.recall.ranking.load_full() else { return Vec::new() };
         let reading = |(key, window, stored): (u64, AnyWindow, StoredCount)| {
             let consistency = if stored.is_local { Consistency::Local } else { Consistency::Cluster };
-            let (own, limit) = (stored.own[1], stored.limit);
+            let own = stored.own[1];
+            let limit = stored.limit;
             let reading =
                 AnyReading { key, window, own, previous: None, refused: 0, limit, consistency, has_refusals: false };
             (reading, stored.others[1])
@@ -90,8 +92,8 @@ impl Counters {
 
     /// Adds the counts of earlier processes in the previous and the current `window` to a counter of this node alone.
     pub fn restore_local(&self, key: u64, window: AnyWindow, limit: u64, [previous, current]: [u64; 2], now_ms: u64) {
-        let (subject, limits) =
-            (Self::subject_of(key, window.period), [Limit { period: window.period, limit: limit as f64 }]);
+        let subject = Self::subject_of(key, window.period);
+        let limits = [Limit { period: window.period, limit: limit as f64 }];
         let add =
             |count, at_ms| self.estimated.add_at(subject, Consistency::Local, &limits, Charge::spent(count), at_ms);
         // A counter cannot go back to an earlier window.

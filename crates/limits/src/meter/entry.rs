@@ -95,7 +95,8 @@ impl UsageEntry {
     /// Adds the counts of a later entry with the same key, and takes its names.
     pub(crate) fn merge(&mut self, later: Self) {
         later.hours.iter().for_each(|(hour, counts)| self.add(*hour, counts));
-        (self.key, self.names) = (later.key, later.names);
+        self.key = later.key;
+        self.names = later.names;
     }
 
     /// Replaces the hours with their sum.

@@ -69,7 +69,8 @@ impl UsageMeter {
     ) -> MeteredRequest {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static SHARD: usize = THREADS.fetch_add(1, Relaxed) % SHARDS);
-        let (mut slots, hour_s) = (self.0[SHARD.with(|shard| *shard)].locked(), hour_of(now_ms / 1_000));
+        let mut slots = self.0[SHARD.with(|shard| *shard)].locked();
+        let hour_s = hour_of(now_ms / 1_000);
         let known = slots.get(&(hour_s, key)).cloned();
         let (key, [username, custom_id]) = if known.is_some() || slots.len() < SLOTS_MAX {
             (key, consumer)

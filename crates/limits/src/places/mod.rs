@@ -112,7 +112,8 @@ impl InProgress {
         let is_shared = limit.is_shared && shard.lottery.is_some();
         let places = shard.subjects.entry(subject).or_default();
         if (places.limit, places.is_shared) != (limit.places, is_shared) || places.free() == 0 {
-            (places.limit, places.is_shared) = (limit.places, is_shared);
+            places.limit = limit.places;
+            places.is_shared = is_shared;
             places.divide(shard.lottery.unwrap_or_default());
         }
         let place = |ticket| Place { table: Arc::clone(self), subject, ticket };

@@ -100,7 +100,8 @@ impl StoredLeases {
         if state.history.leases != Some(self.id) || self.node_id != me || has_other_key {
             return None;
         }
-        let (until_s, history) = (state.until_s, &state.history);
+        let until_s = state.until_s;
+        let history = &state.history;
         let unrecorded = LostWindows { length_s: history.longest_s.min(Period::Hour.length_s() - 1), until_s };
         let rights = self.estate.rights.after_crash(&state.to_inherited(until_s, self.lost), unrecorded, now_s)?;
         if state.spans().any(|(from_s, ..)| from_s < until_s) {

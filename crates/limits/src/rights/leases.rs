@@ -33,7 +33,8 @@ impl Rights {
         stored: Option<StoredLeases>,
         now: Now,
     ) -> Rights {
-        let (wake, mut id) = (counters.strict().require_records(), me.incarnation);
+        let wake = counters.strict().require_records();
+        let mut id = me.incarnation;
         let mut rights = Rights::new(me, counters.clone(), persisted, now);
         let state = rights.shares.before_first_write();
         if let Some(stored) = stored
@@ -78,7 +79,9 @@ impl Rights {
             LeaseOutcome::Written => self.counters.strict().confirm_records(),
             LeaseOutcome::Removed => {
                 self.counters.strict().waive_records();
-                (recorded, leases.room, leases.retry_ms) = (leases.held.len(), 0, now.mono_ms + REMOVED_MS);
+                recorded = leases.held.len();
+                leases.room = 0;
+                leases.retry_ms = now.mono_ms + REMOVED_MS;
             }
             LeaseOutcome::Failed => (recorded, leases.room, leases.retry_ms) = (0, 0, now.mono_ms + RETRY_MS),
         }

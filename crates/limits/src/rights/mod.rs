@@ -257,7 +257,8 @@ impl Rights {
         mut persisted: Option<PersistedShares>,
         now: Now,
     ) -> Rights {
-        let (has_file, now_s) = (persisted.is_some(), now.cluster_ms / 1000);
+        let has_file = persisted.is_some();
+        let now_s = now.cluster_ms / 1000;
         if let Some(file) = &mut persisted {
             file.saved.take_if(|estate| estate.key_id != key_id(&counters));
         }
@@ -324,7 +325,8 @@ impl Rights {
             RightsInput::Persisted => self.write_finished(now),
             RightsInput::PersistFailed => {
                 self.shares.write_failed();
-                (self.retry_ms, self.has_disk_failed) = (now.mono_ms + RETRY_MS, true);
+                self.retry_ms = now.mono_ms + RETRY_MS;
+                self.has_disk_failed = true;
             }
         }
         self.update_prospect(now);
@@ -413,7 +415,8 @@ impl Rights {
 
     /// Puts the content that was written into effect.
     fn write_finished(&mut self, now: Now) {
-        let (had_old_rights, shares) = (self.shares.has_old_rights(), self.shares.persisted().shares.clone());
+        let had_old_rights = self.shares.has_old_rights();
+        let shares = self.shares.persisted().shares.clone();
         self.shares.write_finished();
         self.has_disk_failed = false;
         if let Some(estate) = self.estate.take_if(|_| had_old_rights && !self.is_closed) {
@@ -436,7 +439,8 @@ impl Rights {
 
     /// Lets the counters open the windows that the file permits.
     fn apply_schedule(&self) {
-        let (strict, persisted) = (self.counters.strict(), self.shares.persisted());
+        let strict = self.counters.strict();
+        let persisted = self.shares.persisted();
         let until_s = if self.shares.has_old_rights() { 0 } else { persisted.until_s };
         strict.set_longest(persisted.history.longest_s, persisted.history.lost);
         strict.set_families(&persisted.history.families);

@@ -97,7 +97,8 @@ impl PersistedShares {
     /// Returns the content that replaces a file which cannot be read. Any window that has started may have been opened.
     pub fn after_loss(now_s: u64) -> PersistedShares {
         // An earlier process may have opened the window that starts in the current second, and later ones for its peers.
-        let (until_s, floor_s) = (now_s + 1, now_s + AHEAD_S);
+        let until_s = now_s + 1;
+        let floor_s = now_s + AHEAD_S;
         let history = DiskHistory { format: FORMAT, floor_s, new_since_s: Some(now_s), ..Default::default() };
         PersistedShares { until_s, history, ..PersistedShares::default() }
     }

@@ -46,7 +46,8 @@ impl Rights {
 
     /// Returns what peers need to know about this node.
     pub fn facts(&self, now: Now) -> StrictFacts {
-        let (lost, inherited) = (self.counters.strict().lost(), self.counters.strict().inherited());
+        let lost = self.counters.strict().lost();
+        let inherited = self.counters.strict().inherited();
         let recorded = &self.shares.persisted().history.families;
         let held = |(period, families): (&AnyPeriod, &BTreeMap<CounterFamily, u64>)| {
             let window = Window::at(*period, now.cluster_ms / 1000);
@@ -61,7 +62,8 @@ impl Rights {
 
     /// Returns the state from which the problems follow.
     pub fn condition(&self, now: Now) -> StrictCondition {
-        let (assignment, persisted) = (self.shares.assignment(), self.shares.persisted());
+        let assignment = self.shares.assignment();
+        let persisted = self.shares.persisted();
         let assigned = |assignment: &ShareAssignment| match assignment.is_automatic() {
             true => SHARE_PLACES,
             false => assignment.places(),

@@ -302,7 +302,9 @@ impl ShareProtocol {
     /// Applies the content that was written.
     pub fn write_finished(&mut self) {
         if let Some(next) = self.pending.take() {
-            (self.persisted, self.has_file, self.has_old_rights) = (next, true, false);
+            self.persisted = next;
+            self.has_file = true;
+            self.has_old_rights = false;
         }
     }
 
@@ -353,7 +355,8 @@ impl ShareProtocol {
             return None;
         }
         let mut next = self.persisted.clone();
-        (next.history.lost, next.history.leases) = (next.history.lost.union(*lost), None);
+        next.history.lost = next.history.lost.union(*lost);
+        next.history.leases = None;
         self.pending = Some(next.clone());
         Some(PersistedShares { saved: Some(estate.clone()), ..next })
     }
@@ -409,7 +412,8 @@ impl ShareProtocol {
         // An operator does not say until when the nodes that are gone have run.
         let gone_s = if assignment.is_automatic() { 0 } else { next.until_s.max(now_s) };
         history.floor_s = history.floor_s.max(automatic.floor_s).max(gone_s);
-        (history.is_automatic, history.new_since_s) = (assignment.is_automatic(), None);
+        history.is_automatic = assignment.is_automatic();
+        history.new_since_s = None;
         for (node, term) in &automatic.nodes {
             let known = history.terms.entry(node.clone()).or_default();
             *known = (*known).max(*term);
@@ -481,5 +485,6 @@ fn end_term(next: &mut PersistedShares, now_s: u64) {
     }
     let until_s = next.until_s.max(now_s + LEAD_S);
     next.change_share(until_s, |_| Share::EMPTY);
-    (next.until_s, next.history.departure_s) = (until_s, Some(until_s));
+    next.until_s = until_s;
+    next.history.departure_s = Some(until_s);
 }

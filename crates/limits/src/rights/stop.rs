@@ -100,7 +100,8 @@ impl Rights {
     /// Drops the inherited shares in which no current window of a usual or a configured length starts. Shifted windows
     /// may start at any quarter of an hour; their shares are kept while there is room.
     pub(super) fn drop_unneeded(&self, estate: &mut Estate, now: Now) {
-        let (history, now_s) = (&self.transfers.history, now.cluster_ms / 1000);
+        let history = &self.transfers.history;
+        let now_s = now.cluster_ms / 1000;
         let keeps_all = history.limits.is_none() && estate.rights.inherited.len() <= SHARES_MAX;
         let may_start = |from_s: u64, until_s: u64| {
             let earliest_s = from_s.max(now_s.saturating_sub(history.shifted_s + history.shifted_s / 10));

@@ -21,7 +21,9 @@ pub struct AdminRoute {
 #[cfg_attr(not(feature = "lua"), allow(dead_code))]
 impl AdminRoute {
     pub(super) fn new(plugin: &'static str, path: String, methods: String) -> Result<Self, String> {
-        let (mut pattern, mut example, mut parameters) = (String::new(), String::new(), Vec::new());
+        let mut pattern = String::new();
+        let mut example = String::new();
+        let mut parameters = Vec::new();
         let mut rest = path.strip_suffix('/').unwrap_or(&path);
         while let Some(first) = rest.chars().next() {
             rest = &rest[first.len_utf8()..];

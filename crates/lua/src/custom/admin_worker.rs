@@ -59,8 +59,10 @@ pub(super) fn start() {
 }
 
 async fn serve(AdminRouteCall { route, request, members, client }: AdminRouteCall) -> Result<Response<Bytes>, String> {
-    let (lua, origin) = (worker::state_with(None)?, Origin { plugin: route.plugin, instance: Uuid::nil() });
-    let (captures, method) = (route.captures(request.uri().path()), request.method().clone());
+    let lua = worker::state_with(None)?;
+    let origin = Origin { plugin: route.plugin, instance: Uuid::nil() };
+    let captures = route.captures(request.uri().path());
+    let method = request.method().clone();
     let mut stored = StoredExchange::of_request(request, client).ok_or("the target of the request is not valid")?;
     let step = function_and_routes(&lua, route.plugin, "serve").and_then(|(serve, routes)| {
         let table = |doc| from_doc(&lua, doc, NullMembers::Keep);

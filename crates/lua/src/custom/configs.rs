@@ -29,7 +29,8 @@ pub struct InstanceConfig {
 
 impl InstanceConfig {
     pub fn new(plugin: &'static CustomPlugin, build: &BuildContext<'_>, instance_name: Option<&str>) -> Self {
-        let (scope, serial) = (build.scope, LAST_SERIAL.fetch_add(1, Ordering::Relaxed) + 1);
+        let scope = build.scope;
+        let serial = LAST_SERIAL.fetch_add(1, Ordering::Relaxed) + 1;
         let ids =
             [scope.route, scope.service, scope.consumer].map(|id| id.map(|id| id.to_string()).unwrap_or_default());
         let added = json!({

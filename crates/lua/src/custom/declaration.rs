@@ -59,7 +59,8 @@ struct SchemaConverter<'a> {
 
 impl SchemaConverter<'_> {
     fn record(&mut self, record: &Value, path: &str) -> Result<RecordSchema, SchemaMistake> {
-        let (mut fields, mut shorthands) = (Vec::new(), Vec::new());
+        let mut fields = Vec::new();
+        let mut shorthands = Vec::new();
         for (name, definition) in named(&record["fields"]) {
             let path = format!("{path}.{name}");
             self.describe(definition, &path);

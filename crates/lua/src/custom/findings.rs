@@ -41,7 +41,8 @@ impl SurveyedFile<'_> {
     }
 
     fn finding(&self, missing: &Missing) -> PluginFinding {
-        let (place, name) = (format!("{}:{}", self.path.display(), missing.place.line), &missing.name);
+        let place = format!("{}:{}", self.path.display(), missing.place.line);
+        let name = &missing.name;
         let is_in_kong = || OF_KONG.split_whitespace().any(|known| is_within(name, known) || is_within(known, name));
         let text = match missing.kind {
             // A setting declares it, in Kong too.

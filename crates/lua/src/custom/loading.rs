@@ -40,7 +40,8 @@ pub(super) struct HandlerFacts {
 }
 
 pub(super) fn load(name: &str, tools: &Tools) -> Result<Option<&'static CustomPlugin>, String> {
-    let (lua, name) = (worker::state(tools)?, &*name.to_owned().leak());
+    let lua = worker::state(tools)?;
+    let name = &*name.to_owned().leak();
     let Some(file) = modules::file(&lua, &module_name(name, "handler")) else { return Ok(None) };
     let schema_file = modules::file(&lua, &module_name(name, "schema"))
         .ok_or_else(|| format!("no configuration schema found: there is no schema.lua beside {}", file.display()))?;

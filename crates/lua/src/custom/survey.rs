@@ -61,7 +61,8 @@ pub(super) fn survey(
 
 impl Repository<'_> {
     fn report(&self, name: &'static str, handler: &Path, is_taken: &dyn Fn(&str) -> bool) -> PluginReport {
-        let (mut findings, mut fields) = (of_handler(self.lua, name, handler), &[][..]);
+        let mut findings = of_handler(self.lua, name, handler);
+        let mut fields = &[][..];
         findings.push(match self.part(name, "schema").map(|file| read_schema(self.lua, name, file)) {
             Some(Ok((schema, _))) => {
                 fields = schema.declaration.config.fields;
@@ -143,7 +144,8 @@ fn choice(file: &Path, fields: &[Field]) -> Option<String> {
 
 /// Returns the finding about a `daos.lua`. It is a warning if each table is built in, or if all uses of it are warnings.
 fn of_tables(file: &Path, text: &str, of_code: &[PluginFinding]) -> PluginFinding {
-    let (source, pattern) = (text_of(file), Regex::new(r#"\bname\s*=\s*["'](\w+)["']"#).ok());
+    let source = text_of(file);
+    let pattern = Regex::new(r#"\bname\s*=\s*["'](\w+)["']"#).ok();
     let tables = pattern.iter().flat_map(|pattern| pattern.captures_iter(&source)).map(|found| found[1].to_owned());
     let (built_in, absent): (Vec<_>, Vec<_>) = tables.partition(|name| mirror::kinds().any(|kind| kind.name == name));
     let is_dispensable = |table: &String| {
@@ -180,7 +182,9 @@ fn of_handler(lua: &Lua, name: &'static str, file: &Path) -> Vec<PluginFinding> 
         Err(reason) => return vec![load_failure("handler", &reason)],
     };
     let methods: Vec<&str> = handler.methods.iter().map(|method| HandlerMethod::ALL[*method as usize].1).collect();
-    let (version, priority, methods) = (handler.version, handler.priority, methods.join(", "));
+    let version = handler.version;
+    let priority = handler.priority;
+    let methods = methods.join(", ");
     let loads = format!("the handler loads: version {version}, priority {priority}, methods [{methods}]");
     let certificate = handler.has_certificate.then(|| format!("{}: {CERTIFICATE}", place(file, "certificate")));
     let mut findings = vec![PluginFinding::Works(loads)];

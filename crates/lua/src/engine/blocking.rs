@@ -43,7 +43,8 @@ pub(super) fn enter() -> LuaResult<EnterGuard<'static>> {
 
 /// Blocks until a future completes; `None` if that takes longer than `limit`.
 pub(super) fn wait<F: Future>(future: F, limit: Duration) -> Option<F::Output> {
-    let (waker, began) = (Waker::from(Arc::new(Unpark(thread::current()))), Instant::now());
+    let waker = Waker::from(Arc::new(Unpark(thread::current())));
+    let began = Instant::now();
     let mut future = pin!(unconstrained(future));
     loop {
         if let Poll::Ready(output) = future.as_mut().poll(&mut Context::from_waker(&waker)) {

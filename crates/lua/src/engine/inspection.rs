@@ -34,7 +34,8 @@ fn function_info(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
         _ => lua.inspect_stack(arguments.number(0, "level")? as usize, of_frame),
     };
     let Some((function, current_line, name, name_what)) = found else { return nothing() };
-    let (info, table) = (function.info(), lua.create_table()?);
+    let info = function.info();
+    let table = lua.create_table()?;
     let line = |line: Option<usize>| line.map_or(-1.0, |line| line as f64);
     table.raw_set("source", info.source)?;
     table.raw_set("short_src", info.short_src)?;

@@ -35,7 +35,8 @@ pub(super) fn check(lua: &Lua) -> LuaResult<VmState> {
 /// Runs work that can be slow, and counts all of its time against the limit. `work` gets the time that is left. Fails as
 /// `check` does.
 pub(crate) fn timed<R>(lua: &Lua, work: impl FnOnce(Duration) -> R) -> LuaResult<R> {
-    let (time_max, began) = (time_max(&*StateData::of(lua)?, phase()), Instant::now());
+    let time_max = time_max(&*StateData::of(lua)?, phase());
+    let began = Instant::now();
     let used = with_call(|call| count_time(&call.usage, time_max, began)).unwrap_or_default();
     let result = work(time_max.saturating_sub(used));
     with_call(|call| {
@@ -62,7 +63,8 @@ fn time_max(state: &StateData, phase: Phase) -> Duration {
 }
 
 fn exceeded(lua: &Lua, state: &StateData, call: &CallData) -> Option<String> {
-    let (usage, time_max) = (&call.usage, time_max(state, call.phase));
+    let usage = &call.usage;
+    let time_max = time_max(state, call.phase);
     if usage.stack_base.get().abs_diff(stack_address()) > STACK_BYTES_MAX {
         return Some("stack overflow".to_owned());
     }
@@ -70,7 +72,8 @@ fn exceeded(lua: &Lua, state: &StateData, call: &CallData) -> Option<String> {
         return Some(format!("the Lua code runs longer than {} ms (see lua_time_limit)", time_max.as_millis()));
     }
     // The error of a failed allocation has no position, so the last place at which the memory grew stands in for it.
-    let (used, step) = (lua.used_memory(), state.memory.bytes_max() / 32);
+    let used = lua.used_memory();
+    let step = state.memory.bytes_max() / 32;
     if used > usage.sampled_bytes.get() + step {
         usage.sampled_bytes.set(used);
         usage.allocating_at.replace(position(lua));

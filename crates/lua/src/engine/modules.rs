@@ -113,7 +113,8 @@ pub(crate) fn changed_files() -> Vec<PathBuf> {
 
 /// Returns the compiled file of a module, or else a text that says why there is none.
 fn load_file(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (name, path) = (arguments.text(0, "name")?, arguments.text(1, "package.path")?);
+    let name = arguments.text(0, "name")?;
+    let path = arguments.text(1, "package.path")?;
     if name == "ffi" {
         return one(lua, " tidegate has no ffi; use a library that is written in plain Lua");
     }

@@ -115,7 +115,9 @@ impl Run {
 
     /// Waits until one of the call's coroutines can go on.
     pub(crate) async fn wait(&mut self) -> Wakeup {
-        let (usage, waiting, began) = (&self.data.usage, self.data.waiting.get_mut(), Instant::now());
+        let usage = &self.data.usage;
+        let waiting = self.data.waiting.get_mut();
+        let began = Instant::now();
         count_time(usage, self.state.options.run_time_max, began);
         let next = poll_fn(|context| {
             for (position, waiter) in waiting.iter_mut().enumerate() {

@@ -51,7 +51,8 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
         one(lua, abandoned.flatten().is_some())
     }),
     plain("internal.log_thread_error", |_, arguments| {
-        let (origin, reason) = (origin(), arguments.text(0, "reason")?);
+        let origin = origin();
+        let reason = arguments.text(0, "reason")?;
         let reason = with_call(|call| with_traceback(call, reason)).unwrap_or_default();
         tracing::error!(plugin = %origin, phase = phase().name(), "a Lua thread failed: {reason}");
         nothing()
@@ -111,7 +112,8 @@ fn resources(arguments: &LuaArguments) -> LuaResult<Rc<Resources>> {
 }
 
 fn take_resource(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
-    let (resources, timeout) = (resources(arguments)?, seconds(arguments, 1, "timeout")?);
+    let resources = resources(arguments)?;
+    let timeout = seconds(arguments, 1, "timeout")?;
     if resources.free.try_acquire().map(|permit| permit.forget()).is_ok() {
         return one(lua, true).map(Wait::Ready);
     }
@@ -119,7 +121,8 @@ fn take_resource(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
         return nil_and(lua, "timeout").map(Wait::Ready);
     }
     resources.waiters.set(resources.waiters.get() + 1);
-    let (lua, waiter) = (lua.clone(), Waiter(resources));
+    let lua = lua.clone();
+    let waiter = Waiter(resources);
     Wait::until(async move {
         let waiter = waiter;
         let Ok(Ok(permit)) = tokio::time::timeout(timeout, waiter.0.free.acquire()).await else {

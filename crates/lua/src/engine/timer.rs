@@ -82,7 +82,8 @@ pub(crate) async fn stop(lua: &Lua) {
 }
 
 fn start(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (delay, repeats) = (seconds(arguments, 0, "delay")?, *arguments.value(2) == Value::Boolean(true));
+    let delay = seconds(arguments, 0, "delay")?;
+    let repeats = *arguments.value(2) == Value::Boolean(true);
     let function = arguments.value(1).as_function().ok_or_else(|| failure("callback must be a function"))?;
     if phase() == Phase::Init {
         return Err(failure("timers cannot start while a plugin is loaded; start them in init_worker"));

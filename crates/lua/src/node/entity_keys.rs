@@ -11,7 +11,8 @@ const VALUES: usize = 5;
 /// Returns the keys under which plugins cache an entity. Kong invalidates the key of the declared fields, that of a
 /// consumer's username, and that of the consumer of an ACL. Here the id and every unique field have a key, too.
 pub(super) fn keys_of(entity: &Entity) -> Vec<String> {
-    let (kind, doc) = (entity.kind(), entity.doc());
+    let kind = entity.kind();
+    let doc = entity.doc();
     let text = |field: &str| doc.get(field).and_then(|value| value.get("id").unwrap_or(value).as_str());
     let unique = kind.fields.iter().filter(|field| field.unique).map(|field| field.name);
     let parent = kind.cache_key.first().copied().filter(|field| is_foreign(kind, field));

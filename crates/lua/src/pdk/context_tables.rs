@@ -56,7 +56,8 @@ fn timing(lua: &Lua, exchange: &Exchange<'_>) -> LuaResult<Table> {
     let Some(progress) = exchange.details.variables().map(|variables| variables.progress()) else {
         return lua.create_table();
     };
-    let (start, latencies) = (progress.started_at_ms, progress.latencies);
+    let start = progress.started_at_ms;
+    let latencies = progress.latencies;
     let own = exchange.details.response_source().map(|_| latencies.kong_ms);
     let proxied = latencies.proxy_ms.map(|_| latencies.kong_ms);
     lua.create_table_from([
@@ -73,7 +74,8 @@ fn timing(lua: &Lua, exchange: &Exchange<'_>) -> LuaResult<Table> {
 
 /// Returns the members of `ngx.ctx.balancer_data` that differ from those of the service.
 fn destination(lua: &Lua, exchange: &Exchange<'_>) -> LuaResult<Table> {
-    let (table, tries) = (lua.create_table()?, lua.create_table()?);
+    let table = lua.create_table()?;
+    let tries = lua.create_table()?;
     if let Some(edits) = &exchange.request_edits.destination {
         match &edits.target {
             Some(TargetEdit::Host { host, port }) => {

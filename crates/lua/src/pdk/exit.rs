@@ -127,7 +127,8 @@ fn error(_: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaRe
 
 fn nginx_exit(_: &Lua, call: &mut LuaCall<'_, '_>, arguments: &LuaArguments) -> LuaResult {
     UNTIL_HEAD_SENT.check()?;
-    let (code, is_filter) = (arguments.number(0, "status")?, matches!(call.phase, LuaPhase::HeaderFilter(_)));
+    let code = arguments.number(0, "status")?;
+    let is_filter = matches!(call.phase, LuaPhase::HeaderFilter(_));
     match code {
         NGINX_ERROR => respond(call, plain_error(no_response())),
         NGINX_OK | NGINX_DECLINED if is_filter => {}

@@ -14,9 +14,11 @@ use crate::pdk::values::{add_member, listed, scalar_text, type_of};
 
 /// The ASCII characters that are not allowed in the name of a header (RFC 9110 §5.6.2).
 const ENCODED_NAME: &AsciiSet = &{
-    let (mut set, mut rest) = (CONTROLS.add(b' '), b"\"(),/:;<=>?@[\\]{}".as_slice());
+    let mut set = CONTROLS.add(b' ');
+    let mut rest = b"\"(),/:;<=>?@[\\]{}".as_slice();
     while let [byte, others @ ..] = rest {
-        (set, rest) = (set.add(*byte), others);
+        set = set.add(*byte);
+        rest = others;
     }
     set
 };

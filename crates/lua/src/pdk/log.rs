@@ -49,7 +49,8 @@ fn level(arguments: &LuaArguments) -> LuaResult<Level> {
 
 /// Writes a message to the error log, whose formats keep it on one line.
 fn write(_: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (level, message) = (level(arguments)?, string(arguments, 1, "message")?);
+    let level = level(arguments)?;
+    let message = string(arguments, 1, "message")?;
     let message = String::from_utf8_lossy(&message[..message.len().min(MESSAGE_BYTES_MAX)]);
     let plugin = Some(origin().instance).filter(|id| !id.is_nil()).map(tracing::field::display);
     with_request(|call| {

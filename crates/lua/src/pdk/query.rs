@@ -10,7 +10,8 @@ use crate::pdk::values::{add_member, listed, scalar_text, type_of};
 /// Returns a table of at most `len_max` arguments. An argument without `=` is `true`, and one that occurs several times
 /// has a list.
 pub(super) fn arguments_table(lua: &Lua, form: &[u8], len_max: usize) -> LuaResult {
-    let (table, mut all) = (lua.create_table()?, arguments(form));
+    let table = lua.create_table()?;
+    let mut all = arguments(form);
     for (name, value) in all.by_ref().take(len_max) {
         add_member(lua, &table, &name, argument_value(lua, value.as_deref())?)?;
     }

@@ -211,7 +211,8 @@ fn underscored_value<'e>(exchange: &'e Exchange<'_>, name: &HeaderName) -> Optio
     if !name.as_str().contains('-') || !is_changeable(name) {
         return None;
     }
-    let (edits, is_named) = (&exchange.request_edits.headers, |other: &[u8]| is_same_name(other, name.as_ref()));
+    let edits = &exchange.request_edits.headers;
+    let is_named = |other: &[u8]| is_same_name(other, name.as_ref());
     let set = edits.lines().find(|(other, _)| is_named(other.as_ref())).map(|(_, value)| value.as_bytes());
     set.or_else(|| {
         let mut received = exchange.request.fields().lines();
@@ -240,7 +241,8 @@ fn head_text(exchange: &Exchange<'_>, omits_request_line: bool) -> Vec<u8> {
 /// Returns the capture groups of the route's path regex: `unnamed` by number and `named` by name. A group that took no
 /// part in the match is nil.
 fn uri_captures(lua: &Lua, exchange: &Exchange<'_>) -> LuaResult {
-    let (unnamed, named) = (lua.create_table()?, lua.create_table()?);
+    let unnamed = lua.create_table()?;
+    let named = lua.create_table()?;
     unnamed.set_metatable(Some(array_metatable(lua)?))?;
     if let Some(captures) = exchange.details.captures() {
         for (number, name) in std::iter::once(None).chain(captures.names()).enumerate() {

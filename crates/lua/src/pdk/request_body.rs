@@ -41,8 +41,8 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     plain("internal.decoded_body", |lua, arguments| {
         REQUEST_BODY.with(|call| {
-            let (content_type, len_max) =
-                (content_type(call.exchange, arguments, 0)?, FormArguments.kong_maximum(lua, arguments, 1)?);
+            let content_type = content_type(call.exchange, arguments, 0)?;
+            let len_max = FormArguments.kong_maximum(lua, arguments, 1)?;
             formats::decode(lua, content_type.as_deref(), len_max, |is_json| {
                 let body = limited_body(call.exchange, arguments.value(2))?;
                 if is_json { Ok(body) } else { readable_form(call.exchange, body) }
@@ -125,7 +125,8 @@ fn receive(_: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
 
 /// Returns the body if `max_allowed_file_size` permits its length, and otherwise Kong's reason.
 fn limited_body(exchange: &Exchange<'_>, allowed: &Value) -> Result<Bytes, String> {
-    let (found, bytes_max) = (body(exchange), bytes_max(allowed));
+    let found = body(exchange);
+    let bytes_max = bytes_max(allowed);
     let announced = || exchange.request.header_map().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok();
     match (found.as_ref().map(Bytes::len).or_else(announced), found) {
         (Some(length), _) if length > bytes_max && !allowed.is_nil() => {

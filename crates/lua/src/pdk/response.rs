@@ -62,7 +62,9 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     plain("kong.response.get_raw_body", |lua, _| with_chunk(|chunk| optional_bytes(lua, whole_body(chunk)?))),
     plain("kong.response.set_raw_body", |_, arguments| {
         with_chunk(|chunk| {
-            (chunk.data, chunk.collected, chunk.is_last) = (string(arguments, 0, "body")?.to_vec(), Vec::new(), true);
+            chunk.data = string(arguments, 0, "body")?.to_vec();
+            chunk.collected = Vec::new();
+            chunk.is_last = true;
             nothing()
         })
     }),
@@ -86,7 +88,8 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     plain("kong.service.response.get_body", |lua, arguments| {
         SERVICE_RESPONSE.with(|call| {
-            let (body, stated) = (service_body(call.exchange)?, optional_string(arguments, 0, "mimetype")?);
+            let body = service_body(call.exchange)?;
+            let stated = optional_string(arguments, 0, "mimetype")?;
             let sent = || Some(service_headers(call.exchange)?.get(CONTENT_TYPE)?.as_bytes());
             let len_max = FormArguments.kong_maximum(lua, arguments, 1)?;
             formats::decode(lua, stated.as_deref().or_else(sent), len_max, |_| Ok(body))
@@ -146,7 +149,8 @@ pub(super) fn status(arguments: &LuaArguments, lowest: u16) -> LuaResult<StatusC
 
 /// Appends what `ngx.print` writes for a value: the items of lists without separators, and `nil` for nil.
 pub(super) fn print(out: &mut Vec<u8>, value: &Value) -> LuaResult<()> {
-    let (mut open_lists, mut next) = (Vec::new(), Some(value.clone()));
+    let mut open_lists = Vec::new();
+    let mut next = Some(value.clone());
     for _ in 0..PRINTED_ITEMS_MAX {
         match next {
             Some(Value::Table(_)) if open_lists.len() == PRINTED_LEVELS_MAX => break,

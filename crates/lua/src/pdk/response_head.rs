@@ -51,9 +51,11 @@ impl LuaCall<'_, '_> {
     }
 
     pub(super) fn set_response_status(&mut self, status: StatusCode) {
-        (self.status, LuaContext::of(self.exchange.extensions).pdk().status) = (Some(status), Some(status));
+        self.status = Some(status);
+        LuaContext::of(self.exchange.extensions).pdk().status = Some(status);
         if let Some(head) = self.response_head() {
-            (head.status, head.reason) = (status, bytes::Bytes::new());
+            head.status = status;
+            head.reason = bytes::Bytes::new();
         }
     }
 

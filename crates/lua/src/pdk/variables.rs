@@ -73,7 +73,8 @@ fn read(call: &mut LuaCall<'_, '_>, name: &str) -> Option<Vec<u8>> {
 }
 
 fn line_value(exchange: &Exchange<'_>, variable: LineVariable, status: u16) -> Option<Vec<u8>> {
-    let (request, details) = (exchange.request, exchange.details);
+    let request = exchange.request;
+    let details = exchange.details;
     let progress = || details.variables().map(|variables| variables.progress());
     let tries = |value: fn(&UpstreamTry) -> String| {
         let values: Vec<_> = progress()?.tries.iter().map(value).collect();
@@ -120,7 +121,8 @@ fn line_value(exchange: &Exchange<'_>, variable: LineVariable, status: u16) -> O
 }
 
 fn value(exchange: &Exchange<'_>, variable: &ExchangeValue) -> Option<Vec<u8>> {
-    let (details, edits) = (exchange.details, &*exchange.request_edits);
+    let details = exchange.details;
+    let edits = &*exchange.request_edits;
     match variable {
         ExchangeValue::Arg(name) => query_argument(exchange.query(), name),
         ExchangeValue::Cookie(name) => cookie(&headers_with_edits(exchange), name),

@@ -103,7 +103,8 @@ fn without_token(mut error: String) -> String {
 }
 
 fn compiled(lua: &Lua, LuaChunk(source): &LuaChunk) -> LuaResult<Function> {
-    let (address, chunks) = (Arc::as_ptr(source).addr(), worker_data::<CompiledChunks>(lua));
+    let address = Arc::as_ptr(source).addr();
+    let chunks = worker_data::<CompiledChunks>(lua);
     let mut chunks = chunks.0.borrow_mut();
     if let Some((_, function)) = chunks.get(&address) {
         return lua.registry_value(function);

@@ -43,7 +43,8 @@ fn defaults(lua: &Lua, _: &LuaArguments) -> LuaResult {
 /// the version is the third argument, the value and its size follow.
 fn find(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     let Some(found) = cache(lua, arguments)?.find(&key(arguments)?) else { return one(lua, 0) };
-    let (version, ttl_s) = (found.version as f64, remaining_s(found.expires_at_ms, unix_ms()));
+    let version = found.version as f64;
+    let ttl_s = remaining_s(found.expires_at_ms, unix_ms());
     let is_known = arguments.number(2, "version").is_ok_and(|known| known as u64 == found.version);
     let (value, bytes) = match found.encoded.filter(|_| !is_known) {
         Some(encoded) => (decode(lua, &encoded)?, encoded.len()),
@@ -79,7 +80,9 @@ fn invalidate_local(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
 }
 
 fn invalidate(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (node, cache, key) = (node(lua), cache(lua, arguments)?, Bytes::copy_from_slice(&key(arguments)?));
+    let node = node(lua);
+    let cache = cache(lua, arguments)?;
+    let key = Bytes::copy_from_slice(&key(arguments)?);
     node.invalidate(&cache, key.clone());
     node.broadcast(&LuaClusterEvent { channel: cache.channel.to_owned(), data: key });
     nothing()

@@ -31,7 +31,8 @@ pub(super) fn open(lua: &Lua) -> LuaResult<Value> {
 }
 
 fn new(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (name, options) = (arguments.text(0, "the name of the counter")?, arguments.table(1, "the options")?);
+    let name = arguments.text(0, "the name of the counter")?;
+    let options = arguments.table(1, "the options")?;
     check_names(options)?;
     let limit = whole(&options.get("limit")?, "limit", COUNT_MAX)?;
     let window_s = whole(&options.get("window")?, "window", AnyPeriod::LENGTH_MAX_S)?;
@@ -77,7 +78,9 @@ impl LuaCounter {
 
     /// Counts unless the limit is reached. Returns whether it did, what is left, and the seconds until it will.
     fn hit(&self, counters: &Counters, key: &LuaString, amount: u64) -> (bool, u64, u64) {
-        let (subject, max, now_ms) = (self.subject(counters, key), self.limit.max_requests(), unix_ms());
+        let subject = self.subject(counters, key);
+        let max = self.limit.max_requests();
+        let now_ms = unix_ms();
         let charge = Charge { amount, ..Charge::ONE };
         let verdict = counters.hit_any(subject, Consistency::Cluster, &[self.limit], charge, now_ms);
         if verdict.needs_name {

@@ -103,7 +103,8 @@ fn select_one(
     searched: Option<&str>,
     find: impl FnOnce(&Catalog, Kind) -> Option<Arc<Entity>>,
 ) -> LuaResult {
-    let (kind, nulls) = (kind(arguments)?, nulls(arguments)?);
+    let kind = kind(arguments)?;
+    let nulls = nulls(arguments)?;
     let doc = node(lua).read_entities(|catalog| find(catalog, kind)).and_then(|entity| unexpired(&entity));
     let api_key = doc.as_ref().filter(|_| kind == Kind::KEYAUTH_CREDENTIALS).and_then(key_of);
     match searched.zip(api_key) {
@@ -120,7 +121,8 @@ fn select_one(
 
 /// Takes the options, the size and the offset; then a foreign key and an id, to list only the entities that refer to it.
 fn page(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (kind, nulls) = (kind(arguments)?, nulls(arguments)?);
+    let kind = kind(arguments)?;
+    let nulls = nulls(arguments)?;
     let size = if arguments.value(2).is_nil() { PAGE_SIZE } else { arguments.number(2, "size")? };
     if size.fract() != 0.0 || !(1.0..=PAGE_SIZE_MAX).contains(&size) {
         let message = format!("size must be an integer between 1 and {PAGE_SIZE_MAX}");
@@ -138,7 +140,8 @@ fn page(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     };
     let filter = ListFilter { parent, tags: tags(arguments)? };
     let page = node(lua).read_entities(|catalog| catalog.page(kind, &filter, after, size as usize));
-    let (docs, rows) = (page.entities.iter().filter_map(|entity| unexpired(entity)), lua.create_table()?);
+    let docs = page.entities.iter().filter_map(|entity| unexpired(entity));
+    let rows = lua.create_table()?;
     for doc in docs {
         rows.raw_push(row(lua, kind, doc, nulls)?)?;
     }
@@ -148,7 +151,9 @@ fn page(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
 /// Takes the options, an id, an entity, and true if that has only the changes. Without the id it inserts, and without
 /// the entity it deletes.
 fn write(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
-    let (kind, nulls, writer) = (kind(arguments)?, nulls(arguments)?, Arc::clone(&tools(lua).entity_writer));
+    let kind = kind(arguments)?;
+    let nulls = nulls(arguments)?;
+    let writer = Arc::clone(&tools(lua).entity_writer);
     let mut doc = match to_json(arguments.value(3))? {
         serde_json::Value::Null => None,
         serde_json::Value::Object(doc) => Some(doc),
@@ -160,7 +165,9 @@ fn write(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
     if check_may_wait().is_err() {
         return Err(failure(format!("kong.db cannot write in the phase {}: use ngx.timer.at", phase().name())));
     }
-    let (lua, has_id, id) = (lua.clone(), !arguments.value(2).is_nil(), id(arguments.value(2)));
+    let lua = lua.clone();
+    let has_id = !arguments.value(2).is_nil();
+    let id = id(arguments.value(2));
     let is_update = *arguments.value(4) == Value::Boolean(true);
     Wait::until(async move {
         let written = match (id, doc) {

@@ -70,7 +70,8 @@ fn write(lua: &Lua, arguments: &LuaArguments, how: DictWrite) -> LuaResult {
     let now_ms = unix_ms();
     let expires_at_ms = expiry_ms(lifetime_s(lua, arguments, 3, "exptime")?.unwrap_or(0.0), now_ms);
     let flags = optional_number(lua, arguments, 4, "flags")?.unwrap_or(0.0) as u32;
-    let (given, value) = (arguments.value(2), dict_value(arguments.value(2)));
+    let given = arguments.value(2);
+    let value = dict_value(arguments.value(2));
     let written = with_key(lua, arguments, |dict, key| match (value, how) {
         (Some(value), _) => Ok(dict.write(how, key, DictItem { value, flags, expires_at_ms }, now_ms)),
         (None, _) if !given.is_nil() => Err(BAD_VALUE),
@@ -131,7 +132,8 @@ fn flush_expired(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
 
 fn keys(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
     let max = count_max(lua, arguments, KEYS_LISTED)?;
-    let (keys, list) = (in_dict(lua, arguments, |dict| dict.keys(max, unix_ms()))?, lua.create_table()?);
+    let keys = in_dict(lua, arguments, |dict| dict.keys(max, unix_ms()))?;
+    let list = lua.create_table()?;
     keys.iter().try_for_each(|key| list.raw_push(lua.create_string(key)?))?;
     one(lua, list)
 }

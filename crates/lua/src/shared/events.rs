@@ -81,8 +81,9 @@ fn register(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
 }
 
 fn unregister(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (function, interests, handlers) =
-        (function(arguments, 0)?, interests(arguments)?, worker_data::<Handlers>(lua));
+    let function = function(arguments, 0)?;
+    let interests = interests(arguments)?;
+    let handlers = worker_data::<Handlers>(lua);
     let mut all = handlers.all.borrow_mut();
     let before = all.len();
     let is_named = |interest: &Interest| arguments.len() < 2 || interests.contains(interest);
@@ -96,8 +97,10 @@ fn subscribe(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
 }
 
 fn post(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (source, name) = (arguments.text(0, "source")?, arguments.text(1, "event")?);
-    let (data, is_unique) = (encode(lua, arguments.value(2))?, !arguments.value(3).is_nil());
+    let source = arguments.text(0, "source")?;
+    let name = arguments.text(1, "event")?;
+    let data = encode(lua, arguments.value(2))?;
+    let is_unique = !arguments.value(3).is_nil();
     if data.len() > EVENT_BYTES_MAX {
         return nil_and(lua, &too_long("data", data.len(), EVENT_BYTES_MAX));
     }
@@ -111,7 +114,8 @@ fn post(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
 }
 
 fn post_local(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (source, name) = (arguments.text(0, "source")?, arguments.text(1, "event")?);
+    let source = arguments.text(0, "source")?;
+    let name = arguments.text(1, "event")?;
     for handler in handlers(lua, |interest| interest.includes(&source, &name)) {
         let arguments = (arguments.value(2), name.as_str(), source.as_str()).into_lua_multi(lua)?;
         if let Err(reason) = timer::spawn(lua, handler.origin, handler.function, arguments) {
@@ -141,7 +145,8 @@ fn too_long(name: &str, len: usize, max: usize) -> String {
 
 /// Whether an event with this `unique` was posted on the node within `UNIQUE_MS`.
 fn is_repeated(lua: &Lua, unique: &str) -> bool {
-    let (key, now_ms) = (format!("unique_event:{unique}"), unix_ms());
+    let key = format!("unique_event:{unique}");
+    let now_ms = unix_ms();
     let item = DictItem { value: DictValue::Boolean(true), flags: 0, expires_at_ms: Some(now_ms + UNIQUE_MS) };
     let node = node(lua);
     node.dicts

@@ -36,7 +36,8 @@ struct LockHandle(Rc<DictLock>);
 
 /// Takes a dict, a key and a lifetime. Returns the lock, or nil and `exists` or another reason.
 fn try_lock(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (dict, now_ms) = (dict(lua, arguments)?, unix_ms());
+    let dict = dict(lua, arguments)?;
+    let now_ms = unix_ms();
     let key: Box<[u8]> = match key(lua, arguments)? {
         Ok(key) => key.as_bytes().to_vec().into(),
         Err(reason) => return nil_and(lua, reason),

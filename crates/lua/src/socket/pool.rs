@@ -87,7 +87,8 @@ impl Pools {
 
     /// Keeps a connection for `time`. If the pool is full or files are scarce, its oldest connection is closed.
     pub(super) fn put(&self, lease: &Lease, mut connection: Connection, time: Duration, size: usize) {
-        let (size, expiry) = (lease.pool.size.get().unwrap_or(size), Instant::now() + time);
+        let size = lease.pool.size.get().unwrap_or(size);
+        let expiry = Instant::now() + time;
         lease.pool.size.set(Some(size));
         connection.buffer = BytesMut::new();
         let mut idle = lease.pool.idle.borrow_mut();
@@ -127,7 +128,8 @@ impl Pools {
     }
 
     fn sweep(&self, now: Instant) {
-        let (mut count, mut next) = (0, None);
+        let mut count = 0;
+        let mut next = None;
         for pool in self.by_name.borrow().values() {
             let mut idle = pool.idle.borrow_mut();
             idle.retain_mut(|(connection, expiry)| *expiry > now && connection.is_quiet());

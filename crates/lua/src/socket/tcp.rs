@@ -165,7 +165,8 @@ impl TcpSocket {
     }
 
     async fn read(&self, pattern: &ReadPattern, limit: Duration) -> SocketResult<Received> {
-        let (bytes_max, mut searched) = (self.home.options.memory_bytes_max / 2, 0);
+        let bytes_max = self.home.options.memory_bytes_max / 2;
+        let mut searched = 0;
         loop {
             let (received, buffered) = self.with(|open| {
                 let received = pattern.take(&mut open.buffer, searched);

@@ -30,8 +30,10 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     waiting("internal.tcp.connect", connect),
     waiting("internal.tcp.start_tls", start_tls),
     waiting("internal.tcp.send", |lua, arguments| {
-        let (lua, socket) = (lua.clone(), socket::<TcpSocket>(arguments)?);
-        let (data, limit) = (arguments.bytes(1, "data")?, milliseconds(arguments, 2)?);
+        let lua = lua.clone();
+        let socket = socket::<TcpSocket>(arguments)?;
+        let data = arguments.bytes(1, "data")?;
+        let limit = milliseconds(arguments, 2)?;
         wait_for(async move { results(&lua, socket.send(&data, limit).await.map(|()| data.len())) })
     }),
     waiting("internal.tcp.receive", receive),
@@ -75,8 +77,10 @@ fn optional_text(arguments: &LuaArguments, position: usize, name: &str) -> LuaRe
 
 /// The further arguments are the host, the port, the timeout, and the name, size and backlog of the pool.
 fn connect(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
-    let (lua, socket) = (lua.clone(), socket::<TcpSocket>(arguments)?);
-    let (peer, limit) = (Peer::of(arguments)?, milliseconds(arguments, 3)?);
+    let lua = lua.clone();
+    let socket = socket::<TcpSocket>(arguments)?;
+    let peer = Peer::of(arguments)?;
+    let limit = milliseconds(arguments, 3)?;
     let name = optional_text(arguments, 4, "pool")?.unwrap_or_else(|| peer.pool_name());
     let pool = PoolOptions { name, size: count(arguments, 5)?, backlog: count(arguments, 6)? };
     hold(Rc::clone(&socket) as _)?;
@@ -85,7 +89,9 @@ fn connect(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
 
 /// The further arguments are the server name, whether to verify, the timeout, and the client's certificate and key.
 fn start_tls(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
-    let (lua, socket, limit) = (lua.clone(), socket::<TcpSocket>(arguments)?, milliseconds(arguments, 3)?);
+    let lua = lua.clone();
+    let socket = socket::<TcpSocket>(arguments)?;
+    let limit = milliseconds(arguments, 3)?;
     let server_name = optional_text(arguments, 1, "server_name")?.filter(|name| !name.is_empty());
     let verifies = *arguments.value(2) == Value::Boolean(true);
     let identity = optional_text(arguments, 4, "cert")?.zip(optional_text(arguments, 5, "pkey")?);
@@ -101,7 +107,9 @@ fn start_tls(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
 /// The further arguments are the timeout, the kind of pattern, a length, a delimiter, and whether that is included.
 /// After the data of the kind `until` comes whether it is only a piece.
 fn receive(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
-    let (lua, socket, limit) = (lua.clone(), socket::<TcpSocket>(arguments)?, milliseconds(arguments, 1)?);
+    let lua = lua.clone();
+    let socket = socket::<TcpSocket>(arguments)?;
+    let limit = milliseconds(arguments, 1)?;
     let len = count(arguments, 3)?.unwrap_or(usize::MAX);
     let pattern = match &*arguments.bytes(2, "pattern")? {
         b"line" => ReadPattern::Line,
@@ -127,7 +135,8 @@ fn receive(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
 
 /// Sets the option that the second argument names, if there is a third one. Returns the option's value.
 fn option(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (name, value) = (arguments.text(1, "option")?, count(arguments, 2)?);
+    let name = arguments.text(1, "option")?;
+    let value = count(arguments, 2)?;
     let result = socket::<TcpSocket>(arguments)?.with(|open| {
         let socket = SockRef::from(&*open);
         let set = |set: &dyn Fn(usize) -> std::io::Result<()>| value.map_or(Ok(()), set);

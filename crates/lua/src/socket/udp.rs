@@ -26,13 +26,17 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     waiting("internal.udp.connect", connect),
     waiting("internal.udp.send", |lua, arguments| {
-        let (lua, open) = (lua.clone(), socket::<DatagramSocket>(arguments)?.open());
-        let (data, limit) = (arguments.bytes(1, "data")?, milliseconds(arguments, 2)?);
+        let lua = lua.clone();
+        let open = socket::<DatagramSocket>(arguments)?.open();
+        let data = arguments.bytes(1, "data")?;
+        let limit = milliseconds(arguments, 2)?;
         wait_for(async move { results(&lua, within(limit, async { open?.send(&data).await }).await.map(|_| 1)) })
     }),
     waiting("internal.udp.receive", |lua, arguments| {
-        let (lua, open) = (lua.clone(), socket::<DatagramSocket>(arguments)?.open());
-        let (len, limit) = (arguments.number(1, "size")? as usize, milliseconds(arguments, 2)?);
+        let lua = lua.clone();
+        let open = socket::<DatagramSocket>(arguments)?.open();
+        let len = arguments.number(1, "size")? as usize;
+        let limit = milliseconds(arguments, 2)?;
         wait_for(async move {
             let received = within(limit, async { open?.receive(len.min(DATAGRAM_BYTES_MAX)).await }).await;
             results(&lua, received.map(mlua::BString::from))
@@ -53,8 +57,10 @@ struct OpenDatagrams {
 
 /// The further arguments are the host, the port and the timeout.
 fn connect(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
-    let (lua, socket) = (lua.clone(), socket::<DatagramSocket>(arguments)?);
-    let (peer, limit) = (Peer::of(arguments)?, milliseconds(arguments, 3)?);
+    let lua = lua.clone();
+    let socket = socket::<DatagramSocket>(arguments)?;
+    let peer = Peer::of(arguments)?;
+    let limit = milliseconds(arguments, 3)?;
     hold(Rc::clone(&socket) as _)?;
     wait_for(async move {
         let opened = within(limit, OpenDatagrams::new(&lua, &peer)).await;

@@ -17,7 +17,8 @@ pub(crate) struct Nesting {
 
 /// Returns the place of each token. `lines` has their lines.
 pub(super) fn nestings(tokens: &[Token<'_>], lines: &[usize]) -> Vec<Nesting> {
-    let (mut current, mut outer) = (Nesting::default(), Vec::new());
+    let mut current = Nesting::default();
+    let mut outer = Vec::new();
     let of_token = |(at, (token, line)): (usize, (&Token<'_>, &usize))| {
         match token {
             Name(opener @ ("function" | "if" | "do" | "repeat")) => {

@@ -48,7 +48,8 @@ pub(super) fn uses(code: &str) -> Vec<(Nesting, Use<'_>)> {
         ROOTS.into_iter().filter(is_kept).map(|root| (root, root.to_owned())).collect();
     let mut found = Vec::new();
     for (at, (token, place)) in tokens.iter().zip(nestings(&tokens, &lines)).enumerate() {
-        let (before, mut rest) = (&tokens[..at], &tokens[at + 1..]);
+        let before = &tokens[..at];
+        let mut rest = &tokens[at + 1..];
         let Name(first) = *token else { continue };
         let is_member = matches!(before, [.., Symbol(b'.' | b':')]) && !before.ends_with(&[Symbol(b'.'); 2]);
         if matches!(before, [.., Name("function"), Name(_), Symbol(b'.' | b':')]) || (is_member && is_assigned(rest)) {
@@ -71,7 +72,8 @@ pub(super) fn uses(code: &str) -> Vec<(Nesting, Use<'_>)> {
         };
         let Some(mut name) = root else { continue };
         while let [Symbol(b'.'), Name(member), after @ ..] = rest {
-            (name, rest) = (format!("{name}.{member}"), after);
+            name = format!("{name}.{member}");
+            rest = after;
         }
         match (before, rest) {
             ([.., Name("function")], _) => found.push((place, Use::Mention(name))),
@@ -160,7 +162,9 @@ fn module<'t, 'c>(before: &[Token<'c>], rest: &'t [Token<'c>]) -> Option<(&'c st
 /// Returns the regular expression in a call of `function`, if it and its options are literals.
 fn pattern<'c>(function: &str, call: &[Token<'c>]) -> Option<Use<'c>> {
     let (_, options_at) = SEARCHES.iter().find(|(name, _)| *name == function)?;
-    let (mut arguments, mut begin, mut depth) = (Vec::new(), 1, 0);
+    let mut arguments = Vec::new();
+    let mut begin = 1;
+    let mut depth = 0;
     // A longer call has a function as its replacement, whose commas could be taken for those of the call.
     for (at, token) in call.iter().enumerate().take(64) {
         depth += i32::from(matches!(token, Symbol(b'(' | b'{' | b'[')))

@@ -13,7 +13,10 @@ pub(super) enum Token<'c> {
 
 /// Returns the tokens of code without its comments, and the line of each.
 pub(super) fn tokens(code: &str) -> (Vec<Token<'_>>, Vec<usize>) {
-    let (mut tokens, mut lines, mut at, mut line) = (Vec::new(), Vec::new(), 0, 1);
+    let mut tokens = Vec::new();
+    let mut lines = Vec::new();
+    let mut at = 0;
+    let mut line = 1;
     while let Some(&byte) = code.as_bytes().get(at) {
         let rest = &code.as_bytes()[at..];
         let part = |len: usize| code.get(at..at + len).unwrap_or_default();

@@ -186,7 +186,8 @@ impl CredentialChain {
 }
 
 fn metadata_call(remote: RemoteServer, target: impl Into<String>) -> HttpCall {
-    let (connect_timeout, timeout) = (METADATA_TIMEOUT, METADATA_TIMEOUT);
+    let connect_timeout = METADATA_TIMEOUT;
+    let timeout = METADATA_TIMEOUT;
     HttpCall { connect_timeout, timeout, keepalive: Duration::ZERO, ..HttpCall::get(remote, target) }
 }
 

@@ -49,7 +49,8 @@ fn run(command: &str, limit: Duration) -> io::Result<(ExitStatus, Vec<u8>)> {
 
 /// Reads the output of a process and waits for its end.
 fn finish(child: &mut Child, reader: UnixStream, limit: Duration) -> io::Result<(ExitStatus, Vec<u8>)> {
-    let (started, mut output) = (Instant::now(), Vec::new());
+    let started = Instant::now();
+    let mut output = Vec::new();
     let timed_out = || io::Error::new(io::ErrorKind::TimedOut, format!("no result within {limit:?}"));
     reader.set_read_timeout(Some(limit))?;
     reader.take(OUTPUT_MAX).read_to_end(&mut output).map_err(|_| timed_out())?;

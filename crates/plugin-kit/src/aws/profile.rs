@@ -55,7 +55,8 @@ async fn text(path: Option<&PathBuf>) -> String {
 
 /// Follows the profile `name` and its source profiles through the texts of both files.
 fn parse(credentials: &str, config: &str, name: &str) -> Result<Option<AwsProfile>, String> {
-    let (mut name, mut roles) = (name.to_owned(), Vec::new());
+    let mut name = name.to_owned();
+    let mut roles = Vec::new();
     while roles.len() <= ROLES_MAX {
         let mut members = section(config, &format!("profile {name}"));
         if name == "default" {

@@ -71,7 +71,8 @@ fn authorization(
         key(next.as_ref())
     });
     let signature = hex(hmac(&key, text.as_bytes()).as_ref());
-    let (id, names) = (&credentials.access_key_id, names.join(";"));
+    let id = &credentials.access_key_id;
+    let names = names.join(";");
     Ok(format!("AWS4-HMAC-SHA256 Credential={id}/{credential_scope}, SignedHeaders={names}, Signature={signature}"))
 }
 

@@ -163,8 +163,8 @@ pub fn has_foreign_charset(content_type: &[u8]) -> bool {
 /// Removes a field from the body for the upstream. The other members of a JSON object keep their text. A compressed body
 /// that has the field is sent uncompressed.
 pub fn remove_field(exchange: &mut Exchange<'_>, name: &str) {
-    let (content_type, decoded) =
-        (exchange.header_bytes(&CONTENT_TYPE).next().map(<[u8]>::to_vec), decompressed(exchange));
+    let content_type = exchange.header_bytes(&CONTENT_TYPE).next().map(<[u8]>::to_vec);
+    let decoded = decompressed(exchange);
     let Some((body, content_type)) = decoded.as_ref().or(forwarded_body(exchange)).zip(content_type) else { return };
     let rest = if is_json(&content_type) {
         JsonObject::parse_tolerantly(body).and_then(|mut object| object.remove(name).map(|_| object.encode()))

@@ -54,7 +54,8 @@ impl ContentCoding {
 
     /// Returns the decompressed body, which may have at most `bytes_max` bytes; `None` if `body` is not compressed.
     pub fn decode(self, body: &[u8], bytes_max: usize) -> Result<Option<Vec<u8>>, DecodingError> {
-        let (mut decoded, limit) = (Vec::new(), bytes_max as u64 + 1);
+        let mut decoded = Vec::new();
+        let limit = bytes_max as u64 + 1;
         let result = match self {
             _ if body.is_empty() => return Ok(None),
             Self::Identity => return Ok(None),

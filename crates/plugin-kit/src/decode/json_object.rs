@@ -297,7 +297,8 @@ impl<'t> Visitor<'t> for MemberReader<'t> {
             if self.rule == NameRule::Unique && (object.members.len() == UNIQUE_MEMBERS_MAX || is_ambiguous()) {
                 return Err(A::Error::custom("ambiguous name"));
             }
-            let (name, value) = (original(name), original(value.get()));
+            let name = original(name);
+            let value = original(value.get());
             let is_decoded = self.rule == NameRule::Unique;
             object.members.push(if is_decoded {
                 JsonMember { name, spelling: None, value }

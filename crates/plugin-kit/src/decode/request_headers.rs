@@ -101,7 +101,8 @@ fn value_if_named<'c>(cookie: &'c [u8], name: &str) -> Option<&'c [u8]> {
 
 /// Returns the client's headers of this name in all spellings, unless a plugin has replaced or removed them.
 fn received_lines<'e>(exchange: &'e Exchange<'_>, name: &'e HeaderName) -> impl Iterator<Item = FieldLine<'e>> {
-    let (edits, bit) = (&exchange.request_edits.headers, bloom_bit(name.as_str().as_bytes()));
+    let edits = &exchange.request_edits.headers;
+    let bit = bloom_bit(name.as_str().as_bytes());
     let lines = exchange.request.fields().lines();
     lines.filter(move |line| {
         line.bloom_bit == bit && is_same_name(line.name, name.as_ref()) && !edits.replaces_spelled(line.name, bit)

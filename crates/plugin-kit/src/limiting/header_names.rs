@@ -15,7 +15,8 @@ const PAIRS_MAX: usize = 2_048;
 /// of lower-case letters, digits, `-`, `_` and `.`.
 pub fn limit_and_remaining(prefix: &'static str, suffix: &str) -> Option<&'static [StaticHeaderName; 2]> {
     static NAMES: Mutex<BTreeMap<(&str, String), &[StaticHeaderName; 2]>> = Mutex::new(BTreeMap::new());
-    let (mut names, key) = (NAMES.locked(), (prefix, suffix.to_owned()));
+    let mut names = NAMES.locked();
+    let key = (prefix, suffix.to_owned());
     if names.len() < PAIRS_MAX && !names.contains_key(&key) {
         let pair = ["limit", "remaining"].map(|word| static_name(format!("{prefix}-{word}-{suffix}")));
         names.insert(key.clone(), Box::leak(Box::new(pair)));

@@ -35,7 +35,9 @@ impl WindowLimits {
         hit: &LimitHit,
         then: impl FnOnce(&Arc<R>, &mut Exchange<'_>, &Ruling) -> Step + 'static,
     ) -> Step {
-        let (counters, now_ms, (family, timeout)) = (exchange.counters, exchange.now_ms, self.strict);
+        let counters = exchange.counters;
+        let now_ms = exchange.now_ms;
+        let (family, timeout) = self.strict;
         let conclude = |rules: &Arc<R>, exchange: &mut Exchange<'_>, ruling: &mut Ruling| {
             if let Some(hold) = ruling.hold.take() {
                 HeldCounts::add(exchange, hold);
@@ -55,7 +57,9 @@ impl WindowLimits {
         match counters.strict().try_hit(subject, &self.limits, (!timeout.is_zero(), hit.is_held), now_ms) {
             Ok(verdict) => conclude(rules, exchange, &mut counters.hold_rights(hit, &self.limits, verdict)),
             Err(wait) => {
-                let (counters, hit, limits) = (Arc::clone(counters), *hit, self.limits.clone());
+                let counters = Arc::clone(counters);
+                let hit = *hit;
+                let limits = self.limits.clone();
                 let ruling =
                     async move { counters.hold_rights(&hit, &limits, counters.strict().wait(wait, timeout).await) };
                 conclude_later(rules, ruling, conclude)

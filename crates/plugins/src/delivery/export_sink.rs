@@ -50,7 +50,8 @@ pub fn call_to(endpoint: &str, content_type: &'static str, config: &Doc) -> Resu
     let mut call = HttpCall::post(url.remote, target, "");
     call.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     call.headers.extend(url.authorization.map(|value| (AUTHORIZATION, value)));
-    (call.connect_timeout, call.timeout) = (limits.connect_timeout, limits.send_timeout + limits.read_timeout);
+    call.connect_timeout = limits.connect_timeout;
+    call.timeout = limits.send_timeout + limits.read_timeout;
     Ok(call)
 }
 

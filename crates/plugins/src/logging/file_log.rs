@@ -109,7 +109,8 @@ impl LogFile {
 /// Whether `path` refers to the open file `file`.
 fn is_at(file: &File, path: &std::path::Path) -> bool {
     let identity = |found: fs::Metadata| (found.dev(), found.ino());
-    let (open, found) = (file.metadata().map(identity), fs::metadata(path).map(identity));
+    let open = file.metadata().map(identity);
+    let found = fs::metadata(path).map(identity);
     open.is_ok_and(|open| found.is_ok_and(|found| open == found))
 }
 

@@ -87,7 +87,8 @@ impl LogglySink {
     /// Returns the syslog message for an entry.
     fn datagram(&self, entry: &LogEntry, severity: Severity) -> String {
         let time = i64::try_from(entry.started_at_ms / 1000).ok().and_then(|now_s| Timestamp::from_second(now_s).ok());
-        let (priority, time) = (USER_FACILITY + severity as u8, time.unwrap_or_default());
+        let priority = USER_FACILITY + severity as u8;
+        let time = time.unwrap_or_default();
         format!("<{priority}>1 {time} {} {}", self.source, entry.to_json())
     }
 }

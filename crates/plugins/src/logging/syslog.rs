@@ -82,7 +82,8 @@ impl SyslogSink {
 
     fn message(&self, entry: &LogEntry, severity: Severity, now: &Zoned) -> String {
         let priority = (self.facility << 3) + severity as u8;
-        let (time, process) = (now.strftime("%b %e %H:%M:%S"), std::process::id());
+        let time = now.strftime("%b %e %H:%M:%S");
+        let process = std::process::id();
         format!("<{priority}>{time} kong[{process}]: {}", entry.to_json())
     }
 }
@@ -91,7 +92,8 @@ impl Sink<Arc<LogEntry>> for SyslogSink {
     fn deliver(&self, batch: LogBatch) -> BoxFuture<'static, Result<(), String>> {
         let now = Zoned::now();
         let message = |entry: &Arc<LogEntry>| Some(self.message(entry, self.severities.of_entry(entry)?, &now));
-        let (messages, path) = (batch.iter().filter_map(message).collect::<Vec<_>>(), self.socket.clone());
+        let messages = batch.iter().filter_map(message).collect::<Vec<_>>();
+        let path = self.socket.clone();
         Box::pin(async move {
             let failed = |error: std::io::Error| format!("failed to send to {}: {error}", path.display());
             let _permit = SOCKETS.wait(SocketUse::PluginCall).await;

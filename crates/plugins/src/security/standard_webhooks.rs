@@ -89,7 +89,8 @@ impl StandardWebhooks {
     /// Whether a message is recent and has the right signature. `None`: a header is missing or malformed.
     fn is_signed(&self, exchange: &Exchange<'_>, body: &[u8]) -> Option<bool> {
         let header = |name| exchange.header_values(name).next();
-        let (id, timestamp) = (header(&ID)?.as_bytes(), header(&TIMESTAMP)?.to_str().ok()?);
+        let id = header(&ID)?.as_bytes();
+        let timestamp = header(&TIMESTAMP)?.to_str().ok()?;
         if id.is_empty() || exchange.now_s.abs_diff(timestamp.parse().ok()?) > self.tolerance_s {
             return Some(false);
         }

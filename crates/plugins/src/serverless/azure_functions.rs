@@ -122,7 +122,8 @@ impl Plugin for AzureFunction {
         if !exchange.query().is_empty() {
             call.target.extend(["?", &path::escape(exchange.query())]);
         }
-        let (started, reply) = (Instant::now(), self.outbound.http(call));
+        let started = Instant::now();
+        let reply = self.outbound.http(call);
         HeldCounts::count_forwarded(exchange);
         Step::wait_for(async move {
             Step::Respond(match reply.await {

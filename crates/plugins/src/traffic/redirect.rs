@@ -81,7 +81,8 @@ impl Plugin for Redirect {
 
 /// Returns `origin` with the path and the query of the request.
 fn with_path(origin: &str, exchange: &Exchange<'_>) -> Vec<u8> {
-    let (path, query) = (exchange.request.target.path(), exchange.query());
+    let path = exchange.request.target.path();
+    let query = exchange.query();
     // The target of `OPTIONS *` has no slash. Without a slash, the path would become part of the host.
     let slash: &[u8] = if path.starts_with(b"/") { b"" } else { b"/" };
     let question_mark: &[u8] = if query.is_empty() { b"" } else { b"?" };

@@ -150,9 +150,11 @@ impl IdGenerator {
 fn tracker(exchange: &Exchange<'_>) -> String {
     let details = exchange.details;
     let address = details.local_ip().map_or_else(String::new, |address| address.to_string());
-    let (port, process, (connection, request)) =
-        (details.external_port(), std::process::id(), details.connection_and_request_numbers());
-    let (seconds, milliseconds) = (exchange.now_ms / 1_000, exchange.now_ms % 1_000);
+    let port = details.external_port();
+    let process = std::process::id();
+    let (connection, request) = details.connection_and_request_numbers();
+    let seconds = exchange.now_ms / 1_000;
+    let milliseconds = exchange.now_ms % 1_000;
     format!("{address}-{port}-{process}-{connection}-{request}-{seconds}.{milliseconds:03}")
 }
 

@@ -198,7 +198,8 @@ async fn accept_tls(
         return Ok(TlsPortStream::PlainHttp(stream));
     }
     let client = || worker.real_ip.of_connection(from.peer_ip, from.proxied_ip);
-    let (socket, snapshot) = (TlsSocket::new(stream), worker.snapshot_for(client));
+    let socket = TlsSocket::new(stream);
+    let snapshot = worker.snapshot_for(client);
     let clients =
         snapshot.as_ref().map(|snapshot| &snapshot.client_authentication).filter(|clients| clients.is_used()).cloned();
     drop(snapshot);
@@ -211,7 +212,8 @@ async fn accept_tls(
     let start = Box::pin(LazyConfigAcceptor::new(Acceptor::default(), socket)).await?;
     drop(permit);
     let request = clients.request(start.client_hello().server_name().unwrap_or_default());
-    let (has_asked, base) = (request.is_some(), acceptor.config());
+    let has_asked = request.is_some();
+    let base = acceptor.config();
     let config = request.map_or_else(|| Ok(Arc::clone(base)), |named| asking_config(base, certificates, named))?;
     let stream = Box::pin(complete_handshake(|| start.into_stream(config), &handshakes, open)).await?;
     Ok(TlsPortStream::Tls { stream, has_asked })
@@ -224,7 +226,8 @@ pub async fn complete_handshake(
     open: &OpenConnection,
 ) -> io::Result<Box<TlsStream<TlsSocket>>> {
     let _permit = handshakes.0.acquire().await.map_err(io::Error::other)?;
-    let (mut handshake, mut held_bytes) = (begin(), 0);
+    let mut handshake = begin();
+    let mut held_bytes = 0;
     let accepted = poll_fn(|cx| {
         let polled = Pin::new(&mut handshake).poll(cx);
         // rustls keeps the messages of an unfinished handshake, in a buffer that doubles when it is full.

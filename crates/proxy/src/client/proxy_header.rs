@@ -28,7 +28,8 @@ pub struct ProxiedAddresses {
 impl ProxiedAddresses {
     /// Returns the header that states these addresses; nothing for `ProxyProtocol::Off`.
     pub fn header(self, version: ProxyProtocol) -> Vec<u8> {
-        let (source_port, destination_port) = (self.source.port(), self.destination.port());
+        let source_port = self.source.port();
+        let destination_port = self.destination.port();
         // Both addresses must be of one family.
         let as_v6 = |ip| match ip {
             IpAddr::V4(ip) => IpAddr::V6(ip.to_ipv6_mapped()),
@@ -101,7 +102,8 @@ async fn read_line<S: AsyncRead + Unpin>(stream: &mut S, start: &[u8]) -> io::Re
 
 /// Reads the rest of a version 2 header, which is binary.
 async fn read_block<S: AsyncRead + Unpin>(stream: &mut S) -> io::Result<Option<ProxiedAddresses>> {
-    let (command, protocol) = (stream.read_u8().await?, stream.read_u8().await?);
+    let command = stream.read_u8().await?;
+    let protocol = stream.read_u8().await?;
     let length = usize::from(stream.read_u16().await?);
     if length > BLOCK_BYTES_MAX {
         return Err(invalid_header());

@@ -64,7 +64,8 @@ impl RecordPosition {
             let skipped = self.payload_left.min(bytes.len());
             self.payload_left -= skipped;
             let Some((first, rest)) = bytes[skipped..].split_first() else { return };
-            (self.header[self.header_len], bytes) = (*first, rest);
+            self.header[self.header_len] = *first;
+            bytes = rest;
             self.header_len = (self.header_len + 1) % self.header.len();
             if self.header_len == 0 {
                 self.payload_left = u16::from_be_bytes([self.header[3], self.header[4]]).into();

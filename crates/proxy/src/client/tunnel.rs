@@ -44,7 +44,8 @@ where
         progress.touch();
         progress.bytes_to_client.set(progress.bytes_to_client.get() + length);
     });
-    let (mut is_upload_complete, mut is_download_complete) = (false, false);
+    let mut is_upload_complete = false;
+    let mut is_download_complete = false;
     let up = up.inspect_ok(|()| is_upload_complete = true);
     let down = down.inspect_ok(|()| is_download_complete = true);
     let failure = tokio::select! {

@@ -114,7 +114,8 @@ async fn run_phase<C: ClientExchange>(
 ) -> Result<(), EarlyEnd> {
     record.timing = Some(response.timing);
     record.plugins.keep(ResponseInPhase(std::mem::take(&mut response.head)));
-    let (mut next, mut resume) = (0, None);
+    let mut next = 0;
+    let mut resume = None;
     let step = loop {
         let (plugins, request) = record.plugins_and_request();
         match plugins.response(request, &mut next, resume) {
@@ -131,7 +132,8 @@ async fn run_phase<C: ClientExchange>(
     if let Framing::Length(length) = framing {
         response.head.header_map().insert(CONTENT_LENGTH, length.into());
     }
-    let (step, plugin) = (step?, || record.plugins.state().run.of_response(next));
+    let step = step?;
+    let plugin = || record.plugins.state().run.of_response(next);
     if let Step::Respond(PluginResponse::Exit { .. }) = step {
         record.cause.plugin_answers(plugin(), &step);
     }

@@ -46,7 +46,8 @@ impl ExchangeFacts {
     /// `fields`: the parsed fields of `head`.
     #[inline(always)]
     pub fn new(connection: Rc<ClientConnection>, head: &RequestHead, fields: RequestFields) -> Self {
-        let (started, started_at) = (Instant::now(), tidegate_base::clock::now());
+        let started = Instant::now();
+        let started_at = tidegate_base::clock::now();
         let worker = &connection.worker;
         Self {
             id: worker.request_ids.next(),

@@ -45,8 +45,8 @@ pub(super) fn destination<'a>(
 ) -> Cow<'a, Arc<Destination>> {
     let Some(edits) = &edits.destination else { return Cow::Borrowed(service) };
     cold_path();
-    let (cache, upstreams) =
-        (&record.facts.connection.worker.edited_destinations, &record.plugins.snapshot().upstreams);
+    let cache = &record.facts.connection.worker.edited_destinations;
+    let upstreams = &record.plugins.snapshot().upstreams;
     Cow::Owned(cache.find(service, (edits, verifies_certificate), upstreams))
 }
 
@@ -66,7 +66,8 @@ pub(super) async fn buffer_body<C: ClientExchange>(
     if client.framing() == Framing::None {
         return Ok(Some(BufferedBody::Empty));
     }
-    let (plan, facts) = (plan(record)?, &record.facts);
+    let plan = plan(record)?;
+    let facts = &record.facts;
     // A gRPC client may wait for a part of the response before it ends its request.
     let is_call = facts.is_grpc || plan.service.as_ref().is_some_and(|service| service.grpc);
     let bytes_max = if plan.request_buffering && !is_call { bytes_max } else { 0 };
@@ -89,7 +90,9 @@ pub(super) async fn forward<C: ClientExchange>(
     buffered_body: Option<&BufferedBody>,
     log_capture: Option<&mut LogCapture>,
 ) -> Result<UpstreamResponse, EarlyEnd> {
-    let (plan, facts, head) = (plan(record)?, &record.facts, &record.head);
+    let plan = plan(record)?;
+    let facts = &record.facts;
+    let head = &record.head;
     let no_service = || LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "no Service found with those values");
     let service = plan.service.as_ref().ok_or_else(no_service)?;
     let visible_edits = record.plugins.request_edits();

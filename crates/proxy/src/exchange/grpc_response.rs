@@ -71,7 +71,8 @@ impl LocalCall {
         if !self.ends_in_head(head, body) {
             return false;
         }
-        let (status, headers) = (head.status, head.header_map());
+        let status = head.status;
+        let headers = head.header_map();
         let text = self.text.as_deref().map_or_else(|| text_of(headers, body), grpc::message_value);
         self.complete(headers, self.status.unwrap_or(GrpcStatus::for_http(status)), text);
         self.unfiltered = Some((status, [&GRPC_STATUS, &GRPC_MESSAGE].map(|name| headers.get(&name.header).cloned())));
@@ -114,7 +115,8 @@ impl LocalCall {
     }
 
     fn ends_in_head(&self, head: &mut ResponseHead, body: &[u8]) -> bool {
-        let (status, headers) = (head.status, head.header_map());
+        let status = head.status;
+        let headers = head.header_map();
         let has_failed = GrpcStatus::of(headers).is_some_and(|stated| stated != GrpcStatus::OK);
         match self.web_type {
             Some(_) => has_failed || status.as_u16() >= 400,

@@ -67,7 +67,8 @@ pub(super) async fn check<C: ClientExchange>(
     remove_instructions(record, HeadFieldsMut::Mapped(&mut headers));
     let headers = headers.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
     record.cause.answer(Responder::Service, None, NotedReason::None);
-    let (content, origin) = (LocalContent::Bytes(body), LocalOrigin::Upstream(response.timing));
+    let content = LocalContent::Bytes(body);
+    let origin = LocalOrigin::Upstream(response.timing);
     Err(LocalResponse { status: response.head.status, headers, content, origin, grpc_status: None }.into())
 }
 

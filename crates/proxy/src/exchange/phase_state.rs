@@ -97,6 +97,8 @@ impl PhaseState {
         self.extensions.clear();
         self.trace.clear();
         self.log_members.clear();
-        (self.consumer, self.credential, self.body) = (None, None, None);
+        self.consumer = None;
+        self.credential = None;
+        self.body = None;
     }
 }

@@ -199,7 +199,8 @@ impl PluginRun {
 
     /// Ends a call to a language model, and passes it to the plugins that count it.
     pub fn finish_model_call(&self, call: &dyn OpenModelCall, consumer: Option<&Principal>) -> Option<ModelCall> {
-        let (chain, state) = (self.scope().chain, &mut *self.state.borrow_mut());
+        let chain = self.scope().chain;
+        let state = &mut *self.state.borrow_mut();
         let call = call.finish(chain.phases().log.then_some(&mut state.log_members))?;
         chain.measure_model_call(&state.run, &call, consumer);
         chain.model_call_ended(&state.run, &call, &state.extensions);
@@ -281,7 +282,8 @@ impl PluginRun {
 
     /// Runs the phase `trace`. If `access` has not run, the global plugins are selected here.
     pub fn trace<'a>(&'a self, request: RequestView<'a>, mut report: TraceReport<'a>) {
-        let (scope, state) = (self.scope(), &mut *self.state.borrow_mut());
+        let scope = self.scope();
+        let state = &mut *self.state.borrow_mut();
         if !self.has_run_access.get() {
             state.run = scope.chain.select_without_access();
         }
@@ -297,7 +299,8 @@ impl PluginRun {
 
     /// Runs the phase `measure`. If `access` has not run, the global plugins are selected here.
     pub fn measure(&self, summary: &ExchangeSummary<'_>) {
-        let (chain, state) = (self.scope().chain, &mut *self.state.borrow_mut());
+        let chain = self.scope().chain;
+        let state = &mut *self.state.borrow_mut();
         if !self.has_run_access.get() {
             state.run = chain.select_without_access();
         }
@@ -306,7 +309,8 @@ impl PluginRun {
 
     /// Runs the phase `log`. If `access` has not run, the global plugins are selected here.
     pub fn log(&self, request: RequestView<'_>, entry: &mut Arc<LogEntry>) {
-        let (scope, state) = (self.scope(), &mut *self.state.borrow_mut());
+        let scope = self.scope();
+        let state = &mut *self.state.borrow_mut();
         if !self.has_run_access.get() {
             state.run = scope.chain.select_without_access();
         }
@@ -381,6 +385,7 @@ fn phase<T>(
         details: &RequestDetails { request, snapshot, matched, plan, response_source },
     };
     let outcome = run(&mut exchange, &mut state.run);
-    (state.consumer, state.credential) = (exchange.consumer.map(|consumer| consumer.id), exchange.credential);
+    state.consumer = exchange.consumer.map(|consumer| consumer.id);
+    state.credential = exchange.credential;
     outcome
 }

@@ -157,7 +157,8 @@ impl ExchangeRecord {
 
     #[inline(never)]
     fn determine_needs(&mut self) -> CaptureNeeds {
-        let (phases, is_observed) = (self.plugins.phases(), self.plugins.is_observed());
+        let phases = self.plugins.phases();
+        let is_observed = self.plugins.is_observed();
         let worker = &self.facts.connection.worker;
         let access_log = &worker.options.access_log;
         let has_details = access_log.needs_details();
@@ -224,7 +225,8 @@ impl ExchangeRecord {
     /// Returns the data from which the headers `X-Forwarded-*` are built.
     #[inline(always)]
     pub fn forwarded_facts<'a>(&'a self, plan: &RoutePlan, hop_by_hop: &'a HopByHop) -> ForwardedFacts<'a> {
-        let (facts, connection) = (&self.facts, &self.facts.connection);
+        let facts = &self.facts;
+        let connection = &self.facts.connection;
         ForwardedFacts {
             is_peer_trusted: facts.is_peer_trusted,
             peer_text: &connection.peer_text,

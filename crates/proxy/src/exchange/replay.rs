@@ -61,7 +61,8 @@ pub(super) async fn follow<C: ClientExchange>(
 ) -> Result<UpstreamResponse, EarlyEnd> {
     record.plugins.edit_request(|edits| REPLAY_HEADERS.iter().for_each(|name| edits.headers.remove(&name.header)));
     let body = buffer_body(client, record, BODY_BYTES_MAX).await?;
-    let (mut capture, chain) = (Box::<LogCapture>::default(), ReplayChain::new(xxhash32(&record.facts.id.0)));
+    let mut capture = Box::<LogCapture>::default();
+    let chain = ReplayChain::new(xxhash32(&record.facts.id.0));
     let replays = Replays { client, record, body: body.as_ref(), capture: &mut capture, chain, has_fallen_back: false };
     let outcome = replays.run().await;
     body.into_iter().for_each(|body| client.recycle_body(body));
@@ -74,7 +75,8 @@ impl<C: ClientExchange> Replays<'_, C> {
         let mut response = forward(self.client, self.record, None, self.body, Some(self.capture)).await?;
         while let Some(instruction) = handover::instruction(self.client, self.record, &mut response).await? {
             // A sticky client stays with the address that it came to.
-            let (timing, cookie) = (response.timing, response.target.cookie.take());
+            let timing = response.timing;
+            let cookie = response.target.cookie.take();
             drop(response);
             let planned = instruction.and_then(|replay| Ok((self.plan(&replay)?, replay)));
             let (plan, replay) = planned.map_err(|cause| {
@@ -112,7 +114,8 @@ impl<C: ClientExchange> Replays<'_, C> {
     }
 
     fn pool(&self) -> Option<Arc<AddressPool>> {
-        let (service, edits) = (self.record.plugins.plan()?.service.as_ref()?, self.record.plugins.request_edits());
+        let service = self.record.plugins.plan()?.service.as_ref()?;
+        let edits = self.record.plugins.request_edits();
         match &destination(self.record, service, &edits, false).backend {
             ServiceBackend::Group(group) => Some(group.pool.current()),
             ServiceBackend::Host { .. } => None,
@@ -121,11 +124,13 @@ impl<C: ClientExchange> Replays<'_, C> {
 
     /// Tries the lists of a plan in turn, until the request has reached an address.
     async fn repeat(&mut self, replay: &Replay, plan: ReplayPlan) -> Result<UpstreamResponse, EarlyEnd> {
-        let (began, (instance, region)) = (Instant::now(), &plan.source);
+        let began = Instant::now();
+        let (instance, region) = &plan.source;
         let unix_us = clock::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros();
         let source = (&FLY_REPLAY_SRC, replay.source_header((instance, region), unix_us));
         let missed = replay.prefer_instance.clone().map(|instance| (&FLY_INSTANCE_UNAVAILABLE, instance));
-        let (mut failure, mut reason) = (None, "no_candidate");
+        let mut failure = None;
+        let mut reason = "no_candidate";
         for (addresses, missed) in [(plan.preferred, None), (plan.fitting, missed)] {
             if addresses.is_empty() {
                 continue;
@@ -139,7 +144,8 @@ impl<C: ClientExchange> Replays<'_, C> {
             else {
                 return outcome;
             };
-            (failure, reason) = (outcome.err(), if is_timeout { "timeout" } else { "retries_exhausted" });
+            failure = outcome.err();
+            reason = if is_timeout { "timeout" } else { "retries_exhausted" };
         }
         if let Some(failure) = failure.filter(|_| plan.fallback.is_empty()) {
             return Err(failure);

@@ -118,7 +118,8 @@ impl ExchangeDetails for RequestDetails<'_> {
     }
 
     fn is_misdirected(&self) -> bool {
-        let (facts, host) = (self.request.facts, self.host());
+        let facts = self.request.facts;
+        let host = self.host();
         let session = facts.connection.tls_session.as_ref().filter(|_| facts.version == Version::HTTP_2);
         session.is_some_and(|session| !session.has_asked && *session.server_name != host)
             && self.snapshot.client_authentication.request(&host).is_some()

@@ -78,7 +78,8 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
             return start_local_response(client, record, local);
         }
     };
-    (record.timing, record.target_lease) = (Some(timing), target.lease);
+    record.timing = Some(timing);
+    record.target_lease = target.lease;
     if let Some(capture) = &mut record.capture.log
         && (record.capture.needs.is_some_and(|needs| needs.variables)
             || record.facts.connection.worker.options.access_log.format().needs.upstream_headers)
@@ -112,7 +113,8 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     if let Some(body) = &replacement {
         cold_path();
         head.header_map().insert(CONTENT_LENGTH, body.len().into());
-        (framing, is_upgrade) = (Framing::Length(body.len() as u64), false);
+        framing = Framing::Length(body.len() as u64);
+        is_upgrade = false;
     }
     let has_source = framing != Framing::None;
     drop_filters_of_ended_call(&record.facts, &mut head, &mut filters);
@@ -133,7 +135,8 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     };
 
     let needs = record.capture_needs();
-    let (facts, worker) = (&record.facts, &record.facts.connection.worker);
+    let facts = &record.facts;
+    let worker = &record.facts.connection.worker;
     let proxied = ProxiedResponse { version, started: facts.started, timing: &timing, status: Some(head.status) };
     let enabled = &worker.options.response_headers;
     response_headers::add_proxied_headers(&mut added, head.fields(), enabled, &worker.identity_headers, &proxied);
@@ -194,9 +197,12 @@ pub(super) fn start_local_response<C: ClientExchange>(
     }
     let mut head = Box::<ResponseHead>::default();
     let replayed = record.plugins.state().extensions.find::<ReplayedResponse>().map(|replayed| replayed.0);
-    let (origin, source, closes_connection) = (local.origin, replayed.unwrap_or(local.source()), local.closes());
+    let origin = local.origin;
+    let source = replayed.unwrap_or(local.source());
+    let closes_connection = local.closes();
     head.status = local.status;
-    let (facts, options) = (&record.facts, &record.facts.connection.worker.options);
+    let facts = &record.facts;
+    let options = &record.facts.connection.worker.options;
     let mut call = LocalCall::of(&record.head).map(|call| call.answered_by(&local));
     let mut body = local.render(record.head.header_map(), &options.error_default_type, &facts.id, head.header_map());
     if let LocalOrigin::Function(timing) = origin
@@ -218,7 +224,9 @@ pub(super) fn start_local_response<C: ClientExchange>(
         Some(ResponseOverride::Abort) => return abort(record),
         Some(ResponseOverride::Body(replacement)) => {
             head.header_map().insert(CONTENT_LENGTH, replacement.len().into());
-            (body, trailers, is_replaced) = (LocalBody::Bytes(replacement), None, true);
+            body = LocalBody::Bytes(replacement);
+            trailers = None;
+            is_replaced = true;
         }
     }
     record.set_status(head.status);
@@ -247,8 +255,10 @@ pub(super) fn start_local_response<C: ClientExchange>(
         gzip.and_then(|options| start_compression(options, record, &mut head, &mut added, (framing, &filters)));
 
     let needs = record.capture_needs();
-    let (facts, worker) = (&record.facts, &record.facts.connection.worker);
-    let (enabled, identity) = (&worker.options.response_headers, &worker.identity_headers);
+    let facts = &record.facts;
+    let worker = &record.facts.connection.worker;
+    let enabled = &worker.options.response_headers;
+    let identity = &worker.identity_headers;
     match &origin {
         LocalOrigin::Upstream(timing) => {
             let proxied = ProxiedResponse { version: Version::HTTP_11, started: facts.started, timing, status: None };
@@ -334,7 +344,9 @@ fn start_compression(
     added: &mut AddedHeaders<'_>,
     (framing, filters): (Framing, &BodyFilters),
 ) -> Option<Box<Compressor>> {
-    let (facts, status, headers) = (&record.facts, head.status, head.header_map());
+    let facts = &record.facts;
+    let status = head.status;
+    let headers = head.header_map();
     // The decision depends on headers that plugins can have set, and `Vary` is added to theirs.
     added.drain_into(headers);
     let length = match framing {

@@ -135,9 +135,11 @@ impl ResponseBody {
             return Err(fault);
         };
         tracing::info!(%fault, "response body is incomplete");
-        (self.consumed, self.filtered) = (0, Vec::new());
+        self.consumed = 0;
+        self.filtered = Vec::new();
         run_filters(&mut self.filters[position + 1..], &message, false, &mut self.filtered)?;
-        (self.source, self.is_flushed) = (ResponseBodySource::Bytes(Bytes::new()), true);
+        self.source = ResponseBodySource::Bytes(Bytes::new());
+        self.is_flushed = true;
         self.compress()
     }
 

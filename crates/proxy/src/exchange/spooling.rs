@@ -80,7 +80,8 @@ fn poll_piece<B: BodySource>(
             deadline.set(client.fails_at());
             return deadline.poll(cx).map(|()| Err(ClientFault::Timeout));
         }
-        let (length, mut slices) = (client.ready(), Slices::new());
+        let length = client.ready();
+        let mut slices = Slices::new();
         if length == 0 {
             break;
         }

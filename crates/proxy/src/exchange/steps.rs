@@ -81,12 +81,13 @@ async fn divert<C: ClientExchange>(
     record: &mut ExchangeRecord,
     mut diversion: Diversion,
 ) -> Result<UpstreamResponse, EarlyEnd> {
-    let (mut capture, is_captured) = (Box::<LogCapture>::default(), record.capture_needs().tries);
+    let mut capture = Box::<LogCapture>::default();
+    let is_captured = record.capture_needs().tries;
     let outcome = loop {
         let body = buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?;
         let body = diversion.body.take().map(BufferedBody::Bytes).or(body);
-        let (request, earlier) =
-            (DivertedRequest::new(&record.plugins.request_edits(), &mut diversion), capture.tries.len());
+        let request = DivertedRequest::new(&record.plugins.request_edits(), &mut diversion);
+        let earlier = capture.tries.len();
         let outcome = forward(client, record, Some(&request), body.as_ref(), Some(&mut capture)).await;
         body.into_iter().for_each(|body| client.recycle_body(body));
         let Some(tried) = diverted::try_outcome(&outcome, &capture.tries[earlier..]) else { break outcome };
@@ -193,7 +194,8 @@ fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
     }
     if let Some(other) = snapshot.evaded_route(&query, &found) {
         cold_path();
-        let (route, request_id) = (other.route_id, record.facts.id.as_str());
+        let route = other.route_id;
+        let request_id = record.facts.id.as_str();
         tracing::info!(%route, request_id, "request refused: its decoded path belongs to a route with other plugins");
         return Err(LocalResponse::error(StatusCode::BAD_REQUEST, evaded_route::REFUSAL).into());
     }
@@ -204,7 +206,9 @@ fn route(record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
 /// Checks that the request uses one of the route's protocols. Runs before the route's plugins.
 #[inline(always)]
 fn check_protocol(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
-    let (plan, facts, head) = (plan(record)?, &record.facts, &record.head);
+    let plan = plan(record)?;
+    let facts = &record.facts;
+    let head = &record.head;
     let https = forwarded::is_https(head.fields(), facts.is_peer_trusted, facts.connection.is_tls());
     if rarely(plan.protocols.https_only() && !https) {
         let host = forwarded::host(head.fields(), facts.is_peer_trusted, RequestHost::of(head).as_str());
@@ -231,7 +235,8 @@ fn check_protocol(record: &ExchangeRecord) -> Result<(), EarlyEnd> {
 }
 
 async fn rewrite<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -> Result<(), EarlyEnd> {
-    let (mut next, mut resume) = (0, None);
+    let mut next = 0;
+    let mut resume = None;
     loop {
         let (plugins, request) = record.plugins_and_request();
         match plugins.rewrite(request, &mut next, resume) {

@@ -33,7 +33,8 @@ pub(super) async fn receive<C: ClientExchange>(
     bytes_max: usize,
 ) -> Result<Vec<u8>, EarlyEnd> {
     download.begin(framing, READ_BYTES);
-    let (mut body, mut deadline) = (Vec::new(), Deadline::default());
+    let mut body = Vec::new();
+    let mut deadline = Deadline::default();
     let mut _memory = None;
     if download.remaining().is_some_and(|length| length > bytes_max as u64) {
         return Ok(body);
@@ -46,7 +47,8 @@ pub(super) async fn receive<C: ClientExchange>(
             polled => polled.map_err(|fault| incomplete(fault, *timing, record)),
         });
         ready.await?;
-        let (length, mut slices) = (download.ready(), Slices::new());
+        let length = download.ready();
+        let mut slices = Slices::new();
         if body.len() + length > bytes_max {
             break;
         }

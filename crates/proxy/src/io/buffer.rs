@@ -117,7 +117,8 @@ impl BufferPool {
     #[inline(always)]
     pub(crate) fn reclaim_output(&self, output: &mut WriteBuffer) {
         output.clear();
-        let (bytes, mut pooled) = (std::mem::take(&mut output.bytes), self.outputs.borrow_mut());
+        let bytes = std::mem::take(&mut output.bytes);
+        let mut pooled = self.outputs.borrow_mut();
         if bytes.capacity() > 0 && pooled.len() < SMALL_POOLED_MAX {
             pooled.push(bytes);
         }
@@ -157,7 +158,8 @@ impl Buffer {
     pub fn consume(&mut self, length: usize) {
         self.start = (self.start + length).min(self.end);
         if self.start == self.end {
-            (self.start, self.end) = (0, 0);
+            self.start = 0;
+            self.end = 0;
         }
     }
 

@@ -35,7 +35,8 @@ impl Deadline {
 
     /// Clears the deadline so that another task can use it. The previous task may be woken once more.
     pub fn reset_for_next_task(&mut self) {
-        (self.at, self.has_stale_waker) = (None, true);
+        self.at = None;
+        self.has_stale_waker = true;
     }
 
     /// Ready once the deadline has passed; pending while none is set.

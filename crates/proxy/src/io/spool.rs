@@ -45,7 +45,8 @@ impl Spool {
     /// `bytes_max`: maximum size of all files together. They also never take more than half of the free space.
     pub fn new(folder: PathBuf, bytes_max: u64) -> io::Result<Self> {
         let runtime = Builder::new_current_thread().max_blocking_threads(THREADS_MAX).thread_name("spool").build()?;
-        let (threads, report_failure) = (runtime.handle().clone(), LogInterval::default());
+        let threads = runtime.handle().clone();
+        let report_failure = LogInterval::default();
         Ok(Self { folder, bytes_max, used_bytes: AtomicU64::new(0), threads, runtime: Some(runtime), report_failure })
     }
 

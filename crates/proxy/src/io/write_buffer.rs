@@ -142,7 +142,8 @@ impl WriteBuffer {
 
     /// Returns all unsent bytes in order.
     fn slices<'a>(&'a self, data: &[&'a [u8]]) -> SmallVec<[IoSlice<'a>; SLICES_MAX]> {
-        let (bytes, mut slices) = (&self.bytes[self.bytes_sent..], SmallVec::new());
+        let bytes = &self.bytes[self.bytes_sent..];
+        let mut slices = SmallVec::new();
         if !bytes.is_empty() {
             slices.push(IoSlice::new(bytes));
         }
@@ -182,7 +183,9 @@ impl WriteBuffer {
             self.bytes = Vec::new();
         }
         self.bytes.clear();
-        (self.bytes_sent, self.data_left, self.chunk_end) = (0, 0, &[]);
+        self.bytes_sent = 0;
+        self.data_left = 0;
+        self.chunk_end = &[];
     }
 }
 

@@ -36,9 +36,12 @@ impl Drop for StreamRecord {
 }
 
 fn run_plugins(session: &mut StreamRecord, ended: Instant) {
-    let (facts, tries, clock) = (&session.facts, session.tries.borrow(), session.clock);
+    let facts = &session.facts;
+    let tries = session.tries.borrow();
+    let clock = session.clock;
     let since_start = |time: Instant| milliseconds(time.saturating_duration_since(clock.started));
-    let (kong_ms, session_ms) = (since_start(tries.last().map_or(ended, |tried| tried.selected)), since_start(ended));
+    let kong_ms = since_start(tries.last().map_or(ended, |tried| tried.selected));
+    let session_ms = since_start(ended);
     let is_proxied = tries.last().is_some_and(|tried| tried.failure.is_none());
     let summary = ExchangeSummary {
         route: facts.route(),
@@ -76,14 +79,16 @@ fn run_plugins(session: &mut StreamRecord, ended: Instant) {
 
 /// Shows the stream as a request whose method is its protocol, and whose target is its port. Keeps it if it has failed.
 fn report(session: &StreamRecord, ended: Instant, repeats: u32) {
-    let (traffic, status, answer) =
-        (&session.context.worker.traffic, session.status.get(), session.cause.take_answer());
+    let traffic = &session.context.worker.traffic;
+    let status = session.status.get();
+    let answer = session.cause.take_answer();
     let class = if status >= 500 { FailureClass::Error } else { FailureClass::Refusal };
     let is_kept = answer.is_some() && status >= 400 && traffic.failures().admits(class, repeats, unix_ms() / 1_000);
     if !is_kept && !traffic.feed.is_watched() {
         return;
     }
-    let (facts, duration) = (&session.facts, ended.saturating_duration_since(session.clock.started));
+    let facts = &session.facts;
+    let duration = ended.saturating_duration_since(session.clock.started);
     let (route, service) = route_and_service(session);
     let port = format!(":{}", facts.local.port());
     let request = FinishedRequest {
@@ -103,7 +108,8 @@ fn report(session: &StreamRecord, ended: Instant, repeats: u32) {
     let cause = || {
         let unnoted = if status == 200 { Responder::Service } else { Responder::Nobody };
         let by = answer.as_ref().map_or(unnoted, |answer| answer.by);
-        let (plugin, reason) = (session.phases.ended_by(), answer.as_ref().and_then(|answer| answer.reason.text()));
+        let plugin = session.phases.ended_by();
+        let reason = answer.as_ref().and_then(|answer| answer.reason.text());
         session.cause.shown((facts.protocol.name(), facts.local.port()), (by, plugin), reason)
     };
     if is_kept {
@@ -115,7 +121,8 @@ fn report(session: &StreamRecord, ended: Instant, repeats: u32) {
 }
 
 fn access_line(session: &StreamRecord, ended: Instant) -> AccessLine {
-    let (facts, (route, service)) = (&session.facts, route_and_service(session));
+    let facts = &session.facts;
+    let (route, service) = route_and_service(session);
     let name = |entity: NamedId<'_>| entity.name.map_or_else(|| entity.id.to_string(), str::to_owned);
     let tries = session.tries.borrow();
     let tries = tries.iter().map(|tried| UpstreamTry {

@@ -20,7 +20,9 @@ pub(super) struct ReceivedHello {
 impl ReceivedHello {
     /// Reads the message, in however many records and segments it arrives. `on_read` gets the length of each part.
     pub(super) async fn read(client: &mut (impl AsyncRead + Unpin), on_read: impl Fn(usize)) -> io::Result<Self> {
-        let (mut acceptor, mut bytes, mut part) = (Acceptor::default(), Vec::new(), [0; READ_BYTES]);
+        let mut acceptor = Acceptor::default();
+        let mut bytes = Vec::new();
+        let mut part = [0; READ_BYTES];
         while bytes.len() < HELLO_BYTES_MAX {
             let length = client.read(&mut part).await?;
             let mut unread = &part[..length];

@@ -133,7 +133,9 @@ impl StreamPhases {
         facts: &StreamFacts,
         run: impl FnOnce(&PluginChain, &mut Exchange<'_>, &mut ChainRun) -> T,
     ) -> Option<T> {
-        let (snapshot, state, now_ms) = (worker.snapshot()?, &mut self.state, unix_ms());
+        let snapshot = worker.snapshot()?;
+        let state = &mut self.state;
+        let now_ms = unix_ms();
         let route = facts.plan.as_ref().map(|plan| &plan.route);
         let mut exchange = Exchange {
             request: &RequestHead::default(),

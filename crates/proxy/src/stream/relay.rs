@@ -170,10 +170,12 @@ impl Relay<'_> {
         // Set beforehand, because a limit or the node's stop can end this task at any time.
         reset_on_close(client.socket(), true);
         reset_on_close(upstream.socket(), true);
-        let (mut up, mut down) = (Direction::new(self, self.upload), Direction::new(self, self.download));
+        let mut up = Direction::new(self, self.upload);
+        let mut down = Direction::new(self, self.download);
         up.buffer.push(&received);
         drop(received);
-        let (mut idle, mut held_bytes) = (IdleTimeout::default(), 0);
+        let mut idle = IdleTimeout::default();
+        let mut held_bytes = 0;
         let mut poll_is_over = |cx: &mut Context<'_>| {
             if self.open.must_yield_for_memory() {
                 return Poll::Ready(false);
@@ -265,7 +267,8 @@ impl<'a> Direction<'a> {
                 Err(_) => return Poll::Ready(Progress::Broken),
             };
             self.transfer.add_read(length);
-            (self.has_read_all, self.is_bulk) = (length == 0, length >= BULK_BYTES);
+            self.has_read_all = length == 0;
+            self.is_bulk = length >= BULK_BYTES;
         }
         Poll::Ready(Progress::Busy)
     }

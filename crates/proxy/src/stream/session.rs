@@ -170,7 +170,8 @@ impl StreamRecord {
     /// Updates the node's counts after bytes were moved, and the order in which connections are closed for new ones. A
     /// connection is exempt from that once its client has sent bytes, like one with a request in progress.
     pub(super) fn note_transfer(&self) {
-        let (counts, exemptions) = (self.counts(), &self.context.exemptions_left);
+        let counts = self.counts();
+        let exemptions = &self.context.exemptions_left;
         let now = [self.upload.written.get(), self.download.written.get()];
         let before = self.counted_bytes.replace(now);
         for (total, (now, before)) in [&counts.received_bytes, &counts.sent_bytes].iter().zip(now.iter().zip(before)) {
@@ -221,7 +222,9 @@ impl StreamRecord {
             return self.refusal(status, reason);
         }
         let StreamFacts { protocol, client, local, server_name, .. } = &self.facts;
-        let (protocol, port, server_name) = (protocol.name(), local.port(), server_name.as_deref());
+        let protocol = protocol.name();
+        let port = local.port();
+        let server_name = server_name.as_deref();
         tracing::warn!(protocol, %client, port, server_name, "stream is closed: {reason}");
         self.cause.gateway_answers(reason.to_string());
         Refused(status)

@@ -111,7 +111,8 @@ async fn forward(
     (client, protocol): (&mut dyn RelaySide, Option<&[u8]>),
     received: Vec<u8>,
 ) -> Result<(), Refused> {
-    let (context, facts) = (&session.context, &session.facts);
+    let context = &session.context;
+    let facts = &session.facts;
     let own = ProxiedAddresses { source: facts.client, destination: facts.local };
     let addresses = session.proxied.filter(|_| facts.is_peer_trusted).unwrap_or(own);
     let connection = StreamConnection {

@@ -155,7 +155,8 @@ impl UdpListener {
             return None;
         }
         let open = Rc::new(connections.open());
-        let (slot, flow) = (open.slot(), Rc::new(Flow::new(key, Rc::clone(&open))));
+        let slot = open.slot();
+        let flow = Rc::new(Flow::new(key, Rc::clone(&open)));
         let addresses = (key.client, SocketAddr::new(key.local, self.local.port()));
         let session = StreamRecord::start(Rc::clone(&self.context), StreamProtocol::Udp, addresses, open)?;
         worker.traffic.accepted.fetch_add(1, Relaxed);
@@ -186,7 +187,8 @@ impl UdpSession {
     /// Forwards to one target after the other, until the session is idle or no try is left.
     async fn forward(&self, dispatch: &Dispatch) -> Result<(), Refused> {
         let session = &self.session;
-        let (mut tries, mut unanswered) = (session.begin_tries(dispatch), None);
+        let mut tries = session.begin_tries(dispatch);
+        let mut unanswered = None;
         loop {
             let target = Box::pin(tries.open_udp()).await.map_err(|failure| session.failed(&failure))?;
             session.status.set(200);
@@ -206,8 +208,10 @@ impl UdpSession {
         unanswered: &mut Option<Box<[u8]>>,
         idle_timeout: Duration,
     ) -> io::Result<()> {
-        let (session, shutdown) = (&self.session, &self.listener.context.worker.shutdown);
-        let (mut idle, mut is_unsent) = (pin!(tokio::time::sleep(idle_timeout)), true);
+        let session = &self.session;
+        let shutdown = &self.listener.context.worker.shutdown;
+        let mut idle = pin!(tokio::time::sleep(idle_timeout));
+        let mut is_unsent = true;
         loop {
             if let Some(datagram) = unanswered.as_deref().filter(|_| is_unsent) {
                 session.upload.add_written(self.unless_too_long(target.send(datagram).await)?.unwrap_or(0));
@@ -238,7 +242,9 @@ impl UdpSession {
 
     /// Reads a datagram of the target and sends it to the client.
     fn forward_reply(&self, target: &UdpSocket) -> io::Result<()> {
-        let (listener, key, download) = (&self.listener, self.flow.key, &self.session.download);
+        let listener = &self.listener;
+        let key = self.flow.key;
+        let download = &self.session.download;
         let mut buffer = listener.buffer.borrow_mut();
         let length = (&*SockRef::from(target)).read(&mut buffer)?;
         download.add_read(length);

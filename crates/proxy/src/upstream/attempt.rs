@@ -142,7 +142,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         source: &mut B,
         now: Instant,
     ) -> Result<(Box<ResponseHead>, Download, Instant), TryError> {
-        let (connector, key) = (self.connector, self.key());
+        let connector = self.connector;
+        let key = self.key();
         let limits = TryLimits {
             timeouts: self.origin.timeouts,
             head_bytes: connector.head_bytes,
@@ -153,7 +154,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             RequestBody::Buffered(buffered_body) => buffered_body,
             RequestBody::Length | RequestBody::Chunked => &[],
         };
-        let (mut may_reuse, mut now) = (true, now);
+        let mut may_reuse = true;
+        let mut now = now;
         loop {
             let (mut connection, idle_spell) = match connector.pool.take(&key, self.usage, may_reuse, now.into_std()) {
                 PoolOffer::Idle(connection, spell) => (connection, Some(spell)),
@@ -172,7 +174,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             let outcome = connection.exchange(buffered_body, source, &limits, self.deadline, now).await;
             let error = match outcome {
                 Ok((head, responded_at)) => {
-                    let (pool, buffers) = (connector.pool.clone(), connector.buffers.clone());
+                    let pool = connector.pool.clone();
+                    let buffers = connector.buffers.clone();
                     let download = Http1Download::new(connection, self.origin.timeouts, pool, buffers);
                     return Ok((head, Download(Transfer::Http1(download)), responded_at));
                 }
@@ -239,7 +242,10 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         http2: &Http2Request<'_>,
         source: &mut B,
     ) -> Result<(Box<ResponseHead>, Download, Instant), TryError> {
-        let (key, mut connections, mut losses, mut position_max) = (self.key(), 0, 0, u64::MAX);
+        let key = self.key();
+        let mut connections = 0;
+        let mut losses = 0;
+        let mut position_max = u64::MAX;
         loop {
             connections += 1;
             let (lease, reused) = match self.connector.http2_pool.lease(&key, position_max) {
@@ -259,7 +265,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                 (None, RequestBody::Buffered(slices)) => (OutgoingBody::whole(slices), false),
                 (None, RequestBody::Length | RequestBody::Chunked) => (http2.streamed.take().unwrap_or_default(), true),
             };
-            let (request, position) = ((http2, self.selected.host(self.request.host), body), lease.take_position());
+            let request = (http2, self.selected.host(self.request.host), body);
+            let position = lease.take_position();
             let StreamError { error, is_connection_gone, body } =
                 match stream::exchange(lease, request, source, self.origin.timeouts, self.deadline).await {
                     Ok((head, download)) => return Ok((head, Download(Transfer::Http2(download)), Instant::now())),
@@ -289,7 +296,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         call_deadline: Option<Instant>,
         source: &mut B,
     ) -> Result<StreamLease, TryError> {
-        let (pool, timeout) = (&self.connector.http2_pool, self.connect_timeout());
+        let pool = &self.connector.http2_pool;
+        let timeout = self.connect_timeout();
         let until = call_deadline.into_iter().fold(Instant::now() + timeout, Instant::min);
         loop {
             let waiting = match lease {

@@ -139,7 +139,8 @@ impl<'a> StreamTries<'a> {
     /// Selects the target of the next try.
     async fn begin(&mut self) -> Result<SelectedTarget<'a>, UpstreamFailure> {
         let began = Instant::now();
-        (self.has_succeeded, self.lease) = (false, None);
+        self.has_succeeded = false;
+        self.lease = None;
         if self.permit.is_none() {
             self.permit = self.connector.permit().await;
         }
@@ -153,7 +154,9 @@ impl<'a> StreamTries<'a> {
             self.origin.take_shared_turn();
         }
         let target = self.targets.next(&self.connector.names).await?;
-        let (address, host, selected) = (target.address, target.target.configured_host.clone(), Instant::now());
+        let address = target.address;
+        let host = target.target.configured_host.clone();
+        let selected = Instant::now();
         let record =
             TryRecord { address, host, began, selected, connecting: None, ended: selected, status: 200, failure: None };
         self.log.borrow_mut().push(record);
@@ -164,11 +167,14 @@ impl<'a> StreamTries<'a> {
 
     /// Completes the record of the current try.
     fn end_try(&self, status: u16, failure: Option<TryFailureKind>) -> UpstreamTiming {
-        let (mut log, now) = (self.log.borrow_mut(), Instant::now());
+        let mut log = self.log.borrow_mut();
+        let now = Instant::now();
         let mut timing = UpstreamTiming { target_chosen_at: now, responded_at: now, tries: log.len() as u32 };
         if let Some(record) = log.last_mut() {
-            (record.connecting, record.ended) = (Some((record.selected, now)), now);
-            (record.status, record.failure) = (status, failure);
+            record.connecting = Some((record.selected, now));
+            record.ended = now;
+            record.status = status;
+            record.failure = failure;
             timing.target_chosen_at = record.selected;
         }
         timing

@@ -76,7 +76,9 @@ impl EditedDestinations {
             destination.tls_settings = Some(Arc::new(settings));
         }
         let destination = Arc::new(destination);
-        let (base, upstreams, edits) = (Arc::clone(base), Arc::clone(upstreams), edits.clone());
+        let base = Arc::clone(base);
+        let upstreams = Arc::clone(upstreams);
+        let edits = edits.clone();
         let new = EditedDestination { hash, base, edits, verifies, upstreams, destination: Arc::clone(&destination) };
         known.insert_unique(hash, new, |known| known.hash);
         destination
@@ -104,7 +106,8 @@ fn edited(base: &Destination, edits: &DestinationEdits, upstreams: &TargetGroups
     destination.tls = edits.uses_tls.unwrap_or(destination.tls);
     destination.retries = edits.retries.unwrap_or(destination.retries);
     if let Some([connect, write, read]) = edits.timeouts_ms {
-        (destination.connect_timeout_ms, destination.write_timeout_ms) = (connect, write);
+        destination.connect_timeout_ms = connect;
+        destination.write_timeout_ms = write;
         destination.read_timeout_ms = read;
     }
     destination

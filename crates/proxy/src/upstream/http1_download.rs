@@ -58,7 +58,8 @@ impl Http1Download {
 
     #[inline(always)]
     pub(super) fn begin(&mut self, framing: Framing, (read_bytes, read_bytes_max): (usize, usize)) {
-        (self.read_bytes, self.read_bytes_max) = (read_bytes, read_bytes_max);
+        self.read_bytes = read_bytes;
+        self.read_bytes_max = read_bytes_max;
         if let Some(connection) = &mut self.connection {
             connection.body = BodyDecoder::new(framing);
         }

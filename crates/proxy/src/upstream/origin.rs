@@ -217,7 +217,8 @@ impl OriginTarget {
         let tls = destination.tls.then(|| {
             Rc::new(TlsParameters { name: tls_name(header.as_bytes()), settings: destination.tls_settings.clone() })
         });
-        let (configured_host, rotation) = (host.into(), Cell::default());
+        let configured_host = host.into();
+        let rotation = Cell::default();
         Ok(Self { host: target_host, configured_host, port, host_header: header, tls, rotation })
     }
 

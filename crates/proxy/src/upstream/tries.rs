@@ -88,7 +88,8 @@ where
         let target_chosen_at = Instant::now();
         notes.begin_try(selected.address, target_chosen_at.into_std());
         let tries = retries.begin_try(target_chosen_at.into_std());
-        let (has_sent, connect_timeout) = (&Cell::new(false), only.and_then(|only| only.connect_timeout.as_ref()));
+        let has_sent = &Cell::new(false);
+        let connect_timeout = only.and_then(|only| only.connect_timeout.as_ref());
         let mut attempt = Attempt {
             connector,
             origin,
@@ -111,7 +112,8 @@ where
             // Boxed, because this future would enlarge that of every exchange.
             Some(http2) => Box::pin(attempt.run_http2(http2, source)).await,
         };
-        let (address, host) = (attempt.selected.address, &attempt.selected.target.configured_host);
+        let address = attempt.selected.address;
+        let host = &attempt.selected.target.configured_host;
         let mut record = |ended: Instant, status, failure| {
             if let Some((log, began)) = log.as_mut().zip(began) {
                 log.push(TryRecord {

@@ -116,14 +116,16 @@ impl Upload {
         let Some(mut reader) = self.spooled.take() else { return Poll::Ready(Ok(())) };
         let polled = self.poll_from(cx, stream, &[], &mut *reader);
         // Another try can read the file again, and waiting for the disk is not the client's fault.
-        (self.body_consumed, self.waits_for_client) = (false, false);
+        self.body_consumed = false;
+        self.waits_for_client = false;
         match polled {
             Poll::Pending => self.spooled = Some(reader),
             Poll::Ready(Err(UploadFault::Client(_))) => {
                 // The upstream would wait for the rest of the body.
                 let _ = Pin::new(stream).poll_shutdown(cx);
                 let error = io::Error::other("cannot read the temporary file of the request body");
-                (self.state, self.error) = (State::Failed, Some(error));
+                self.state = State::Failed;
+                self.error = Some(error);
                 return Poll::Ready(Err(UploadFault::Upstream));
             }
             Poll::Ready(Ok(()) | Err(UploadFault::Upstream)) => {}
@@ -167,7 +169,8 @@ impl Upload {
             };
             if let Err(error) = outcome {
                 cold_path();
-                (self.state, self.error) = (State::Failed, Some(error));
+                self.state = State::Failed;
+                self.error = Some(error);
             }
         }
     }
@@ -179,7 +182,8 @@ impl Upload {
             Poll::Ready(Ok(())) => {}
             Poll::Ready(Err(fault)) => return Err(UploadFault::Client(fault)),
         }
-        let (ready, chunked) = (source.ready(), self.body == UploadBody::Chunked);
+        let ready = source.ready();
+        let chunked = self.body == UploadBody::Chunked;
         if ready > 0 {
             self.body_consumed = true;
             let last = source.is_last();

@@ -41,7 +41,8 @@ impl WorkerSelectors {
     /// Returns the selector of an upstream. Drops the selectors that no origin uses any more.
     fn of(&self, pool: &Arc<SharedPool>) -> Rc<RefCell<Selector>> {
         // The selector keeps the pool alive, so its memory address is not reused.
-        let (key, mut selectors) = (Arc::as_ptr(pool).addr(), self.0.borrow_mut());
+        let key = Arc::as_ptr(pool).addr();
+        let mut selectors = self.0.borrow_mut();
         selectors.retain(|other, selector| *other == key || Rc::strong_count(selector) > 1);
         let new = || Rc::new(RefCell::new(Selector::new(Arc::clone(pool), Instant::now())));
         Rc::clone(selectors.entry(key).or_insert_with(new))
@@ -105,7 +106,8 @@ impl UpstreamTargets {
             // Boxed, because this future is rarely needed and would enlarge the future of every exchange.
             None => Box::pin(self.wait_for_target(tried, key)).await?,
         };
-        (tried.lease, tried.current) = (lease, Some(Rc::clone(&address)));
+        tried.lease = lease;
+        tried.current = Some(Rc::clone(&address));
         let target = self.target(&address);
         Ok((address, target))
     }
@@ -163,11 +165,13 @@ impl UpstreamTargets {
 
     /// Returns the target to which an address belongs.
     fn target(&self, address: &WorkerAddress) -> SelectedPoolTarget {
-        let (selector, own) = (self.selector.borrow(), &self.group.targets);
+        let selector = self.selector.borrow();
+        let own = &self.group.targets;
         let targets = &selector.pool().targets;
         let srv_name = address.srv_name.as_ref().filter(|_| self.group.settings.uses_srv_names);
         if let Some((name, target)) = srv_name.zip(targets.get(address.target())) {
-            let (host, port) = (Box::from(&**name), address.socket.port());
+            let host = Box::from(&**name);
+            let port = address.socket.port();
             return SelectedPoolTarget::New(PoolTarget { host, port, ..target.clone() });
         }
         if Arc::ptr_eq(targets, own) {
@@ -240,7 +244,8 @@ impl UpstreamTargets {
         if self.group.settings.pool.algorithm != Algorithm::StickySessions {
             return None;
         }
-        let (address, pool) = (tried.current.as_ref()?, self.group.pool.current());
+        let address = tried.current.as_ref()?;
+        let pool = self.group.pool.current();
         let listed = pool.addresses.iter().find(|listed| Arc::ptr_eq(&listed.health, &address.health))?;
         Some(pool.token(listed)).filter(|token| key.token != Some(*token))
     }

@@ -240,12 +240,14 @@ impl SnapshotBuilder {
             self.destinations = Arc::new(all.map(|destination| (destination.id, Arc::clone(destination))).collect());
         }
         if self.routes.changed() || services_changed || plugins_changed {
-            let (routes, services) = (self.routes.compiled_mut(), self.services.cache());
+            let routes = self.routes.compiled_mut();
+            let services = self.services.cache();
             self.streams = Arc::new(StreamRoutes::link(routes, services, &self.stream_instances));
             self.link_routes(services_changed, plugins_changed);
         }
         if self.routes.changed() || self.plugins.changed() || self.authorities.changed() {
-            let (plugins, routes) = (self.plugins.compiled(), self.routes.compiled());
+            let plugins = self.plugins.compiled();
+            let routes = self.routes.compiled();
             let linked = ClientAuthentication::link(plugins, routes, self.authorities.compiled().cloned());
             self.client_authentication = Arc::new(linked);
         }
@@ -315,7 +317,8 @@ impl SnapshotBuilder {
             groups_changed |= self.service_needs.update(self.services.compiled());
         }
         if groups_changed {
-            let (upstreams, targets) = (self.upstreams.compiled(), self.targets.compiled());
+            let upstreams = self.upstreams.compiled();
+            let targets = self.targets.compiled();
             let groups = TargetGroups::new(
                 (&self.target_groups, self.live_groups.as_deref()),
                 upstreams,

@@ -83,7 +83,8 @@ impl LiveSnapshot {
     pub fn publish(&self, snapshot: Arc<Snapshot>, build_cpu_time: Duration) {
         let upstreams_of =
             |it: &Snapshot| (Arc::as_ptr(&it.upstreams), it.candidate().map(|new| Arc::as_ptr(&new.upstreams)));
-        let (revision, upstreams) = (snapshot.revision, upstreams_of(&snapshot));
+        let revision = snapshot.revision;
+        let upstreams = upstreams_of(&snapshot);
         let replaced = self.current_snapshot.swap(Some(snapshot));
         if replaced.as_deref().map(upstreams_of) != Some(upstreams) {
             self.upstreams_changed.send_replace(());

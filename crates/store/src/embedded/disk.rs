@@ -180,7 +180,8 @@ pub fn merge(database: &Database, commit: &MergeCommit) -> Result<Revision, redb
 /// Commits changes of this node, which get the next timestamp.
 pub fn commit(database: &Database, changes: Vec<Change>) -> Result<Revision, redb::Error> {
     let reading = database.begin_read()?;
-    let (origin, mut vector) = (origin(&reading)?, vector(&reading)?);
+    let origin = origin(&reading)?;
+    let mut vector = vector(&reading)?;
     vector.advance(&origin, vector.count(&origin) + 1);
     let time = read(&reading.open_table(REVISION)?, "time")? + 1;
     let stamp = Stamp { epoch: EPOCH, time, origin };
@@ -324,7 +325,8 @@ fn contents(reading: &ReadTransaction) -> Result<StoreContents, redb::Error> {
     let mut changes = Vec::with_capacity(usize::try_from(stamps.len()?).unwrap_or_default());
     for entry in stamps.iter()? {
         let (key, stamp) = entry?;
-        let ((kind, id), (epoch, time, origin)) = (key.value(), stamp.value());
+        let (kind, id) = key.value();
+        let (epoch, time, origin) = stamp.value();
         let value = entities.get((kind, id))?;
         let Some(change) = change(kind, Uuid::from_u128(id), value.as_ref().map(|value| value.value())) else {
             continue;

@@ -30,7 +30,8 @@ pub fn create_if_missing(path: &Path) -> Result<(), StoreError> {
 
 /// Replaces the file at `path` by a new one with the same owner, and with the content that `fill` writes.
 pub fn replace(path: &Path, fill: impl FnOnce(&Database) -> Result<(), redb::Error>) -> io::Result<()> {
-    let (old, path) = (fs::metadata(path)?, fs::canonicalize(path)?);
+    let old = fs::metadata(path)?;
+    let path = fs::canonicalize(path)?;
     let write = |file: &mut File| {
         fchown(&*file, Some(old.uid()), None)?;
         let backend = FileBackend::new(file.try_clone()?).map_err(io::Error::other)?;
@@ -50,7 +51,8 @@ pub fn open(path: &Path) -> Result<Database, redb::Error> {
 
 /// Opens a copy in memory of the file at `path`, because opening the file itself writes to it.
 pub(crate) fn open_copy(path: &Path) -> Result<Database, redb::Error> {
-    let (content, copy) = (fs::read(path)?, InMemoryBackend::new());
+    let content = fs::read(path)?;
+    let copy = InMemoryBackend::new();
     if content.is_empty() {
         return Err(redb::Error::Corrupted("the file is empty".to_owned()));
     }

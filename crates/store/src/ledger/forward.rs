@@ -92,7 +92,8 @@ impl Ledger {
         peer: &NearPeer,
         proposal: Proposal,
     ) -> Result<Option<Attempt>, StoreError> {
-        let (id, has_changes) = (Uuid::new_v4(), proposal.has_changes());
+        let id = Uuid::new_v4();
+        let has_changes = proposal.has_changes();
         let Some(answer) = forwarding.ask(peer, id, Some(proposal)).await else { return Ok(None) };
         let attempt = match answer {
             Answer::Committed(epoch, number) => Attempt::Committed(Revision::new(epoch, number)),

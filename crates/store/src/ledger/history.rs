@@ -67,7 +67,8 @@ impl Ledger {
         position: StorePosition,
         updates: StoreUpdates,
     ) -> Result<UpdateOutcome, StoreError> {
-        let (instance, is_other_instance) = (self.store.instance(), self.has_other_instance());
+        let instance = self.store.instance();
+        let is_other_instance = self.has_other_instance();
         if is_other_instance {
             self.set_status(ReadStatus::Changing);
         }
@@ -132,7 +133,8 @@ impl Ledger {
                 }))
             }
             StoreUpdates::Full(contents) if contents.revision == self.revision() => {
-                let ((own, revision), stored) = (self.entities(), pace::clone_all(&contents.entities));
+                let (own, revision) = self.entities();
+                let stored = pace::clone_all(&contents.entities);
                 let differs = run_sized(own.len(), move || !differences(&own, &stored).is_empty()).await?;
                 Ok(differs && revision == contents.revision)
             }

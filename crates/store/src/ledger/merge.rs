@@ -59,11 +59,13 @@ impl MergeState {
     /// Creates the state from the store's contents. Also returns all changes, for the catalog.
     pub fn new(replicated: ReplicatedContents) -> (Self, Vec<StampedChange>) {
         let ReplicatedContents { origin, next_origin, vector, changes } = replicated;
-        let (mut registers, mut retired) = (Registers::default(), RetiredOrigins::default());
+        let mut registers = Registers::default();
+        let mut retired = RetiredOrigins::default();
         changes.iter().for_each(|change| set(&mut registers, change));
         changes.iter().filter_map(retirement).for_each(|origin| retired.insert(origin));
         let clock = HybridClock::resume_after(registers.latest_timestamp());
-        let (writer, retired) = (Writer::new(origin, next_origin), Arc::new(retired));
+        let writer = Writer::new(origin, next_origin);
+        let retired = Arc::new(retired);
         (Self { writer, vector, retired, clock, registers, purged: Vec::new(), purge_at_ms: 0 }, changes)
     }
 
@@ -108,7 +110,8 @@ impl MergeState {
     pub fn repeated_write(&self, catalog: &Catalog, unix_ms: u64, random: u32) -> MergeStep {
         let own = self.registers.iter_after(None).filter(|entry| entry.origin == self.writer.origin());
         let changes = own.filter_map(|entry| {
-            let (kind, id) = (Kind::named_or_unknown(entry.kind)?, Uuid::from_bytes(*entry.id));
+            let kind = Kind::named_or_unknown(entry.kind)?;
+            let id = Uuid::from_bytes(*entry.id);
             let entity = catalog.get(kind, id).cloned();
             let is_complete = entity.is_some() == (entry.presence == Presence::Present);
             is_complete.then_some((Change { kind, id, entity }, entry.time))
@@ -122,7 +125,8 @@ impl MergeState {
     pub fn forwarded_write(&self, span: DecodedSpan, unix_ms: u64) -> MergeStep {
         let mut winners = BTreeMap::new();
         for stamped in span.changes {
-            let (kind, id) = (stamped.change.kind, stamped.change.id);
+            let kind = stamped.change.kind;
+            let id = stamped.change.id;
             if self.registers.stamp_of(kind.name, id.as_bytes()).as_ref() == Some(&stamped.stamp) {
                 // This node has stored the change, but peers may not have received it.
                 winners.entry((kind, id)).or_insert(stamped);
@@ -187,7 +191,8 @@ impl MergeState {
         let retirements = records.iter().filter(|record| record.kind == retired_origins::KIND);
         let retirements = retirements.filter_map(|record| retired_origins::parse(record.text.as_deref()?));
         retirements.for_each(|origin| their_retired.insert(origin));
-        let (mine, theirs) = (self.retired.expand(&self.vector), their_retired.expand(theirs));
+        let mine = self.retired.expand(&self.vector);
+        let theirs = their_retired.expand(theirs);
         let AdoptionPlan { winners, mut removals } = self.registers.plan_adoption((&mine, &theirs), records, unix_ms);
         removals.retain(|(kind, _)| kind != retired_origins::KIND);
         let winners = winners.into_iter().filter_map(|record| spans::decode_record(theirs.epoch, record)).collect();
@@ -227,7 +232,8 @@ impl MergeState {
 
     /// Adds a change to the winners if it is later than the stored version and than other changes of the same entity.
     fn add_if_winner(&self, winners: &mut BTreeMap<(Kind, Uuid), StampedChange>, change: StampedChange) {
-        let (kind, id) = (change.change.kind, change.change.id);
+        let kind = change.change.kind;
+        let id = change.change.id;
         let stored = self.registers.stamp_of(kind.name, id.as_bytes());
         let other = winners.get(&(kind, id)).map(|other| &other.stamp);
         if stored.as_ref().max(other).is_none_or(|stored| *stored < change.stamp) {
@@ -237,12 +243,14 @@ impl MergeState {
 
     /// Returns the step that commits a transaction of `writer`, with changes and their timestamps.
     fn own_step(&self, writer: Writer, changes: Vec<(Change, u64)>, clock: HybridClock, unix_ms: u64) -> MergeStep {
-        let (mut vector, epoch) = (self.vector.clone(), self.vector.epoch);
+        let mut vector = self.vector.clone();
+        let epoch = self.vector.epoch;
         let stamped =
             |(change, time)| StampedChange { change, stamp: Stamp { epoch, time, origin: writer.origin().to_owned() } };
         let changes: Vec<_> = changes.into_iter().map(stamped).collect();
         let number = self.retired.count(&vector, writer.origin()) + 1;
-        let (mut span, mut origin) = (None, None);
+        let mut span = None;
+        let mut origin = None;
         if !changes.is_empty() {
             vector.advance(writer.origin(), number);
             span = Some(spans::of_own_transaction(&changes, epoch, writer.origin(), number));
@@ -277,7 +285,8 @@ impl MergeState {
         clock: HybridClock,
         unix_ms: u64,
     ) -> MergeStep {
-        let (mut vector, mut retired) = (vector, self.retired.clone());
+        let mut vector = vector;
+        let mut retired = self.retired.clone();
         let retirements: Vec<_> = changes.iter().filter_map(retirement).collect();
         if !retirements.is_empty() {
             // Two nodes may have retired an origin with different numbers of transactions.

@@ -44,7 +44,8 @@ impl Ledger {
     /// Gives this process a new origin, and commits its changes once more under the new origin. Does nothing if
     /// `origin` is no longer the origin of this process.
     pub async fn renew_origin(&self, origin: &str) -> Result<VersionVector, StoreError> {
-        let (now_ms, random) = (self.peers.cluster_ms(), random());
+        let now_ms = self.peers.cluster_ms();
+        let random = random();
         self.merge_changes(|merge, catalog| {
             (merge.origin() == origin).then(|| merge.repeated_write(catalog, now_ms, random))
         })
@@ -55,7 +56,9 @@ impl Ledger {
     /// stored version of their entity. Needed if this node has already received other changes under the number of the
     /// other node's transaction.
     pub async fn forward_span(&self, span: Span) -> Result<VersionVector, StoreError> {
-        let (now_ms, count, plugins) = (self.peers.cluster_ms(), span.changes.len(), self.document_check());
+        let now_ms = self.peers.cluster_ms();
+        let count = span.changes.len();
+        let plugins = self.document_check();
         let decoded = run_sized(count, move || spans::decode(span, plugins.as_ref())).await?;
         self.merge_changes(|merge, _| Some(merge.forwarded_write(decoded, now_ms))).await
     }

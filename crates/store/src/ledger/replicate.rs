@@ -72,7 +72,8 @@ impl Ledger {
     /// with multi-leader replication they are merged record by record. Returns this node's version vector afterwards.
     pub async fn adopt(&self, vector: VersionVector, records: Vec<EntityRecord>) -> Result<VersionVector, StoreError> {
         if !self.state.read(CatalogState::is_single_leader) {
-            let (now_ms, plugins) = (self.peers.cluster_ms(), self.document_check());
+            let now_ms = self.peers.cluster_ms();
+            let plugins = self.document_check();
             let valid = move || {
                 let is_valid = |record: &EntityRecord| spans::is_valid(record, plugins.as_ref());
                 records.into_iter().filter(is_valid).collect::<Vec<_>>()
@@ -166,7 +167,8 @@ impl Ledger {
 /// Returns a new catalog with the changes of a step. Built in the background, so that readers do not wait. The caller
 /// holds the write lock, so the current catalog does not change meanwhile.
 async fn rebuilt_catalog(state: &LedgerState, step: &MergeStep) -> Result<Catalog, StoreError> {
-    let (entities, commit) = (state.read(|catalog_state| catalog_state.catalog.stamped()), step.commit.clone());
+    let entities = state.read(|catalog_state| catalog_state.catalog.stamped());
+    let commit = step.commit.clone();
     let index = move || {
         let mut catalog = Catalog::from_stamped(entities, commit.vector.revision());
         commit.apply_to(&mut catalog);
@@ -190,7 +192,8 @@ fn stamped_records<'a>(
 
 /// Returns as many records as fit in `size_max` bytes, but at least one, and whether these were all.
 fn fitting(records: impl Iterator<Item = EntityRecord>, size_max: usize) -> (Vec<EntityRecord>, bool) {
-    let (mut fitting, mut size) = (Vec::new(), 0);
+    let mut fitting = Vec::new();
+    let mut size = 0;
     for record in records {
         size += record.size();
         if size > size_max && !fitting.is_empty() {

@@ -102,7 +102,8 @@ pub fn encode_register(entry: &RegisterEntry<'_>, entity: Option<&Arc<Entity>>) 
 /// Creates a span. Only its position is kept if it is longer than `SPAN_LEN_MAX`, or if it has more transactions than
 /// changes, which peers reject: a transaction of the database may contain nothing that this version can decode.
 fn span(epoch: u64, origin: String, after: u64, upto: u64, changes: impl IntoIterator<Item = EntityChange>) -> Span {
-    let (mut span, mut least_len) = (Span { epoch, origin, after, upto, changes: Vec::new() }, 0);
+    let mut span = Span { epoch, origin, after, upto, changes: Vec::new() };
+    let mut least_len = 0;
     for change in changes {
         least_len += change.id.len() + change.text.as_ref().map_or(0, String::len);
         span.changes.push(change);

@@ -158,7 +158,8 @@ impl LedgerState {
     /// Applies updates from another source than the store if they are newer than the catalog. Returns whether they
     /// were.
     pub fn apply_if_newer(&self, updates: PreparedUpdates) -> bool {
-        let (before, revision) = (self.position().catalog_revision, updates.revision());
+        let before = self.position().catalog_revision;
+        let revision = updates.revision();
         let (moved, previous) = self.write(|state| {
             let moved = state.catalog.revision() < revision;
             let previous = moved.then(|| state.apply(updates)).flatten();
@@ -195,10 +196,12 @@ impl LedgerState {
 
     /// Frees a catalog that was replaced as a whole. Reports the replacement if it belongs to another history.
     fn release_replaced(&self, previous: CatalogState, is_rollback: bool) {
-        let (before, epoch) = (previous.catalog.revision(), self.read(|state| state.catalog.revision().epoch));
+        let before = previous.catalog.revision();
+        let epoch = self.read(|state| state.catalog.revision().epoch);
         let is_other_history = before != Revision::default() && (is_rollback || before.epoch != epoch);
         if is_other_history && self.replacements.receiver_count() > 0 {
-            let (before, after) = (contents_of(&previous.catalog), self.read(|state| contents_of(&state.catalog)));
+            let before = contents_of(&previous.catalog);
+            let after = self.read(|state| contents_of(&state.catalog));
             // Fails only if there is no receiver.
             let _ = self.replacements.send(Arc::new(Replacement { before, after }));
         }

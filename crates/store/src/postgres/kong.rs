@@ -55,7 +55,8 @@ impl KongTables {
     pub async fn open(access: impl Into<PostgresAccess>) -> Result<Option<Self>, StoreError> {
         let connector = PostgresConnector::new(access)?;
         let options = &connector.options;
-        let (schema, timeout) = (quoted(options.schema()), options.timeout);
+        let schema = quoted(options.schema());
+        let timeout = options.timeout;
         let name = options.schema().to_owned();
         let connection = connector.connect().await?;
         let client = &connection.client;
@@ -116,7 +117,8 @@ impl KongTables {
 /// Returns the release that the migrations belong to, or an error with the command to run if it is not supported.
 fn release_of(migrations: &[SubsystemMigrations]) -> Result<KongRelease, String> {
     if let Some(unfinished) = migrations.iter().find(|migrations| !migrations.pending.is_empty()) {
-        let (subsystem, pending) = (&unfinished.subsystem, unfinished.pending.join(", "));
+        let subsystem = &unfinished.subsystem;
+        let pending = unfinished.pending.join(", ");
         return Err(format!(
             "a migration of Kong is unfinished ({subsystem}: {pending}): run `kong migrations finish`"
         ));

@@ -64,7 +64,9 @@ impl PostgresStore {
         let connector = Arc::new(PostgresConnector::new(access)?);
         let pooling = Arc::new(Pooling::new());
         let pool = || SingleConnectionPool::new(connector.clone(), pooling.clone());
-        let (writer, reader, notifications) = (pool(), pool(), RevisionNotifications::new(connector.clone()));
+        let writer = pool();
+        let reader = pool();
+        let notifications = RevisionNotifications::new(connector.clone());
         Ok(Self { writer, reader, connector, pooling, notifications })
     }
 

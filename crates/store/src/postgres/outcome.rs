@@ -61,7 +61,8 @@ async fn ask(leased: LeasedConnection, id: Uuid) -> Result<Option<Revision>, Pos
         client.batch_execute("COMMIT"),
     );
     let ((), _, row, ()) = within(leased.timeout(), asking).await?;
-    let (epoch, number): (i64, Option<i64>) = (row.try_get(0)?, row.try_get(1)?);
+    let epoch: i64 = row.try_get(0)?;
+    let number: Option<i64> = row.try_get(1)?;
     leased.release();
     Ok(number.map(|number| Revision::new(epoch.unsigned_abs(), number.unsigned_abs())))
 }

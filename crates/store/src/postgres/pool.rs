@@ -138,7 +138,8 @@ impl SingleConnectionPool {
     /// Opens a connection in a task of its own. If the caller stops waiting, the connection serves the next one, so
     /// that a slow database is reached in the end.
     async fn open(&self, slot: Slot) -> Result<LeasedConnection, PostgresError> {
-        let (pool, (sender, opened)) = (self.clone(), tokio::sync::oneshot::channel());
+        let pool = self.clone();
+        let (sender, opened) = tokio::sync::oneshot::channel();
         tokio::spawn(async move {
             pool.connecting.locked().running_since = Some(Instant::now());
             let connected = pool.connect().await;
@@ -166,7 +167,8 @@ impl SingleConnectionPool {
     }
 
     fn lease(&self, connection: PostgresConnection, opened_at: Instant, slot: Slot) -> LeasedConnection {
-        let (connector, pooling) = (self.connector.clone(), self.pooling.clone());
+        let connector = self.connector.clone();
+        let pooling = self.pooling.clone();
         LeasedConnection { connection, connector, pooling, opened_at, slot }
     }
 

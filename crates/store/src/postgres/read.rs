@@ -63,7 +63,9 @@ pub struct RevisionRead {
 
 impl RevisionRead {
     fn unusable(obstacle: PostgresError) -> Self {
-        let (revision, changes, obstacle) = (Revision::default(), Vec::new(), Some(obstacle));
+        let revision = Revision::default();
+        let changes = Vec::new();
+        let obstacle = Some(obstacle);
         Self { revision, changes, is_complete: false, forked: false, fingerprint: None, obstacle }
     }
 
@@ -150,9 +152,11 @@ pub async fn read_revision(
     for row in &logged {
         changes.extend(change(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
     }
-    let (mut fingerprint, mut fingerprint_of_seen) = (None, None);
+    let mut fingerprint = None;
+    let mut fingerprint_of_seen = None;
     for row in &fingerprints {
-        let (number, value) = (unsigned(row, 0)?, row.try_get(1)?);
+        let number = unsigned(row, 0)?;
+        let value = row.try_get(1)?;
         fingerprint = fingerprint.or((number == revision.number).then_some(value));
         fingerprint_of_seen = fingerprint_of_seen.or((number == seen.number).then_some(value));
     }
@@ -170,7 +174,9 @@ async fn entities(leased: &LeasedConnection) -> Result<Vec<Arc<Entity>>, Postgre
     let mut rows = std::pin::pin!(rows);
     let mut entities = Vec::new();
     while let Some(row) = within(leased.timeout(), rows.try_next()).await? {
-        let (kind, id, text) = (row.try_get(0)?, row.try_get::<_, Uuid>(1)?, row.try_get(2)?);
+        let kind = row.try_get(0)?;
+        let id = row.try_get::<_, Uuid>(1)?;
+        let text = row.try_get(2)?;
         match entity(kind, text).filter(|entity| entity.id() == id) {
             Some(entity) => entities.push(entity),
             None => tracing::debug!(kind, %id, "cannot read a stored entity; it is left out"),

@@ -107,8 +107,9 @@ pub async fn check(client: &Client, schema: &str) -> Result<MigrationStatus, tok
          to_regclass($1 || '.{ADDITIONS}') IS NOT NULL"
     );
     let found = client.query_typed_one(&query, &[(&name, Type::TEXT)]).await?;
-    let (has_required, has_kong_tables, has_additions): (bool, bool, bool) =
-        (found.try_get(0)?, found.try_get(1)?, found.try_get(2)?);
+    let has_required: bool = found.try_get(0)?;
+    let has_kong_tables: bool = found.try_get(1)?;
+    let has_additions: bool = found.try_get(2)?;
     if !has_required {
         return Ok(MigrationStatus { kong_schema: has_kong_tables.then(|| schema.to_owned()), ..compare(&[]) });
     }

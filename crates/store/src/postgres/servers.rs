@@ -68,7 +68,8 @@ impl PostgresServers {
 
     /// Tries the addresses in turn, each with its own time limit. The error names each address with its reason.
     pub async fn connect(&self) -> Result<Session, PostgresError> {
-        let (mut endpoints, mut failures) = (Vec::new(), Vec::new());
+        let mut endpoints = Vec::new();
+        let mut failures = Vec::new();
         for resolved in join_all(self.hosts.iter().map(|host| self.resolve(host))).await {
             match resolved {
                 Ok(found) => endpoints.extend(found),
@@ -77,7 +78,8 @@ impl PostgresServers {
         }
         let primary = self.primary.locked().clone();
         endpoints.order_by_key(|endpoint| Some(endpoint) != primary.as_ref());
-        let (mut standby, limit) = (None, self.timeout * 2);
+        let mut standby = None;
+        let limit = self.timeout * 2;
         for endpoint in endpoints {
             let failure = match tokio::time::timeout(limit, self.open(&endpoint)).await {
                 Ok(Ok((session, true))) => {

@@ -114,7 +114,9 @@ pub async fn begin(
         // The caller has to index all entities before it can decide.
         within(leased.timeout(), client.batch_execute(LONG)).await?;
     }
-    let (leased, ids, updates) = (Some(leased), vec![Uuid::new_v4()], Some(updates));
+    let leased = Some(leased);
+    let ids = vec![Uuid::new_v4()];
+    let updates = Some(updates);
     Ok(BeginOutcome::Open(Box::new(PostgresTransaction { leased, pool, ids, revision, updates, edited_in_sql })))
 }
 
@@ -226,7 +228,8 @@ async fn read_edited_in_sql(client: &Client) -> Result<Vec<IndexEntries>, tokio_
     let query = "SELECT kind, id, doc::text FROM entities WHERE by_hand LIMIT $1";
     let mut entries = Vec::new();
     for row in &client.query_typed(query, &[(&EDITED_IN_SQL_MAX, Type::INT8)]).await? {
-        let (kind, id): (&str, Uuid) = (row.try_get(0)?, row.try_get(1)?);
+        let kind: &str = row.try_get(0)?;
+        let id: Uuid = row.try_get(1)?;
         // An entity of an unknown kind has no known keys.
         let unknown = || IndexEntries { kind: kind.to_owned(), id, keys: Vec::new(), references: Vec::new() };
         let entity = entity(kind, row.try_get(2)?);

@@ -28,7 +28,8 @@ const FIELDS_SHOWN: usize = 6;
 /// `/console/audit`
 pub(crate) async fn changes(visit: &Visit) -> Outcome {
     let answer = visit.get::<ClusterRows<AuditEntry>>("/audit?size=1000").await?;
-    let (stored, search) = (StoredEntities(visit), visit.argument("q").unwrap_or_default().to_lowercase());
+    let stored = StoredEntities(visit);
+    let search = visit.argument("q").unwrap_or_default().to_lowercase();
     let mut entries: Vec<_> = answer.data.iter().collect();
     if !search.is_empty() {
         entries.retain(|entry| {
@@ -62,7 +63,8 @@ pub(crate) async fn changes(visit: &Visit) -> Outcome {
 pub(crate) async fn conflicts(visit: &Visit) -> Outcome {
     let answer = visit.get::<ConflictReport>("/cluster/conflicts").await?;
     let stored = StoredEntities(visit);
-    let (keys, dangling) = (&answer.conflicts, &answer.dangling);
+    let keys = &answer.conflicts;
+    let dangling = &answer.dangling;
     let paging = Paging::of(visit, keys.len().max(dangling.len()));
     let content = html! {
         (tabs(visit, CONFLICTS))

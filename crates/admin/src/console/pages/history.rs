@@ -61,10 +61,12 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
 
 /// `/console/history/{id}`
 pub(crate) async fn show(visit: &Visit, id: &str) -> Outcome {
-    let (path, size) = (format!("/history/{}", parts::segment(id)), PAGE_SIZE.to_string());
+    let path = format!("/history/{}", parts::segment(id));
+    let size = PAGE_SIZE.to_string();
     let target = link(&path, &[("size", Some(&size)), ("offset", visit.argument("offset"))]);
     let page = visit.get::<EntryPage>(&target).await?;
-    let (entry, path) = (&page.entry, format!("/console{path}"));
+    let entry = &page.entry;
+    let path = format!("/console{path}");
     let content = html! {
         @if !entry.complete {
             (parts::notice(Tone::Warn, "This change was too large for the history, so it cannot be taken back."))
@@ -96,12 +98,14 @@ pub(crate) async fn show(visit: &Visit, id: &str) -> Outcome {
 
 /// POST of `/console/history/{id}/revert` and `/restore`. A form without the digest of a dry run gets the confirmation.
 pub(crate) async fn go_back(visit: &Visit, id: &str, way: &str) -> Outcome {
-    let (entry, verb) =
-        (format!("/history/{}", parts::segment(id)), if way == "revert" { "Revert" } else { "Restore" });
-    let (credentials, expect) = (visit.field("credentials"), visit.field("expect"));
+    let entry = format!("/history/{}", parts::segment(id));
+    let verb = if way == "revert" { "Revert" } else { "Restore" };
+    let credentials = visit.field("credentials");
+    let expect = visit.field("expect");
     let arguments = [("credentials", credentials), ("expect", expect), ("dry_run", expect.is_none().then_some("1"))];
     let answer = visit.call(Method::POST, &link(&format!("{entry}/{way}"), &arguments), None).await;
-    let (entry, outcome) = (format!("/console{entry}"), answer.typed.as_deref().and_then(|it| it.downcast_ref()));
+    let entry = format!("/console{entry}");
+    let outcome = answer.typed.as_deref().and_then(|it| it.downcast_ref());
     let content = match outcome {
         Some(HistoryReturn { count, .. }) if expect.is_some() => {
             let sentence = format!("Done: {} went back. You can take this change back, too.", entities(*count));
@@ -237,7 +241,8 @@ fn row(entry: &ShownEntry) -> Markup {
 
 /// Returns the differences of one entity. `before` and `after` are the headings of its two states.
 pub(super) fn change_card(visit: &Visit, change: &ShownChange, before: &str, after: &str) -> Markup {
-    let (entity, stored) = (&change.entity, StoredEntities(visit));
+    let entity = &change.entity;
+    let stored = StoredEntities(visit);
     let view =
         Kind::named(&entity.kind).and_then(KindView::of).filter(|view| stored.title(view.kind, entity.id).is_some());
     let rows = html! { @for it in &change.differences { (difference(it)) } };

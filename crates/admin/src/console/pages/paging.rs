@@ -38,7 +38,8 @@ impl Paging {
         let mut query = form_urlencoded::Serializer::new(String::new());
         let query = query.extend_pairs(kept).finish();
         let href = |number: usize| format!("{}&{query}", link(path, &[("page", Some(&number.to_string()))]));
-        let (last, count) = (self.total.div_ceil(Self::SIZE), |rows: usize| units::count(rows as u64));
+        let last = self.total.div_ceil(Self::SIZE);
+        let count = |rows: usize| units::count(rows as u64);
         html! {
             @if last > 1 {
                 nav.paging aria-label="Pages" {

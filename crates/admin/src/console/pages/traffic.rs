@@ -61,7 +61,8 @@ pub(crate) async fn show(visit: &Visit, key: &str) -> Outcome {
         .map(|path| format!("{}&route={}", selection.link(path), segment(key)));
     let (routes, timeline) =
         try_join(visit.shared::<TrafficReport>(&routes), visit.shared::<TimelineReport>(&timeline)).await?;
-    let (traffic, entity) = (routes.data.first(), visit.document(&format!("/routes/{}", segment(key))).await);
+    let traffic = routes.data.first();
+    let entity = visit.document(&format!("/routes/{}", segment(key))).await;
     // The traffic of a deleted route is still shown.
     let entity = if traffic.is_none() { Some(entity?) } else { entity.ok() };
     let content = html! {
@@ -247,7 +248,8 @@ fn statuses(timeline: &TimelineReport) -> Markup {
 /// Returns a table with a bar for each name, number of requests and class.
 fn distribution(label: &str, rows: &[(String, u64, &str)]) -> Markup {
     let counts = || rows.iter().map(|(_, count, _)| *count);
-    let (all, most) = (counts().sum(), counts().max().unwrap_or_default());
+    let all = counts().sum();
+    let most = counts().max().unwrap_or_default();
     let rows = html! {
         @for (name, count, class) in rows {
             tr {

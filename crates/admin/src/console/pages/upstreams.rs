@@ -39,7 +39,8 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
     let failures = visit.shared::<FailureList>("/cluster/failures?status=5xx");
     let (answer, failures) = join(visit.shared::<UpstreamReport>(&path), failures).await;
     let answer = answer?;
-    let (upstreams, total) = (&answer.data, answer.total);
+    let upstreams = &answer.data;
+    let total = answer.total;
     let content = html! {
         @if total > 0 || search.is_some() {
             form.row role="search" {
@@ -101,7 +102,8 @@ fn nothing_found(visit: &Visit, is_search: bool) -> Markup {
 fn last_errors(failures: &FailureList) -> Markup {
     let mut seen = BTreeSet::new();
     let errors = failures.data.iter().filter_map(|failure| {
-        let (request, cause) = (&failure.event.request, failure.event.cause.as_ref()?);
+        let request = &failure.event.request;
+        let cause = failure.event.cause.as_ref()?;
         let service = request.service.as_deref().filter(|_| cause.answered_by != Responder::Plugin)?;
         seen.insert(service).then_some((service, request, cause))
     });
@@ -117,7 +119,8 @@ fn last_errors(failures: &FailureList) -> Markup {
             }
         }
     };
-    let (title, columns) = ("Last errors of services", ["Service", "Time", "Status", "Target", "Reason"]);
+    let title = "Last errors of services";
+    let columns = ["Service", "Time", "Status", "Target", "Reason"];
     html! { @if !errors.is_empty() { section #errors .card.wrapping { h2 { (title) } (parts::table(title, &columns, rows)) } } }
 }
 
@@ -183,7 +186,8 @@ fn availability(targets: &[ShownTarget], nodes: usize) -> Markup {
 
 /// Returns the state of what protects the targets: the circuit breaker and the retry budget.
 fn protection(upstream: &ShownUpstream) -> Markup {
-    let (used, refused) = (upstream.retry_budget_used, upstream.refused_retries);
+    let used = upstream.retry_budget_used;
+    let refused = upstream.refused_retries;
     html! {
         dl.inline {
             div {

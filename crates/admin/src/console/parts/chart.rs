@@ -23,7 +23,8 @@ pub(crate) struct ChartLayer {
 
 /// Returns the rates of a timeline as stacked columns. The time before the nodes started is left out.
 pub(crate) fn timeline(label: &str, timeline: &TimelineReport, layers: &[ChartLayer]) -> Markup {
-    let (steps, step_s) = (&timeline.steps, timeline.step_s.max(1));
+    let steps = &timeline.steps;
+    let step_s = timeline.step_s.max(1);
     let shown = (timeline.recorded_s.max(PERIOD_MIN_S).div_ceil(step_s) as usize).min(steps.len());
     let joined = shown.div_ceil(COLUMNS_MAX).max(1);
     let column_s = step_s * joined as u64;
@@ -52,7 +53,8 @@ pub(crate) fn timeline(label: &str, timeline: &TimelineReport, layers: &[ChartLa
 /// Returns one column for each amount, with its name. `unit` is the word after an amount.
 pub(crate) fn amounts(label: &str, unit: &str, amounts: &[(String, u64)]) -> Markup {
     let top = round_up(amounts.iter().map(|(_, amount)| *amount).fold(2, u64::max) as f64);
-    let (last, total) = (amounts.len().saturating_sub(1), amounts.iter().map(|(_, amount)| amount).sum());
+    let last = amounts.len().saturating_sub(1);
+    let total = amounts.iter().map(|(_, amount)| amount).sum();
     html! {
         figure.chart {
             div.scale aria-hidden="true" { @for amount in [top, top / 2.0, 0.0] { span { (units::count(amount as u64)) } } }

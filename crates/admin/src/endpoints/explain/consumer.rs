@@ -22,7 +22,8 @@ pub(super) fn find<'a>(
     request: &ExplainedRequest,
     looks_up_keys: bool,
 ) -> Result<(Option<&'a Principal>, Option<String>), InvalidArgument> {
-    let (directory, chain) = (&*snapshot.directory, plan.map_or(&snapshot.unmatched, |plan| &plan.chain));
+    let directory = &*snapshot.directory;
+    let chain = plan.map_or(&snapshot.unmatched, |plan| &plan.chain);
     if let Some(name) = &request.consumer {
         let unknown = || InvalidArgument::new("consumer", &format!("there is no consumer '{name}'"));
         return Ok((Some(directory.consumer(name).ok_or_else(unknown)?), None));

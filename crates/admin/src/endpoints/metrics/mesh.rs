@@ -82,7 +82,8 @@ fn peers(page: &mut MetricsPage, view: &ClusterView) {
 
 /// `peer_region` repeats `region`, which Fly.io overwrites with the region of the reporting node.
 fn peer_labels(member: &Member) -> String {
-    let (peer, region) = (escaped(&member.node_id), escaped(&member.region));
+    let peer = escaped(&member.node_id);
+    let region = escaped(&member.region);
     format!("peer=\"{peer}\",region=\"{region}\",peer_region=\"{region}\"")
 }
 

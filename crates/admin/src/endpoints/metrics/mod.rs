@@ -59,7 +59,8 @@ pub(crate) fn reply(node_info: &NodeInfo, handles: &AdminHandles, headers: &Head
 
 /// Adds all metrics but those of exchanges.
 fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHandles) {
-    let (node, uuid) = (escaped(&node_info.node_id), node_info.node_uuid());
+    let node = escaped(&node_info.node_id);
+    let uuid = node_info.node_uuid();
     let traffic = &handles.traffic;
     page.gauge("tidegate_info", "The version of this node.");
     page.sample(&format!("version=\"{VERSION}\",node_id=\"{node}\""), 1);

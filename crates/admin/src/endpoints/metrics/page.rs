@@ -93,7 +93,8 @@ impl MetricsPage {
     pub(super) fn exchange_sample(&mut self, name: &str, sample: &MetricSample) {
         let _ = write!(self.text, "{name}{}{{{}}} {}", sample.suffix, sample.labels, sample.value);
         if let Some(exemplar) = sample.exemplar.filter(|_| self.format == MetricsFormat::OpenMetrics) {
-            let (trace_id, seconds) = (exemplar.trace_id.hex(), exemplar.time_ms as f64 / 1e3);
+            let trace_id = exemplar.trace_id.hex();
+            let seconds = exemplar.time_ms as f64 / 1e3;
             let trace_id = str::from_utf8(&trace_id).unwrap_or_default();
             let _ = write!(self.text, " # {{trace_id=\"{trace_id}\"}} {} {seconds:.3}", exemplar.value);
         }

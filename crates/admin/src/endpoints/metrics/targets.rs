@@ -40,7 +40,9 @@ fn state(group: &UpstreamGroup, address: &PoolAddress) -> &'static str {
 }
 
 fn series(page: &mut MetricsPage, group: &UpstreamGroup, target: &PoolTarget, address: &str, current: &str) {
-    let (upstream, host, port) = (escaped(&group.name), escaped(&target.host), target.port);
+    let upstream = escaped(&group.name);
+    let host = escaped(&target.host);
+    let port = target.port;
     let host = if host.contains(':') { format!("[{host}]") } else { host };
     for state in STATES {
         let target = format!("upstream=\"{upstream}\",target=\"{host}:{port}\",address=\"{address}\"");

@@ -34,7 +34,8 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
         Ok(selection) => selection,
         Err(refusal) => return Ok(*refusal),
     };
-    let (end, own) = (unix_s().unsigned_abs(), answer(&handles.queries.traffic, selection));
+    let end = unix_s().unsigned_abs();
+    let own = answer(&handles.queries.traffic, selection);
     let mut sum = Timeline::default();
     sum.steps.resize(own.steps.len(), TimelineStep::default());
     let (mut reports, missing) = node_answers::collect(handles, TIMELINE, selection, own).await;

@@ -40,8 +40,11 @@ pub(crate) fn answer(live: &LiveSnapshot) -> Vec<UpstreamFinding> {
 pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
     let size = query.size()?;
     let (reports, missing) = node_answers::collect(handles, UPSTREAM_STATES, (), answer(&handles.live)).await;
-    let (nodes, findings, snapshot) = (reports.len(), Findings::new(reports), handles.live.load());
-    let (key, search) = (query.first("upstream"), query.first("search").unwrap_or_default().to_lowercase());
+    let nodes = reports.len();
+    let findings = Findings::new(reports);
+    let snapshot = handles.live.load();
+    let key = query.first("upstream");
+    let search = query.first("search").unwrap_or_default().to_lowercase();
     let mut groups: Vec<_> = snapshot.iter().flat_map(|snapshot| snapshot.upstreams.iter()).collect();
     groups.retain(|group| key.is_none_or(|key| *key == *group.name || key.parse() == Ok(group.id)));
     if key.is_some() && groups.is_empty() {

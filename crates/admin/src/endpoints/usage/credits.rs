@@ -226,7 +226,8 @@ async fn apply(
     records: Vec<Arc<CreditRecord>>,
 ) -> Result<Stored, ConsumptionError> {
     let counters = handles.cluster.counters().ok_or_else(ConsumptionError::without_configuration)?;
-    let (credits, now_s) = (counters.credits(), counters.cluster_ms(unix_ms()) / 1000);
+    let credits = counters.credits();
+    let now_s = counters.cluster_ms(unix_ms()) / 1000;
     let stored = store_by(&handles.ledger, Some(author), &records, unix_s()).await;
     let (mut earlier, revision) = stored.map_err(reply::write_failed)?;
     if revision.is_none() {

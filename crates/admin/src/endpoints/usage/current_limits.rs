@@ -115,7 +115,9 @@ impl LimitSearch<'_> {
     /// Records where the routes in `scope` count the requests of a client.
     fn ask(&mut self, consumer: Option<Uuid>, credential: Option<Uuid>, [route, service]: LimitScope) {
         self.probe.selection.consumer = consumer;
-        let (request, mut finished, mut found) = (RequestHead::default(), HashSet::new(), Vec::new());
+        let request = RequestHead::default();
+        let mut finished = HashSet::new();
+        let mut found = Vec::new();
         let in_scope = |plan: &RoutePlan| {
             route.is_none_or(|id| id == plan.route_id)
                 && (service.is_none() || service == plan.service.as_ref().map(|it| it.id))
@@ -155,7 +157,8 @@ impl LimitSearch<'_> {
             }
         }
         // A request without the header or the path of a limit counts by its address.
-        let (is_listed, period) = (!found.meter.limit_by.contains(&"ip"), period.unshifted());
+        let is_listed = !found.meter.limit_by.contains(&"ip");
+        let period = period.unshifted();
         add(self.by_number.entry((period, found.meter.limit, is_listed)).or_default());
         if !is_listed {
             let scope = self.scope(found.plugin_id);
@@ -169,7 +172,8 @@ impl LimitSearch<'_> {
         // The name may end with a unit, and that of several attributes is `KIND=VALUE, KIND=VALUE`.
         let bare = name.identifier.rsplit_once(" (").map_or(&*name.identifier, |(bare, _)| bare);
         let parts = bare.split(", ").map(|part| part.split_once('=').map_or(part, |(_, value)| value));
-        let (directory, ledger) = (&self.probe.snapshot.directory, &self.handles.ledger);
+        let directory = &self.probe.snapshot.directory;
+        let ledger = &self.handles.ledger;
         let values = || [&*name.identifier, bare].into_iter().chain(parts.clone());
         let consumer = values().find_map(|it| Some(directory.consumer(it).or(directory.consumer_by_custom_id(it))?.id));
         let credential = values()
@@ -208,7 +212,8 @@ impl LimitSearch<'_> {
         let name = row.name.as_ref().filter(|name| name.limit_by != "consumer" && name.limit_by != "lua");
         let Some((name, period)) = name.zip(period(&row.period).ok()) else { return Vec::new() };
         let fits = |found: &&FoundMeter| {
-            let (unit, is_by_header) = (found.meter.unit.as_ref(), self.facts(found.plugin_id).is_by_header);
+            let unit = found.meter.unit.as_ref();
+            let is_by_header = self.facts(found.plugin_id).is_by_header;
             unit.is_none_or(|unit| name.identifier.ends_with(&format!("({unit})")))
                 && (name.limit_by != "header" || is_by_header || unit.is_some())
         };
@@ -218,7 +223,8 @@ impl LimitSearch<'_> {
     /// `was_asked`: whether the key would have been found if it belonged to a client that can be listed.
     fn limit(&self, row: &CounterRow, was_asked: bool) -> Option<CurrentLimit> {
         let of_last_request = [row.limit, (row.limit + self.strict_count(row)).saturating_sub(row.credit)];
-        let (mut candidates, is_found) = (Vec::from_iter(self.found(row)), !self.found(row).is_empty());
+        let mut candidates = Vec::from_iter(self.found(row));
+        let is_found = !self.found(row).is_empty();
         if !is_found {
             candidates = self.of_scope(row);
             if candidates.iter().any(|found| of_last_request.contains(&found.meter.limit)) {
@@ -238,13 +244,15 @@ impl LimitSearch<'_> {
         let ranked = candidates.into_iter().map(|found| (self.facts(found.plugin_id).is_shadow, found));
         let (is_shadow, FoundMeter { plugin_id, meter, .. }) =
             ranked.min_by_key(|(it, found)| (*it, found.meter.limit))?;
-        let (limit, policy) = (meter.limit, Some(meter.consistency));
+        let limit = meter.limit;
+        let policy = Some(meter.consistency);
         let mut current = CurrentLimit { limit, policy, is_shadow, ..CurrentLimit::reported(row) };
         if is_found {
             let limit_by = if let [only] = meter.limit_by[..] { only } else { "compound" };
             let limit_by = row.name.as_ref().map_or(limit_by, |name| &name.limit_by).to_owned();
             let unit = meter.unit.as_ref().map(|unit| format!(" ({unit})")).unwrap_or_default();
-            let ([route, service], identifier) = (self.scope(*plugin_id), format!("{}{unit}", meter.identifier));
+            let [route, service] = self.scope(*plugin_id);
+            let identifier = format!("{}{unit}", meter.identifier);
             current.name = Some(RowName { limit_by, identifier, route, service });
             current.key = Counters::key(meter.subject, meter.period?);
         }
@@ -261,7 +269,8 @@ impl LimitSearch<'_> {
 
     /// Whether a counter may be one of Lua code, or a budget for a model that no policy lists. No plugin declares these.
     fn may_be_undeclared(&self, row: &CounterRow) -> bool {
-        let (snapshot, runs) = (&self.probe.snapshot, |name: &str| self.probe.snapshot.plugin_names.contains(name));
+        let snapshot = &self.probe.snapshot;
+        let runs = |name: &str| self.probe.snapshot.plugin_names.contains(name);
         match &row.name {
             Some(name) => {
                 name.limit_by == "lua" || (name.identifier.ends_with(')') && runs("ai-rate-limiting-advanced"))

@@ -65,7 +65,9 @@ impl MeterSearch {
         request.headers = self.selection.headers.clone();
         let credentials = if credentials.is_empty() { vec![None] } else { credentials.iter().map(Some).collect() };
         // `finished`: the instances whose counters are the same for all routes.
-        let (mut found, mut seen, mut finished) = (Vec::new(), HashSet::new(), HashSet::new());
+        let mut found = Vec::new();
+        let mut seen = HashSet::new();
+        let mut finished = HashSet::new();
         for plan in self.snapshot.plans() {
             if route.is_some_and(|id| id != plan.route_id) || (service.is_some() && *service != service_of(plan)) {
                 continue;
@@ -105,7 +107,8 @@ impl MeterSearch {
         request: &RequestHead,
         credential: Option<Uuid>,
     ) -> Vec<Meter> {
-        let (selection, directory) = (&self.selection, &*self.snapshot.directory);
+        let selection = &self.selection;
+        let directory = &*self.snapshot.directory;
         instance.plugin.meters(&Exchange {
             request,
             path: selection.path.as_deref().unwrap_or_default(),

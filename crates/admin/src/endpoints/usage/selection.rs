@@ -92,7 +92,8 @@ impl ConsumptionArguments {
                 }
             }
         }
-        let (arguments, known) = (Self(pairs), [&IDENTIFIERS[..], &FILTERS, extra].concat());
+        let arguments = Self(pairs);
+        let known = [&IDENTIFIERS[..], &FILTERS, extra].concat();
         if let Some((name, _)) = arguments.0.iter().find(|(name, _)| !known.contains(&name.as_str())) {
             return Err(ConsumptionError::Invalid(format!("unknown argument '{name}': use {}", known.join(", "))));
         }

@@ -45,7 +45,9 @@ pub(super) fn add_once_stored(
     rights: CreditRights,
     record: Arc<CreditRecord>,
 ) -> impl Future<Output = ()> + use<> {
-    let (cluster, counters, id) = (handles.cluster.clone(), counters.clone(), record.credit.id);
+    let cluster = handles.cluster.clone();
+    let counters = counters.clone();
+    let id = record.credit.id;
     // Only a database orders the writes of two nodes with the same `Idempotency-Key`.
     let asks_peers = handles.ledger.store().name() != "postgres";
     let task = tokio::spawn(async move {

@@ -58,7 +58,8 @@ impl CookieAttributes {
         // Browsers accept `SameSite=None` only over HTTPS.
         let same_site =
             if self.is_cross_site && secure && self.same_site == "Default" { "None" } else { &self.same_site };
-        let (domain, path) = (self.domain.as_deref(), self.path.as_deref());
+        let domain = self.domain.as_deref();
+        let path = self.path.as_deref();
         CookieTemplate::new(name, CookieOptions { domain, path, same_site, secure, http_only: self.http_only })
     }
 }

@@ -125,7 +125,8 @@ impl BrowserLogin {
     /// Sends the browser to the provider's login at `address`.
     pub(crate) fn begin(&self, exchange: &mut Exchange<'_>, address: &str, client: usize, client_id: &str) -> Step {
         let key = self.browser_key(exchange).map_or_else(random_secret, str::to_owned);
-        let (request, seed) = (RequestParameters::of(exchange), random_secret());
+        let request = RequestParameters::of(exchange);
+        let seed = random_secret();
         let expired = self.returned_state(&request).and_then(|(_, text)| self.open(&text));
         let state = LoginState {
             proof: derived("proof", &seed, &key),

@@ -90,7 +90,8 @@ impl LoginAction {
     fn restore_request(&self, exchange: &mut Exchange<'_>, returned: &ReturnedBrowser) {
         if returned.part == RequestPart::Body {
             let edits = &mut *exchange.request_edits;
-            (edits.method, edits.body) = (Some(Method::GET), Some(Bytes::new()));
+            edits.method = Some(Method::GET);
+            edits.body = Some(Bytes::new());
             edits.headers.remove(&CONTENT_TYPE);
         }
         if self.preserves_query {

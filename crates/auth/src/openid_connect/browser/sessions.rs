@@ -116,7 +116,8 @@ pub(crate) enum TokenNeed {
 
 impl SessionCookies {
     pub(crate) fn new(config: &EngineConfig, tools: &Tools) -> Result<Self, String> {
-        let (attributes, is_persistent) = (CookieAttributes::new(config, "session"), config.flag("session_remember"));
+        let attributes = CookieAttributes::new(config, "session");
+        let is_persistent = config.flag("session_remember");
         let prefix = if is_persistent { "session_remember" } else { "session" };
         let further_names = (2..=PARTS_MAX).map(|number| format!("{}{number}", attributes.name));
         let timeouts = Timeouts {
@@ -148,7 +149,8 @@ impl SessionCookies {
         user: Uuid,
         tokens: TokenSet,
     ) -> BrowserSession {
-        let (client_id, binding) = (client_id.to_owned(), self.binding(exchange));
+        let client_id = client_id.to_owned();
+        let binding = self.binding(exchange);
         let ticket = SessionTicket::new(user, RecordKey::new_secret(method, &tokens), exchange.now_s);
         BrowserSession {
             ticket,
@@ -163,7 +165,8 @@ impl SessionCookies {
     /// Returns the session of a request with the newest tokens that this node has, unless a logout has ended it. Its
     /// timeouts may have passed.
     pub(crate) fn open(&self, exchange: &Exchange<'_>) -> Option<BrowserSession> {
-        let (mut session, now_s) = (self.decode(exchange)?, exchange.now_s);
+        let mut session = self.decode(exchange)?;
+        let now_s = exchange.now_s;
         let is_marked = || exchange.directory.tickets.find::<()>(Kind::SESSIONS, &end_mark(&session), now_s).is_some();
         let standing = self.records.replica.standing(&session.key.login, now_s);
         if session.content.binding != self.binding(exchange) || standing == SessionStanding::Ended || is_marked() {
@@ -223,7 +226,8 @@ impl SessionCookies {
     /// Restarts the idling and the rolling timeout. The id stays, so that a logout ends all copies of the cookies.
     fn renew(&self, session: &mut BrowserSession, now_s: u64) {
         session.ticket = SessionTicket { renewed_s: now_s, used_s: now_s, ..session.ticket };
-        (session.content.node, session.is_changed) = (self.node, true);
+        session.content.node = self.node;
+        session.is_changed = true;
     }
 
     pub(crate) fn facts<'s>(
@@ -311,7 +315,8 @@ impl SessionCookies {
             self.records.keep(&session.key, tokens, now_s + left_s.fold(COOKIE_AGE_MAX_S, f64::min) as u64, now_s)?;
         }
         let tokens = TokenSet { received_s: tokens.received_s, ..TokenSet::default() };
-        let (client_id, binding) = (client_id.clone(), binding.clone());
+        let client_id = client_id.clone();
+        let binding = binding.clone();
         let content = SessionContent { method: *method, client_id, tokens, node: *node, binding };
         let text = self.encode(KEPT_PURPOSE, &session.ticket, &content);
         text.ok_or_else(|| AuthFailure::Provider("there is no source of randomness".to_owned()))
@@ -353,13 +358,15 @@ impl SessionCookies {
     fn decode(&self, exchange: &Exchange<'_>) -> Option<BrowserSession> {
         let part = |name: &String| cookie_value(exchange.request.header_map(), name);
         let [count @ b'0'..=b'9', b'.', first @ ..] = part(self.names.first()?)? else { return None };
-        let (mut text, is_kept) = (first.to_vec(), *count == b'0');
+        let mut text = first.to_vec();
+        let is_kept = *count == b'0';
         for name in self.names.get(1..usize::from(count - b'0').max(1))? {
             text.extend_from_slice(part(name)?);
         }
         let bytes = self.sealer.open(if is_kept { KEPT_PURPOSE } else { PURPOSE }, &text)?;
         let (ticket, compressed) = bytes.split_at_checked(ENCODED_LEN)?;
-        let (ticket, content) = (SessionTicket::decode(ticket)?, unpack::<SessionContent>(compressed)?);
+        let ticket = SessionTicket::decode(ticket)?;
+        let content = unpack::<SessionContent>(compressed)?;
         Some(BrowserSession {
             ticket,
             key: RecordKey::of(&ticket, content.method),

@@ -16,7 +16,8 @@ pub(crate) fn to_regex(pattern: &str) -> Result<String, String> {
 }
 
 fn translate(pattern: &str) -> Option<String> {
-    let (mut regex, mut rest) = (String::from("(?s-u)"), pattern.bytes().peekable());
+    let mut regex = String::from("(?s-u)");
+    let mut rest = pattern.bytes().peekable();
     regex.extend(rest.next_if_eq(&b'^').map(char::from));
     while let Some(byte) = rest.next() {
         let item = match byte {

@@ -122,7 +122,8 @@ impl CommunityConfig<'_> {
     }
 
     fn tokens(&self) -> Value {
-        let (checks_audience, uses_keys) = (self.is_on("bearer_jwt_auth_enable"), self.is_on("use_jwks"));
+        let checks_audience = self.is_on("bearer_jwt_auth_enable");
+        let uses_keys = self.is_on("use_jwks");
         let has_logins = !self.is_on("bearer_only");
         let methods = [
             ("bearer", checks_audience || uses_keys),
@@ -183,7 +184,9 @@ impl CommunityConfig<'_> {
             names.extend((is_left_out && !name.eq_ignore_ascii_case("authorization")).then(|| name.into()));
             (!is_left_out).then_some(name)
         };
-        let (user, id_token, access_token) = (header("userinfo"), header("id_token"), header("access_token"));
+        let user = header("userinfo");
+        let id_token = header("id_token");
+        let access_token = header("access_token");
         let scheme = if self.is_on("access_token_as_bearer") { ":bearer" } else { "" };
         json!({
             "upstream_user_claims_header": user,

@@ -35,7 +35,8 @@ pub(crate) struct ProviderClients {
 
 impl ProviderClients {
     pub(crate) fn new(config: &EngineConfig) -> Result<Self, String> {
-        let (secrets, methods) = (config.texts("client_secret"), config.list("client_auth")?);
+        let secrets = config.texts("client_secret");
+        let methods = config.list("client_auth")?;
         let client = |(position, id): (usize, String)| ProviderClient {
             id,
             secret: of_client(&secrets, position).cloned(),

@@ -173,7 +173,8 @@ impl IdentityProvider {
         if schedule.is_fetching || self.sources.is_empty() {
             return schedule.is_fetching;
         }
-        let (state, now) = (self.current(), Instant::now());
+        let state = self.current();
+        let now = Instant::now();
         let start = match &state.problem {
             Some(problem) if problem.is_unreached || state.keys.is_empty() => {
                 now.max(state.attempted_at + OUTAGE_PAUSE)

@@ -208,10 +208,13 @@ impl ProviderEndpoints {
 
     pub(crate) async fn tokens(&self, grant: &TokenGrant, context: &CallContext) -> AuthResult<Reusable<TokenSet>> {
         let configured = self.clients.all.get(context.client);
-        let (mut retention, mut caller, mut scope) = (self.token.retention.clone(), None, String::new());
+        let mut retention = self.token.retention.clone();
+        let mut caller = None;
+        let mut scope = String::new();
         let (grant_type, mut arguments): (&str, Vec<(&str, &str)>) = match grant {
             TokenGrant::Code { code, redirect_uri, verifier } => {
-                (retention.accepted_s, retention.refused_s) = (0.0, 0.0);
+                retention.accepted_s = 0.0;
+                retention.refused_s = 0.0;
                 (
                     "authorization_code",
                     vec![("code", code), ("redirect_uri", redirect_uri), ("code_verifier", verifier)],
@@ -219,7 +222,8 @@ impl ProviderEndpoints {
             }
             TokenGrant::Refresh(token) => {
                 if context.is_for_session {
-                    (retention.accepted_s, retention.refused_s) = (REFRESH_S, REFUSED_S);
+                    retention.accepted_s = REFRESH_S;
+                    retention.refused_s = REFUSED_S;
                 }
                 ("refresh_token", vec![("refresh_token", token)])
             }
@@ -288,7 +292,8 @@ impl ProviderEndpoints {
 
     /// Revokes a token. `hint` is `access_token` or `refresh_token`.
     pub(crate) async fn revoke(&self, token: &str, hint: &str, context: &CallContext) -> AuthResult<()> {
-        let (endpoint, additions) = (&self.revocation, CallAdditions::default());
+        let endpoint = &self.revocation;
+        let additions = CallAdditions::default();
         let mut arguments = vec![(self.revocation_parameter.as_str(), token), ("token_type_hint", hint)];
         let client = self.clients.all.get(context.client);
         let authorization = client.and_then(|client| client.authenticate(endpoint.auth_method, &mut arguments));

@@ -61,7 +61,8 @@ struct IssuerUrl {
 
 impl TrustedIssuers {
     pub(crate) fn new(config: &EngineConfig) -> Self {
-        let (issuer, allowed) = (config.text("issuer").unwrap_or_default(), config.texts("issuers_allowed"));
+        let issuer = config.text("issuer").unwrap_or_default();
+        let allowed = config.texts("issuers_allowed");
         // RFC 8414 §3.1 puts the issuer's path after the name of the document.
         let document = issuer.split('?').next().and_then(|url| url.split_once("/.well-known/"));
         let path = document.and_then(|(_, name)| name.get(name.find('/')?..)).unwrap_or_default();
@@ -200,7 +201,8 @@ impl TrustedIssuers {
             return vec![0];
         }
         let name = |issuer| spelling(if self.is_own(issuer, discovered) { &self.configured } else { issuer });
-        let (own, issuer) = (spelling(&self.configured), name(issuer));
+        let own = spelling(&self.configured);
+        let issuer = name(issuer);
         let mut further = Vec::new();
         for listed in self.allowed.iter().map(|listed| name(listed)) {
             if listed != own && !further.contains(&listed) {
@@ -271,7 +273,8 @@ impl TrustedIssuers {
 impl IssuerUrl {
     fn parse(text: &str) -> Option<Self> {
         let HttpUrl { remote, path, .. } = HttpUrl::parse(text, true).ok()?;
-        let (scheme, host) = (if remote.is_encrypted() { "https" } else { "http" }, remote.host.to_ascii_lowercase());
+        let scheme = if remote.is_encrypted() { "https" } else { "http" };
+        let host = remote.host.to_ascii_lowercase();
         let is_in =
             |domain: &&str| host.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
         let segments = path.split('/').filter(|segment| !segment.is_empty());

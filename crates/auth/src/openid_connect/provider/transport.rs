@@ -48,7 +48,8 @@ impl ProviderTransport {
         let mut call = HttpCall::get(remote, url.target());
         call.headers.insert(ACCEPT, HeaderValue::from_static("application/json"));
         call.headers.extend(url.authorization.map(|value| (AUTHORIZATION, value)));
-        let (timeout, keepalive) = (self.timeout, self.keepalive);
+        let timeout = self.timeout;
+        let keepalive = self.keepalive;
         Ok(HttpCall { connect_timeout: timeout, timeout, keepalive, body_max: BODY_MAX, ..call })
     }
 

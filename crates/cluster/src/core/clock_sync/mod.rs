@@ -200,7 +200,8 @@ impl ClockSync {
 
     /// Moves the correction towards the median.
     fn follow_median(&mut self, now_ms: u64) {
-        let (current_ms, target_ms) = (self.offset_ms(now_ms), self.median_ms(now_ms));
+        let current_ms = self.offset_ms(now_ms);
+        let target_ms = self.median_ms(now_ms);
         let change_ms = (target_ms - current_ms).abs();
         if change_ms > OFFSET_MAX_MS {
             self.steady_since_ms = Some(now_ms);
@@ -211,7 +212,8 @@ impl ClockSync {
         // The correction moves in whole ms. Restarting the slew before its first step would round all progress away.
         let has_just_begun = from_ms == self.from_ms && from_ms != self.target_ms;
         if !has_just_begun || self.since_ms.is_none_or(|since_ms| since_ms > now_ms) {
-            (self.from_ms, self.since_ms) = (from_ms, Some(now_ms));
+            self.from_ms = from_ms;
+            self.since_ms = Some(now_ms);
         }
         self.target_ms = target_ms;
     }
@@ -223,7 +225,8 @@ impl ClockSync {
         // The offset of this node's own clock, 0, belongs at the position `own`.
         let own = self.offsets_ms.partition_point(|offset_ms| *offset_ms < 0);
         let nth = |at: usize| if at == own { 0 } else { self.offsets_ms[at - usize::from(at > own)] };
-        let (low, high) = (nth(self.offsets_ms.len() / 2), nth(self.offsets_ms.len().div_ceil(2)));
+        let low = nth(self.offsets_ms.len() / 2);
+        let high = nth(self.offsets_ms.len().div_ceil(2));
         if high - low <= 2 * OFFSET_MAX_MS {
             return low.midpoint(high);
         }

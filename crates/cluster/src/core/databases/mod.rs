@@ -177,7 +177,8 @@ impl DatabaseComparison {
         let Some(peer) = self.peers.get_mut(node_id).filter(|peer| peer.sequence < heartbeat.sequence) else {
             return actions;
         };
-        let (claim, is_first) = (DatabaseClaim::decode(&heartbeat.extensions), peer.sequence == 0);
+        let claim = DatabaseClaim::decode(&heartbeat.extensions);
+        let is_first = peer.sequence == 0;
         let has_read_database = claim.instance().is_some() && !claim.is_unreachable;
         if !has_read_database && (is_first || claim.instance() != peer.claim.instance()) {
             peer.trust = RevisionTrust::Unchecked;
@@ -187,7 +188,9 @@ impl DatabaseComparison {
             actions.push(DatabaseAction::Open(node_id.to_owned()));
         }
         let has_changed = claim != peer.claim;
-        (peer.claim, peer.sequence, peer.revision) = (claim, heartbeat.sequence, heartbeat.revision);
+        peer.claim = claim;
+        peer.sequence = heartbeat.sequence;
+        peer.revision = heartbeat.revision;
         self.local.compare(node_id, peer, revision, &mut actions);
         if is_first && peer.relation == DatabaseRelation::Same {
             // The heartbeat that opens each connection suffices.
@@ -295,7 +298,8 @@ impl DatabaseComparison {
 
     /// Returns the instances of a peer that this node has to follow, and then its own.
     fn instances_to_follow(&self) -> Option<Vec<u64>> {
-        let (local, instance) = (&self.local, self.local.instance());
+        let local = &self.local;
+        let instance = self.local.instance();
         let reads = |peer: &&PeerDatabase| peer.claim.instance().is_some() && !peer.claim.is_unreachable;
         let is_in_use = self.peers.values().filter(reads).any(|peer| peer.claim.instance() == instance);
         if local.own.status != ReadStatus::Unreachable || is_in_use {
@@ -361,8 +365,10 @@ impl LocalDatabase {
         if has_reached || cannot_check {
             peer.trust = RevisionTrust::Trusted;
         }
-        let (relation, claim) = (self.relation_to(peer), self.claim_for(peer));
-        let (was_open, is_open) = (peer.relation == DatabaseRelation::Same, relation == DatabaseRelation::Same);
+        let relation = self.relation_to(peer);
+        let claim = self.claim_for(peer);
+        let was_open = peer.relation == DatabaseRelation::Same;
+        let is_open = relation == DatabaseRelation::Same;
         if is_open != was_open {
             let action = if is_open { DatabaseAction::Open } else { DatabaseAction::Close };
             actions.push(action(node_id.to_owned()));
@@ -370,7 +376,8 @@ impl LocalDatabase {
         if claim != peer.sent || is_open && !was_open {
             actions.push(DatabaseAction::Notify(node_id.to_owned()));
         }
-        (peer.relation, peer.sent) = (relation, claim);
+        peer.relation = relation;
+        peer.sent = claim;
     }
 
     fn relation_to(&self, peer: &PeerDatabase) -> DatabaseRelation {

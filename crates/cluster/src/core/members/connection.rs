@@ -79,7 +79,8 @@ impl PeerConnection {
     }
 
     pub fn heartbeat_received(&mut self, heartbeat: &Heartbeat, now_ms: u64) {
-        (self.received_sequence, self.last_received) = (heartbeat.sequence, (heartbeat.time_ms, now_ms));
+        self.received_sequence = heartbeat.sequence;
+        self.last_received = (heartbeat.time_ms, now_ms);
 
         let is_starting = extension(&heartbeat.extensions, STARTING).is_some();
         if std::mem::replace(&mut self.is_starting, is_starting) != is_starting {

@@ -88,7 +88,9 @@ impl KnownPeer {
     /// Records a frame from the peer, unless it comes from an earlier incarnation or follows the peer's `Leave`.
     pub fn frame_received(&mut self, now_ms: u64) {
         if self.is_connected() && !self.has_sent_leave {
-            (self.last_frame_ms, self.left_ms, self.refute_by_ms) = (Some(now_ms), None, None);
+            self.last_frame_ms = Some(now_ms);
+            self.left_ms = None;
+            self.refute_by_ms = None;
         }
     }
 
@@ -108,7 +110,8 @@ impl KnownPeer {
                 let at_ms = Some(now_ms.saturating_sub(u64::from(age_ms)));
                 // Members receive a change of the peer at different times, so a later report may be outdated.
                 if at_ms > self.reported_ms || report.revision > self.revision {
-                    (self.revision, self.digest) = (report.revision, report.digest);
+                    self.revision = report.revision;
+                    self.digest = report.digest;
                 }
                 self.reported_ms = self.reported_ms.max(at_ms);
             }

@@ -356,7 +356,8 @@ impl Members {
     fn left(&mut self, node_id: String, now_ms: u64) {
         let is_new = |peer: &&mut KnownPeer| !peer.has_sent_leave && !peer.has_stale_connection();
         let Some(peer) = self.peers.peer_mut(&node_id).filter(is_new) else { return };
-        (peer.left_ms, peer.has_sent_leave) = (Some(now_ms), true);
+        peer.left_ms = Some(now_ms);
+        peer.has_sent_leave = true;
         self.report_about(&node_id);
         if !self.departed.contains(&node_id) {
             self.departed.push(node_id);
@@ -376,7 +377,9 @@ impl Members {
         connection.heartbeat_received(heartbeat, now_ms);
         connection.unheard = unheard(&heartbeat.extensions);
         peer.rtt_ms = peer.rtt_ms.or_else(|| connection.round_trip(heartbeat, now_ms));
-        (peer.revision, peer.digest, peer.draining) = (heartbeat.revision, heartbeat.digest, heartbeat.draining);
+        peer.revision = heartbeat.revision;
+        peer.digest = heartbeat.digest;
+        peer.draining = heartbeat.draining;
         let is_implicit_request = *node_id < *self.me.node_id && connection.is_quiet_for(IMPLICIT_REQUEST_MS, now_ms);
         if is_implicit_request || extension(&heartbeat.extensions, ANSWER_REQUEST).is_some() {
             self.schedule.push(peer, HeartbeatKind::Notification);
@@ -421,7 +424,8 @@ impl Members {
         if vector == self.vector {
             return;
         }
-        (self.digest, self.vector) = (vector.digest(), vector);
+        self.digest = vector.digest();
+        self.vector = vector;
         if self.departed.is_empty() {
             // During a series of writes, the rounds are enough: an announcement would be outdated on arrival.
             self.schedule.cancel_announcement();

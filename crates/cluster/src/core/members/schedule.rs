@@ -106,7 +106,8 @@ impl HeartbeatSchedule {
         let interval_ms = if self.is_probe_urgent { PROBE_INTERVAL_MIN_MS } else { PROBE_INTERVAL_MS };
         let is_due = now_ms >= self.last_probe_ms + interval_ms;
         if is_due {
-            (self.last_probe_ms, self.is_probe_urgent) = (now_ms, false);
+            self.last_probe_ms = now_ms;
+            self.is_probe_urgent = false;
         }
         is_due
     }

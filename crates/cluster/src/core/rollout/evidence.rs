@@ -44,7 +44,8 @@ pub(super) fn evidence(old: FailureSample, new: FailureSample) -> f64 {
     }
     // Convex, and least between the shares that explain one of the samples perfectly.
     let surprise = |probability: f64| old.surprise(probability) + new.surprise(tolerated(probability));
-    let (mut low, mut high) = (old.share(), (new.share() - MARGIN) / (1.0 - MARGIN));
+    let mut low = old.share();
+    let mut high = (new.share() - MARGIN) / (1.0 - MARGIN);
     for _ in 0..SEARCH_STEPS {
         let third = (high - low) / 3.0;
         if surprise(low + third) < surprise(high - third) {

@@ -130,7 +130,8 @@ impl RolloutNode {
 
     /// Begins a regular stop, after which the end of the process aborts nothing.
     pub fn stop(&mut self) {
-        (self.is_stopping, self.memory.serving) = (true, None);
+        self.is_stopping = true;
+        self.memory.serving = None;
     }
 
     /// Returns the stage that the next snapshot has to serve.

@@ -103,8 +103,11 @@ pub struct ClusterTask {
 impl ClusterTask {
     /// Runs until the node leaves the cluster.
     pub async fn run(&mut self, inputs: &mut ClusterTaskInputs) {
-        let (mut spans_closed, mut drains, draining) = (false, false, self.draining.clone());
-        let (mut events, mut timer) = (Vec::new(), pin!(tokio::time::sleep(Duration::ZERO)));
+        let mut spans_closed = false;
+        let mut drains = false;
+        let draining = self.draining.clone();
+        let mut events = Vec::new();
+        let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
             tokio::select! {
                 // Results come first, because they free queues that other events need.
@@ -348,7 +351,8 @@ impl ClusterTask {
             }
             TransferOutcome::Complete => {
                 tracing::info!(peer, records = partial.records.len(), "received the full configuration");
-                let (mut vector, mut records) = (partial.vector(), partial.records);
+                let mut vector = partial.vector();
+                let mut records = partial.records;
                 self.check_origin(&peer, &vector);
                 if let Some(ahead_ms) = remove_future_records(&mut vector, &mut records, self.cluster_ms()) {
                     self.report_future_changes(&peer, ahead_ms);
@@ -368,7 +372,8 @@ impl ClusterTask {
 
     fn tick(&mut self) {
         let now = self.handle.now();
-        (self.last_tick, self.next_tick) = (now, now + IDLE_TICK_INTERVAL);
+        self.last_tick = now;
+        self.next_tick = now + IDLE_TICK_INTERVAL;
         self.shorten_tick();
         if self.storage.vector() != *self.replica.vector() {
             self.report_position();
@@ -455,7 +460,8 @@ impl ClusterTask {
 
     /// Updates the state that heartbeats report: the configuration that requests use, and whether the node drains.
     fn update_local_state(&mut self) {
-        let (applied, epoch) = (self.storage.vector(), self.announced.vector().epoch);
+        let applied = self.storage.vector();
+        let epoch = self.announced.vector().epoch;
         if self.announced.update(&applied) && epoch > 0 && self.announced.vector().epoch > epoch {
             self.handle.stats.epochs_adopted.fetch_add(1, Ordering::Relaxed);
         }

@@ -153,7 +153,8 @@ fn strength(text: &str) -> u32 {
     let words = text.split(|character: char| !CharacterClass::of(character).is_letter());
     let common = words.filter(|word| COMMON_WORDS.contains(&word.to_lowercase().as_str()));
     let surplus: u32 = common.map(|word| word_bits(word.len()).saturating_sub(COMMON_WORD_BITS)).sum();
-    let (mut bits, mut seen) = (0u32, HashSet::new());
+    let mut bits = 0u32;
+    let mut seen = HashSet::new();
     let classes: Vec<CharacterClass> = text.chars().map(CharacterClass::of).collect();
     for (at, class) in classes.iter().enumerate() {
         let last_three = at.checked_sub(2).and_then(|start| characters.get(start..=at));

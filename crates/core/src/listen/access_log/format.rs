@@ -153,7 +153,9 @@ impl LogFormat {
                 )
             });
         let has_remote_user = variables().any(|variable| variable == LineVariable::RemoteUser);
-        let (parts, headers, values) = (parts.into(), headers.into(), values.into());
+        let parts = parts.into();
+        let headers = headers.into();
+        let values = values.into();
         Self { parts, escaping, headers, has_details, has_tries, has_remote_user, values, needs, declared }
     }
 }

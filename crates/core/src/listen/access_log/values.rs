@@ -193,10 +193,13 @@ impl ValueNeeds {
                 | ExchangeValue::UpstreamHeaderTime
                 | ExchangeValue::UpstreamBytesSent => needs.tries = true,
                 ExchangeValue::UpstreamResponseLength | ExchangeValue::UpstreamBytesReceived => {
-                    (needs.tries, needs.upstream_headers, needs.body_sizes) = (true, true, true);
+                    needs.tries = true;
+                    needs.upstream_headers = true;
+                    needs.body_sizes = true;
                 }
                 ExchangeValue::UpstreamHttp(_) | ExchangeValue::UpstreamCookie(_) => {
-                    (needs.tries, needs.upstream_headers) = (true, true);
+                    needs.tries = true;
+                    needs.upstream_headers = true;
                 }
                 ExchangeValue::UpstreamCacheStatus | ExchangeValue::SentHttp(_) => needs.sent_headers = true,
                 ExchangeValue::GzipRatio => needs.body_sizes = true,

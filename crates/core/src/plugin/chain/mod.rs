@@ -178,7 +178,8 @@ impl PluginChain {
                 continue;
             }
             exchange.trace.begin(ExchangePart::Plugin(TracedPhase::Access, position));
-            let (plugin, is_checked_later) = (&instance.plugin, run.next < self.checked_turns);
+            let plugin = &instance.plugin;
+            let is_checked_later = run.next < self.checked_turns;
             match if is_checked_later { plugin.access_before_checks(exchange) } else { plugin.access(exchange) } {
                 Step::Continue => exchange.trace.end(),
                 step => return self.select_rest(step, exchange, run),

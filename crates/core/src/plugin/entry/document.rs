@@ -84,13 +84,16 @@ impl<M: SerializeMap> DocumentWriter<'_, M> {
         self.member("source", source)?;
         let latencies = &http.latencies;
         let proxy = latencies.proxy_ms.map_or_else(|| json!(-1), Value::from);
-        let (kong, request, receive) = (latencies.kong_ms, latencies.request_ms, latencies.receive_ms);
+        let kong = latencies.kong_ms;
+        let request = latencies.request_ms;
+        let receive = latencies.receive_ms;
         self.member("latencies", &json!({"kong": kong, "proxy": proxy, "request": request, "receive": receive}))
     }
 
     fn session(&mut self, session: &LoggedSession) -> Result<(), M::Error> {
         self.member("session", session)?;
-        let (received, sent) = (session.upstream_received, session.upstream_sent);
+        let received = session.upstream_received;
+        let sent = session.upstream_sent;
         self.member("upstream", &json!({"received": received, "sent": sent}))?;
         self.member("latencies", &json!({"kong": session.kong_ms, "session": session.session_ms}))
     }

@@ -60,7 +60,8 @@ impl ClientCertificate {
     /// Returns the value of nginx's variable `$ssl_client_NAME`, such as `s_dn`. `now_s`: the Unix time.
     pub fn variable(&self, name: &str, now_s: i64) -> Option<String> {
         let (_, parsed) = X509Certificate::from_der(&self.leaf).ok()?;
-        let (start_s, end_s) = (parsed.validity().not_before.timestamp(), parsed.validity().not_after.timestamp());
+        let start_s = parsed.validity().not_before.timestamp();
+        let end_s = parsed.validity().not_after.timestamp();
         let time = |unix_s| Some(jiff::Timestamp::from_second(unix_s).ok()?.strftime("%b %e %T %Y GMT").to_string());
         Some(match name {
             "raw_cert" => pem(&self.leaf),

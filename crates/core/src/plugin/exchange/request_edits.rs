@@ -101,7 +101,12 @@ impl RequestEdits {
     #[inline]
     pub fn clear(&mut self) {
         self.headers.clear();
-        (self.method, self.path, self.query, self.host) = (None, None, None, None);
-        (self.destination, self.body, self.body_bytes_max) = (None, None, None);
+        self.method = None;
+        self.path = None;
+        self.query = None;
+        self.host = None;
+        self.destination = None;
+        self.body = None;
+        self.body_bytes_max = None;
     }
 }

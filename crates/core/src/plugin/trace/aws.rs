@@ -43,7 +43,8 @@ fn root(value: &str) -> Option<TraceId> {
 
 /// Sets the header.
 pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
-    let (trace, sampled) = (context.trace_id.to_string(), u8::from(context.sampled));
+    let trace = context.trace_id.to_string();
+    let sampled = u8::from(context.sampled);
     let (time, rest) = trace.split_at(8);
     if let Ok(value) =
         HeaderValue::try_from(format!("Root=1-{time}-{rest};Parent={};Sampled={sampled}", context.span_id))

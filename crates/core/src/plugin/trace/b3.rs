@@ -35,8 +35,10 @@ pub fn extract(headers: RequestHeaders<'_>) -> Option<ReceivedContext> {
     let mut context = ReceivedContext { is_single_header: single.is_some(), ..single.map(parse).unwrap_or_default() };
     let other = several_headers(headers);
     if context.trace_id.is_none() {
-        (context.trace_id, context.trace_id_bytes) = (other.trace_id, other.trace_id_bytes);
-        (context.span_id, context.parent_id) = (other.span_id, other.parent_id);
+        context.trace_id = other.trace_id;
+        context.trace_id_bytes = other.trace_id_bytes;
+        context.span_id = other.span_id;
+        context.parent_id = other.parent_id;
     }
     context.sampled = context.sampled.or(other.sampled);
     context.is_debug |= other.is_debug;
@@ -63,7 +65,8 @@ fn parse(single: &str) -> ReceivedContext {
     let Some(span) = parts.next() else {
         return ReceivedContext { sampled: decision(first), is_debug: first == "d", ..ReceivedContext::default() };
     };
-    let (sampled, parent) = (parts.next().unwrap_or_default(), parts.next());
+    let sampled = parts.next().unwrap_or_default();
+    let parent = parts.next();
     let ids = ids(Some(first), Some(span), parent);
     ReceivedContext { sampled: decision(sampled), is_debug: sampled == "d", ..ids }
 }

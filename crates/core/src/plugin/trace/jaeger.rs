@@ -22,7 +22,10 @@ pub fn extract(headers: RequestHeaders<'_>) -> Option<ReceivedContext> {
 
 fn parse(text: &str) -> Option<ReceivedContext> {
     let mut parts = text.split(':');
-    let (trace, span, parent, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+    let trace = parts.next()?;
+    let span = parts.next()?;
+    let parent = parts.next()?;
+    let flags = parts.next()?;
     if flags.len() > 2 || parts.next().is_some() {
         return None;
     }
@@ -40,7 +43,8 @@ fn parse(text: &str) -> Option<ReceivedContext> {
 /// Sets the headers.
 pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
     let parent = context.parent_id.map_or_else(|| "0".to_owned(), |parent| parent.to_string());
-    let (trace, flags) = (context.trace_id_of_received_length(), u8::from(context.sampled));
+    let trace = context.trace_id_of_received_length();
+    let flags = u8::from(context.sampled);
     if let Ok(value) = HeaderValue::try_from(format!("{trace}:{}:{parent}:{flags:02}", context.span_id)) {
         edits.set(&HEADER, value);
     }

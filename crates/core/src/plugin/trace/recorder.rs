@@ -145,7 +145,8 @@ impl TraceRecorder {
 
     /// Prepares the recorder for another exchange.
     pub fn clear(&mut self) {
-        (self.state, self.trace_id) = (RecorderState::Off, None);
+        self.state = RecorderState::Off;
+        self.trace_id = None;
         self.steps.clear();
     }
 }

@@ -29,7 +29,10 @@ pub(super) fn has_foreign_state(headers: RequestHeaders<'_>, trace: TraceId) -> 
 
 fn parse(traceparent: &str) -> Option<ReceivedContext> {
     let mut parts = traceparent.split('-');
-    let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+    let version = parts.next()?;
+    let trace = parts.next()?;
+    let span = parts.next()?;
+    let flags = parts.next()?;
     if version != "00" || (trace.len(), span.len(), flags.len()) != (32, 16, 2) || parts.next().is_some() {
         return None;
     }

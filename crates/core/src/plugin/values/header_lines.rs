@@ -72,7 +72,8 @@ impl HeaderLines {
         let mut rest = &self.text[..];
         std::iter::from_fn(move || {
             let mut length = || Some(u32::from_ne_bytes(rest.split_off(..4)?.try_into().ok()?) as usize);
-            let (name_len, value_len) = (length()?, length()?);
+            let name_len = length()?;
+            let value_len = length()?;
             rest.split_off(..name_len).zip(rest.split_off(..value_len))
         })
     }

@@ -135,7 +135,8 @@ impl Predicate {
     /// Tests the values that `each` passes to its argument. Returns whether all of them pass, or with `any()` at least
     /// one; `false` if there are no values.
     fn quantify(&self, budget: &SearchBudget, each: impl FnOnce(&mut dyn FnMut(&[u8]))) -> bool {
-        let (mut values, mut accepted) = (0_usize, 0_usize);
+        let mut values = 0_usize;
+        let mut accepted = 0_usize;
         each(&mut |value| {
             values += 1;
             accepted += usize::from(self.accepts(value, budget, &mut PathHit { path: None, len: 0 }));

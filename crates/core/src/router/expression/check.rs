@@ -75,7 +75,8 @@ impl Checker {
     }
 
     fn comparison(&mut self, comparison: &Comparison) -> Result<Option<Predicate>, String> {
-        let (mut any, mut lower) = (false, false);
+        let mut any = false;
+        let mut lower = false;
         for function in &comparison.functions {
             match function.as_str() {
                 "any" => any = true,
@@ -121,7 +122,8 @@ impl Checker {
                 RequestField::Segments { first: 0, last: 0 }
             }
         };
-        let (operator, operand_type) = (comparison.operator, field.operand_type());
+        let operator = comparison.operator;
+        let operand_type = field.operand_type();
         let literal_type = match comparison.literal {
             SyntaxLiteral::Text(_) => Some(OperandType::Text),
             SyntaxLiteral::Number(_) => Some(OperandType::Number),

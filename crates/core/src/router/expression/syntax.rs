@@ -232,8 +232,8 @@ impl<'t> Parser<'t> {
             let rest = self.rest();
             &rest[..rest.bytes().take_while(|byte| is_part(*byte)).count()]
         };
-        let (v4, v6) =
-            (run(|byte| byte.is_ascii_digit() || byte == b'.'), run(|byte| byte.is_ascii_hexdigit() || byte == b':'));
+        let v4 = run(|byte| byte.is_ascii_digit() || byte == b'.');
+        let v6 = run(|byte| byte.is_ascii_hexdigit() || byte == b':');
         let text = if v6.contains(':') {
             v6
         } else if v4.bytes().filter(|byte| *byte == b'.').count() == 3 {
@@ -308,7 +308,8 @@ impl<'t> Parser<'t> {
         let row = before.matches('\n').count() + 1;
         let line = self.text[start..].lines().next().unwrap_or_default();
         let column = before[start..].chars().count();
-        let (margin, mark) = (" ".repeat(row.to_string().len()), " ".repeat(column));
+        let margin = " ".repeat(row.to_string().len());
+        let mark = " ".repeat(column);
         let column = column + 1;
         let mut text = format!(
             "{margin}--> {row}:{column}\n{margin} |\n{row} | {line}\n{margin} | {mark}^---\n{margin} |\n{margin} = \

@@ -72,7 +72,8 @@ fn check_consumer(doc: &Doc) -> Vec<Violation> {
 /// Rejects an update with a new password but no consumer, or with another consumer but no new password.
 fn require_consumer(sent: &mut Doc, stored: Option<&Doc>) -> Result<(), Violations> {
     let Some(stored) = stored else { return Ok(()) };
-    let (password, consumer) = (value_at(sent, "password"), value_at(sent, "consumer.id"));
+    let password = value_at(sent, "password");
+    let consumer = value_at(sent, "consumer.id");
     let is_incomplete = match (password.is_null(), consumer.is_null()) {
         (true, true) | (false, false) => false,
         (false, true) => true,

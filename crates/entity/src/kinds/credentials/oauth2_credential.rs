@@ -95,7 +95,8 @@ fn secret_hash(secret: &str) -> String {
     let salt = Uuid::new_v4().into_bytes();
     let mut hash = [0; HASH_LEN];
     pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA512, ITERATIONS, &salt, secret.as_bytes(), &mut hash);
-    let (salt, hash) = (STANDARD_NO_PAD.encode(salt), STANDARD_NO_PAD.encode(hash));
+    let salt = STANDARD_NO_PAD.encode(salt);
+    let hash = STANDARD_NO_PAD.encode(hash);
     format!("$pbkdf2-sha512$i={ITERATIONS},l={HASH_LEN}${salt}${hash}")
 }
 

@@ -56,7 +56,8 @@ impl PcrePattern {
 
     fn compile(pattern: &str, anchor: fn(&str) -> String) -> Result<Self, PatternError> {
         let linear = |pattern: &str| BoundedRegex::compile_unanchored(pattern).map_err(PatternError::Unsupported);
-        let (unchanged, translated) = (anchor(pattern), anchor(&translate(pattern)));
+        let unchanged = anchor(pattern);
+        let translated = anchor(&translate(pattern));
         if let Some(pattern) = [&unchanged, &translated].into_iter().find(|pattern| is_linear(pattern)) {
             return linear(pattern).map(Self::Linear);
         }
@@ -161,7 +162,9 @@ pub fn classify(error: &Error) -> PatternError {
 /// Rewrites the syntax of PCRE that both engines lack or read differently: `\Q…\E`, `\h`, `\H`, `\R`, `\N`, and `[`
 /// inside a class.
 pub fn translate(pattern: &str) -> String {
-    let (mut translated, mut rest, mut is_in_class) = (String::new(), pattern, false);
+    let mut translated = String::new();
+    let mut rest = pattern;
+    let mut is_in_class = false;
     while let Some(first) = rest.chars().next() {
         let len = match first {
             '\\' => 1 + rest[1..].chars().next().map_or(0, char::len_utf8),

@@ -123,7 +123,8 @@ pub fn check_private_key(value: &Value) -> Result<(), String> {
 }
 
 fn public_key_of(key: &SubjectPublicKeyInfo<'_>) -> Result<PublicKeyValue, String> {
-    let (algorithm, bits) = (&key.algorithm.algorithm, &key.subject_public_key.data);
+    let algorithm = &key.algorithm.algorithm;
+    let bits = &key.subject_public_key.data;
     if *algorithm == OID_PKCS1_RSAENCRYPTION || *algorithm == OID_PKCS1_RSASSAPSS {
         rsa_public_key(bits)
     } else if *algorithm == OID_KEY_TYPE_EC_PUBLIC_KEY {

@@ -48,7 +48,8 @@ pub(crate) struct AdmissionCheck {
 impl AdmissionCheck {
     /// Returns why the request is refused; `None` if it is admitted.
     pub(crate) fn refusal(&self) -> Option<RefusalReason> {
-        let (total, own) = (self.own.saturating_add(self.peers), self.own);
+        let total = self.own.saturating_add(self.peers);
+        let own = self.own;
         let reached = |max: Option<u64>| max.is_some_and(|max| own >= max);
         let (cap, is_quota) = match self.mode {
             AdmissionMode::Forecast => (self.unreported_cap, false),

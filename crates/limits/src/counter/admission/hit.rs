@@ -99,7 +99,9 @@ impl Gate {
 impl HitOutcome {
     /// An outcome without room and without any of the flags.
     pub(crate) fn new(usage: u64, refusal: Option<RefusalReason>) -> HitOutcome {
-        let (needs_name, newly_dirty, in_next_window) = (false, false, false);
+        let needs_name = false;
+        let newly_dirty = false;
+        let in_next_window = false;
         HitOutcome { usage, refusal, room: 0, is_shown_full: false, needs_name, newly_dirty, in_next_window }
     }
 }

@@ -85,7 +85,8 @@ impl Counter {
         for word in [&self.peers, &self.forecast, &self.mode, &self.next_window] {
             word.store(0, Relaxed);
         }
-        let (period, refused_tag) = (window.period.calendar().unwrap_or(Period::Second), tag.no_window_16());
+        let period = window.period.calendar().unwrap_or(Period::Second);
+        let refused_tag = tag.no_window_16();
         let metadata = CounterMetadata {
             limit,
             period,
@@ -208,7 +209,8 @@ impl Counter {
         let [peers, forecast, mode, _] =
             if hit.consistency == Consistency::Local { [0; 4] } else { self.load_published() };
         fence(Acquire);
-        let (own, peers) = (TaggedCount::unpack(word), TaggedCount::unpack(peers));
+        let own = TaggedCount::unpack(word);
+        let peers = TaggedCount::unpack(peers);
         let peer_count = if peers.extra == 0 { 0 } else { peers.in_window(hit.tag)? };
         let usage = own.in_window(hit.tag)? + peer_count;
         // While peers have reported nothing, one-second windows have an additional cap, which `hit_slow` checks.
@@ -264,7 +266,8 @@ impl Counter {
     /// concurrent hit could find neither, and would admit a request too many.
     fn announce_previous(&self, before: TaggedCount, tag: WindowTag) {
         let Some(count) = before.in_window(tag.previous()) else { return };
-        let (low, count) = (before.tag.low_8(), u32::try_from(count).unwrap_or(u32::MAX));
+        let low = before.tag.low_8();
+        let count = u32::try_from(count).unwrap_or(u32::MAX);
         update(&self.history, |word| match CounterHistory::unpack(word) {
             history if history.tag == low => word,
             history => CounterHistory { tag: low, count, ..history }.pack(),
@@ -326,7 +329,8 @@ impl Counter {
     /// Loads all words for one hit; `None` if the entry belongs to another key.
     fn load_state(&self, hit: &CounterHit<'_>) -> Option<CounterState> {
         let own = TaggedCount::unpack(self.own.load(Acquire));
-        let (metadata, history) = (CounterMetadata::unpack(self.metadata.load(Relaxed)), self.history.load(Relaxed));
+        let metadata = CounterMetadata::unpack(self.metadata.load(Relaxed));
+        let history = self.history.load(Relaxed);
         let [peers, forecast, mode, next_window] =
             if hit.consistency == Consistency::Local { [0; 4] } else { self.load_published() };
         fence(Acquire);
@@ -348,8 +352,9 @@ impl Counter {
         let mut reads = 0;
         loop {
             let peers = self.peers.load(Acquire);
-            let (forecast, mode, next_window) =
-                (self.forecast.load(Relaxed), self.mode.load(Relaxed), self.next_window.load(Relaxed));
+            let forecast = self.forecast.load(Relaxed);
+            let mode = self.mode.load(Relaxed);
+            let next_window = self.next_window.load(Relaxed);
             fence(Acquire);
             reads += 1;
             let is_consistent = TaggedCount::unpack(peers).extra & 1 == 0 && self.peers.load(Relaxed) == peers;
@@ -385,7 +390,8 @@ impl Counter {
 
     /// Returns the counter's numbers. The caller holds the shard's lock.
     pub(crate) fn read(&self, period: AnyPeriod, now_ms: u64) -> AnyReading {
-        let (own, metadata) = (TaggedCount::unpack(self.own.load(SeqCst)), self.metadata());
+        let own = TaggedCount::unpack(self.own.load(SeqCst));
+        let metadata = self.metadata();
         let history = CounterHistory::unpack(self.history.load(Acquire));
         let running = Window::at(period, now_ms / 1000);
         let number = own.tag.number_near(running.number);
@@ -407,7 +413,8 @@ impl Counter {
 
     /// Returns the latest window in which this node or a peer has counted a request. The caller holds the shard's lock.
     pub(crate) fn latest_window(&self, period: AnyPeriod, now_ms: u64) -> AnyWindow {
-        let (own, peers) = (TaggedCount::unpack(self.own.load(Acquire)), TaggedCount::unpack(self.peers.load(Relaxed)));
+        let own = TaggedCount::unpack(self.own.load(Acquire));
+        let peers = TaggedCount::unpack(self.peers.load(Relaxed));
         let later = peers.extra != 0 && peers.tag.after(own.tag) > 0;
         let running = Window::at(period, now_ms / 1000);
         Window { number: if later { peers.tag } else { own.tag }.number_near(running.number), ..running }

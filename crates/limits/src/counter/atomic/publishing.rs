@@ -19,7 +19,9 @@ impl Counter {
         if admitted <= known.unwrap_or(0) && previous <= known_previous {
             return false;
         }
-        let (rate_per_ms, next_rate_per_ms, mode) = (0.0, 0.0, AdmissionMode::Forecast);
+        let rate_per_ms = 0.0;
+        let next_rate_per_ms = 0.0;
+        let mode = AdmissionMode::Forecast;
         let usage =
             PeerCounts { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
         let is_published = self.publish(window.period, &usage, now_ms);
@@ -38,7 +40,8 @@ impl Counter {
         now_ms: u64,
     ) -> bool {
         let old = TaggedCount::unpack(self.peers.load(Relaxed));
-        let (tag, running) = (WindowTag::of(update.window.number), Window::at(period, now_ms / 1000));
+        let tag = WindowTag::of(update.window.number);
+        let running = Window::at(period, now_ms / 1000);
         // A published window that lies in the future was written before the clock was set back, so it is ignored.
         let is_valid = old.extra != 0 && old.tag.after(WindowTag::of(running.number)) <= 0;
         if update.window.any().period != period

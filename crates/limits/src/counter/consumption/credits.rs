@@ -222,7 +222,9 @@ impl Credits {
         runs: impl Fn(&str) -> bool,
         count: impl Fn(u64, u64) -> Option<u64>,
     ) -> Vec<Credit> {
-        let (known, totals, mut resets) = (self.known.locked(), self.totals.load(), BTreeMap::<_, Credit>::new());
+        let known = self.known.locked();
+        let totals = self.totals.load();
+        let mut resets = BTreeMap::<_, Credit>::new();
         for reset in known.in_force().filter(|credit| credit.node.as_deref().is_some_and(|node| !runs(node))) {
             let window = (reset.key().unwrap_or(0), reset.window_start);
             if totals.get(&window).is_some_and(|total| !total.node_resets.contains_key(node_id)) {
@@ -261,7 +263,8 @@ impl Credits {
 
     /// Returns the credits of a subject on this node, in the form of counts. `at_ms` is cluster time.
     pub(crate) fn here(&self, subject: u64, window: AnyWindow, at_ms: u64) -> WindowCounts {
-        let (totals, key) = (self.totals.load(), key_of(subject, window.period));
+        let totals = self.totals.load();
+        let key = key_of(subject, window.period);
         let total = |window: AnyWindow| totals.get(&(key, window.start_s())).map_or(0, |total| total.here);
         let previous = if window.period.is_sliding() { total(window.previous()) } else { 0 };
         WindowCounts { window, current: total(window), previous, at_ms }

@@ -112,7 +112,9 @@ impl Threshold {
     /// Returns the periods in which the mark is counted now: that of the window while it lasts, and from shortly before
     /// its end a sliding hour. That is stored even for a window of a minute, and outlasts the window.
     fn periods(self, now_s: u64) -> impl Iterator<Item = AnyPeriod> {
-        let (period, end_s, hour_s) = (self.window.period, self.window.end_s(), Period::Hour.length_s());
+        let period = self.window.period;
+        let end_s = self.window.end_s();
+        let hour_s = Period::Hour.length_s();
         let own = (period.is_lasting() && (self.window.start_s()..end_s).contains(&now_s)).then_some(period);
         own.into_iter().chain(AnyPeriod::sliding(hour_s).filter(|_| now_s + hour_s >= end_s))
     }
@@ -148,7 +150,8 @@ impl Outbox {
         }
         let mut pending = self.pending.locked();
         if pending.len() < PENDING_MAX && !pending.contains_key(&threshold.mark) {
-            let ((plugin, id, body), turn) = (message(), if is_own { Turn::First } else { Turn::Found });
+            let (plugin, id, body) = message();
+            let turn = if is_own { Turn::First } else { Turn::Found };
             let crossing = Arc::new(Crossing { threshold, plugin, id, body });
             pending
                 .insert(threshold.mark, Pending { crossing, turn, mark: 0, check_ms: 0, attempts: 0, failure: None });
@@ -189,15 +192,18 @@ impl Outbox {
 
     /// Records the end of an attempt. The error is the reason of its failure.
     pub fn finish(&self, crossing: &Crossing, result: Result<(), String>, poll: OutboxPoll) {
-        let (threshold, mut pending) = (crossing.threshold, self.pending.locked());
+        let threshold = crossing.threshold;
+        let mut pending = self.pending.locked();
         let Some(it) = pending.get_mut(&threshold.mark) else { return };
         if let Err(reason) = result {
-            let (plugin, id) = (crossing.plugin, &crossing.id);
+            let plugin = crossing.plugin;
+            let id = &crossing.id;
             if it.failure.is_none() {
                 tracing::warn!(%plugin, id, reason, "cannot deliver a message about a quota; it will be sent again");
             }
             if it.attempts < ATTEMPTS_MAX {
-                (it.turn, it.failure) = (Turn::At(poll.mono_ms + pause_ms(it.attempts)), Some(reason));
+                it.turn = Turn::At(poll.mono_ms + pause_ms(it.attempts));
+                it.failure = Some(reason);
                 return;
             }
             tracing::error!(%plugin, id, reason, "a message about a quota is given up after {ATTEMPTS_MAX} attempts");
@@ -225,7 +231,8 @@ impl Pending {
         let threshold = self.crossing.threshold;
         let mark = threshold.read(counters, unix_ms);
         let of_peers = mark.saturating_sub(std::mem::replace(&mut self.mark, mark));
-        (self.attempts, self.check_ms) = (mark.max(self.attempts + of_peers), mono_ms + CHECK_MS);
+        self.attempts = mark.max(self.attempts + of_peers);
+        self.check_ms = mono_ms + CHECK_MS;
         // On average, the turns of two nodes are as far apart as a mark needs to travel.
         let turns_ms = REPORT_MS * u64::from(counters.parameters.nodes());
         let spread_ms = || xxh3_64(&(node ^ threshold.mark).to_le_bytes()) % turns_ms;

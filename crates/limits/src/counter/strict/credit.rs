@@ -33,7 +33,8 @@ impl StrictCounters {
     /// Adds the rights of a credit that this process has stored. The future ends when the disk has them, or after
     /// `RECORD_WAIT`; the rights do not depend on it.
     pub fn add_credit(&self, CreditRights { key, window, amount }: CreditRights) -> impl Future<Output = ()> {
-        let (mut shard, mut outcome) = (self.shard_by(key, window.period), StrictHitOutcome::default());
+        let mut shard = self.shard_by(key, window.period);
+        let mut outcome = StrictHitOutcome::default();
         shard.receive(key, window, amount);
         shard.list_changed(key, window.period, &mut outcome);
         drop(shard);

@@ -85,7 +85,8 @@ impl RecordedFamilies {
     }
 
     pub fn is_lost(&self, family: CounterFamily, window: AnyWindow) -> bool {
-        let (mut earlier, period) = (self.keys.iter().take(self.lost_len), window.period.unshifted());
+        let mut earlier = self.keys.iter().take(self.lost_len);
+        let period = window.period.unshifted();
         self.lost.contains(window)
             && (family == CounterFamily::UNKNOWN || earlier.any(|key| *key == key_of(family.0, period)))
     }

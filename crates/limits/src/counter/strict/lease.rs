@@ -127,7 +127,8 @@ impl StrictCounter {
     pub(super) fn is_record_due(&self, at: usize) -> bool {
         let rights = &self.windows[at];
         rights.window.period.is_lasting() && !self.lease.is_due && {
-            let (lease, used) = (self.lease_len(rights), used(rights));
+            let lease = self.lease_len(rights);
+            let used = used(rights);
             !(used + lease.div_ceil(2)..=used + lease).contains(&self.lease.recorded[at])
         }
     }

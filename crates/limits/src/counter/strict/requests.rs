@@ -51,7 +51,8 @@ impl StrictCounters {
         is_held: bool,
         unix_ms: u64,
     ) -> Verdict {
-        let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
+        let windows = self.window_limits(subject, limits, unix_ms);
+        let mut outcome = StrictHitOutcome::default();
         let verdict = self.shard_of(subject.hash).hit(&windows, self.cluster_ms(unix_ms), &mut outcome);
         if verdict.admitted && !is_held {
             self.carryover.add(subject.hash, limits, 1, unix_ms);
@@ -93,7 +94,8 @@ impl StrictCounters {
         if let Some(verdict) = self.hit_usual(subject, limits, is_held, unix_ms) {
             return Ok(verdict);
         }
-        let (windows, mut outcome) = (self.window_limits(subject, limits, unix_ms), StrictHitOutcome::default());
+        let windows = self.window_limits(subject, limits, unix_ms);
+        let mut outcome = StrictHitOutcome::default();
         let mut shard = self.shard_of(subject.hash);
         let changes = shard.changes_to_await(&windows, awaits_rights, &mut outcome);
         let verdict = changes.is_empty().then(|| shard.hit(&windows, self.cluster_ms(unix_ms), &mut outcome));
@@ -109,7 +111,9 @@ impl StrictCounters {
     /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest. If
     /// it has them then, it waits up to `RECORD_WAIT` longer for the disk.
     pub async fn wait(&self, mut wait: Box<RightWait>, timeout: Duration) -> Verdict {
-        let (began, arrival_ms, mut end) = (Instant::now(), wait.unix_ms, timeout);
+        let began = Instant::now();
+        let arrival_ms = wait.unix_ms;
+        let mut end = timeout;
         loop {
             let _ = tokio::time::timeout_at(began + end, wait.changed()).await;
             wait.changes.clear();

@@ -52,7 +52,8 @@ impl StrictCounters {
         (amount, spent): (u64, u64),
         unix_ms: u64,
     ) {
-        let (key, mut outcome) = (key_of(subject, window.period), StrictHitOutcome::default());
+        let key = key_of(subject, window.period);
+        let mut outcome = StrictHitOutcome::default();
         if spent > 0 && Window::at(window.period, self.cluster_ms(unix_ms) / 1000) == window {
             self.carryover.add(subject, &[limit], spent, unix_ms);
         }
@@ -81,7 +82,8 @@ impl StrictCounters {
     /// Counts a refused reservation as demand.
     pub(crate) fn refuse(&self, subject: StrictSubject, limit: AnyLimit, amount: u64, unix_ms: u64) {
         let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1000);
-        let (key, mut outcome) = (key_of(subject.hash, limit.period), StrictHitOutcome::default());
+        let key = key_of(subject.hash, limit.period);
+        let mut outcome = StrictHitOutcome::default();
         let mut shard = self.shard_of(subject.hash);
         shard.stats.refused += 1;
         if let Some((counter, at)) = shard.window_mut(key, window) {
@@ -133,7 +135,8 @@ impl StrictShard {
                 return Err(None);
             }
         };
-        let ([left, free, reserved], has_peers) = (self.balance(limit), self.prospect != RightProspect::None);
+        let [left, free, reserved] = self.balance(limit);
+        let has_peers = self.prospect != RightProspect::None;
         let is_recorded = self.is_recorded(limit.key(), limit.window, amount);
         let (counter, at) = self.window_mut(limit.key(), limit.window).ok_or(None)?;
         // The window may have a lower ceiling than the limit that `balance` assumes.

@@ -306,7 +306,8 @@ impl StrictShard {
             return Err(OpenError::NotYet);
         }
         let ceiling = counter.and_then(|counter| counter.settlement_in(window)?.ceiling);
-        let (family, limit) = (known.unwrap_or(family), limit.min(ceiling.unwrap_or(STRICT_LIMIT_MAX)));
+        let family = known.unwrap_or(family);
+        let limit = limit.min(ceiling.unwrap_or(STRICT_LIMIT_MAX));
         let unchanged = |rights: &&WindowRights<AnyPeriod>| (rights.window, rights.limit) == (window, limit);
         if let Some(rights) = counter.filter(|it| it.family == family).and_then(|it| it.windows.iter().find(unchanged))
         {
@@ -316,9 +317,11 @@ impl StrictShard {
         let rights = self.rights_with(key, window, family, limit);
         let (counter, at) = self.window_mut(key, window).ok_or(OpenError::Past)?;
         if limit > counter.windows[at].limit {
-            (counter.refused_in, counter.exhausted_in) = (None, None);
+            counter.refused_in = None;
+            counter.exhausted_in = None;
         }
-        (counter.family, counter.windows[at]) = (family, rights);
+        counter.family = family;
+        counter.windows[at] = rights;
         Ok(rights)
     }
 

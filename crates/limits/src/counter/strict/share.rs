@@ -30,7 +30,8 @@ impl Share {
 
     /// Returns the interval from `from` to `to`, cut off at the end of the cycle; empty if `to` is not after `from`.
     pub fn new(from: u32, to: u32) -> Share {
-        let (from, to) = (from.min(SHARE_PLACES), to.min(SHARE_PLACES));
+        let from = from.min(SHARE_PLACES);
+        let to = to.min(SHARE_PLACES);
         if from < to { Share { from, to } } else { Share::EMPTY }
     }
 

@@ -64,7 +64,8 @@ impl StrictShard {
     fn take_over(&mut self, key: u64, of_peer: &WindowRights<AnyPeriod>, shares: &[InheritedShare]) {
         let Some((counter, at)) = self.window_mut(key, of_peer.window) else { return };
         let of_shares = |limit| inherited_rights(shares, of_peer.window, limit);
-        let (own, balance) = (counter.windows[at], of_peer.spare().cast_signed() - of_peer.debt().cast_signed());
+        let own = counter.windows[at];
+        let balance = of_peer.spare().cast_signed() - of_peer.debt().cast_signed();
         counter.windows[at] = own.plus(balance + of_shares(own.limit) - of_shares(of_peer.limit));
     }
 

@@ -19,7 +19,8 @@ impl CounterTable {
     pub(super) fn evict(&self, shard: &TableShard, allocator: &mut Allocator, now_ms: u64) {
         for _ in 0..SAMPLES_MAX {
             let mut least: Option<(f64, u32, u64)> = None;
-            let (first, used) = (allocator.sample, allocator.used);
+            let first = allocator.sample;
+            let used = allocator.used;
             // Adjacent entries are fast to read, but their counters were often created at the same time; so the next
             // sample is far away.
             allocator.sample = (first + SAMPLE_LEN + used / 8 * 5) % used;
@@ -52,7 +53,8 @@ impl CounterTable {
 /// Returns the usage of a counter that may be evicted, as a share of its limit (-1 if no window counts any more), and its
 /// packed own count. `None` if the entry is free or the counter has used half of its limit.
 fn evictable(counter: &Counter, period: AnyPeriod, now_ms: u64) -> Option<(f64, u64)> {
-    let (key, own) = (counter.key(), counter.own());
+    let key = counter.key();
+    let own = counter.own();
     if key == 0 {
         return None;
     }

@@ -111,7 +111,8 @@ struct Allocator {
 
 impl Allocator {
     fn set_period(&mut self, entry: u32, period: AnyPeriod) {
-        let (at, code) = (entry as usize, if period.calendar().is_some() { 0 } else { period.code() });
+        let at = entry as usize;
+        let code = if period.calendar().is_some() { 0 } else { period.code() };
         if code != 0 && at >= self.period_codes.len() {
             self.period_codes.resize(at + 1, 0);
         }
@@ -213,7 +214,8 @@ impl CounterTable {
         handle: CounterHandle,
         with: impl FnOnce(&Counter, AnyPeriod) -> R,
     ) -> Option<R> {
-        let (shard, entry) = (self.shards.get((handle.entry >> 24) as usize)?, handle.entry & 0xff_ffff);
+        let shard = self.shards.get((handle.entry >> 24) as usize)?;
+        let entry = handle.entry & 0xff_ffff;
         let allocator = shard.lock();
         let counter = shard.counter(entry).filter(|counter| counter.key() == handle.key)?;
         Some(with(counter, allocator.period(entry, counter)))
@@ -250,7 +252,8 @@ impl CounterTable {
                 for entry in first..used.min(first + CHUNK_LEN as u32) {
                     let Some(counter) = shard.counter(entry).filter(|counter| counter.key() != 0) else { continue };
                     let policy = u64::from(counter.metadata().consistency == Consistency::Local) << 63;
-                    let (at, mark) = (entry as usize, counter.key() ^ counter.own() ^ policy);
+                    let at = entry as usize;
+                    let mark = counter.key() ^ counter.own() ^ policy;
                     let period = (marks.get(at) != Some(&mark)).then(|| allocator.period(entry, counter));
                     if let Some(period) = period.filter(|period| period.is_lasting()) {
                         marks.resize(marks.len().max(used as usize), 0);
@@ -265,12 +268,14 @@ impl CounterTable {
     /// Frees the expired counters among the next `entries_max` entries. Visits no shard twice in one call, except the
     /// first.
     pub(crate) fn expire(&self, cursor: &mut ScanCursor, now_ms: u64, entries_max: usize) {
-        let (mut left, mut shards) = (entries_max, self.shards.len() + 1);
+        let mut left = entries_max;
+        let mut shards = self.shards.len() + 1;
         let mut number = cursor.entry.unwrap_or(0);
         while left > 0 && shards > 0 {
             let shard = &self.shards[(number >> 24) as usize % self.shards.len()];
             let mut allocator = shard.lock();
-            let (first, count) = (number & 0xff_ffff, left.min(CHUNK_LEN) as u32);
+            let first = number & 0xff_ffff;
+            let count = left.min(CHUNK_LEN) as u32;
             let end = allocator.used.min(first.saturating_add(count));
             for entry in first..end {
                 self.expire_entry(shard, &mut allocator, entry, now_ms);
@@ -306,7 +311,8 @@ impl CounterTable {
     /// Returns the next entry that has ever been used; `None` after the last one.
     fn after(&self, number: u32) -> Option<u32> {
         let used = |shard: u32| self.shards.get(shard as usize).map(|shard| shard.lock().used);
-        let (shard, entry) = (number >> 24, (number & 0xff_ffff) + 1);
+        let shard = number >> 24;
+        let entry = (number & 0xff_ffff) + 1;
         // `used` takes the shard's lock, so it is called once per chunk. Entries of the chunk that are not used yet are
         // harmless.
         if !(entry as usize).is_multiple_of(CHUNK_LEN) && self.shards[shard as usize].counter(entry).is_some() {
@@ -346,7 +352,8 @@ impl CounterTable {
     /// Frees an entry if its window ended longer ago than its grace period. Returns whether the entry was freed.
     fn expire_entry(&self, shard: &TableShard, allocator: &mut Allocator, entry: u32, now_ms: u64) -> bool {
         let Some(counter) = shard.counter(entry).filter(|counter| counter.key() != 0) else { return false };
-        let (own, window) = (counter.own(), counter.latest_window(allocator.period(entry, counter), now_ms));
+        let own = counter.own();
+        let window = counter.latest_window(allocator.period(entry, counter), now_ms);
         if now_ms / 1000 < window.end_s().saturating_add(window.period.grace_s()) {
             return false;
         }
@@ -356,7 +363,8 @@ impl CounterTable {
     /// Frees an entry unless it was hit since its packed own count `own` was read. Returns whether the entry was freed.
     fn free(&self, shard: &TableShard, allocator: &mut Allocator, entry: u32, own: u64) -> bool {
         let Some(counter) = shard.counter(entry) else { return false };
-        let (key, named) = (counter.key(), counter.metadata().named);
+        let key = counter.key();
+        let named = counter.metadata().named;
         if !counter.free(own) {
             return false;
         }

@@ -68,8 +68,8 @@ impl Recall {
         let reading = has_evicted.then(|| self.evicted.locked().get(&key).map(|(reading, _)| *reading)).flatten();
         let stored = self.lookup.load().as_ref().and_then(|lookup| lookup(key, window));
         let Some(reading) = reading else { return stored };
-        let (mut stored, counts) =
-            (stored.unwrap_or_default(), [reading.previous, Some((reading.window, reading.own))]);
+        let mut stored = stored.unwrap_or_default();
+        let counts = [reading.previous, Some((reading.window, reading.own))];
         for (own, window) in stored.own.iter_mut().zip([window.previous(), window]) {
             *own =
                 counts.iter().flatten().filter(|(of, _)| *of == window).map(|(_, count)| *count).fold(*own, u64::max);

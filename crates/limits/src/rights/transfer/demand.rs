@@ -53,7 +53,8 @@ impl Demand {
             let current = hits.saturating_sub(self.hits) as f64 / elapsed_ms as f64;
             let weight = 1.0 - (-(elapsed_ms as f64) / DEMAND_MS).exp();
             self.per_ms += (current - self.per_ms) * weight;
-            (self.hits, self.measured_ms) = (hits, Some(now.mono_ms));
+            self.hits = hits;
+            self.measured_ms = Some(now.mono_ms);
         }
         // Less than one hit per minute counts as no demand.
         if self.per_ms < 1.0 / 60_000.0 { 0.0 } else { self.per_ms }

@@ -33,7 +33,8 @@ impl RightsTransfers {
     /// Gives the unspent rights of all current windows to peers, beginning with the windows that end last. Rights
     /// beyond the maximum numbers stay here.
     pub fn leave(&mut self, now: Now) -> Vec<RightsOutput> {
-        (self.idle, self.leaving) = (true, true);
+        self.idle = true;
+        self.leaving = true;
         let mut unspent: Vec<(u64, u64, AnyWindow)> = Vec::new();
         let end_min_s = (now.cluster_ms + REMAINING_MIN_MS).div_ceil(1000);
         self.counters.strict().for_each_any(|reading| {

@@ -37,7 +37,8 @@ pub(super) enum DebtAnswer {
 pub(super) fn inquiry_in(request: &RightsRequest, period: AnyPeriod) -> Option<Lowering> {
     let (at_ms, rest) = extension(&request.extensions, INQUIRY)?.split_first_chunk()?;
     let (limit, plugin) = rest.split_first_chunk()?;
-    let (plugin, limit) = (Uuid::from_slice(plugin).ok()?, u64::from_le_bytes(*limit));
+    let plugin = Uuid::from_slice(plugin).ok()?;
+    let limit = u64::from_le_bytes(*limit);
     let to = ConfiguredLimit { plugin, family: family_in(request), period: period.unshifted(), limit };
     Some(Lowering { to, at_ms: u64::from_le_bytes(*at_ms) })
 }

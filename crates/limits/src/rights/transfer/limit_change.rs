@@ -19,7 +19,8 @@ impl RightsTransfers {
     /// Opens the window of a request unless it is open, and returns the limit under which the request is answered.
     /// `None` if the window may not be opened, or the limit of the request is above its ceiling.
     pub(super) fn apply_limit(&mut self, id: AccountId, request: &RightsRequest) -> Option<u64> {
-        let ((key, window), strict) = (id, self.counters.strict());
+        let (key, window) = id;
+        let strict = self.counters.strict();
         if self.accounts.get(&id).and_then(|account| account.ceiling).is_some_and(|it| request.limit > it.0) {
             return None;
         }

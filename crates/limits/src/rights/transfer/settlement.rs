@@ -31,7 +31,8 @@ impl RightsTransfers {
         if inquiries.lowered_ms != lowering.at_ms {
             *inquiries = Inquiries { lowered_ms: lowering.at_ms, due_ms: BTreeMap::new() };
         }
-        let (mut is_settled, mut asked) = (true, Vec::new());
+        let mut is_settled = true;
+        let mut asked = Vec::new();
         for (name, peer) in &self.peers {
             let Some(due_ms) = inquiries.due_ms.entry(name.clone()).or_insert(Some(0)) else { continue };
             is_settled = false;

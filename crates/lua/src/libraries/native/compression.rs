@@ -14,7 +14,8 @@ const OUTPUT_BYTES_MAX: u64 = 32 << 20;
 const GZIP_FIRST_BYTE: u8 = 0x1f;
 
 pub(super) fn deflate((data, window_bits): (BString, i8)) -> Result<BString, String> {
-    let (data, level) = (&data[..], Compression::default());
+    let data = &data[..];
+    let level = Compression::default();
     match window_bits {
         ..0 => read_all(&mut DeflateEncoder::new(data, level)),
         0..16 => read_all(&mut ZlibEncoder::new(data, level)),

@@ -107,7 +107,8 @@ pub(super) fn generate(kind: String) -> Result<Key, String> {
 impl Key {
     pub(super) fn family(&self) -> Result<KeyFamily, String> {
         let name = |member: &str| self.0.get(member).map(BString::to_string).unwrap_or_default();
-        let (kind, curve_name) = (name("kty"), name("crv"));
+        let kind = name("kty");
+        let curve_name = name("crv");
         match (&*kind, CURVES.iter().find(|curve| curve.name == curve_name)) {
             ("RSA", _) => Ok(KeyFamily::Rsa),
             ("EC", Some(curve)) => Ok(KeyFamily::Ecdsa(curve)),

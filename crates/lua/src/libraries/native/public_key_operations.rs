@@ -17,7 +17,8 @@ use crate::libraries::native::rsa_sha1;
 /// The key, the name of the digest, and the form of the signature: `pss` for RSA, `raw` for ECDSA, or none for the
 /// default of OpenSSL.
 pub(super) fn sign((key, digest, form, message): (Key, String, Option<String>, BString)) -> Result<BString, String> {
-    let (digest, random) = (normalized(&digest), SystemRandom::new());
+    let digest = normalized(&digest);
+    let random = SystemRandom::new();
     let signed = match key.family()? {
         KeyFamily::Rsa => {
             let encoding: &'static dyn RsaEncoding = match (&*digest, form.as_deref() == Some("pss")) {

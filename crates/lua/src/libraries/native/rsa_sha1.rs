@@ -19,7 +19,9 @@ pub(super) fn sign(key: &Key, message: &[u8]) -> Result<Vec<u8>, String> {
     // This also checks that the key is private, consistent, and has at least 2,048 bits.
     let len = key.rsa_pair()?.public_modulus_len();
     let number = |name| key.member(name).map(BigUint::from_bytes_be);
-    let (modulus, public, private) = (number("n")?, number("e")?, number("d")?);
+    let modulus = number("n")?;
+    let public = number("e")?;
+    let private = number("d")?;
     let order = (number("p")? - 1_u32) * (number("q")? - 1_u32);
     let end = [&[0], DIGEST_INFO, digest(&SHA1_FOR_LEGACY_USE_ONLY, message).as_ref()].concat();
     let encoded = BigUint::from_bytes_be(&[vec![0, 1], vec![0xff; len - 2 - end.len()], end].concat());

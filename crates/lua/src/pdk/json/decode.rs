@@ -55,7 +55,8 @@ pub(super) fn decode(lua: &Lua, text: &[u8], settings: JsonSettings, array_metat
 impl<'a> JsonDecoder<'a> {
     /// Reads a value with all that it contains.
     fn value(&mut self) -> LuaResult<Value> {
-        let (mut open, mut first) = (Vec::<OpenTable<'a>>::new(), self.token());
+        let mut open = Vec::<OpenTable<'a>>::new();
+        let mut first = self.token();
         loop {
             let mut value = match first {
                 JsonToken::Punctuation(bracket @ (b'{' | b'[')) => {

@@ -114,7 +114,8 @@ impl JsonEncoder {
 
     /// Returns the length of a table that is written as an array.
     fn array_len(&self, table: &Table) -> LuaResult<Option<usize>> {
-        let (mut len, mut elements) = (0, 0);
+        let mut len = 0;
+        let mut elements = 0;
         if has_mark(table, ARRAY) {
             return Ok(Some(table.raw_len()));
         }

@@ -61,7 +61,8 @@ const SETTERS: [(&str, JsonFunction); 11] = [
         one(lua, whole(settings.number_precision.get_or_insert_default(), arguments, 0, 1..=16)?)
     }),
     ("encode_invalid_numbers", |lua, settings, arguments| {
-        let (setting, mut is_on) = (&mut settings.encode_invalid_numbers, false);
+        let setting = &mut settings.encode_invalid_numbers;
+        let mut is_on = false;
         match arguments.value(0) {
             LuaValue::Nil => {}
             LuaValue::String(text) if *text == "null" => *setting = InvalidNumbers::Null,
@@ -159,7 +160,8 @@ fn metatable(lua: &Lua, mark: &str) -> LuaResult<Table> {
 
 /// Returns an instance with settings of its own. `is_safe`: the conversions return nil and the text of an error.
 fn instance(lua: &Lua, settings: JsonSettings, is_safe: bool) -> LuaResult<LuaValue> {
-    let (module, settings) = (lua.create_table()?, Rc::new(Cell::new(settings)));
+    let module = lua.create_table()?;
+    let settings = Rc::new(Cell::new(settings));
     let conversions = CONVERSIONS.into_iter().map(|function| (function, is_safe));
     for ((name, run), returns_errors) in conversions.chain(SETTERS.into_iter().map(|function| (function, false))) {
         let settings = Rc::clone(&settings);

@@ -48,7 +48,8 @@ impl BacktrackingRegex {
         // The wrapper could balance the parentheses of an invalid pattern.
         Expr::parse_tree(pattern).map_err(|error| classify(&error))?;
         // The line break ends a comment of the option `x`, and is no part of the pattern.
-        let (group, has_search_start) = (format!("(?:{pattern}(?x)\n)"), pattern.contains(r"\G"));
+        let group = format!("(?:{pattern}(?x)\n)");
+        let has_search_start = pattern.contains(r"\G");
         let wrapped = match (is_anchored, has_search_start) {
             (true, _) => format!("{group}|()"),
             (false, true) => format!(r"{group}|\z()"),

@@ -39,9 +39,11 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[plain("internal.search", search)
 /// the group with the number. Returns nil without a match, and nil, nil and the reason if the search is invalid. What
 /// PCRE could do and this engine cannot is an error, because code would take it for a text that does not match.
 fn search(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
-    let (text, source) = (string(arguments, 0, "subject")?, string(arguments, 1, "regex")?);
+    let text = string(arguments, 0, "subject")?;
+    let source = string(arguments, 1, "regex")?;
     let options = optional_string(arguments, 2, "options")?;
-    let (options, shown) = (options.as_deref().unwrap_or_default(), || String::from_utf8_lossy(&source));
+    let options = options.as_deref().unwrap_or_default();
+    let shown = || String::from_utf8_lossy(&source);
     let invalid = |reason: String| (Value::Nil, Value::Nil, reason).into_lua_multi(lua);
     let end = if source.contains(&b'$') { TextEnd::of(&text) } else { TextEnd::Plain };
     let pattern = match worker_data::<PatternCache>(lua).compiled(&source, options, end)? {
@@ -95,7 +97,8 @@ impl PatternCache {
                 options.escape_ascii()
             )));
         }
-        let (key, mut patterns) = ([options, &[end as u8], source].concat(), self.0.borrow_mut());
+        let key = [options, &[end as u8], source].concat();
+        let mut patterns = self.0.borrow_mut();
         if let Some(found) = patterns.get(&key) {
             return Ok(Ok(Rc::clone(found)));
         }

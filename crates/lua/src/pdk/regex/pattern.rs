@@ -40,7 +40,8 @@ enum SearchEngine {
 impl LuaPattern {
     /// Compiles a pattern for the texts that end in this way.
     pub(super) fn compile(source: &[u8], options: &[u8], end: TextEnd) -> Result<Self, PatternError> {
-        let (is_bytes, is_anchored) = (!options.contains(&b'u') && !options.contains(&b'U'), options.contains(&b'a'));
+        let is_bytes = !options.contains(&b'u') && !options.contains(&b'U');
+        let is_anchored = options.contains(&b'a');
         let pattern = if is_bytes {
             latin1(source)
         } else {
@@ -101,13 +102,14 @@ impl LuaPattern {
     }
 
     fn groups(&self, lua: &Lua, text: &[u8], mut start: usize) -> LuaResult<Option<MatchedGroups>> {
-        let (len, shown) = (text.len() - start, &self.shown);
+        let len = text.len() - start;
+        let shown = &self.shown;
         let too_long = |advice| failure(format!("searching for '{shown}' in {len} bytes takes too long: {advice}"));
         match &self.engine {
             SearchEngine::Linear(regex) => {
-                let (cost, search) = (u128::from(regex.cost(len)), || {
-                    Some(regex.regex().captures_at(text, start)?.iter().map(|group| Some(group?.range())).collect())
-                });
+                let cost = u128::from(regex.cost(len));
+                let search =
+                    || Some(regex.regex().captures_at(text, start)?.iter().map(|group| Some(group?.range())).collect());
                 if cost.max(len as u128) <= UNTIMED_MAX as u128 {
                     return Ok(search());
                 }

@@ -47,7 +47,9 @@ pub(super) fn has_inline_multiline(pattern: &str) -> bool {
 
 /// Returns the rewritten pattern, or the part of it that the engines lack.
 pub(super) fn rewrite(pattern: &str, reading: PatternReading) -> Result<String, String> {
-    let (mut out, mut rest, mut class_start) = (String::new(), pattern, None);
+    let mut out = String::new();
+    let mut rest = pattern;
+    let mut class_start = None;
     while let Some(first) = rest.chars().next() {
         let is_in_class = class_start.is_some();
         rest = &rest[first.len_utf8()..];

@@ -176,7 +176,9 @@ impl Sink<Arc<LogEntry>> for HttpSink {
     }
 
     fn attempt(&self, batch: LogBatch) -> BoxFuture<'static, DeliveryOutcome> {
-        let (outbound, call, sends_list) = (self.outbound.clone(), self.call.clone(), self.sends_list);
+        let outbound = self.outbound.clone();
+        let call = self.call.clone();
+        let sends_list = self.sends_list;
         let send = async move {
             let body = match batch.len() {
                 1 => body(&batch, sends_list),
@@ -203,7 +205,8 @@ fn outcome(call: &HttpCall, reply: &HttpReply) -> DeliveryOutcome {
     if status < 300 {
         return DeliveryOutcome::Accepted;
     }
-    let (server, body) = (&call.remote, shown_text(&reply.body, call));
+    let server = &call.remote;
+    let body = shown_text(&reply.body, call);
     let reason = format!("request to {server} returned status code {status} and body {body}");
     DeliveryOutcome::Failed { reason, pause: reply.retry_after(SystemTime::now()) }
 }

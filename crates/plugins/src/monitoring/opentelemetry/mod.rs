@@ -275,7 +275,8 @@ impl Traces {
         let trace = received.trace_id.unwrap_or_else(TraceId::new);
         let is_sampled =
             self.spans.is_some() && received.sampled != Some(false) && is_sampled(trace, self.sampling_rate);
-        let (parent, root) = (received.span_id.or(received.parent_id), SpanId::new());
+        let parent = received.span_id.or(received.parent_id);
+        let root = SpanId::new();
         // Without a span of the try, the upstream's parent is the span of the whole exchange.
         let (upstream, upstream_parent) = match self.spans {
             Some(SpanSelection { balancer: true, .. }) => (SpanId::new(), Some(root)),

@@ -87,8 +87,10 @@ impl SpanBuilder<'_> {
     }
 
     fn root(&self, exchange: &Exchange<'_>) -> Span {
-        let (request, details) = (exchange.request, exchange.details);
-        let (scheme, host) = (details.scheme(), details.host());
+        let request = exchange.request;
+        let details = exchange.details;
+        let scheme = details.scheme();
+        let host = details.host();
         let redaction = RequestRedaction { directory: exchange.directory, credential: exchange.credential };
         let target = redaction.target(&request.target);
         let target = String::from_utf8_lossy(&target);

@@ -137,7 +137,8 @@ impl StatsdLines {
         };
         let status = http.response.status;
         let consumer = || self.consumer_name(metric, subjects);
-        let (counter, rate) = (StatType::Counter, metric.sample_rate);
+        let counter = StatType::Counter;
+        let rate = metric.sample_rate;
         let (name, value, stat_type) = match metric.name {
             Metric::Exchange(figure) => {
                 (format!("{scope}.{}", figure.name()), figure.value(http)?.to_string(), metric.stat_type)

@@ -187,7 +187,8 @@ struct StatsdSink {
 impl Sink<Arc<LogEntry>> for StatsdSink {
     fn deliver(&self, batch: LogBatch) -> BoxFuture<'static, Result<(), String>> {
         let lines: Vec<String> = batch.iter().flat_map(|entry| self.lines.of_entry(entry)).collect();
-        let (host, port) = (self.host.clone(), self.port);
+        let host = self.host.clone();
+        let port = self.port;
         let sending = if self.use_tcp {
             self.outbound.tcp(TcpSend {
                 remote: RemoteServer::plain(&host, port),

@@ -153,7 +153,8 @@ fn build(build: BuildContext<'_>) -> BuildResult {
             let body = |items: &[Bytes]| [b"[", &items.join(&b","[..])[..], b"]"].concat().into();
             Arc::new(ExportSink { outbound, call, body: Box::new(body), is_accepted: |status| status.is_success() })
         });
-        let (previous, options) = (build.previous_state(), QueueOptions::from_plugin_config(build.config));
+        let previous = build.previous_state();
+        let options = QueueOptions::from_plugin_config(build.config);
         let label = format!("zipkin plugin {}", build.id);
         InstanceQueue::reuse_or_start(previous.as_ref(), build.tools, &label, options, sink)
     });

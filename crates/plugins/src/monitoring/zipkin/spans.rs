@@ -75,7 +75,9 @@ impl SpanWriter<'_, '_> {
 
     /// Returns the span of the whole exchange.
     fn request(&self, name: String) -> SpanParts {
-        let (config, exchange, details) = (self.config, self.exchange, self.exchange.details);
+        let config = self.config;
+        let exchange = self.exchange;
+        let details = self.exchange.details;
         let protocol = if exchange.request.version == Version::HTTP_2 { "HTTP/2" } else { "HTTP/1.1" };
         let mut tags = Doc::new();
         set(&mut tags, "lc", "kong");
@@ -215,7 +217,8 @@ impl SpanWriter<'_, '_> {
     }
 
     fn json(&self, span: SpanParts) -> String {
-        let (start, end) = (self.microseconds(span.times.0), self.microseconds(span.times.1));
+        let start = self.microseconds(span.times.0);
+        let end = self.microseconds(span.times.1);
         let mut json = json!({
             "traceId": self.ids.trace,
             "id": span.id.to_string(),

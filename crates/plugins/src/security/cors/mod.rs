@@ -188,7 +188,8 @@ struct OriginGrant {
 impl Cors {
     /// `origin`: the header `Origin` of the request.
     fn grant(&self, origin: Option<&[u8]>) -> OriginGrant {
-        let (varies, credentials) = (self.origins.varies(), self.credentials);
+        let varies = self.origins.varies();
+        let credentials = self.credentials;
         match (self.origins.find(origin), origin) {
             // Browsers refuse `*` together with credentials.
             (AllowedOrigin::All, Some(origin)) if credentials => {

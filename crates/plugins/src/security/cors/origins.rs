@@ -66,7 +66,8 @@ impl AllowedOrigins {
         if patterns.iter().any(|pattern| matches!(pattern, OriginPattern::Any)) {
             return AllowedOrigin::All;
         }
-        let (origin, budget) = (RequestOrigin::parse(text), SearchBudget::default());
+        let origin = RequestOrigin::parse(text);
+        let budget = SearchBudget::default();
         if !patterns.iter().any(|pattern| pattern.matches(&origin, &budget)) {
             return AllowedOrigin::None;
         }

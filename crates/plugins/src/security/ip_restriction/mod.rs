@@ -102,7 +102,8 @@ impl IpRestriction {
 impl AddressSet {
     /// Creates the set from addresses and networks in CIDR notation.
     fn parse(networks: &[String]) -> Result<Self, String> {
-        let (mut v4, mut v6) = (Vec::new(), Vec::new());
+        let mut v4 = Vec::new();
+        let mut v6 = Vec::new();
         for text in networks {
             let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
             match network.map_err(|_| format!("{text:?} is not an IP address or network"))? {

@@ -14,7 +14,8 @@ use tidegate_entity::Doc;
 /// Returns the event for a request. `body`: the request body, `None` if it is empty or is left out; `encodes_body`:
 /// whether the event has the body in base64.
 pub(super) fn gateway_event(exchange: &Exchange<'_>, body: Option<&Bytes>, encodes_body: bool) -> Value {
-    let (details, method) = (exchange.details, exchange.method().as_str());
+    let details = exchange.details;
+    let method = exchange.method().as_str();
     let path = exchange.request_edits.path.clone().or_else(|| details.upstream_path()).unwrap_or_default();
     let path = text(&path);
     let (headers, all_headers) = first_and_all(json!(LoggedHeaders { headers: &exchange.headers(), redacted: &[] }));
@@ -61,7 +62,8 @@ pub(super) fn gateway_event(exchange: &Exchange<'_>, body: Option<&Bytes>, encod
 
 /// Splits members with one or several values into their first values, and lists of all values.
 fn first_and_all(members: Value) -> (Doc, Doc) {
-    let (mut first, mut all) = (Doc::new(), Doc::new());
+    let mut first = Doc::new();
+    let mut all = Doc::new();
     let Value::Object(members) = members else { return (first, all) };
     for (name, value) in members {
         let values = if let Value::Array(values) = value { values } else { vec![value] };

@@ -14,7 +14,8 @@ pub(super) fn without_empty_lists(json: &RawValue) -> String {
 
 fn rewrite(json: &RawValue, replaces_empty_lists: bool) -> String {
     let mut text = String::with_capacity(json.get().len());
-    let (mut is_in_string, mut is_escaped) = (false, false);
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     for character in json.get().chars() {
         match character {
             _ if is_escaped => is_escaped = false,

@@ -268,7 +268,8 @@ impl Plugin for AwsLambda {
             tracing::warn!(bytes_max = self.body_bytes_max, "aws-lambda: request body left out because it is too long");
         }
         let payload = payload(exchange, body.filter(|body| !body.is_empty()), self.payload);
-        let (function, now_s) = (Arc::clone(&self.function), exchange.now_s);
+        let function = Arc::clone(&self.function);
+        let now_s = exchange.now_s;
         HeldCounts::count_forwarded(exchange);
         Step::wait_for(async move {
             match function.invoke(payload.into(), now_s).await {

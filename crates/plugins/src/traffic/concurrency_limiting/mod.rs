@@ -167,7 +167,8 @@ impl Responses {
             exchange.response_headers.push((&REMAINING, short_value::number(free.into())));
         }
         let Some(place) = place else {
-            let (status, message) = (self.error_code, self.error_message.clone());
+            let status = self.error_code;
+            let message = self.error_message.clone();
             let headers = vec![(RETRY_AFTER, HeaderValue::from_static("1"))];
             return Step::Respond(PluginResponse::Error { status, message, headers });
         };

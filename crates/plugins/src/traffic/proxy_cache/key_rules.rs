@@ -152,7 +152,8 @@ pub(super) fn variant(key: CacheKey, names: &[HeaderName], exchange: &Exchange<'
 
 /// Whether plugins see the body of a request, so that its key can contain it.
 pub(super) fn is_fully_known(exchange: &Exchange<'_>) -> bool {
-    let (method, headers) = (&exchange.request.method, exchange.request.header_map());
+    let method = &exchange.request.method;
+    let headers = exchange.request.header_map();
     let may_have_body = || {
         !method.is_safe()
             || headers.contains_key(TRANSFER_ENCODING)

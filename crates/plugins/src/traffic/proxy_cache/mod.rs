@@ -274,20 +274,26 @@ impl Plugin for ProxyCache {
             return None;
         };
         let directives = CacheDirectives::read(&head.headers);
-        let (key, now_s, age_s) = (pending.key(&head.headers), exchange.now_s, received_age_s(&head.headers));
+        let key = pending.key(&head.headers);
+        let now_s = exchange.now_s;
+        let age_s = received_age_s(&head.headers);
         let variant = variant(key, &vary, exchange);
         let ttl_s = match rules.obeys_directives {
             true => lifetime_s(&directives, &head.headers, now_s),
             false => rules.ttl_s.saturating_add(age_s),
         };
-        let (headers, stored_at_s) = (storable_headers(stored), now_s.saturating_sub(age_s));
+        let headers = storable_headers(stored);
+        let stored_at_s = now_s.saturating_sub(age_s);
         let response = StoredResponse { status, headers, body: Bytes::new(), stored_at_s, ttl_s };
         let kept_until_s = now_s.saturating_add(rules.storage_ttl_s.unwrap_or(ttl_s.saturating_sub(age_s)));
         let is_of_service = !pending.is_diverted && exchange.details.response_source() == Some(ResponseSource::Service);
-        let (version, is_public, allows_stale) = (pending.version, directives.is_public(), directives.allows_stale());
+        let version = pending.version;
+        let is_public = directives.is_public();
+        let allows_stale = directives.allows_stale();
         let notes = EntryNotes { version, is_public, allows_stale, is_of_service, trailers: None };
         let is_replaced = !pending.is_diverted && exchange.extensions.find::<ResponseOverride>().is_some();
-        let (cache, body) = (Arc::clone(&rules.cache), Some(Vec::new()));
+        let cache = Arc::clone(&rules.cache);
+        let body = Some(Vec::new());
         let mut filter = StoreFilter { cache, pending, key, vary, variant, response, notes, now_s, kept_until_s, body };
         if !is_replaced {
             return Some(Box::new(filter));
@@ -335,7 +341,8 @@ impl CacheRules {
         keys: RequestKeys,
         waits_until: Option<Instant>,
     ) -> Step {
-        let (cache, now_s) = (&rules.cache, exchange.now_s);
+        let cache = &rules.cache;
+        let now_s = exchange.now_s;
         let version = if rules.obeys_directives { cache.version(&exchange.details.host(), exchange.path) } else { 0 };
         let (shown_key, stored) = rules.find_for_cookies(keys, version, exchange);
         let directives = rules.request_directives(exchange);
@@ -384,7 +391,8 @@ impl CacheRules {
             exchange.response_headers.push((&CACHE_KEY, key_header(shown_key)));
         }
         rules.show_status(exchange, status);
-        let (fetched_key, is_diverted) = (shown_key, exchange.extensions.find::<Diversion>().is_some());
+        let fetched_key = shown_key;
+        let is_diverted = exchange.extensions.find::<Diversion>().is_some();
         let pending = PendingResponse { keys, fetched_key, purges, version, guard, is_diverted, unfiltered: None };
         exchange.extensions.insert(pending);
         Step::Continue
@@ -427,7 +435,9 @@ impl CacheRules {
         let source = if notes.is_of_service { ResponseSource::Service } else { ResponseSource::Exit };
         exchange.extensions.insert(ReplayedResponse(source));
         if notes.is_of_service {
-            let (status, headers, body) = (stored.status, headers.iter().cloned().collect(), stored.body.clone());
+            let status = stored.status;
+            let headers = headers.iter().cloned().collect();
+            let body = stored.body.clone();
             exchange.extensions.insert(BufferedResponse { status, headers, body });
         }
         if let Some(trailers) = notes.trailers.as_deref() {

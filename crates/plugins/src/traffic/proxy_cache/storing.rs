@@ -210,7 +210,8 @@ impl StoreFilter {
         let headers = std::mem::take(&mut self.response.headers);
         let body = Bytes::from(body.into_boxed_slice());
         let response = Arc::new(StoredResponse { status, headers, body, stored_at_s, ttl_s });
-        let (key, purges) = (self.key, self.pending.purges);
+        let key = self.key;
+        let purges = self.pending.purges;
         let insert =
             |key, content| self.cache.insert_with_notes(key, (content, self.notes.clone()), self.kept_until_s, purges);
         if self.vary.is_empty() {

@@ -98,7 +98,8 @@ fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, is_checked_later: 
     if plan.usage_path.as_deref() == Some(exchange.path) {
         return report::usage(plan, exchange, payer, &limits);
     }
-    let (cost, now_ms) = (route_units(exchange), exchange.now_ms);
+    let cost = route_units(exchange);
+    let now_ms = exchange.now_ms;
     // A request whose service names the cost is not free beforehand, or it would pass any limit.
     let units = cost.max(plan.has_cost_header.into());
     if units == 0 {
@@ -114,13 +115,15 @@ fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, is_checked_later: 
         waited: began.map(|began| began.elapsed()),
         rights_wait: plan.rights_wait,
     };
-    let (mut few, mut many) = ([QuotaUse::default(); 4], Vec::new());
+    let mut few = [QuotaUse::default(); 4];
+    let mut many = Vec::new();
     let uses = few.get_mut(..limits.len()).unwrap_or_else(|| {
         many.resize(limits.len(), QuotaUse::default());
         &mut many
     });
     let outcome = exchange.counters.take_quota(&request, uses, now_ms);
-    let (limits, uses) = (&*limits, &*uses);
+    let limits = &*limits;
+    let uses = &*uses;
     if uses.iter().any(|state| state.needs_name) {
         plan.name_counters(exchange, limits, uses);
     }
@@ -147,7 +150,8 @@ fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, is_checked_later: 
         }
         QuotaOutcome::Refused { is_provisional } => report::refusal(plan, exchange, (limits, uses), is_provisional),
         QuotaOutcome::Waits(wait) => {
-            let (plan, began) = (Arc::clone(plan), began.or_else(|| Some(Instant::now())));
+            let plan = Arc::clone(plan);
+            let began = began.or_else(|| Some(Instant::now()));
             wait_then(pause(wait), move |exchange, ()| decide(&plan, exchange, is_checked_later, began))
         }
     }

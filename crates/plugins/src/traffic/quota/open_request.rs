@@ -61,7 +61,9 @@ impl OpenRequest {
 
     /// Counts `units` unless the request is settled. Returns the limits and the time.
     fn settle(&mut self, units: u64) -> (PayerLimits, u64) {
-        let (plan, counters, payer) = (&self.plan, &self.counters, self.payer);
+        let plan = &self.plan;
+        let counters = &self.counters;
+        let payer = self.payer;
         let now_ms = self.admitted.0 + self.admitted.1.elapsed().as_millis() as u64;
         let limits = plan.limits_at(counters, (payer, self.consumer.as_ref()), now_ms);
         if let Some(hold) = self.hold.take() {

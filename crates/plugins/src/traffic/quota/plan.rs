@@ -117,8 +117,11 @@ impl QuotaPlan {
             "strict" if !self.is_shadow => QuotaMode::Strict,
             _ => QuotaMode::Hard,
         };
-        let (of_name, limit, suffix) = (namespace_id(Some(name), Uuid::nil()), config.limit, name.to_ascii_lowercase());
-        let (subject, family) = (of_name.as_u64_pair().0, CounterFamily::of(self.namespace, of_name));
+        let of_name = namespace_id(Some(name), Uuid::nil());
+        let limit = config.limit;
+        let suffix = name.to_ascii_lowercase();
+        let subject = of_name.as_u64_pair().0;
+        let family = CounterFamily::of(self.namespace, of_name);
         let names =
             calendar(&suffix).map(response_headers::names).or_else(|| limit_and_remaining("x-ratelimit", &suffix));
         Ok(PlanLimit {
@@ -231,7 +234,8 @@ impl PlanLimit {
 
     /// Returns the id and the body of the message about a threshold.
     fn message(&self, consumer: &Entity, used: (&QuotaLimit, u64), percent: u16, now_s: u64) -> (String, String) {
-        let (mut data, period) = (self.describe(used, now_s), used.0.period);
+        let mut data = self.describe(used, now_s);
+        let period = used.0.period;
         let event = format!("{} {} {period} {} {percent}", consumer.id(), self.name, data["window_start"]);
         (data["threshold"], data["consumer"]) = (percent.into(), describe_consumer(consumer));
         let time = timestamp(now_s.cast_signed()).to_string();

@@ -28,13 +28,15 @@ pub(super) fn add_headers(
     if !plan.has_client_headers {
         return;
     }
-    let (mut tightest, mut least) = (0, None);
+    let mut tightest = 0;
+    let mut least = None;
     for (at, (limit, state)) in limits.iter().zip(uses).enumerate() {
         // The highest bit is free, because no limit has that many units.
         let rank = state.remaining.min(limit.limit) | u64::from(limit.mode == QuotaMode::Soft) << 63;
         let is_longer = || limit.period.length_s() > limits[tightest].period.length_s();
         if least.is_none_or(|least| rank < least || rank == least && is_longer()) {
-            (tightest, least) = (at, Some(rank));
+            tightest = at;
+            least = Some(rank);
         }
     }
     let reset_s = reset_s(&limits[tightest], exchange.counters.cluster_ms(now_ms) / 1_000);
@@ -79,10 +81,12 @@ pub(super) fn usage(plan: &QuotaPlan, exchange: &mut Exchange<'_>, payer: u64, l
         return refuse(StatusCode::UNAUTHORIZED, "Unauthorized");
     }
     if ![Method::GET, Method::HEAD].contains(exchange.method()) {
-        let (status, headers) = (StatusCode::METHOD_NOT_ALLOWED, vec![(ALLOW, HeaderValue::from_static("GET, HEAD"))]);
+        let status = StatusCode::METHOD_NOT_ALLOWED;
+        let headers = vec![(ALLOW, HeaderValue::from_static("GET, HEAD"))];
         return Step::Respond(PluginResponse::Error { status, message: "Method not allowed".into(), headers });
     }
-    let (counters, now_ms) = (exchange.counters, exchange.now_ms);
+    let counters = exchange.counters;
+    let now_ms = exchange.now_ms;
     let uses = Vec::from_iter(limits.iter().map(|limit| counters.quota_use(payer, limit, now_ms)));
     let rows = plan.limits.iter().zip(limits).zip(&uses).map(|((planned, limit), state)| {
         let mut row = planned.describe((limit, state.used), counters.cluster_ms(now_ms) / 1_000);

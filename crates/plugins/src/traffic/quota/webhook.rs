@@ -55,7 +55,8 @@ impl WebhookReceiver {
     ) -> impl Future<Output = Result<(), String>> + Send + use<> {
         let signature = BASE64_STANDARD.encode(sign(&self.key, format!("{id}.{now_s}.{body}").as_bytes()));
         let mut call = HttpCall::post(self.url.remote.clone(), self.url.target(), body.to_owned());
-        (call.connect_timeout, call.timeout) = (TIMEOUT, TIMEOUT);
+        call.connect_timeout = TIMEOUT;
+        call.timeout = TIMEOUT;
         call.headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         call.headers.extend(self.url.authorization.clone().map(|value| (AUTHORIZATION, value)));
         for (name, value) in [

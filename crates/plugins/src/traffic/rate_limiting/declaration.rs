@@ -106,7 +106,8 @@ pub(crate) fn decreasing_limit(limits: &Doc) -> Option<String> {
         let Some(shorter) = limit(lower) else { continue };
         for upper in Period::ALL.into_iter().skip(at + 1) {
             if let Some(longer) = limit(upper).filter(|longer| *longer < shorter) {
-                let (lower, upper) = (lower.name(), upper.name());
+                let lower = lower.name();
+                let upper = upper.name();
                 return Some(format!(
                     "limit for {upper}({longer:.1}) cannot be lower than the limit for {lower}({shorter:.1})"
                 ));

@@ -84,7 +84,8 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
     let limits = period_limits(build.config);
     let limit_by = config.limit_by.as_deref().unwrap_or("ip");
-    let (route, service) = (scope.route.unwrap_or_default(), scope.service.unwrap_or_default());
+    let route = scope.route.unwrap_or_default();
+    let service = scope.service.unwrap_or_default();
     let strict = (CounterFamily::of(route, service), strict::wait_of(config.strict_wait_ms));
     Ok(Box::new(RateLimiting(Arc::new(PeriodRules {
         windows: WindowLimits { limits: limits.iter().map(Limit::any).collect(), strict },

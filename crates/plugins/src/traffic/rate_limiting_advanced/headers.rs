@@ -57,7 +57,8 @@ impl WindowHeaders {
                 value.to_str().ok().and_then(|text| text.parse::<u64>().ok()).is_some_and(|other| other < remaining)
             })
         };
-        let (mut names, mut reset_s) = (self.names, reset_s);
+        let mut names = self.names;
+        let mut reset_s = reset_s;
         if has_rivals {
             names = names.filter(|[_, name]| is_tightest(name));
             reset_s = reset_s.filter(|_| is_tightest(&RATE_LIMIT_REMAINING));

@@ -109,7 +109,8 @@ fn build(build: BuildContext<'_>, policy_prefix: &str) -> BuildResult {
     let config = AdvancedConfig::deserialize(build.config).map_err(|error| error.to_string())?;
     let limits = config.limits()?;
     let headers: Box<[_]> = limits.iter().map(|limit| WindowHeaders::new(limit, policy_prefix)).collect();
-    let (is_shadow, has_penalty) = (config.shadow == Some(true), config.has_penalty());
+    let is_shadow = config.shadow == Some(true);
+    let has_penalty = config.has_penalty();
     let is_shared = config.consistency() != Consistency::Local;
     let throttling = config.throttling.as_ref().filter(|_| !is_shadow).and_then(|config| config.enabled(is_shared));
     let amount = u64::from(config.count_statuses.is_none());
@@ -204,7 +205,8 @@ impl Plugin for AdvancedLimit {
 impl OpenCount {
     /// Only the first call counts. Returns whether the counters need a name.
     fn settle(&mut self, counts: bool) -> bool {
-        let (rules, now_ms) = (&self.rules, self.admitted.0 + self.admitted.1.elapsed().as_millis() as u64);
+        let rules = &self.rules;
+        let now_ms = self.admitted.0 + self.admitted.1.elapsed().as_millis() as u64;
         !std::mem::replace(&mut self.is_settled, true)
             && counts
             && self.counters.charge(self.subject, rules.consistency, &rules.windows.limits, Charge::spent(1), now_ms)
@@ -238,14 +240,17 @@ impl LimitRules {
         waiter: Option<Waiter>,
         ruling: &Ruling,
     ) -> Step {
-        let (subject, verdict, counters) = (hit.subject, &ruling.verdict, exchange.counters);
+        let subject = hit.subject;
+        let verdict = &ruling.verdict;
+        let counters = exchange.counters;
         if verdict.needs_name {
             counters.set_name(subject, &self.windows.limits, || self.name(exchange));
         }
         if verdict.admitted {
             if self.count_statuses.is_some() {
-                let (rules, counters, admitted) =
-                    (Arc::clone(self), Arc::clone(counters), (exchange.now_ms, Instant::now()));
+                let rules = Arc::clone(self);
+                let counters = Arc::clone(counters);
+                let admitted = (exchange.now_ms, Instant::now());
                 let count = OpenCount { rules, counters, subject, admitted, is_settled: false };
                 self.defer(exchange, ResponseTask::Count(Box::new(count)));
             }
@@ -258,7 +263,8 @@ impl LimitRules {
         }
         if let Some(throttling) = &self.throttling {
             if let Some(waiter) = throttling.next_try(exchange, subject, waiter) {
-                let (rules, pause) = (Arc::clone(self), tokio::time::sleep(throttling.interval));
+                let rules = Arc::clone(self);
+                let pause = tokio::time::sleep(throttling.interval);
                 return wait_then(pause, move |exchange, ()| rules.decide(exchange, hit, Some(waiter)));
             }
             if self.has_penalty && !ruling.is_provisional {
@@ -271,7 +277,8 @@ impl LimitRules {
 
     /// Adds the response headers for a final verdict.
     fn report(&self, exchange: &mut Exchange<'_>, subject: u64, ruling: &Ruling) {
-        let (verdict, limits) = (&ruling.verdict, &self.windows.limits);
+        let verdict = &ruling.verdict;
+        let limits = &self.windows.limits;
         if !self.has_client_headers && self.ietf_policy.is_none() {
             return;
         }
@@ -281,7 +288,9 @@ impl LimitRules {
             (limits[at].limit as u64).saturating_sub(usage.saturating_add(counted))
         };
         // The tightest window has the fewest remaining requests, and of several such the one that is reset last.
-        let (mut tightest, mut fewest, mut reset_s) = (0, u64::MAX, 0);
+        let mut tightest = 0;
+        let mut fewest = u64::MAX;
+        let mut reset_s = 0;
         for (at, limit) in limits.iter().enumerate().filter(|(at, _)| verdict.admitted || remaining(*at) == 0) {
             let its_reset_s = self.reset_s(exchange, subject, limit, verdict);
             if remaining(at) < fewest || (remaining(at) == fewest && its_reset_s >= reset_s) {

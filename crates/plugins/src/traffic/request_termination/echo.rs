@@ -14,11 +14,13 @@ use tidegate_plugin_kit::decode::body::{BodyFields, forwarded_body};
 
 /// Returns the document. Absent values have no member.
 pub(super) fn document(exchange: &Exchange<'_>, node: &NodeIdentity, message: Option<&str>) -> Value {
-    let (details, mut document) = (exchange.details, Doc::new());
+    let details = exchange.details;
+    let mut document = Doc::new();
     if let Some(message) = message {
         document.insert("message".to_owned(), message.into());
     }
-    let (node_id, process_id) = (node.id, std::process::id());
+    let node_id = node.id;
+    let process_id = std::process::id();
     let node = json!({"node_id": node_id, "worker_pid": process_id, "hostname": node.hostname});
     document.insert("kong".to_owned(), node);
     document.insert("request".to_owned(), request(exchange));
@@ -29,7 +31,8 @@ pub(super) fn document(exchange: &Exchange<'_>, node: &NodeIdentity, message: Op
 }
 
 fn request(exchange: &Exchange<'_>) -> Value {
-    let (request, details) = (exchange.request, exchange.details);
+    let request = exchange.request;
+    let details = exchange.details;
     let mut document = json!({
         "scheme": details.scheme(),
         "host": details.host(),
@@ -57,7 +60,8 @@ fn fields(request: &RequestHead, body: &bytes::Bytes) -> Option<Value> {
 
 /// Returns the capture groups of the route's regex. `named` contains those with a name, `unnamed` all of them.
 fn captures(details: &dyn ExchangeDetails) -> Value {
-    let (mut named, mut unnamed) = (Doc::new(), Vec::new());
+    let mut named = Doc::new();
+    let mut unnamed = Vec::new();
     if let Some(captures) = details.captures() {
         for (number, name) in (1..).zip(captures.names()) {
             // As in Kong, a group that took no part in the match is `false`.

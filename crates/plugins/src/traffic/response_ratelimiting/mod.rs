@@ -180,7 +180,8 @@ impl Plugin for ResponseRateLimiting {
 
     fn meters(&self, exchange: &Exchange<'_>) -> Vec<Meter> {
         let of_unit = |unit: &UnitLimits| {
-            let (subject, name) = (self.subject(exchange, &unit.unit), self.limit_by.display_name(exchange));
+            let subject = self.subject(exchange, &unit.unit);
+            let name = self.limit_by.display_name(exchange);
             let meter = Meter { unit: Some(unit.unit.to_string()), ..Meter::new(subject, name, self.consistency, 0) };
             meter.for_limits(&unit.limits)
         };
@@ -213,7 +214,8 @@ impl Plugin for ResponseRateLimiting {
         }
         let used: SmallVec<[u64; 4]> = self.limits.iter().map(|unit| used(head, &self.header, &unit.unit)).collect();
         head.headers.remove(&self.header);
-        let (mut remaining, mut is_exceeded) = (remaining.into_iter(), false);
+        let mut remaining = remaining.into_iter();
+        let mut is_exceeded = false;
         for (unit, used) in self.limits.iter().zip(&used) {
             for ((limit, [limit_name, remaining_name]), available) in
                 unit.limits.iter().zip(&unit.headers).zip(&mut remaining)
@@ -251,7 +253,8 @@ impl ResponseRateLimiting {
     /// Counts the units that a request used. `used`: their numbers, in the order of `limits`.
     fn count(&self, exchange: &Exchange<'_>, used: &[u64]) {
         for (unit, used) in self.limits.iter().zip(used).filter(|(_, used)| **used > 0) {
-            let (subject, now_ms) = (self.subject(exchange, &unit.unit), exchange.now_ms);
+            let subject = self.subject(exchange, &unit.unit);
+            let now_ms = exchange.now_ms;
             let charge = Charge { amount: *used, ..Charge::ONE };
             if exchange.counters.charge(subject, self.consistency, &unit.limits, charge, now_ms) {
                 exchange.counters.set_name(subject, &unit.limits, || self.name(exchange, &unit.unit));

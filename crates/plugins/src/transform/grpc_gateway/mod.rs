@@ -57,7 +57,8 @@ impl GrpcGateway {
     fn translate(&self, exchange: &mut Exchange<'_>) -> Result<JsonOutput, CallRefusal> {
         let proto = self.proto.as_ref().ok_or_else(CallRefusal::without_proto)?;
         let matched = proto.rules.find(exchange.method(), exchange.path)?;
-        let (method, dialect) = (&matched.binding.method, JsonDialect::of(exchange));
+        let method = &matched.binding.method;
+        let dialect = JsonDialect::of(exchange);
         let message = matched.message(exchange, &request::body(exchange, MESSAGE_BYTES_MAX)?)?;
         let mut frames = Vec::new();
         request::write_frame(&message, &mut frames);

@@ -74,7 +74,8 @@ impl BodyFilter for WebResponse {
     fn filter(&mut self, chunk: &[u8], is_last: bool, out: &mut Vec<u8>) {
         let Some(progress) = &mut self.progress else { return self.write(chunk, out) };
         self.sends_trailers |= !chunk.is_empty();
-        let (mut frames, mut converted) = (progress.advance(chunk), Vec::new());
+        let mut frames = progress.advance(chunk);
+        let mut converted = Vec::new();
         if let Some(json) = &mut self.json {
             // A unary call ends after its message, so its trailers can report the error. A stream may go on for long.
             let reason = if progress.is_unary { &mut self.unconverted } else { &mut self.failure };

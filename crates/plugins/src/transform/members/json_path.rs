@@ -110,7 +110,8 @@ pub(crate) fn violations(plugin: &Doc, lists: &[&'static str]) -> Vec<Violation>
 
 /// Several values cannot move to one place.
 fn check_rename(syntax: PathSyntax, old: &str, new: &str) -> Result<(), String> {
-    let (from, to) = (syntax.parse(old)?, syntax.parse(new)?);
+    let from = syntax.parse(old)?;
+    let to = syntax.parse(new)?;
     let is_single = !from.0.iter().chain(&to.0).any(|step| *step == JsonStep::Element(None));
     let is_in_place =
         from.parents() == to.parents() && [&from, &to].iter().all(|it| it.0.last().and_then(JsonStep::name).is_some());

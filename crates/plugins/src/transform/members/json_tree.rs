@@ -85,7 +85,8 @@ impl JsonTree {
                 value.map(|value| object.set_raw(name, value)).is_some()
             }
             (Self::List(elements), JsonStep::Element(_)) => {
-                let (mut indexes, mut is_changed) = (0.., false);
+                let mut indexes = 0..;
+                let mut is_changed = false;
                 elements.retain_mut(|element| {
                     if !indexes.next().is_some_and(|index| step.selects_element(index)) {
                         return true;

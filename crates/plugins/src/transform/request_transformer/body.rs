@@ -124,7 +124,8 @@ fn check_headers(exchange: &Exchange<'_>) -> Result<(), BodyRefusal> {
         return Err(BodyRefusal::AmbiguousHeaders);
     }
     let is_disguised = |name| is_hop_by_hop(exchange, name) || other_spellings(exchange, name).next().is_some();
-    let (names, content_type) = ([CONTENT_TYPE, CONTENT_ENCODING], content_type(exchange));
+    let names = [CONTENT_TYPE, CONTENT_ENCODING];
+    let content_type = content_type(exchange);
     let format = BodyFormat::of(&content_type);
     // Of a list of types, some parsers take the first and others the last.
     let has_other_format = content_type.split(',').filter_map(BodyFormat::of).any(|listed| Some(listed) != format);
@@ -167,7 +168,8 @@ fn changed(changes: &MemberChanges, values: &[Vec<u8>], exchange: &Exchange<'_>)
             None => Err(BodyRefusal::Malformed),
         },
         BodyFormat::Json | BodyFormat::JsonBased => {
-            let (is_empty, empty) = (body.is_empty(), Bytes::from_static(b"{}"));
+            let is_empty = body.is_empty();
+            let empty = Bytes::from_static(b"{}");
             match JsonTree::parse(if is_empty { &empty } else { &body }, changes.reads_list()) {
                 Some(mut document) => {
                     let edited = changes.apply_to_json(values, &mut document).then(|| document.encode());

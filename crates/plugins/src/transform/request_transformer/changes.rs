@@ -122,7 +122,8 @@ impl MemberChanges {
         allowed: &[String],
         syntax: PathSyntax,
     ) -> Result<Self, String> {
-        let (mut changes, mut templates) = (Vec::new(), Vec::new());
+        let mut changes = Vec::new();
+        let mut templates = Vec::new();
         for (change_type, parts) in [
             (ChangeType::Remove, remove),
             (ChangeType::Rename, rename),

@@ -28,7 +28,10 @@ pub(super) struct HeaderChanges {
 
 impl HeaderChanges {
     pub(super) fn new(config: &RequestTransformerConfig, may_be_secret: bool) -> Result<Self, String> {
-        let (mut remove, mut rename, mut set, mut templates) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut remove = Vec::new();
+        let mut rename = Vec::new();
+        let mut set = Vec::new();
+        let mut templates = Vec::new();
         for name in &config.remove.headers {
             remove.extend(changeable_header(split_pair(name).0)?.filter(|name| *name != HOST));
         }
@@ -36,7 +39,9 @@ impl HeaderChanges {
             let names = changeable_header(old)?.zip(changeable_header(new)?);
             rename.extend(names.filter(|(old, new)| *old != HOST && *new != HOST));
         }
-        let (replace, add, append) = (&config.replace.headers, &config.add.headers, &config.append.headers);
+        let replace = &config.replace.headers;
+        let add = &config.add.headers;
+        let append = &config.append.headers;
         for (change_type, pairs) in
             [(ChangeType::Replace, replace), (ChangeType::Add, add), (ChangeType::Append, append)]
         {
@@ -80,7 +85,8 @@ impl HeaderChanges {
             rename(exchange, old, new);
         }
         for ((change_type, name), value) in self.set.iter().zip(values) {
-            let (edits, mut value) = (&mut exchange.request_edits, value.clone());
+            let edits = &mut exchange.request_edits;
+            let mut value = value.clone();
             value.set_sensitive(self.may_be_secret);
             match change_type {
                 ChangeType::Replace if *name == HOST => edits.host = Some(value),

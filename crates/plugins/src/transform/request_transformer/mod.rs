@@ -124,7 +124,8 @@ impl RequestTransformer {
         // Templates read the request as it was before this plugin's changes.
         let mut call = LuaCall::new(exchange, LuaPhase::Access, &self.node, self.id);
         let path = self.path.as_ref().map(|path| path.render(&mut call)).transpose()?;
-        let (headers, body) = (self.headers.values(&mut call)?, self.body.values(&mut call)?);
+        let headers = self.headers.values(&mut call)?;
+        let body = self.body.values(&mut call)?;
         let query = self.query.values(&mut call)?;
         if let Some((template, path)) = self.path.as_ref().zip(path) {
             if template.adds_parent_segment(&path) {

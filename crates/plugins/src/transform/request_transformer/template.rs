@@ -43,7 +43,9 @@ impl Expression {
 
 impl Template {
     pub(super) fn new(template: &str) -> Self {
-        let (mut texts, mut parsed, mut rest_at) = (Vec::new(), Vec::new(), 0);
+        let mut texts = Vec::new();
+        let mut parsed = Vec::new();
+        let mut rest_at = 0;
         for (start, end) in expressions(template) {
             texts.push(template[rest_at..start].into());
             rest_at = end + ")".len();

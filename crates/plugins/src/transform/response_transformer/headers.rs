@@ -31,7 +31,9 @@ pub(super) enum RemovedValue {
 impl HeaderOperations {
     /// `removes_values`: whether a value after the name of a header to remove counts.
     pub(super) fn new(config: &Config, removes_values: bool) -> Result<Self, String> {
-        let (mut remove, mut remove_values, mut rename) = (Vec::new(), Vec::new(), Vec::new());
+        let mut remove = Vec::new();
+        let mut remove_values = Vec::new();
+        let mut rename = Vec::new();
         for (name, value) in config.remove.headers.iter().map(|pair| split_pair(pair)) {
             match changeable_response_header(name) {
                 Ok(Some(name)) if removes_values && !value.is_empty() => {

@@ -35,7 +35,8 @@ pub(crate) fn is_of_call(head: &ResponseHead) -> bool {
 impl CallProgress {
     /// `headers`: those of the response.
     pub(crate) fn new(is_unary: bool, headers: &HeaderMap) -> Self {
-        let (position, head_code) = (FramePosition::default(), status::code(headers));
+        let position = FramePosition::default();
+        let head_code = status::code(headers);
         Self { is_unary, is_grpc: None, position, head_code, trailers: HeaderMap::new() }
     }
 

@@ -82,7 +82,8 @@ impl Compilation {
         for position in 0..file.dependency.len() {
             let import = file.dependency[position].replace(HIDDEN_SLASH, "/");
             let name = self.add_import(&import, folder)?.ok_or_else(|| {
-                let (importer, line) = (file.name(), line_of_import(&file, position));
+                let importer = file.name();
+                let line = line_of_import(&file, position);
                 format!("{importer}:{line}: import '{import}' not found in {} or above", self.folder.display())
             })?;
             file.dependency[position] = name;

@@ -34,7 +34,9 @@ impl FieldPath {
     /// Follows a name through nested messages. Returns the last field and the rest of the name, such as `[a]`; `None`
     /// if a field is unknown.
     pub(super) fn split<'n>(message: &MessageDescriptor, name: &'n str) -> Option<(Self, &'n str)> {
-        let (mut fields, mut parent, mut rest) = (Vec::new(), message.clone(), name);
+        let mut fields = Vec::new();
+        let mut parent = message.clone();
+        let mut rest = name;
         loop {
             let (first, suffix) = rest.split_at(rest.find(['.', '[']).unwrap_or(rest.len()));
             let field = field_named(&parent, first).filter(|_| fields.len() < PATH_DEPTH_MAX)?;
@@ -51,7 +53,8 @@ impl FieldPath {
     /// because the service would otherwise answer without the filter that the client meant.
     pub(super) fn with_suffix(self, name: &str, suffix: &str) -> Result<Self, CallRefusal> {
         let Some(field) = self.fields.last() else { return Ok(self) };
-        let (kind, dotted) = (field.kind(), self.dotted());
+        let kind = field.kind();
+        let dotted = self.dotted();
         let advice = match kind.as_message() {
             Some(entry) if field.is_map() => {
                 let text = suffix.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));

@@ -57,7 +57,8 @@ impl FramePosition {
                 (self.length, piece) = (self.length - skipped as u32, &piece[skipped..]);
             } else {
                 // The four bytes of the length shift the flags out.
-                (self.length, piece) = ((self.length << 8) | u32::from(byte), rest);
+                self.length = (self.length << 8) | u32::from(byte);
+                piece = rest;
                 self.prefix_bytes = (self.prefix_bytes + 1) % PREFIX_BYTES;
                 self.frames += u64::from(self.prefix_bytes == 0);
             }

@@ -89,7 +89,9 @@ impl HttpRules {
         for binding in &self.bindings {
             let earlier = *first.entry((&binding.http_method, binding.template.shape())).or_insert(&binding.method);
             if *earlier != binding.method {
-                let (template, own, other) = (&binding.template.text, binding.method.full_name(), earlier.full_name());
+                let template = &binding.template.text;
+                let own = binding.method.full_name();
+                let other = earlier.full_name();
                 self.warnings.push(format!(
                     "config.proto: the rule '{template}' of {own} has no effect, because one of {other} matches the \
                      same requests"
@@ -164,7 +166,8 @@ impl MatchedBinding<'_> {
     /// Returns the request message. The path is applied last: routes and plugins decide by it, so the body or the
     /// query must not name another resource.
     pub(crate) fn message(&self, exchange: &Exchange<'_>, body: &[u8]) -> Result<DynamicMessage, CallRefusal> {
-        let (rule, input) = (&self.binding.body, self.binding.method.input());
+        let rule = &self.binding.body;
+        let input = self.binding.method.input();
         let (body, field) = match rule {
             BodyRule::Nothing => (&[][..], None),
             BodyRule::Message => (body, None),

@@ -40,7 +40,8 @@ impl JsonMessages {
     pub(crate) fn new(mut output: JsonOutput, exchange: &mut Exchange<'_>, headers: &HeaderMap) -> Self {
         let mut editors = Vec::new();
         if let Some(edits) = exchange.extensions.find::<MemberEdits>().filter(|edits| edits.changes_response()) {
-            (output.dialect, editors) = (JsonDialect::Kong, edits.editors.clone());
+            output.dialect = JsonDialect::Kong;
+            editors = edits.editors.clone();
             exchange.extensions.insert(EditorsApplied);
         }
         let coding = ContentCoding::of(headers.get_all("grpc-encoding").iter());

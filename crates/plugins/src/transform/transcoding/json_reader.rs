@@ -67,7 +67,9 @@ pub(super) fn read_key(entry: &MessageDescriptor, text: &str) -> Option<MapKey> 
 
 /// Returns the number of values in the arrays and objects of a JSON text. An empty array or object counts as one.
 fn count_values(text: &[u8]) -> usize {
-    let (mut count, mut is_in_string, mut bytes) = (0, false, text.iter());
+    let mut count = 0;
+    let mut is_in_string = false;
+    let mut bytes = text.iter();
     while let Some(byte) = bytes.next() {
         match byte {
             b'"' => is_in_string = !is_in_string,
@@ -136,7 +138,8 @@ fn timestamp(descriptor: &MessageDescriptor, text: &str) -> Option<DynamicMessag
 fn field_value(field: &FieldDescriptor, json: &Json, dialect: JsonDialect) -> Result<Value, Mismatch> {
     let kind = field.kind();
     if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
-        let (key_kind, value_kind) = (entry.map_entry_key_field().kind(), entry.map_entry_value_field().kind());
+        let key_kind = entry.map_entry_key_field().kind();
+        let value_kind = entry.map_entry_value_field().kind();
         let read = |(key, value): (&String, &Json)| {
             let key =
                 read_key(entry, key).ok_or_else(|| Mismatch::expected(format!("keys of the type {key_kind:?}")))?;

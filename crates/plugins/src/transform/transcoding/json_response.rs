@@ -88,7 +88,8 @@ fn unary_body(
     let too_long = || GrpcEnd::broken("the response of the gRPC service is longer than 4 MiB, the limit for JSON");
     let frames = progress.advance(&exchange.extensions.find::<BufferedResponse>().ok_or_else(too_long)?.body);
     progress.set_trailers(exchange.extensions.find::<BufferedTrailers>().map(|trailers| trailers.0.clone()));
-    let (end, mut json) = (progress.end(), Vec::new());
+    let end = progress.end();
+    let mut json = Vec::new();
     if end.code != OK {
         return Err(end);
     }

@@ -69,7 +69,8 @@ struct KongValue<'a>(&'a Value, &'a Kind);
 
 impl Serialize for KongMessage<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let (message, descriptor) = (self.0, self.0.descriptor());
+        let message = self.0;
+        let descriptor = self.0.descriptor();
         if descriptor.full_name() == "google.protobuf.Timestamp"
             && let Some(seconds) = message.get_field_by_name("seconds").and_then(|seconds| seconds.as_i64())
             // Not `jiff::Timestamp`, which lacks the last day of the year 9999, a common value for "never".

@@ -45,7 +45,9 @@ impl PathTemplate {
         if !template.starts_with('/') {
             return Err("it does not begin with a slash");
         }
-        let (mut pattern, mut variables, mut rest) = (String::from("^"), Vec::new(), template);
+        let mut pattern = String::from("^");
+        let mut variables = Vec::new();
+        let mut rest = template;
         let mut shape = String::new();
         while let Some((before, opened)) = rest.split_once('{') {
             let (variable, after) = opened.split_once('}').ok_or("a brace is not closed")?;
@@ -118,7 +120,8 @@ impl Variable {
 
 /// Translates literals and wildcards. `**` also matches no segment at all.
 fn segments_pattern(segments: &str) -> Result<String, &'static str> {
-    let (mut pattern, segments) = (String::new(), path::decode_unreserved(segments.as_bytes()));
+    let mut pattern = String::new();
+    let segments = path::decode_unreserved(segments.as_bytes());
     let mut rest = &segments[..];
     loop {
         let (part, after) = match rest {

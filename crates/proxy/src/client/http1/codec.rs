@@ -125,7 +125,8 @@ impl<S: Transport> Http1Client<S> {
         let limits = &self.connection.worker.options.client_timeouts;
         let limit = if self.awaits_first_byte { limits.first_byte.min(limits.head) } else { limits.head };
         self.deadline.set(Instant::now() + limit);
-        (self.scan, self.after_response) = (HeadScan::default(), AfterResponse::Abort);
+        self.scan = HeadScan::default();
+        self.after_response = AfterResponse::Abort;
         let next = poll_fn(|cx| self.poll_next_request(cx, on_idle)).await;
         self.awaits_first_byte = false;
         next
@@ -218,7 +219,8 @@ impl<S: Transport> Http1Client<S> {
     /// Sets up the decoder and the limits for the request's body.
     fn prepare_body(&mut self, fields: &Result<RequestFields, InvalidHead>, version: Version) {
         self.body_allowance = BodyAllowance::new(self.connection.body_bytes_max());
-        (self.read_bytes, self.body_idle_time) = (BODY_READ_BYTES, IdleTime::default());
+        self.read_bytes = BODY_READ_BYTES;
+        self.body_idle_time = IdleTime::default();
         // The end of an invalid request is unknown, so no following byte may be parsed as a request.
         self.framing = fields.as_ref().map_or(Framing::UntilClose, RequestFields::framing);
         self.decoder = BodyDecoder::new(self.framing);

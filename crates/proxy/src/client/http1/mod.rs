@@ -27,7 +27,8 @@ pub async fn serve<S>(connection: Rc<ClientConnection>, stream: S, prefix: Bytes
 where
     S: Transport,
 {
-    let (mut shutdown, mut is_registered) = (pin!(connection.worker.shutdown.requested()), false);
+    let mut shutdown = pin!(connection.worker.shutdown.requested());
+    let mut is_registered = false;
     // Polled once, when the connection is first idle: this registers the task to be woken at shutdown. `next_request`
     // then reads the shutdown flag.
     let mut register = |cx: &mut Context<'_>| {

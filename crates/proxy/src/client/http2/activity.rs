@@ -27,7 +27,8 @@ impl ConnectionActivity {
 
     /// Returns once the connection has been idle for `limit`.
     pub(super) async fn idle_for(&self, limit: Duration) {
-        let (mut last_progress, mut since) = (self.progress.get(), Instant::now());
+        let mut last_progress = self.progress.get();
+        let mut since = Instant::now();
         while since.elapsed() < limit {
             tokio::time::sleep(CHECK_INTERVAL_MAX.min(limit / 4)).await;
             if last_progress != self.progress.get() || self.busy_exchanges.get() > 0 {

@@ -171,7 +171,8 @@ fn start_stream(
         response.send_reset(Reason::REFUSED_STREAM);
         return false;
     };
-    let (task_memory, served) = (&served.connection.worker.task_memory, Rc::clone(served));
+    let task_memory = &served.connection.worker.task_memory;
+    let served = Rc::clone(served);
     tokio::task::spawn_local(task_memory.task(|| serve_stream(served, request, response, memory)));
     true
 }

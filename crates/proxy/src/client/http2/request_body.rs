@@ -55,7 +55,8 @@ pub(super) struct Http2RequestBody {
 
 impl Http2RequestBody {
     pub(super) fn new(stream: RecvStream, connection: Rc<Http2Connection>, memory: StreamMemory) -> Self {
-        let (id, ended) = (stream.stream_id(), stream.is_end_stream());
+        let id = stream.stream_id();
+        let ended = stream.is_end_stream();
         Self {
             id,
             inbox: (!ended).then(|| connection.memory.add_body(stream)),

@@ -87,7 +87,9 @@ async fn run_exchange(
     let mut shared_head = connection.worker.request_heads.take(RequestHead::clear);
     let head = Rc::make_mut(&mut shared_head);
     head.target.read_uri(&parts.uri);
-    (head.method, head.version, head.headers) = (parts.method, Version::HTTP_2, parts.headers);
+    head.method = parts.method;
+    head.version = Version::HTTP_2;
+    head.headers = parts.headers;
     let check = |limits| check_head_size(head.target.as_bytes().len(), &head.headers, &limits);
     let checked = match check(options.head) {
         // The limit of a line is one of HTTP/1. gRPC limits only the whole metadata.
@@ -111,7 +113,8 @@ async fn run_exchange(
 
 /// Joins several `Cookie` fields into one. HTTP/2 clients may split the field (RFC 9113 §8.2.3); HTTP/1.1 forbids that.
 fn join_cookies(head: &mut RequestHead) {
-    let (has_many_fields, headers) = (!head.is_small(), &mut head.headers);
+    let has_many_fields = !head.is_small();
+    let headers = &mut head.headers;
     if headers.get_all(COOKIE).iter().nth(1).is_none() {
         return;
     }

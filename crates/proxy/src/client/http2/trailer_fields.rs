@@ -198,7 +198,8 @@ impl ReceivedSection {
 
 /// Returns the number of fields in a complete field block, or `None` if the block is invalid (RFC 7541 §6).
 fn field_count(block: &[u8]) -> Option<usize> {
-    let (mut fields, mut rest) = (0, block);
+    let mut fields = 0;
+    let mut rest = block;
     while let Some(first) = rest.first().copied() {
         match first {
             // An indexed field.

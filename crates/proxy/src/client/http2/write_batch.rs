@@ -76,7 +76,8 @@ impl<S: AsyncWrite + Unpin> Batch<S> {
             }
         }
         ready!(Pin::new(&mut self.stream).poll_flush(cx))?;
-        (self.bytes, self.sent) = (Vec::new(), 0);
+        self.bytes = Vec::new();
+        self.sent = 0;
         Poll::Ready(Ok(()))
     }
 }

@@ -236,7 +236,8 @@ impl OpenConnections {
             }
         }
         self.held_bytes.set((self.held_bytes.get() + now).saturating_sub(before));
-        let (held, claimed) = (self.held_bytes.get(), self.claimed_bytes.get());
+        let held = self.held_bytes.get();
+        let claimed = self.claimed_bytes.get();
         if held > claimed || held + 2 * CLAIM_BYTES < claimed {
             self.claim(held.next_multiple_of(CLAIM_BYTES));
         }

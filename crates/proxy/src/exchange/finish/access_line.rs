@@ -16,7 +16,8 @@ use crate::exchange::request_view::host_name;
 /// Writes the access-log line of an exchange that ended at `ended_at`. Details that are slow to collect are included only
 /// if the format shows them.
 pub fn write_access_line(record: &ExchangeRecord, ended_at: Instant, log: &AccessLog) {
-    let (format, fields) = (log.format(), record.head.fields());
+    let format = log.format();
+    let fields = record.head.fields();
     let details = format.has_details.then(|| details(record, ended_at, format));
     let target = redaction(record).target(&record.head.target);
     let line = BorrowedLine {
@@ -36,7 +37,9 @@ pub fn write_access_line(record: &ExchangeRecord, ended_at: Instant, log: &Acces
 }
 
 fn details(record: &ExchangeRecord, ended_at: Instant, format: &LogFormat) -> AccessDetails {
-    let (connection, summary, plan) = (&record.facts.connection, summary(record, ended_at), record.plugins.plan());
+    let connection = &record.facts.connection;
+    let summary = summary(record, ended_at);
+    let plan = record.plugins.plan();
     let name = |name: Option<&str>, id: Uuid| name.map_or_else(|| id.to_string(), str::to_owned);
     let service = plan.and_then(|plan| plan.service.as_ref());
     let header = |name: &str| HeaderValue::from_bytes(&joined_header(record.head.header_map(), name)?).ok();

@@ -49,7 +49,9 @@ fn final_value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<
 /// Returns the value of a variable without reading the state of plugins, which a running phase has borrowed.
 #[inline(never)]
 pub fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8>> {
-    let (head, connection, capture) = (&record.head, &record.facts.connection, record.capture.log.as_deref());
+    let head = &record.head;
+    let connection = &record.facts.connection;
+    let capture = record.capture.log.as_deref();
     let session = connection.tls_session.as_ref();
     let tls = || session.map(TlsSession::logged);
     let tried = || capture.filter(|capture| !capture.tries.is_empty());
@@ -114,7 +116,8 @@ pub fn value(record: &ExchangeRecord, variable: &ExchangeValue) -> Option<Vec<u8
         }
         ExchangeValue::SentHttp(name) => joined_header(&capture?.headers.to_map(), name),
         ExchangeValue::GzipRatio => {
-            let (before, after) = (capture?.uncompressed_bytes.as_ref()?.get(), record.response_body_bytes());
+            let before = capture?.uncompressed_bytes.as_ref()?.get();
+            let after = record.response_body_bytes();
             text(format!("{:.2}", before as f64 / after as f64)).filter(|_| after > 0)
         }
     }
@@ -156,7 +159,8 @@ fn proxy_host(capture: &LogCapture) -> Option<String> {
     let tried = capture.tries.last()?;
     let host = &tried.host;
     let host = if host.parse::<std::net::Ipv6Addr>().is_ok() { format!("[{host}]") } else { host.to_string() };
-    let (port, default_port) = (tried.address.port(), if capture.is_upstream_tls { 443 } else { 80 });
+    let port = tried.address.port();
+    let default_port = if capture.is_upstream_tls { 443 } else { 80 };
     Some(if port == default_port { host } else { format!("{host}:{port}") })
 }
 

@@ -40,7 +40,9 @@ pub fn summary(record: &ExchangeRecord, ended_at: Instant) -> ExchangeSummary<'_
 
 /// Returns the log document of an exchange that ended at this time, and whose response had these headers.
 pub fn entry(record: &ExchangeRecord, ended_at: Instant, headers: HeaderLines) -> LogEntry {
-    let (facts, summary, state) = (&record.facts, summary(record, ended_at), record.plugins.state());
+    let facts = &record.facts;
+    let summary = summary(record, ended_at);
+    let state = record.plugins.state();
     let tries = record.capture.log.as_ref().map_or(&[][..], |capture| &capture.tries);
     let http = LoggedHttp {
         request: request(record, &state.request_edits, summary.request_bytes),
@@ -76,7 +78,8 @@ pub(super) fn redaction(record: &ExchangeRecord) -> RequestRedaction<'_> {
 
 /// Returns the path and query for the upstream; `None` if the request has no route with a service.
 pub fn upstream_uri(record: &ExchangeRecord) -> Option<Vec<u8>> {
-    let (plan, request_edits) = (record.plugins.plan()?, record.plugins.request_edits());
+    let plan = record.plugins.plan()?;
+    let request_edits = record.plugins.request_edits();
     let mut uri = Vec::with_capacity(record.head.target.as_bytes().len());
     record.upstream_path(plan, plan.service.as_ref()?, &request_edits)?.write(&mut uri);
     Some(uri)
@@ -101,7 +104,9 @@ pub fn logged_try(record: &TryRecord, clock: ExchangeClock) -> LoggedTry {
 }
 
 fn request(record: &ExchangeRecord, request_edits: &RequestEdits, size: u64) -> LoggedRequest {
-    let (facts, head, connection) = (&record.facts, &record.head, &record.facts.connection);
+    let facts = &record.facts;
+    let head = &record.head;
+    let connection = &record.facts.connection;
     let query = request_edits.query.as_deref().map(str::as_bytes).or(head.target.query()).unwrap_or_default();
     let redaction = redaction(record);
     LoggedRequest {
@@ -121,12 +126,15 @@ fn request(record: &ExchangeRecord, request_edits: &RequestEdits, size: u64) -> 
 /// Returns the latencies as Kong defines them. `kong_ms` lasts until the last selection of a target, or until the start
 /// of a local response; `proxy_ms` from there until the upstream's response; `receive_ms` until the end of the body.
 pub fn latencies(record: &ExchangeRecord, ended_at: Instant) -> HttpLatencies {
-    let (started, timing, sent_head) = (record.facts.started, record.timing, record.capture.sent_head);
+    let started = record.facts.started;
+    let timing = record.timing;
+    let sent_head = record.capture.sent_head;
     let since_start = |at: Instant| at.saturating_duration_since(started);
     let decided_at = timing.map(|timing| timing.target_chosen_at);
     let decided_at = decided_at.or(sent_head.map(|sent| sent.started_at)).unwrap_or(ended_at);
     let is_proxied = sent_head.is_some_and(|sent| sent.source == LogSource::Upstream);
-    let (decided, ended) = (since_start(decided_at), since_start(ended_at));
+    let decided = since_start(decided_at);
+    let ended = since_start(ended_at);
     let responded = timing.map(|timing| since_start(timing.responded_at));
     HttpLatencies {
         kong_ms: milliseconds(decided),

@@ -47,7 +47,8 @@ impl Drop for ExchangeRecord {
 /// Ends the calls to language models, and records what they have used.
 #[cold]
 fn finish_model_calls(record: &ExchangeRecord, ModelCalls(calls): ModelCalls, ended_at: Instant) {
-    let (facts, consumer) = (&record.facts, record.consumer());
+    let facts = &record.facts;
+    let consumer = record.consumer();
     let now_s = (facts.now_ms + milliseconds(ended_at.saturating_duration_since(facts.started))) / 1_000;
     for call in calls.iter().filter_map(|call| record.plugins.finish_model_call(&**call, consumer)) {
         facts.connection.worker.traffic.models().record(consumer.map(|consumer| consumer.id), &call, now_s);
@@ -75,8 +76,11 @@ fn run_plugins(record: &mut ExchangeRecord, ended_at: Instant) {
 
 /// Records the exchange in the traffic of the node, and reports it if it has failed or operators watch requests.
 fn record_traffic(record: &mut ExchangeRecord, ended_at: Instant) {
-    let (has_answer, status) = (record.cause.has_answer(), record.outcome());
-    let (facts, worker, plan) = (&record.facts, &record.facts.connection.worker, record.plugins.plan());
+    let has_answer = record.cause.has_answer();
+    let status = record.outcome();
+    let facts = &record.facts;
+    let worker = &record.facts.connection.worker;
+    let plan = record.plugins.plan();
     let duration = ended_at.saturating_duration_since(facts.started);
     let now_s = (facts.now_ms + milliseconds(duration)) / 1_000;
     let repeats = worker.history.count(plan.map(|plan| plan.route_id), status, duration, now_s);
@@ -87,7 +91,8 @@ fn record_traffic(record: &mut ExchangeRecord, ended_at: Instant) {
 
 /// Reports the trace of the exchange, and its status to the guard of a rollout.
 fn report_observation(record: &ExchangeRecord, ended_at: Instant) {
-    let (snapshot, status) = (record.plugins.snapshot(), record.outcome());
+    let snapshot = record.plugins.snapshot();
+    let status = record.outcome();
     if snapshot.is_in_trial() {
         // Routing fails with these statuses.
         let was_routed = record.plugins.matched().is_some() || matches!(status, 404 | 500);
@@ -99,7 +104,8 @@ fn report_observation(record: &ExchangeRecord, ended_at: Instant) {
 }
 
 fn report_trace(record: &ExchangeRecord, ended_at: Instant) {
-    let (summary, capture) = (summary(record, ended_at), &record.capture);
+    let summary = summary(record, ended_at);
+    let capture = &record.capture;
     let report = TraceReport {
         summary: &summary,
         clock: record.facts.clock(),

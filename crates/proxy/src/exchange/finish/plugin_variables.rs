@@ -44,7 +44,8 @@ impl VariableSource for ExchangeRecord {
 
 /// Returns a header that the gateway adds to the request for the upstream; `None` before a route has matched.
 fn added_header(record: &ExchangeRecord, name: &str) -> Option<Vec<u8>> {
-    let (head, fields) = (&record.head, &record.facts.fields);
+    let head = &record.head;
+    let fields = &record.facts.fields;
     let hop_by_hop = HopByHop::of(head.fields(), fields);
     let added = ForwardedHeaders::new(head.fields(), &record.forwarded_facts(record.plugins.plan()?, &hop_by_hop));
     added.lines().find(|(added, _)| added.lower == name).map(|(_, value)| value.to_vec())

@@ -17,7 +17,9 @@ use crate::exchange::request_view::host_name;
 /// `repeats`: the number of requests with this route and status that the worker has ended in the second `now_s`.
 #[inline(never)]
 pub(super) fn report(record: &ExchangeRecord, duration: Duration, repeats: u32, now_s: u64) {
-    let (facts, status, answer) = (&record.facts, record.outcome(), answer(record));
+    let facts = &record.facts;
+    let status = record.outcome();
+    let answer = answer(record);
     let traffic = &facts.connection.worker.traffic;
     let failure = match status {
         // The other requests with its status are no failures.
@@ -30,7 +32,8 @@ pub(super) fn report(record: &ExchangeRecord, duration: Duration, repeats: u32, 
     if kept.is_none() && !traffic.feed.is_watched() {
         return;
     }
-    let (plan, consumer) = (record.plugins.plan(), record.consumer());
+    let plan = record.plugins.plan();
+    let consumer = record.consumer();
     let request = FinishedRequest {
         time_ms: facts.now_ms,
         method: record.head.method.as_str(),

@@ -123,7 +123,9 @@ fn is_host(stated: &[u8]) -> bool {
         Some(b'[') => stated.iter().position(|byte| *byte == b']').map_or(0, |end| end + 1),
         _ => stated.iter().position(|byte| *byte == b':').unwrap_or(stated.len()),
     };
-    let ((name, port), mut before, mut is_ascii) = (stated.split_at(name_len), 0, true);
+    let (name, port) = stated.split_at(name_len);
+    let mut before = 0;
+    let mut is_ascii = true;
     let is_valid = name.iter().all(|&byte| match (std::mem::replace(&mut before, byte), byte) {
         (_, b'a'..=b'z') => true,
         (b'.', b'.') | (_, ..=b' ' | b'/' | b'\\' | b'@' | b',' | 0x7f) => false,

@@ -36,7 +36,8 @@ impl BodyAllowance {
     /// Applies the limit of a plugin, if it is lower. Fails if the body already exceeds it.
     pub fn lower(&mut self, bytes_max: u64) -> Result<(), ClientFault> {
         if bytes_max < self.bytes_max {
-            (self.bytes_max, self.is_set_by_plugin) = (bytes_max, true);
+            self.bytes_max = bytes_max;
+            self.is_set_by_plugin = true;
         }
         self.count(0)
     }

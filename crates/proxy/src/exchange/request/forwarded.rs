@@ -108,7 +108,8 @@ impl<'a> ForwardedHeaders<'a> {
     #[inline(always)]
     pub fn new(headers: HeadFields<'a>, facts: &ForwardedFacts<'a>) -> Self {
         let text = |text: &'a [u8]| Some(Cow::Borrowed(text));
-        let (peer, is_upgrade) = (facts.peer_text, facts.fields.upgrades_to_websocket);
+        let peer = facts.peer_text;
+        let is_upgrade = facts.fields.upgrades_to_websocket;
         let client =
             if facts.client_ip == facts.peer_ip { Cow::Borrowed(peer) } else { address_text(facts.client_ip).into() };
         let mut added = Self {

@@ -171,7 +171,8 @@ impl Protocol {
 
 impl Driver<'_> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<DriverEnd, String>> {
-        let (shared, frames) = (self.shared, &mut self.protocol.frames);
+        let shared = self.shared;
+        let frames = &mut self.protocol.frames;
         shared.task.get_or_init(|| cx.waker().clone());
         if let Poll::Ready(bytes) = self.tuner.poll(cx, shared.streams(), || frames.ping_pong()) {
             // Fails only while earlier settings are not acknowledged, and an answered PING followed those.
@@ -186,7 +187,8 @@ impl Driver<'_> {
         if is_idle && (shared.is_retired() || !self.keeps_alive) {
             return Poll::Ready(Ok(DriverEnd::Unused));
         }
-        let (has_request, has_response) = (shared.has_request.take(), shared.has_response.take());
+        let has_request = shared.has_request.take();
+        let has_response = shared.has_response.take();
         match self.liveness.decide(ConnectionEvents { has_read, has_request, has_response, is_idle }, Instant::now()) {
             LivenessAction::Expire => return Poll::Ready(Ok(DriverEnd::Unused)),
             LivenessAction::Abandon => return Poll::Ready(Err("no answer to a PING".to_owned())),

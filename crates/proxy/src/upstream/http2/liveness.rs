@@ -57,10 +57,13 @@ impl Liveness {
 
     pub(super) fn decide(&mut self, events: ConnectionEvents, now: Instant) -> LivenessAction {
         if events.has_read {
-            (self.read_at, self.requested_at, self.pinged_at) = (now, None, None);
+            self.read_at = now;
+            self.requested_at = None;
+            self.pinged_at = None;
         }
         if events.has_request {
-            (self.requested_at, self.idle_since) = (self.requested_at.or(Some(now)), None);
+            self.requested_at = self.requested_at.or(Some(now));
+            self.idle_since = None;
         }
         if events.has_response {
             self.pings = 0;

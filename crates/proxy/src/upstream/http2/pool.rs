@@ -120,7 +120,8 @@ impl Http2Pool {
         budget: Arc<WindowBudget>,
     ) {
         let Some((recipe, last_request_at)) = ended.succession.take() else { return };
-        let (resources, connections) = (&self.options.resources, self.connections.borrow());
+        let resources = &self.options.resources;
+        let connections = self.connections.borrow();
         let is_wanted = self.options.keeps_alive
             && connections.len() <= WORKER_SPARES_MAX
             && connections.get(key).into_iter().flatten().all(|sibling| sibling.is_retired())

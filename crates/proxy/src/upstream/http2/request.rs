@@ -90,7 +90,8 @@ impl<'a> Http2Request<'a> {
 impl Http2Head<'_> {
     fn build(&self, host: &HeaderValue) -> Option<Request<()>> {
         let mut request = Request::new(());
-        (*request.method_mut(), *request.version_mut()) = (self.method.clone(), Version::HTTP_2);
+        *request.method_mut() = self.method.clone();
+        *request.version_mut() = Version::HTTP_2;
         (*request.uri_mut(), *request.headers_mut()) = (self.uri(host)?, self.fields());
         Some(request)
     }

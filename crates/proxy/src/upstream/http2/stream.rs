@@ -118,7 +118,9 @@ fn answer(mut stream: OpenStream, response: Response<RecvStream>, is_call: bool)
 
 fn response_head(status: StatusCode, headers: HeaderMap) -> Box<ResponseHead> {
     let mut head = Box::<ResponseHead>::default();
-    (head.status, head.version, head.headers) = (status, Version::HTTP_2, headers);
+    head.status = status;
+    head.version = Version::HTTP_2;
+    head.headers = headers;
     head
 }
 

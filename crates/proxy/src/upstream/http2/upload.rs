@@ -86,7 +86,8 @@ impl OutgoingBody {
     /// Takes data from the source until a frame is full, or the source has to wait.
     fn fill<B: BodySource>(&mut self, cx: &mut Context<'_>, source: &mut B) -> Result<(), ClientFault> {
         while !self.is_complete && self.unsent.len() < FRAME_BYTES_MAX && source.poll_data(cx)?.is_ready() {
-            let (length, mut slices) = (source.ready(), Slices::new());
+            let length = source.ready();
+            let mut slices = Slices::new();
             source.slices(&mut slices);
             slices.into_iter().for_each(|slice| self.unsent.extend_from_slice(slice));
             self.is_complete = length == 0 || source.is_last();

@@ -58,7 +58,8 @@ impl ServerTable {
     /// Returns the times of a server. A full table first drops the servers to which no worker is connected; if that
     /// makes no room, the result is not shared.
     pub(in crate::upstream) fn times_of(&self, address: SocketAddr, name: &str) -> SharedTimes {
-        let (mut servers, id) = (self.0.locked(), (address, Box::from(name)));
+        let mut servers = self.0.locked();
+        let id = (address, Box::from(name));
         if servers.len() >= SERVERS_MAX && !servers.contains_key(&id) {
             servers.retain(|_, times| Arc::strong_count(times) > 1);
             if servers.len() >= SERVERS_MAX {

@@ -125,7 +125,8 @@ impl TargetMonitor {
     /// Resolves names and starts probes when they are due. Returns when no further configuration can be published.
     async fn run(self: Rc<Self>) {
         let mut changes = self.live.upstream_changes();
-        let (mut updates_due, mut has_updates) = (Instant::now(), false);
+        let mut updates_due = Instant::now();
+        let mut has_updates = false;
         loop {
             let now = Instant::now();
             let upstreams = self.live.load().map(|snapshot| (self.select)(&snapshot)).unwrap_or_default();
@@ -163,11 +164,14 @@ impl TargetMonitor {
         if names.is_empty() || !self.resolving.borrow_mut().insert(group.id) {
             return;
         }
-        let (monitor, group) = (Rc::clone(self), Arc::clone(group));
+        let monitor = Rc::clone(self);
+        let group = Arc::clone(group);
         let mut located = self.located.borrow_mut().remove(&group.id).unwrap_or_default();
         tokio::task::spawn_local(async move {
             let resolve = |name: Box<str>| {
-                let (monitor, group, host) = (&monitor, &group, located.remove(&name).unwrap_or_default());
+                let monitor = &monitor;
+                let group = &group;
+                let host = located.remove(&name).unwrap_or_default();
                 async move {
                     let result = host_result(monitor.names.addresses(&name).await);
                     if let Some(addresses) = result.as_ref().ok().filter(|_| needs_places) {
@@ -184,7 +188,9 @@ impl TargetMonitor {
                     batch.push(next);
                 }
                 for (host, reason) in group.pool.set_addresses(batch, Instant::now()) {
-                    let (upstream, host, reason) = (&*group.name, &*host, &*reason);
+                    let upstream = &*group.name;
+                    let host = &*host;
+                    let reason = &*reason;
                     tracing::warn!(upstream, host, reason, "cannot resolve the host of a target: it gets no requests");
                 }
             }
@@ -223,7 +229,8 @@ impl TargetMonitor {
             if options.interval(true).is_none() && options.interval(false).is_none() {
                 continue;
             }
-            let (pool, schedule) = (group.pool.current(), schedules.entry(group.id).or_default());
+            let pool = group.pool.current();
+            let schedule = schedules.entry(group.id).or_default();
             let (due, next_due) =
                 schedule.start_due(&pool, options, now, |address| self.sharing.is_prober(address), || self.random());
             next = next.into_iter().chain(next_due).min();
@@ -252,7 +259,8 @@ impl TargetMonitor {
         let result = target.probe(&self.tls).await;
         drop(permit);
         self.running_probes.set(self.running_probes.get() - 1);
-        let (group, limits) = (&target.group, &target.group.settings.probes.rules.limits);
+        let group = &target.group;
+        let limits = &target.group.settings.probes.rules.limits;
         let is_failure = result.event.is_some_and(|event| event != HealthEvent::Success);
         let is_shared = group.settings.probes.is_shared && target.health.state().is_available();
         if is_failure && is_shared && self.sharing.is_prober(target.socket) {

@@ -51,7 +51,8 @@ impl ProbeTarget {
     /// state of the address, no request is sent.
     pub async fn probe(&self, tls: &TlsClientConfigs) -> ProbeResult {
         let options = &self.group.settings.probes;
-        let (is_check, start) = (options.check_interval(self.health.state().is_available()).is_some(), Instant::now());
+        let is_check = options.check_interval(self.health.state().is_available()).is_some();
+        let start = Instant::now();
         let connected = match options.is_grpc() {
             true => within(options.timeout, open_for_http2(tls, &self.key())).await,
             false => connect(tls, &self.key(), options.timeout).await,
@@ -95,7 +96,8 @@ impl ProbeTarget {
 
     /// Sends the request and returns the status of the response; `None` if the status line is invalid.
     async fn check(&self, stream: UpstreamStream) -> Result<Option<u16>, Box<dyn Error>> {
-        let (options, host) = (&self.group.settings.probes, self.named_host());
+        let options = &self.group.settings.probes;
+        let host = self.named_host();
         if options.is_grpc() {
             let host = if host.parse::<Ipv6Addr>().is_ok() { &format!("[{host}]") } else { host };
             return grpc_probe::status(stream, host, options.path.trim_start_matches('/'), &options.headers)
@@ -109,7 +111,8 @@ impl ProbeTarget {
 /// Returns the request of a probe. It has exactly one `Host`, because servers reject more (RFC 9112 §3.2): the first one
 /// in `headers`, or else `default_host`.
 fn request(path: &str, headers: &[(Box<str>, Box<str>)], default_host: &str) -> String {
-    let (mut request, mut host) = (format!("GET {path} HTTP/1.0\r\n"), None);
+    let mut request = format!("GET {path} HTTP/1.0\r\n");
+    let mut host = None;
     for (name, value) in headers {
         if name.eq_ignore_ascii_case("host") {
             host = host.or(Some(&**value));

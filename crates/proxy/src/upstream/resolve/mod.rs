@@ -117,7 +117,8 @@ impl NameResolver {
 
     /// Looks a name up after its entry was copied from the shared cache, which has the latest result of all workers.
     fn latest(&self, name: &str) -> CacheLookup {
-        let (now, shared) = (aging_now(), self.shared_cache.lock().entry(name));
+        let now = aging_now();
+        let shared = self.shared_cache.lock().entry(name);
         let mut own = self.own_cache.borrow_mut();
         if let Some(entry) = shared {
             own.insert(name, entry, now);
@@ -133,7 +134,8 @@ impl NameResolver {
         }
         let (sender, query) = watch::channel(None);
         self.queries.borrow_mut().insert(name.into(), query.clone());
-        let (names, name) = (self.clone(), Box::<str>::from(name));
+        let names = self.clone();
+        let name = Box::<str>::from(name);
         let last = self.shared_cache.lock().last_source(&name);
         tokio::task::spawn_local(async move {
             let outcome = match tokio::time::timeout(QUERY_TIMEOUT, names.service.lookup(&name, last.as_deref())).await

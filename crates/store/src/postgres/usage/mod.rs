@@ -99,7 +99,8 @@ async fn store(client: &Client, pieces: &[UsagePiece]) -> Result<UsageAnswer, Po
     }
     ids.dedup();
     let version = async |id: PartId| {
-        let ((day, process), statement) = (columns_of(id), format!("{VERSIONS} WHERE {PART}"));
+        let (day, process) = columns_of(id);
+        let statement = format!("{VERSIONS} WHERE {PART}");
         let rows = client.query_typed(&statement, &[(&day, Type::INT4), (&process, Type::INT8)]).await?;
         rows.first().map_or(Ok(PartVersion::new(id, 0)), version_of)
     };
@@ -108,7 +109,9 @@ async fn store(client: &Client, pieces: &[UsagePiece]) -> Result<UsageAnswer, Po
 
 async fn store_increment(client: &Client, mut bytes: &[u8]) -> Result<PartId, PostgresError> {
     let Increment { after, head, entries } = Increment::decode(&mut bytes).map_err(invalid)?;
-    let (part, after, mut columns) = (HeadColumns::of(&head), after.cast_signed(), PieceColumns::default());
+    let part = HeadColumns::of(&head);
+    let after = after.cast_signed();
+    let mut columns = PieceColumns::default();
     entries.iter().for_each(|entry| columns.add(entry));
     let statement = format!(
         "WITH part AS (INSERT INTO usage_parts AS old SELECT DATE '1970-01-01' + $1, $2, $4, $5, $3, 0, 1, false \
@@ -124,7 +127,9 @@ async fn store_increment(client: &Client, mut bytes: &[u8]) -> Result<PartId, Po
 
 async fn store_whole(client: &Client, bytes: &[u8]) -> Result<PartId, PostgresError> {
     let mut reader = PartReader::new(Cursor::new(bytes)).map_err(invalid)?;
-    let (id, part, is_folded) = (reader.head.id(), HeadColumns::of(&reader.head), reader.head.is_folded);
+    let id = reader.head.id();
+    let part = HeadColumns::of(&reader.head);
+    let is_folded = reader.head.is_folded;
     let head = part.parameters();
     if client.query_typed(STORE_WHOLE, &[&head[..], &[(&is_folded as _, Type::BOOL)]].concat()).await?.is_empty() {
         return Ok(id);
@@ -151,7 +156,8 @@ async fn store_whole(client: &Client, bytes: &[u8]) -> Result<PartId, PostgresEr
 }
 
 async fn fetch(client: &Client, versions: &[PartVersion]) -> Result<UsageAnswer, PostgresError> {
-    let (mut answer, mut len) = (UsageAnswer::default(), 0);
+    let mut answer = UsageAnswer::default();
+    let mut len = 0;
     for theirs in versions {
         if len < PIECES_LEN {
             let piece = read_part(client, theirs).await?;
@@ -165,7 +171,8 @@ async fn fetch(client: &Client, versions: &[PartVersion]) -> Result<UsageAnswer,
 
 /// Returns what follows a version of a part; `None` if the database has no greater one.
 async fn read_part(client: &Client, theirs: &PartVersion) -> Result<Option<UsagePiece>, PostgresError> {
-    let ((day, process), after) = (columns_of(theirs.id()), theirs.version.cast_signed());
+    let (day, process) = columns_of(theirs.id());
+    let after = theirs.version.cast_signed();
     let statement = format!(
         "SELECT head, is_folded, base, base = $3 OR EXISTS (SELECT FROM usage_pieces WHERE {PART} AND version = $3) \
          FROM usage_parts WHERE {PART} AND version > $3"
@@ -175,7 +182,8 @@ async fn read_part(client: &Client, theirs: &PartVersion) -> Result<Option<Usage
     let Some(part) = rows.first() else { return Ok(None) };
     let head = PartHead { is_folded: part.try_get(1)?, ..PartHead::from_bytes(part.try_get(0)?).map_err(invalid)? };
     let is_whole = !part.try_get::<_, bool>(3)? || head.version.saturating_sub(theirs.version) > JUMP_MAX;
-    let (base, after): (i64, i64) = (part.try_get(2)?, if is_whole { 0 } else { after });
+    let base: i64 = part.try_get(2)?;
+    let after: i64 = if is_whole { 0 } else { after };
     // A `PartWriter` takes the increments before the sorted entries.
     let statement = format!(
         "SELECT {NAMES}, version = $4 FROM usage_pieces WHERE {PART} AND version > $3 ORDER BY version = $4, version, place"
@@ -183,7 +191,8 @@ async fn read_part(client: &Client, theirs: &PartVersion) -> Result<Option<Usage
     let parameters: [Parameter<'_>; 4] =
         [(&day, Type::INT4), (&process, Type::INT8), (&after, Type::INT8), (&base, Type::INT8)];
     let mut rows = pin!(client.query_typed_raw(&statement, parameters).await?);
-    let (mut writer, mut entries) = (PartWriter::default(), Vec::new());
+    let mut writer = PartWriter::default();
+    let mut entries = Vec::new();
     while let Some(row) = rows.try_next().await? {
         match (PieceColumns::read(&row)?, row.try_get(row.len() - 1)?) {
             (piece, _) if !is_whole => entries.extend(piece),
@@ -198,7 +207,8 @@ async fn read_part(client: &Client, theirs: &PartVersion) -> Result<Option<Usage
 
 impl HeadColumns {
     fn of(head: &PartHead) -> Self {
-        let (id, version) = (columns_of(head.id()), head.version.cast_signed());
+        let id = columns_of(head.id());
+        let version = head.version.cast_signed();
         Self { id, version, region: head.region.clone(), head: head.to_bytes() }
     }
 
@@ -213,8 +223,10 @@ fn columns_of(id: PartId) -> (i32, i64) {
 }
 
 fn version_of(row: &Row) -> Result<PartVersion, PostgresError> {
-    let (day, process, version, increments): (i32, i64, i64, i32) =
-        (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?, row.try_get(4)?);
+    let day: i32 = row.try_get(0)?;
+    let process: i64 = row.try_get(1)?;
+    let version: i64 = row.try_get(2)?;
+    let increments: i32 = row.try_get(4)?;
     Ok(PartVersion {
         day: day.unsigned_abs(),
         process: process.cast_unsigned(),

@@ -51,7 +51,8 @@ pub(super) fn render(regions: &[RegionSummary<'_>], caption: &str) -> Markup {
     let found = regions.iter().map(|region| (region, places::find(region.name)));
     let placed: Vec<_> = found.clone().filter_map(|(region, place)| Some((region, place?))).collect();
     let unknown: Vec<_> = found.filter_map(|(region, place)| place.is_none().then_some(region)).collect();
-    let ([left, top, scale], is_detailed) = (view(&placed), placed.len() <= DETAILED_MAX);
+    let [left, top, scale] = view(&placed);
+    let is_detailed = placed.len() <= DETAILED_MAX;
     let marks = marks(&placed, [left, top, scale], is_detailed);
     let own = marks.iter().find(|mark| mark.region.is_own);
     let description =
@@ -104,10 +105,12 @@ impl RegionSummary<'_> {
 fn view(placed: &[(&RegionSummary<'_>, RegionPlace)]) -> [f64; 3] {
     let extent = |axis: fn(&RegionPlace) -> f64, middle: f64| {
         let values = || placed.iter().map(|(_, place)| axis(place));
-        let (low, high) = (values().reduce(f64::min).unwrap_or(middle), values().reduce(f64::max).unwrap_or(middle));
+        let low = values().reduce(f64::min).unwrap_or(middle);
+        let high = values().reduce(f64::max).unwrap_or(middle);
         (low.midpoint(high), high - low)
     };
-    let ((x, width), (y, height)) = (extent(|place| place.x, 0.5), extent(|place| place.y, WORLD_HEIGHT / 2.0));
+    let (x, width) = extent(|place| place.x, 0.5);
+    let (y, height) = extent(|place| place.y, WORLD_HEIGHT / 2.0);
     let fitting = ((WIDTH - 4.0 * MARGIN) / width).min((HEIGHT - 2.0 * MARGIN) / height);
     let scale = if placed.len() > 1 { fitting.clamp(WIDTH, WIDTH * ZOOM_MAX) } else { WIDTH };
     let y = if placed.len() > 1 { y } else { y.midpoint(WORLD_HEIGHT / 2.0) };
@@ -132,9 +135,11 @@ fn marks<'a>(
 
 /// Returns an arc between two marks. It is dashed if the region is unreachable.
 fn line(from: &Mark<'_>, to: &Mark<'_>) -> Markup {
-    let (across, down) = (to.x - from.x, to.y - from.y);
+    let across = to.x - from.x;
+    let down = to.y - from.y;
     let bend = 0.18 * across.signum();
-    let (x, y) = (from.x.midpoint(to.x) + down * bend, from.y.midpoint(to.y) - across * bend);
+    let x = from.x.midpoint(to.x) + down * bend;
+    let y = from.y.midpoint(to.y) - across * bend;
     let path = format!("M{:.0} {:.0}Q{x:.0} {y:.0} {:.0} {:.0}", from.x, from.y, to.x, to.y);
     html! { path.link.lost[to.region.alive == 0] d=(path) {} }
 }
@@ -181,8 +186,12 @@ fn labels(marks: &[Mark<'_>], is_detailed: bool) -> Markup {
 
 /// Returns the best area of this size around a point, and the side of it at which the text is aligned.
 fn free_area((x, y): (f64, f64), gap: f64, (width, height): (f64, f64), taken: &[Area]) -> (Area, &'static str) {
-    let (left, centre, right) = (x - gap - width, x - width / 2.0, x + gap);
-    let (above, middle, below) = (y - gap - height, y - height / 2.0, y + gap);
+    let left = x - gap - width;
+    let centre = x - width / 2.0;
+    let right = x + gap;
+    let above = y - gap - height;
+    let middle = y - height / 2.0;
+    let below = y + gap;
     let nearer = gap / 2.0;
     let corners = [
         (centre, below, "middle"),

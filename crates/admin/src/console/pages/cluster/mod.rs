@@ -25,7 +25,8 @@ use crate::console::visit::Visit;
 
 pub(crate) async fn show(visit: &Visit) -> Outcome {
     let traffic = visit.recent::<TimelineReport>("/cluster/traffic/timeline?window=60").await?;
-    let (cluster, traffic) = (visit.get::<ClusterReport>("/cluster").await?, traffic.as_deref());
+    let cluster = visit.get::<ClusterReport>("/cluster").await?;
+    let traffic = traffic.as_deref();
     // The nodes that need attention come first.
     let mut nodes: Vec<_> = cluster.nodes.iter().collect();
     nodes.order_by_key(|&node| (node.state == MemberState::Left, is_alive(node), &node.region, &node.node_id));

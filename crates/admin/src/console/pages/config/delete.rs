@@ -54,7 +54,8 @@ pub(super) async fn execute(visit: &Visit, view: &'static KindView, key: &str) -
 }
 
 fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> Page {
-    let (stored, singular) = (StoredEntities(visit), entity.view.singular);
+    let stored = StoredEntities(visit);
+    let singular = entity.view.singular;
     let subject = html! { (singular) " " strong { (parts::name(&entity.title)) } };
     let back = |text: &str| html! { a.button href=(entity.path()) { (text) } };
     let body = match deleted_with(stored, entity) {

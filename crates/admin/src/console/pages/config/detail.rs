@@ -49,7 +49,8 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
     };
     let is_route = view.kind == Kind::ROUTES;
     let of_route = if is_route { route_cards::cards(visit, entity.id).await } else { Markup::default() };
-    let (doc, plugins) = (&entity.doc, &visit.handles().plugins);
+    let doc = &entity.doc;
+    let plugins = &visit.handles().plugins;
     let content = html! {
         (read_only_notice(visit))
         @if is_route { (route_cards::notice(visit, entity.id)) }
@@ -159,7 +160,8 @@ fn value(stored: StoredEntities<'_>, view: &KindView, leaf: &FormLeaf<'_>) -> Ma
 
 /// Renders the entities that refer to `entity`, grouped by kind, with buttons to create further ones.
 async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAnswer> {
-    let (stored, id) = (StoredEntities(visit), entity.id.to_string());
+    let stored = StoredEntities(visit);
+    let id = entity.id.to_string();
     let views = KindView::enabled(&visit.handles().plugins);
     let field_of = |view: &KindView| Some(view.references().find(|(_, parent)| parent.kind == entity.view.kind)?.0);
     let children: Vec<(&'static KindView, &'static str)> =
@@ -190,7 +192,8 @@ async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAn
 /// Returns the services that name an upstream or a CA certificate, their field, and the link to all of them.
 fn services_naming(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Option<(EntityListing, &'static str, String)> {
     let (field, _, key) = NAMED_BY_SERVICES.into_iter().find(|(_, kind, _)| *kind == entity.view.kind)?;
-    let (view, name) = (KindView::of(Kind::SERVICES)?, entity.doc[key].as_str()?);
+    let view = KindView::of(Kind::SERVICES)?;
+    let name = entity.doc[key].as_str()?;
     let mut services = stored.all(view.kind);
     let names = |value: &Value| value == name || value.as_array().is_some_and(|ids| ids.iter().any(|id| id == name));
     services.retain(|service| service.contains(name) && service.doc().get(field).is_some_and(names));

@@ -68,7 +68,8 @@ struct Editor<'a> {
 /// `/console/config/{kind}/new`. Arguments with the names of foreign keys fill these in.
 pub(super) async fn create(visit: &Visit, view: &'static KindView) -> Outcome {
     require_writable(visit)?;
-    let (stored, plugins) = (StoredEntities(visit), &visit.handles().plugins);
+    let stored = StoredEntities(visit);
+    let plugins = &visit.handles().plugins;
     let plugin = view.kind.plugin_fields().and_then(|_| plugins.named(visit.argument("plugin")?));
     if view.kind.plugin_fields().is_some() && plugin.is_none() {
         return Ok(plugin_choice::page(visit, view));
@@ -93,10 +94,12 @@ pub(super) async fn change(visit: &Visit, view: &'static KindView, key: &str) ->
     }
     let stored = StoredEntities(visit);
     let entity = stored.open(view, key)?;
-    let (form, base) = (&entity.form, stored.with_names(view, &entity.doc));
+    let form = &entity.form;
+    let base = stored.with_names(view, &entity.doc);
     let mut entries = FormEntries::of_document(form, &base);
     let is_outdated = visit.is_post() && visit.field(TAG) != Some(entity.tag.as_str());
-    let (mut focus, mut problems) = (None, FormProblems::default());
+    let mut focus = None;
+    let mut problems = FormProblems::default();
     if visit.is_post() {
         let opened = FormEntries::of_pairs(form_urlencoded::parse(visit.field(OPENED).unwrap_or_default().as_bytes()));
         let mut edited;
@@ -278,7 +281,8 @@ impl Editor<'_> {
     async fn form_page(&self, problems: &FormProblems, focus: Option<&str>) -> Outcome {
         let suggestions = self.suggestions().await?;
         let shown = FormView { entries: &self.entries, problems, focus };
-        let (members, leading) = (self.form.members(), self.view.leading);
+        let members = self.form.members();
+        let leading = self.view.leading;
         let config = self.plugin.and_then(|_| members.iter().find(|field| field.name == "config"));
         let url = service_url::field();
         let first = leading.iter().filter_map(|name| members.iter().chain([&url]).find(|field| field.name == *name));

@@ -79,7 +79,8 @@ fn scope_change(stored: StoredEntities<'_>, view: &KindView, before: &Value, aft
 
 /// Names the routes that lose their last authentication plugin, and those that get their first.
 fn access_change(stored: StoredEntities<'_>, before: &Value, after: &Value) -> Vec<Markup> {
-    let (old, new) = (guarded_scope(before), guarded_scope(after));
+    let old = guarded_scope(before);
+    let new = guarded_scope(after);
     // A token with a scope does not see all plugins that guard a route.
     if old == new || stored.0.caller.identity.scope().is_some() {
         return Vec::new();
@@ -90,9 +91,11 @@ fn access_change(stored: StoredEntities<'_>, before: &Value, after: &Value) -> V
     let plugins = stored.all(Kind::PLUGINS);
     let others: HashSet<RouteScope> =
         plugins.iter().filter(is_other_guard).filter_map(|plugin| guarded_scope(&plugin.doc().into())).collect();
-    let (mut opened, mut closed) = (Vec::new(), Vec::new());
+    let mut opened = Vec::new();
+    let mut closed = Vec::new();
     for route in stored.all(Kind::ROUTES) {
-        let (id, service) = (route.id(), route.indexed_members().get("service").and_then(foreign_id));
+        let id = route.id();
+        let service = route.indexed_members().get("service").and_then(foreign_id);
         let scopes = [(None, None), (None, service), (Some(id), None), (Some(id), service)];
         let applies = |scope: Option<RouteScope>| scope.is_some_and(|scope| scopes.contains(&scope));
         match (applies(old), applies(new)) {

@@ -53,7 +53,9 @@ pub(super) async fn overview(visit: &Visit) -> Outcome {
 
 /// `/console/config/{kind}`. An argument with the name of a foreign key selects the entities that refer to its id.
 pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
-    let (stored, path, search) = (StoredEntities(visit), view.list_path(), visit.argument("q"));
+    let stored = StoredEntities(visit);
+    let path = view.list_path();
+    let search = visit.argument("q");
     let parent = view.references().find_map(|(field, parent)| {
         visit.argument(field)?.parse::<Uuid>().ok().map(|id| (field, parent, id, id.to_string()))
     });

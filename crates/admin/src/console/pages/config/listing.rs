@@ -48,7 +48,9 @@ impl EntityListing {
             None => stored.all(view.kind),
         };
         let is_small = entities.len() <= INLINE_ENTITIES_MAX;
-        let (visit, search, now_s) = (visit.clone(), search.to_lowercase(), unix_s());
+        let visit = visit.clone();
+        let search = search.to_lowercase();
+        let now_s = unix_s();
         let select = move || {
             entities.retain(|entity| !view.kind.ttl || !expired(view.kind, &entity.doc(), now_s));
             if !search.is_empty() {

@@ -20,7 +20,8 @@ pub(super) fn page(visit: &Visit, view: &KindView) -> Page {
     let scopes: Vec<_> = view.references().filter_map(|(field, _)| Some((field, visit.argument(field)?))).collect();
     let plugins = visit.handles().plugins.iter();
     let allowed = plugins.filter(|plugin| scopes.iter().all(|(field, _)| plugin.scopes.contains(field)));
-    let (mut groups, search) = (grouped(allowed.map(|plugin| plugin.name)), visit.argument("q").unwrap_or_default());
+    let mut groups = grouped(allowed.map(|plugin| plugin.name));
+    let search = visit.argument("q").unwrap_or_default();
     for (heading, names) in &mut groups {
         names.retain(|name| {
             let text = format!("{heading} {name} {}", of_plugin(name, "").unwrap_or_default()).to_lowercase();

@@ -53,7 +53,8 @@ pub(super) async fn with_progress(visit: &Visit, content: Markup, page: impl FnO
     let cluster = &visit.handles().cluster;
     let is_here = visit.handles().ledger.vector().covers(&written);
     let late = cluster.wait_until_applied(written, Duration::ZERO).await.err().unwrap_or_default();
-    let (view, databases) = (cluster.view(), cluster.database_relations());
+    let view = cluster.view();
+    let databases = cluster.database_relations();
     let state = |node: &Member| match node.state {
         _ if databases.get(&node.node_id) == Some(&DatabaseRelation::Other) => (Tone::Bad, "other database"),
         MemberState::Alive if late.contains(&node.node_id) || (node.node_id == view.me && !is_here) => {

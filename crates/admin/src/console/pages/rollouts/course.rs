@@ -52,7 +52,8 @@ pub(super) fn stages(rollout: &RolloutView) -> Markup {
 }
 
 pub(super) fn guard(rollout: &RolloutView) -> Markup {
-    let (old, new) = (&rollout.guard.old, &rollout.guard.new);
+    let old = &rollout.guard.old;
+    let new = &rollout.guard.new;
     let rows = html! {
         tr {
             th scope="row" { "Requests" }

@@ -60,8 +60,10 @@ pub(crate) async fn respond(visit: &Visit, name: &str) -> Outcome {
         }
     }
     let rollout = visit.get::<RolloutView>(&api_path).await?;
-    let (summary, path) = (&rollout.summary, page_path(name));
-    let (map, paging) = (course::map(visit, &rollout).await, Paging::of(visit, rollout.changes.len()));
+    let summary = &rollout.summary;
+    let path = page_path(name);
+    let map = course::map(visit, &rollout).await;
+    let paging = Paging::of(visit, rollout.changes.len());
     let content = html! {
         @if let Some(answer) = &refusal { div role="alert" { (parts::notice(Tone::Bad, parts::text(answer.message()))) } }
         div #course .stack data-live {

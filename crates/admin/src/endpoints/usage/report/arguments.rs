@@ -60,7 +60,8 @@ impl ReportArguments {
             value if value == default || value == other => Ok(value == other),
             value => Err(invalid(name, value, &format!("{default} or {other}"))),
         };
-        let (is_ranked, is_csv) = (choice("sort", ["id", "units"])?, choice("format", ["json", "csv"])?);
+        let is_ranked = choice("sort", ["id", "units"])?;
+        let is_csv = choice("format", ["json", "csv"])?;
         let unused = [("size", is_csv), ("offset", is_csv || is_ranked), ("sort", is_csv && is_ranked)];
         if let Some((name, _)) =
             unused.into_iter().find(|(name, is_unused)| *is_unused && arguments.first(name).is_some())
@@ -83,13 +84,15 @@ fn period(arguments: &QueryArguments, now_s: u64) -> Result<(Range<u64>, bool), 
         let first = Offset::UTC.to_datetime(timestamp(unix_s)).date().first_of_month().saturating_add(months.months());
         Offset::UTC.to_timestamp(first.into()).map_or(unix_s, |start| start.as_second().unsigned_abs())
     };
-    let (from, to) = (from?, to?);
+    let from = from?;
+    let to = to?;
     let from = from.unwrap_or_else(|| month(to.map_or(now_s, |to| to.saturating_sub(1)), 0));
     let to = to.unwrap_or_else(|| month(now_s.max(from), 1));
     let hour_of = |unix_s: u64| unix_s - unix_s % HOUR_S;
     let hours = hour_of(from)..if to > hour_of(now_s) { to.next_multiple_of(HOUR_S) } else { hour_of(to) };
     if to <= from || hours.is_empty() {
-        let (from, to) = (timestamp(from), timestamp(to));
+        let from = timestamp(from);
+        let to = timestamp(to);
         let reason = format!("{to} must be in a later hour than from, {from}: usage is kept by the hour");
         return Err(InvalidArgument::new("to", &reason));
     }

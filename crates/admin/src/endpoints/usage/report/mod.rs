@@ -53,7 +53,8 @@ pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments) -> R
             Ok(arguments) => arguments,
             Err(invalid) => return Ok(invalid.reply()),
         };
-    let (size, offset) = (query.size()?, query.offset::<(UsageGroup, bool)>()?);
+    let size = query.size()?;
+    let offset = query.offset::<(UsageGroup, bool)>()?;
     let Some(archive) = handles.live.usage.get().and_then(Weak::upgrade) else { return Ok(unavailable()) };
     let Some(mut period) = archive.period(arguments.period.clone()).await else { return Ok(unavailable()) };
     if period.range.is_empty() {
@@ -118,7 +119,8 @@ impl RowSource {
 
     /// Returns the `size` rows with the most units, and among equal ones those with the most requests.
     async fn largest(&self, size: usize) -> Result<Vec<ReportRow>, String> {
-        let (mut largest, mut after) = (Vec::new(), None);
+        let mut largest = Vec::new();
+        let mut after = None;
         loop {
             let rows = self.rows(after, BATCH_ROWS).await?;
             after = rows.get(BATCH_ROWS - 1).map(|last| last.group.clone());
@@ -171,7 +173,8 @@ impl RowSource {
         size: usize,
         convert: fn(&mut dyn Iterator<Item = ReportRow>) -> T,
     ) -> Result<T, String> {
-        let (Self { period, query }, permit) = (self.clone(), SUMMING.acquire().await);
+        let Self { period, query } = self.clone();
+        let permit = SUMMING.acquire().await;
         let sum = move || {
             let _permit = permit;
             let sums = period.page(&query, after.as_ref(), size)?;

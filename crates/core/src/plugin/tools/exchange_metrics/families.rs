@@ -36,7 +36,8 @@ type LabelledLatencies = (Arc<str>, RouteLatencies);
 
 /// Returns the metrics that have samples.
 pub(super) fn families(totals: Totals, labels: &Labels) -> Vec<MetricFamily> {
-    let (no_consumer, mut traffic): (Arc<str>, Vec<_>) = ("".into(), totals.traffic.into_iter().collect());
+    let no_consumer: Arc<str> = "".into();
+    let mut traffic: Vec<_> = totals.traffic.into_iter().collect();
     traffic.sort_unstable_by_key(|(key, _)| *key);
     let consumer = |label: Option<LabelId>| label.map_or(&no_consumer, |label| labels.consumers.text(label)).clone();
     let traffic = traffic
@@ -124,7 +125,8 @@ fn status_samples(counted: Counted, (route, consumer, counts): &LabelledTraffic)
     let mut statuses = Vec::from_iter(counts.statuses.iter().copied().filter(|status| status.counted == counted));
     statuses.sort_unstable_by_key(|status| (status.status, status.is_proxied));
     let sample = |status: &StatusCount| {
-        let (code, source) = (status.status, if status.is_proxied { "service" } else { "kong" });
+        let code = status.status;
+        let source = if status.is_proxied { "service" } else { "kong" };
         let labels = format!("{route},code=\"{code}\",source=\"{source}\",workspace=\"default\"");
         let labels = match counted {
             Counted::Request => format!("{labels},consumer=\"{consumer}\""),

@@ -98,7 +98,8 @@ fn buckets_are_cumulative() {
 #[test]
 fn a_sum_has_the_latest_exemplars() {
     let exemplar = |time_ms: u64| Exemplar { trace_id: TraceId(time_ms.into()), value: 1, time_ms };
-    let (mut sum, mut other) = (Histogram::<1>::default(), Histogram::default());
+    let mut sum = Histogram::<1>::default();
+    let mut other = Histogram::default();
     sum.set_exemplar(0, exemplar(5));
     sum.set_exemplar(1, exemplar(5));
     other.set_exemplar(0, exemplar(4));

@@ -70,7 +70,8 @@ impl LabelTable {
         if self.is_full() {
             return LabelId::OVERFLOW;
         }
-        let (id, text): (_, Arc<str>) = (self.free.pop().unwrap_or(LabelId(self.texts.len() as u32)), text.into());
+        let id = self.free.pop().unwrap_or(LabelId(self.texts.len() as u32));
+        let text: Arc<str> = text.into();
         match self.texts.get_mut(id.0 as usize) {
             Some(removed) => *removed = text.clone(),
             None => self.texts.push(text.clone()),

@@ -151,7 +151,8 @@ impl ExchangeMetrics {
 
     /// Returns the counters and histograms of all threads, without metrics that have no series.
     pub fn families(&self) -> Vec<MetricFamily> {
-        let (mut totals, _stable_labels) = (Totals::default(), self.deleted.locked());
+        let mut totals = Totals::default();
+        let _stable_labels = self.deleted.locked();
         self.shards.iter().for_each(|shard| totals.add(&shard.locked()));
         let (mut all, models) = (families(totals, &self.labels.locked()), self.models.locked().clone());
         all.extend(models.families());

@@ -146,7 +146,8 @@ impl Shard {
             traffic.egress += exchange.response_bytes;
         }
         if selection.status_codes {
-            let (status, is_proxied) = (exchange.status, exchange.source == LogSource::Upstream);
+            let status = exchange.status;
+            let is_proxied = exchange.source == LogSource::Upstream;
             let one = StatusCount { counted, status, is_proxied, count: 1 };
             match traffic.status(one) {
                 Some(known) => known.count += 1,

@@ -170,7 +170,9 @@ impl ResponseCache {
         self.purges.fetch_add(1, Relaxed);
         for shard in &self.shards {
             let mut shard = shard.locked();
-            (shard.entries, shard.order, shard.bytes) = (HashMap::default(), VecDeque::new(), 0);
+            shard.entries = HashMap::default();
+            shard.order = VecDeque::new();
+            shard.bytes = 0;
         }
     }
 

@@ -178,7 +178,8 @@ impl<T> QueueCore<T> {
         let first = self.reported.failing.is_none();
         self.reported.failing.get_or_insert(self.totals.dropped_failed);
         self.notice(QueueNotice::Failed { reason, first });
-        let (limit, failed) = (self.options.max_retry_time, &mut self.deliveries[at]);
+        let limit = self.options.max_retry_time;
+        let failed = &mut self.deliveries[at];
         failed.attempts = failed.attempts.saturating_add(1);
         if now.saturating_duration_since(failed.started_at) <= limit && !limit.is_zero() {
             failed.retry_at = Some(now + self.options.retry_delay(failed.attempts)).max(self.paused_until);
@@ -209,7 +210,8 @@ impl<T> QueueCore<T> {
         }
         for delivery in self.deliveries.iter_mut().filter(|delivery| delivery.retry_at.is_some_and(|at| at <= now)) {
             delivery.retry_at = None;
-            let (number, batch) = (delivery.number, delivery.batch.clone());
+            let number = delivery.number;
+            let batch = delivery.batch.clone();
             self.outputs.push_back(QueueOutput::Deliver { delivery: number, batch });
         }
         self.advance(now);

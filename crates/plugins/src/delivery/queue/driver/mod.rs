@@ -183,7 +183,8 @@ impl<T> Shared<T> {
 
     /// Passes the outcome of an attempt to the state machine.
     fn record(&self, delivery: u64, outcome: DeliveryOutcome) {
-        let (now, mut core) = (now(), self.core());
+        let now = now();
+        let mut core = self.core();
         match outcome {
             DeliveryOutcome::Accepted => core.delivered(now, delivery),
             DeliveryOutcome::PartlyAccepted { rejected, .. } => core.settled(now, delivery, rejected),
@@ -267,8 +268,10 @@ type Attempt = (u64, DeliveryOutcome);
 async fn run<T: Send + Sync + 'static>(close_on_drop: CloseOnDrop<T>, stop: CancellationToken) {
     let shared = &close_on_drop.0;
     let mut attempts: FuturesUnordered<BoxFuture<'static, Attempt>> = FuturesUnordered::new();
-    let (mut stopping, mut orphaned) = (false, false);
-    let (mut report_at, mut reported) = (now() + REPORT_INTERVAL, 0);
+    let mut stopping = false;
+    let mut orphaned = false;
+    let mut report_at = now() + REPORT_INTERVAL;
+    let mut reported = 0;
     let mut last_rejection = None;
     loop {
         let wake_at = process_outputs(shared, &attempts);
@@ -276,7 +279,8 @@ async fn run<T: Send + Sync + 'static>(close_on_drop: CloseOnDrop<T>, stop: Canc
         let dropped = shared.core().totals().dropped();
         if dropped > reported && now() >= report_at {
             tracing::warn!(queue = shared.label, dropped = dropped - reported, "entries were dropped");
-            (report_at, reported) = (now() + REPORT_INTERVAL, dropped);
+            report_at = now() + REPORT_INTERVAL;
+            reported = dropped;
         }
         let wake_at = if dropped > reported { wake_at.min(report_at) } else { wake_at };
         tokio::select! {

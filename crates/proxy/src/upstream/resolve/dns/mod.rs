@@ -88,7 +88,8 @@ impl DnsClient {
 
     /// Returns the addresses in the first of `types` that has any. `last`: the query that had them last time.
     async fn resolve(&self, names: &[Name], types: &[RecordType], last: Option<&RecordSource>) -> ResolveResult {
-        let (mut failure, mut is_gone) = (ResolveError::NotFound, false);
+        let mut failure = ResolveError::NotFound;
+        let mut is_gone = false;
         for record_type in types {
             let last_name = last.filter(|last| last.record_type == *record_type).map(|last| &last.name);
             let found = match record_type {
@@ -121,7 +122,9 @@ impl DnsClient {
             (service, self.resolve(host, &[RecordType::A, RecordType::AAAA], None).await)
         });
         let mut hosts = stream::iter(hosts).buffer_unordered(SERVICES_AT_ONCE);
-        let (mut all, mut shortest_ttl, mut failure) = (Vec::new(), ttl(lookup.answers()), ResolveError::NotFound);
+        let mut all = Vec::new();
+        let mut shortest_ttl = ttl(lookup.answers());
+        let mut failure = ResolveError::NotFound;
         while let Some((service, found)) = hosts.next().await {
             match found {
                 Ok(found) => {
@@ -153,7 +156,8 @@ impl DnsClient {
         record_type: RecordType,
         last_name: Option<&Name>,
     ) -> Result<(Lookup, RecordSource), ResolveError> {
-        let (mut failure, mut is_gone) = (ResolveError::NotFound, false);
+        let mut failure = ResolveError::NotFound;
+        let mut is_gone = false;
         for name in names {
             match self.query_servers(name, record_type).await {
                 Ok(lookup) if lookup.answers().iter().any(|record| record.record_type() == record_type) => {
@@ -175,7 +179,8 @@ impl DnsClient {
     /// Returns the first response that is not a failure. The next server is queried when one fails, or does not respond
     /// for some time.
     async fn query_servers(&self, name: &Name, record_type: RecordType) -> Result<Lookup, NetError> {
-        let (first, count) = (self.preferred_server.get(), self.servers.len());
+        let first = self.preferred_server.get();
+        let count = self.servers.len();
         let mut positions = (first..first + count).map(|position| position % count);
         let mut queries = FuturesUnordered::new();
         let mut failure = NetError::NoConnections;

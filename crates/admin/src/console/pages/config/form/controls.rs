@@ -189,8 +189,10 @@ impl FormView<'_> {
     }
 
     fn secret(&self, field: &FormField, name: &str, is_long: bool, generated: Option<&str>) -> Markup {
-        let (stored, remove) = (joined(name, "stored"), joined(name, "remove"));
-        let (text, is_stored) = (self.entries.text(name), self.entries.has(&stored));
+        let stored = joined(name, "stored");
+        let remove = joined(name, "remove");
+        let text = self.entries.text(name);
+        let is_stored = self.entries.has(&stored);
         let placeholder = if is_stored { Some("Leave empty to keep the secret") } else { generated };
         html! {
             @if is_long || text.contains('\n') {

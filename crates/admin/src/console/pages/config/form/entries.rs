@@ -122,7 +122,8 @@ impl FormEntries {
         if self.shows(field, name, stored) {
             return stored.clone();
         }
-        let (text, empty) = (self.text(name), field.is_required || !field.default.is_null());
+        let text = self.text(name);
+        let empty = field.is_required || !field.default.is_null();
         let list = |values: Vec<Value>| if values.is_empty() && !empty { Value::Null } else { values.into() };
         match &field.control {
             FormControl::Flag => self.has(name).into(),

@@ -145,7 +145,8 @@ impl FormField {
     /// Returns the members of the record `after` that differ from those of `before`, as the body of a PATCH.
     pub(crate) fn changes(&self, before: &Value, after: &Value) -> Doc {
         let change = |member: &Self| {
-            let (before, after) = (&before[member.name], &after[member.name]);
+            let before = &before[member.name];
+            let after = &after[member.name];
             let is_merged = matches!(member.control, FormControl::Record(_)) && before.is_object() && after.is_object();
             let change = if is_merged { member.changes(before, after).into() } else { after.clone() };
             let is_changed = if is_merged { change != Value::Object(Doc::new()) } else { before != after };
@@ -239,7 +240,8 @@ fn control(field: &Field, owner: Owner, path: &str) -> FormControl {
         FieldType::Record(schema) => record(schema.fields, owner, path),
         FieldType::Map { values, .. } => FormControl::Pairs(element(values)),
         FieldType::Array(inner) | FieldType::Set(inner) => {
-            let (inner, is_set) = (element(inner), matches!(field.field_type, FieldType::Set(_)));
+            let inner = element(inner);
+            let is_set = matches!(field.field_type, FieldType::Set(_));
             match inner.control {
                 FormControl::Choice(ScalarType::String, values) if is_set => FormControl::Choices(values),
                 FormControl::Choice(scalar, values) => FormControl::Lines(scalar, values),

@@ -63,7 +63,9 @@ pub(super) fn form() -> FormField {
 impl Publication {
     pub(super) fn of(form: &FormField, entries: &FormEntries) -> Result<Self, FormProblems> {
         let text = |name: &str| entries.text(name).trim().to_owned();
-        let (name, url, path) = (text("name"), service_url::completed(&text("url")), text("path"));
+        let name = text("name");
+        let url = service_url::completed(&text("url"));
+        let path = text("path");
         let publication = Self {
             path: if path.is_empty() { format!("/{name}") } else { path },
             host: Some(text("host")).filter(|host| !host.is_empty()),
@@ -74,7 +76,8 @@ impl Publication {
             name,
             url,
         };
-        let (url, path) = (&publication.url, &publication.path);
+        let url = &publication.url;
+        let path = &publication.path;
         let parts = UrlParts::split(url);
         let checks = [
             ("name", publication.name.is_empty(), "enter a name"),
@@ -108,8 +111,8 @@ impl Publication {
 
     /// Returns the writes in their order. `consumer`: the id of the consumer, if it exists.
     pub(super) fn operations(&self, consumer: Option<Uuid>) -> Vec<Creation> {
-        let (service, owner) =
-            (json!({ "id": Uuid::new_v4() }), json!({ "id": consumer.unwrap_or_else(Uuid::new_v4) }));
+        let service = json!({ "id": Uuid::new_v4() });
+        let owner = json!({ "id": consumer.unwrap_or_else(Uuid::new_v4) });
         let create = |kind: Kind, mut body: Value, origins: &'static [(&'static str, &'static str)]| {
             body["tags"] = self.tags.clone();
             Creation { kind, body, origins }
@@ -169,7 +172,8 @@ pub(super) fn batch(operations: &[Creation]) -> Value {
 
 /// Assigns the error of a batch to the fields of the form.
 pub(super) fn problems(operations: &[Creation], answer: &Value) -> FormProblems {
-    let (mut problems, error) = (FormProblems::default(), &answer["error"]);
+    let mut problems = FormProblems::default();
+    let error = &answer["error"];
     let failed = answer["operation"].as_u64().and_then(|index| operations.get(usize::try_from(index).ok()?));
     let Some((failed, members)) = failed.zip(error["fields"].as_object()) else {
         problems.add("", &text_of(if error.is_null() { &answer["message"] } else { &error["message"] }));
