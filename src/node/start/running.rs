@@ -1,0 +1,212 @@
+//! An assembled node: it opens the proxy when all conditions hold, and stops its parts in order.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{Fuse, FusedFuture};
+use tidegate_admin::Admin;
+use tidegate_base::supervisor::Supervisor;
+use tidegate_base::version::split_build;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::traffic::Traffic;
+use tidegate_limits::counter::Counters;
+use tidegate_proto::Revision;
+use tidegate_proxy::Proxy;
+use tidegate_snapshot::live::LiveSnapshot;
+use tidegate_store::ledger::Ledger;
+use tokio::sync::{oneshot, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::node::acme::task::AcmeTask;
+use crate::node::catch_up::StartGate;
+use crate::node::counts::LastingCounts;
+use crate::node::limits::places::PlaceExchange;
+use crate::node::listener_resources::{ListenerResources, console_places, listed};
+use crate::node::maps::SharedMaps;
+use crate::node::process::build_id;
+use crate::node::process::signals::Signals;
+use crate::node::reload::ReloadTargets;
+use crate::node::strict::StrictLimits;
+use crate::node::tasks::publisher::Publisher;
+use crate::node::telemetry::Telemetry;
+use crate::node::{cluster, limits};
+use crate::settings::Settings;
+
+/// Maximum time for the requests of the Admin API to complete during a drain. The proxy has `drain_timeout`.
+const ADMIN_DRAIN_MAX: Duration = Duration::from_secs(5);
+/// Time limit for each of the last steps: leaving the cluster, ending background tasks and writing logs.
+pub(super) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// All parts of a running node.
+pub(super) struct Node {
+    pub settings: Settings,
+    pub listener_resources: ListenerResources,
+    pub node_id: String,
+    pub ledger: Arc<Ledger>,
+    pub live: Arc<LiveSnapshot>,
+    pub probe_sharing: Arc<ProbeSharing>,
+    pub counters: Arc<Counters>,
+    pub strict: StrictLimits,
+    pub counts: LastingCounts,
+    pub places: PlaceExchange,
+    pub maps: SharedMaps,
+    pub acme: Arc<AcmeTask>,
+    pub traffic: Arc<Traffic>,
+    pub admin: Admin,
+    /// `None` until the first snapshot is published.
+    pub proxy: Option<Proxy>,
+    /// Set with `proxy`, for `/status/ready`.
+    pub is_proxy_open: Arc<AtomicBool>,
+    /// Builds snapshots. `None` once it runs as a task, which begins when the first configuration is loaded.
+    pub publisher: Option<Publisher>,
+    /// Revision of the current snapshot.
+    pub published: watch::Receiver<Option<Revision>>,
+    /// Revision of the ledger.
+    pub revisions: watch::Receiver<Revision>,
+    /// Result of the first contact with the database, or the end of waiting for the cluster's configuration. `None` if
+    /// it was received, or if the node started with a configuration.
+    pub first_configuration: Option<oneshot::Receiver<Result<(), String>>>,
+    /// Whether this is a new node that waits for the cluster's configuration. It may have received only a part so far.
+    pub is_joining: bool,
+    /// Whether the ledger has a configuration, which is published once `gate` is open.
+    pub is_loaded: bool,
+    pub gate: StartGate,
+    /// Name of the store for the log.
+    pub store_description: String,
+    pub cluster: Arc<dyn Cluster>,
+    /// Cancelled to make the node leave the cluster and stop, for example by the Admin API. A stop signal does not
+    /// cancel it.
+    pub leave: CancellationToken,
+    /// Cancelled when the node begins to stop. It then reports that it drains.
+    pub draining: CancellationToken,
+    /// Stopped after the drain.
+    pub supervisor: Supervisor,
+}
+
+impl Node {
+    /// Publishes the first snapshot, and starts the task that publishes later ones. The first build runs on this thread
+    /// with normal priority, because the proxy is still closed and has no requests to protect.
+    pub(super) fn start_publisher(&mut self) {
+        self.is_loaded = true;
+        if let Some(mut publisher) = self.publisher.take_if(|_| self.gate.is_open()) {
+            publisher.publish_first();
+            self.supervisor.spawn("publisher", publisher, |publisher| Box::pin(publisher.run()));
+        }
+    }
+
+    /// Handles events until the node has to stop, or fails to start.
+    pub(super) async fn serve(&mut self, signals: &mut Signals) -> Result<(), String> {
+        let mut counts_arrived = Fuse::terminated();
+        loop {
+            tokio::select! {
+                answer = first_configuration_result(&mut self.first_configuration) => {
+                    answer?;
+                    self.is_joining = false;
+                    self.start_publisher();
+                }
+                () = self.gate.opened(), if self.is_loaded && !self.gate.is_open() => self.start_publisher(),
+                _ = self.revisions.changed(), if self.publisher.is_some() && !self.is_joining => self.start_publisher(),
+                _ = self.published.changed(), if self.proxy.is_none() && counts_arrived.is_terminated() => {
+                    let wait = cluster::count_wait(&self.settings.cluster, &self.live, self.gate.waited_in_vain);
+                    let counts = self.counts.clone().wait(wait);
+                    let places = self.places.clone();
+                    counts_arrived = counts.then(|()| places.wait()).boxed().fuse();
+                }
+                () = &mut counts_arrived => self.open_proxy()?,
+                () = self.leave.cancelled() => return Ok(()),
+                () = signals.next_stop() => return Ok(()),
+            }
+        }
+    }
+
+    fn open_proxy(&mut self) -> Result<(), String> {
+        let resets = limits::credits::take_over_resets(self.ledger.clone(), &self.counters, &self.cluster.view());
+        self.supervisor
+            .spawn_once("resets", self.supervisor.stopping().run_until_cancelled_owned(resets).map(drop).boxed());
+        self.acme.prepare();
+        let options = self.listener_resources.proxy_options(&self.settings)?;
+        let live = self.live.clone();
+        let counters = self.counters.clone();
+        let traffic = self.traffic.clone();
+        self.proxy = Some(
+            Proxy::start_with(
+                options,
+                self.listener_resources.proxy_extras(&self.settings)?,
+                live,
+                counters,
+                traffic,
+                self.probe_sharing.clone(),
+            )
+            .map_err(|error| error.to_string())?,
+        );
+        self.is_proxy_open.store(true, Ordering::Release);
+        self.supervisor.spawn("acme", self.acme.clone(), |acme| Box::pin(acme.run()));
+        let revision = self.published.borrow().unwrap_or_default();
+        tracing::info!(
+            node = self.node_id,
+            region = self.settings.node.region,
+            database = self.store_description,
+            %revision,
+            build = split_build(build_id::version_with_build()).1,
+            proxy = listed(&self.settings.proxy.listen),
+            stream = self.settings.streams.as_ref().map(|streams| listed(&streams.listen)),
+            admin = listed(&self.settings.admin.listen),
+            console = console_places(&self.settings),
+            status = listed(&self.settings.admin.status_listen),
+            "tidegate {} serves",
+            tidegate_base::version::VERSION
+        );
+        Ok(())
+    }
+
+    pub(super) fn reload_targets(&self, telemetry: &Telemetry) -> ReloadTargets {
+        ReloadTargets {
+            telemetry: telemetry.clone(),
+            listeners: self.listener_resources.clone(),
+            loader: self.admin.file_loader.clone(),
+            readiness: self.admin.readiness.clone(),
+            cluster: self.cluster.clone(),
+            problems: self.ledger.problems().clone(),
+        }
+    }
+
+    /// Reports that the node is draining, keeps serving for `delay`, stops accepting connections and completes running
+    /// requests. The proxy ports close last. A second stop signal skips the waiting.
+    pub(super) async fn stop(self, signals: &mut Signals, delay: Duration) {
+        let limit = self.settings.node.drain.timeout;
+        self.draining.cancel();
+        tracing::info!(delay_s = delay.as_secs(), limit_s = limit.as_secs(), "draining");
+        let admin = self.admin;
+        let proxy = self.proxy;
+        let wind_down = async {
+            tokio::time::sleep(delay).await;
+            admin.drain(ADMIN_DRAIN_MAX.min(limit)).await;
+            if let Some(proxy) = proxy {
+                proxy.drain(limit).await;
+            }
+        };
+        tokio::select! {
+            () = wind_down => {}
+            () = signals.next_stop() => tracing::warn!("second stop signal: stopping without waiting for running requests"),
+        }
+        let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, self.maps.hand_over());
+        let _ = tokio::join!(self.strict.stop(), self.counts.save_last(), handed_over);
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.counts.save_received()).await;
+        self.supervisor.stop();
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.supervisor.wait()).await;
+        tracing::info!("stopped");
+        let _ = tokio::task::spawn_blocking(move || self.listener_resources.flush(CLEANUP_TIMEOUT)).await;
+    }
+}
+
+/// Waits for the result in `Node::first_configuration`. The future never completes if that is `None`.
+async fn first_configuration_result(waiting: &mut Option<oneshot::Receiver<Result<(), String>>>) -> Result<(), String> {
+    let Some(answer) = waiting else { return std::future::pending().await };
+    let answer = answer.await;
+    *waiting = None;
+    answer.unwrap_or(Ok(()))
+}
