@@ -48,8 +48,9 @@ progress_interval=30
 job_limit=3600
 
 # A fresh clone builds everything once, so the files for incremental builds would be written and never read. Without
-# line tables, panics still name their line, and backtraces their functions.
-[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0
+# line tables, panics still name their line, and backtraces their functions. Each further unit of a crate compiles
+# the inlined functions again.
+[ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1
 
 failed=()
 skipped=()
