@@ -93,7 +93,7 @@ pub enum FeedEvent {
 pub struct ReportedRequest {
     #[serde(flatten)]
     pub request: ShownRequest,
-    /// `None` if a node of version 0.2.0 has reported the request.
+    /// `None` if a node of build 6f5f7513 has reported the request.
     #[serde(flatten)]
     pub cause: Option<RequestCause>,
 }

@@ -60,7 +60,7 @@ impl RecordKey {
     }
 
     pub(crate) fn of(ticket: &SessionTicket, method: AuthMethod) -> Self {
-        // The tickets of version 0.2.0 have no secret but their id.
+        // The tickets of build 6f5f7513 have no secret but their id.
         let secret = if ticket.credential.is_nil() { ticket.id } else { ticket.credential };
         let tokens_id = digest_id([&b"tokens"[..], secret.as_bytes()]);
         let is_alone = method == AuthMethod::AuthorizationCode;
