@@ -20,12 +20,14 @@ pub struct AppendedFile {
     path: PathBuf,
     /// Number of bytes that may be appended until a rewrite is due. `None` before the first rewrite, and after a failure.
     room: Option<u64>,
+    /// Length of the file after the latest write.
+    len: u64,
 }
 
 impl AppendedFile {
     /// Does not access the disk.
     pub fn new(path: PathBuf) -> Self {
-        Self { path, room: None }
+        Self { path, room: None, len: 0 }
     }
 
     pub fn path(&self) -> &Path {
@@ -37,15 +39,18 @@ impl AppendedFile {
         self.room.is_some()
     }
 
-    /// Whether the next write should be a rewrite: appending is impossible, or has doubled the file.
+    /// Whether the next write should be a rewrite: appending is impossible or has doubled the file, or another program
+    /// has changed its length. Accesses the disk.
     pub fn needs_rewrite(&self) -> bool {
-        self.room.is_none_or(|room| room == 0)
+        let is_unchanged = || self.path.metadata().is_ok_and(|file| file.len() == self.len);
+        self.room.is_none_or(|room| room == 0) || !is_unchanged()
     }
 
     /// Appends whole records. They are durable when this function returns.
     pub fn append(&mut self, records: &[u8]) -> io::Result<()> {
         let room = self.room.take().ok_or_else(|| io::Error::other("the file has to be rewritten first"))?;
         append_to(&self.path, records, true)?;
+        self.len += records.len() as u64;
         self.room = Some(room.saturating_sub(records.len() as u64));
         Ok(())
     }
@@ -59,7 +64,8 @@ impl AppendedFile {
     pub fn rewrite_with(&mut self, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
         self.room = None;
         let file = durable_file::replace_with(&self.path, write)?;
-        self.room = Some(file.metadata()?.len().max(APPENDED_MIN));
+        self.len = file.metadata()?.len();
+        self.room = Some(self.len.max(APPENDED_MIN));
         Ok(())
     }
 }

@@ -3,6 +3,7 @@
 pub mod appended_file;
 pub mod backoff;
 pub mod clock;
+pub mod damaged_file;
 pub mod durable_file;
 pub mod file_problems;
 pub mod file_writer;

@@ -103,7 +103,7 @@ pub static NODE_FILES: &[NodeFile] = &[
         name: "counts",
         contents: "The counts of rate limits and quotas in long windows, and the key that hashes their subjects",
         has_secrets: true,
-        loss: "Counts that neither a peer nor PostgreSQL has begin at 0",
+        loss: "Counts that neither a peer nor PostgreSQL has begin at 0. Without the key, credits are detached",
         backups: &[Backup::PrefixCopy, Backup::PostgresDump],
         problem: DiskProblem::COUNTS,
     },

@@ -50,9 +50,10 @@ declare! {
         way_out: REPAIR_DISK,
     }
     DAMAGED_FILE = "damaged_file" {
-        meaning: "The node could read only a part of `sessions`, `key-uses`, `credits.json` or `acme.json`, and has \
-                  kept the file as `NAME.damaged`",
-        way_out: "Check what is missing, and delete the copy",
+        meaning: "The node could read only a part of `counts`, `sessions`, `key-uses`, `credits.json` or \
+                  `acme.json`, and has kept the file as `NAME.damaged`",
+        way_out: "Check what is missing, and delete the copy. If `counts` was only unreadable, you can stop the node \
+                  and rename the copy back",
     }
     DATABASE_UNREACHABLE = "database_unreachable" {
         meaning: "The last access of the node to its database has failed. It serves the configuration that it has",

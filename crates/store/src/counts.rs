@@ -8,13 +8,19 @@ use std::io;
 use std::path::Path;
 
 use tidegate_base::appended_file::AppendedFile;
+use tidegate_base::record::{self, RecordDefect};
+use tidegate_base::{damaged_file, write_watch};
 use tidegate_limits::books::CountBook;
 
 /// The first bytes of the file, with the version of its format.
 const HEADER: &[u8] = b"tidegate counts 1\n";
 
 /// The file `counts`: a header, and encoded books.
-pub struct CountFile(AppendedFile);
+pub struct CountFile {
+    file: AppendedFile,
+    /// Whether the file may have counts that this process has neither loaded nor set aside.
+    is_unread: bool,
+}
 
 /// What a process found in the file.
 #[derive(Default)]
@@ -26,11 +32,20 @@ pub struct FoundCounts {
 
 impl CountFile {
     pub fn new(prefix: &Path) -> Self {
-        Self(AppendedFile::new(prefix.join("counts")))
+        Self { file: AppendedFile::new(prefix.join("counts")), is_unread: false }
+    }
+
+    /// Loads the file. One that is damaged or unreadable is copied before it is replaced. It is not merged when it
+    /// becomes readable, because it has the key of the subjects, and this process has chosen another one by then.
+    pub fn open(prefix: &Path) -> (Self, FoundCounts) {
+        let mut file = Self::new(prefix);
+        let found = file.load();
+        file.is_unread = found.defect.is_some() && !fs::read(file.path()).is_ok_and(|content| is_only_torn(&content));
+        (file, found)
     }
 
     pub fn path(&self) -> &Path {
-        self.0.path()
+        self.file.path()
     }
 
     /// Reads all intact books. A missing file has none.
@@ -58,24 +73,37 @@ impl CountFile {
 
     /// Whether `append` can be called.
     pub fn is_open(&self) -> bool {
-        self.0.can_append()
+        self.file.can_append()
     }
 
     /// Whether the file should be rewritten: it is not open, or the appended books are larger than the first one.
     pub fn is_full(&self) -> bool {
-        self.0.needs_rewrite()
+        self.file.needs_rewrite()
     }
 
     /// Appends books. They are durable when this function returns.
     pub fn append(&mut self, books: &[CountBook]) -> io::Result<()> {
         let records: Vec<Vec<u8>> = books.iter().map(CountBook::encode).collect();
-        self.0.append(&records.concat())
+        self.file.append(&records.concat())
     }
 
     /// Atomically replaces the file with one that has only this book.
     pub fn rewrite(&mut self, book: &CountBook) -> io::Result<()> {
-        self.0.rewrite(HEADER, &book.encode())
+        if self.is_unread {
+            write_watch::watch(self.path(), || match fs::read(self.path()) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+                content => damaged_file::keep(self.path(), &content?),
+            })?;
+            self.is_unread = false;
+        }
+        self.file.rewrite(HEADER, &book.encode())
     }
+}
+
+/// Whether the first defect of a file is an incomplete last record, as a crash leaves it.
+fn is_only_torn(content: &[u8]) -> bool {
+    let defect = content.strip_prefix(HEADER).and_then(|records| record::messages(records).find_map(Result::err));
+    matches!(defect, Some(RecordDefect::Incomplete))
 }
 
 #[cfg(test)]
@@ -100,6 +128,34 @@ mod tests {
         assert_eq!((found.defect, book.key.map(|key| key.bytes[15])), (None, Some(15)));
         let totals = book.totals().iter().map(|total| (total.counter.key, total.counter.is_local, total.count));
         assert_eq!(totals.collect::<Vec<_>>(), [(1, false, 120), (1, false, 80), (2, false, 5), (3, true, 999)]);
+    }
+
+    #[test]
+    fn only_a_torn_record_is_replaced_without_a_copy() {
+        let check = |content: &[u8], is_kept: bool| {
+            let folder = tempfile::tempdir().unwrap();
+            fs::write(folder.path().join("counts"), content).unwrap();
+            CountFile::open(folder.path()).0.rewrite(&book(3)).unwrap();
+            assert_eq!(fs::read(folder.path().join("counts.damaged")).ok().as_deref(), is_kept.then_some(content));
+        };
+        let mut content = [HEADER, &book(1).encode(), &book(2).encode()].concat();
+        check(&content, false);
+        check(&content[..content.len() - 1], false);
+        check(b"something else", true);
+        content[HEADER.len() + 12] ^= 1;
+        check(&content, true);
+    }
+
+    #[test]
+    fn a_file_that_another_program_has_overwritten_is_rewritten() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut file = CountFile::new(folder.path());
+        file.rewrite(&book(1)).unwrap();
+        file.append(&[book(2)]).unwrap();
+        assert!(!file.is_full());
+
+        fs::write(file.path(), "something else").unwrap();
+        assert!(file.is_full());
     }
 
     #[test]

@@ -4,12 +4,12 @@
 //! a failed or hanging access into a problem.
 
 use std::io::{self, BufWriter, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use tidegate_base::appended_file::AppendedFile;
-use tidegate_base::{durable_file, write_watch};
-use tokio::sync::{Mutex, Notify};
+use tidegate_base::{damaged_file, write_watch};
+use tokio::sync::Mutex;
 
 /// The bytes of a map.
 pub(in crate::node) trait StoredMap: Send + Sync {
@@ -35,9 +35,6 @@ pub(in crate::node) trait StoredMap: Send + Sync {
 
 pub(in crate::node) struct MapFile {
     pub(super) name: &'static str,
-    /// Notified when a damaged file was copied.
-    pub(super) copied: Notify,
-    copy_path: PathBuf,
     /// Taken before a thread is, so that a hanging disk blocks only one thread.
     writer: Arc<Mutex<MapWriter>>,
 }
@@ -60,14 +57,7 @@ enum FileState {
 impl MapFile {
     pub(in crate::node) fn new(prefix: &Path, name: &'static str) -> Self {
         let writer = MapWriter { file: AppendedFile::new(prefix.join(name)), state: FileState::Unread };
-        let copy_path = prefix.join(format!("{name}.damaged"));
-        Self { name, copied: Notify::new(), copy_path, writer: Arc::new(Mutex::new(writer)) }
-    }
-
-    /// Returns the name of the copy of a damaged file, if there is one.
-    pub(super) async fn damaged_copy(&self) -> Option<&str> {
-        tokio::fs::metadata(&self.copy_path).await.ok()?;
-        self.copy_path.file_name()?.to_str()
+        Self { name, writer: Arc::new(Mutex::new(writer)) }
     }
 }
 
@@ -105,9 +95,7 @@ impl MapWriter {
             && let Some(content) = read(self.file.path())?
             && !map.decode(&content)
         {
-            let copy_path = &map.file().copy_path;
-            durable_file::replace(copy_path, &content).inspect_err(|_| write_watch::dismiss(copy_path))?;
-            map.file().copied.notify_one();
+            damaged_file::keep(self.file.path(), &content)?;
         }
 
         if let FileState::Saved(saved) = std::mem::replace(&mut self.state, FileState::Outdated)

@@ -68,7 +68,7 @@ impl Node {
         if let Some(identity) = &identity {
             counting.key = cluster::counter_key(identity)?;
         }
-        let loaded = load_counts(&settings.node.prefix, counting);
+        let (count_file, loaded) = load_counts(&settings.node.prefix, counting);
         let counters = loaded.counters.clone();
         let calls = CallTable::default();
         let mut handlers = Handlers::default();
@@ -92,7 +92,7 @@ impl Node {
         let seed_watch = SeedWatch::new(&settings, identity.as_ref(), &ledger)?;
         let (cluster, rights) = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
-        let counts = LastingCounts::start(loaded, &settings.node, &ledger, &cluster, &live, &supervisor);
+        let counts = LastingCounts::start(count_file, loaded, &settings.node, &ledger, &cluster, &live, &supervisor);
         let places = PlaceExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             supervisor.spawn(
@@ -117,7 +117,7 @@ impl Node {
         let mut maps = SharedMaps(vec![sessions.clone(), key_uses]);
         maps.0.extend(CreditMap::open(&prefix, &counters, &ledger, &cluster, &supervisor));
         maps.0.extend(acme_map.clone().map(|map| map as Arc<dyn SharedMap>));
-        maps.start(&cluster, ledger.problems(), &supervisor);
+        maps.start(&cluster, &supervisor);
 
         let tools = Tools {
             secrets: settings.node.secrets.clone(),

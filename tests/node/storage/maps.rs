@@ -1,4 +1,4 @@
-//! The files of sessions, key uses, credits and `acme`, when a starting node cannot read them.
+//! The files of counts, sessions, key uses, credits and `acme`, when a starting node cannot read them.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -74,4 +74,26 @@ fn a_damaged_file_is_copied_and_is_a_problem_until_the_copy_is_deleted() {
         fs::remove_file(copy).unwrap();
     }
     node.wait_for("the problem stays", WAIT_MAX, |node| reported(node, "") == 0);
+}
+
+#[test]
+fn counts_that_were_unreadable_at_the_start_are_kept_and_can_be_put_back() {
+    let backend = Backend::responding_ok();
+    let mut node = Node::started(without_store(&two_limits(&backend)));
+    let [counts, earlier, copy] = ["counts", "earlier", "counts.damaged"].map(|name| node.prefix().join(name));
+    let reports = |node: &Node, text: &str| node.get(node.status, "/cluster").unwrap().text().contains(text);
+    give_credit(&node, 3);
+    node.stop(WAIT_MAX);
+
+    fs::rename(&counts, &earlier).unwrap();
+    symlink("counts", &counts).unwrap();
+    let mut node = node.into_ready();
+    node.wait_for("the file is not reported", WAIT_MAX, |node| reports(node, "'counts'"));
+    fs::rename(&earlier, &counts).unwrap();
+    node.wait_for("the copy is not reported", WAIT_MAX, |node| reports(node, "counts.damaged"));
+    node.stop(WAIT_MAX);
+
+    // The credit applies only with the key of the subjects in that file.
+    fs::rename(&copy, &counts).unwrap();
+    assert_eq!(usage(&node.into_ready(), "consumer=ann&service=a", &["credit"]), ["3"]);
 }
