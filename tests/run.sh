@@ -51,6 +51,7 @@ job_limit=3600
 # line tables, panics still name their line, and backtraces their functions. Each further unit of a crate compiles
 # the inlined functions again.
 [ -z "${CI:-}" ] || export CARGO_INCREMENTAL=0 CARGO_PROFILE_DEV_DEBUG=0 CARGO_PROFILE_DEV_CODEGEN_UNITS=1
+export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$PWD/tests/rustc.sh}
 
 failed=()
 skipped=()
