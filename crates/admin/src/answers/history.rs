@@ -34,8 +34,7 @@ pub struct HistoryPage {
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(!default, rename = "HistoryEntryPage")]
-#[non_exhaustive]
-pub struct EntryPage {
+pub(crate) struct EntryPage {
     #[serde(flatten)]
     pub entry: ShownEntry,
     /// For a single entry: path and query of its next changes.

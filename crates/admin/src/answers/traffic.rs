@@ -10,7 +10,7 @@ use crate::answers::shared::{ClusterRows, NamedEntity};
 use crate::answers::word::Vocabulary;
 
 /// The answer to `GET /cluster/failures`.
-pub type FailureList = ClusterRows<NodeEvent<ReportedRequest>>;
+pub(crate) type FailureList = ClusterRows<NodeEvent<ReportedRequest>>;
 
 /// The answer to `GET /cluster/traffic`.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

@@ -88,8 +88,7 @@ pub struct CountingPlugin {
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 #[schemars(!default)]
-#[non_exhaustive]
-pub struct CreditPage {
+pub(crate) struct CreditPage {
     /// The credits, the newest first.
     pub data: Vec<CreditRow>,
     /// Path and query of the next page; null on the last page.

@@ -39,14 +39,14 @@ pub fn check_size(size: &Value) -> Result<(), String> {
     })
 }
 
-pub fn check_sync_rate(rate: &Value) -> Result<(), String> {
+pub(crate) fn check_sync_rate(rate: &Value) -> Result<(), String> {
     match rate.as_f64() {
         Some(-1.0 | 0.0 | 0.02..) => Ok(()),
         _ => Err(format!("value must be -1, 0, or at least 0.02: it is {rate}")),
     }
 }
 
-pub fn check_status(code: &Value) -> Result<(), String> {
+pub(crate) fn check_status(code: &Value) -> Result<(), String> {
     match code.as_u64() {
         Some(200..=599) => Ok(()),
         _ => Err(format!("value must be an HTTP status from 200 to 599: it is {code}")),
