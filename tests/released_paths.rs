@@ -543,7 +543,7 @@ mod cc4bbc6f {
     paths_of!(store_through_the_program, tidegate::store, "releases/cc4bbc6f/paths/store.rs.in");
     paths_of!(core_through_the_program, crate::cc4bbc6f::core_modules, "releases/cc4bbc6f/paths/core.rs.in");
 
-    /// The modules of `tidegate-core`, by their paths in the program where it has one.
+    /// Stands in for `tidegate-core`. The modules that the crate `tidegate` re-exports are taken from there.
     mod core_modules {
         pub use tidegate::{balancer, counter, entity, http1, listen, pace, plugin, router, traffic};
         pub use tidegate_core::*;

@@ -30,7 +30,7 @@ pub(crate) fn print_error(text: &str) {
     let _ = io::stderr().write_all(lines.collect::<String>().as_bytes());
 }
 
-/// Returns a document as `--json` prints it.
+/// Formats a value as indented JSON with a final newline, for `--json`.
 pub(crate) fn pretty(document: &Value) -> String {
     format!("{document:#}\n")
 }

@@ -13,9 +13,10 @@ use std::{io, thread};
 use crate::lock::Lock;
 use crate::write_watch;
 
-/// Maximum number of files that wait in one writer. The write that has waited longest is dropped.
+/// Maximum number of queued writes of one `FileWriter`. When the queue is full, a new write evicts the oldest.
 const QUEUED_MAX: usize = 256;
-/// Pause after a failed write as a multiple of its duration, so that retries take 5 % of the time; and its bounds.
+/// The pause before a retry is this multiple of the failed write's duration, so that retries take 5 % of the time.
+/// It is clamped to `PAUSE_MIN` and `PAUSE_MAX`.
 const PAUSE_FACTOR: u32 = 20;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);

@@ -73,7 +73,7 @@ async fn print_csv(admin: &NodeClient, arguments: &[(&str, &str)]) -> Result<boo
     Ok(is_final)
 }
 
-/// Returns the last page, and the rows of all pages.
+/// Fetches every page of a usage report. Returns the last response, and the rows of all pages.
 async fn all_pages<T: DeserializeOwned>(
     admin: &NodeClient,
     arguments: &[(&str, &str)],

@@ -11,7 +11,7 @@ use crate::rate_limits::usage::{WAIT_MAX, two_limits, usage, without_store};
 
 const FILES: [&str; 4] = ["sessions", "key-uses", "credits.json", "acme.json"];
 
-/// Returns the number of the files that the problems of a node name.
+/// Returns how many of `FILES`, each followed by `suffix`, appear in the node's `/cluster` status.
 fn reported(node: &Node, suffix: &str) -> usize {
     let status = node.get(node.status, "/cluster").unwrap();
     FILES.iter().filter(|name| status.text().contains(&format!("{name}{suffix}"))).count()

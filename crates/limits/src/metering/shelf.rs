@@ -27,13 +27,14 @@ pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
 pub(super) struct Shelf {
     pub files: Arc<BufferedFiles>,
     parts: BTreeMap<PartId, ShelvedPart>,
-    /// The parts whose files are unreadable or gone. They stay here until a copy replaces them, or they expire.
+    /// Ids of the usage files that are unreadable or missing. An id is removed when a peer or the database supplies an
+    /// intact copy, or when the file's day expires.
     pub damaged: BTreeSet<PartId>,
     pub suspects: Suspects,
     recent: RecentIncrements,
-    /// Why the last write has failed, if not even the memory has taken it.
+    /// The error of the last write, if the data could not be buffered in memory either.
     pub failure: Option<String>,
-    /// Why the files could not be listed, so that any part may be lacking.
+    /// The error from listing the folder. While it is set, any file may be missing from `parts`.
     pub list_failure: Option<String>,
 }
 

@@ -60,7 +60,7 @@ impl RecordKey {
     }
 
     pub(crate) fn of(ticket: &SessionTicket, method: AuthMethod) -> Self {
-        // The tickets of build 6f5f7513 have no secret but their id.
+        // A session that build 6f5f7513 created has a nil `credential`, so its id serves as the secret.
         let secret = if ticket.credential.is_nil() { ticket.id } else { ticket.credential };
         let tokens_id = digest_id([&b"tokens"[..], secret.as_bytes()]);
         let is_alone = method == AuthMethod::AuthorizationCode;
