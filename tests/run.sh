@@ -79,18 +79,31 @@ check() {
 
 # ---- Background jobs ------------------------------------------------------------------------------------------------
 
-# The running jobs by name: process id of `timeout`, and second of the start.
+# The running jobs by name: process id, and second of the start.
 declare -A job_pid=() job_began=()
 
 trap 'jobs -pr | xargs -r kill 2>/dev/null || true' EXIT
 trap 'exit 130' INT
 trap 'exit 143' TERM
 
+# record_status FILE COMMAND...: runs a command and writes its status to the file. A later `wait` cannot tell it: bash
+# forgets the status of a finished job when its process id is used again.
+record_status() {
+    local status=0
+    trap 'kill $!' TERM
+    "${@:2}" &
+    wait $! || status=$?
+    echo "$status" >"$1"
+}
+
 # start_job NAME NICENESS COMMAND...: runs a command in the background, with its output in the log NAME.
 start_job() {
     local name=$1 niceness=$2
     shift 2
-    nice -n "$niceness" timeout --kill-after=20 "$job_limit" "$@" >"$logs/$name.log" 2>&1 </dev/null &
+    # A job that is killed before it records its status has failed.
+    echo 137 >"$logs/$name.status"
+    record_status "$logs/$name.status" nice -n "$niceness" timeout --kill-after=20 "$job_limit" "$@" \
+        >"$logs/$name.log" 2>&1 </dev/null &
     job_pid[$name]=$!
     job_began[$name]=$SECONDS
 }
@@ -107,7 +120,7 @@ await_job() {
         fi
     done
     unset "job_pid[$1]"
-    wait "$pid"
+    return "$(<"$logs/$1.status")"
 }
 
 # ---- Packages -------------------------------------------------------------------------------------------------------
