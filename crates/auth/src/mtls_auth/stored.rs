@@ -86,7 +86,7 @@ impl ListFiles {
         }
         for other in [&partial, &older] {
             if *path == whole {
-                let _ = fs::remove_file(other);
+                let _ = durable_file::remove(other);
             }
             // The failed write of an earlier download is not repeated.
             write_watch::dismiss(other);
