@@ -1,6 +1,6 @@
 """A server and clients of grpcio. Messages are plain bytes.
 
-serve CERTIFICATE KEY      prints its ports; stops gracefully at the end of its input
+serve CERTIFICATE KEY      prints its ports; at the end of its input, stops gracefully amid the calls of `load`
 calls ADDRESS [AUTHORITY]  prints what a client observes in each case
 load ADDRESS               calls until the end of its input; prints the numbers of calls by server or error
 call ADDRESS METHOD TEXT [NAME VALUE]...  prints the result of one unary call
@@ -25,6 +25,8 @@ OPTIONS = [
     ("grpc.server.max_pending_requests", 4000),
 ]
 PARALLEL = 1000
+# Number of calls that `load` makes at once.
+CALLERS = 32
 # Maximum time in seconds for a call that must succeed.
 LIMIT = 120
 
@@ -33,6 +35,7 @@ class Service:
     def __init__(self):
         self.health = health.aio.HealthServicer()
         self.ended = collections.defaultdict(asyncio.Event)
+        self.held = None
 
     async def echo(self, request, context):
         own = [(name, value) for name, value in context.invocation_metadata() if name.startswith("x-own")]
@@ -45,7 +48,22 @@ class Service:
 
     async def name(self, request, context):
         await asyncio.sleep(0.005)
+        if self.held is not None:
+            release = asyncio.Event()
+            self.held.put_nowait(release)
+            await release.wait()
         return str(os.getpid()).encode()
+
+    async def gather_callers(self):
+        """Returns when each caller of `load` has a call in progress here, so that no call is on its way.
+
+        The calls continue when the event loop next runs.
+        """
+        self.held = asyncio.Queue()
+        releases = [await self.held.get() for _ in range(CALLERS)]
+        self.held = None
+        for release in releases:
+            release.set()
 
     async def fail(self, request, context):
         await context.abort(grpc.StatusCode[request.decode()], "no \u00e4 100%", (("x-own", "why"),))
@@ -109,6 +127,9 @@ async def serve(certificate, key):
     await server.start()
     print(json.dumps(ports), flush=True)
     await asyncio.to_thread(sys.stdin.read)
+    # grpcio may accept a call that arrives at the moment of its stop, and never answer it.
+    async with asyncio.timeout(LIMIT):
+        await service.gather_callers()
     await server.stop(LIMIT)
 
 
@@ -219,7 +240,7 @@ async def load(address):
             counts[result.decode() if isinstance(result, bytes) else str(result)] += 1
 
     async with open_channel(address) as channel:
-        await asyncio.gather(*(caller(Cases(channel)) for _ in range(32)))
+        await asyncio.gather(*(caller(Cases(channel)) for _ in range(CALLERS)))
     print(json.dumps(counts))
 
 
