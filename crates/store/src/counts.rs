@@ -100,10 +100,13 @@ impl CountFile {
     }
 }
 
-/// Whether the first defect of a file is an incomplete last record, as a crash leaves it.
+/// Whether the first defect of a file is an incomplete last record, as a crash leaves it. No crash tears the first
+/// record, because it is written atomically.
 fn is_only_torn(content: &[u8]) -> bool {
-    let defect = content.strip_prefix(HEADER).and_then(|records| record::messages(records).find_map(Result::err));
-    matches!(defect, Some(RecordDefect::Incomplete))
+    let Some(records) = content.strip_prefix(HEADER) else { return false };
+    let mut messages = record::messages(records);
+    let is_first_intact = matches!(messages.next(), Some(Ok(_)));
+    is_first_intact && messages.find_map(Result::err) == Some(RecordDefect::Incomplete)
 }
 
 #[cfg(test)]
@@ -141,6 +144,7 @@ mod tests {
         let mut content = [HEADER, &book(1).encode(), &book(2).encode()].concat();
         check(&content, false);
         check(&content[..content.len() - 1], false);
+        check(&content[..HEADER.len() + 12], true);
         check(b"something else", true);
         content[HEADER.len() + 12] ^= 1;
         check(&content, true);
