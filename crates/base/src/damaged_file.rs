@@ -43,8 +43,8 @@ pub async fn report(prefix: &Path, names: &[&str], problems: &ProblemBoard) {
             let _ = copied.changed().await;
         } else {
             let sentence = format!(
-                "this node has replaced a damaged file, and may lack entries that no peer had: check and delete {} in \
-                 its prefix",
+                "this node has replaced a damaged or unreadable file, and may lack entries that no peer had: {} in its \
+                 prefix may be their only copy, so see docs/reference/problems.md before you delete it",
                 copies.join(", ")
             );
             problems.set(DAMAGED_FILE, sentence);

@@ -50,10 +50,10 @@ declare! {
         way_out: REPAIR_DISK,
     }
     DAMAGED_FILE = "damaged_file" {
-        meaning: "The node could read only a part of `counts`, `sessions`, `key-uses`, `credits.json` or \
+        meaning: "The node could not read all of `counts`, `sessions`, `key-uses`, `credits.json` or \
                   `acme.json`, and has kept the file as `NAME.damaged`",
         way_out: "Check what is missing, and delete the copy. If `counts` was only unreadable, you can stop the node \
-                  and rename the copy back",
+                  and rename the copy back, which discards the counts since its start that no peer has",
     }
     DATABASE_UNREACHABLE = "database_unreachable" {
         meaning: "The last access of the node to its database has failed. It serves the configuration that it has",
