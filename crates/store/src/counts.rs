@@ -100,8 +100,8 @@ impl CountFile {
     }
 }
 
-/// Whether the first defect of a file is an incomplete last record, as a crash leaves it. No crash tears the first
-/// record, because it is written atomically.
+/// Whether the only defect of a file is an incomplete last record, which a crash during an append leaves behind. An
+/// incomplete first record is damage instead, because `rewrite` writes that record atomically.
 fn is_only_torn(content: &[u8]) -> bool {
     let Some(records) = content.strip_prefix(HEADER) else { return false };
     let mut messages = record::messages(records);

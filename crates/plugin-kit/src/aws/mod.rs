@@ -1,6 +1,6 @@
 //! Credentials and signatures for requests to Amazon Web Services.
 //!
-//! Not `reqsign-aws-v4`, because it adds 20 packages, and more than 2 % to the CPU time of a build.
+//! The crate `reqsign-aws-v4` is not used, because its dependencies add more than 2 % to the CPU time of a build.
 
 pub mod credential_cache;
 pub mod credential_chain;
