@@ -42,8 +42,13 @@ impl AppendedFile {
     /// Whether the next write should be a rewrite: appending is impossible or has doubled the file, or another program
     /// has changed its length. Accesses the disk.
     pub fn needs_rewrite(&self) -> bool {
-        let is_unchanged = || self.path.metadata().is_ok_and(|file| file.len() == self.len);
-        self.room.is_none_or(|room| room == 0) || !is_unchanged()
+        self.room.is_none_or(|room| room == 0) || !self.is_unchanged()
+    }
+
+    /// Whether appending is possible, and a rewrite to `rewritten_len` bytes would not halve the file. Accesses the
+    /// disk.
+    pub fn is_compact(&self, rewritten_len: u64) -> bool {
+        self.can_append() && self.len / 2 < rewritten_len && self.is_unchanged()
     }
 
     /// Appends whole records. They are durable when this function returns.
@@ -67,6 +72,10 @@ impl AppendedFile {
         self.len = file.metadata()?.len();
         self.room = Some(self.len.max(APPENDED_MIN));
         Ok(())
+    }
+
+    fn is_unchanged(&self) -> bool {
+        self.path.metadata().is_ok_and(|file| file.len() == self.len)
     }
 }
 
@@ -103,6 +112,7 @@ mod tests {
         assert!(!file.needs_rewrite());
         file.append(b"x").unwrap();
         assert!(file.needs_rewrite() && file.can_append());
+        assert!(file.is_compact(3 * APPENDED_MIN) && !file.is_compact(2 * APPENDED_MIN));
     }
 
     #[test]

@@ -29,6 +29,12 @@ pub(in crate::node) trait StoredMap: Send + Sync {
         None
     }
 
+    /// Returns the length of the whole file if that is known without encoding it, or else 0. It spares rewrites that
+    /// would gain little.
+    fn encoded_len(&self) -> u64 {
+        0
+    }
+
     /// Runs after each attempt to save a version. It may block.
     fn after_save(&self, _version: u64, _is_saved: bool) {}
 }
@@ -99,7 +105,7 @@ impl MapWriter {
         }
 
         if let FileState::Saved(saved) = std::mem::replace(&mut self.state, FileState::Outdated)
-            && !self.file.needs_rewrite()
+            && (!self.file.needs_rewrite() || self.file.is_compact(map.encoded_len()))
             && let Some(changes) = map.encode_since(saved)
         {
             self.file.append(&changes)?;

@@ -2,12 +2,13 @@
 //!
 //! A node reports its own uses to all peers, once. It repairs what it has missed by comparing its table with each peer
 //! that connects, and regularly with one of them. The nodes that keep connections to the database write all uses to it.
+//! The file and the database get only what has changed.
 
 use std::io::{self, Write};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,7 +18,9 @@ use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::databases::ReadStatus;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState};
-use tidegate_core::traffic::key_uses::{KEY_USES, decode_file, encode_file, hour_of};
+use tidegate_core::traffic::key_uses::{
+    KEY_USES, decode_file, encode_file, encode_records, file_len, hour_of, without_torn_record,
+};
 use tidegate_entity::Kind;
 use tidegate_proto::call::messages::{KeyUse, KeyUseQuery};
 use tidegate_proto::call::{CallError, topics};
@@ -29,11 +32,15 @@ use crate::node::maps::file::{MapFile, StoredMap, load};
 use crate::node::maps::pacer::{MapPace, Sources};
 
 const FILE_NAME: &str = "key-uses";
-/// New uses are collected for a second, and for one more for this many keys, because the file is written whole.
-const KEYS_PER_SECOND: usize = 5_000;
-const PAUSE_MAX_S: u64 = 60;
-/// Interval of the comparison with one peer, and of the reading of the database.
+/// Pause after a save, because the smallest one costs a page of the disk.
+const SAVE_PAUSE: Duration = Duration::from_secs(5);
+/// New uses are collected for a second for each peer that gets them, but at most for this number of seconds.
+const REPORT_PAUSE_MAX_S: u64 = 15;
+/// Interval of the comparison with one peer.
 const REPAIR_INTERVAL: Duration = Duration::from_secs(60);
+/// Minimum intervals at which a node reads the database: without peers, and with peers, which report their uses.
+const READ_INTERVAL: Duration = Duration::from_secs(60);
+const CLUSTER_READ_INTERVAL: Duration = Duration::from_secs(300);
 /// Pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Maximum number of uses in one call. A `Query` frame has at most 256 KiB.
@@ -47,6 +54,10 @@ pub(in crate::node) struct KeyUseMap {
     file: MapFile,
     /// Whether there are uses that only this node has, so that it has to connect to the database itself.
     has_only_copy: AtomicBool,
+    /// The value of `KeyUses::changes` up to which the database has all uses.
+    stored_changes: AtomicU64,
+    /// Number of the peers at the last report.
+    peer_count: AtomicU64,
 }
 
 impl KeyUseMap {
@@ -57,8 +68,14 @@ impl KeyUseMap {
         handlers: &mut Handlers,
         supervisor: &Supervisor,
     ) -> Arc<Self> {
-        let file = MapFile::new(prefix, FILE_NAME);
-        let map = Self { ledger: ledger.clone(), cluster: cluster.clone(), file, has_only_copy: false.into() };
+        let map = Self {
+            ledger: ledger.clone(),
+            cluster: cluster.clone(),
+            file: MapFile::new(prefix, FILE_NAME),
+            has_only_copy: AtomicBool::default(),
+            stored_changes: AtomicU64::default(),
+            peer_count: AtomicU64::default(),
+        };
         load(&map);
 
         handlers.on_read(topics::KEY_USES, &(), |(), query| match query {
@@ -68,8 +85,22 @@ impl KeyUseMap {
             }
             KeyUseQuery::Compare(digests) => KEY_USES.differing(&digests),
         });
-        supervisor.spawn("stored key uses", ledger.clone(), |ledger| Box::pin(read_database(ledger)));
+        let state = (ledger.clone(), cluster.clone());
+        supervisor.spawn("stored key uses", state, |(ledger, cluster)| Box::pin(read_database(ledger, &**cluster)));
         Arc::new(map)
+    }
+
+    /// Writes the uses that the database lacks, if there is one. Returns false after a failure.
+    async fn store_unstored(&self) -> bool {
+        if self.ledger.store().key_use_table().is_none() {
+            return true;
+        }
+        let changes = KEY_USES.changes();
+        let is_stored = store(&self.ledger, &KEY_USES.unstored_since(self.stored_changes.load(Relaxed))).await;
+        if is_stored {
+            self.stored_changes.store(changes, Relaxed);
+        }
+        is_stored
     }
 }
 
@@ -83,7 +114,7 @@ impl StoredMap for KeyUseMap {
     }
 
     fn decode(&self, content: &[u8]) -> bool {
-        let Some(uses) = decode_file(content) else { return false };
+        let Some(uses) = decode_file(without_torn_record(content)) else { return false };
         KEY_USES.merge(&uses, false, now_s());
         true
     }
@@ -91,13 +122,22 @@ impl StoredMap for KeyUseMap {
     fn encode(&self, file: &mut dyn Write) -> io::Result<()> {
         file.write_all(&encode_file(&KEY_USES.all()))
     }
+
+    /// A removed use stays in the file until its next rewrite.
+    fn encode_since(&self, version: u64) -> Option<Vec<u8>> {
+        KEY_USES.since(version).map(|uses| encode_records(&uses))
+    }
+
+    fn encoded_len(&self) -> u64 {
+        file_len(KEY_USES.key_count()) as u64
+    }
 }
 
 #[async_trait]
 impl SharedMap for KeyUseMap {
     fn pace(&self) -> MapPace {
-        let pause = Duration::from_secs(PAUSE_MAX_S.min(1 + (KEY_USES.key_count() / KEYS_PER_SECOND) as u64));
-        MapPace { save_pause: pause, call_pause: pause, retry_pause: RETRY_PAUSE, tick: REPAIR_INTERVAL, pulls_max: 1 }
+        let call_pause = Duration::from_secs(self.peer_count.load(Relaxed).clamp(1, REPORT_PAUSE_MAX_S));
+        MapPace { save_pause: SAVE_PAUSE, call_pause, retry_pause: RETRY_PAUSE, tick: REPAIR_INTERVAL, pulls_max: 1 }
     }
 
     fn changes(&self) -> BoxStream<'_, ()> {
@@ -115,10 +155,14 @@ impl SharedMap for KeyUseMap {
     }
 
     async fn push(&self) -> bool {
-        let has_only_copy = !report(&*self.cluster, &KEY_USES.take_own()).await || self.has_only_copy.load(Relaxed);
+        let own = KEY_USES.take_own();
+        if !own.is_empty() {
+            self.peer_count.store(self.cluster.peer_ids().len() as u64, Relaxed);
+        }
+        let has_only_copy = !report(&*self.cluster, &own).await || self.has_only_copy.load(Relaxed);
         let must_store = has_only_copy || self.ledger.store().keeps_connections();
 
-        let is_done = !must_store || store_unstored(&self.ledger).await;
+        let is_done = !must_store || self.store_unstored().await;
         self.has_only_copy.store(has_only_copy && !is_done, Relaxed);
         is_done
     }
@@ -128,7 +172,9 @@ impl SharedMap for KeyUseMap {
         if !has_keys(&self.ledger) {
             return;
         }
-        let (orphans, _) = split_orphans(&self.ledger, KEY_USES.all());
+        // One group at a time. The clock selects it, so that all nodes remove the same uses and keep equal digests.
+        let [group, ..] = (now_s() / REPAIR_INTERVAL.as_secs()).to_le_bytes();
+        let (orphans, _) = split_orphans(&self.ledger, KEY_USES.of_group(group));
         KEY_USES.remove(&orphans);
 
         // Without orphans, or nodes would give them back to each other forever.
@@ -159,10 +205,6 @@ async fn report(cluster: &dyn Cluster, uses: &[KeyUse]) -> bool {
     has_arrived
 }
 
-async fn store_unstored(ledger: &Ledger) -> bool {
-    ledger.store().key_use_table().is_none() || store(ledger, &KEY_USES.unstored()).await
-}
-
 /// Writes uses to the database, if there is one. Returns false after a failure.
 async fn store(ledger: &Ledger, uses: &[KeyUse]) -> bool {
     let Some(table) = ledger.store().key_use_table() else { return true };
@@ -183,7 +225,7 @@ async fn fetch(cluster: &dyn Cluster, peer: &str) -> Option<Vec<KeyUse>> {
 }
 
 /// Reads the whole table at the start. Then reads its changes, for those of nodes that are no peers.
-async fn read_database(ledger: &Ledger) {
+async fn read_database(ledger: &Ledger, cluster: &dyn Cluster) {
     let Some(table) = ledger.store().key_use_table() else { return };
     // The configuration is read over the same connection, and comes first.
     drop(ledger.database().wait_for(|database| database.status == ReadStatus::Reachable).await);
@@ -193,7 +235,7 @@ async fn read_database(ledger: &Ledger) {
         if last_read.is_none() || (ledger.store().keeps_connections() && has_keys(ledger)) {
             let begun = Instant::now();
             // The margin covers the writes that were not committed at the last read.
-            match table.read(last_read.map(|at| at.elapsed() + REPAIR_INTERVAL)).await {
+            match table.read(last_read.map(|at| at.elapsed() + READ_INTERVAL)).await {
                 Ok(uses) => {
                     KEY_USES.merge(&uses, true, now_s());
                     last_read = Some(begun);
@@ -201,7 +243,12 @@ async fn read_database(ledger: &Ledger) {
                 Err(error) => tracing::debug!(%error, "cannot read the last uses of API keys"),
             }
         }
-        sleep(if last_read.is_some() { REPAIR_INTERVAL } else { RETRY_PAUSE }).await;
+        if last_read.is_none() {
+            sleep(RETRY_PAUSE).await;
+            continue;
+        }
+
+        sleep(if cluster.peer_ids().is_empty() { READ_INTERVAL } else { CLUSTER_READ_INTERVAL }).await;
     }
 }
 

@@ -1,9 +1,9 @@
 //! The files of counts, sessions, key uses, credits and `acme`, when a starting node cannot read them.
 
 use std::fs;
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{MetadataExt, symlink};
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
@@ -96,4 +96,33 @@ fn counts_that_were_unreadable_at_the_start_are_kept_and_can_be_put_back() {
     // The credit applies only with the key of the subjects in that file.
     fs::rename(&copy, &counts).unwrap();
     assert_eq!(usage(&node.into_ready(), "consumer=ann&service=a", &["credit"]), ["3"]);
+}
+
+#[test]
+fn uses_of_keys_are_appended_and_a_torn_one_is_no_damage() {
+    let backend = Backend::responding_ok();
+    let mut node = Node::started(without_store(&json!({
+        "_format_version": "3.0",
+        "services": [{"url": backend.url(), "routes": [{"paths": ["/"]}]}],
+        "plugins": [{"name": "key-auth"}],
+        "consumers": [{"username": "ann", "keyauth_credentials": [{"key": "first"}, {"key": "second"}]}],
+    })));
+    let path = node.prefix().join("key-uses");
+    let len = || fs::metadata(&path).map_or(0, |file| file.len());
+    let inodes = ["first", "second"].map(|key| {
+        let len_before = len();
+        assert_eq!(node.get(node.proxy, &format!("/?apikey={key}")).unwrap().status, 200);
+        node.wait_for("the use is not saved", WAIT_MAX, |_| len() > len_before);
+        fs::metadata(&path).unwrap().ino()
+    });
+    assert_eq!(inodes[0], inodes[1]);
+
+    node.kill();
+    fs::write(&path, [fs::read(&path).unwrap(), b"torn".to_vec()].concat()).unwrap();
+    let mut node = node.into_ready();
+    for key in ["first", "second"] {
+        assert!(node.admin_ok("GET", &format!("/key-auths/{key}"), &Value::Null)["last_used_at"].is_number());
+    }
+    node.stop(WAIT_MAX);
+    assert!(!path.with_extension("damaged").exists());
 }

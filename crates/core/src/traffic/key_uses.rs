@@ -2,9 +2,9 @@
 //!
 //! A request compares the time with a mark in its credential, so only the first one of each hour records a use. Copies of
 //! the table merge in any order, because the later hour wins. A task of the node exchanges them with the disk, the peers
-//! and the database.
+//! and the database. It follows the list of the latest changes, so its work does not grow with the table.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -26,7 +26,9 @@ const KEYS_MAX: usize = 4_000_000;
 const AHEAD_MAX_HOURS: u32 = 1;
 /// Number of the groups that peers compare. The first byte of its id is the group of a key.
 const GROUPS: usize = 256;
-/// The beginning of the file. Each use follows as its id and its hour, big endian.
+/// Maximum number of listed changes, which take 1 MiB. A reader that has missed more reads the whole table.
+const LISTED_MAX: usize = 1 << 16;
+/// The beginning of the file. Each use follows as its id and its hour, big endian. A key may occur several times.
 const FILE_HEADER: &[u8] = b"tidegate key uses 1\n";
 const RECORD_LEN: usize = 20;
 
@@ -39,10 +41,18 @@ pub struct UseMark(AtomicU64);
 pub struct KeyUses {
     /// The uses at this node that `take_own` has not returned. Apart from `known`, so that no request waits for a scan.
     own: Mutex<BTreeMap<Uuid, u32>>,
-    known: Mutex<BTreeMap<Uuid, KnownUse>>,
+    known: Mutex<KnownUses>,
     /// Number of the changes of `known`, except those of `KnownUse::is_stored`.
     changes: AtomicU64,
     wake: watch::Sender<()>,
+}
+
+struct KnownUses {
+    table: BTreeMap<Uuid, KnownUse>,
+    /// The digest of each group.
+    digests: [u64; GROUPS],
+    /// The keys of the latest changes that `KeyUses::changes` counts, oldest first.
+    changed: VecDeque<Uuid>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -72,7 +82,7 @@ impl KeyUses {
     /// Returns the beginning of the hour of a key's last use, in Unix seconds.
     pub fn last_use_s(&self, id: Uuid) -> Option<u64> {
         let known = self.known.locked();
-        let hour = self.own.locked().get(&id).copied().max(known.get(&id).map(|known| known.hour))?;
+        let hour = self.own.locked().get(&id).copied().max(known.table.get(&id).map(|known| known.hour))?;
         Some(u64::from(hour) * HOUR_S)
     }
 
@@ -93,35 +103,47 @@ impl KeyUses {
 
     /// Returns all uses, in the order of their ids.
     pub fn all(&self) -> Vec<KeyUse> {
-        self.select(|_, _| true)
+        self.select(|_| true)
+    }
+
+    /// Returns the uses of the keys whose ids begin with this byte.
+    pub fn of_group(&self, group: u8) -> Vec<KeyUse> {
+        self.known.locked().of_group(group).collect()
+    }
+
+    /// Returns the uses that are new since `changes` had an earlier value. `None` if they are no longer listed.
+    pub fn since(&self, changes: u64) -> Option<Vec<KeyUse>> {
+        self.select_since(changes, |_| true)
     }
 
     /// Returns the uses that the database may lack, in the order of their ids.
     pub fn unstored(&self) -> Vec<KeyUse> {
-        self.select(|_, known| !known.is_stored)
+        self.select(|known| !known.is_stored)
+    }
+
+    /// As `unstored`, if the database has all uses up to an earlier value of `changes`.
+    pub fn unstored_since(&self, changes: u64) -> Vec<KeyUse> {
+        self.select_since(changes, |known| !known.is_stored).unwrap_or_else(|| self.unstored())
     }
 
     /// Returns a digest of each group of keys, as `proto/README.md` specifies it.
     pub fn digests(&self) -> Vec<u64> {
-        let mut digests = vec![0_u64; GROUPS];
-        for (id, known) in self.known.locked().iter() {
-            let digest = &mut digests[group(id)];
-            *digest = digest.wrapping_add((id.as_u64_pair().1 | 1).wrapping_mul(known.hour.into()));
-        }
-        digests
+        self.known.locked().digests.to_vec()
     }
 
     /// Returns the uses in the groups for which another copy has another digest.
     pub fn differing(&self, others: &[u64]) -> Vec<KeyUse> {
-        let own = self.digests();
-        self.select(|id, _| others.get(group(id)).is_some_and(|other| *other != own[group(id)]))
+        let known = self.known.locked();
+        let groups = (0..=u8::MAX).zip(others).filter(|(group, other)| known.digests[usize::from(*group)] != **other);
+        groups.flat_map(|(group, _)| known.of_group(group)).collect()
     }
 
     /// Removes keys that were deleted.
     pub fn remove(&self, uses: &[KeyUse]) {
         let mut known = self.known.locked();
         for (id, _) in uses {
-            known.remove(id);
+            let before = known.table.remove(id).unwrap_or_default();
+            known.record_change(*id, before.hour, 0);
             self.changes.fetch_add(1, Relaxed);
         }
     }
@@ -133,7 +155,7 @@ impl KeyUses {
 
     /// Returns the number of keys that have a use.
     pub fn key_count(&self) -> usize {
-        self.known.locked().len()
+        self.known.locked().table.len()
     }
 
     /// Returns a receiver that is notified of each new use, and of each change of `all`.
@@ -150,39 +172,86 @@ impl KeyUses {
         self.wake.send_replace(());
     }
 
-    fn merge_into<'a>(
-        &self,
-        table: &mut BTreeMap<Uuid, KnownUse>,
-        uses: impl Iterator<Item = &'a KeyUse>,
-        is_stored: bool,
-    ) {
+    fn merge_into<'a>(&self, known: &mut KnownUses, uses: impl Iterator<Item = &'a KeyUse>, is_stored: bool) {
         let before = self.changes();
         for &(id, hour) in uses {
-            if table.len() >= KEYS_MAX && !table.contains_key(&id) {
+            if known.table.len() >= KEYS_MAX && !known.table.contains_key(&id) {
                 continue;
             }
-            let known = table.entry(id).or_default();
-            if hour > known.hour {
-                *known = KnownUse { hour, is_stored };
+            let entry = known.table.entry(id).or_default();
+            entry.is_stored |= is_stored && hour == entry.hour;
+            if hour > entry.hour {
+                let earlier = mem::replace(entry, KnownUse { hour, is_stored });
+                known.record_change(id, earlier.hour, hour);
                 self.changes.fetch_add(1, Relaxed);
             }
-            known.is_stored |= is_stored && hour == known.hour;
         }
         if self.changes() != before {
             self.wake.send_replace(());
         }
     }
 
-    fn select(&self, is_selected: impl Fn(&Uuid, &KnownUse) -> bool) -> Vec<KeyUse> {
-        let table = self.known.locked();
-        table.iter().filter(|(id, known)| is_selected(id, known)).map(|(id, known)| (*id, known.hour)).collect()
+    fn select(&self, is_selected: impl Fn(&KnownUse) -> bool) -> Vec<KeyUse> {
+        let known = self.known.locked();
+        known.table.iter().filter(|(_, entry)| is_selected(entry)).map(|(id, entry)| (*id, entry.hour)).collect()
+    }
+
+    fn select_since(&self, changes: u64, is_selected: impl Fn(&KnownUse) -> bool) -> Option<Vec<KeyUse>> {
+        let known = self.known.locked();
+        let count = usize::try_from(self.changes().checked_sub(changes)?).ok()?;
+        let first = known.changed.len().checked_sub(count)?;
+
+        let ids: BTreeSet<Uuid> = known.changed.range(first..).copied().collect();
+        let selected = |id: Uuid| known.table.get(&id).filter(|entry| is_selected(entry)).map(|entry| (id, entry.hour));
+        Some(ids.into_iter().filter_map(selected).collect())
+    }
+}
+
+impl Default for KnownUses {
+    fn default() -> Self {
+        Self { table: BTreeMap::new(), digests: [0; GROUPS], changed: VecDeque::new() }
+    }
+}
+
+impl KnownUses {
+    fn of_group(&self, group: u8) -> impl Iterator<Item = KeyUse> {
+        let first = Uuid::from_u128(u128::from(group) << 120);
+        let members = self.table.range(first..).take_while(move |(id, _)| id.as_bytes()[0] == group);
+        members.map(|(id, entry)| (*id, entry.hour))
+    }
+
+    /// Updates the digest and the list of changes. A key without a use has the hour 0.
+    fn record_change(&mut self, id: Uuid, hour_before: u32, hour: u32) {
+        let term = |hour: u32| (id.as_u64_pair().1 | 1).wrapping_mul(hour.into());
+        let digest = &mut self.digests[usize::from(id.as_bytes()[0])];
+        *digest = digest.wrapping_sub(term(hour_before)).wrapping_add(term(hour));
+
+        if self.changed.len() == LISTED_MAX {
+            self.changed.pop_front();
+        }
+        self.changed.push_back(id);
     }
 }
 
 /// Returns the content of the file with these uses.
 pub fn encode_file(uses: &[KeyUse]) -> Vec<u8> {
-    let records = uses.iter().flat_map(|(id, hour)| id.into_bytes().into_iter().chain(hour.to_be_bytes()));
-    FILE_HEADER.iter().copied().chain(records).collect()
+    [FILE_HEADER, &encode_records(uses)].concat()
+}
+
+/// Returns the bytes that add these uses to a file.
+pub fn encode_records(uses: &[KeyUse]) -> Vec<u8> {
+    uses.iter().flat_map(|(id, hour)| id.into_bytes().into_iter().chain(hour.to_be_bytes())).collect()
+}
+
+/// Returns the length of a file with this number of uses.
+pub fn file_len(count: usize) -> usize {
+    FILE_HEADER.len() + count * RECORD_LEN
+}
+
+/// Returns the content of a file without the part of a record that a crash has left at its end.
+pub fn without_torn_record(content: &[u8]) -> &[u8] {
+    let torn_len = content.len().saturating_sub(FILE_HEADER.len()) % RECORD_LEN;
+    &content[..content.len() - torn_len]
 }
 
 /// Returns the uses in a file; `None` if it has another format.
@@ -197,10 +266,6 @@ pub fn decode_file(content: &[u8]) -> Option<Vec<KeyUse>> {
 /// Returns the number of whole hours from 1970 to a Unix time in seconds.
 pub fn hour_of(unix_s: u64) -> u32 {
     u32::try_from(unix_s / HOUR_S).unwrap_or(u32::MAX)
-}
-
-fn group(id: &Uuid) -> usize {
-    id.as_bytes()[0].into()
 }
 
 #[cfg(test)]
@@ -237,6 +302,41 @@ mod tests {
         other.merge(&one.differing(&other.digests()), false, NOW_S);
         one.merge(&other.differing(&one.digests()), false, NOW_S);
         assert_eq!((one.all(), one.differing(&other.digests())), (other.all(), vec![]));
+    }
+
+    #[test]
+    fn digests_follow_all_changes() {
+        let table = KeyUses::default();
+        table.merge(&[(id(1), 90), (id(255), 91), (id(255), 93), (id(255), 92)], false, NOW_S);
+        table.remove(&[(id(1), 90), (id(2), 90)]);
+
+        let mut expected = vec![0; GROUPS];
+        expected[255] = u64::MAX.wrapping_mul(93);
+        assert_eq!(table.digests(), expected);
+        assert_eq!(table.differing(&[0; GROUPS]), [(id(255), 93)]);
+    }
+
+    #[test]
+    fn changes_are_listed_until_there_are_too_many() {
+        let table = KeyUses::default();
+        table.merge(&[(id(1), 90)], false, NOW_S);
+        let changes = table.changes();
+        table.merge(&[(id(3), 90), (id(3), 91), (id(1), 89)], false, NOW_S);
+        table.merge(&[(id(2), 90)], true, NOW_S);
+        assert_eq!(table.since(changes), Some(vec![(id(2), 90), (id(3), 91)]));
+        assert_eq!(table.unstored_since(changes), [(id(3), 91)]);
+
+        let many = Vec::from_iter((0..LISTED_MAX as u128).map(|number| (Uuid::from_u128(number), 90)));
+        table.merge(&many, true, NOW_S);
+        assert_eq!(table.since(changes), None);
+        assert_eq!(table.unstored_since(changes), [(id(1), 90), (id(3), 91)]);
+    }
+
+    #[test]
+    fn a_torn_record_costs_only_its_use() {
+        let content = [encode_file(&[(id(1), 90)]), encode_records(&[(id(1), 91)])].concat();
+        assert_eq!(decode_file(without_torn_record(&content)), Some(vec![(id(1), 90), (id(1), 91)]));
+        assert_eq!(decode_file(without_torn_record(&content[..file_len(2) - 1])), Some(vec![(id(1), 90)]));
     }
 
     #[test]
