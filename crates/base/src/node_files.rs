@@ -204,6 +204,15 @@ pub static NODE_FILES: &[NodeFile] = &[
         problem: DiskProblem::PREFIX,
     },
     NodeFile {
+        name: "postgres.changes",
+        contents: "With PostgreSQL: the changes since `postgres.snapshot` was written. A regular stop merges them \
+                   into it",
+        has_secrets: true,
+        loss: "Until the node reaches the database or a peer, the next start lacks these changes",
+        backups: &[Backup::Export, Backup::PrefixCopy, Backup::PostgresDump],
+        problem: DiskProblem::PREFIX,
+    },
+    NodeFile {
         name: "postgres.snapshot",
         contents: "With PostgreSQL: a copy of all entities",
         has_secrets: true,

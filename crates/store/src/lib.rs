@@ -18,6 +18,8 @@ pub mod embedded;
 pub mod ledger;
 pub mod local_snapshot;
 pub mod postgres;
+mod snapshot_changes;
+pub mod snapshot_saver;
 pub mod usage;
 
 use std::fmt;

@@ -3,9 +3,10 @@
 //!
 //! A snapshot is written to a temporary file, synced and renamed, and the previous one is kept. So a crash at any time
 //! leaves a complete file, and a damaged current file is replaced by the previous one. The file has the format of
-//! `tidegate_proto::Snapshot`, followed by its SHA-256. All functions block. The snapshot is a plain file, because it
-//! is only read and written as a whole.
+//! `tidegate_proto::Snapshot`, followed by its SHA-256. A second file may have the changes that follow it
+//! (`snapshot_changes`); older program versions ignore that file. All functions block.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -14,12 +15,13 @@ use std::sync::Arc;
 use aws_lc_rs::digest;
 use tidegate_base::durable_file;
 use tidegate_base::pace;
+use tidegate_base::record;
 use tidegate_base::write_watch;
-use tidegate_entity::{Entity, Kind};
+use tidegate_entity::{Change, Entity, Kind};
 use tidegate_proto::{Revision, SNAPSHOT_LEN_MAX, Snapshot, SnapshotRecord, SnapshotWriter};
 use uuid::Uuid;
 
-use crate::{ConfirmedRevision, StoreContents};
+use crate::{ConfirmedRevision, StoreContents, snapshot_changes};
 
 /// Kind name of the record that holds the confirmed revision: its id is the fingerprint and its text the revision.
 /// Older program versions skip the record.
@@ -29,13 +31,22 @@ const CONFIRMED_REVISION: &str = "(anchor)";
 /// decimal number. Older program versions skip these records, too.
 const INSTANCE: &str = "(instance)";
 
-/// Paths of the current and the previous snapshot file of one store.
+/// Paths of the files of one store: the current and the previous snapshot, and the changes.
 #[derive(Clone, Debug)]
 pub struct LocalSnapshot {
     current: PathBuf,
     previous: PathBuf,
+    changes: PathBuf,
     /// Identifies the store that the snapshots belong to.
     origin: String,
+}
+
+/// The state of a catalog apart from its entities.
+#[derive(Clone, Copy)]
+pub(crate) struct SnapshotHead<'a> {
+    pub revision: Revision,
+    pub confirmed: Option<ConfirmedRevision>,
+    pub instances: &'a [u64],
 }
 
 /// Writes a file and computes its checksum.
@@ -50,6 +61,7 @@ struct SnapshotFile {
     origin: String,
     contents: StoreContents,
     instances: Vec<u64>,
+    checksum: Vec<u8>,
 }
 
 /// The result of loading a snapshot.
@@ -62,11 +74,12 @@ pub struct LoadedSnapshot {
 }
 
 impl LocalSnapshot {
-    /// Uses the files `NAME.snapshot` and `NAME.snapshot.previous` in `directory`. `origin` identifies the store, such
-    /// as `postgres://HOST:PORT/DATABASE`; snapshots with another origin are skipped.
+    /// Uses the files `NAME.snapshot`, `NAME.snapshot.previous` and `NAME.changes` in `directory`. `origin` identifies
+    /// the store, such as `postgres://HOST:PORT/DATABASE`; snapshots with another origin are skipped.
     pub fn new(directory: &Path, name: &str, origin: impl Into<String>) -> Self {
         let file = |suffix: &str| directory.join(format!("{name}.snapshot{suffix}"));
-        Self { current: file(""), previous: file(".previous"), origin: origin.into() }
+        let changes = directory.join(format!("{name}.changes"));
+        Self { current: file(""), previous: file(".previous"), changes, origin: origin.into() }
     }
 
     /// Returns the path of the current snapshot.
@@ -74,15 +87,22 @@ impl LocalSnapshot {
         &self.current
     }
 
-    /// Loads the current snapshot, or the previous one if the current one cannot be read. Also returns the instances of
-    /// the database.
+    pub(crate) fn changes_path(&self) -> &Path {
+        &self.changes
+    }
+
+    /// Loads the current snapshot, or the previous one if the current one cannot be read, with the changes that follow
+    /// it. Also returns the instances of the database.
     pub fn load_with_instances(&self) -> (LoadedSnapshot, Vec<u64>) {
         let mut found = LoadedSnapshot::default();
         for path in [&self.current, &self.previous] {
             match read(path) {
-                Ok(SnapshotFile { origin, contents, instances }) if origin == self.origin => {
-                    found.contents = Some(contents);
-                    return (found, instances);
+                Ok(mut file) if file.origin == self.origin => {
+                    if let Err(error) = file.apply_changes(&self.changes) {
+                        found.skipped.push(format!("the rest of {}: {error}", self.changes.display()));
+                    }
+                    found.contents = Some(file.contents);
+                    return (found, file.instances);
                 }
                 Ok(SnapshotFile { origin, .. }) => {
                     found.skipped.push(format!("{}: it belongs to {origin}, not to {}", path.display(), self.origin));
@@ -96,7 +116,10 @@ impl LocalSnapshot {
 
     /// Loads the current snapshot if it belongs to another store.
     pub fn load_foreign(&self) -> Option<StoreContents> {
-        read(&self.current).ok().filter(|file| file.origin != self.origin).map(|file| file.contents)
+        let mut file = read(&self.current).ok().filter(|file| file.origin != self.origin)?;
+        // The changes before a defect are applied.
+        let _ = file.apply_changes(&self.changes);
+        Some(file.contents)
     }
 
     /// Whether there is a current snapshot of this store. Reads only the beginning of the file, which has the origin.
@@ -109,24 +132,22 @@ impl LocalSnapshot {
 
     /// Saves a snapshot without a confirmed revision.
     pub fn save_entities(&self, revision: Revision, entities: &[Arc<Entity>]) -> io::Result<()> {
-        self.write(revision, entities, None, &[])
+        self.write(SnapshotHead { revision, confirmed: None, instances: &[] }, entities).map(drop)
     }
 
     /// Saves the contents and the instances of the database as the current snapshot, which is durable when this
     /// function returns.
     pub fn save_with_instances(&self, contents: &StoreContents, instances: &[u64]) -> io::Result<()> {
-        self.write(contents.revision, &contents.entities, contents.confirmed, instances)
+        let head = SnapshotHead { revision: contents.revision, confirmed: contents.confirmed, instances };
+        self.write(head, &contents.entities).map(drop)
     }
 
-    fn write(
-        &self,
-        revision: Revision,
-        entities: &[Arc<Entity>],
-        confirmed: Option<ConfirmedRevision>,
-        instances: &[u64],
-    ) -> io::Result<()> {
+    /// Replaces the current snapshot. Returns its checksum.
+    pub(crate) fn write(&self, head: SnapshotHead<'_>, entities: &[Arc<Entity>]) -> io::Result<Vec<u8>> {
+        let mut checksum = Vec::new();
         let write = |file: &mut File| {
-            self.encode(file, revision, entities, confirmed, instances)?;
+            checksum = self.write_entities(file, head, entities)?;
+            file.write_all(&checksum)?;
             // The current snapshot keeps its name until the new one is on the disk.
             file.sync_all()?;
             match fs::rename(&self.current, &self.previous) {
@@ -134,63 +155,115 @@ impl LocalSnapshot {
                 _ => Ok(()),
             }
         };
-        durable_file::replace_with(&self.current, write).map(drop)
+        durable_file::replace_with(&self.current, write)?;
+        Ok(checksum)
     }
 
-    fn encode(
+    /// Returns the record for the file of changes.
+    pub(crate) fn encode_changes(&self, head: SnapshotHead<'_>, changes: &[Change]) -> io::Result<Vec<u8>> {
+        let mut message = Vec::new();
+        let states = changes.iter().map(|change| (change.kind, change.id, change.entity.as_deref()));
+        self.encode(&mut message, head, states)?;
+        Ok(record::frame(&message))
+    }
+
+    /// Returns the checksum of the written bytes.
+    fn write_entities(&self, file: &mut File, head: SnapshotHead<'_>, entities: &[Arc<Entity>]) -> io::Result<Vec<u8>> {
+        let mut checksummed =
+            ChecksummedFile { file, path: &self.current, checksum: digest::Context::new(&digest::SHA256) };
+        let mut buffered = pace::yielding_writer(&mut checksummed);
+        self.encode(&mut buffered, head, entities.iter().map(|entity| (entity.kind(), entity.id(), Some(&**entity))))?;
+        buffered.flush()?;
+        drop(buffered);
+        Ok(checksummed.checksum.finish().as_ref().to_vec())
+    }
+
+    fn encode<'a>(
         &self,
-        file: &mut File,
-        revision: Revision,
-        entities: &[Arc<Entity>],
-        confirmed: Option<ConfirmedRevision>,
-        instances: &[u64],
+        out: &mut impl Write,
+        head: SnapshotHead<'_>,
+        states: impl ExactSizeIterator<Item = (Kind, Uuid, Option<&'a Entity>)>,
     ) -> io::Result<()> {
+        let SnapshotHead { revision, confirmed, instances } = head;
         let text = confirmed.map(|confirmed| confirmed.revision.to_string()).unwrap_or_default();
         let confirmed = confirmed.map(|confirmed| SnapshotRecord {
             kind: CONFIRMED_REVISION,
             id: *confirmed.fingerprint.as_bytes(),
             text: &text,
         });
-        let count = entities.len() + usize::from(confirmed.is_some()) + instances.len();
-        let mut checksummed =
-            ChecksummedFile { file, path: &self.current, checksum: digest::Context::new(&digest::SHA256) };
-        let mut buffered = pace::yielding_writer(&mut checksummed);
-        let mut pieces =
-            SnapshotWriter::begin(&mut buffered, &self.origin, revision, count).map_err(io::Error::other)?;
+        let count = states.len() + usize::from(confirmed.is_some()) + instances.len();
+        let mut pieces = SnapshotWriter::begin(out, &self.origin, revision, count).map_err(io::Error::other)?;
         if let Some(confirmed) = confirmed {
             pieces.add(&confirmed).map_err(io::Error::other)?;
         }
         for text in instances.iter().map(u64::to_string) {
             pieces.add(&SnapshotRecord { kind: INSTANCE, id: [0; 16], text: &text }).map_err(io::Error::other)?;
         }
-        for entity in entities {
-            let text = entity.text();
-            let record = SnapshotRecord { kind: entity.kind().name, id: *entity.id().as_bytes(), text: &text };
-            pieces.add(&record).map_err(io::Error::other)?;
+        for (kind, id, entity) in states {
+            let text = entity.map(Entity::text).unwrap_or_default();
+            pieces
+                .add(&SnapshotRecord { kind: kind.name, id: *id.as_bytes(), text: &text })
+                .map_err(io::Error::other)?;
         }
-        buffered.flush()?;
-        drop(buffered);
-        let ChecksummedFile { file, checksum, .. } = checksummed;
-        file.write_all(checksum.finish().as_ref())
+        Ok(())
+    }
+}
+
+impl SnapshotFile {
+    /// Applies the changes in the file at `path` that follow this snapshot, up to the first defect.
+    fn apply_changes(&mut self, path: &Path) -> io::Result<()> {
+        let content = match read_bounded(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            content => content?,
+        };
+
+        let mut latest = BTreeMap::new();
+        let result = snapshot_changes::records(&content, &self.checksum).into_iter().try_for_each(|message| {
+            let changes = Snapshot::decode(message.map_err(damaged)?).map_err(|error| damaged(&error.to_string()))?;
+            self.contents.revision = changes.revision;
+            self.contents.confirmed = changes.records.iter().find_map(confirmed);
+            self.instances = instances(&changes);
+            for record in changes.records {
+                latest.insert((record.kind, record.id), record);
+            }
+            Ok(())
+        });
+
+        let entities = &mut self.contents.entities;
+        entities.retain(|entity| !latest.contains_key(&(entity.kind().name, *entity.id().as_bytes())));
+        entities.extend(latest.values().filter_map(entity).map(Arc::new));
+        result
     }
 }
 
 fn read(path: &Path) -> io::Result<SnapshotFile> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(SNAPSHOT_LEN_MAX as u64 + 64).read_to_end(&mut bytes)?;
-    let damaged = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason.to_owned());
+    let bytes = read_bounded(path)?;
     let split = bytes.len().checked_sub(digest::SHA256_OUTPUT_LEN).ok_or_else(|| damaged("too short"))?;
-    let (bytes, expected) = bytes.split_at(split);
-    if sha256(bytes).as_ref() != expected {
+    let (bytes, checksum) = bytes.split_at(split);
+    if sha256(bytes).as_ref() != checksum {
         return Err(damaged("the checksum does not match"));
     }
     let snapshot = Snapshot::decode(bytes).map_err(|error| damaged(&error.to_string()))?;
     let confirmed = snapshot.records.iter().find_map(confirmed);
     let entities = snapshot.records.iter().filter_map(entity).map(Arc::new).collect();
-    let instances = snapshot.records.iter().filter(|record| record.kind == INSTANCE);
-    let instances = instances.filter_map(|record| record.text.parse().ok()).collect();
     let contents = StoreContents { revision: snapshot.revision, entities, confirmed, replicated: None };
-    Ok(SnapshotFile { origin: snapshot.origin.to_owned(), contents, instances })
+    let origin = snapshot.origin.to_owned();
+    Ok(SnapshotFile { origin, contents, instances: instances(&snapshot), checksum: checksum.to_vec() })
+}
+
+fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(SNAPSHOT_LEN_MAX as u64 + 64).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn damaged(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, reason.to_owned())
+}
+
+fn instances(snapshot: &Snapshot<'_>) -> Vec<u64> {
+    let records = snapshot.records.iter().filter(|record| record.kind == INSTANCE);
+    records.filter_map(|record| record.text.parse().ok()).collect()
 }
 
 impl Write for ChecksummedFile<'_> {

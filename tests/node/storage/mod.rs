@@ -14,4 +14,5 @@ mod poolers;
 mod releases;
 mod restore;
 mod several_hosts;
+mod snapshots;
 pub mod store;

@@ -123,7 +123,8 @@ fn request_succeeds(client: &mut Client) -> bool {
 /// configuration while the database is down.
 fn wait_until_written_to_snapshot(node: &Node) {
     let start = Instant::now();
-    let snapshot = || std::fs::read(node.prefix().join("postgres.snapshot")).unwrap_or_default();
+    let read = |name: &str| std::fs::read(node.prefix().join(name)).unwrap_or_default();
+    let snapshot = || [read("postgres.snapshot"), read("postgres.changes")].concat();
     while !snapshot().windows(7).any(|part| part == b"ann-key") {
         assert!(
             in_time(start.elapsed(), Duration::from_secs(5)),

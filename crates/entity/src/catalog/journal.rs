@@ -1,5 +1,5 @@
-//! The journal of a catalog: which entities changed last. The data plane uses it to follow the catalog, so that the cost
-//! of a change does not grow with the number of entities.
+//! The journal of a catalog: which entities changed last. The data plane and the local snapshot follow the catalog by
+//! it, so that the cost of a change does not grow with the number of entities.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;

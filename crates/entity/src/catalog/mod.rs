@@ -26,7 +26,7 @@ use tidegate_base::pace;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
-use crate::catalog::journal::Journal;
+use crate::catalog::journal::{Journal, JournalPosition};
 use crate::catalog::stamps::EntityStamps;
 use crate::declare::FieldType;
 use crate::doc::Doc;
@@ -145,6 +145,17 @@ impl Catalog {
     /// Returns the entities of all kinds.
     pub fn everything(&self) -> impl Iterator<Item = &Arc<Entity>> + '_ {
         self.tables.values().flat_map(|table| table.entities.values()).inspect(|_| pace::yield_point())
+    }
+
+    /// Returns the position in the journal after the latest change.
+    pub fn journal_position(&self) -> JournalPosition {
+        self.journal.position()
+    }
+
+    /// Returns the present state of the entities that changed after `position`. `None` if the journal lacks them.
+    pub fn changes_since(&self, position: &JournalPosition) -> Option<Vec<Change>> {
+        let changed = self.journal.since(position)?.into_iter();
+        Some(changed.map(|(kind, id)| Change { kind, id, entity: self.get(kind, id).cloned() }).collect())
     }
 
     /// Returns a hash of all entities of a kind, which does not depend on their order.

@@ -228,13 +228,19 @@ impl Ledger {
 
     /// Returns the contents for a local snapshot.
     pub fn contents(&self) -> StoreContents {
-        let confirmed = self.state.position().confirmed;
+        // Read first, so that the entities are not older.
+        let confirmed = self.confirmed();
         let (entities, revision) = self.entities();
+        StoreContents { revision, entities, confirmed, replicated: None }
+    }
+
+    /// Returns the confirmed revision for a local snapshot.
+    pub(crate) fn confirmed(&self) -> Option<ConfirmedRevision> {
+        let confirmed = self.state.position().confirmed;
         // Without a confirmed revision, the next process would take a configuration from peers for one of the store.
         let fingerprint =
             self.store.fingerprint(confirmed).or((confirmed == Revision::default()).then(uuid::Uuid::nil));
-        let confirmed = fingerprint.map(|fingerprint| ConfirmedRevision { revision: confirmed, fingerprint });
-        StoreContents { revision, entities, confirmed, replicated: None }
+        fingerprint.map(|fingerprint| ConfirmedRevision { revision: confirmed, fingerprint })
     }
 
     /// Waits until the store announces a revision that this node lacks. Announcements may be lost, so this may wait

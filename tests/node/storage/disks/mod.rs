@@ -26,6 +26,7 @@ const TABLE: &[Row] = &[
     (&["tidegate.redb"], scenes::change_of_entities),
     (&["leases", "rollouts.json", "strict.json"], scenes::strict_limit_and_rollout),
     (&["postgres.snapshot", "replaced-*.yml"], scenes::move_to_older_database),
+    (&["postgres.changes"], scenes::change_in_postgres),
     (&["acme.json"], scenes::certificates_of_a_peer),
     (&["admitted", "cluster_id", "peers.json"], scenes::joining),
     (&["revocation-lists/*.crl"], |disk| scenes::next_revocation_list(disk, "1 hour ago")),

@@ -124,6 +124,18 @@ pub fn move_to_older_database(disk: &mut FaultyDisk<'_>) {
     disk.expect_problems_until_repair(&mut started(node));
 }
 
+pub fn change_in_postgres(disk: &mut FaultyDisk<'_>) {
+    let database = Server::shared().create_database();
+    let mut node = started(disk.attach(Node::new(settings_of(&database))));
+    wait_for_file(&mut node, "postgres.snapshot");
+    node.admin_ok("PUT", "/consumers/ann", &json!({}));
+    disk.wait_for_files(&mut node);
+
+    disk.fail(&node);
+    node.admin_ok("PUT", "/consumers/bob", &json!({}));
+    disk.expect_problems_until_repair(&mut node);
+}
+
 pub fn certificates_of_a_peer(disk: &mut FaultyDisk<'_>) {
     let authority = format!("https://{}/dir", free_address());
     let acme = json!({"api_uri": authority, "account_email": "ops@example.test", "domains": ["valid.test"]});
