@@ -8,6 +8,7 @@
 pub mod books;
 mod compat;
 pub mod counter;
+pub mod database_poll;
 pub mod keeper;
 pub mod meter;
 pub mod metering;

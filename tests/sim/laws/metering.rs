@@ -87,6 +87,13 @@ impl UsageFiles for Files {
 }
 
 impl UsageRows {
+    /// Returns a hash of the versions of the last two days that have usage.
+    pub fn digest(&self) -> u64 {
+        let last_day = self.0.keys().next_back().map_or(0, |id| id.day);
+        let recent = self.0.iter().filter(|(id, _)| id.day + 1 >= last_day);
+        recent.fold(u64::from(last_day) << 48, |sum, (_, (head, ..))| sum + (1 << 32) + head.version)
+    }
+
     fn answer(&mut self, question: UsageQuestion) -> UsageAnswer {
         let ids: Vec<PartId> = match question {
             UsageQuestion::Offer(offer) => offer.pieces.iter().map(|piece| self.store(piece)).collect(),

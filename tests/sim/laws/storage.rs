@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use tidegate_limits::books::CountBook;
+use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::keeper::{DatabaseReach, KeeperHost, KeeperInput, KeeperTask, StoredCounts};
 use tidegate_limits::metering::part::PartId;
 use tidegate_limits::rights::{LeaseOutcome, LeaseWrite, RightsInput};
@@ -16,6 +17,8 @@ use crate::laws::process::TimedTally;
 /// Numbers of appended books from which the file and the rows are merged. Far fewer than in production.
 const APPENDED_MAX: usize = 6;
 const ROWS_MAX: usize = 20;
+/// Interval in ms at which each of three nodes polls the database in its turn.
+const POLL_INTERVAL_MS: u64 = 3_000;
 /// Round trip to the database in ms.
 pub const DATABASE_MS: u64 = 40;
 
@@ -152,6 +155,9 @@ impl LimitCluster {
         // The node with the lowest index is the nearest to the database.
         let is_near = self.world.links(node).iter().filter(|(_, peer)| *peer < node).count() < 3;
         let reach = DatabaseReach { is_unreachable: !self.is_database_up(), is_near };
+        if is_near && !reach.is_unreachable {
+            self.poll_database(node);
+        }
         self.poll_usage(node, is_near);
         let (process, now) = self.enter(node);
         for task in process.keeper.poll(reach, now) {
@@ -163,6 +169,19 @@ impl LimitCluster {
             };
             self.after_at(node, delay_ms, Job::Task(task));
         }
+    }
+
+    /// The instance never changes, so the keepers have to notice a restore by the tables alone.
+    fn poll_database(&mut self, node: usize) {
+        let poll = DatabasePoll {
+            number: self.now_ms() / POLL_INTERVAL_MS + 1,
+            instance: 0,
+            last_count_id: self.counts.rows.last().map_or(0, |(id, _)| *id),
+            usage_digest: self.counts.usage.digest(),
+        };
+        let (process, now) = self.enter(node);
+        process.keeper.on_database_poll(poll);
+        process.metering.keeper.on_database_poll(poll, now);
     }
 
     /// Performs a task where it arrives, and sends the result back.

@@ -7,12 +7,13 @@
 use std::sync::Arc;
 
 use crate::books::CountBook;
+use crate::database_poll::DatabasePoll;
 use crate::keeper::events::{KeeperTask, StoredCounts};
 use crate::keeper::replica::BookReplica;
 use crate::pacing::CallLane;
 use crate::rights::Now;
 
-/// Interval in ms at which the id of the last row is read.
+/// Interval in ms at which the id of the last row is read, unless the polls of the node bring it.
 const PROBE_INTERVAL_MS: u64 = 5_000;
 /// The pauses between two comparisons.
 const REGULAR_PAUSE: ReadPause = ReadPause { min_ms: 5_000, bytes_per_ms: 5 };
@@ -36,6 +37,8 @@ pub(super) struct DatabaseExchange {
     read_ms: u64,
     read_len: u64,
     probed_ms: u64,
+    /// `None` if the node reports no polls.
+    poll: Option<DatabasePoll>,
     last_id: i64,
     is_merge_due: bool,
     merged_ms: Option<u64>,
@@ -63,7 +66,7 @@ enum Need {
 impl DatabaseExchange {
     pub(super) fn wake_ms(&self, replica: &BookReplica) -> u64 {
         let store_ms = if replica.unsent.iter().flatten().next().is_some() { 0 } else { u64::MAX };
-        let probe_ms = if self.is_near { self.probed_ms + PROBE_INTERVAL_MS } else { u64::MAX };
+        let probe_ms = if self.is_near && self.poll.is_none() { self.probed_ms + PROBE_INTERVAL_MS } else { u64::MAX };
         self.read_due_ms().min(store_ms).min(probe_ms).max(self.lane.free_ms())
     }
 
@@ -97,13 +100,22 @@ impl DatabaseExchange {
         self.need = self.need.max(Need::Regular);
     }
 
-    /// A smaller id shows that the database was restored or replaced.
     pub(super) fn on_probed(&mut self, last_id: i64, now_ms: u64) {
         self.lane.reset();
-        let need = if last_id < self.last_id { Need::Urgent } else { Need::Regular };
-        self.need = if last_id == self.last_id { self.need } else { self.need.max(need) };
-        self.last_id = last_id;
         self.probed_ms = now_ms;
+        self.on_last_id(last_id);
+    }
+
+    /// Ignores a poll that was reported before. One that is older than the last comparison causes another comparison.
+    pub(super) fn on_polled(&mut self, poll: DatabasePoll) {
+        let earlier = self.poll.replace(poll).unwrap_or_default();
+        if poll.number == earlier.number {
+            return;
+        }
+        if poll.has_other_instance_than(earlier) {
+            self.compare_soon();
+        }
+        self.on_last_id(poll.last_count_id);
     }
 
     /// Merges the contents of the database, and queues what it lacks. Returns whether it had news.
@@ -155,6 +167,13 @@ impl DatabaseExchange {
         self.need == Need::AtOnce
     }
 
+    /// A smaller id shows that the database was restored or replaced.
+    fn on_last_id(&mut self, last_id: i64) {
+        let need = if last_id < self.last_id { Need::Urgent } else { Need::Regular };
+        self.need = if last_id == self.last_id { self.need } else { self.need.max(need) };
+        self.last_id = last_id;
+    }
+
     fn read_due_ms(&self) -> u64 {
         let pause = match self.need {
             _ if self.is_merge_due => return 0,
@@ -165,5 +184,29 @@ impl DatabaseExchange {
             Need::None | Need::Regular | Need::Urgent => return u64::MAX,
         };
         self.read_ms + pause.min_ms.max(self.read_len / pause.bytes_per_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_poll_with_news_causes_a_comparison() {
+        let first = DatabasePoll { number: 1, instance: 1, last_count_id: 7, usage_digest: 0 };
+        let next = DatabasePoll { number: 2, ..first };
+        for (poll, due_ms) in [
+            (next, u64::MAX),
+            (DatabasePoll { last_count_id: 8, ..first }, u64::MAX),
+            (DatabasePoll { last_count_id: 8, ..next }, REGULAR_PAUSE.min_ms),
+            (DatabasePoll { last_count_id: 6, ..next }, URGENT_PAUSE.min_ms),
+            (DatabasePoll { instance: 2, ..next }, URGENT_PAUSE.min_ms),
+        ] {
+            let mut exchange = DatabaseExchange { is_near: true, need: Need::None, last_id: 7, ..Default::default() };
+            exchange.on_polled(DatabasePoll::default());
+            exchange.on_polled(first);
+            exchange.on_polled(poll);
+            assert_eq!(exchange.read_due_ms(), due_ms, "{poll:?}");
+        }
     }
 }

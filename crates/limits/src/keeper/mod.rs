@@ -28,6 +28,7 @@ use std::collections::VecDeque;
 use tidegate_proto::call::CallError;
 
 use crate::books::{CountBook, CountingProcess};
+use crate::database_poll::DatabasePoll;
 use crate::keeper::database::DatabaseExchange;
 use crate::keeper::digests::parts_of;
 use crate::keeper::peers::PeerExchange;
@@ -153,6 +154,13 @@ impl CountKeeper {
             (KeeperInput::Failed, Some(database)) => database.on_failure(now.mono_ms),
             (KeeperInput::MergeDue, Some(database)) => database.request_merge(now.mono_ms),
             (KeeperInput::Policies(_), _) | (_, None) => {}
+        }
+    }
+
+    /// Reports the node's latest poll of the database. From the first call on, there is no `KeeperTask::Probe`.
+    pub fn on_database_poll(&mut self, poll: DatabasePoll) {
+        if let Some(database) = &mut self.database {
+            database.on_polled(poll);
         }
     }
 

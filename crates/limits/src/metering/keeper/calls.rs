@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_proto::call::CallError;
 
+use crate::database_poll::DatabasePoll;
 use crate::keeper::{KeeperPeer, PeerPresence};
 use crate::metering::copies::{PARTS_MAX, UsageCopy, by_span, digest, spans};
 use crate::metering::keeper::database::StoredParts;
@@ -127,6 +128,10 @@ impl CallPlanner {
             self.collection += 1;
             self.collected = if len_of(&pieces) <= OFFER_LEN_MAX { pieces } else { Vec::new() };
         }
+    }
+
+    pub(super) fn on_polled(&mut self, poll: DatabasePoll, now: Now) {
+        self.stored.on_polled(poll, now);
     }
 
     /// Stores what a peer offers. Returns whether this node still needs the peer.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use crate::database_poll::DatabasePoll;
 use crate::metering::copies::PARTS_MAX;
 use crate::metering::keeper::stock::{Stock, today};
 use crate::metering::message::{PIECES_LEN, PartVersion, UsagePiece, len_of};
 use crate::metering::part::PartId;
 use crate::rights::Now;
 
-/// Intervals in ms at which the last two days are surveyed, and all days.
+/// Minimum intervals in ms at which the last two days are surveyed, and all days.
 const RECENT_SURVEY_INTERVAL_MS: u64 = 5_000;
 const FULL_SURVEY_INTERVAL_MS: u64 = 600_000;
 /// Number of increments of a part above which it is replaced with the whole part.
@@ -22,21 +23,46 @@ pub(super) struct StoredParts {
     pub is_write_due: bool,
     /// Monotonic time in ms of the next survey of all days.
     full_survey_ms: u64,
+    /// The node's latest poll. `None` if it reports none, so that the intervals alone decide.
+    poll: Option<DatabasePoll>,
+    /// Monotonic times in ms of that poll, and of the last one that showed a change.
+    polled_ms: u64,
+    changed_ms: u64,
+    /// Whether the last survey had no news, and no write has followed it.
+    is_settled: bool,
 }
 
 impl StoredParts {
-    /// Returns the first day of the survey that is due. `surveyed_ms` is the time of the last one.
+    /// Returns the first day of the survey that is due. `surveyed_ms` is the time of the last one. Regular
+    /// surveys follow a poll, so that they do not wake a database.
     pub(super) fn due_survey(&self, surveyed_ms: u64, now: Now) -> Option<u32> {
-        if self.full_survey_ms <= now.mono_ms {
+        let polled_ms = if self.poll.is_some() { self.polled_ms } else { now.mono_ms };
+        if self.full_survey_ms <= polled_ms {
             return Some(0);
         }
-        if now.mono_ms < surveyed_ms + RECENT_SURVEY_INTERVAL_MS {
+        let news_ms = if self.is_settled && self.poll.is_some() { self.changed_ms } else { polled_ms };
+        if news_ms <= surveyed_ms || now.mono_ms < surveyed_ms + RECENT_SURVEY_INTERVAL_MS {
             return None;
         }
 
         // An earlier day that has parts shows whether the database was replaced, even after a long downtime.
         let earlier = self.versions.iter().flat_map(BTreeMap::keys).rfind(|id| id.day < today(now));
         Some(earlier.map_or(today(now).saturating_sub(1), |id| id.day))
+    }
+
+    /// Ignores a poll that was reported before.
+    pub(super) fn on_polled(&mut self, poll: DatabasePoll, now: Now) {
+        let earlier = self.poll.replace(poll).unwrap_or_default();
+        if poll.number == earlier.number {
+            return;
+        }
+        self.polled_ms = now.mono_ms;
+        if poll.usage_digest != earlier.usage_digest {
+            self.changed_ms = now.mono_ms;
+        }
+        if poll.has_other_instance_than(earlier) {
+            self.full_survey_ms = 0;
+        }
     }
 
     pub(super) fn begin_full_survey(&mut self, now: Now) {
@@ -48,6 +74,9 @@ impl StoredParts {
         let before = versions.split_off(&PartId { day: from_day, process: 0 });
         versions.extend(found.iter().map(|new| (new.id(), *new)));
 
+        // News may be lost again before a poll shows them, so the next poll is followed by another survey.
+        self.is_settled = found.len() == before.len() && found.iter().all(|new| before.get(&new.id()) == Some(new));
+
         // Versions go back if the database was restored or replaced.
         if before.iter().any(|(id, old)| versions.get(id).is_none_or(|new| new.version < old.version)) {
             self.full_survey_ms = 0;
@@ -55,6 +84,7 @@ impl StoredParts {
     }
 
     pub(super) fn on_written(&mut self, results: &[PartVersion]) {
+        self.is_settled = false;
         let Some(versions) = &mut self.versions else { return };
         for new in results {
             let before = versions.insert(new.id(), *new);
@@ -94,5 +124,45 @@ impl StoredParts {
             }
         }
         Some(pieces)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const POLL: DatabasePoll = DatabasePoll { number: 0, instance: 1, last_count_id: 0, usage_digest: 1 };
+
+    fn at(seconds: u64) -> Now {
+        Now { mono_ms: seconds * 1_000, cluster_ms: 100 * 86_400_000 }
+    }
+
+    #[test]
+    fn surveys_follow_polls_until_they_have_no_news() {
+        let found = [PartVersion::new(PartId { day: 100, process: 1 }, 1)];
+        let mut stored = StoredParts::default();
+        stored.begin_full_survey(at(0));
+        stored.on_surveyed(0, &found);
+
+        let mut surveyed_ms = 0;
+        for (seconds, poll, expected) in [
+            (10, POLL, None),
+            (20, DatabasePoll { number: 1, ..POLL }, Some(99)),
+            (30, DatabasePoll { number: 2, ..POLL }, None),
+            (40, DatabasePoll { number: 3, usage_digest: 2, ..POLL }, Some(99)),
+            (3_000, DatabasePoll { number: 3, usage_digest: 2, ..POLL }, None),
+            (3_600, DatabasePoll { number: 4, usage_digest: 2, ..POLL }, Some(0)),
+            (3_610, DatabasePoll { number: 5, usage_digest: 2, instance: 2, ..POLL }, Some(0)),
+        ] {
+            stored.on_polled(poll, at(seconds));
+            assert_eq!(stored.due_survey(surveyed_ms, at(seconds)), expected, "{seconds}");
+            if expected == Some(0) {
+                stored.begin_full_survey(at(seconds));
+            }
+            if let Some(from_day) = expected {
+                surveyed_ms = at(seconds).mono_ms;
+                stored.on_surveyed(from_day, &found);
+            }
+        }
     }
 }

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use tidegate_proto::call::CallError;
 
 use crate::counter::Counters;
+use crate::database_poll::DatabasePoll;
 use crate::keeper::{KeeperPeer, PeerPresence};
 use crate::meter::entry::{DAY_S, HOUR_S};
 use crate::meter::{day_of, hour_of};
@@ -97,6 +98,11 @@ impl UsageKeeper {
     /// Applies the result of a call. `poll` has to follow.
     pub fn on_answer(&mut self, errand: UsageErrand, answer: Result<UsageAnswer, CallError>, now: Now) {
         self.calls.on_answer(errand, answer, &mut self.stock, now);
+    }
+
+    /// Reports the node's latest poll of the database. From the first call on, regular surveys only follow polls.
+    pub fn on_database_poll(&mut self, poll: DatabasePoll, now: Now) {
+        self.calls.on_polled(poll, now);
     }
 
     /// Does everything that is due, and returns the calls to begin. `is_near`: whether the node keeps connections to
