@@ -17,12 +17,10 @@ use tidegate_store::ledger::proposal::{Answer, Request};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::node::poll_schedule::{INFREQUENT_POLL, PollSchedule};
+
 /// Key of a node's round trip to the database in ms. The value is empty while the node does not reach the database.
 const DISTANCE: &str = "database_rtt_ms";
-
-/// Polling interval of the nodes that keep no connection. Each adds a random part of up to a half, so that they do not
-/// connect at the same time.
-const INFREQUENT_POLL: Duration = Duration::from_secs(300);
 
 /// Interval at which a node reads its measured distance, and the shorter one until it has one.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -54,11 +52,11 @@ impl DatabaseAccess {
         access
     }
 
-    /// Publishes the node's distance, and follows its role. Nodes that keep connections poll at the `configured`
-    /// interval, and so do nodes that wait for the end of an outage.
-    pub(super) async fn run(&self, has_seeds: bool, configured: Duration, poll_interval: &watch::Sender<Duration>) {
-        let spread = INFREQUENT_POLL / 2_000 * u32::try_from(uuid::Uuid::new_v4().as_u128() % 1_000).unwrap_or(0);
-        let infrequent = configured.max(INFREQUENT_POLL + spread);
+    /// Publishes the node's distance, and follows its role. The nodes that keep connections poll in turns at the
+    /// `configured` interval. A node that waits for the end of an outage polls at that interval by itself.
+    pub(super) async fn run(&self, has_seeds: bool, configured: Duration, schedule: &watch::Sender<PollSchedule>) {
+        let spread = INFREQUENT_POLL / 1_000 * u32::try_from(uuid::Uuid::new_v4().as_u128() % 1_000).unwrap_or(0);
+        let infrequent = PollSchedule::infrequent(configured, spread);
         let joined_at = Instant::now() + if has_seeds { JOIN_TIME } else { Duration::ZERO };
         let mut published = None;
         let mut changes = self.cluster.member_changes();
@@ -73,9 +71,20 @@ impl DatabaseAccess {
             let (me, keepers) = self.keepers(published);
             let is_keeper = keepers.iter().any(|node| node.node_id == me);
             let has_joined = joined_at <= Instant::now();
-            self.ledger.store().keep_connections(is_keeper && has_joined);
-            let interval = if is_keeper || !has_joined || published.is_none() { configured } else { infrequent };
-            poll_interval.send_if_modified(|current| std::mem::replace(current, interval) != interval);
+            let keeps_connections = is_keeper && has_joined;
+            let is_new_role = keeps_connections != self.ledger.store().keeps_connections();
+            self.ledger.store().keep_connections(keeps_connections);
+            let next = if !has_joined || published.is_none() {
+                PollSchedule::alone(configured)
+            } else if is_keeper {
+                let place = keepers.iter().filter(|node| node.node_id < me).count();
+                PollSchedule::in_turns(configured, place, keepers.len())
+            } else {
+                infrequent
+            };
+            schedule.send_if_modified(|current| {
+                std::mem::replace(current, next) != next || is_new_role && keeps_connections
+            });
             tokio::select! {
                 () = changes.next() => {}
                 Ok(()) = database.changed() => {}

@@ -14,6 +14,7 @@ mod maps;
 mod outbound;
 mod peer_plugins;
 mod plugin_tools;
+mod poll_schedule;
 pub(crate) mod process;
 mod reload;
 mod rollouts;

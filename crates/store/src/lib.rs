@@ -78,6 +78,11 @@ pub trait Store: Send + Sync + 'static {
     /// Returns what was committed after `seen`, without taking a lock.
     fn since(&self, seen: Revision) -> BoxFuture<'_, Result<StoreUpdates, StoreError>>;
 
+    /// Reads how far the store is, more cheaply than `since`. `None` if the store cannot, also after a failure.
+    fn summary(&self) -> BoxFuture<'_, Option<StoreSummary>> {
+        Box::pin(async { None })
+    }
+
     /// Starts a new epoch if the store's epoch is not greater than that of `seen`. Called if the store was replaced,
     /// for example by an older backup, and lacks revisions that this node has; `seen` is the latest of them.
     fn start_epoch(&self, seen: Revision) -> BoxFuture<'_, Result<(), StoreError>> {
@@ -188,6 +193,18 @@ pub struct StoreContents {
 pub struct ConfirmedRevision {
     pub revision: Revision,
     pub fingerprint: Uuid,
+}
+
+/// Shows whether anything has changed in a database that nodes share.
+#[derive(Clone, Copy, Debug)]
+pub struct StoreSummary {
+    pub(crate) revision: Revision,
+    /// As `Store::fingerprint` and `Store::instance` would return them after a read.
+    pub(crate) fingerprint: Option<Uuid>,
+    pub(crate) instance: u64,
+    /// As in `DatabasePoll`.
+    pub(crate) last_count_id: i64,
+    pub(crate) usage_digest: u64,
 }
 
 /// The state of a node in multi-leader replication.

@@ -6,6 +6,7 @@ use tidegate_base::problem_codes::COUNTS_DATABASE;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_limits::books::CountBook;
+use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::keeper::{
     BookQuestion, CountKeeper, DatabaseReach, KeeperHost, KeeperInput, KeeperTask, StartWait,
 };
@@ -61,6 +62,10 @@ impl Keeper for CountKeeper {
         if let Some(wait) = requests.start {
             self.await_counts(wait, now);
         }
+    }
+
+    fn apply_poll(&mut self, poll: DatabasePoll, _: Now) {
+        self.on_database_poll(poll);
     }
 
     fn advance(&mut self, outcomes: Vec<KeeperInput>, reach: DatabaseReach, now: Now) -> NextCalls<KeeperTask> {

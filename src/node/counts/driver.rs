@@ -9,6 +9,7 @@ use std::time::Duration;
 use tidegate_base::lock::Lock;
 use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
+use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::keeper::{DatabaseReach, KeeperPeer};
 use tidegate_limits::rights::Now;
 use tokio::sync::{Notify, watch};
@@ -39,6 +40,9 @@ pub(super) trait Keeper: Send + Sized + 'static {
 
     /// Applies the present members and limits, which may be unchanged, and the requests since the last update.
     fn update(&mut self, surroundings: Surroundings, requests: Self::Requests, now: Now);
+
+    /// Applies the node's latest poll of the database, which may be unchanged. Does not block.
+    fn apply_poll(&mut self, poll: DatabasePoll, now: Now);
 
     /// Applies the outcomes of calls, and does everything that is due.
     fn advance(&mut self, outcomes: Vec<Self::Outcome>, reach: DatabaseReach, now: Now) -> NextCalls<Self::Call>;
@@ -207,6 +211,9 @@ impl<K: Keeper> KeeperDriver<K> {
     ) -> Result<NextCalls<K::Call>, JoinError> {
         let driver = self.clone();
         let advance = move |keeper: &mut K, now: Now| {
+            // A poll does not wake the keeper, which runs often enough.
+            let poll = *driver.context.ledger.polls().borrow();
+            keeper.apply_poll(poll, now);
             let next = keeper.advance(outcomes, driver.context.database_reach(), now);
             driver.report(keeper);
             next

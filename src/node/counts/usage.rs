@@ -8,6 +8,7 @@ use std::time::Duration;
 use tidegate_base::problem_codes::{USAGE_DAMAGED, USAGE_DATABASE};
 use tidegate_base::problems::ProblemBoard;
 use tidegate_cluster::core::calls::Handlers;
+use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_limits::keeper::DatabaseReach;
 use tidegate_limits::metering::keeper::{UsageCall, UsageErrand, UsageKeeper};
 use tidegate_limits::metering::message::{UsageAnswer, UsageQuestion};
@@ -52,6 +53,10 @@ impl Keeper for UsageKeeper {
         for node_id in removed {
             self.remove_node(&node_id, now);
         }
+    }
+
+    fn apply_poll(&mut self, poll: DatabasePoll, now: Now) {
+        self.on_database_poll(poll, now);
     }
 
     fn advance(&mut self, outcomes: Vec<Self::Outcome>, reach: DatabaseReach, now: Now) -> NextCalls<UsageCall> {

@@ -1,6 +1,6 @@
 //! Follows the store: applies changes that other nodes committed, and notices outages.
 //!
-//! The store is polled. A node that polls frequently also polls at once when PostgreSQL announces a change (NOTIFY);
+//! The store is polled. A node that polls frequently also reads at once when PostgreSQL announces a change (NOTIFY);
 //! announcements may be lost, so they cannot replace polling. During an outage the node serves its last configuration.
 //! The beginning and the end of an outage are logged once, and so is each change of its cause.
 
@@ -8,13 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use backon::BackoffBuilder;
+use tidegate_base::clock::unix_ms;
 use tidegate_base::supervisor::{Supervisor, retry_pauses};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::{oneshot, watch};
+use tokio::time::{Instant, sleep};
 
 use crate::node::database_access::DatabaseAccess;
+use crate::node::poll_schedule::PollSchedule;
 use crate::settings::Settings;
 
 /// Minimum and maximum pause before the next attempt while the store does not respond; the pause doubles after each
@@ -38,8 +41,8 @@ enum OutageCause {
 /// Keeps a node's ledger up to date with its store.
 pub struct StoreFollower {
     pub ledger: Arc<Ledger>,
-    /// The polling interval. When the interval changes, the store is polled at once.
-    pub poll_interval: watch::Receiver<Duration>,
+    /// When the schedule changes, the store is polled at once.
+    schedule: watch::Receiver<PollSchedule>,
     /// Receives the result of the first successful contact: `Ok` when the catalog is up to date, or the reason why the
     /// node must not start.
     pub first_result: Option<oneshot::Sender<Result<(), String>>>,
@@ -54,49 +57,73 @@ impl StoreFollower {
         poll: Duration,
         supervisor: &Supervisor,
     ) -> oneshot::Receiver<Result<(), String>> {
-        let (interval, intervals) = watch::channel(poll);
+        let (schedule, schedules) = watch::channel(PollSchedule::alone(poll));
         let has_seeds = settings.cluster.listen.is_some() && !settings.cluster.seeds.is_empty();
-        let state = (DatabaseAccess::new(ledger.clone(), cluster.clone()), has_seeds, poll, interval);
-        supervisor.spawn("database role", state, |(access, has_seeds, poll, interval)| {
-            Box::pin(access.run(*has_seeds, *poll, interval))
+        let state = (DatabaseAccess::new(ledger.clone(), cluster.clone()), has_seeds, poll, schedule);
+        supervisor.spawn("database role", state, |(access, has_seeds, poll, schedule)| {
+            Box::pin(access.run(*has_seeds, *poll, schedule))
         });
 
         let (sender, receiver) = oneshot::channel();
-        let follower = Self { ledger: ledger.clone(), poll_interval: intervals, first_result: Some(sender) };
+        let follower = Self { ledger: ledger.clone(), schedule: schedules, first_result: Some(sender) };
         supervisor.spawn("database", follower, |follower| Box::pin(follower.run()));
         receiver
     }
 
     pub async fn run(&mut self) {
-        let retries = |interval: Duration| retry_pauses(interval.min(PAUSE_MIN), PAUSE_MAX).build();
-        let mut pause = *self.poll_interval.borrow();
-        let mut pauses = None;
-        let mut outage = None;
+        let mut result = self.ledger.catch_up().await.map(drop);
         loop {
-            match self.ledger.catch_up().await {
-                Ok(_) => {
-                    if outage.take().is_some() {
-                        tracing::info!("the database responds again");
-                    }
-                    pause = *self.poll_interval.borrow_and_update();
-                    pauses = None;
-                    self.report_first(Ok(()));
-                }
-                Err(error) => {
-                    let cause = OutageCause::of(&error);
-                    if outage.replace(cause) != Some(cause) {
-                        self.report_failure(&error);
-                    }
-                    pause = pauses.get_or_insert_with(|| retries(pause)).next().unwrap_or(PAUSE_MAX);
-                }
+            if let Err(error) = result {
+                self.wait_for_store(&error).await;
             }
-            tokio::select! {
-                () = tokio::time::sleep(pause) => {}
-                Ok(()) = self.poll_interval.changed(), if outage.is_none() => {}
-                () = confirmation_due(&self.ledger), if outage.is_none() => {}
-                () = self.ledger.announced(), if outage.is_none() && pause <= PAUSE_MAX => {}
+            self.report_first(Ok(()));
+            result = self.follow().await;
+        }
+    }
+
+    /// Follows a store that has just responded, until it fails.
+    async fn follow(&mut self) -> Result<(), StoreError> {
+        // The tasks that keep other data in the database depend on the polls of the nodes that keep connections.
+        let mut is_poll_due = self.ledger.store().keeps_connections();
+        let mut schedule = *self.schedule.borrow_and_update();
+        loop {
+            if is_poll_due && self.ledger.store().keeps_connections() {
+                self.ledger.poll().await?;
+            } else if is_poll_due {
+                self.ledger.catch_up().await?;
+            }
+            is_poll_due = true;
+
+            let pause = schedule.pause(unix_ms());
+            let begun = Instant::now();
+            while begun.elapsed() < pause {
+                tokio::select! {
+                    () = sleep(pause.saturating_sub(begun.elapsed())) => break,
+                    Ok(()) = self.schedule.changed() => break,
+                    () = confirmation_due(&self.ledger) => {}
+                    () = self.ledger.announced(), if schedule.interval <= PAUSE_MAX => {}
+                }
+                self.ledger.catch_up().await?;
+            }
+            schedule = *self.schedule.borrow_and_update();
+        }
+    }
+
+    /// Reports an outage, and reads the store until that succeeds.
+    async fn wait_for_store(&mut self, error: &StoreError) {
+        self.report_failure(error);
+        let mut cause = OutageCause::of(error);
+        let interval = self.schedule.borrow().interval;
+        let mut pauses = retry_pauses(interval.min(PAUSE_MIN), PAUSE_MAX).build();
+        loop {
+            sleep(pauses.next().unwrap_or(PAUSE_MAX)).await;
+            let Err(error) = self.ledger.catch_up().await else { break };
+            if OutageCause::of(&error) != cause {
+                cause = OutageCause::of(&error);
+                self.report_failure(&error);
             }
         }
+        tracing::info!("the database responds again");
     }
 
     /// Logs a failure. An incompatible schema prevents the start. Found later, it is only logged, and the node
@@ -131,7 +158,7 @@ async fn confirmation_due(ledger: &Ledger) {
         }
     }
     let spread = if ledger.store().keeps_connections() { 0 } else { uuid::Uuid::new_v4().as_bytes()[0] };
-    tokio::time::sleep(CONFIRM_DELAY + CONFIRM_DELAY / 256 * u32::from(spread)).await;
+    sleep(CONFIRM_DELAY + CONFIRM_DELAY / 256 * u32::from(spread)).await;
 }
 
 impl OutageCause {
@@ -184,8 +211,8 @@ mod tests {
     fn follow(script: Vec<Result<StoreUpdates, StoreError>>) -> (Arc<Ledger>, oneshot::Receiver<Result<(), String>>) {
         let ledger = Arc::new(Ledger::new(Arc::new(Script(Mutex::new(script.into()))), StoreContents::default()));
         let (sender, receiver) = oneshot::channel();
-        let mut follow =
-            StoreFollower { ledger: ledger.clone(), poll_interval: watch::channel(POLL).1, first_result: Some(sender) };
+        let schedule = watch::channel(PollSchedule::alone(POLL)).1;
+        let mut follow = StoreFollower { ledger: ledger.clone(), schedule, first_result: Some(sender) };
         tokio::spawn(async move { follow.run().await });
         (ledger, receiver)
     }

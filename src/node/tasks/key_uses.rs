@@ -224,7 +224,8 @@ async fn fetch(cluster: &dyn Cluster, peer: &str) -> Option<Vec<KeyUse>> {
     }
 }
 
-/// Reads the whole table at the start. Then reads its changes, for those of nodes that are no peers.
+/// Reads the whole table at the start. Then reads its changes, for those of nodes that are no peers. Those reads follow
+/// the polls of the node, so that they do not wake a database.
 async fn read_database(ledger: &Ledger, cluster: &dyn Cluster) {
     let Some(table) = ledger.store().key_use_table() else { return };
     // The configuration is read over the same connection, and comes first.
@@ -232,7 +233,7 @@ async fn read_database(ledger: &Ledger, cluster: &dyn Cluster) {
 
     let mut last_read: Option<Instant> = None;
     loop {
-        if last_read.is_none() || (ledger.store().keeps_connections() && has_keys(ledger)) {
+        if last_read.is_none() || has_keys(ledger) {
             let begun = Instant::now();
             // The margin covers the writes that were not committed at the last read.
             match table.read(last_read.map(|at| at.elapsed() + READ_INTERVAL)).await {
@@ -249,6 +250,9 @@ async fn read_database(ledger: &Ledger, cluster: &dyn Cluster) {
         }
 
         sleep(if cluster.peer_ids().is_empty() { READ_INTERVAL } else { CLUSTER_READ_INTERVAL }).await;
+        if ledger.polls().changed().await.is_err() {
+            return;
+        }
     }
 }
 

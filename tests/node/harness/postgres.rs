@@ -194,7 +194,7 @@ impl Server {
         }
     }
 
-    fn log(&self) -> PathBuf {
+    pub fn log(&self) -> PathBuf {
         self.directory.path().join("log")
     }
 

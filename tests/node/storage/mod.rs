@@ -8,6 +8,7 @@ mod disks;
 mod far;
 mod going_back;
 mod history;
+mod idle;
 mod maps;
 mod outage;
 mod poolers;

@@ -18,6 +18,7 @@ mod merge;
 pub mod near_peers;
 mod origins;
 mod peers;
+mod poll;
 pub mod proposal;
 pub mod replacement;
 mod replicate;
@@ -39,6 +40,7 @@ use tidegate_entity::catalog::journal::JournalPosition;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::{Change, Entity, Kind};
+use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_proto::Revision;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::error::Elapsed;
@@ -77,6 +79,7 @@ pub struct Ledger {
     waiting: Semaphore,
     /// Whether the last operation of the store succeeded.
     reachable: AtomicBool,
+    polls: watch::Sender<DatabasePoll>,
     peers: Peers,
     /// Not set on a node that always writes by itself.
     forwarding: OnceLock<WriteForwarding>,
@@ -122,6 +125,7 @@ impl Ledger {
             write_lock: Arc::default(),
             waiting: Semaphore::new(WAITING_MAX),
             reachable: AtomicBool::new(true),
+            polls: watch::Sender::default(),
             peers: Peers::default(),
             forwarding: OnceLock::new(),
             problems: Arc::default(),

@@ -1,7 +1,7 @@
 //! The store in PostgreSQL: a table of entities, a log of changes, and a revision row that each writing transaction
 //! locks first.
 //!
-//! Each operation is one transaction with unnamed statements and `SET LOCAL`, so it works through a connection pooler
+//! Each operation is one transaction, with unnamed statements and only local settings, so it works through a pooler
 //! in transaction mode. A node has at most three connections: for writing, for reading, and for notifications. More
 //! would not help, because writes run one at a time, and requests never use the database. A connection that was closed
 //! while idle is replaced; an operation is not retried once a change was sent.
@@ -22,6 +22,7 @@ mod reset;
 mod rows;
 mod schema;
 mod servers;
+mod summary;
 mod tls;
 mod usage;
 mod write;
@@ -45,8 +46,10 @@ use crate::postgres::connect::PostgresConnector;
 use crate::postgres::error::PostgresError;
 use crate::postgres::notifications::RevisionNotifications;
 use crate::postgres::pool::{Pooling, SingleConnectionPool};
+use crate::postgres::summary::SummaryQuery;
 use crate::postgres::write::{BeginOutcome, PostgresTransaction};
-use crate::{CountTable, KeyUseTable, Store, StoreContents, StoreError, StoreUpdates, Transaction, UsageTable};
+use crate::{CountTable, KeyUseTable, UsageTable};
+use crate::{Store, StoreContents, StoreError, StoreSummary, StoreUpdates, Transaction};
 
 /// Stores entities in a PostgreSQL database.
 pub struct PostgresStore {
@@ -55,6 +58,7 @@ pub struct PostgresStore {
     connector: Arc<PostgresConnector>,
     pooling: Arc<Pooling>,
     notifications: RevisionNotifications,
+    summary: SummaryQuery,
 }
 
 impl PostgresStore {
@@ -67,7 +71,8 @@ impl PostgresStore {
         let writer = pool();
         let reader = pool();
         let notifications = RevisionNotifications::new(connector.clone());
-        Ok(Self { writer, reader, connector, pooling, notifications })
+        let summary = SummaryQuery::new(connector.options.schema());
+        Ok(Self { writer, reader, connector, pooling, notifications, summary })
     }
 
     /// Begins a writing transaction.
@@ -135,6 +140,13 @@ impl Store for PostgresStore {
 
     fn since(&self, seen: Revision) -> BoxFuture<'_, Result<StoreUpdates, StoreError>> {
         Box::pin(async move { Ok(self.read(seen).await?) })
+    }
+
+    fn summary(&self) -> BoxFuture<'_, Option<StoreSummary>> {
+        Box::pin(async {
+            let summary = self.summary.run(&self.reader).await;
+            summary.inspect_err(|error| tracing::debug!(error = %error.error, "cannot poll the database")).ok()
+        })
     }
 
     fn start_epoch(&self, seen: Revision) -> BoxFuture<'_, Result<(), StoreError>> {

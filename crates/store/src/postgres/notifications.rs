@@ -39,6 +39,9 @@ const UNUSED_MAX: Duration = Duration::from_secs(60);
 /// Interval at which the connection is checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Number of checks of which only the first sends a query, unless the connection is closed.
+const CHECKS_PER_QUERY: u64 = 6;
+
 /// Receives the revisions that the database announces.
 pub struct RevisionNotifications {
     connector: Arc<PostgresConnector>,
@@ -121,7 +124,7 @@ async fn listen(
 async fn receive(
     connector: &PostgresConnector,
     announced: &Arc<watch::Sender<Revision>>,
-    is_used: &impl Fn() -> bool,
+    is_used: &(impl Fn() -> bool + Sync),
 ) -> Result<ListeningEnd, PostgresError> {
     let sender = announced.clone();
     let receive = move |payload: &str| {
@@ -138,10 +141,11 @@ async fn receive(
         return Ok(ListeningEnd::SharedSession);
     }
     within(timeout, client.batch_execute(LISTEN)).await?;
-    while is_used() {
+    for check in (0..u64::MAX).take_while(|_| is_used()) {
         tokio::time::sleep(CHECK_INTERVAL).await;
+        let is_due = check.is_multiple_of(CHECKS_PER_QUERY) || client.is_closed();
         // The query also keeps firewalls and load balancers from dropping the idle connection.
-        if within(timeout, session(client)).await?.0 != process {
+        if is_due && within(timeout, session(client)).await?.0 != process {
             return Ok(ListeningEnd::SharedSession);
         }
     }

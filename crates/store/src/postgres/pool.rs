@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use tidegate_base::lock::Lock;
 use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio_postgres::Row;
 use uuid::Uuid;
 
 use crate::StoreError;
@@ -210,6 +211,16 @@ impl LeasedConnection {
         self.pooling.measured(sent_at.elapsed());
         self.release();
         Ok(())
+    }
+
+    /// Runs one query outside of a transaction, and returns the connection to its pool. The server must have so little
+    /// work with the query that its duration is the round trip.
+    pub async fn query_briefly(self, query: &str) -> Result<Vec<Row>, PostgresError> {
+        let sent_at = Instant::now();
+        let rows = within(self.timeout(), self.connection.client.query_typed(query, &[])).await?;
+        self.pooling.measured(sent_at.elapsed());
+        self.release();
+        Ok(rows)
     }
 
     pub fn timeout(&self) -> Duration {

@@ -19,17 +19,16 @@ use crate::{StoreContents, StoreUpdates};
 /// Mode of reading transactions.
 const READING: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
-/// Returns the first revision in the log, the text that identifies the instance, and whether no restore is running.
-///
-/// The instance consists of the start time of the server and the object ids of the database and of a table. A physical
-/// copy runs in another server, and a logical copy has other object ids. Not a random id in a table, because each copy
-/// has that, too.
+/// The start time of the server and the object id of the database. With the object id of the table `revision`, they
+/// identify the instance: a physical copy runs in another server, and a logical copy has other object ids. Not a random
+/// id in a table, because each copy has that, too.
+pub const SERVER_AND_DATABASE: &str = "(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, \
+     (SELECT oid FROM pg_database WHERE datname = current_database())";
+
+/// Whether no restore is running.
 ///
 /// `pg_restore` and the scripts of `pg_dump` commit table by table, and add a primary key after the rows of its table.
-const DATABASE_STATE: &str = "SELECT (SELECT min(number) FROM changes), \
-     concat_ws('/', (extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, \
-         (SELECT oid FROM pg_database WHERE datname = current_database()), 'revision'::regclass::oid), \
-     (SELECT count(*) = 4 FROM pg_index WHERE indisprimary \
+const IS_RESTORED: &str = "(SELECT count(*) = 4 FROM pg_index WHERE indisprimary \
          AND indrelid IN ('revision'::regclass, 'entities'::regclass, 'changes'::regclass, 'marks'::regclass))";
 
 const LOGGED_CHANGES: &str = "SELECT kind, id, doc::text FROM changes WHERE number > $1 ORDER BY ordinal LIMIT $2";
@@ -124,11 +123,13 @@ pub async fn read_revision(
     let after = i64::try_from(seen.number).ok().filter(|_| seen != Revision::default()).unwrap_or(i64::MAX);
     let parameters: [(&(dyn ToSql + Sync), Type); 2] = [(&after, Type::INT8), (&(CHANGES_MAX as i64 + 1), Type::INT8)];
     let revision = format!("SELECT epoch, number FROM revision {lock}");
+    let instance = format!("concat_ws('/', {SERVER_AND_DATABASE}, 'revision'::regclass::oid)");
+    let database = format!("SELECT (SELECT min(number) FROM changes), {instance}, {IS_RESTORED}");
     // The futures are polled in this order, so the queries are sent in this order.
     let ((), revision, database, logged, fingerprints) = try_join5(
         client.batch_execute(prelude),
         client.query_typed(&revision, &[]),
-        client.query_typed_one(DATABASE_STATE, &[]),
+        client.query_typed_one(&database, &[]),
         client.query_typed(LOGGED_CHANGES, &parameters),
         client.query_typed(FINGERPRINTS, &parameters[..1]),
     )

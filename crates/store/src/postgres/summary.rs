@@ -1,0 +1,65 @@
+//! The regular poll: one statement that shows whether the configuration, the counts or the usage have changed.
+//!
+//! It runs outside of a transaction, because `BEGIN`, the settings and `COMMIT` would be six more statements. So it has
+//! no `search_path`, and no `lock_timeout`: after a failure it runs in a transaction, or each attempt would leave
+//! another process of the server waiting for the same lock.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use tidegate_proto::Revision;
+use tokio_postgres::Row;
+
+use crate::StoreSummary;
+use crate::postgres::counts::execute;
+use crate::postgres::error::PostgresError;
+use crate::postgres::fingerprints::short_hash;
+use crate::postgres::options::quoted;
+use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
+use crate::postgres::read::SERVER_AND_DATABASE;
+
+/// Reads the summary of one schema.
+pub struct SummaryQuery {
+    statement: String,
+    has_failed: AtomicBool,
+}
+
+impl SummaryQuery {
+    pub fn new(schema: &str) -> Self {
+        let schema = quoted(schema);
+        let statement = format!(
+            "SELECT epoch, number, (SELECT mark FROM {schema}.marks WHERE marks.number = revision.number), \
+                 concat_ws('/', {SERVER_AND_DATABASE}, revision.tableoid), \
+                 (SELECT coalesce(max(id), 0) FROM {schema}.counts), \
+                 (SELECT concat_ws('/', max(day), count(*), sum(version)) FROM {schema}.usage_parts \
+                  WHERE day >= (SELECT max(day) - 1 FROM {schema}.usage_parts)) \
+             FROM {schema}.revision"
+        );
+        Self { statement, has_failed: AtomicBool::new(false) }
+    }
+
+    pub async fn run(&self, pool: &SingleConnectionPool) -> Result<StoreSummary, PostgresError> {
+        let has_failed = self.has_failed.swap(true, Relaxed);
+        let rows = pool.run(|leased| self.ask(leased, has_failed)).await?;
+        self.has_failed.store(false, Relaxed);
+
+        let row = rows.first().ok_or_else(|| PostgresError::unavailable("the table revision is empty"))?;
+        let epoch: i64 = row.try_get(0)?;
+        let number: i64 = row.try_get(1)?;
+        Ok(StoreSummary {
+            revision: Revision::new(epoch.unsigned_abs(), number.unsigned_abs()),
+            fingerprint: row.try_get(2)?,
+            instance: short_hash(row.try_get(3)?),
+            last_count_id: row.try_get(4)?,
+            usage_digest: short_hash(row.try_get(5)?),
+        })
+    }
+
+    async fn ask(&self, leased: LeasedConnection, has_failed: bool) -> Result<Vec<Row>, PostgresError> {
+        if has_failed {
+            return execute(leased, &self.statement, &[], Duration::ZERO).await;
+        }
+        leased.query_briefly(&self.statement).await
+    }
+}
