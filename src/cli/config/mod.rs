@@ -74,11 +74,11 @@ fn db_import(file: &str, settings: &Settings) -> Result<(), CommandFailure> {
     let loaded = parse(file, settings)?;
     print("parse successful, beginning import\n");
     let progress = StepProgress::new(false);
-    let mut count = 0;
+    let count = loaded.checked.len();
     database::with_ledger(settings, &progress, async |ledger| {
         progress.step("comparing the entities with the database".to_owned());
-        let imported = ledger.write(unix_s(), |draft| {
-            count = loaded.import(draft)?;
+        let imported = ledger.write_prepared(unix_s(), |draft| {
+            declarative::LoadedConfig { checked: loaded.checked.clone() }.import(draft)?;
             let edits = draft.take_edits();
             history::record_import(draft, &database::author("db_import"), edits);
             progress.step(format!("writing {count} entities"));

@@ -12,6 +12,7 @@ mod idle;
 mod maps;
 mod outage;
 mod poolers;
+mod prepared;
 mod releases;
 mod restore;
 mod several_hosts;

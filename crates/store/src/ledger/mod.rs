@@ -19,6 +19,7 @@ pub mod near_peers;
 mod origins;
 mod peers;
 mod poll;
+mod prepared;
 pub mod proposal;
 pub mod replacement;
 mod replicate;

@@ -22,6 +22,7 @@ mod reset;
 mod rows;
 mod schema;
 mod servers;
+mod statement;
 mod summary;
 mod tls;
 mod usage;

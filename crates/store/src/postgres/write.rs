@@ -12,12 +12,13 @@ use tidegate_entity::rollout::keys::outdates_clear_keys;
 use tidegate_entity::{Change, Doc, Kind};
 use tidegate_proto::Revision;
 use tokio_postgres::Client;
-use tokio_postgres::types::{ToSql, Type};
+use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 use crate::postgres::error::{PostgresError, is_commit_rejected, with_causes, within};
 use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
 use crate::postgres::rows::entity;
+use crate::postgres::statement::Statement;
 use crate::postgres::{outcome, read};
 use crate::{StoreError, StoreUpdates, Transaction};
 
@@ -238,30 +239,6 @@ async fn read_edited_in_sql(client: &Client) -> Result<Vec<IndexEntries>, tokio_
     Ok(entries)
 }
 
-/// One statement with its parameters.
-struct Statement {
-    sql: &'static str,
-    parameters: Vec<(Box<dyn ToSql + Send + Sync>, Type)>,
-}
-
-impl Statement {
-    fn new(sql: &'static str) -> Self {
-        Self { sql, parameters: Vec::new() }
-    }
-
-    /// Adds a parameter.
-    fn with(mut self, value: impl ToSql + Send + Sync + 'static, kind: Type) -> Self {
-        self.parameters.push((Box::new(value), kind));
-        self
-    }
-
-    async fn run(&self, client: &Client) -> Result<u64, tokio_postgres::Error> {
-        let parameters: Vec<(&(dyn ToSql + Sync), Type)> =
-            self.parameters.iter().map(|(value, kind)| (&**value as &(dyn ToSql + Sync), kind.clone())).collect();
-        client.execute_typed(self.sql, &parameters).await
-    }
-}
-
 /// Writes the changes as the revision `number`, and records the `ids` of their writes. Returns whether no id was recorded
 /// before, and the fingerprint of the revision.
 ///
@@ -274,6 +251,7 @@ async fn write(
     number: i64,
 ) -> Result<(bool, Option<Uuid>), tokio_postgres::Error> {
     let mut statements = update_edited(edited_in_sql);
+    let mut outdating = Vec::new();
     for phase in [WritePhase::DeleteIndexEntries, WritePhase::Entities, WritePhase::InsertIndexEntries, WritePhase::Log]
     {
         for part in changes.chunks(STATEMENT_CHANGES_MAX) {
@@ -282,10 +260,18 @@ async fn write(
                 statements.clear();
             }
             statements.extend(phase.statements(part, number));
+            // Part by part, because the server ends a transaction that is idle for long.
+            if matches!(phase, WritePhase::Log) {
+                outdating.extend(part.iter().filter(|change| outdates_clear_keys(change)));
+            }
         }
     }
-    statements.extend(overwrite_key_copies(changes, number));
+    statements.extend(overwrite_key_copies(&outdating, number));
     statements.extend(advance_revision(number));
+    if changes.len() > STATEMENT_CHANGES_MAX {
+        // Otherwise the commit would check all references, and its time limit does not grow with the changes.
+        statements.push(Statement::new("SET CONSTRAINTS ALL IMMEDIATE"));
+    }
     let writing = try_join_all(statements.iter().map(|statement| statement.run(client)));
     let (_, are_new, fingerprint) =
         try_join3(writing, outcome::record(client, ids, number), fingerprint(client, number)).await?;
@@ -428,8 +414,7 @@ fn overwrite_clear_keys(changes: &[Change]) -> Option<Statement> {
 /// Returns the statement that gives their current state to the logged API keys that `overwrite_clear_keys` does not find by
 /// their id: those in rollouts, and those of deleted credentials. It reads the whole log, so the creation of a key skips
 /// that. `CASE` keeps the server from looking up the entities of all other rows.
-fn overwrite_key_copies(changes: &[Change], number: i64) -> Option<Statement> {
-    let outdating: Vec<_> = changes.iter().filter(|change| outdates_clear_keys(change)).collect();
+fn overwrite_key_copies(outdating: &[&Change], number: i64) -> Option<Statement> {
     let is_of_rollout = outdating.iter().any(|change| !change.kind.has_hashable_key());
     let ids: Vec<_> = outdating.iter().map(|change| change.id).collect();
     let update = Statement::new(
