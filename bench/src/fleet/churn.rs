@@ -3,11 +3,10 @@
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use tidegate_bench::{BenchResult, client, cpu};
+use tidegate_bench::{BenchResult, client, cpu, interrupt};
 
 use crate::harness::fleet::Fleet;
 use crate::harness::process::Node;
-use crate::interrupt;
 
 /// Interval between two cycles of five writes, which makes 50 writes per second.
 const CYCLE: Duration = Duration::from_millis(100);

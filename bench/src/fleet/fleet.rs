@@ -1,16 +1,13 @@
-//! What the measurements add to the fleet of the tests: priorities, logs, CPU time, and waiting with few queries.
+//! What the measurements add to the fleet of the tests: priorities, and waiting with few queries.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tidegate_bench::gateway::tidegate;
-use tidegate_bench::{BenchResult, cpu};
+use tidegate_bench::{BenchResult, interrupt};
 
-use crate::harness::fleet::{Fleet, node_name};
-use crate::harness::process::Node;
+use crate::harness::fleet::Fleet;
 use crate::harness::relay::Link;
-use crate::interrupt;
-use crate::options::FleetOptions;
 
 /// Pause between two rounds of queries.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -19,31 +16,17 @@ const PAUSE: Duration = Duration::from_millis(50);
 const LAUNCHER: &str = r#"exec setpriv --pdeathsig KILL -- nice -n 5 "$0" "$@""#;
 
 impl Fleet {
-    /// Prepares the nodes without starting them.
-    pub fn for_measurements(options: &FleetOptions) -> BenchResult<Self> {
-        let program = tidegate::program(options.tidegate.clone())?;
-        let mut fleet = Self::new(options.nodes, |_| Vec::new());
-        fleet.relay.set_all(Link { delay: Duration::from_millis(options.rtt_ms) / 2, ..Link::default() });
-        for (number, node) in fleet.nodes.iter_mut().enumerate() {
-            (node.program, node.limits) = (Some(program.clone().into()), Some(LAUNCHER.to_owned()));
+    /// Prepares `count` nodes of `program` without starting them.
+    pub fn for_measurements(program: &Path, count: usize, round_trip: Duration) -> Self {
+        let mut fleet = Self::new(count, |_| Vec::new());
+        fleet.relay.set_all(Link { delay: round_trip / 2, ..Link::default() });
+        for node in &mut fleet.nodes {
+            node.program = Some(program.into());
+            node.limits = Some(LAUNCHER.to_owned());
             // Without the listener for TLS, whose certificate would add to the CPU time of the start.
             node.change_setting("proxy_listen", &node.proxy.to_string());
-            if let Some(tombstones) = options.tombstones {
-                node.change_setting("tombstones_max", &tombstones.to_string());
-            }
-            if let Some(folder) = &options.logs {
-                std::fs::create_dir_all(folder)?;
-                let log = folder.canonicalize()?.join(format!("{}.log", node_name(number)));
-                std::fs::write(&log, "")?;
-                std::os::unix::fs::symlink(log, node.log_path())?;
-            }
         }
-        Ok(fleet)
-    }
-
-    /// Returns the CPU time of all nodes in seconds.
-    pub fn cpu_s(&self) -> f64 {
-        self.nodes.iter().map(Node::pid).map(cpu::spent_us).sum::<f64>() / 1e6
+        fleet
     }
 
     /// Waits until every node is connected to all others, and all have the same configuration. Returns the time taken.

@@ -9,54 +9,25 @@
 mod churn;
 mod cpu_limit;
 mod fleet;
-mod interrupt;
+mod harness;
 mod measurements;
 mod options;
-
-// The tests use the parts of their modules that this program does not.
-#[allow(dead_code, clippy::unwrap_used)]
-#[path = "../../shared/harness"]
-mod harness {
-    pub mod claim;
-    pub mod clock;
-    pub mod fleet;
-    pub mod process;
-    pub mod relay;
-    pub mod signal;
-    pub mod time_limits;
-
-    /// `process` names this type. The measured nodes have no database.
-    pub mod postgres {
-        pub enum Database {}
-
-        impl Database {
-            pub fn env(&self) -> Vec<(&'static str, String)> {
-                match *self {}
-            }
-        }
-    }
-}
-#[allow(dead_code, clippy::unwrap_used)]
-#[path = "../../shared/scenario"]
-mod scenario {
-    pub mod client;
-    pub mod http2;
-    pub mod stream;
-}
+mod scenario;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use tidegate_bench::BenchResult;
+use tidegate_bench::gateway::tidegate;
+use tidegate_bench::{BenchResult, interrupt};
 
-use crate::harness::fleet::Fleet;
+use crate::harness::fleet::{Fleet, node_name};
 use crate::options::FleetOptions;
 
 fn main() -> BenchResult<ExitCode> {
     let options = FleetOptions::parse();
     interrupt::listen()?;
-    let mut fleet = Fleet::for_measurements(&options)?;
+    let mut fleet = prepare(&options)?;
     measurements::form(&mut fleet, options.cpu_percent.map(|percent| percent / 100.0))?;
     if options.includes("idle") {
         measurements::idle(&fleet)?;
@@ -74,4 +45,22 @@ fn main() -> BenchResult<ExitCode> {
         measurements::kill(&mut fleet)?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Prepares the nodes without starting them.
+fn prepare(options: &FleetOptions) -> BenchResult<Fleet> {
+    let program = tidegate::program(options.tidegate.clone())?;
+    let mut fleet = Fleet::for_measurements(&program, options.nodes, Duration::from_millis(options.rtt_ms));
+    for (number, node) in fleet.nodes.iter_mut().enumerate() {
+        if let Some(tombstones) = options.tombstones {
+            node.change_setting("tombstones_max", &tombstones.to_string());
+        }
+        if let Some(folder) = &options.logs {
+            std::fs::create_dir_all(folder)?;
+            let log = folder.canonicalize()?.join(format!("{}.log", node_name(number)));
+            std::fs::write(&log, "")?;
+            std::os::unix::fs::symlink(log, node.log_path())?;
+        }
+    }
+    Ok(fleet)
 }

@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tidegate_bench::client;
 use tidegate_bench::random;
-use tidegate_bench::{BenchResult, cpu};
+use tidegate_bench::{BenchResult, cpu, interrupt};
 
 use crate::cpu_limit::CpuLimit;
 use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::process::Node;
-use crate::interrupt;
 
 /// Maximum time until the cluster has formed, or has recovered from a failure.
 const COMPLETE_MAX: Duration = Duration::from_secs(300);
@@ -41,7 +40,7 @@ pub fn form(fleet: &mut Fleet, cpu_share: Option<f64>) -> BenchResult<()> {
     fleet.until_complete(COMPLETE_MAX)?;
     let taken = start.elapsed();
     drop(limit);
-    print("formed", &format!("{:.1} s, {:.1} s CPU time of all nodes", taken.as_secs_f64(), fleet.cpu_s()));
+    print("formed", &format!("{:.1} s, {:.1} s CPU time of all nodes", taken.as_secs_f64(), cpu_s(fleet)));
     Ok(())
 }
 
@@ -49,7 +48,7 @@ pub fn form(fleet: &mut Fleet, cpu_share: Option<f64>) -> BenchResult<()> {
 pub fn idle(fleet: &Fleet) -> BenchResult<()> {
     interrupt::sleep(SETTLE_TIME)?;
     let read =
-        || (Instant::now(), fleet.cpu_s(), cpu::ticks_us(std::process::id()) / 1e6, fleet.relay.forwarded_in_total());
+        || (Instant::now(), cpu_s(fleet), cpu::ticks_us(std::process::id()) / 1e6, fleet.relay.forwarded_in_total());
     let (start, cpu_before, own_before, (packets_before, bytes_before)) = read();
     interrupt::sleep(IDLE_TIME)?;
     let (end, cpu_after, own_after, (packets_after, bytes_after)) = read();
@@ -139,7 +138,7 @@ pub fn cut(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
         node.admin_ok("POST", "/consumers", &json!({"username": node_name(number)}));
     }
     interrupt::sleep(duration)?;
-    let cpu_before = fleet.cpu_s();
+    let cpu_before = cpu_s(fleet);
     fleet.relay.heal();
     let taken = fleet.until_complete(COMPLETE_MAX)?;
     print(
@@ -147,7 +146,7 @@ pub fn cut(fleet: &Fleet, duration: Duration) -> BenchResult<()> {
         &format!(
             "recovered {:.1} s after the end, {:.1} s CPU time of all nodes",
             taken.as_secs_f64(),
-            fleet.cpu_s() - cpu_before
+            cpu_s(fleet) - cpu_before
         ),
     );
     Ok(())
@@ -162,6 +161,11 @@ pub fn kill(fleet: &mut Fleet) -> BenchResult<()> {
     })?;
     print("killed node", &format!("noticed by all others after {:.1} s", taken.as_secs_f64()));
     Ok(())
+}
+
+/// Returns the CPU time of all nodes in seconds.
+fn cpu_s(fleet: &Fleet) -> f64 {
+    fleet.nodes.iter().map(Node::pid).map(cpu::spent_us).sum::<f64>() / 1e6
 }
 
 fn print(label: &str, result: &str) {

@@ -3,8 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tidegate_bench::BenchResult;
 use tokio::signal::unix::{SignalKind, signal};
+
+use crate::BenchResult;
 
 static INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
@@ -38,5 +39,10 @@ pub fn sleep(pause: Duration) -> BenchResult<()> {
         std::thread::sleep(part);
         remaining -= part;
     }
+    check()
+}
+
+/// Returns an error if a signal has arrived.
+pub fn check() -> BenchResult<()> {
     if INTERRUPTED.load(Ordering::Relaxed) { Err("interrupted".into()) } else { Ok(()) }
 }
