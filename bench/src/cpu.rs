@@ -1,4 +1,4 @@
-//! CPU affinity, CPU time and memory of processes, read from Linux's `/proc`.
+//! CPU affinity, CPU time, memory and disk writes of processes, read from Linux's `/proc`.
 
 use std::io;
 use std::ops::{Add, Sub};
@@ -99,6 +99,13 @@ pub fn data_kb(pid: u32) -> u64 {
 /// Returns the greatest resident memory that a process has had in kB, or 0 if the process has ended.
 pub fn peak_resident_kb(pid: u32) -> u64 {
     status_kb(pid, "VmHWM:")
+}
+
+/// Returns the number of bytes that a process has caused to be written to disks, including threads that have ended.
+pub fn written_bytes(pid: u32) -> io::Result<u64> {
+    let counters = std::fs::read_to_string(format!("/proc/{pid}/io"))?;
+    let written = counters.lines().find_map(|line| line.strip_prefix("write_bytes:")).unwrap_or_default();
+    written.trim().parse().map_err(io::Error::other)
 }
 
 fn status_kb(pid: u32, label: &str) -> u64 {
