@@ -29,6 +29,8 @@ const NODE_RATE_MAX: usize = 800;
 const WARM_UP_S: u64 = 5;
 const WARM_UP_SEED: u64 = 1;
 const SEED: u64 = 2;
+/// Delay of the requests above which a row is invalid: they arrived in bursts, or at a lower rate.
+const LATE_MAX: Duration = Duration::from_millis(500);
 /// Maximum disk writes of a node without a limit, in kB per second.
 const WRITTEN_MAX_KB: f64 = 10.0;
 
@@ -68,12 +70,16 @@ pub fn measure(
         let comparison = Comparison { options, reference: &current, backend, nodes };
         if let Some(before) = &before {
             let row = comparison.print_row("before", before, CustomerWorkload::KeyAuth)?;
-            bounds.compare(&format!("key-auth on {nodes}: CPU relative to before"), 1.0 / row.ratio(), 1.0);
+            if row.is_on_time() {
+                bounds.compare(&format!("key-auth on {nodes}: CPU relative to before"), 1.0 / row.ratio(), 1.0);
+            }
         }
         for &workload in options.workloads() {
             let name = workload.name();
             let row = comparison.print_row(&name, &current, workload)?;
-            if let Some(ratio_max) = workload.ratio_max(nodes) {
+            if let Some(ratio_max) = workload.ratio_max(nodes)
+                && row.is_on_time()
+            {
                 bounds.compare(&format!("{name} on {nodes}: CPU relative to key-auth"), row.ratio(), ratio_max);
             }
             if workload == CustomerWorkload::KeyAuth && options.stored == 0 {
@@ -154,7 +160,12 @@ impl Row {
         self.measured.total_cpu_ms() / self.reference.total_cpu_ms()
     }
 
+    fn is_on_time(&self) -> bool {
+        self.late <= LATE_MAX
+    }
+
     fn cells(&self) -> [String; 9] {
+        let warning = if self.is_on_time() { "" } else { " OVERLOADED" };
         [
             format!("{:.0}", self.measured.total_cpu_ms()),
             format!("{:.0}", self.reference.total_cpu_ms()),
@@ -164,7 +175,7 @@ impl Row {
             format!("{:.1}", self.measured.written_kb),
             self.measured.statements.map_or_else(|| "–".to_owned(), |statements| format!("{statements:.1}")),
             format!("{:.0}", self.peak_mb),
-            self.late.as_millis().to_string(),
+            format!("{}{warning}", self.late.as_millis()),
         ]
     }
 }
