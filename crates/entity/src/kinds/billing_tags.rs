@@ -5,6 +5,8 @@ use crate::kinds::setting_tags::{BILLING_DAY, COST, SettingTag, tags};
 
 /// Maximum number of units of one request.
 pub const COST_MAX: u64 = 1_000_000_000;
+/// The names that stand for `cost`: itself, its plural, and slips of the fingers that are no other word.
+const COST_SPELLINGS: [&str; 8] = ["cost", "costs", "cots", "csot", "ocst", "cst", "coost", "cosst"];
 
 /// Parses a number of units: digits only, at most `COST_MAX`.
 pub fn parse_cost(text: &str) -> Option<u64> {
@@ -16,12 +18,13 @@ pub(super) fn cost_notice(route: &Doc) -> Option<&'static str> {
     is_invalid(route, &COST, parse_cost).then_some(COST.warning)
 }
 
-/// Returns a warning for each tag of a route such as `cost=5` or `Cost:5`. Other words are not taken for misspellings,
-/// because `host` and `post` are as near.
+/// Returns a warning for each tag of a route such as `cost=5`, `Cost:5` or `costs:5`. The usual distance between
+/// words does not decide, because `host` and `post` are as near.
 pub(super) fn misspelt_costs(route: &Doc) -> Vec<String> {
     let warning = |tag: &str| {
         let (name, value) = tag.split_once([':', '=']).filter(|_| !tag.starts_with(COST.prefix))?;
-        let is_meant = name.eq_ignore_ascii_case(COST.name()) && parse_cost(value).is_some();
+        let is_meant =
+            COST_SPELLINGS.iter().any(|spelling| name.eq_ignore_ascii_case(spelling)) && parse_cost(value).is_some();
         is_meant.then(|| format!("the tag '{tag}' has no effect: did you mean '{}{value}'?", COST.prefix))
     };
     tags(route).filter_map(warning).collect()
@@ -47,10 +50,12 @@ mod tests {
 
     #[test]
     fn tags_that_are_almost_a_cost_are_named() {
-        let tags = serde_json::json!(["cost:1", "cost=40", "Cost:2", "host:1", "cost=centre"]);
+        let tags = serde_json::json!(["cost:1", "cost=40", "Cost:2", "costs:5", "cots:3", "host:1", "cost=centre"]);
         let expected = [
             "the tag 'cost=40' has no effect: did you mean 'cost:40'?",
             "the tag 'Cost:2' has no effect: did you mean 'cost:2'?",
+            "the tag 'costs:5' has no effect: did you mean 'cost:5'?",
+            "the tag 'cots:3' has no effect: did you mean 'cost:3'?",
         ];
         assert_eq!(misspelt_costs(&Doc::from_iter([("tags".to_owned(), tags)])), expected);
     }

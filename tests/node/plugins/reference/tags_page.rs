@@ -12,7 +12,6 @@ the name of the region are examples.
 
 - A write of `tags` replaces all of them, so repeat those that are to stay.
 - A tag with a misspelt name or an invalid value has no effect. The response to its write has a `Warning` header.
-  Only `cost` is too near to other words: `Cost:5` and `cost=5` get a warning, and `costs:5` gets none.
 - On a service, `locality` needs a host that is an app on Fly.io. Elsewhere, put it on an upstream.
 - The plugin `acme` marks [the certificates that it may replace](../access/acme.md#in-a-cluster) with `managed-by-acme`.
 
