@@ -17,8 +17,6 @@ use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageEntry, UsageKey, Usag
 
 /// Number of tables. Each thread uses one, so that workers do not wait for each other.
 const SHARDS: usize = 16;
-/// Number of slots in a table above which idle ones are freed before their hour ends.
-const IDLE_SLOTS_MAX: usize = 20_000;
 /// Maximum number of slots in a table. Further requests count without consumer and credential.
 const SLOTS_MAX: usize = 250_000;
 /// Time in seconds after its end at which an hour closes at the earliest, because a request reads the clock before it counts.
@@ -97,7 +95,6 @@ impl UsageMeter {
         let mut collected = CollectedUsage { days: BTreeMap::new(), closed_s: hour_of(now_s.saturating_sub(GRACE_S)) };
         for shard in &self.0 {
             let mut slots = shard.locked();
-            let is_crowded = slots.len() > IDLE_SLOTS_MAX;
             slots.retain(|&(hour_s, key), slot| {
                 // Read first, because a request adds to the slot before it releases it.
                 let is_in_use = Arc::strong_count(slot) > 1;
@@ -110,7 +107,8 @@ impl UsageMeter {
                 if has_counts {
                     collected.add(hour_s.max(closed_s), key, names, &counts);
                 }
-                is_in_use || hour_s + HOUR_S > now_s && (has_counts || !is_crowded)
+                // An idle slot is freed, so that the next call reads only those of recent requests.
+                is_in_use || has_counts && hour_s + HOUR_S > now_s
             });
         }
         collected.closed_s = collected.closed_s.max(closed_s);

@@ -13,9 +13,10 @@ use crate::metering::part::{Increment, PartHead, PartId, PartReader, PartWriter,
 
 /// Number of days after which the hours of a day are folded into their sum.
 pub const HOURLY_DAYS: u32 = 35;
-/// A part is rewritten when its increments have as many bytes as its blocks, within these bounds. Each page of a report
-/// reads all increments.
-const TAIL_LEN_MIN: usize = 64 << 10;
+/// A part is rewritten when its increments have this many times the bytes of its blocks, within these bounds. A rewrite
+/// reads all blocks, and each page of a report reads all increments.
+const TAIL_RATIO: usize = 4;
+const TAIL_LEN_MIN: usize = 256 << 10;
 const TAIL_LEN_MAX: usize = 1 << 20;
 /// Maximum number and bytes of the increments that stay in memory for copies that are a little behind.
 const RECENT_MAX: usize = 2_048;
@@ -154,6 +155,15 @@ impl Shelf {
         }
     }
 
+    /// Merges the increments of a part into its blocks. Damage at its end then no longer looks like an incomplete write.
+    pub(super) fn seal(&mut self, id: PartId) {
+        if self.parts.get(&id).is_some_and(|part| part.tail_len != Some(0))
+            && let Ok((head, bytes)) = self.rewritten(id, None, false)
+        {
+            let _ = self.replace(head, &bytes);
+        }
+    }
+
     /// Removes the parts of the oldest day, if that is before `first_day`.
     pub(super) fn expire(&mut self, first_day: u32) {
         let ids = || self.parts.keys().chain(&self.damaged).copied();
@@ -197,7 +207,8 @@ impl Shelf {
             writer.add_later(increment.entries);
             return self.replace(increment.head.clone(), &writer.finish(increment.head));
         };
-        let has_room = |len: &usize| *len < part.sorted_len.clamp(TAIL_LEN_MIN, TAIL_LEN_MAX) && !part.head.is_folded;
+        let tail_len_max = (TAIL_RATIO * part.sorted_len).clamp(TAIL_LEN_MIN, TAIL_LEN_MAX);
+        let has_room = |len: &usize| *len < tail_len_max && !part.head.is_folded;
         if let Some(tail_len) = part.tail_len.take_if(|len| has_room(len))
             && self.files.append(id, bytes, is_durable).is_ok()
         {

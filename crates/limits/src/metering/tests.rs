@@ -268,6 +268,25 @@ fn damage_before_the_last_increment_is_not_taken_for_a_crash() {
 }
 
 #[test]
+fn damage_at_the_end_of_a_file_is_not_taken_for_a_crash_after_a_regular_stop() {
+    let mut node = LoneNode::start(Arc::default(), START_S);
+    for _ in 0..2 {
+        node.request(1, "ann");
+        node.pass(2);
+    }
+    node.request(1, "ann");
+    node.keeper.stop(node.now);
+    let (id, mut bytes) = node.files.parts.locked().clone().pop_first().unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    node.files.replace(id, &bytes).unwrap();
+
+    let mut node = LoneNode::start(node.files, START_S + 2 * DAY_S);
+    assert!(node.period(0..24).page(&BY_CONSUMER, None, 9).is_err());
+    node.pass(2);
+    assert!(node.keeper.damage_problem().is_some());
+}
+
+#[test]
 fn no_period_is_final_until_the_files_can_be_listed() {
     let (node, _) = LoneNode::after_one_day();
     *node.files.is_unlistable.locked() = true;

@@ -198,6 +198,9 @@ impl UsageKeeper {
     pub fn stop(&mut self, now: Now) {
         self.stock.own.next.has_ended = true;
         self.collect(now);
+        for part in self.stock.own.latest_versions() {
+            self.stock.shelf.seal(part.id());
+        }
         if self.stock.has_parts() {
             self.calls.stop();
         }
