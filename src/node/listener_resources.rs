@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
+use tidegate_base::memory::MemoryShare;
 use tidegate_core::listen::access_log::{ADMIN_QUEUE_LINES, AccessLog, LogFormat, LogTarget, PROXY_QUEUE_LINES};
 use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::listen::tls::{self, Certificates, client_verifier};
@@ -138,7 +139,7 @@ impl ListenerResources {
     pub fn proxy_options(&self, settings: &Settings) -> Result<ProxyOptions, String> {
         let proxy = &settings.proxy;
         let shares = ConnectionShares::of_process();
-        let memory_bytes = proxy.client_memory_max.unwrap_or_else(process_limits::client_memory_bytes);
+        let memory_bytes = proxy.client_memory_max.unwrap_or_else(|| MemoryShare::Clients.bytes());
         Ok(ProxyOptions {
             listen: addresses("proxy_listen", &proxy.listen)?,
             workers: settings.node.workers,

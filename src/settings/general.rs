@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidegate_base::memory::MemoryShare;
 use tidegate_core::listen::access_log::variable::DeclaredVariables;
 use tidegate_core::listen::access_log::{LogFormat, LogTarget};
 use tidegate_core::plugin::tools::lua_policy::{LuaPolicy, UntrustedLua};
@@ -130,7 +131,7 @@ impl NodeSettings {
             },
             limit_counters_max: reader
                 .whole("limit_counters_max", 1_000..=100_000_000)
-                .map_or(1 << 20, |counters| counters as usize),
+                .map_or_else(default_counters, |counters| counters as usize),
             usage_retention_days: reader.whole("usage_retention_days", 1..=36_500).map_or(400, |days| days as u32),
             history: history_limits(reader),
             tombstones_max: reader.whole("tombstones_max", 1_000..=10_000_000).unwrap_or(0) as usize,
@@ -229,4 +230,10 @@ fn history_limits(reader: &mut SettingsReader) -> HistoryLimits {
     let default = HistoryLimits::DEFAULT;
     let bytes = reader.parsed("history_max_size", "a size from 64k to 512m", in_range);
     HistoryLimits { days: days.map_or(default.days, |days| days as u32), bytes: bytes.unwrap_or(default.bytes) }
+}
+
+/// Returns the number of counters that fit the memory of limits, up to a million. With all that belongs to it, a counter
+/// takes about 700 bytes: its entry, its part of the hot counters and of the peers' totals, and 12 totals in the book.
+fn default_counters() -> usize {
+    (MemoryShare::Limits.bytes() / 704).clamp(1_000, 1 << 20)
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use tidegate_base::memory::MemoryShare;
 use tidegate_lua::node::LuaSharedOptions;
 
 use crate::settings::reader::{SettingsReader, memory};
@@ -13,7 +14,8 @@ pub(super) fn read(reader: &mut SettingsReader) -> LuaSharedOptions {
     let mut options = LuaSharedOptions::default();
     let allowed = "a name that is declared once and a size of at least 8k, as in: sessions 10m";
     options.dicts = reader.parsed("nginx_http_lua_shared_dict", allowed, dicts).unwrap_or_default();
-    options.cache_bytes = reader.parsed("mem_cache_size", "bytes, as in 128m", memory).unwrap_or(options.cache_bytes);
+    let default_bytes = options.cache_bytes.min(MemoryShare::LuaCache.bytes());
+    options.cache_bytes = reader.parsed("mem_cache_size", "bytes, as in 128m", memory).unwrap_or(default_bytes);
     options.ttl = reader.seconds("db_cache_ttl").unwrap_or(options.ttl);
     options.neg_ttl = reader.seconds("db_cache_neg_ttl").unwrap_or(options.ttl);
     options.resurrect_ttl = reader.seconds("db_resurrect_ttl").unwrap_or(options.resurrect_ttl);

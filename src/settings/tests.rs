@@ -59,7 +59,7 @@ fn defaults_are_valid() {
     assert!(settings.proxy.response_headers.server && settings.proxy.response_headers.admin_latency);
     assert!(!settings.proxy.response_headers.upstream_status);
     assert_eq!(settings.node.drain.delay, Duration::ZERO);
-    assert_eq!(settings.node.limit_counters_max, 1_048_576);
+    assert!((100_000..=1_048_576).contains(&settings.node.limit_counters_max), "it depends on the memory");
     assert!(settings.cluster.listen.is_none());
     assert!(settings.warnings().is_empty());
 }

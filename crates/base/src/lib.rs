@@ -9,6 +9,7 @@ pub mod file_problems;
 pub mod file_writer;
 pub mod hex;
 pub mod lock;
+pub mod memory;
 pub mod node_files;
 pub mod order;
 pub mod pace;

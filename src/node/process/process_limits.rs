@@ -1,11 +1,7 @@
-//! The limits that the system sets for this process, and how much of them client connections may use.
-
-use std::path::PathBuf;
+//! The limit of open files that the system sets for this process, and how much of it client connections may use.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
-/// Client connections may hold the memory that is available to the process divided by this number.
-const CLIENT_MEMORY_PART: u64 = 8;
 /// Memory in bytes that is planned per client connection, from which the maximum number of connections follows. An idle
 /// connection takes about as much without TLS, and three times as much with TLS.
 pub const IDLE_CONNECTION_BYTES: usize = 8 * 1024;
@@ -43,45 +39,6 @@ impl ConnectionShares {
     }
 }
 
-/// Returns the number of bytes that client connections may hold: an eighth of the memory that is available to the
-/// process.
-pub fn client_memory_bytes() -> usize {
-    let cgroup = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let cgroups = cgroup_limit_files(&cgroup).into_iter().filter_map(|file| {
-        // Without a limit, the file contains `max`, which is not a number.
-        std::fs::read_to_string(file).ok()?.trim().parse().ok()
-    });
-    let machine = std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_memory(&text));
-    let available = cgroups.chain(machine).chain(getrlimit(Resource::As).current).min().unwrap_or(2 << 30);
-    usize::try_from(available / CLIENT_MEMORY_PART).unwrap_or(usize::MAX)
-}
-
-/// Returns the files with the memory limits that apply to a process, from the text of its `/proc/self/cgroup`.
-fn cgroup_limit_files(cgroup: &str) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for line in cgroup.lines() {
-        let mut parts = line.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { continue };
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
-            _ if controllers.split(',').any(|name| name == "memory") => {
-                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
-            }
-            _ => continue,
-        };
-        // The limits of all parent groups apply as well.
-        let path = PathBuf::from(path.trim_start_matches('/'));
-        files.extend(path.ancestors().map(|group| PathBuf::from(root).join(group).join(file)));
-    }
-    files
-}
-
-/// Returns the machine's memory in bytes, from the text of `/proc/meminfo`.
-fn total_memory(meminfo: &str) -> Option<u64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    line.trim().strip_suffix(" kB")?.parse::<u64>().ok().map(|kilobytes| kilobytes << 10)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,24 +52,5 @@ mod tests {
                 "{limit}"
             );
         }
-    }
-
-    #[test]
-    fn limits_of_all_parent_groups_apply() {
-        let check = |text: &str, expected: &[&str]| {
-            let expected: Vec<_> = expected.iter().map(PathBuf::from).collect();
-            assert_eq!(cgroup_limit_files(text), expected, "{text}");
-        };
-        check("0::/\n", &["/sys/fs/cgroup/memory.max"]);
-        check(
-            "0::/a/b\n",
-            &["/sys/fs/cgroup/a/b/memory.max", "/sys/fs/cgroup/a/memory.max", "/sys/fs/cgroup/memory.max"],
-        );
-        check(
-            "4:memory:/x\n3:cpu,cpuacct:/x\n",
-            &["/sys/fs/cgroup/memory/x/memory.limit_in_bytes", "/sys/fs/cgroup/memory/memory.limit_in_bytes"],
-        );
-        assert_eq!(total_memory("MemFree: 1 kB\nMemTotal:       2048 kB\n"), Some(2 << 20));
-        assert!(client_memory_bytes() > 0);
     }
 }

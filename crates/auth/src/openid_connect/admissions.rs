@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use foldhash::fast::RandomState;
+use tidegate_base::memory::MemoryShare;
 use tidegate_entity::Doc;
 use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize};
 
@@ -25,7 +26,8 @@ const ENTRY_BYTES: usize = 1_024;
 const LIFE_MAX_S: f64 = 300.0;
 
 thread_local! {
-    static ADMITTED: RefCell<BoundedMap<Entry>> = RefCell::new(BoundedMap::new(BYTES_MAX));
+    static ADMITTED: RefCell<BoundedMap<Entry>> =
+        RefCell::new(BoundedMap::new(BYTES_MAX.min(MemoryShare::Tokens.bytes())));
     static HASHER: RandomState = RandomState::default();
 }
 

@@ -200,8 +200,8 @@ fn bounds(name: &str) -> Option<String> {
     let (cache_mib, body_mib) = (CACHE_BYTES_MAX >> 20, BODY_BYTES_MAX >> 20);
     (name == "proxy-cache").then(|| {
         format!(
-            "All instances on a node share one cache of {cache_mib} MiB, which no setting changes. When it is full, old \
-             responses\nthat are not in use are evicted. A response whose body is longer than {body_mib} MiB is passed on \
+            "All instances on a node share one cache: a sixteenth of its memory, and {cache_mib} MiB at most. When it is \
+             full, old responses\nthat are not in use are evicted. A response whose body is longer than {body_mib} MiB is passed on \
              and not stored."
         )
     })

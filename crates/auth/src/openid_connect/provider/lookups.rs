@@ -10,6 +10,7 @@ use hashbrown::HashMap;
 use http::StatusCode;
 use serde_json::Value;
 use tidegate_base::lock::Lock;
+use tidegate_base::memory::MemoryShare;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound, OutboundError};
 use tidegate_core::plugin::tools::tasks::Tasks;
@@ -89,7 +90,7 @@ pub(crate) struct AnswerRetention {
 impl ProviderLookups {
     pub(crate) fn new(tools: &Tools) -> Arc<Self> {
         let state = LookupState {
-            accepted: BoundedMap::new(ACCEPTED_BYTES_MAX),
+            accepted: BoundedMap::new(ACCEPTED_BYTES_MAX.min(MemoryShare::Tokens.bytes())),
             refused: BoundedMap::new(REFUSED_BYTES_MAX),
             pending: HashMap::default(),
         };

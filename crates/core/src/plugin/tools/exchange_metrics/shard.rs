@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use foldhash::fast::RandomState;
 use tidegate_base::lock::Lock;
+use tidegate_base::memory::MemoryShare;
 use tidegate_entity::Entity;
 use uuid::Uuid;
 
@@ -26,6 +27,8 @@ pub(super) const TOTAL_BUCKETS: [u64; 13] =
 /// Maximum number of series by consumer or status in a shard. Further ones are counted for the route and the consumer
 /// `other`.
 const SERIES_MAX: usize = 500_000;
+/// Approximate memory of a series in bytes. A small machine has room for fewer than `SERIES_MAX`.
+const SERIES_BYTES: usize = 128;
 
 /// The counts of one thread, and a cache of labels. Aligned, so that two threads share no cache line.
 #[derive(Default)]
@@ -132,7 +135,8 @@ impl Shard {
         if selection.latencies {
             self.routes[position].latencies.record(counted, exchange);
         }
-        let has_room = self.statuses + self.consumers.len() < SERIES_MAX;
+        let has_room =
+            self.statuses + self.consumers.len() < SERIES_MAX.min(MemoryShare::Metrics.bytes() / SERIES_BYTES);
         let traffic = match consumer {
             None => &mut self.routes[position].traffic,
             Some(consumer) => {

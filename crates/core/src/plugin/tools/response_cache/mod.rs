@@ -19,13 +19,14 @@ use hashbrown::HashMap;
 use http::StatusCode;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use tidegate_base::lock::Lock;
+use tidegate_base::memory::MemoryShare;
 use tokio::sync::watch;
 
 use crate::plugin::tools::response_cache::fetches::{FetchTable, FetchTurn};
 use crate::plugin::tools::response_cache::key::CacheKey;
 use crate::plugin::tools::response_cache::versions::ResourceVersions;
 
-/// Maximum total size of the entries of a node in bytes.
+/// Maximum total size of the entries of a node in bytes, however much memory it has.
 pub const CACHE_BYTES_MAX: usize = 64 << 20;
 /// Maximum length of a stored body in bytes.
 pub const BODY_BYTES_MAX: usize = 2 << 20;
@@ -108,7 +109,7 @@ struct CacheEntry {
 
 impl Default for ResponseCache {
     fn default() -> Self {
-        Self::new(CACHE_BYTES_MAX)
+        Self::new(CACHE_BYTES_MAX.min(MemoryShare::Responses.bytes()))
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tidegate_base::memory::MemoryShare;
 use tidegate_proto::call::messages::{SessionHead, SessionRecord};
 use uuid::Uuid;
 
@@ -11,7 +12,8 @@ use crate::plugin::tools::sessions::marks::{LoginStamp, MarkIndex, SessionLogin,
 /// Maximum length in bytes of the content of a record; half of what fits into a call.
 pub const CONTENT_LEN_MAX: usize = 128 << 10;
 /// Memory in bytes for sessions, and for marks that expire. They are bounded apart, so that neither evicts the other.
-const BYTES_MAX: [usize; 2] = [64 << 20, 16 << 20];
+const SESSION_BYTES_MAX: usize = 64 << 20;
+const MARK_BYTES_MAX: usize = 16 << 20;
 /// Memory in bytes of a record without its content.
 const ENTRY_BYTES: usize = 256;
 /// Maximum number of marks with a stamp, which take about 16 MiB.
@@ -154,7 +156,8 @@ impl SessionTable {
             self.cut_off(stamp);
         }
 
-        for (queue, bytes_max) in BYTES_MAX.into_iter().enumerate() {
+        let session_bytes_max = SESSION_BYTES_MAX.min(MemoryShare::Sessions.bytes());
+        for (queue, bytes_max) in [session_bytes_max, MARK_BYTES_MAX].into_iter().enumerate() {
             while let Some(&(expires_s, id)) = self.queues[queue].by_expiry.first()
                 && (expires_s <= now_s || self.queues[queue].bytes > bytes_max)
             {
