@@ -36,6 +36,11 @@ declare! {
                   that",
         way_out: "Set `cluster_listen` to an address",
     }
+    COUNTERS_FULL = "counters_full" {
+        meaning: "Within the last ten minutes, the tables of rate limits had no room, and the node dropped the smallest \
+                  counts. Their clients may exceed their limits",
+        way_out: "Give the node more memory, or increase `limit_counters_max`",
+    }
     COUNTS_ALONE = "counts_alone" {
         meaning: "The node has no cluster, but a limit has the policy or strategy `redis`; or, with a `database` \
                   other than `embedded`, it has `cluster` or is a `quota`. Each node admits the whole limit",
@@ -127,7 +132,7 @@ declare! {
     }
     STRICT_TABLE_FULL = "strict_table_full" {
         meaning: "Strict limits refuse further consumers or addresses. A node has a quarter of `limit_counters_max` \
-                  for them, and transfers rights for 65,536 counters",
+                  for them, and 131,072 at least if that setting is as large. It transfers rights for 65,536 counters",
         way_out: "Increase `limit_counters_max`",
     }
     STRICT_TIMED_OUT = "strict_timed_out" {

@@ -22,7 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use crate::books::{CountBook, ProcessId, Total, current_counts};
+use crate::books::recall::current_counts;
+use crate::books::{CountBook, ProcessId, Total};
 use crate::counter::consumption::credits::{Credit, Credits};
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{StrictCounters, StrictReading};
@@ -36,6 +37,23 @@ use crate::tally::Tally;
 
 #[doc(hidden)]
 impl CountBook {
+    pub fn totals(&self) -> &[Total] {
+        self.unpacked.get_or_init(|| self.iter().collect())
+    }
+
+    pub fn totals_of(&self, key: u64) -> &[Total] {
+        let rest = &self.totals()[self.totals().partition_point(|total| total.counter.key < key)..];
+        &rest[..rest.partition_point(|total| total.counter.key == key)]
+    }
+
+    pub fn by_key(&self) -> impl Iterator<Item = &[Total]> {
+        self.totals().chunk_by(|a, b| a.counter.key == b.counter.key)
+    }
+
+    pub fn reader<'a>(&'a self) -> impl FnMut(u64) -> &'a [Total] {
+        |key| self.totals_of(key)
+    }
+
     /// Makes `counters` decide with the shared counts among the `totals` of one key. The total of the process `me` is
     /// left out, because the counter has it as its own count.
     pub fn restore_shared(totals: &[Total], me: Option<ProcessId>, counters: &Counters, now_ms: u64) {

@@ -1,6 +1,10 @@
 //! Summaries of counters and the statistics of limits, in plain values for the Admin API and metrics.
 
-use crate::counter::{self, AnyPeriod, Consistency, CounterName, CounterReading, Period};
+use std::collections::HashSet;
+
+use crate::counter::{
+    self, AnyPeriod, AnyWindow, Consistency, CounterName, CounterReading, Counters, Period, ScanCursor, WindowCounts,
+};
 
 #[doc(hidden)]
 pub use crate::report::CounterSummary as CounterUsage;
@@ -71,13 +75,72 @@ pub fn of_calendar(rows: Vec<CounterSummary<AnyPeriod>>) -> Vec<CounterSummary> 
 }
 
 /// Sorts counters by the used fraction of their limit, largest first, and keeps the first `max`. Counters with the same
-/// fraction are sorted by their number of requests, largest first.
+/// fraction are sorted by their number of requests, largest first. Of several rows with one key, the earliest stays.
 pub fn keep_most_used<P: Copy + Into<AnyPeriod>>(rows: &mut Vec<CounterSummary<P>>, max: usize) {
     let by_fraction = |a: &CounterSummary<P>, b: &CounterSummary<P>| b.used_fraction().total_cmp(&a.used_fraction());
     let by_hits = |a: &CounterSummary<P>, b: &CounterSummary<P>| (b.own + b.remote).cmp(&(a.own + a.remote));
-    rows.retain(|row| row.limit != counter::AUXILIARY_LIMIT);
+    let mut listed = HashSet::new();
+    rows.retain(|row| row.limit != counter::AUXILIARY_LIMIT && listed.insert((row.key, row.strict)));
     rows.sort_by(|a, b| by_fraction(a, b).then(by_hits(a, b)).then(a.key.cmp(&b.key)));
     rows.truncate(max);
+}
+
+/// Returns the `max` fullest among the shared counters in the table and those that peers have sent, without forecasts.
+/// Reads all of them, and needs no access to the tally.
+pub fn most_used_cold(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
+    let mut rows = Vec::new();
+    let mut add = |row: Option<CounterSummary<AnyPeriod>>| {
+        rows.extend(row);
+        if rows.len() > max.saturating_mul(2) {
+            keep_most_used(&mut rows, max);
+        }
+    };
+
+    let mut cursor = ScanCursor::default();
+    while let Some(readings) = counters.read_chunk(&mut cursor, now_ms) {
+        for counts in readings.iter().map(|it| it.counts).filter(|it| it.consistency == Consistency::Cluster) {
+            add(cold_summary(counters, counts.key, counts.window.period, now_ms));
+        }
+    }
+    let received = Vec::from_iter(counters.received().iter().map(|(_, total)| (total.key, total.window.period)));
+    for (key, period) in received.into_iter().filter(|(key, _)| counters.find(*key).is_none()) {
+        add(cold_summary(counters, key, period, now_ms));
+    }
+
+    keep_most_used(&mut rows, max);
+    rows.into_iter().map(|row| CounterSummary { name: counters.name_of(row.key), ..row }).collect()
+}
+
+/// `None` if nothing is counted in the current window, or in the previous one of a sliding period.
+fn cold_summary(counters: &Counters, key: u64, period: AnyPeriod, now_ms: u64) -> Option<CounterSummary<AnyPeriod>> {
+    let window = AnyWindow::at(period, now_ms / 1_000);
+    let stored = counters.stored(key, window).unwrap_or_default();
+    let reading = counters.find(key).and_then(|handle| counters.read_cold(handle, now_ms));
+    let own_in = |window: AnyWindow| {
+        let mut counts =
+            reading.iter().flat_map(|it| it.counts.previous.into_iter().chain([(it.counts.window, it.counts.own)]));
+        counts.find(|(counted, _)| *counted == window).map_or(0, |(_, count)| count)
+    };
+
+    let own = own_in(window).max(stored.own[1]);
+    let remote = reading.filter(|it| it.counts.window == window).map_or(0, |it| it.peers).max(stored.others[1]);
+    let previous =
+        if period.is_sliding() { own_in(window.previous()).max(stored.own[0]) + stored.others[0] } else { 0 };
+    let usage = WindowCounts { window, current: own + remote, previous, at_ms: now_ms }.usage();
+    let limit = reading.map_or(stored.limit, |it| it.counts.limit);
+    (usage > 0).then(|| CounterSummary {
+        key,
+        period,
+        window_start_s: window.start_s(),
+        limit,
+        own,
+        remote,
+        forecast: 0.0,
+        remaining: limit.saturating_sub(usage),
+        sources: stored.sources + u32::from(own > 0),
+        strict: false,
+        name: None,
+    })
 }
 
 /// Statistics of rate limits. Totals since the start of the process, unless a field says "now". A slot is the number of
@@ -89,7 +152,7 @@ pub struct LimitStats {
     /// Hits refused although the reported counts were below the limit: the forecast, or a cap on this node's own count,
     /// was the reason.
     pub refused_by_forecast: u64,
-    /// Number of counters now for which this node uses the counts of peers.
+    /// Number of counters now that are hot: near their limit, so that this node forecasts the hits of its peers.
     pub tracked: u64,
     /// Number of counters now.
     pub counters: u64,
@@ -97,8 +160,7 @@ pub struct LimitStats {
     pub evicted: u64,
     /// Hits decided by the approximate sketch, because the table was full and no counter could be evicted.
     pub sketched: u64,
-    /// Times that a counter was not shared with peers: its count was too small to be sent, or `tracked` was at its
-    /// maximum.
+    /// Times that a count was too small to be sent, or that a counter stayed cold because `tracked` was at its maximum.
     pub withheld: u64,
     /// Times that slots had to wait because the byte budget was used up.
     pub over_budget: u64,

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use tidegate_base::problem_codes::COUNTS_DATABASE;
+use tidegate_base::problem_codes::{COUNTERS_FULL, COUNTS_DATABASE};
+use tidegate_base::problems::ProblemBoard;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_limits::books::CountBook;
@@ -89,6 +90,10 @@ impl Keeper for CountKeeper {
 
     fn waits_for_database(&self) -> bool {
         self.status().is_blocked
+    }
+
+    fn report(&self, problems: &ProblemBoard) {
+        problems.update(COUNTERS_FULL, self.room_problem());
     }
 
     fn begin_handover(&mut self, now: Now) {

@@ -63,12 +63,18 @@ impl LimitCluster {
     }
 
     /// To be called after a request that was decided without `enter`. Checks that the counters have woken the tally, if
-    /// the request needs an earlier poll.
+    /// it has to read one at once. It finds cold ones with its next regular poll.
     pub fn after_hit(&mut self, node: usize) {
         let process = self.process(node);
         let (is_woken, due_ms) = (process.is_woken.swap(false, Ordering::Relaxed), self.tally_due_ms(node));
-        assert!(is_woken || process.due_ms <= due_ms, "a request at node {node} does not wake the tally");
-        self.poll_by(node, due_ms);
+        let is_waiting = !process.counters.arm_wakeup();
+        assert!(
+            is_woken || !is_waiting || process.due_ms <= due_ms,
+            "a request at node {node} does not wake the tally"
+        );
+        if is_woken {
+            self.poll_by(node, due_ms);
+        }
     }
 
     /// Encodes and decodes a frame, and sends it.

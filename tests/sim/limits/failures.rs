@@ -63,6 +63,47 @@ fn restarts_lose_and_duplicate_no_counts() {
 }
 
 #[test]
+fn a_crash_loses_at_most_a_thirtieth_of_a_limit() {
+    seeds(3, |seed| {
+        let mut world = TrafficRun::with_delays(3, seed, Delays::Fixed { rtt_us: 120_000 });
+        let phase = |from_ms: u64, per_s| Phase {
+            from_us: from_ms * 1_000,
+            per_s,
+            ..steady(0.0, Distribution::Even)[0].clone()
+        };
+        let crash_ms = 5_000 + world.random.between(0, 1_000);
+        let phases = [phase(0, 0.0), phase(crash_ms - 3_000, 120.0), phase(crash_ms, 0.0), phase(12_000, 300.0)];
+        let key = world.add(Period::Minute, 600.0, &phases);
+
+        world.run_ms(crash_ms);
+        world.crash(1);
+        world.run_ms(1_000);
+        world.start(1);
+        world.run_ms(12_000);
+        let admitted = world.oracle.admitted((key as u16, world.window(key).number));
+        assert!((600..=620).contains(&admitted), "{admitted}");
+    });
+}
+
+#[test]
+fn many_customers_below_their_limits_cause_few_frames() {
+    for (period, limit) in [(Period::Second, 200.0), (Period::Minute, 6_000.0), (Period::Month, 1e6)] {
+        let mut world = TrafficRun::with_delays(12, 1, Delays::Fixed { rtt_us: 120_000 });
+        for (node, rank) in (0..12).flat_map(|node| (1..=20).map(move |rank| (node, rank))) {
+            world.add(period, limit, &steady(25.0 / f64::from(rank), Distribution::One(node)));
+        }
+        world.run_ms(4_000);
+        let before = world.cluster.frames_sent;
+        world.run_ms(6_000);
+
+        let per_node_and_s = (world.cluster.frames_sent - before) / 12 / 6;
+        println!("{period:?}: {per_node_and_s} frames per node and second");
+        assert!(per_node_and_s <= 15, "{period:?}: {per_node_and_s} frames per node and second");
+        assert!(world.oracle.totals_by_window.values().all(|totals| totals.refused == 0));
+    }
+}
+
+#[test]
 fn counts_are_not_carried_into_the_next_window() {
     seeds(2, |seed| {
         let mut world = TrafficRun::with_delays(6, seed, Delays::Fixed { rtt_us: 300_000 });

@@ -161,5 +161,6 @@ fn disturbance() -> Vec<Scenario> {
 
 fn many() -> Vec<Scenario> {
     let of = |name, nodes, windows| Scenario { nodes, windows, limit: 10_000.0, ..Scenario::regions(name, zipf()) };
-    vec![of("200-nodes-10x", 200, 10), of("1000-nodes-10x", 1_000, 3)]
+    let required = RequiredAccuracy { mean_overshoot: Some(0.02), ..RequiredAccuracy::default() };
+    vec![Scenario { required, ..of("200-nodes-10x", 200, 10) }, of("1000-nodes-10x", 1_000, 3)]
 }

@@ -33,7 +33,7 @@ pub struct LimitSummary {
     pub mode: LimitMode,
     /// The number of counters on this node.
     pub counters: u64,
-    /// The number of counters for which the node uses the counts of peers.
+    /// The number of counters that are busy or near their limit, so that the node follows them closely.
     pub tracked: u64,
     /// The number of peers whose counts are out of date.
     pub stale_peers: u32,

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
 use tidegate_limits::counter::{AnyPeriod, Counters};
-use tidegate_limits::report::CounterSummary;
+use tidegate_limits::report::{CounterSummary, most_used_cold};
 use tidegate_limits::rights;
 use tidegate_limits::rights::{Now, Promise, Rights};
 use tidegate_limits::tally::{CLOCK_STEP_MIN_MS, Tally, TallyIdentity, TallyInput, TallyOptions};
@@ -72,7 +72,8 @@ impl LimitSync {
 
     /// Returns the `max` counters that have used the greatest part of their limits.
     pub fn most_used(&self, max: usize) -> Vec<CounterSummary<AnyPeriod>> {
-        let mut rows = self.with_tally(|tally| tally.most_used_any(max, self.now_ms()));
+        let mut rows = self.with_tally(|tally| tally.most_used_hot(max, self.now_ms()));
+        rows.extend(most_used_cold(&self.counters, max, self.now_ms()));
         rows.retain(|row| self.counters.strict().counted_by(row.key, row.period).is_none());
         rows.extend(self.with_rights(|rights| rights.most_used_any(max, self.now())));
         keep_most_used(&mut rows, max);

@@ -2,8 +2,8 @@
 //! request under a strict limit. The state machine `Tally` decides which counts are sent, and `Rights` which rights.
 //!
 //! It is separate from `ClusterTask`, so that counts never wait for the replication of the configuration. While there
-//! are no requests, the task sleeps and sends nothing. A hit on a counter that peers need wakes it through
-//! `LimitSync::wake`.
+//! are no requests, the task sleeps and sends nothing. A hit that peers need at once wakes it through
+//! `LimitSync::wake`. It finds the other hits when it wakes for its measurements, once a second.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

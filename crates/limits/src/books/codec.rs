@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
+use prost::encoding::{decode_varint, encode_varint};
 use tidegate_base::record::{self, RecordDefect};
 use tidegate_proto::frame::COUNT_MAX;
 
 use crate::books::processes::{CountingProcess, FOLDED, ProcessId, ProcessTable};
-use crate::books::total::{CounterId, Total};
+use crate::books::run::RunBuilder;
+use crate::books::total::TotalGroup;
 use crate::books::{CountBook, HashKey};
-use crate::counter::{AnyPeriod, AnyWindow, Window};
+use crate::counter::{AnyPeriod, Window};
 use crate::node_name;
 
 #[derive(Clone, PartialEq, Message)]
@@ -52,40 +54,32 @@ struct GroupMessage {
     limit: u64,
     #[prost(bool, tag = "5")]
     is_local: bool,
-    #[prost(fixed64, repeated, tag = "6")]
-    keys: Vec<u64>,
-    #[prost(uint64, repeated, tag = "7")]
-    counts: Vec<u64>,
+    /// The packed encodings of `repeated fixed64` and `repeated uint64`. Decoded lists would take twice the memory.
+    #[prost(bytes = "vec", tag = "6")]
+    keys: Vec<u8>,
+    #[prost(bytes = "vec", tag = "7")]
+    counts: Vec<u8>,
 }
+
+/// The keys and the counts of each group, as in `GroupMessage`.
+type Columns = BTreeMap<TotalGroup, [Vec<u8>; 2]>;
 
 impl CountBook {
     /// Returns the book as a record: the length and the checksum of its message, and the message.
     pub fn encode(&self) -> Vec<u8> {
-        let mut columns: BTreeMap<(ProcessId, AnyWindow, u64, bool), [Vec<u64>; 2]> = BTreeMap::new();
-        for Total { counter, process, count, limit } in self.totals() {
-            let [keys, counts] = columns.entry((*process, counter.window, *limit, counter.is_local)).or_default();
-            keys.push(counter.key);
-            counts.push(*count);
-        }
-        let ids = std::iter::once(FOLDED).chain(self.processes.iter().map(|(id, _)| id));
-        let positions: BTreeMap<ProcessId, u32> = ids.zip(0..).collect();
-        let groups = columns.into_iter().filter_map(|((process, window, limit, is_local), [keys, counts])| {
-            let process = *positions.get(&process)?;
-            let period = window.period.code();
-            Some(GroupMessage { process, period, window: window.number, limit, is_local, keys, counts })
-        });
-        let processes = self.processes.iter().map(|(_, process)| {
-            let CountingProcess { node_id, incarnation, seen_ms, ended_ms, folded_ms } = process.clone();
-            ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms }
-        });
-        let message = BookMessage {
-            key: self.key.map(|key| key.bytes.to_vec()).unwrap_or_default(),
-            key_created_ms: self.key.map_or(0, |key| key.created_ms),
-            processes: processes.collect(),
-            groups: groups.collect(),
-        }
-        .encode_to_vec();
-        record::frame(&message)
+        encode(self.key, &self.processes, self.columns(|_| true))
+    }
+
+    /// Like `encode` for the selected totals, without a copy of them. The record also names the process `sender`.
+    pub(crate) fn encode_excerpt(
+        &self,
+        is_selected: impl Fn(&TotalGroup) -> bool,
+        sender: &CountingProcess,
+    ) -> Vec<u8> {
+        let columns = self.columns(is_selected);
+        let mut processes = self.processes.needed_for(columns.keys().map(TotalGroup::part));
+        processes.insert(sender.clone());
+        encode(self.key, &processes, columns)
     }
 
     /// Decodes the record at the start of `bytes`, and advances `bytes` to its end. The error names the defect.
@@ -107,20 +101,63 @@ impl CountBook {
             }
             ids.push(table.insert(CountingProcess { node_id, incarnation, seen_ms, ended_ms, folded_ms }));
         }
-        let mut totals = Vec::with_capacity(groups.iter().map(|group| group.keys.len()).sum());
+        let mut builder = RunBuilder::with_capacity(groups.iter().map(|group| group.keys.len() / 8).sum());
         for GroupMessage { process, period, window, limit, is_local, keys, counts } in groups {
             let process = *ids.get(process as usize).ok_or("a group names no process")?;
-            if keys.len() != counts.len() || keys.contains(&0) || counts.iter().any(|count| *count > COUNT_MAX) {
-                return Err("a group has invalid keys or counts");
-            }
-            is_whole &= AnyPeriod::from_code(period).is_some();
-            let Some(period) = AnyPeriod::from_code(period) else { continue };
-            let window = Window { period, number: window };
-            let limit = limit.min(COUNT_MAX);
-            let total = |(key, count)| Total { counter: CounterId { key, window, is_local }, process, count, limit };
-            totals.extend(keys.into_iter().zip(counts).map(total));
+            let window = AnyPeriod::from_code(period).map(|period| Window { period, number: window });
+            is_whole &= window.is_some();
+
+            let group = window.map(|window| TotalGroup { process, window, limit: limit.min(COUNT_MAX), is_local });
+            let index = group.and_then(|group| builder.index_of(group));
+            let add = |key, count| index.filter(|_| count > 0).map_or((), |index| builder.push_row(key, index, count));
+            decode_rows(&keys, &counts, add).ok_or("a group has invalid keys or counts")?;
         }
         let key = key.try_into().ok().map(|bytes| HashKey { created_ms: key_created_ms, bytes });
-        Ok((Self::new(key, table, totals), is_whole))
+        Ok((Self::of_run(key, table, builder.sort()), is_whole))
     }
+
+    fn columns(&self, is_selected: impl Fn(&TotalGroup) -> bool) -> Columns {
+        let mut columns = Columns::new();
+        if !self.groups().any(&is_selected) {
+            return columns;
+        }
+        for total in self.iter().filter(|total| is_selected(&total.group())) {
+            let [keys, counts] = columns.entry(total.group()).or_default();
+            keys.extend(total.counter.key.to_le_bytes());
+            encode_varint(total.count, counts);
+        }
+        columns
+    }
+}
+
+fn encode(key: Option<HashKey>, processes: &ProcessTable, columns: Columns) -> Vec<u8> {
+    let ids = std::iter::once(FOLDED).chain(processes.iter().map(|(id, _)| id));
+    let positions: BTreeMap<ProcessId, u32> = ids.zip(0..).collect();
+    let groups = columns.into_iter().filter_map(|(TotalGroup { process, window, limit, is_local }, [keys, counts])| {
+        let process = *positions.get(&process)?;
+        let period = window.period.code();
+        Some(GroupMessage { process, period, window: window.number, limit, is_local, keys, counts })
+    });
+    let processes = processes.iter().map(|(_, process)| {
+        let CountingProcess { node_id, incarnation, seen_ms, ended_ms, folded_ms } = process.clone();
+        ProcessMessage { node_id, incarnation, seen_ms, ended_ms, folded_ms }
+    });
+    let message = BookMessage {
+        key: key.map(|key| key.bytes.to_vec()).unwrap_or_default(),
+        key_created_ms: key.map_or(0, |key| key.created_ms),
+        processes: processes.collect(),
+        groups: groups.collect(),
+    }
+    .encode_to_vec();
+    record::frame(&message)
+}
+
+/// Passes each key with its count to `add`. `None` if one is invalid, or if their numbers differ.
+fn decode_rows(keys: &[u8], mut counts: &[u8], mut add: impl FnMut(u64, u64)) -> Option<()> {
+    let (keys, []) = keys.as_chunks() else { return None };
+    for key in keys {
+        let key = Some(u64::from_le_bytes(*key)).filter(|key| *key != 0)?;
+        add(key, decode_varint(&mut counts).ok().filter(|count| *count <= COUNT_MAX)?);
+    }
+    counts.is_empty().then_some(())
 }

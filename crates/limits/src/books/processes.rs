@@ -120,12 +120,28 @@ impl ProcessTable {
         }
     }
 
-    /// Removes the processes that have no total: neither one of their own (`counting`), nor a part of a folded one.
-    /// `folded_from_s` is the start of the earliest window with a folded total.
-    pub(super) fn retain_needed(&mut self, counting: &BTreeSet<ProcessId>, folded_from_s: u64) {
+    /// Whether this table folds totals that `earlier` does not.
+    pub(super) fn folds_more_than(&self, earlier: &Self) -> bool {
+        self.iter().any(|(id, process)| process.folded_ms > earlier.find(id).map_or(0, |known| known.folded_ms))
+    }
+
+    /// Returns the processes that have a total in these windows: one of their own, or a part of a folded one.
+    pub(super) fn needed_for(&self, totals: impl IntoIterator<Item = (ProcessId, AnyWindow)>) -> Self {
+        let mut counting = BTreeSet::new();
+        let mut folded_windows = BTreeSet::new();
+        for (process, window) in totals {
+            match process {
+                FOLDED => folded_windows.insert(window),
+                process => counting.insert(process),
+            };
+        }
+        let folded_from_s = folded_windows.into_iter().map(|window| window.start_s()).min().unwrap_or(u64::MAX);
+
         let mut folded_ms: Vec<u64> = self.0.values().map(|process| process.folded_ms).collect();
         folded_ms.sort_unstable_by(|a, b| b.cmp(a));
         let after_ms = folded_ms.get(FOLDED_MAX).copied().unwrap_or(0).max(folded_from_s.saturating_mul(1_000));
-        self.0.retain(|id, process| counting.contains(id) || process.folded_ms > after_ms);
+
+        let needed = self.iter().filter(|(id, process)| counting.contains(id) || process.folded_ms > after_ms);
+        Self(needed.map(|(id, process)| (id, process.clone())).collect())
     }
 }

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use tidegate_proto::frame::{Counts, Slot, SlotGroup};
 
 use super::*;
-use crate::counter::{AnyPeriod, Consistency, CounterOptions, Period};
+use crate::counter::{AnyPeriod, AnyWindow, Consistency, CounterOptions, Counters, Period, Window};
 use crate::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions, TallyOutput};
 
 const NOW_MS: u64 = 1_795_519_399_000;
@@ -117,6 +117,35 @@ proptest! {
         for (key, counter) in expected {
             prop_assert_eq!(sum(&book, key), u64::try_from(counter.read()).unwrap());
         }
+    }
+
+    #[test]
+    fn a_book_that_is_extended_in_steps_equals_the_merge_of_its_changes(
+        steps in prop::collection::vec(prop::collection::vec((0..4_usize, 1..60_u64, 1..50_u64), 0..12), 1..60),
+    ) {
+        let process = |node: usize| if node == 0 { ended(node) } else { running(node) };
+        let changes = steps.into_iter().map(|rows| book_of(rows.into_iter().map(|(n, key, count)| (process(n), key, count))));
+        let (mut extended, mut merged) = (CountBook::default(), CountBook::default());
+        for changes in changes {
+            merged = CountBook::merge([&merged, &changes], RULES);
+            extended = extended.extended(&[changes], RULES);
+            prop_assert_eq!(extended.digests(), merged.digests());
+            prop_assert_eq!(&extended, &merged);
+        }
+        prop_assert_eq!(extended.encode(), merged.encode());
+        prop_assert!(extended.runs.len() <= 4 && extended.len() <= 2 * merged.len());
+    }
+
+    #[test]
+    fn the_news_of_a_book_merge_like_the_whole_book(
+        rows in prop::collection::vec((0..2_usize, 0..5_usize, 1..6_u64, 1..9_u64), 0..40), have_ended: [u8; 2],
+    ) {
+        let [own, other] = [0, 1].map(|book| {
+            let process = |node: usize| if have_ended[book] >> node & 1 == 1 { ended(node) } else { running(node) };
+            let rows = rows.iter().filter(|(of, ..)| *of == book).map(|(_, node, key, count)| (process(*node), *key, *count));
+            CountBook::merge([&book_of(rows)], RULES)
+        });
+        prop_assert_eq!(CountBook::merge([&other.news_for(&own), &own], RULES), CountBook::merge([&other, &own], RULES));
     }
 
     /// Each book has a part of the hits of some processes, and has folded some of them.
@@ -255,8 +284,16 @@ fn a_sliding_counter_is_restored_with_its_previous_window() {
 fn a_flood_of_keys_does_not_displace_the_most_used() {
     let flood = book_of((1..=5_000).map(|key| (running(0), key, if key % 1_000 == 0 { 900 } else { 1 })));
     let book = CountBook::merge([&flood], RULES);
-    assert_eq!(book.len(), RULES.capacity);
+    assert_eq!((book.len(), book.dropped()), (3_500, 1_500));
     assert!((1..=5).all(|thousand| sum(&book, thousand * 1_000) == 900));
+}
+
+#[test]
+fn a_small_change_of_a_large_book_copies_none_of_its_totals() {
+    let large = book_of((1..=3_000).map(|key| (running(0), key, 1)));
+    let changed = large.extended(&[book_of([(running(0), 7, 2)])], RULES);
+    assert!(Arc::ptr_eq(&large.runs[0], &changed.runs[0]));
+    assert_eq!(sum(&changed, 7), 2);
 }
 
 #[test]

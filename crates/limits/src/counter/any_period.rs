@@ -107,6 +107,12 @@ impl AnyPeriod {
         self.length_s() >= Period::Hour.length_s()
     }
 
+    /// Whether a window may be over before a round has brought its counts to the peers: below ten seconds.
+    #[inline]
+    pub(crate) fn is_brief(self) -> bool {
+        self.class == Period::Second
+    }
+
     /// Returns the index in `Period::ALL` of a calendar period of similar length. The counts of one class are sent to
     /// peers in the same batches.
     pub fn class(self) -> usize {

@@ -62,6 +62,13 @@ impl<P: Copy + Into<AnyPeriod>> Window<P> {
     }
 }
 
+impl AnyWindow {
+    /// Returns the Unix time in seconds from which no decision needs the counts of the window.
+    pub(crate) fn expires_s(self) -> u64 {
+        self.end_s().saturating_add(self.period.grace_s())
+    }
+}
+
 impl AnyPeriod {
     /// Returns the period whose window at `unix_s` begins and ends at the same times as that of this one, but in a time
     /// zone. `offset_s` returns local time minus UTC at a local time, which is given in seconds since 1970; for hours, it

@@ -21,7 +21,6 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::calendar::Window;
-use crate::counter::dirty_queue::DirtyQueue;
 use crate::counter::keys::key_of;
 use crate::counter::keys::penalties_of;
 use crate::counter::limit::AUXILIARY_LIMIT;
@@ -37,6 +36,7 @@ use crate::counter::sketch::CountMinSketch;
 use crate::counter::sliding::WindowCounts;
 use crate::counter::stats::HitStats;
 use crate::counter::table::CounterTable;
+use crate::counter::table::dirty_queue::DirtyQueue;
 
 /// Maximum length of the queue of changed counters; a smaller table has a queue as long as itself.
 const DIRTY_QUEUE_LEN_MAX: usize = 1 << 16;
@@ -55,12 +55,14 @@ pub(crate) struct RefusingLimit {
     pub outcome: HitOutcome,
 }
 
-/// A shared counter that admits one more request, in the state of `Counter::simple_usage`.
+/// A counter that admits one more request, in the state of `Counter::simple_usage`.
 #[derive(Clone, Copy)]
 pub(crate) struct ReadyCounter<'a> {
     entry: u32,
     counter: &'a Counter,
     word: u64,
+    period: AnyPeriod,
+    consistency: Consistency,
     pub usage: u64,
 }
 
@@ -100,11 +102,7 @@ impl EstimatedCounters {
         // The most frequent case: the counter exists and has room.
         if request.charge.amount == 1
             && let Some(ready) = self.ready(&hit)
-            && if request.consistency == Consistency::Local {
-                ready.counter.count_simple(ready.word)
-            } else {
-                self.count_ready(ready)
-            }
+            && self.count_ready(ready)
         {
             self.stats.local().increment(|shard| &shard.admitted);
             return Some(Verdict::admitted(ready.usage, now_ms));
@@ -120,8 +118,8 @@ impl EstimatedCounters {
         now_ms: u64,
         refusing: &mut RefusingLimits,
     ) -> Option<Verdict> {
-        let (entry, counter) = self.table.find(key_of(request.subject, limit.period)).filter(|(_, it)| it.is_hit())?;
         let hit = CounterHit { gate: Gate::Needs, ..self.request_hit(request, kind, limit, now_ms) };
+        let (entry, counter) = self.table.find(hit.key).filter(|(_, counter)| counter.is_hit_in(hit.tag))?;
         let outcome = hit_entry(self, entry, counter, &hit)?;
 
         let mut verdict = Verdict { admitted: outcome.refusal.is_none(), at_ms: now_ms, ..Verdict::default() };
@@ -303,18 +301,37 @@ impl EstimatedCounters {
 
     #[inline(always)]
     pub(crate) fn ready(&self, hit: &CounterHit<'_>) -> Option<ReadyCounter<'_>> {
-        let (entry, counter) = self.table.find(hit.key).filter(|(_, counter)| counter.is_hit())?;
-        counter.simple_usage(hit).map(|(word, usage)| ReadyCounter { entry, counter, word, usage })
+        let (entry, counter) = self.table.find(hit.key).filter(|(_, counter)| counter.is_hit_in(hit.tag))?;
+        let (word, usage) = counter.simple_usage(hit)?;
+        Some(ReadyCounter { entry, counter, word, period: hit.window.period, consistency: hit.consistency, usage })
     }
 
     /// Counts one request, unless the counter has changed since `ready`.
     #[inline]
-    pub(crate) fn count_ready(&self, ReadyCounter { entry, counter, word, .. }: ReadyCounter<'_>) -> bool {
-        let is_counted = counter.count_simple(word);
-        if is_counted && counter.becomes_dirty() {
-            self.dirty.push(entry);
+    pub(crate) fn count_ready(&self, ready: ReadyCounter<'_>) -> bool {
+        let is_counted = ready.counter.count_simple(ready.word);
+        if is_counted {
+            self.announce((ready.entry, ready.counter), ready.period, ready.consistency, false);
         }
         is_counted
+    }
+
+    /// Tells the keeper and the tally about a change of a counter. `alerts`: whether the tally has to read it at once.
+    #[inline]
+    pub(crate) fn announce(
+        &self,
+        (entry, counter): (u32, &Counter),
+        period: AnyPeriod,
+        consistency: Consistency,
+        alerts: bool,
+    ) {
+        let Some(attention) = counter.set_dirty(alerts) else { return };
+        if attention.is_newly_dirty {
+            self.table.on_changed(entry, period, consistency);
+        }
+        if attention.wakes && consistency != Consistency::Local {
+            self.dirty.push(entry);
+        }
     }
 
     /// Decides a hit, and counts it or records its refusal.
@@ -337,9 +354,7 @@ impl EstimatedCounters {
                 return;
             };
             counter.add_to_previous(window, hit.amount);
-            if hit.consistency != Consistency::Local && counter.becomes_dirty() {
-                self.dirty.push(entry);
-            }
+            self.announce((entry, counter), window.period, hit.consistency, hit.consistency == Consistency::Cluster);
         }
     }
 
@@ -405,7 +420,7 @@ fn add_outcome(verdict: &mut Verdict, window: AnyWindow, outcome: &HitOutcome) {
 
 /// Returns the counts of a counter that has no entry in the table.
 fn stored_counts(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> WindowCounts {
-    let stored = hit.window.period.is_lasting().then(|| counters.table.stored(hit.key, hit.window)).flatten();
+    let stored = counters.table.stored(hit.key, hit.window);
     let count = |at: usize| {
         stored.map_or(0, |it| it.own[at] + it.others[at] * u64::from(hit.consistency != Consistency::Local))
     };
@@ -432,6 +447,7 @@ fn outcome_without_entry(hit: &CounterHit<'_>, counted: u64, held: u64) -> HitOu
 /// Lets the counter decide the request, and counts it or records its refusal. Creates the counter if necessary. If the
 /// table is full, the count-min sketch decides.
 fn hit_counter(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome {
+    let version = counters.table.recall.version();
     if let Some((entry, counter)) = counters.table.find_recalled(hit.key, hit.window, hit.now_ms)
         && let Some(outcome) = hit_entry(counters, entry, counter, hit)
     {
@@ -443,6 +459,9 @@ fn hit_counter(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome
     for _ in 0..ENTRY_TRIES_MAX {
         let initial = (hit.window, hit.limit, hit.consistency);
         let Some((entry, counter)) = counters.table.obtain(hit.key, initial, hit.now_ms) else { break };
+        if counters.table.recall.version() != version {
+            counters.table.find_recalled(hit.key, hit.window, hit.now_ms);
+        }
         if let Some(outcome) = hit_entry(counters, entry, counter, hit) {
             return outcome;
         }
@@ -450,12 +469,10 @@ fn hit_counter(counters: &EstimatedCounters, hit: &CounterHit<'_>) -> HitOutcome
     hit_sketch(counters, hit)
 }
 
-/// Counts in an existing entry, and queues the counter if it changed. `None`: as in `Counter::hit`.
+/// Counts in an existing entry, and announces the change. `None`: as in `Counter::hit`.
 fn hit_entry(counters: &EstimatedCounters, entry: u32, counter: &Counter, hit: &CounterHit<'_>) -> Option<HitOutcome> {
     let outcome = counter.hit(hit)?;
-    if outcome.newly_dirty {
-        counters.dirty.push(entry);
-    }
+    counters.announce((entry, counter), hit.window.period, hit.consistency, outcome.alerts);
     Some(outcome)
 }
 

@@ -20,8 +20,8 @@ mod atomic;
 pub mod attempt;
 pub mod budget;
 mod calendar;
+mod cold;
 pub mod consumption;
-mod dirty_queue;
 mod estimated;
 mod keys;
 mod limit;
@@ -52,6 +52,7 @@ use std::sync::atomic::AtomicU64;
 use smallvec::SmallVec;
 use uuid::Uuid;
 
+pub(crate) use crate::counter::admission::alert::unread_max;
 pub use crate::counter::any_period::AnyPeriod;
 pub use crate::counter::calendar::AnyWindow;
 pub use crate::counter::calendar::Window;
@@ -67,9 +68,12 @@ pub use crate::counter::shadow::ShadowRefusals;
 pub use crate::counter::shadow::ShadowedSubject;
 pub use crate::counter::sliding::WindowCounts;
 pub(crate) use crate::counter::table::recall::StoredCount;
+pub(crate) use crate::counter::table::received::{ReceivedCount, Sender};
+pub(crate) use crate::counter::table::row::{GROUPS_MAX, Row};
 pub use crate::counter::view::AdmissionMode;
 pub use crate::counter::view::AnyReading;
 pub use crate::counter::view::ChangeMarks;
+pub(crate) use crate::counter::view::ColdReading;
 pub use crate::counter::view::CounterHandle;
 pub use crate::counter::view::CounterName;
 pub use crate::counter::view::CounterReading;
@@ -101,7 +105,7 @@ use crate::places::InProgress;
 #[derive(Clone, Copy, Debug)]
 pub struct CounterOptions {
     /// Maximum number of counters, one per subject and period. Limits with `Consistency::Strict` have up to a quarter
-    /// as many in addition.
+    /// as many in addition, and `131_072` at least if this number is as large.
     pub capacity: usize,
     /// Key of the subject hash: the same on all nodes of a cluster, and secret, so that no client can choose
     /// identifiers whose hashes collide.
@@ -132,7 +136,7 @@ impl Counters {
             Box::new(move |subject, window| if shared.exist() { shared.here(subject, window, 0).current } else { 0 });
         Counters {
             key: [key as u64, (key >> 64) as u64].map(AtomicU64::new),
-            strict: StrictCounters::beside(estimated.clone(), credit, options.capacity / 4),
+            strict: StrictCounters::beside(estimated.clone(), credit, strict_capacity(options.capacity)),
             outbox: Outbox::new(estimated.clone()),
             estimated,
             shadow: ShadowRefusals::default(),
@@ -295,7 +299,8 @@ impl Counters {
     }
 
     /// Appends the counters of `Consistency::Cluster` that were hit since the last call, at most `max`; the next call
-    /// appends the others. Read their numbers after this call: a later hit queues the counter again.
+    /// appends the others. Read their numbers after this call: a later hit queues the counter again. With a `Tally`, hits
+    /// on cold counters are left out.
     pub fn drain(&self, into: &mut Vec<CounterHandle>, max: usize) -> DrainStatus {
         let take = |entry| into.extend(self.estimated.table.take(entry));
         DrainStatus { overflowed: self.estimated.dirty.drain(max, take) }
@@ -467,6 +472,12 @@ impl std::fmt::Debug for Counters {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Counters").field("stats", &self.stats()).finish_non_exhaustive()
     }
+}
+
+/// A strict limit refuses the subjects that find no room, so even a small machine has room for 100,000 consumers.
+fn strict_capacity(capacity: usize) -> usize {
+    const USUAL_MIN: usize = 1 << 17;
+    if capacity < USUAL_MIN { capacity / 4 } else { USUAL_MIN.max(capacity / 4) }
 }
 
 #[cfg(test)]

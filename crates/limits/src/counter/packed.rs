@@ -43,8 +43,8 @@ impl WindowTag {
         WindowTag::of(self.0.wrapping_sub(1))
     }
 
-    pub(crate) fn low_16(self) -> u16 {
-        self.0 as u16
+    pub(crate) fn low_15(self) -> u16 {
+        self.0 as u16 & 0x7fff
     }
 
     pub(crate) fn low_8(self) -> u8 {
@@ -57,9 +57,9 @@ impl WindowTag {
         self.low_8() ^ 0x80
     }
 
-    /// Returns the 16-bit tag that means "no window": it is 32,768 windows away, so no window in use has it.
-    pub(crate) fn no_window_16(self) -> u16 {
-        self.low_16() ^ 0x8000
+    /// Returns the 15-bit tag that means "no window": it is 16,384 windows away, so no window in use has it.
+    pub(crate) fn no_window_15(self) -> u16 {
+        self.low_15() ^ 0x4000
     }
 }
 
@@ -109,8 +109,10 @@ pub(crate) struct CounterMetadata {
     /// Without meaning if the period is not one of the calendar; the table keeps such periods.
     pub period: Period,
     pub consistency: Consistency,
-    /// Whether the counter is in the queue of changed counters.
+    /// Whether the counter was hit since it was last taken from a feed, or from the queue of changed counters.
     pub dirty: bool,
+    /// Whether a hit that makes the counter dirty puts it into that queue, which wakes the tally.
+    pub is_watched: bool,
     /// Whether the counter has a display name already, or the name table is full.
     pub named: bool,
     /// Whether the forecast has refused a request in the window `refused_tag`; if so, the window stays closed on this
@@ -118,12 +120,13 @@ pub(crate) struct CounterMetadata {
     pub closed_by_forecast: bool,
     /// Whether a refusal in the window `refused_tag` was final, so that responses report nothing remaining from then on.
     pub is_shown_full: bool,
-    /// The low 16 bits of the tag of the latest window in which a request was refused.
+    /// The low 15 bits of the tag of the latest window in which a request was refused.
     pub refused_tag: u16,
 }
 
-/// The bit of `CounterMetadata::dirty` in the packed word.
+/// The bits of `CounterMetadata::dirty` and `is_watched` in the packed word.
 pub(crate) const DIRTY_BIT: u64 = 1 << 18;
+pub(crate) const WATCHED_BIT: u64 = 1 << 15;
 
 impl CounterMetadata {
     pub(crate) fn unpack(word: u64) -> CounterMetadata {
@@ -132,10 +135,11 @@ impl CounterMetadata {
             period: Period::ALL[(word >> 21 & 7) as usize % 6],
             consistency: if word & 1 << 19 != 0 { Consistency::Cluster } else { Consistency::Local },
             dirty: word & DIRTY_BIT != 0,
+            is_watched: word & WATCHED_BIT != 0,
             named: word & 1 << 17 != 0,
             closed_by_forecast: word & 1 << 16 != 0,
             is_shown_full: word & 1 << 20 != 0,
-            refused_tag: word as u16,
+            refused_tag: word as u16 & 0x7fff,
         }
     }
 
@@ -147,24 +151,25 @@ impl CounterMetadata {
             | u64::from(self.dirty) << 18
             | u64::from(self.named) << 17
             | u64::from(self.closed_by_forecast) << 16
+            | u64::from(self.is_watched) << 15
             | u64::from(self.refused_tag)
     }
 
     /// Whether an admitted hit with this limit and consistency leaves the metadata as they are.
     #[inline]
     pub(crate) fn unchanged_by(self, limit: u64, consistency: Consistency) -> bool {
-        self.limit == limit && self.consistency == consistency && (self.dirty || consistency == Consistency::Local)
+        self.limit == limit && self.consistency == consistency
     }
 
     /// Returns the metadata without refusals; `tag` is the current window.
     #[inline]
     pub(crate) fn without_refusals(self, tag: WindowTag) -> CounterMetadata {
-        CounterMetadata { closed_by_forecast: false, is_shown_full: false, refused_tag: tag.no_window_16(), ..self }
+        CounterMetadata { closed_by_forecast: false, is_shown_full: false, refused_tag: tag.no_window_15(), ..self }
     }
 
     /// Whether a request was refused in the window `tag`.
     pub(crate) fn refused_in(self, tag: WindowTag) -> bool {
-        self.refused_tag == tag.low_16()
+        self.refused_tag == tag.low_15()
     }
 }
 
@@ -219,10 +224,11 @@ impl PackedRate {
     }
 }
 
-/// Packs an admission mode; its kind is in the extra bits, its maximum in the count.
-pub(crate) fn pack_mode(tag: WindowTag, mode: AdmissionMode) -> u64 {
+/// Packs an admission mode; its kind is in the extra bits, its maximum in the count. `Forecast` has no maximum, and has
+/// the own count that the tally has `noted` instead.
+pub(crate) fn pack_mode(tag: WindowTag, mode: AdmissionMode, noted: u64) -> u64 {
     let (extra, count) = match mode {
-        AdmissionMode::Forecast => (0, 0),
+        AdmissionMode::Forecast => (0, noted),
         AdmissionMode::Capped(cap) => (1, cap),
         AdmissionMode::Quota(cap) => (2, cap),
     };
@@ -240,6 +246,13 @@ pub(crate) fn mode_in(word: u64, tag: WindowTag) -> AdmissionMode {
     }
 }
 
+/// Returns the own count in the window `tag` that the tally has noted in a packed mode; 0 if there is none.
+#[inline(always)]
+pub(crate) fn noted_in(word: u64, tag: WindowTag) -> u64 {
+    let mode = TaggedCount::unpack(word);
+    mode.in_window(tag).filter(|_| mode.extra == 0).unwrap_or(0)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -248,16 +261,18 @@ mod tests {
     proptest! {
         #[test]
         fn packing_and_unpacking_is_lossless(
-            tag: u32, extra in 0_u8..16, count in 0..=COUNT_MAX, bits: u64, flags in 0_u8..16,
+            tag: u32, extra in 0_u8..16, count in 0..=COUNT_MAX, bits: u64, flags in 0_u8..32,
         ) {
             let tagged = TaggedCount { tag: WindowTag::of(tag), extra, count };
             prop_assert_eq!(TaggedCount::unpack(tagged.pack()), tagged);
             for period in Period::ALL {
                 for consistency in [Consistency::Local, Consistency::Cluster] {
-                    let [dirty, named, closed_by_forecast, is_shown_full] = [1, 2, 4, 8].map(|bit| flags & bit != 0);
-                    let (limit, refused_tag) = (count, tag as u16);
+                    let [dirty, is_watched, named, closed_by_forecast, is_shown_full] =
+                        [1, 2, 4, 8, 16].map(|bit| flags & bit != 0);
+                    let (limit, refused_tag) = (count, WindowTag::of(tag).low_15());
                     let metadata = CounterMetadata {
-                        limit, period, consistency, dirty, named, closed_by_forecast, is_shown_full, refused_tag,
+                        limit, period, consistency, dirty, is_watched, named, closed_by_forecast, is_shown_full,
+                        refused_tag,
                     };
                     prop_assert_eq!(CounterMetadata::unpack(metadata.pack()), metadata);
                     prop_assert_eq!(metadata.pack() & DIRTY_BIT != 0, dirty);
@@ -268,7 +283,8 @@ mod tests {
             let now = CounterHistory::unpack(bits);
             prop_assert_eq!(next, CounterHistory { refusals: (now.refusals + 1) & 0xff_ffff, ..now });
             for mode in [AdmissionMode::Forecast, AdmissionMode::Capped(count), AdmissionMode::Quota(count)] {
-                let word = pack_mode(WindowTag::of(tag), mode);
+                let word = pack_mode(WindowTag::of(tag), mode, 7);
+                prop_assert_eq!(noted_in(word, WindowTag::of(tag)), if mode == AdmissionMode::Forecast { 7 } else { 0 });
                 prop_assert_eq!(mode_in(word, WindowTag::of(tag)), mode);
                 prop_assert_eq!(mode_in(word, WindowTag::of(tag.wrapping_sub(1))), AdmissionMode::Forecast);
             }

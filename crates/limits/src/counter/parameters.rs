@@ -28,6 +28,8 @@ pub(crate) struct ClusterParameters {
     guard_until_ms: AtomicU64,
     /// Cluster time at which this process started.
     boot_ms: AtomicU64,
+    /// See `AlertCheck::divisor`.
+    allowance_divisor: AtomicU64,
 }
 
 impl Default for ClusterParameters {
@@ -39,6 +41,7 @@ impl Default for ClusterParameters {
             nodes: AtomicU32::new(1),
             guard_until_ms: AtomicU64::new(0),
             boot_ms: AtomicU64::new(0),
+            allowance_divisor: AtomicU64::new(u64::MAX),
         }
     }
 }
@@ -75,6 +78,14 @@ impl ClusterParameters {
         self.nodes.store(nodes.max(1), Relaxed);
         self.boot_ms.store(boot_ms, Relaxed);
         self.guard_until_ms.store(guard_until_ms, Relaxed);
+    }
+
+    pub(crate) fn set_allowance_divisor(&self, divisor: u64) {
+        self.allowance_divisor.store(divisor, Relaxed);
+    }
+
+    pub(crate) fn allowance_divisor(&self) -> u64 {
+        self.allowance_divisor.load(Relaxed)
     }
 
     pub(crate) fn nodes(&self) -> u32 {

@@ -1,5 +1,6 @@
 //! The words of a counter as loaded by one hit, and the numbers that follow from them for the decision.
 
+use crate::counter::admission::alert::AlertCheck;
 use crate::counter::admission::check::AdmissionCheck;
 use crate::counter::admission::check::CONNECTING_MS;
 use crate::counter::admission::check::RefusalReason;
@@ -16,6 +17,7 @@ use crate::counter::packed::PackedRate;
 use crate::counter::packed::TaggedCount;
 use crate::counter::packed::WindowTag;
 use crate::counter::packed::mode_in;
+use crate::counter::packed::noted_in;
 use crate::counter::period::Consistency;
 use crate::counter::period::Period;
 use crate::counter::sliding::WindowCounts;
@@ -100,6 +102,20 @@ impl CounterState {
         let is_shown_full = self.metadata.is_shown_full && self.was_refused(hit);
         let usage = counts.usage().saturating_add(held).max(if is_shown_full { hit.limit } else { 0 });
         HitOutcome { room, is_shown_full, in_next_window: self.window != hit.window, ..HitOutcome::new(usage, refusal) }
+    }
+
+    /// Whether the tally has to read a shared counter at once, after a hit with this outcome has `added` to it.
+    pub(crate) fn alerts(&self, hit: &CounterHit<'_>, outcome: &HitOutcome, added: u64) -> bool {
+        let check = AlertCheck {
+            limit: hit.limit,
+            room: outcome.room.saturating_sub(added),
+            own: self.own_count().saturating_add(added),
+            noted: noted_in(self.mode, self.tag),
+            mode: mode_in(self.mode, self.tag),
+            is_brief: self.window.period.is_brief(),
+            divisor: hit.parameters.allowance_divisor(),
+        };
+        hit.consistency == Consistency::Cluster && (outcome.refusal.is_some() || check.is_due())
     }
 
     /// Whether a request has waited since an earlier fixed window, and this node has no quota yet. No forecast contains

@@ -34,16 +34,16 @@ impl Counters {
         }
     }
 
-    /// Visits the counters with a lasting period whose own count has changed since the last call with these `marks`.
-    /// Reads the whole table. `visit` runs under a lock of the table.
+    /// Visits the counters with a lasting period that were hit since the last call with these `marks`. If the last
+    /// call had other marks, visits all. `visit` runs under a lock of the table.
     pub fn lasting_changes(&self, marks: &mut ChangeMarks, now_ms: u64, mut visit: impl FnMut(&AnyReading)) {
-        self.estimated.table.lasting_changes(marks, |counter, period| visit(&counter.read(period, now_ms)));
+        self.estimated.table.lasting_changes(marks, now_ms, &mut visit);
         self.estimated.table.recall.visit_evicted(visit);
     }
 
     /// Lets counters that are not in the table read their counts from a book. It has all changes so far.
-    pub(crate) fn use_stored(&self, lookup: StoredLookup) {
-        self.estimated.table.recall.use_stored(lookup);
+    pub(crate) fn use_stored(&self, lookup: StoredLookup, now_ms: u64) {
+        self.estimated.table.recall.use_stored(lookup, now_ms);
     }
 
     pub(crate) fn use_ranking(&self, ranking: StoredRanking) {
@@ -65,21 +65,26 @@ impl Counters {
         ranking(max, now_ms).into_iter().map(reading).collect()
     }
 
-    /// Returns the count of this process that the book has of a counter, whatever its policy was.
-    pub(crate) fn stored_own(&self, key: u64, window: AnyWindow) -> u64 {
-        self.estimated.table.stored(key, window).map_or(0, |stored| stored.own[1])
+    /// Returns the number of times that counts of an open window were dropped, or went to the sketch, for lack of room.
+    pub(crate) fn losses(&self) -> u64 {
+        self.estimated.table.losses.load(Relaxed) + self.estimated.stats.sum(|shard| &shard.sketched)
+    }
+
+    /// Adds to `losses`.
+    pub(crate) fn record_loss(&self) {
+        self.estimated.table.losses.fetch_add(1, Relaxed);
     }
 
     /// Makes a local counter a shared one, until a local limit hits it. An evicted one is read back first. Returns
     /// whether it was local.
     pub(crate) fn share_stored(&self, key: u64, period: AnyPeriod, now_ms: u64) -> bool {
         let table = &self.estimated.table;
-        let Some((entry, _)) = table.find_recalled(key, AnyWindow::at(period, now_ms / 1_000), now_ms) else {
+        let Some((entry, counter)) = table.find_recalled(key, AnyWindow::at(period, now_ms / 1_000), now_ms) else {
             return false;
         };
         let was_local = table.with(CounterHandle { entry, key }, Counter::share) == Some(true);
         if was_local {
-            self.estimated.dirty.push(entry);
+            self.estimated.announce((entry, counter), period, Consistency::Cluster, false);
         }
         was_local
     }

@@ -59,6 +59,18 @@ pub struct CounterReading<P = Period> {
 /// The numbers of a counter of any period.
 pub type AnyReading = CounterReading<AnyPeriod>;
 
+/// The numbers of a counter, with what the tally needs if it has no state of its own for it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ColdReading {
+    pub counts: AnyReading,
+    /// The own count in `counts.window` that the tally has read last.
+    pub noted: u64,
+    /// The requests that peers have admitted in that window.
+    pub peers: u64,
+    /// Whether each hit wakes the tally.
+    pub is_watched: bool,
+}
+
 /// The counts that peers reported for one counter, and the admission mode that follows from them for this node.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct PeerCounts<P = Period> {
@@ -102,9 +114,9 @@ impl Default for ScanCursor {
     }
 }
 
-/// What `Counters::lasting_changes` has seen in each entry of the table, by shard.
+/// The number of the last call of `Counters::lasting_changes` by one reader.
 #[derive(Debug, Default)]
-pub struct ChangeMarks(pub(crate) Vec<Vec<u64>>);
+pub struct ChangeMarks(pub(crate) u64);
 
 /// Statistics since the start of the process; `counters`, `capacity` and `names` are current values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -135,7 +135,9 @@ impl DatabaseExchange {
         if !lacking.is_empty() || stored.book.key.is_none() && !is_first {
             replica.queue(lacking, now);
         }
-        replica.learn(vec![stored.book], now)
+        let news = stored.book.news_for(&replica.book);
+        drop(stored);
+        replica.learn(vec![news], now)
     }
 
     pub(super) fn on_failure(&mut self, now_ms: u64) {

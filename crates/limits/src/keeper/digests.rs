@@ -6,45 +6,35 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tidegate_proto::call::messages::BookDigests;
-use xxhash_rust::xxh3::xxh3_64;
 
-use crate::books::{CountBook, ProcessId, Total};
+use crate::books::{CountBook, PartDigests, ProcessId};
 use crate::counter::AnyWindow;
 
-/// Time in ms without a change after which a process is quiet: a batch of the tally and a save take less.
+/// Time in ms without a change after which a process is quiet: a round of the tally and a save take less.
 const QUIET_MS: u64 = 6_000;
 /// Maximum number of digests in each list of a call.
 const SENT_MAX: usize = 10_000;
 /// Maximum number of remembered digests of peers.
 const MERGED_MAX: usize = 1_024;
 
-type Parts = BTreeMap<(ProcessId, AnyWindow), u64>;
-
 /// The digests of a book. Times are monotonic.
 #[derive(Default)]
 pub(super) struct Digests {
-    /// `None` after a change of the book.
-    parts: Option<Parts>,
-    /// The processes that are not quiet, with the time of their last change; `None` while the book lacks it.
-    busy: BTreeMap<ProcessId, Option<u64>>,
+    /// The processes that are not quiet, with the time of their last change.
+    busy: BTreeMap<ProcessId, u64>,
     /// Digests of parts that were received and merged, but differ from the result, for example in a book that is full.
     merged: VecDeque<u64>,
 }
 
 impl Digests {
-    pub(super) fn on_collected(&mut self, changes: &CountBook) {
-        self.busy.extend(changes.processes.iter().filter(|_| !changes.is_empty()).map(|(id, _)| (id, None)));
-    }
-
-    /// Records that the book has changed, and has all that was collected.
-    pub(super) fn on_merged(&mut self, now_ms: u64) {
-        self.parts = None;
-        self.busy.retain(|_, changed_ms| *changed_ms.get_or_insert(now_ms) + QUIET_MS > now_ms);
+    pub(super) fn on_collected(&mut self, changes: &CountBook, now_ms: u64) {
+        self.busy.retain(|_, changed_ms| *changed_ms + QUIET_MS > now_ms);
+        self.busy.extend(changes.groups().map(|group| (group.process, now_ms)));
     }
 
     /// Records that the parts of an answer are merged into `book`.
     pub(super) fn on_answer(&mut self, answer: Vec<u64>, book: &CountBook) {
-        let own: BTreeSet<u64> = self.parts.get_or_insert_with(|| parts_of(book)).values().copied().collect();
+        let own: BTreeSet<u64> = book.digests().into_values().collect();
         self.merged.extend(answer.into_iter().filter(|digest| !own.contains(digest)));
         self.merged.drain(..self.merged.len().saturating_sub(MERGED_MAX));
     }
@@ -55,7 +45,7 @@ impl Digests {
 
     /// Returns the question for what a peer has beyond `book`.
     pub(super) fn question(&mut self, book: &CountBook, now_ms: u64) -> BookDigests {
-        let offered = self.quiet_parts(book, now_ms).map(|(_, digest)| digest).take(SENT_MAX).collect();
+        let offered = self.quiet_parts(book.digests(), now_ms).map(|(_, digest)| digest).take(SENT_MAX).collect();
         BookDigests { offered, unwanted: self.busy.keys().chain(&self.merged).copied().take(SENT_MAX).collect() }
     }
 
@@ -69,25 +59,14 @@ impl Digests {
         let known: BTreeSet<u64> = question.offered.iter().chain(&question.unwanted).copied().collect();
         let is_lacking =
             |((process, _), digest): &((ProcessId, _), u64)| !known.contains(process) && !known.contains(digest);
-        let lacking = self.quiet_parts(book, now_ms).filter(is_lacking).map(|(part, _)| part).collect();
-        let own: BTreeSet<u64> = self.parts.iter().flat_map(Parts::values).chain(&self.merged).copied().collect();
+        let parts = book.digests();
+        let own: BTreeSet<u64> = parts.values().chain(&self.merged).copied().collect();
+        let lacking = self.quiet_parts(parts, now_ms).filter(is_lacking).map(|(part, _)| part).collect();
         (lacking, question.offered.iter().any(|digest| !own.contains(digest)))
     }
 
-    fn quiet_parts(&mut self, book: &CountBook, now_ms: u64) -> impl Iterator<Item = ((ProcessId, AnyWindow), u64)> {
-        self.busy.retain(|_, changed_ms| changed_ms.is_none_or(|changed_ms| changed_ms + QUIET_MS > now_ms));
-        let parts = self.parts.get_or_insert_with(|| parts_of(book)).iter();
-        parts.filter(|((process, _), _)| !self.busy.contains_key(process)).map(|(part, digest)| (*part, *digest))
+    fn quiet_parts(&mut self, parts: PartDigests, now_ms: u64) -> impl Iterator<Item = ((ProcessId, AnyWindow), u64)> {
+        self.busy.retain(|_, changed_ms| *changed_ms + QUIET_MS > now_ms);
+        parts.into_iter().filter(|((process, _), _)| !self.busy.contains_key(process))
     }
-}
-
-/// Returns the digests of the shared parts of a book. `proto/README.md` specifies them.
-pub(super) fn parts_of(book: &CountBook) -> Parts {
-    let mut parts = Parts::new();
-    for Total { counter, process, count, .. } in book.totals().iter().filter(|total| !total.counter.is_local) {
-        let numbers = [*process, counter.window.number.into(), counter.key, *count];
-        let digest = parts.entry((*process, counter.window)).or_default();
-        *digest = digest.wrapping_add(xxh3_64(numbers.map(u64::to_le_bytes).as_flattened()));
-    }
-    parts
 }

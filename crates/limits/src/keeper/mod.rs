@@ -4,8 +4,8 @@
 //! All of these hold copies of the same growing totals, so the cure for every lost or late count is the same: compare
 //! regularly (`peers`, `database`), and merge (`replica`).
 //!
-//! A state machine: the results of tasks and the time are inputs, and tasks are outputs. It finds the changed counters by
-//! reading the table, so requests do no work for it and never wait.
+//! A state machine: the results of tasks and the time are inputs, and tasks are outputs. A request only sets a bit for its
+//! counter, and never waits.
 
 mod database;
 mod digests;
@@ -30,7 +30,6 @@ use tidegate_proto::call::CallError;
 use crate::books::{CountBook, CountingProcess};
 use crate::database_poll::DatabasePoll;
 use crate::keeper::database::DatabaseExchange;
-use crate::keeper::digests::parts_of;
 use crate::keeper::peers::PeerExchange;
 use crate::keeper::replica::{BookReplica, processes_of};
 use crate::rights::Now;
@@ -42,6 +41,8 @@ const SAVE_INTERVAL_MS: u64 = 2_000;
 const CHECK_INTERVAL_MS: u64 = 10;
 /// Maximum time in ms for which a node that has counts on its disk waits for those in the database.
 const DATABASE_WAIT_MAX_MS: u64 = 2_000;
+/// Time in ms for which counts that found no room are a problem.
+const LOSS_PROBLEM_MS: u64 = 600_000;
 
 /// The counts of long windows of one process, and their exchange with the other copies.
 pub struct CountKeeper {
@@ -58,12 +59,15 @@ pub struct CountKeeper {
     policies: PolicyPeriods,
     /// Whether the local counts were checked against `policies`.
     are_policies_applied: bool,
-    /// The answers of peers since the last poll. They are merged together, because each merge reads the whole book.
+    /// The news in the answers of peers since the last poll. They are merged together, because each merge reads the whole book.
     answers: Vec<CountBook>,
     /// The digests of those that answer a comparison.
     compared: Vec<u64>,
     /// Monotonic time in ms of the next save.
     save_due_ms: u64,
+    /// `Counters::losses` at the last save, and the monotonic time until which they are a problem.
+    losses: u64,
+    is_full_until_ms: u64,
 }
 
 #[derive(Clone, Copy)]
@@ -112,6 +116,8 @@ impl CountKeeper {
             answers: Vec::new(),
             compared: Vec::new(),
             save_due_ms: now.mono_ms,
+            losses: 0,
+            is_full_until_ms: 0,
         }
     }
 
@@ -225,6 +231,17 @@ impl CountKeeper {
         }
     }
 
+    /// Returns a sentence for ten minutes after counts were dropped for lack of room.
+    pub fn room_problem(&self) -> Option<String> {
+        let capacity = self.replica.counters.stats().capacity;
+        (self.save_due_ms < self.is_full_until_ms).then(|| {
+            format!(
+                "the tables of rate limits, with room for {capacity} counters, are full, so the smallest counts are \
+                 dropped: give the node more memory, or increase limit_counters_max"
+            )
+        })
+    }
+
     /// Returns the encoded book that answers a peer.
     pub fn answer(&mut self, question: &BookQuestion, now: Now) -> Vec<u8> {
         if let BookQuestion::Beyond(question) = question {
@@ -233,19 +250,22 @@ impl CountKeeper {
             if has_more {
                 self.peers.compare_soon(true);
             }
-            return self
-                .replica
-                .excerpt(|total| !lacking.is_empty() && lacking.contains(&(total.process, total.counter.window)));
+            return self.replica.excerpt(|group| lacking.contains(&group.part()));
         }
         self.replica.complete(now);
         let own = processes_of(&self.replica.book, |node_id| node_id == self.replica.me.node_id);
-        self.replica.excerpt(|total| matches!(question, BookQuestion::Whole) || own.contains(&total.process))
+        self.replica.excerpt(|group| matches!(question, BookQuestion::Whole) || own.contains(&group.process))
     }
 
     /// Writes the changed counts to the disk now.
     pub fn save(&mut self, now: Now) {
         self.save_due_ms = (now.mono_ms + 1).next_multiple_of(SAVE_INTERVAL_MS);
         self.replica.save(&self.peers.list, now);
+
+        let losses = self.replica.counters.losses();
+        if std::mem::replace(&mut self.losses, losses) < losses {
+            self.is_full_until_ms = now.mono_ms + LOSS_PROBLEM_MS;
+        }
     }
 
     /// Saves the counts after the last request. The connections to the peers must still be open.
@@ -266,9 +286,9 @@ impl CountKeeper {
 
         let Ok(book) = book else { return };
         if is_comparison {
-            self.compared.extend(parts_of(&book).into_values());
+            self.compared.extend(book.digests().into_values());
         }
-        self.answers.push(book);
+        self.answers.push(book.news_for(&self.replica.book));
     }
 
     fn merge_answers(&mut self, now: Now) {

@@ -55,7 +55,7 @@ struct PeerQueries {
     is_donor: bool,
     /// Whether the process has sent its book, or never will.
     has_answered: bool,
-    /// Whether it was dead or out of reach, and may have counted what the tally no longer has.
+    /// Whether it was out of reach, and may have counted what its table no longer has.
     was_away: bool,
     /// Time of the last comparison, and whether that is the call under way.
     compared_ms: u64,
@@ -206,7 +206,7 @@ impl PeerQueries {
     }
 
     fn on_presence(&mut self, presence: PeerPresence) {
-        self.was_away |= matches!(presence, PeerPresence::Dead | PeerPresence::Indirect);
+        self.was_away |= self.has_answered && presence != PeerPresence::Connected;
         if self.was_away && presence == PeerPresence::Connected {
             self.was_away = false;
             self.is_book_due = true;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::books::{
     CountBook, CounterId, CountingProcess, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
+    TotalGroup,
 };
 use crate::counter::{AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
 use crate::keeper::digests::Digests;
@@ -18,10 +19,11 @@ const INFORMED_AFTER_MS: u64 = 600_000;
 const OBSERVE_INTERVAL_MS: u64 = 60_000;
 /// Pause in ms after a failed write to the disk.
 const DISK_RETRY_PAUSE_MS: u64 = 10_000;
-/// Number of recent totals up to which they may wait for a merge, however small the book is.
-const RECENT_MIN: usize = 16_384;
-/// A merge reads the whole book, so the next one waits a millisecond for this many totals.
-const MERGED_PER_MS: u64 = 20;
+/// Number of counters for which the book has room, per counter of the table. A total takes a ninth of the memory.
+const BOOK_PER_TABLE: usize = 3;
+/// Number of totals up to which the file is rewritten with each sign of life, so that it loses its expired windows. A
+/// larger one is rewritten when the book has shrunk to half.
+const SMALL_BOOK_LEN: usize = 16_384;
 /// Maximum number of books that wait for the database. At the bound, they are merged into one.
 const UNSENT_MAX: usize = 32;
 
@@ -36,15 +38,15 @@ pub struct LoadedCounts {
 /// The counts of long windows as this node has them.
 pub(super) struct BookReplica {
     pub host: Box<dyn KeeperHost>,
-    counters: Arc<Counters>,
+    pub counters: Arc<Counters>,
     pub me: CountingProcess,
     key: HashKey,
     pub book: Arc<CountBook>,
     pub digests: Digests,
-    /// Changes that `book` lacks.
-    recent: Vec<CountBook>,
-    /// Number of books at the start of `recent` that the file has.
-    written: usize,
+    /// Changes that the file lacks.
+    unwritten: Vec<CountBook>,
+    /// Number of totals in the file.
+    written_len: usize,
     marks: ChangeMarks,
     /// Books that the database lacks, the oldest first; `None` without a database.
     pub unsent: Option<VecDeque<Arc<CountBook>>>,
@@ -53,7 +55,6 @@ pub(super) struct BookReplica {
     /// Monotonic times in ms.
     informed_ms: u64,
     observed_ms: u64,
-    merged_ms: u64,
     disk_retry_ms: Option<u64>,
     /// Cluster times in ms of the last sign of life, and of the last save.
     signed_ms: u64,
@@ -63,7 +64,8 @@ pub(super) struct BookReplica {
 impl LoadedCounts {
     /// Creates the counters for the books of a file. The key in `options` is used if they have none.
     pub fn new(books: Vec<CountBook>, options: CounterOptions, now_ms: u64) -> Self {
-        let book = CountBook::merge(&books, MergeRules { now_ms, capacity: options.capacity, is_informed: false });
+        let capacity = options.capacity.saturating_mul(BOOK_PER_TABLE);
+        let book = CountBook::merge(&books, MergeRules { now_ms, capacity, is_informed: false });
         drop(books);
         let key = book.key.unwrap_or(HashKey { created_ms: now_ms, bytes: options.key });
         let counters = Arc::new(Counters::new(CounterOptions { key: key.bytes, ..options }));
@@ -84,15 +86,14 @@ impl BookReplica {
             key,
             book: Arc::default(),
             digests: Digests::default(),
-            recent: Vec::new(),
-            written: 0,
+            unwritten: Vec::new(),
+            written_len: 0,
             marks: ChangeMarks::default(),
             unsent: None,
             has_counted: false,
             informed_ms: now.mono_ms + INFORMED_AFTER_MS,
             observed_ms: now.mono_ms,
             disk_retry_ms: None,
-            merged_ms: now.mono_ms,
             signed_ms: 0,
             saved_ms: now.cluster_ms,
         };
@@ -103,7 +104,8 @@ impl BookReplica {
     /// Whether `save` has nothing to do, because the node has no counts.
     pub(super) fn is_idle(&self, now: Now) -> bool {
         let has_counts = self.counters.stats().counters > 0 || !self.book.is_empty();
-        !has_counts && !self.is_sign_due(now) && self.disk_retry_ms.is_none() && self.written == self.recent.len()
+        let has_writes = self.disk_retry_ms.is_some() || !self.unwritten.is_empty() || self.is_sign_due(now);
+        !has_counts && !has_writes && !self.counters.received().has_untaken()
     }
 
     /// Writes the changes since the last call to the disk, and queues them for the database.
@@ -118,12 +120,8 @@ impl BookReplica {
         let is_sign_due = self.is_sign_due(now);
         self.collect(is_sign_due, now);
         self.observe(peers, is_sign_due, now);
-        // Rewriting with each sign of life removes expired windows.
-        self.write(is_sign_due, now);
-        let is_large = self.recent.iter().map(CountBook::len).sum::<usize>() > RECENT_MIN.max(self.book.len() / 2);
-        if is_large || now.mono_ms >= self.merged_ms + self.book.len() as u64 / MERGED_PER_MS {
-            self.merge_recent(now);
-        }
+        let is_worth_rewriting = self.book.len() <= SMALL_BOOK_LEN.max(self.written_len / 2);
+        self.write(is_sign_due && is_worth_rewriting, now);
     }
 
     /// Saves after the last request, and records the end of this process.
@@ -138,23 +136,18 @@ impl BookReplica {
     pub(super) fn complete(&mut self, now: Now) {
         self.collect(false, now);
         self.write(false, now);
-        self.merge_recent(now);
     }
 
     /// Returns the selected shared totals for a peer.
-    pub(super) fn excerpt(&self, mut is_selected: impl FnMut(&Total) -> bool) -> Vec<u8> {
-        let mut excerpt = self.book.select(|total| !total.counter.is_local && is_selected(total));
-        excerpt.key = Some(self.key);
-        excerpt.processes.insert(self.me.clone());
-        excerpt.encode()
+    pub(super) fn excerpt(&self, is_selected: impl Fn(&TotalGroup) -> bool) -> Vec<u8> {
+        self.book.encode_excerpt(|group| !group.is_local && is_selected(group), &self.me)
     }
 
-    /// Merges the books of peers or of the database, and lets the counters decide with the result. Returns whether a
-    /// total has changed.
+    /// Merges the news of peers or of the database (`CountBook::news_for`), and lets the counters decide with the result.
+    /// Returns whether a total has changed.
     pub(super) fn learn(&mut self, books: Vec<CountBook>, now: Now) -> bool {
-        let books: Vec<CountBook> = books.into_iter().map(shared_part).collect();
         if let Some(key) = books.iter().filter_map(|book| book.key).min().filter(|key| *key < self.key) {
-            self.adopt(key);
+            self.adopt(key, now);
         }
 
         // The lengths spare the comparison when a node starts without counts.
@@ -168,7 +161,7 @@ impl BookReplica {
             for (_, process) in processes {
                 ended.insert(CountingProcess { folded_ms: 0, ..process.clone() });
             }
-            self.recent.extend((!ended.is_empty()).then(|| CountBook::new(None, ended, Vec::new())));
+            self.add(Vec::from_iter((!ended.is_empty()).then(|| CountBook::new(None, ended, Vec::new()))), now);
             self.write(false, now);
             return false;
         }
@@ -179,11 +172,8 @@ impl BookReplica {
         let changed = merged.shared_beyond(&self.book);
         self.publish(merged, &changed, now);
         let has_changed = !changed.is_empty();
-        // The book has the changes already; they pass through `recent` only to reach the file.
-        self.recent = vec![changed];
+        self.unwritten.push(changed);
         self.write(false, now);
-        self.recent = Vec::new();
-        self.written = 0;
         has_changed
     }
 
@@ -191,7 +181,7 @@ impl BookReplica {
     pub(super) fn continue_local(&mut self, now: Now) {
         let me = self.me.id();
         let is_earlier = |total: &Total| total.counter.is_local && total.process != me;
-        if self.book.totals().iter().any(is_earlier) {
+        if self.book.groups().any(|group| group.is_local && group.process != me) {
             self.restore_local(&self.book.clone(), is_earlier, |local, shared| local.process == shared.process, now);
             // They are own counts from here on.
             self.publish(self.book.select(|total| !is_earlier(total)), &CountBook::default(), now);
@@ -221,10 +211,12 @@ impl BookReplica {
     pub(super) fn share_local(&mut self, periods: &PolicyPeriods, now: Now) {
         self.complete(now);
         let me = self.me.id();
-        for Total { counter, .. } in self.book.totals().iter().filter(|it| it.counter.is_local && it.process == me) {
-            if periods.is_only_shared(counter.window.period) {
-                self.counters.share_stored(counter.key, counter.window.period, now.cluster_ms);
-            }
+        let is_due = |it: &TotalGroup| it.is_local && it.process == me && periods.is_only_shared(it.window.period);
+        if !self.book.groups().any(is_due) {
+            return;
+        }
+        for Total { counter, .. } in self.book.iter().filter(|total| is_due(&total.group())) {
+            self.counters.share_stored(counter.key, counter.window.period, now.cluster_ms);
         }
         self.collect(false, now);
         self.write(false, now);
@@ -245,7 +237,7 @@ impl BookReplica {
         let capacity = usize::try_from(self.counters.stats().capacity).unwrap_or(usize::MAX);
         MergeRules {
             now_ms: now.cluster_ms,
-            capacity,
+            capacity: capacity.saturating_mul(BOOK_PER_TABLE),
             is_informed: now.mono_ms >= self.informed_ms && !self.has_paused(now),
         }
     }
@@ -263,10 +255,10 @@ impl BookReplica {
         is_included: impl Fn(&Total, &Total) -> bool,
         now: Now,
     ) {
-        let mut own_of = self.book.reader();
         let mut rests = Vec::new();
-        for totals in book.by_key() {
-            let shared = own_of(totals[0].counter.key).iter().filter(|total| !total.counter.is_local);
+        for totals in book.keys().filter(|totals| totals.iter().any(&is_selected)) {
+            let own = self.book.totals_at(totals[0].counter.key);
+            let shared = own.iter().filter(|total| !total.counter.is_local);
             rests.extend(totals.iter().filter(|total| is_selected(total)).map(|local| {
                 let including =
                     shared.clone().filter(|it| it.counter.window == local.counter.window && is_included(local, it));
@@ -277,20 +269,21 @@ impl BookReplica {
         }
     }
 
+    /// All processes sign at the same times, so that an idle database can sleep between them.
     fn is_sign_due(&self, now: Now) -> bool {
-        now.cluster_ms.abs_diff(self.signed_ms) >= SIGN_OF_LIFE_MS
+        now.cluster_ms / SIGN_OF_LIFE_MS != self.signed_ms / SIGN_OF_LIFE_MS
     }
 
-    fn adopt(&mut self, key: HashKey) {
+    fn adopt(&mut self, key: HashKey, now: Now) {
         if key.bytes != self.key.bytes && self.counters.stats().admitted > 0 {
             tracing::warn!("adopted the older counter key of the cluster: the counts of this node alone start again");
         }
         self.key = key;
         self.counters.set_hash_key(key.bytes);
-        self.recent.push(CountBook::new(Some(key), ProcessTable::default(), Vec::new()));
+        self.add(vec![CountBook::new(Some(key), ProcessTable::default(), Vec::new())], now);
     }
 
-    /// Adds the changed counts of this process and of its peers to `recent`. `is_sign_due`: whether this process is
+    /// Adds the changed counts of this process and of its peers to the book. `is_sign_due`: whether this process is
     /// recorded even without a change.
     pub(super) fn collect(&mut self, is_sign_due: bool, now: Now) {
         let process = self.me.id();
@@ -311,26 +304,27 @@ impl BookReplica {
             self.signed_ms = now.cluster_ms;
             self.digests.forget_answers();
         }
+        let mut changes = Vec::new();
         if is_sign_due || !totals.is_empty() {
             let mut own = CountBook::new(Some(self.key), ProcessTable::default(), totals);
             own.processes.insert(self.me.clone());
             if self.unsent.is_some() {
                 self.queue(own.clone(), now);
             }
-            self.digests.on_collected(&own);
-            self.recent.push(own);
+            changes.push(own);
         }
+        changes.extend(Some(self.host.take_received()).filter(|received| !received.is_empty()));
 
-        let received = self.host.take_received();
-        self.digests.on_collected(&received);
-        self.recent.extend(Some(received).filter(|received| !received.is_empty()));
+        for changes in &changes {
+            self.digests.on_collected(changes, now.mono_ms);
+        }
+        self.add(changes, now);
     }
 
     /// Records the peers that have left, and with each sign of life those that run. A peer that was out of reach at the
     /// last ones, as after a suspension, is recorded at once, because it could be folded before the next.
     fn observe(&mut self, peers: &[KeeperPeer], is_sign_due: bool, now: Now) {
-        let has_counts = || !self.book.is_empty() || self.recent.iter().any(|book| !book.is_empty());
-        if !(is_sign_due || now.mono_ms >= self.observed_ms + OBSERVE_INTERVAL_MS) || !has_counts() {
+        if !(is_sign_due || now.mono_ms >= self.observed_ms + OBSERVE_INTERVAL_MS) || self.book.is_empty() {
             return;
         }
         let mut processes = ProcessTable::default();
@@ -349,79 +343,56 @@ impl BookReplica {
         }
         self.observed_ms = now.mono_ms;
         if !processes.is_empty() {
-            self.recent.push(CountBook::new(None, processes, Vec::new()));
+            self.add(vec![CountBook::new(None, processes, Vec::new())], now);
         }
     }
 
     /// Appends the books that the file lacks, or rewrites it. After a failure, the file is rewritten after a pause.
     fn write(&mut self, rewrites: bool, now: Now) {
+        let unwritten = std::mem::take(&mut self.unwritten);
         let is_due = match self.disk_retry_ms {
             Some(retry_ms) => retry_ms <= now.mono_ms,
-            None => rewrites || self.written < self.recent.len(),
+            None => rewrites || !unwritten.is_empty(),
         };
         if !is_due {
             return;
         }
         let is_durable = if rewrites || self.disk_retry_ms.is_some() || self.host.is_file_full() {
-            self.merge_recent(now);
+            self.written_len = self.book.len();
             self.host.rewrite(&self.book)
         } else {
-            self.host.append(&self.recent[self.written..])
+            self.written_len += unwritten.iter().map(CountBook::len).sum::<usize>();
+            self.host.append(&unwritten)
         };
-        self.written = self.recent.len();
         self.disk_retry_ms = (!is_durable).then_some(now.mono_ms + DISK_RETRY_PAUSE_MS);
     }
 
-    /// Merges `recent` into the book. The file must have them, or be rewritten next.
-    fn merge_recent(&mut self, now: Now) {
-        if self.recent.is_empty() {
-            return;
+    /// Adds changes to the book that the counters have already.
+    fn add(&mut self, changes: Vec<CountBook>, now: Now) {
+        if !changes.is_empty() {
+            self.publish(self.book.extended(&changes, self.rules(now)), &CountBook::default(), now);
+            self.unwritten.extend(changes);
         }
-        let recent = std::mem::take(&mut self.recent);
-        let merged = CountBook::merge([&*self.book].into_iter().chain(&recent), self.rules(now));
-        // The tally has passed most received totals to their counters already.
-        let me = self.me.id();
-        let mut behind = Vec::new();
-        for total in recent.iter().flat_map(CountBook::totals).filter(|total| total.process != me) {
-            behind.extend(self.raise(total, &merged, now).then_some(*total));
-        }
-        self.publish(merged, &CountBook::new(None, ProcessTable::default(), behind), now);
     }
 
-    /// Replaces the book, which has all of `recent`. The counters with totals in `changed` follow it.
+    /// Replaces the book. The counters with totals in `changed` follow it.
     fn publish(&mut self, mut book: CountBook, changed: &CountBook, now: Now) {
+        if book.dropped() > 0 {
+            self.counters.record_loss();
+        }
         book.key = Some(self.key);
         self.book = Arc::new(book);
-        self.written = 0;
-        self.merged_ms = now.mono_ms;
-        self.digests.on_merged(now.mono_ms);
+        self.book.lend_to(&self.counters, self.me.id(), now.cluster_ms);
 
-        let book = self.book.clone();
-        let me = self.me.id();
-        self.counters.use_stored(Box::new(move |key, window| book.recall(me, key, window)));
-        let ranked = self.book.clone();
-        self.counters.use_ranking(Box::new(move |max, now_ms| ranked.fullest(me, max, now_ms)));
-        for totals in changed.by_key() {
-            self.raise(&totals[0], &self.book, now);
+        for Total { counter, .. } in changed.keys().filter_map(|totals| totals.first().copied()) {
+            let window = AnyWindow::at(counter.window.period, now.cluster_ms / 1_000);
+            self.counters.refresh(counter.key, window, now.cluster_ms);
         }
         self.host.use_book(self.book.clone(), changed);
-    }
-
-    /// Raises the counter of a total to what `book` has of other processes, if it is in the table. Returns whether it was lower.
-    fn raise(&self, Total { counter, .. }: &Total, book: &CountBook, now: Now) -> bool {
-        let window = AnyWindow::at(counter.window.period, now.cluster_ms / 1_000);
-        let stored =
-            self.counters.find(counter.key).and_then(|it| Some((it, book.recall(self.me.id(), counter.key, window)?)));
-        stored.is_some_and(|(handle, stored)| self.counters.raise_others(handle, window, stored.others, now.cluster_ms))
     }
 }
 
 /// Returns the processes of the selected nodes.
 pub(super) fn processes_of(book: &CountBook, is_selected: impl Fn(&str) -> bool) -> BTreeSet<ProcessId> {
     book.processes.iter().filter(|(_, process)| is_selected(&process.node_id)).map(|(id, _)| id).collect()
-}
-
-fn shared_part(book: CountBook) -> CountBook {
-    let is_shared = |total: &Total| !total.counter.is_local;
-    if book.totals().iter().all(is_shared) { book } else { book.select(is_shared) }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_proto::frame::{Counts, Slot, SlotGroup};
 
-use crate::counter::{AnyWindow, Period};
+use crate::counter::{AnyPeriod, AnyWindow, Period};
 
 /// Value of `Counts::complete_periods` with the bits of all six periods set.
 pub const ALL_PERIODS: u8 = 0x3f;
@@ -17,13 +17,28 @@ pub struct SlotGroups(BTreeMap<GroupKey, Vec<Slot>>);
 /// The process that counted (`None`: this one), the window, and the limit.
 type GroupKey = (Option<(String, u64)>, AnyWindow, u64);
 
-/// Keys of the counters that have something to send with the next batch of their period.
+/// The frames in which the slots of a hot counter travel, unless they are urgent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lane {
+    /// Rounds, and batches while a counter of this lane is pressed.
+    Brief,
+    /// Rounds.
+    Long,
+}
+
+/// Keys of the counters of a lane that have something to send.
 #[derive(Debug, Default)]
 pub struct PendingKeys {
     /// Counters whose slot of this process changed.
     pub own: BTreeSet<u64>,
     /// Counters for which a peer reported a new count that may have to be relayed to other peers.
     pub relay: BTreeSet<u64>,
+}
+
+impl Lane {
+    pub fn of(period: AnyPeriod) -> Self {
+        if period.is_brief() { Self::Brief } else { Self::Long }
+    }
 }
 
 impl SlotGroups {
@@ -44,8 +59,8 @@ impl SlotGroups {
     }
 }
 
-/// Returns the time in ms between two batches of a class of periods: a fiftieth of the length of its calendar
-/// period, between 20 ms and 4 s.
+/// Returns the time in ms within which a node of any release sends a change of a pressed counter, by the class of its
+/// period: a fiftieth of the length of the calendar period, between 20 ms and 4 s.
 pub fn batch_interval_ms(class: usize) -> u64 {
     (Period::ALL[class].length_s() * 20).clamp(20, 4_000)
 }

@@ -7,11 +7,13 @@ use tidegate_proto::frame::Counts;
 
 use crate::counter::Window;
 use crate::tally::budget::SendBudget;
-use crate::tally::shared_counter::SharedCounter;
+use crate::tally::shared_counter::{Heat, SharedCounter};
 use crate::tally::{CLOCK_STEP_MIN_MS, Tally};
 
 /// Maximum number of frames that are set aside, 3 MB at most.
 const SET_ASIDE_MAX: usize = 64;
+/// Smallest step in ms before which cold counters may have missed a round, because their window was not the current one.
+const LONG_STEP_MS: u64 = 1_000;
 
 impl Tally {
     /// Sets the correction of this node's clock, also for the request path. `mono_ms` and `unix_ms` are the monotonic
@@ -24,10 +26,13 @@ impl Tally {
         let origin_ms = now_ms.wrapping_sub(mono_ms);
         let by_ms = origin_ms.wrapping_sub(self.origin_ms.replace(origin_ms).unwrap_or(origin_ms)).cast_signed();
         if by_ms.unsigned_abs() < CLOCK_STEP_MIN_MS {
-            return;
+            return self.expire(now_ms);
         }
         self.move_timers(by_ms, now_ms);
         self.restart_forecasts(by_ms, now_ms);
+        if by_ms.unsigned_abs() >= LONG_STEP_MS {
+            self.refresh_cold(now_ms);
+        }
         for (peer, counts) in std::mem::take(&mut self.set_aside) {
             self.receive_counts(&peer, &counts, now_ms);
         }
@@ -43,13 +48,11 @@ impl Tally {
     }
 
     fn move_timers(&mut self, by_ms: i64, now_ms: u64) {
-        let by_period =
-            [&mut self.batch_due_ms, &mut self.early_batch_due_ms, &mut self.batches_until_ms, &mut self.last_batch_ms];
         let single = [
             &mut self.last_urgent_ms,
             &mut self.last_scan_ms,
             &mut self.last_sweep_ms,
-            &mut self.full_sync_due_ms,
+            &mut self.resync.due_ms,
             &mut self.guard_until_ms,
             &mut self.started_ms,
             &mut self.slot_requests.due_ms,
@@ -57,12 +60,12 @@ impl Tally {
             &mut self.slot_requests.replied_ms,
             &mut self.forwarding.complete_due_ms,
         ];
-        move_times(by_period.into_iter().flatten().chain(single).chain(self.sources.times_mut()), by_ms);
+        move_times(self.rounds.times_mut().into_iter().chain(single).chain(self.sources.times_mut()), by_ms);
         self.budget = SendBudget::new(self.options.budget_per_s, now_ms);
         self.update_parameters();
     }
 
-    /// Replaces each shared counter by a new one with the same counts, because rates and caps contain times.
+    /// Replaces each hot counter by a new one with the same counts, because rates and caps contain times.
     fn restart_forecasts(&mut self, by_ms: i64, now_ms: u64) {
         let mut kept = Vec::new();
         let mut future = Vec::new();
@@ -70,6 +73,7 @@ impl Tally {
             let old =
                 std::mem::replace(counter, SharedCounter::new(counter.handle, counter.window, counter.limit, now_ms));
             counter.slots = old.slots;
+            counter.heat = Heat { needed_ms: now_ms, ..old.heat };
             counter.own.admitted = old.own.admitted;
             counter.own.previous = old.own.previous;
             counter.sent.ended_window = old.sent.ended_window;

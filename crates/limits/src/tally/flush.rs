@@ -2,35 +2,27 @@
 //! one counter in one window.
 //!
 //! - Urgent slots: a counter near its limit is sent at once. One datagram every few ms contains all urgent slots.
-//! - Batches: each period has a batch at a fixed interval, with every counter that was hit since the last one. Batches
-//!   use reliable streams. Between the batches of long periods, early batches contain the counters that changed by a
-//!   considerable part of their limit, because clients see the remaining hits in response headers.
-//! - Home nodes: in a cluster of more than `ALL_PEERS_MAX` nodes, or after the byte budget was exceeded, a counter is
+//! - Batches: while a counter of a brief window is pressed, the hot ones that were hit are sent every 20 ms. Batches and
+//!   rounds (`round`) use reliable streams.
+//! - Home nodes: in a cluster of more than `ALL_PEERS_MAX` nodes, or after the byte budget was exceeded, these slots are
 //!   sent only to its two home nodes and to peers that are known to count it as well. A home node that receives slots
 //!   of several peers relays each slot to the other peers, which from then on send to each other directly. Slots are
 //!   not relayed as a sum, because hits would then be counted twice when the home nodes of a key change.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use hashbrown::HashSet;
 use tidegate_proto::demand;
 use tidegate_proto::frame::{Counts, Frame, Slot};
 
-use crate::counter::{AnyPeriod, Consistency, CounterHandle, Period, ScanCursor, Window};
-use crate::tally::batch::{SlotGroups, batch_interval_ms};
+use crate::counter::{AnyPeriod, Period, Window};
+use crate::tally::batch::{Lane, SlotGroups};
 use crate::tally::peer_slot::PeerSlot;
 use crate::tally::shared_counter::SharedCounter;
 use crate::tally::sources::{CountSources, FOLDED_NODE_ID, SourceIndex};
-use crate::tally::{SHARED_COUNTERS_MAX, Tally, TallyOutput, URGENT_INTERVAL_MS};
+use crate::tally::{ALL_PEERS_MAX, Tally, TallyOutput, URGENT_INTERVAL_MS};
 
-/// Largest cluster, in nodes, in which every counter is sent to all peers.
-const ALL_PEERS_MAX: u64 = 64;
 /// A counter of a short window that no peer shares is not sent while its count is below this part of an even share of the limit.
 const WITHHELD_FRACTION: f64 = 0.02;
-/// Time in ms between two early batches of a period.
-const EARLY_BATCH_INTERVAL_MS: u64 = 900;
-/// Early batches contain the counters whose unsent hits are at least this part of an even share of the limit.
-const EARLY_FRACTION: f64 = 0.02;
 /// Home nodes relay the slots of a counter when at least this part of its limit is used.
 const RELAY_FRACTION: f64 = 0.1;
 /// Number of home nodes per key.
@@ -41,62 +33,45 @@ const SLOT_LEN: u64 = 14;
 const FRAME_LEN: u64 = 80;
 /// Maximum size of a frame on a stream in bytes.
 const STREAM_LEN_MAX: usize = 48 << 10;
-/// Minimum time in ms between two empty batches of a period. They show peers that this node counted nothing.
+/// Minimum time in ms between two empty batches. They show peers that this node counted nothing.
 const EMPTY_BATCH_INTERVAL_MS: u64 = 100;
 
 /// Peers that receive a slot.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Recipients {
+pub(super) enum Recipients {
     All,
     Some(Vec<SourceIndex>),
 }
 
-/// Slots of a batch, by recipients.
+/// Slots of a batch or a round, by recipients.
 #[derive(Default)]
-struct Batch {
-    to_all: SlotGroups,
-    to_some: BTreeMap<Recipients, SlotGroups>,
+pub(super) struct Batch {
+    pub to_all: SlotGroups,
+    pub to_some: BTreeMap<Recipients, SlotGroups>,
 }
 
 impl Tally {
-    /// Returns the frames that are due: urgent slots, and batches.
+    /// Returns the frames that are due: urgent slots, a batch, and a round.
     pub fn flush(&mut self, now_ms: u64) -> Vec<TallyOutput> {
         let mut outputs = Vec::new();
         let peers = self.sources.connected_ids();
         self.budget.refill(now_ms);
-        if peers.is_empty() {
-            // Without connected peers, no changes are collected: a peer receives all slots when it connects.
-            self.untracked.iter_mut().for_each(HashSet::clear);
-            for pending in &mut self.pending {
-                pending.own.clear();
-            }
-            return outputs;
-        }
-        if now_ms >= self.last_urgent_ms + URGENT_INTERVAL_MS {
+        if !peers.is_empty() && now_ms >= self.last_urgent_ms + URGENT_INTERVAL_MS {
             self.flush_urgent(&peers, now_ms, &mut outputs);
         }
-        for period in Period::ALL {
-            let is_due = now_ms >= self.batch_due_ms[period as usize] && self.has_batch(period as usize);
-            if !is_due && now_ms < self.early_batch_due_ms[period as usize] {
-                continue;
-            }
-            self.early_batch_due_ms[period as usize] = now_ms + EARLY_BATCH_INTERVAL_MS;
-            if is_due {
-                self.batch_due_ms[period as usize] = now_ms + batch_interval_ms(period as usize);
-                self.flush_period(period, &peers, now_ms, &mut outputs);
-            } else {
-                self.flush_early(period, &peers, now_ms, &mut outputs);
-            }
+        if !peers.is_empty() && now_ms >= self.rounds.batch_due_ms() {
+            self.flush_batch(&peers, now_ms, &mut outputs);
+        }
+        // Also without connected peers, which receive all slots when they connect.
+        if now_ms >= self.round_due_ms() {
+            self.round(&peers, now_ms, &mut outputs);
         }
         outputs
     }
 
-    /// Whether a batch of this period has to be sent when its time comes. Batches continue for a while after the last
-    /// hit.
-    pub fn has_batch(&self, period: usize) -> bool {
-        let pending = &self.pending[period];
-        let has_slots = !pending.own.is_empty() || !pending.relay.is_empty() || !self.untracked[period].is_empty();
-        (has_slots || self.last_scan_ms < self.batches_until_ms[period]) && self.sources.connected_count() > 0
+    /// Whether slots go only to the home nodes of their key, and to the peers that count it.
+    pub(super) fn is_sparse(&self, now_ms: u64) -> bool {
+        self.node_count() > ALL_PEERS_MAX || self.budget.is_economizing(now_ms)
     }
 
     fn flush_urgent(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<TallyOutput>) {
@@ -122,60 +97,29 @@ impl Tally {
         }
     }
 
-    /// Sends the counters that changed by a considerable part of their limit. The others wait for the next batch.
-    fn flush_early(&mut self, period: Period, peers: &[String], now_ms: u64, outputs: &mut Vec<TallyOutput>) {
-        let nodes = self.node_count() as f64;
-        let is_considerable = |key: &u64| {
-            let unsent =
-                |counter: &SharedCounter| counter.own.admitted.saturating_sub(counter.sent.latest.count) as f64;
-            let counter = self.shared.get(key);
-            counter.is_some_and(|counter| unsent(counter) >= (EARLY_FRACTION * counter.limit as f64 / nodes).max(1.0))
-        };
-        let pending = std::mem::take(&mut self.pending[period as usize].own);
-        let (early, others): (BTreeSet<u64>, BTreeSet<u64>) = pending.into_iter().partition(is_considerable);
-        self.pending[period as usize].own = early;
+    fn flush_batch(&mut self, peers: &[String], now_ms: u64, outputs: &mut Vec<TallyOutput>) {
+        self.rounds.on_batch(now_ms);
         let mut batch = Batch::default();
-        self.collect_shared(period, self.slots_max(peers), now_ms, &mut batch);
-        self.pending[period as usize].own.extend(others);
+        self.collect_shared(Lane::Brief, self.slots_max(peers), now_ms, &mut batch);
+        self.collect_relayed(Lane::Brief, &mut batch);
         self.send_to_some(batch.to_some, peers, now_ms, outputs);
-        if !batch.to_all.is_empty() {
-            self.send(peers.to_vec(), batch.to_all.into_counts(now_ms, 0), false, outputs);
-        }
-    }
 
-    fn flush_period(&mut self, period: Period, peers: &[String], now_ms: u64, outputs: &mut Vec<TallyOutput>) {
-        let mut batch = Batch::default();
-        let slots_max = self.collect_shared(period, self.slots_max(peers), now_ms, &mut batch);
-        self.collect_untracked(period, slots_max, now_ms, &mut batch);
-        self.collect_relayed(period, now_ms, &mut batch);
-        self.send_to_some(batch.to_some, peers, now_ms, outputs);
-        let elapsed_ms = now_ms.saturating_sub(self.last_batch_ms[period as usize]);
-        if !batch.to_all.is_empty() || elapsed_ms >= EMPTY_BATCH_INTERVAL_MS {
-            self.last_batch_ms[period as usize] = now_ms;
-            self.send(peers.to_vec(), batch.to_all.into_counts(now_ms, 1 << period as u8), false, outputs);
+        if !batch.to_all.is_empty() || now_ms >= self.rounds.last_batch_ms + EMPTY_BATCH_INTERVAL_MS {
+            self.rounds.last_batch_ms = now_ms;
+            self.send(peers.to_vec(), batch.to_all.into_counts(now_ms, 1 << Period::Second as u8), false, outputs);
         }
     }
 
     /// Returns how many slots the byte budget allows to send to each peer. A node that shuts down sends all.
-    fn slots_max(&self, peers: &[String]) -> usize {
-        if self.is_draining {
+    pub(super) fn slots_max(&self, peers: &[String]) -> usize {
+        if self.is_draining || peers.is_empty() {
             return usize::MAX;
         }
-        let slots_max = self.budget.left.max(0) as u64 / SLOT_LEN / peers.len().max(1) as u64;
+        let slots_max = self.budget.left.max(0) as u64 / SLOT_LEN / peers.len() as u64;
         usize::try_from(slots_max).unwrap_or(usize::MAX)
     }
 
-    /// Returns the count below which a counter that no peer shares is not sent. The counts of long windows must
-    /// outlast this node.
-    fn withheld_max(&self, period: AnyPeriod, limit: u64) -> f64 {
-        if self.is_draining || period.is_lasting() {
-            0.0
-        } else {
-            WITHHELD_FRACTION * limit as f64 / self.node_count() as f64
-        }
-    }
-
-    fn send_to_some(
+    pub(super) fn send_to_some(
         &mut self,
         batches: BTreeMap<Recipients, SlotGroups>,
         peers: &[String],
@@ -188,24 +132,24 @@ impl Tally {
         }
     }
 
-    /// Adds this process's slots of shared counters, at most `slots_max`. If there are more, those that used most of
+    /// Adds this process's slots of hot counters, at most `slots_max`. If there are more, those that used most of
     /// their limit go first, and the others wait for the next batch. Returns how many further slots fit.
-    fn collect_shared(&mut self, period: Period, slots_max: usize, now_ms: u64, batch: &mut Batch) -> usize {
-        let mut keys: Vec<u64> = std::mem::take(&mut self.pending[period as usize].own).into_iter().collect();
+    pub(super) fn collect_shared(&mut self, lane: Lane, slots_max: usize, now_ms: u64, batch: &mut Batch) -> usize {
+        let mut keys: Vec<u64> = std::mem::take(&mut self.pending[lane as usize].own).into_iter().collect();
         if keys.len() > slots_max {
             let weight = |key: &u64| {
                 let counter = self.shared.get(key);
                 counter.map_or(0.0, |counter| counter.used_fraction() * f64::from(counter.forecast.sources + 1))
             };
             keys.sort_by(|a, b| weight(b).total_cmp(&weight(a)).then(a.cmp(b)));
-            self.pending[period as usize].own.extend(keys.drain(slots_max..));
+            self.pending[lane as usize].own.extend(keys.drain(slots_max..));
             self.stats.over_budget += 1;
             self.budget.exceeded_ms = Some(now_ms);
         }
         let slots_left = slots_max - keys.len();
+        let nodes = self.node_count();
         for key in keys {
-            let recipients = self.recipients(key, now_ms);
-            let withheld_max = self.shared.get(&key).map_or(0.0, |it| self.withheld_max(it.window.period, it.limit));
+            let recipients = if lane == Lane::Brief { self.recipients(key, now_ms) } else { Recipients::All };
             let Some(counter) = self.shared.get_mut(&key) else { continue };
             if let Some((number, count)) = counter.sent.ended_window.take() {
                 let slot = Slot { key, count, demand: 0, stopped: true };
@@ -217,7 +161,8 @@ impl Tally {
             }
             // Peers that count the same key take a missing slot for an unchanged count, so they receive every change.
             let has_peer_slots = !counter.slots.is_empty();
-            if !has_peer_slots && (counter.own.admitted as f64) < withheld_max {
+            let is_small = (counter.own.admitted as f64) < withheld_max(counter.window.period, counter.limit, nodes);
+            if is_small && !has_peer_slots && !self.is_draining {
                 self.stats.withheld += 1;
                 continue;
             }
@@ -228,40 +173,13 @@ impl Tally {
         slots_left
     }
 
-    /// Adds the slots of counters for which there is no `SharedCounter`, at most `slots_max`. The others wait for the
-    /// next batch.
-    fn collect_untracked(&mut self, period: Period, slots_max: usize, now_ms: u64, batch: &mut Batch) {
-        let untracked = &mut self.untracked[period as usize];
-        let handles: Vec<CounterHandle> = untracked.iter().copied().take(slots_max).collect();
-        handles.iter().for_each(|handle| {
-            untracked.remove(handle);
-        });
-        if !untracked.is_empty() {
-            self.stats.over_budget += 1;
-            self.budget.exceeded_ms = Some(now_ms);
-        }
-        for handle in handles {
-            let Some(reading) = self.counters.read_any(handle, now_ms) else { continue };
-            if (reading.own as f64) < self.withheld_max(reading.window.period, reading.limit) {
-                self.stats.withheld += 1;
-                continue;
-            }
-            let recipients = self.recipients(reading.key, now_ms);
-            let slot = Slot { key: reading.key, count: reading.own, demand: 0, stopped: reading.has_refusals };
-            batch.groups(&recipients).add(None, reading.window, reading.limit, slot);
-        }
-    }
-
     /// Adds, for every peer that counts a key, the slots of the other peers, if this node is a home node of the key.
     ///
     /// Each slot is relayed once per window, and a new peer receives all of them: from then on, the peers send to each
     /// other directly. Not every change is relayed: with 1,000 nodes that count the same key, a home node would send a
     /// million slots per batch.
-    fn collect_relayed(&mut self, period: Period, now_ms: u64, batch: &mut Batch) {
-        let keys = std::mem::take(&mut self.pending[period as usize].relay);
-        if self.node_count() <= ALL_PEERS_MAX && !self.budget.is_economizing(now_ms) {
-            return;
-        }
+    pub(super) fn collect_relayed(&mut self, lane: Lane, batch: &mut Batch) {
+        let keys = std::mem::take(&mut self.pending[lane as usize].relay);
         for key in keys {
             let Some(counter) = self.shared.get_mut(&key) else { continue };
             let needs_relay = std::mem::take(&mut counter.needs_relay);
@@ -305,8 +223,8 @@ impl Tally {
         }
     }
 
-    /// Returns all current slots of this process, for a peer that has just connected or has missed some.
-    pub fn all_own_slots(&mut self, now_ms: u64) -> SlotGroups {
+    /// Returns this process's slots of all hot counters, for a peer that has just connected or has missed some.
+    pub(super) fn hot_slots(&self) -> SlotGroups {
         let mut all = SlotGroups::default();
         for (key, counter) in &self.shared {
             let previous = counter.window.previous();
@@ -316,27 +234,6 @@ impl Tally {
             }
             if counter.own.admitted > 0 {
                 all.add(None, counter.window, counter.limit, own_slot(*key, counter));
-            }
-        }
-        if self.shared.len() >= SHARED_COUNTERS_MAX {
-            // `Counters::scan` marks the counters as read, so the next batches would lack their changes. The full scan
-            // collects these for the other peers.
-            self.start_full_scan();
-            let mut cursor = ScanCursor::default();
-            loop {
-                let handles: Vec<_> = self.counters.scan(&mut cursor, 4_096).collect();
-                if handles.is_empty() {
-                    break;
-                }
-                for reading in handles.into_iter().filter_map(|handle| self.counters.read_any(handle, now_ms)) {
-                    let is_current = Window::at(reading.window.period, now_ms / 1_000) == reading.window;
-                    let is_cluster_wide = reading.consistency == Consistency::Cluster;
-                    if is_current && is_cluster_wide && reading.own > 0 && !self.shared.contains_key(&reading.key) {
-                        let slot =
-                            Slot { key: reading.key, count: reading.own, demand: 0, stopped: reading.has_refusals };
-                        all.add(None, reading.window, reading.limit, slot);
-                    }
-                }
             }
         }
         all
@@ -393,6 +290,12 @@ impl Batch {
             Recipients::Some(_) => self.to_some.entry(recipients.clone()).or_default(),
         }
     }
+}
+
+/// Returns the count below which a counter that no peer shares is not sent. The counts of long windows must outlast this
+/// node.
+pub(super) fn withheld_max(period: AnyPeriod, limit: u64, nodes: u64) -> f64 {
+    if period.is_lasting() { 0.0 } else { WITHHELD_FRACTION * limit as f64 / nodes as f64 }
 }
 
 fn own_slot(key: u64, counter: &SharedCounter) -> Slot {

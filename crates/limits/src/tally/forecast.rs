@@ -22,7 +22,7 @@ use crate::tally::sources::{CountSource, CountSources};
 const HALF_LIFE_MS: f64 = 30_000.0;
 /// Time in ms after its counts have reached the limit for which a client is expected to exceed it again. Longer than the
 /// time in which a connection is found to be lost.
-const OVERLOAD_MS: u64 = 10_000;
+pub const OVERLOAD_MS: u64 = 10_000;
 /// Safety margin, in standard deviations of the unreported hits. Hits held back by it are given out in later quota
 /// rounds.
 const MARGIN: f64 = 2.5;
@@ -47,6 +47,8 @@ pub struct Forecast {
     pub rival_per_ms: f64,
     /// Whether a peer has just reported refused or waiting hits.
     pub is_awaited: bool,
+    /// Whether a part of the limit is kept for a peer that does not report.
+    pub is_reserving: bool,
     /// Number of peer processes that admitted hits.
     pub sources: u32,
     /// Number of peer processes that are expected to admit further hits.
@@ -115,6 +117,7 @@ impl Forecast {
                 let share = slot.demand_per_ms / total_demand.max(1e-12) * limit as f64;
                 forecast.unreported +=
                     (per_ms * age_ms).min((share * per_ms / slot.demand_per_ms - count as f64).max(0.0));
+                forecast.is_reserving |= is_overloaded && share * per_ms / slot.demand_per_ms >= 1.0;
             }
         }
         let left = (limit as f64 - own.admitted as f64 - forecast.reported as f64).max(0.0);

@@ -6,16 +6,18 @@
 //!
 //! 1. Every process has one slot per counter and window: the number of hits it admitted there. Slots are absolute
 //!    counts that merge by maximum, so lost, repeated and reordered frames do no harm, and nothing is acknowledged.
-//! 2. A slot is sent at once when the limit is near, and with the next batch otherwise (`flush`).
-//! 3. Between two reports of a peer, its count is extrapolated from its demand (`forecast`).
-//! 4. The room that a sliding window gains over time is divided among the nodes that refuse hits (`pace`).
+//! 2. Most counters are cold: they have no state here, and a round sends their changed slots (`heat`, `round`).
+//! 3. The slot of a hot counter is sent at once when the limit is near, and else with the next batch or round (`flush`).
+//! 4. Between two reports of a peer, its count is extrapolated from its demand (`forecast`).
+//! 5. The room that a sliding window gains over time is divided among the nodes that refuse hits (`pace`).
 //!
 //! Nodes send totals, because each increment would have to arrive exactly once. A counter has no owner node, because
 //! then either every request waits for a round trip, or counts are out of date by two network delays instead of one.
 //!
-//! Memory is bounded: at most `SHARED_COUNTERS_MAX` counters use the counts of peers. Further counters are sent to
-//! peers in batches, but are decided by this node's count alone.
+//! The hot counters and the received totals have bounds that follow from the size of the table. A counter that finds no
+//! room among the hot ones stays cold.
 
+mod backlog;
 mod batch;
 mod budget;
 mod caps;
@@ -25,14 +27,18 @@ mod events;
 mod flush;
 mod forecast;
 mod forwarding;
+mod heat;
+mod hot;
 mod own_counts;
 mod pace;
+mod pacing;
 mod peer_slot;
 mod rate;
 mod receive;
 mod recovery;
 mod report;
 mod resync;
+mod round;
 mod shared_counter;
 mod sources;
 mod stored;
@@ -47,34 +53,42 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashMap;
 use tidegate_proto::frame::Counts;
 
-use crate::books::{CountBook, ProcessTable, Total};
-use crate::counter::{AnyReading, AnyWindow, Consistency, CounterHandle, Counters, ScanCursor, Window};
+use crate::books::{CountBook, CountingProcess, ProcessId, ProcessTable};
+use crate::counter::{CounterHandle, Counters, ScanCursor};
 use crate::report::LimitStats;
-use crate::tally::batch::{PendingKeys, batch_interval_ms};
+use crate::tally::backlog::Backlog;
+use crate::tally::batch::PendingKeys;
 use crate::tally::budget::SendBudget;
 use crate::tally::conditions::Conditions;
 use crate::tally::forwarding::Forwarding;
+use crate::tally::pacing::RoundPacer;
 use crate::tally::recovery::{SlotReplies, SlotRequests};
 use crate::tally::shared_counter::SharedCounter;
 use crate::tally::sources::CountSources;
 
-/// Maximum number of shared counters.
+/// Maximum number of hot counters, however large the table is.
 pub const SHARED_COUNTERS_MAX: usize = 65_536;
+/// One in this many counters of the table may be hot. A hot one takes about a kilobyte.
+const COUNTERS_PER_HOT: usize = 16;
+/// Number of received totals that have room, per counter of the table.
+const RECEIVED_PER_COUNTER: usize = 2;
+/// Number of hot counters, and of received totals, that have room however small the table is.
+const ROOM_MIN: usize = 1_024;
+/// The allowances of all nodes together are the room of a limit divided by this number.
+const ALLOWANCES_DIVISOR: u64 = 2;
+/// The same in a cluster in which hot counters do not go to all peers, so that a cold one may not learn of them.
+const SPARSE_ALLOWANCES_DIVISOR: u64 = 50;
+/// Largest cluster, in nodes, in which every hot counter is sent to all peers.
+const ALL_PEERS_MAX: u64 = 64;
 /// Smallest change of cluster time against monotonic time, in ms, that counts as a step.
 pub const CLOCK_STEP_MIN_MS: u64 = 100;
 /// Minimum time in ms between two urgent datagrams, and between two scans of active counters.
 const URGENT_INTERVAL_MS: u64 = 5;
-/// Time in ms after its last hit for which a counter is active, that is, updated with every scan.
-const ACTIVE_MS: u64 = 200;
-/// Time in ms between two updates of counters that are not active.
+/// Time in ms between two updates of pressed counters that are not active.
 const SWEEP_INTERVAL_MS: u64 = 100;
-/// Maximum number of changed counters read in one scan.
-const DRAIN_MAX: usize = 65_536;
-/// Maximum number of untracked counters per period that wait for a batch. Beyond it, a full scan finds them again.
-const UNTRACKED_MAX: usize = 65_536;
 /// Number of peer slots of a counter above which a received frame updates its forecast only if the last update was
 /// `URGENT_INTERVAL_MS` ago. Otherwise the next scan updates it. The cost of an update grows with the number of slots,
 /// and so does the number of frames.
@@ -123,44 +137,45 @@ struct FullScan {
 /// when it makes a step.
 pub struct Tally {
     me: TallyIdentity,
+    /// The id of this process in count books.
+    id: ProcessId,
     counters: Arc<Counters>,
     options: TallyOptions,
     sources: CountSources,
-    /// Shared counters by key.
+    /// The hot counters by key.
     shared: HashMap<u64, SharedCounter, FixedState>,
-    /// Keys of the shared counters that were hit within `ACTIVE_MS`.
+    /// Maximum numbers of hot counters, and of received totals.
+    shared_max: usize,
+    received_max: usize,
+    /// Keys of the hot counters that are pressed.
+    pressed: BTreeSet<u64>,
+    /// Keys of those that are updated with every scan, because they were just hit.
     active: BTreeSet<u64>,
-    /// Keys of the shared counters whose forecast lacks received slots.
+    /// Keys of the hot counters whose forecast lacks received slots.
     outdated: BTreeSet<u64>,
-    /// By class of periods: counters that were hit but have no `SharedCounter`, until their next batch.
-    untracked: [HashSet<CounterHandle, FixedState>; 6],
-    /// By class of periods: shared counters with something to send in the next batch.
-    pending: [PendingKeys; 6],
-    /// By class of periods: earliest time of the next batch.
-    batch_due_ms: [u64; 6],
-    /// By class of periods: earliest time of the next early batch, which contains only considerable changes.
-    early_batch_due_ms: [u64; 6],
-    /// By class of periods: time until which batches are sent even if they are empty.
-    batches_until_ms: [u64; 6],
-    /// By class of periods: time of the last batch to all peers.
-    last_batch_ms: [u64; 6],
+    /// By `Lane`: hot counters with something to send.
+    pending: [PendingKeys; 2],
+    rounds: RoundPacer,
     last_urgent_ms: u64,
     last_scan_ms: u64,
     last_sweep_ms: u64,
-    /// Peers that have to receive all slots of this process.
-    full_sync_peers: BTreeSet<String>,
-    /// Earliest time at which `full_sync_peers` receive them.
-    full_sync_due_ms: u64,
+    expired_ms: u64,
+    /// The peers that have to receive all slots of this process.
+    resync: Backlog,
     /// Requests of this process for the slots of processes that no longer run.
     slot_requests: SlotRequests,
     /// Such requests received from peers.
     slot_replies: SlotReplies,
     forwarding: Forwarding,
-    /// The stored counts of long windows, and the slots that peers have sent for them since they were last taken.
+    /// The stored counts of long windows, and whether this process has local ones there.
     book: Option<Arc<CountBook>>,
-    received: (ProcessTable, Vec<Total>),
+    has_local_counts: bool,
+    /// The processes of the slots that `take_received` will return.
+    received_from: ProcessTable,
     /// Whether this node is shutting down.
     is_draining: bool,
+    /// Whether the next round has to begin at once, and send all that peers lack.
+    is_last_round_due: bool,
     /// Until this time, the process admits only a share of the limit in windows that began before its start.
     guard_until_ms: u64,
     /// Time of the start of this process.
@@ -172,7 +187,7 @@ pub struct Tally {
     budget: SendBudget,
     /// Position of the search for expired counters.
     expiry_cursor: ScanCursor,
-    /// Scan of all counters, after changes were lost because a list of changes was full.
+    /// Scan of all counters, after the queue of changed counters has overflowed.
     full_scan: Option<FullScan>,
     /// State of the random number generator.
     random: u64,
@@ -184,28 +199,31 @@ pub struct Tally {
 impl Tally {
     pub fn new(me: TallyIdentity, counters: Arc<Counters>, options: TallyOptions, now_ms: u64) -> Self {
         let random = me.node_id.bytes().fold(me.incarnation, |seed, byte| seed.rotate_left(9) ^ u64::from(byte)) | 1;
+        let capacity = usize::try_from(counters.stats().capacity).unwrap_or(usize::MAX);
         let tally = Self {
+            id: CountingProcess::id_of(&me.node_id, me.incarnation),
             sources: CountSources::default(),
             shared: HashMap::with_hasher(FixedState::default()),
+            shared_max: (capacity / COUNTERS_PER_HOT).clamp(ROOM_MIN, SHARED_COUNTERS_MAX),
+            received_max: capacity.saturating_mul(RECEIVED_PER_COUNTER).max(ROOM_MIN),
+            pressed: BTreeSet::new(),
             active: BTreeSet::new(),
             outdated: BTreeSet::new(),
-            untracked: std::array::from_fn(|_| HashSet::with_hasher(FixedState::default())),
             pending: Default::default(),
-            batch_due_ms: [now_ms; 6],
-            early_batch_due_ms: [now_ms; 6],
-            batches_until_ms: [0; 6],
-            last_batch_ms: [0; 6],
+            rounds: RoundPacer::new(now_ms),
             last_urgent_ms: 0,
             last_scan_ms: now_ms,
             last_sweep_ms: now_ms,
-            full_sync_peers: BTreeSet::new(),
-            full_sync_due_ms: 0,
+            expired_ms: now_ms,
+            resync: Backlog::default(),
             slot_requests: SlotRequests::new(now_ms),
             slot_replies: SlotReplies::default(),
             forwarding: Forwarding::default(),
             book: None,
-            received: Default::default(),
+            has_local_counts: false,
+            received_from: ProcessTable::default(),
             is_draining: false,
+            is_last_round_due: false,
             guard_until_ms: now_ms + GUARD_MS,
             started_ms: now_ms,
             origin_ms: None,
@@ -238,11 +256,14 @@ impl Tally {
             TallyInput::Counts { peer, counts } => self.receive_counts(&peer, &counts, now_ms),
             TallyInput::CountsPull { peer } => self.slot_replies.request(peer),
             TallyInput::Congested { peer } => {
-                self.full_sync_peers.insert(peer);
-                self.full_sync_due_ms = self.full_sync_due_ms.max(now_ms + SWEEP_INTERVAL_MS);
+                self.resync.add(peer);
+                self.resync.due_ms = self.resync.due_ms.max(now_ms + SWEEP_INTERVAL_MS);
             }
             TallyInput::Unheard { peer, nodes } => self.forwarding.set_wanted(&peer, nodes),
-            TallyInput::Drain => self.drain(now_ms),
+            TallyInput::Drain => {
+                self.is_draining = true;
+                self.is_last_round_due = true;
+            }
         }
         self.update_parameters();
     }
@@ -258,9 +279,9 @@ impl Tally {
     pub fn poll(&mut self, now_ms: u64) -> Vec<TallyOutput> {
         self.scan(now_ms);
         if now_ms >= self.last_sweep_ms + SWEEP_INTERVAL_MS {
-            self.last_sweep_ms = now_ms;
             self.sweep(now_ms);
         }
+        self.expire(now_ms);
         let mut outputs = self.flush(now_ms);
         outputs.extend(self.resync(now_ms));
         self.forward(now_ms, &mut outputs);
@@ -273,26 +294,25 @@ impl Tally {
         if self.sources.member_count() == 0 { SWEEP_INTERVAL_MS } else { URGENT_INTERVAL_MS }
     }
 
-    /// Returns the time at which `poll` has to be called at the latest; `u64::MAX` if only an event can cause work.
+    /// Returns the time at which `poll` has to be called at the latest; `u64::MAX` if only an event can cause work. The
+    /// first hit on a cold counter causes no wake-up call, so this function has to be called about once per second.
     pub fn wake_ms(&self) -> u64 {
-        let mut wake_ms = u64::MAX;
-        if !self.active.is_empty() || !self.outdated.is_empty() || self.can_continue_full_scan() {
-            wake_ms = self.last_scan_ms + self.scan_interval_ms();
+        let mut wake_ms = self.round_due_ms().max(self.last_scan_ms);
+        if !self.active.is_empty() || !self.outdated.is_empty() || self.full_scan.is_some() {
+            wake_ms = wake_ms.min(self.last_scan_ms + self.scan_interval_ms());
         }
-        for period in 0..6 {
-            if self.has_batch(period) {
-                wake_ms = wake_ms.min(self.batch_due_ms[period]);
-            }
-            if !self.pending[period].own.is_empty() && self.sources.connected_count() > 0 {
-                wake_ms = wake_ms.min(self.early_batch_due_ms[period]);
-            }
+        if self.sources.connected_count() > 0 {
+            wake_ms = wake_ms.min(self.rounds.batch_due_ms().max(self.last_scan_ms));
         }
-        if !self.full_sync_peers.is_empty() || self.slot_replies.is_due() {
-            wake_ms = wake_ms.min(self.full_sync_due_ms.max(self.last_scan_ms + URGENT_INTERVAL_MS));
+        if !self.resync.is_empty() {
+            wake_ms = wake_ms.min(self.resync.due_ms.max(self.last_scan_ms + URGENT_INTERVAL_MS));
+        }
+        if self.slot_replies.is_due() {
+            wake_ms = wake_ms.min(self.last_scan_ms + URGENT_INTERVAL_MS);
         }
         wake_ms = wake_ms.min(self.forwarding.wake_ms().max(self.last_scan_ms + URGENT_INTERVAL_MS));
         wake_ms = wake_ms.min(self.slot_requests.wake_ms());
-        if !self.shared.is_empty() {
+        if !self.pressed.is_empty() {
             wake_ms = wake_ms.min(self.last_sweep_ms + SWEEP_INTERVAL_MS);
         }
         // `arm_wakeup` fails if a counter was hit since the last scan.
@@ -304,132 +324,7 @@ impl Tally {
         self.set_aside.retain(|(sender, _)| *sender != peer);
         if self.sources.connect(&peer, incarnation, now_ms).is_some() {
             self.slot_requests.peer_connected();
-            self.full_sync_peers.insert(peer);
-        }
-    }
-
-    /// Makes all batches due, with every count that peers do not know yet, also those that were too small to be sent.
-    fn drain(&mut self, now_ms: u64) {
-        self.is_draining = true;
-        self.batch_due_ms = [now_ms; 6];
-        for (key, counter) in self.shared.iter().filter(|(_, counter)| counter.needs_batch()) {
-            self.pending[counter.window.period.class()].own.insert(*key);
-        }
-    }
-
-    /// Returns the shared counter of a key, and creates it if necessary. `None`: there are too many shared counters, or
-    /// the counter table is full.
-    fn share_counter(&mut self, key: u64, window: AnyWindow, limit: u64, now_ms: u64) -> Option<&mut SharedCounter> {
-        if !self.shared.contains_key(&key) {
-            if self.shared.len() >= SHARED_COUNTERS_MAX {
-                self.stats.withheld += 1;
-                return None;
-            }
-            let handle = self.counters.find(key).or_else(|| self.counters.open(key, window.period, limit, now_ms))?;
-            let mut counter = SharedCounter::new(handle, window, limit, now_ms);
-            if let Some(reading) = self.counters.read_any(handle, now_ms) {
-                counter.own.skip_refused(reading.refused);
-            }
-            self.shared.insert(key, counter);
-            self.restore_slots(key, now_ms);
-        }
-        self.shared.get_mut(&key)
-    }
-
-    /// Reads the counters that were hit since the last scan, and updates all active ones.
-    fn scan(&mut self, now_ms: u64) {
-        self.last_scan_ms = now_ms;
-        let mut changed = std::mem::take(&mut self.changed);
-        changed.clear();
-        if self.counters.drain(&mut changed, DRAIN_MAX).overflowed {
-            self.start_full_scan();
-        }
-        if self.can_continue_full_scan()
-            && let Some(scan) = &mut self.full_scan
-        {
-            let changed_len = changed.len();
-            changed.extend(self.counters.scan(&mut scan.cursor, UNTRACKED_MAX / 2));
-            if changed.len() == changed_len {
-                self.full_scan = scan.repeat.then(FullScan::default);
-            }
-        }
-        for handle in changed.drain(..) {
-            let Some(reading) = self.counters.read_any(handle, now_ms) else { continue };
-            if reading.consistency == Consistency::Cluster {
-                self.counter_hit(handle, &reading, now_ms);
-            }
-        }
-        self.changed = changed;
-        let mut keys = std::mem::take(&mut self.outdated);
-        keys.extend(&self.active);
-        self.update_counters(keys, now_ms);
-    }
-
-    /// Whether a full scan is under way, and there is room for the counters that it finds.
-    fn can_continue_full_scan(&self) -> bool {
-        self.full_scan.is_some() && self.untracked.iter().all(|counters| counters.len() <= UNTRACKED_MAX / 2)
-    }
-
-    /// Starts a scan of all counters. One that is under way is completed first.
-    fn start_full_scan(&mut self) {
-        match &mut self.full_scan {
-            Some(scan) => scan.repeat = true,
-            None => self.full_scan = Some(FullScan::default()),
-        }
-    }
-
-    fn counter_hit(&mut self, handle: CounterHandle, reading: &AnyReading, now_ms: u64) {
-        let period = reading.window.period.class();
-        if self.share_counter(reading.key, reading.window, reading.limit, now_ms).is_none() {
-            let untracked = &mut self.untracked[period];
-            if untracked.len() < UNTRACKED_MAX {
-                untracked.insert(handle);
-            } else {
-                self.start_full_scan();
-            }
-            return;
-        }
-        self.batches_until_ms[period] = now_ms + 3 * batch_interval_ms(period) + 1_000;
-        self.active.insert(reading.key);
-        self.pending[period].own.insert(reading.key);
-        if let Some(counter) = self.shared.get_mut(&reading.key) {
-            if counter.window.period.is_lasting() && (counter.hit_ms == 0 || counter.handle != handle) {
-                // What was counted before an eviction, or by a local limit, is no sudden demand.
-                counter.own.raise_admitted(self.counters.stored_own(reading.key, counter.window));
-            }
-            counter.handle = handle;
-            counter.touched_ms = now_ms;
-            counter.hit_ms = now_ms;
-        }
-    }
-
-    /// Reads the own counts of `keys`, updates their forecasts, and publishes the result to the request path.
-    fn update_counters(&mut self, keys: impl IntoIterator<Item = u64>, now_ms: u64) {
-        for key in keys {
-            let conditions = self.conditions(now_ms);
-            let Some(counter) = self.shared.get_mut(&key) else {
-                self.active.remove(&key);
-                continue;
-            };
-            let Some(reading) = self.counters.read_any(counter.handle, now_ms) else {
-                // The table entry was evicted.
-                self.remove_counter(key);
-                continue;
-            };
-            if reading.consistency == Consistency::Cluster {
-                counter.add_reading(&reading, now_ms);
-            }
-            counter.advance_to(Window::at(counter.window.period, now_ms / 1_000));
-            counter.update_forecast(&self.sources, &conditions);
-            counter.updated_ms = now_ms;
-            let usage = counter.peer_counts(&conditions);
-            self.counters.publish(counter.handle, &usage, now_ms);
-            self.counters.publish_previous(counter.handle, counter.window, counter.peers_previous);
-            if now_ms > counter.touched_ms + ACTIVE_MS {
-                self.active.remove(&key);
-            } else if counter.owes_report() {
-                self.active.insert(key);
-            }
+            self.resync.add(peer);
         }
     }
 
@@ -448,6 +343,15 @@ impl Tally {
         self.sources.member_count() as u64 + 1
     }
 
+    /// Returns the room of a limit divided by the allowance of this node; 0 if it has no peers.
+    fn allowance_divisor(&self) -> u64 {
+        match self.node_count() {
+            1 => 0,
+            nodes @ ..=ALL_PEERS_MAX => nodes * ALLOWANCES_DIVISOR,
+            nodes => nodes * SPARSE_ALLOWANCES_DIVISOR,
+        }
+    }
+
     /// Time in ms until every peer knows a hit: the longest network delay, the interval of urgent datagrams, and as
     /// much again for processing. To a peer without a connection, counts travel through another peer.
     fn delay_ms(&self) -> u64 {
@@ -463,9 +367,10 @@ impl Tally {
         (self.random >> 11) as f64 / (1u64 << 53) as f64
     }
 
-    /// Passes the number of nodes and the guard time to the request path.
+    /// Passes the number of nodes, the guard time and the allowance to the request path.
     fn update_parameters(&self) {
         let nodes = u32::try_from(self.node_count()).unwrap_or(u32::MAX);
         self.counters.set_peers(nodes, self.guard_until_ms, self.started_ms);
+        self.counters.set_allowance_divisor(self.allowance_divisor());
     }
 }

@@ -1,7 +1,7 @@
 //! Hits that this node counted for one shared counter.
 
 use crate::counter::AnyPeriod;
-use crate::tally::rate::{Rate, time_constant_ms};
+use crate::tally::rate::Rate;
 
 /// Counts and demand of this node.
 #[derive(Debug)]
@@ -64,13 +64,15 @@ impl OwnCounts {
         self.stopped = false;
     }
 
-    /// Adds `hits` to the demand. Calls within the same millisecond are measured together.
-    pub fn measure(&mut self, hits: u64, period: AnyPeriod, now_ms: u64) {
+    /// Adds `hits` to the demand. Calls within the same millisecond are measured together. `are_new`: whether the hits
+    /// have woken the tally, so that they cannot be much older than `now_ms`.
+    pub fn measure(&mut self, hits: u64, are_new: bool, period: AnyPeriod, now_ms: u64) {
         self.unmeasured += hits;
         let elapsed_ms = now_ms.saturating_sub(self.measured_ms);
         if elapsed_ms > 0 {
             let hits = std::mem::take(&mut self.unmeasured);
-            self.rate.observe(hits, elapsed_ms, time_constant_ms(period.length_s()));
+            let observe = if are_new { Rate::observe } else { Rate::observe_spread };
+            observe(&mut self.rate, hits, elapsed_ms, period);
             self.measured_ms = now_ms;
         }
     }

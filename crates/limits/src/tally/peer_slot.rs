@@ -20,6 +20,8 @@ pub struct PeerSlot {
     pub at_ms: u64,
     /// Number of the last window in which this node relayed the slot to the other peers that count the key.
     pub relayed_window: Option<u32>,
+    /// Number of the last window for which the process itself has sent the slot to this node.
+    pub direct_window: Option<u32>,
 }
 
 /// Values of one received slot.
@@ -49,7 +51,17 @@ pub enum SlotChange {
 impl PeerSlot {
     pub fn new(source: SourceIndex, window: u32, report: SlotReport) -> Self {
         let SlotReport { count, demand_per_ms, stopped, at_ms } = report;
-        Self { source, window, count, previous: None, demand_per_ms, stopped, at_ms, relayed_window: None }
+        Self {
+            source,
+            window,
+            count,
+            previous: None,
+            demand_per_ms,
+            stopped,
+            at_ms,
+            relayed_window: None,
+            direct_window: None,
+        }
     }
 
     /// Merges a report. Counts merge by maximum, so lost, repeated and reordered reports do no harm.

@@ -1,5 +1,7 @@
 //! Estimates how often something happens, with exponentially weighted moving averages.
 
+use crate::counter::AnyPeriod;
+
 /// Time in ms over which events are counted to detect a surge.
 const SURGE_MS: f64 = 30.0;
 
@@ -29,14 +31,31 @@ struct Average {
 }
 
 impl Rate {
-    /// Adds the events of the last `elapsed_ms`.
-    pub fn observe(&mut self, events: u64, elapsed_ms: u64, time_constant_ms: f64) {
+    /// Returns the rate of a counter that has been cold. Its long-term rate begins at 0, so a burst hardly raises it.
+    pub fn after_cold() -> Self {
+        Self { baseline: Average { weight: 1.0, ..Average::default() }, ..Self::default() }
+    }
+
+    /// Adds the events of the last `elapsed_ms`, which have happened at its end.
+    pub fn observe(&mut self, events: u64, elapsed_ms: u64, period: AnyPeriod) {
+        self.add(events, events as f64, elapsed_ms, period);
+    }
+
+    /// Adds events that have happened at any time within the last `elapsed_ms`.
+    pub fn observe_spread(&mut self, events: u64, elapsed_ms: u64, period: AnyPeriod) {
+        let recent_part = weight_of(elapsed_ms as f64, SURGE_MS) * SURGE_MS / elapsed_ms as f64;
+        self.add(events, events as f64 * recent_part, elapsed_ms, period);
+    }
+
+    /// `recent_events`: the part of `events` that counts towards a surge.
+    fn add(&mut self, events: u64, recent_events: f64, elapsed_ms: u64, period: AnyPeriod) {
+        let time_constant_ms = time_constant_ms(period.length_s());
         if elapsed_ms == 0 {
             return;
         }
         self.baseline.observe(events, elapsed_ms, time_constant_ms);
         self.current.observe(events, elapsed_ms, time_constant_ms);
-        self.recent_events = self.recent_events * (-(elapsed_ms as f64) / SURGE_MS).exp() + events as f64;
+        self.recent_events = self.recent_events * (-(elapsed_ms as f64) / SURGE_MS).exp() + recent_events;
         let expected = self.per_ms() * SURGE_MS;
         let surge_min = expected + 3.0 * expected.sqrt() + 4.0;
         if !self.is_in_new_surge() && self.recent_events > surge_min {
@@ -103,16 +122,17 @@ pub fn time_constant_ms(length_s: u64) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::counter::Period;
 
     #[test]
     fn a_steady_rate_is_measured_and_decays_when_events_stop() {
         let mut rate = Rate::default();
         for _ in 0..40 {
-            rate.observe(50, 5, 500.0);
+            rate.observe(50, 5, Period::Second.into());
         }
         assert!((rate.per_ms() - 10.0).abs() < 1e-9, "{}", rate.per_ms());
         for _ in 0..1_000 {
-            rate.observe(0, 5, 500.0);
+            rate.observe(0, 5, Period::Second.into());
         }
         assert!(rate.per_ms() < 0.001);
     }
@@ -120,8 +140,8 @@ mod tests {
     #[test]
     fn a_surge_raises_the_current_rate_at_once_but_not_the_baseline() {
         let mut rate = Rate::default();
-        (0..400).for_each(|step| rate.observe(step % 2, 5, 500.0));
-        (0..8).for_each(|_| rate.observe(20, 5, 500.0));
+        (0..400).for_each(|step| rate.observe(step % 2, 5, Period::Second.into()));
+        (0..8).for_each(|_| rate.observe(20, 5, Period::Second.into()));
         assert!((3.0..5.0).contains(&rate.per_ms()), "{}", rate.per_ms());
         assert!(rate.baseline_per_ms() < 0.5, "{}", rate.baseline_per_ms());
     }

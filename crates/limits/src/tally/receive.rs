@@ -1,10 +1,13 @@
-//! Merges the counts that peers send into the shared counters. A slot is the number of hits that one process admitted
+//! Merges the counts that peers send into the counters. A slot is the number of hits that one process admitted
 //! for one counter in one window.
 
 use tidegate_proto::demand;
-use tidegate_proto::frame::{Counts, SlotGroup};
+use tidegate_proto::frame::{COUNT_MAX, Counts, Slot, SlotGroup};
 
-use crate::counter::{AnyPeriod, Window};
+use crate::books::CountingProcess;
+use crate::counter::{AnyPeriod, AnyWindow, Consistency, ReceivedCount, Sender, Window, WindowCounts};
+use crate::tally::batch::Lane;
+use crate::tally::heat::is_heavy;
 use crate::tally::peer_slot::{SlotChange, SlotReport};
 use crate::tally::rate::Rate;
 use crate::tally::sources::SourceIndex;
@@ -16,6 +19,19 @@ const CLOCKS_APART_MAX_MS: u64 = 5_000;
 /// Time in ms for which a local count is not shared again. It outlasts the answers of the peers; otherwise nodes whose
 /// limit has just become local would make each other share for ever.
 const SHARE_PAUSE_MS: u64 = 30_000;
+
+/// What the slots of a received group have in common.
+struct ReceivedGroup {
+    source: SourceIndex,
+    window: AnyWindow,
+    /// The window of its period that runs on this node.
+    current: AnyWindow,
+    limit: u64,
+    /// Whether its sender has counted the slots itself.
+    is_direct: bool,
+    /// Cluster time at which they were read.
+    at_ms: u64,
+}
 
 impl Tally {
     /// Merges a `Counts` frame from a connected peer, and publishes the result to the request path.
@@ -66,7 +82,7 @@ impl Tally {
         self.update_counters(changed, now_ms);
     }
 
-    /// Merges one group of slots, and adds the keys of its counters to `changed`.
+    /// Merges one group of slots, and adds the keys of its hot counters to `changed`.
     fn merge_group(&mut self, peer: SourceIndex, group: &SlotGroup, at_ms: u64, now_ms: u64, changed: &mut Vec<u64>) {
         let Some((period, limit)) = AnyPeriod::from_wire(group.period, group.limit) else { return };
         let window = Window { period, number: group.window };
@@ -81,38 +97,107 @@ impl Tally {
                 index
             }
         };
-        if !self.collect_for_book(index, (window, limit), group, now_ms) {
+        let Some(source) = self.sources.source(index) else { return };
+        // A process that was folded during a long partition must still use up the limit. Only a hot counter can add it.
+        let is_folded = self.is_folded(source.id, window);
+        if is_folded && !source.connected {
             return;
         }
-        for slot in &group.slots {
-            self.stats.entries_received += 1;
-            let report = SlotReport {
-                count: slot.count,
-                demand_per_ms: demand::decode(slot.demand) / 1e3,
-                stopped: slot.stopped,
-                at_ms,
-            };
-            let Some(counter) = self.share_counter(slot.key, window, limit, now_ms) else { continue };
-            if counter.window.period != period {
-                continue;
-            }
-            counter.advance_to(if current.number < window.number { window } else { current });
-            let has_counted = group.source.is_none() && slot.count > counter.count_of(index, window.number);
-            let change = counter.merge_slot(index, window.number, report, now_ms);
-            if group.source.is_none() && matches!(change, SlotChange::New | SlotChange::Updated) {
-                counter.needs_relay = true;
-                self.pending[period.class()].relay.insert(slot.key);
-            }
-            if has_counted {
-                self.share_local(slot.key, now_ms);
-            }
-            if change == SlotChange::New
-                && let Some(source) = self.sources.source_mut(index)
-            {
-                source.slots += 1;
-            }
-            changed.push(slot.key);
+        let sender = Sender { id: source.id, node_id: source.node_id.clone(), incarnation: source.incarnation };
+        if period.is_lasting() && !is_folded {
+            let seen_ms = if source.connected { now_ms } else { source.incarnation };
+            self.received_from.insert(CountingProcess::new(&sender.node_id, sender.incarnation, seen_ms));
         }
+
+        let common = ReceivedGroup { source: index, window, current, limit, is_direct: group.source.is_none(), at_ms };
+        self.stats.entries_received += group.slots.len() as u64;
+        for slot in group.slots.iter().filter(|slot| slot.key != 0) {
+            if is_folded || self.needs_heat(slot, &common, now_ms) {
+                self.heat_for_peer(slot.key, current.max(window), limit, now_ms);
+            }
+            let is_hot = self.merge_slot(slot, &common, now_ms).is_some();
+            let is_cold = !is_folded && !period.is_brief() && self.keep_total(&sender, slot, &common);
+            if is_hot {
+                changed.push(slot.key);
+            } else if is_cold {
+                self.counters.refresh(slot.key, current, now_ms);
+            }
+        }
+    }
+
+    /// Whether a slot is a reason to heat its counter.
+    fn needs_heat(&self, slot: &Slot, group: &ReceivedGroup, now_ms: u64) -> bool {
+        if self.shared.contains_key(&slot.key) {
+            return false;
+        }
+        let own = self.counters.find(slot.key).and_then(|handle| self.counters.read_any(handle, now_ms));
+        // Most slots are cold totals, for which the stored counts need not be read.
+        let stored = (slot.demand != 0 || self.has_local_counts).then(|| self.counters.stored(slot.key, group.current));
+        let stored = stored.flatten().unwrap_or_default();
+
+        let is_local = own.map_or(stored.is_local, |own| own.consistency == Consistency::Local);
+        let lacks_room = own.is_some() && self.counters.received().len() >= self.received_max;
+        let own_count = own.filter(|own| own.window == group.current).map_or(0, |own| own.own);
+        let current = own_count.saturating_add(stored.others[1].max(slot.count));
+        let usage = WindowCounts { window: group.current, current, previous: stored.others[0], at_ms: now_ms }.usage();
+
+        let room = group.limit.saturating_sub(usage);
+        is_local || lacks_room || is_heavy(slot, group.window.period, room, self.allowance_divisor())
+    }
+
+    /// Merges a slot into its counter. `None` if that is not hot.
+    fn merge_slot(&mut self, slot: &Slot, group: &ReceivedGroup, now_ms: u64) -> Option<()> {
+        let ReceivedGroup { source, window, current, is_direct, at_ms, .. } = *group;
+        let divisor = self.allowance_divisor();
+        let is_sparse = self.is_sparse(now_ms);
+        let counter = self.shared.get_mut(&slot.key).filter(|counter| counter.window.period == window.period)?;
+        if is_heavy(slot, window.period, counter.left().max(0.0) as u64, divisor) {
+            counter.heat.needed_ms = now_ms;
+        }
+
+        // A relayed slot has the time of its relay. Beside direct reports, it would hide the hits since its process read it.
+        let direct_window = counter.slot_mut(source).and_then(|slot| slot.direct_window);
+        let has_direct_reports = direct_window.is_some_and(|number| number >= window.previous().number);
+        if !is_direct && has_direct_reports && window.period.is_brief() && self.sources.source(source)?.connected {
+            return Some(());
+        }
+
+        counter.advance_to(current.max(window));
+        let has_counted = is_direct && slot.count > counter.count_of(source, window.number);
+        let demand_per_ms = demand::decode(slot.demand) / 1e3;
+        let report = SlotReport { count: slot.count, demand_per_ms, stopped: slot.stopped, at_ms };
+        let change = counter.merge_slot(source, window.number, report, now_ms);
+        if is_direct {
+            counter.slot_mut(source)?.direct_window = direct_window.max(Some(window.number));
+        }
+
+        if is_sparse && is_direct && matches!(change, SlotChange::New | SlotChange::Updated) {
+            counter.needs_relay = true;
+            let lane = Lane::of(window.period);
+            self.pending[lane as usize].relay.insert(slot.key);
+            if lane == Lane::Brief {
+                self.rounds.continue_batches(now_ms);
+            }
+        }
+        if has_counted {
+            self.share_local(slot.key, now_ms);
+        }
+        if change == SlotChange::New {
+            self.sources.source_mut(source)?.slots += 1;
+        }
+        Some(())
+    }
+
+    /// Adds a slot to the received totals. Returns whether they had room.
+    fn keep_total(&self, sender: &Sender, slot: &Slot, group: &ReceivedGroup) -> bool {
+        let ReceivedGroup { window, limit, .. } = *group;
+        let total =
+            ReceivedCount { key: slot.key, window, process: sender.id, count: slot.count.min(COUNT_MAX), limit };
+        let is_kept = slot.count == 0 || self.counters.change_received().add(sender, total, self.received_max);
+        if !is_kept {
+            self.counters.record_loss();
+        }
+        is_kept
     }
 
     /// Shares a local count, because a peer has requests of the same client under a shared limit. The count is no demand.

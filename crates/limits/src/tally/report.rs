@@ -1,13 +1,26 @@
 //! Summaries of counters, and statistics for the Admin API and metrics.
 
-use crate::counter::{AnyPeriod, Window};
-use crate::report::{CounterSummary, LimitStats, keep_most_used};
+use crate::counter::{AnyPeriod, Consistency, Window};
+use crate::report::{CounterSummary, LimitStats, keep_most_used, most_used_cold};
 use crate::tally::Tally;
 use crate::tally::shared_counter::SharedCounter;
 
 impl Tally {
-    /// Returns the shared counters that have used the largest part of their limit, at most `max`.
+    /// Returns the shared counters that have used the largest part of their limit, at most `max`. Reads all counts.
     pub fn most_used_any(&self, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
+        let mut rows = self.most_used_hot(max, now_ms);
+        rows.extend(most_used_cold(&self.counters, max, now_ms));
+        for (reading, remote) in self.counters.fullest_stored(max, now_ms) {
+            let row = CounterSummary::from_reading(&reading, None);
+            let row = CounterSummary { remote, remaining: row.remaining.saturating_sub(remote), ..row };
+            rows.extend((reading.consistency == Consistency::Cluster).then_some(row));
+        }
+        keep_most_used(&mut rows, max);
+        rows
+    }
+
+    /// Like `most_used_any`, among the hot counters.
+    pub fn most_used_hot(&self, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
         let mut rows: Vec<_> =
             self.shared.iter().filter_map(|(key, counter)| self.summary(*key, counter, now_ms)).collect();
         keep_most_used(&mut rows, max);
@@ -32,8 +45,13 @@ impl Tally {
     /// Adds up the hits admitted beyond limits, for each window that ended long enough ago for all reports to have
     /// arrived. Not for sliding windows, whose counts may contain the penalty.
     pub fn measure_overshoot(&mut self, now_ms: u64) {
+        self.measure_overshoot_of(&Vec::from_iter(self.shared.keys().copied()), now_ms);
+    }
+
+    pub(super) fn measure_overshoot_of(&mut self, keys: &[u64], now_ms: u64) {
         let delay_ms = self.delay_ms() + 100;
-        for counter in self.shared.values_mut().filter(|counter| !counter.window.period.is_sliding()) {
+        for key in keys {
+            let Some(counter) = self.shared.get_mut(key).filter(|it| !it.window.period.is_sliding()) else { continue };
             let Some((number, _)) = counter.own.previous else { continue };
             let window = Window { period: counter.window.period, number };
             if counter.checked_window == Some(number) || now_ms < window.end_s() * 1_000 + delay_ms {

@@ -5,24 +5,35 @@
 //! restarted process, exist only at their former peers: a starting process requests them from the two nearest.
 //! They are not requested from all peers, because all of them would send the same slots.
 
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
 use tidegate_proto::demand;
 use tidegate_proto::frame::{CountsPull, Frame, Slot};
 
+use crate::counter::{AnyWindow, ScanCursor, StoredCount};
+use crate::tally::backlog::{PART_INTERVAL_MS, TablePass};
 use crate::tally::batch::{ALL_PERIODS, SlotGroups};
 use crate::tally::recovery::{FIRST_REQUEST_MS, REPLY_MARGIN_MS};
+use crate::tally::round::add_cold_slots;
 use crate::tally::sources::{CountSource, FOLDED_NODE_ID};
 use crate::tally::{Tally, TallyOutput, URGENT_INTERVAL_MS};
+
+/// Smallest and largest number of slots in a part of a pass. Between them, a part takes half of the byte budget.
+const PART_LEN_MIN: usize = 1_024;
+const PART_LEN_MAX: usize = 16_384;
+/// Maximum number of cold totals of other processes in one reply; half of what the queue of a peer holds.
+const RELAYED_COLD_MAX: usize = 40_000;
 
 impl Tally {
     /// Sends complete counts to the peers that need them, replies to requests, and sends this process's own requests.
     pub fn resync(&mut self, now_ms: u64) -> Vec<TallyOutput> {
         let mut outputs = Vec::new();
-        if now_ms >= self.full_sync_due_ms && !self.full_sync_peers.is_empty() {
-            let peers: Vec<String> = std::mem::take(&mut self.full_sync_peers).into_iter().collect();
-            let is_connected = |peer: &String| self.sources.peer(peer).is_some_and(|(_, source)| source.connected);
-            let peers: Vec<String> = peers.into_iter().filter(is_connected).collect();
-            let counts = self.all_own_slots(now_ms).into_counts(now_ms, ALL_PERIODS);
-            self.send(peers, counts, false, &mut outputs);
+        if now_ms >= self.resync.due_ms && !self.resync.is_empty() {
+            let mut backlog = std::mem::take(&mut self.resync);
+            self.continue_pass(&mut backlog.short, false, now_ms, &mut outputs);
+            self.continue_pass(&mut backlog.lasting, true, now_ms, &mut outputs);
+            backlog.due_ms = if backlog.is_empty() { 0 } else { now_ms + PART_INTERVAL_MS };
+            self.resync = backlog;
         }
         if self.slot_replies.is_due() {
             let peers = self.slot_replies.take_due();
@@ -33,6 +44,15 @@ impl Tally {
         }
         self.request_slots(now_ms, &mut outputs);
         outputs
+    }
+
+    /// Returns all current slots of this process. Peers get them in parts instead.
+    pub fn all_own_slots(&mut self, now_ms: u64) -> SlotGroups {
+        let mut slots = self.hot_slots();
+        for is_lasting in [false, true] {
+            self.add_part(&mut ScanCursor::default(), is_lasting, usize::MAX, now_ms, &mut slots);
+        }
+        slots
     }
 
     /// Whether a starting process has the slots of all connected peers, and those of stopped processes. A reply to the
@@ -58,6 +78,47 @@ impl Tally {
                 self.send(vec![receiver], slots.into_counts(now_ms, 0), false, outputs);
             }
         }
+    }
+
+    /// Sends the next part of a pass. That of the short windows begins with the hot counters, and ends with the mark that
+    /// the counts are complete.
+    fn continue_pass(&mut self, pass: &mut TablePass, is_lasting: bool, now_ms: u64, outputs: &mut Vec<TallyOutput>) {
+        let has_begun = pass.begin(|peer| self.sources.peer(peer).is_some_and(|(_, source)| source.connected));
+        if pass.peers.is_empty() {
+            return;
+        }
+        let mut slots = if has_begun && !is_lasting { self.hot_slots() } else { SlotGroups::default() };
+        let len_max = (self.slots_max(&pass.peers) / 2).clamp(PART_LEN_MIN, PART_LEN_MAX);
+        let is_last = self.add_part(&mut pass.cursor, is_lasting, len_max, now_ms, &mut slots);
+
+        let peers = if is_last { std::mem::take(&mut pass.peers) } else { pass.peers.clone() };
+        let complete_periods = if is_last && !is_lasting { ALL_PERIODS } else { 0 };
+        if !slots.is_empty() || complete_periods != 0 {
+            self.send(peers, slots.into_counts(now_ms, complete_periods), false, outputs);
+        }
+    }
+
+    /// Adds about `len_max` cold totals of short or of lasting windows. Returns whether they are the last ones.
+    fn add_part(
+        &self,
+        cursor: &mut ScanCursor,
+        is_lasting: bool,
+        len_max: usize,
+        now_ms: u64,
+        slots: &mut SlotGroups,
+    ) -> bool {
+        let mut len = 0;
+        while let Some(readings) = self.counters.read_chunk(cursor, now_ms) {
+            for reading in readings.iter().filter(|it| it.counts.window.period.is_lasting() == is_lasting) {
+                if !self.shared.contains_key(&reading.counts.key) {
+                    len += add_cold_slots(reading, now_ms, slots);
+                }
+            }
+            if len >= len_max {
+                return false;
+            }
+        }
+        true
     }
 
     /// Requests the slots of stopped processes from the nearest peers that have not received a request.
@@ -105,6 +166,25 @@ impl Tally {
                 all.add(process, window.previous(), counter.limit, Slot { key: *key, count, demand: 0, stopped: true });
             }
         }
+        self.add_received(is_selected, &mut all);
         all
+    }
+
+    /// Adds the totals of cold counters that the selected processes have reported. Of long windows, there are only recent ones.
+    fn add_received(&self, is_selected: impl Fn(&CountSource) -> bool, slots: &mut SlotGroups) {
+        let received = self.counters.received();
+        let mut selections = HashMap::with_hasher(FixedState::default());
+        let totals = received.iter().filter(|(sender, total)| {
+            let select = || is_selected(&self.sources.of_sender(sender));
+            let current = AnyWindow::at(total.window.period, self.last_scan_ms / 1_000);
+            *selections.entry(sender.id).or_insert_with(select)
+                && StoredCount::position(total.window, current).is_some()
+                && !self.shared.contains_key(&total.key)
+                && !self.is_folded(sender.id, total.window)
+        });
+        for (sender, total) in totals.take(RELAYED_COLD_MAX) {
+            let slot = Slot { key: total.key, count: total.count, demand: 0, stopped: false };
+            slots.add(Some((sender.node_id.clone(), sender.incarnation)), total.window, total.limit, slot);
+        }
     }
 }

@@ -1,7 +1,9 @@
-//! A counter that this node and its peers count together: the own count, the counts of the peers, and the resulting
+//! A hot counter: the own count, the counts of the peers, and the resulting
 //! decision parameters for the request path.
 
-use crate::counter::{AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerCounts, WindowCounts};
+use crate::counter::{
+    AdmissionMode, AnyPeriod, AnyReading, AnyWindow, CounterHandle, PeerCounts, WindowCounts, unread_max,
+};
 use crate::tally::batch::batch_interval_ms;
 use crate::tally::caps::{BurstCap, Quota};
 use crate::tally::conditions::Conditions;
@@ -47,6 +49,7 @@ pub struct SharedCounter {
     /// Time of the last update of `forecast`.
     pub updated_ms: u64,
     pub sent: SentSlots,
+    pub heat: Heat,
     burst_cap: BurstCap,
     quota: Quota,
     pace: Pace,
@@ -55,7 +58,7 @@ pub struct SharedCounter {
     /// Time of the last hit, also of a request that waits.
     pub hit_ms: u64,
     /// The last time at which the counts were at the limit; 0 if they never were.
-    full_ms: u64,
+    pub full_ms: u64,
     /// Whether a peer reported a new count that this node may have to relay.
     pub needs_relay: bool,
     /// Number of the last window that was checked for an overshoot.
@@ -64,6 +67,16 @@ pub struct SharedCounter {
     pub restored_window: u32,
     /// Earliest time at which a peer's report makes a local count a shared one.
     pub share_due_ms: u64,
+}
+
+/// The attention that a hot counter gets; see `heat`.
+#[derive(Debug)]
+pub struct Heat {
+    pub is_pressed: bool,
+    /// Whether each hit wakes the tally. An alert sets that in the table without the tally.
+    pub is_watched: bool,
+    /// The last time at which the counter had a reason to be hot.
+    pub needed_ms: u64,
 }
 
 /// This process's slot (its count for this counter) as it was last sent to peers.
@@ -112,6 +125,7 @@ impl SharedCounter {
             carried: 0,
             updated_ms: 0,
             sent: SentSlots::default(),
+            heat: Heat { is_pressed: false, is_watched: false, needed_ms: now_ms },
             burst_cap: BurstCap::default(),
             quota: Quota::default(),
             pace: Pace::default(),
@@ -152,8 +166,9 @@ impl SharedCounter {
         }
         if hits > 0 {
             self.touched_ms = now_ms;
+            self.hit_ms = now_ms;
         }
-        self.own.measure(hits, self.window.period, now_ms);
+        self.own.measure(hits, self.heat.is_pressed, self.window.period, now_ms);
     }
 
     /// Adopts the own count of the previous window from a reading, which may be later than the end of that window.
@@ -203,6 +218,11 @@ impl SharedCounter {
         at.map_or(0, |at| self.slots[at].count_in(window))
     }
 
+    pub fn slot_mut(&mut self, source: SourceIndex) -> Option<&mut PeerSlot> {
+        let at = self.slots.binary_search_by_key(&source, |slot| slot.source).ok()?;
+        self.slots.get_mut(at)
+    }
+
     /// Merges a slot that a peer process reported, directly or through another peer.
     pub fn merge_slot(&mut self, source: SourceIndex, window: u32, report: SlotReport, now_ms: u64) -> SlotChange {
         self.touched_ms = self.touched_ms.max(now_ms);
@@ -236,7 +256,7 @@ impl SharedCounter {
         let rate_per_ms = if unreported > 0.0 { rate_per_ms.max(unreported / CONSTANT_MS) } else { rate_per_ms };
         // The request path reads a clock in whole ms, which is half a ms late on average.
         let age_ms = if rate_per_ms > 0.0 { (unreported / rate_per_ms + 0.5).round() as u64 } else { 0 };
-        let burst_max = if self.has_short_window() { self.burst_max(conditions) } else { 0 };
+        let burst_max = if self.window.period.is_brief() { self.burst_max(conditions) } else { 0 };
         let paced =
             self.window.period.is_sliding().then(|| WindowRoom { now: self.left(), per_ms: self.freed_per_ms() });
         let paced = paced.and_then(|room| self.pace.update(&self.own, room, rival_per_ms, conditions));
@@ -246,7 +266,7 @@ impl SharedCounter {
             let left = self.left();
             let quota = &mut self.quota;
             AdmissionMode::Quota(quota.update(&self.own, left, rival_per_ms, self.window, conditions))
-        } else if !self.has_short_window() || conditions.nodes < 2 {
+        } else if !self.window.period.is_brief() || conditions.nodes < 2 {
             AdmissionMode::Forecast
         } else {
             AdmissionMode::Capped(self.burst_cap.update(&self.own, burst_max, conditions))
@@ -279,15 +299,20 @@ impl SharedCounter {
             return true;
         }
         let is_large = unsent as f64 >= self.forecast.urgent_step(self.left(), self.window, self.slots.len(), delay_ms);
-        unsent > 0 && (is_large || self.is_new_rush(nodes, delay_ms))
+        let is_at_risk = !self.window.period.is_brief() && unsent >= unread_max(self.limit);
+        unsent > 0 && (is_large || is_at_risk || self.is_new_rush(nodes, delay_ms))
     }
 
     /// Whether a peer waits, and lacks counts of this node, or keeps room for a demand that has faded.
     pub fn owes_report(&self) -> bool {
         // Waiting peers ignore the demand in an old slot of this window without refusals. A new one would count again.
         let is_lasting = self.sent.latest.at_ms == 0 || self.sent.latest.stopped;
-        let has_faded = || is_lasting && self.sent.told_per_ms() > DEMAND_MIN_PER_MS.max(2.0 * self.own.rate.per_ms());
-        self.forecast.is_awaited && (self.own.admitted > self.sent.latest.count || has_faded())
+        self.forecast.is_awaited && (self.own.admitted > self.sent.latest.count || is_lasting && self.has_faded())
+    }
+
+    /// Whether the peers base their forecasts on more than twice the present demand.
+    fn has_faded(&self) -> bool {
+        self.sent.told_per_ms() > DEMAND_MIN_PER_MS.max(2.0 * self.own.rate.per_ms())
     }
 
     /// Whether the counts that peers already have keep a sliding window closed until the next batch arrives. So a flood
@@ -318,7 +343,7 @@ impl SharedCounter {
         let demand_changed = self.own.stopped
             && (self.own.rate.per_ms() - sent.demand_per_ms).abs() > DEMAND_CHANGE * sent.demand_per_ms;
         self.own.admitted > sent.count
-            || self.own.admitted > 0 && (self.own.stopped != sent.stopped || demand_changed)
+            || self.own.admitted > 0 && (self.own.stopped != sent.stopped || demand_changed || self.has_faded())
             || self.sent.ended_window.is_some()
             || self.window.period.is_sliding() && self.own.refused_ms > sent.refused_ms
     }
@@ -338,6 +363,13 @@ impl SharedCounter {
         own + self.slots.iter().map(|slot| slot.count_in(window)).sum::<u64>()
     }
 
+    /// Whether a fixed window has exceeded the limit, and the statistics do not have that yet.
+    pub fn has_unmeasured_overshoot(&self) -> bool {
+        let previous = self.own.previous.map(|(number, _)| number).filter(|it| self.checked_window != Some(*it));
+        let mut windows = previous.into_iter().chain([self.window.number]);
+        !self.window.period.is_sliding() && self.limit > 0 && windows.any(|number| self.total(number) > self.limit)
+    }
+
     /// Returns the used part of the limit; above 1 after an overshoot.
     pub fn used_fraction(&self) -> f64 {
         (self.own.admitted + self.forecast.reported + self.carried) as f64 / self.limit.max(1) as f64
@@ -345,7 +377,7 @@ impl SharedCounter {
 
     /// Returns how many hits the own count, the reported counts and the forecast leave of the limit; negative after an
     /// overshoot.
-    fn left(&self) -> f64 {
+    pub fn left(&self) -> f64 {
         self.limit as f64
             - (self.own.admitted + self.carried) as f64
             - self.forecast.reported as f64
@@ -357,10 +389,5 @@ impl SharedCounter {
     fn burst_max(&self, conditions: &Conditions) -> u64 {
         let even_part = self.limit.div_ceil(conditions.nodes.max(1)).max(self.limit.min(BURST_MIN));
         even_part.max((3.0 * self.own.rate.baseline_per_ms() * conditions.delay_ms.max(1) as f64) as u64)
-    }
-
-    /// Whether the window may be over before peers can react, as with limits per second.
-    fn has_short_window(&self) -> bool {
-        self.window.period.length_s() < 10
     }
 }

@@ -8,6 +8,9 @@ use std::sync::Arc;
 
 use foldhash::HashMap;
 
+use crate::books::{CountingProcess, ProcessId};
+use crate::counter::Sender;
+
 /// Maximum number of processes; slots of further ones are dropped.
 const SOURCES_MAX: usize = 4_096;
 /// Time in ms without a frame after which the counts of a connected peer are out of date. Longer for periods whose
@@ -26,6 +29,8 @@ pub type SourceIndex = u16;
 pub struct CountSource {
     pub node_id: String,
     pub incarnation: u64,
+    /// The id of the process in count books.
+    pub(crate) id: ProcessId,
     pub connected: bool,
     /// Cluster time since which the process is known to be dead, to have left, or to be replaced; also set for a
     /// process that never connected. `None` for members of the cluster, connected or not.
@@ -38,7 +43,7 @@ pub struct CountSource {
     pub last_frame_ms: u64,
     /// By period: cluster time up to which the process has reported every change.
     pub watermarks: [u64; 6],
-    /// Number of slots of this process in shared counters. The process is removed only when there are none.
+    /// Number of slots of this process in hot counters. The process is removed only when there are none.
     pub slots: usize,
 }
 
@@ -139,17 +144,7 @@ impl CountSources {
         if at >= SOURCES_MAX {
             return None;
         }
-        let source = CountSource {
-            node_id: node_id.to_owned(),
-            incarnation,
-            connected: false,
-            gone_ms: Some(now_ms),
-            has_ended: false,
-            one_way_ms: 0,
-            last_frame_ms: now_ms,
-            watermarks: [0; 6],
-            slots: 0,
-        };
+        let source = CountSource::gone(node_id, incarnation, now_ms);
         match free {
             Some(at) => self.all[at] = Some(source),
             None => self.all.push(Some(source)),
@@ -157,6 +152,12 @@ impl CountSources {
         let index = SourceIndex::try_from(at).ok()?;
         self.by_process.insert(process, index);
         Some(index)
+    }
+
+    /// Returns the state of a process. One that is not in the table is gone.
+    pub(crate) fn of_sender(&self, Sender { node_id, incarnation, .. }: &Sender) -> CountSource {
+        let known = self.by_process.get(&(node_id.clone(), *incarnation)).and_then(|index| self.source(*index));
+        known.cloned().unwrap_or_else(|| CountSource::gone(node_id, *incarnation, 0))
     }
 
     /// Returns the node ids of all connected peers, sorted.
@@ -251,6 +252,21 @@ impl CountSources {
 }
 
 impl CountSource {
+    fn gone(node_id: &str, incarnation: u64, now_ms: u64) -> Self {
+        Self {
+            node_id: node_id.to_owned(),
+            incarnation,
+            id: CountingProcess::id_of(node_id, incarnation),
+            connected: false,
+            gone_ms: Some(now_ms),
+            has_ended: false,
+            one_way_ms: 0,
+            last_frame_ms: now_ms,
+            watermarks: [0; 6],
+            slots: 0,
+        }
+    }
+
     /// Returns the part of this process in the totals.
     fn totals(&self) -> SourceTotals {
         SourceTotals {

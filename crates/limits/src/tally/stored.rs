@@ -1,30 +1,28 @@
-//! Connects the shared counters of long windows with the count book: a counter begins with the totals in the book, and
-//! the slots that peers send are collected for it.
+//! Connects the tally with the totals outside its hot counters: those in the count book, and those that it has received.
 //!
-//! A total of the book becomes the slot of its process, so it merges with the reports of that process by maximum.
+//! Such a total becomes the slot of its process when the counter heats, so it merges with the reports of that process by
+//! maximum.
 
 use std::sync::Arc;
 
-use tidegate_proto::frame::{COUNT_MAX, SlotGroup};
-
-use crate::books::{CountBook, CounterId, CountingProcess, FOLDED, ProcessTable, Total};
-use crate::counter::AnyWindow;
+use crate::books::{CountBook, CounterId, CountingProcess, FOLDED, ProcessId, ProcessTable, Total};
+use crate::counter::{AnyWindow, ScanCursor, StoredCount};
 use crate::tally::Tally;
 use crate::tally::peer_slot::{SlotChange, SlotReport};
 use crate::tally::sources::{FOLDED_NODE_ID, SourceIndex};
 
-/// Maximum number of received slots between two calls of `take_received`. Further ones are not stored by this node.
-const RECEIVED_MAX: usize = 1 << 21;
-
 impl Tally {
-    /// Replaces the count book. Shared counters that have totals in `changed` receive those of the new book.
+    /// Replaces the count book, which has all that `take_received` has returned. Hot counters that have totals in
+    /// `changed` receive those of the new book.
     pub fn use_book(&mut self, book: Arc<CountBook>, changed: &CountBook, now_ms: u64) {
+        book.lend_to(&self.counters, self.id, now_ms);
+        self.has_local_counts = book.groups().any(|group| group.is_local && group.process == self.id);
         self.book = Some(book);
         if changed.is_empty() {
             return;
         }
         let mut keys: Vec<u64> =
-            self.shared.keys().copied().filter(|key| !changed.totals_of(*key).is_empty()).collect();
+            self.shared.keys().copied().filter(|key| !changed.totals_at(*key).is_empty()).collect();
         keys.sort_unstable();
         for key in &keys {
             self.restore_slots(*key, now_ms);
@@ -32,75 +30,89 @@ impl Tally {
         self.update_counters(keys, now_ms);
     }
 
-    /// Removes and returns the slots of long windows that peers have sent, with their processes.
+    /// Returns the slots of long windows that peers have sent since the last call, with their processes.
     pub fn take_received(&mut self) -> (ProcessTable, Vec<Total>) {
-        std::mem::take(&mut self.received)
+        let mut totals = Vec::new();
+        self.counters.change_received().take_lasting(|_, it| {
+            let counter = CounterId { key: it.key, window: it.window, is_local: false };
+            totals.push(Total { counter, process: it.process, count: it.count, limit: it.limit });
+        });
+        (std::mem::take(&mut self.received_from), totals)
     }
 
-    /// Merges the totals of the book into the slots of a shared counter. The folded total replaces its parts.
+    /// Whether the folded total of the book has the totals of a process in this window.
+    pub(super) fn is_folded(&self, process: ProcessId, window: AnyWindow) -> bool {
+        window.period.is_lasting() && self.book.as_ref().is_some_and(|book| book.processes.is_folded(process, window))
+    }
+
+    /// Merges the stored totals into the slots of a hot counter. The folded total replaces its parts.
     pub(super) fn restore_slots(&mut self, key: u64, now_ms: u64) {
         let Some(counter) = self.shared.get_mut(&key) else { return };
-        let period = counter.window.period;
-        let sources = &mut self.sources;
-        if !period.is_lasting() {
+        let current = AnyWindow::at(counter.window.period, now_ms / 1_000);
+        counter.restored_window = current.number;
+        if current.period.is_brief() {
             return;
         }
-        let current = AnyWindow::at(period, now_ms / 1_000);
-        counter.restored_window = current.number;
-        let Some(book) = &self.book else { return };
-        for slot in &mut counter.slots {
-            let Some(source) = sources.source(slot.source).filter(|source| !source.connected) else { continue };
-            let process = CountingProcess::id_of(&source.node_id, source.incarnation);
-            let is_folded = |number| book.processes.is_folded(process, AnyWindow { period, number });
-            slot.count = if is_folded(slot.window) { 0 } else { slot.count };
-            slot.previous = slot.previous.filter(|(number, _)| !is_folded(*number));
-        }
-        let counts = |window: AnyWindow| window == current || period.is_sliding() && window == current.previous();
-        for total in book.totals_of(key).iter().filter(|total| !total.counter.is_local && counts(total.counter.window))
-        {
-            let (node_id, incarnation) = match book.processes.find(total.process) {
-                Some(process) => (process.node_id.as_str(), process.incarnation),
-                None if total.process == FOLDED => (FOLDED_NODE_ID, 0),
-                None => continue,
-            };
-            if node_id == self.me.node_id && incarnation == self.me.incarnation {
-                continue;
-            }
-            let Some(index) = sources.find_or_insert(node_id, incarnation, now_ms) else { continue };
-            let report = SlotReport { count: total.count, demand_per_ms: 0.0, stopped: false, at_ms: 0 };
-            if counter.merge_slot(index, total.counter.window.number, report, now_ms) == SlotChange::New
-                && let Some(source) = sources.source_mut(index)
+
+        self.clear_folded_slots(key);
+        let totals = self.stored_totals(key, current, now_ms);
+        let Some(counter) = self.shared.get_mut(&key) else { return };
+        for (index, window, count) in totals {
+            let report = SlotReport { count, demand_per_ms: 0.0, stopped: false, at_ms: 0 };
+            if counter.merge_slot(index, window.number, report, now_ms) == SlotChange::New
+                && let Some(source) = self.sources.source_mut(index)
             {
                 source.slots += 1;
             }
         }
     }
 
-    /// Collects the slots of a received group for the book. Returns `false` if the folded total has them already.
-    pub(super) fn collect_for_book(
-        &mut self,
-        index: SourceIndex,
-        (window, limit): (AnyWindow, u64),
-        group: &SlotGroup,
-        now_ms: u64,
-    ) -> bool {
-        let (Some(book), Some(source)) = (&self.book, self.sources.source(index)) else { return true };
-        if !window.period.is_lasting() {
-            return true;
+    /// Gives all cold counters the stored totals of their current window. They take none while it is not the current one.
+    pub(super) fn refresh_cold(&self, now_ms: u64) {
+        let mut cursor = ScanCursor::default();
+        while let Some(readings) = self.counters.read_chunk(&mut cursor, now_ms) {
+            for counts in readings.iter().map(|it| it.counts).filter(|it| !self.shared.contains_key(&it.key)) {
+                self.counters.refresh(counts.key, AnyWindow::at(counts.window.period, now_ms / 1_000), now_ms);
+            }
         }
-        let seen_ms = if source.connected { now_ms } else { source.incarnation };
-        let process = CountingProcess::new(&source.node_id, source.incarnation, seen_ms);
-        if book.processes.is_folded(process.id(), window) {
-            // A process that was folded during a long partition must still use up the limit.
-            return source.connected;
+    }
+
+    fn clear_folded_slots(&mut self, key: u64) {
+        let (Some(counter), Some(book)) = (self.shared.get_mut(&key), &self.book) else { return };
+        let period = counter.window.period;
+        for slot in counter.slots.iter_mut().filter(|_| period.is_lasting()) {
+            let Some(source) = self.sources.source(slot.source).filter(|source| !source.connected) else { continue };
+            let is_folded = |number| book.processes.is_folded(source.id, AnyWindow { period, number });
+            slot.count = if is_folded(slot.window) { 0 } else { slot.count };
+            slot.previous = slot.previous.filter(|(number, _)| !is_folded(*number));
         }
-        let (processes, totals) = &mut self.received;
-        let process = processes.insert(process);
-        let slots = group.slots.iter().filter(|slot| slot.key != 0).take(RECEIVED_MAX - totals.len());
-        totals.extend(slots.map(|slot| {
-            let counter = CounterId { key: slot.key, window, is_local: false };
-            Total { counter, process, count: slot.count.min(COUNT_MAX), limit }
-        }));
-        true
+    }
+
+    /// Returns the process, the window and the count of each total of other processes that counts in `current`.
+    fn stored_totals(&mut self, key: u64, current: AnyWindow, now_ms: u64) -> Vec<(SourceIndex, AnyWindow, u64)> {
+        let mut totals = Vec::new();
+        let book = self.book.as_ref().filter(|_| current.period.is_lasting());
+        let mut add = |node_id: &str, incarnation, window, count| {
+            let index = self.sources.find_or_insert(node_id, incarnation, now_ms);
+            totals.extend(index.map(|index| (index, window, count)));
+        };
+
+        for total in book.iter().flat_map(|book| book.totals_at(key)) {
+            let window = total.counter.window;
+            if total.counter.is_local || total.process == self.id || StoredCount::position(window, current).is_none() {
+                continue;
+            }
+            match book.and_then(|book| book.processes.find(total.process)) {
+                Some(CountingProcess { node_id, incarnation, .. }) => add(node_id, *incarnation, window, total.count),
+                None if total.process == FOLDED => add(FOLDED_NODE_ID, 0, window, total.count),
+                None => {}
+            }
+        }
+        self.counters.received().visit_counter(key, current, |sender, total| {
+            if book.is_none_or(|book| !book.processes.is_folded(sender.id, total.window)) {
+                add(&sender.node_id, sender.incarnation, total.window, total.count);
+            }
+        });
+        totals
     }
 }

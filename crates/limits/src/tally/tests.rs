@@ -1,12 +1,14 @@
 //! Two nodes with a simulated network between them.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use tidegate_proto::frame::{Frame, SlotGroup};
 use uuid::Uuid;
 
 use super::*;
-use crate::counter::{CounterOptions, Limit, Period};
+use crate::counter::{Consistency, CounterOptions, Limit, Period};
 
 const NOW_MS: u64 = 1_764_000_000_000;
 
@@ -129,6 +131,8 @@ fn no_part_of_a_quota_stays_reserved_for_a_peer_that_has_left_or_died() {
 fn an_idle_node_has_nothing_to_poll_for() {
     let mut pair = Pair::new();
     pair.run(2_000, |_| {});
+    assert!(pair.hit(0, Period::Month, 3.0) && pair.hit(1, Period::Minute, 1_000.0));
+    pair.run(15_000, |_| {});
     let wakes: Vec<u64> = pair.nodes.iter().map(|(tally, _)| tally.wake_ms()).collect();
     assert_eq!(wakes, [u64::MAX; 2]);
 }
@@ -215,19 +219,102 @@ fn repeated_slot_requests_get_one_reply_per_connection() {
 }
 
 #[test]
-fn a_node_without_peers_scans_less_often_until_one_connects() {
+fn a_node_without_peers_reads_its_counters_once_a_round() {
     let counters = Arc::new(Counters::new(CounterOptions { capacity: 1_000, key: [7; 16] }));
     let me = TallyIdentity { node_id: "a".to_owned(), incarnation: 1 };
     let options = TallyOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
     let mut tally = Tally::new(me, counters.clone(), options, NOW_MS);
     let limits = [Limit { period: Period::Minute, limit: 1_000.0 }];
     let subject = counters.subject(Uuid::nil(), Uuid::nil(), b"x");
-    counters.hit(subject, Consistency::Cluster, &limits, NOW_MS);
-    assert_eq!(tally.wake_ms(), NOW_MS + SWEEP_INTERVAL_MS);
-    tally.poll(NOW_MS + SWEEP_INTERVAL_MS);
-    assert_eq!(tally.wake_ms(), NOW_MS + 2 * SWEEP_INTERVAL_MS, "the counter is still active");
-    tally.on(TallyInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS + SWEEP_INTERVAL_MS + 1);
-    assert!(tally.wake_ms() <= NOW_MS + SWEEP_INTERVAL_MS + URGENT_INTERVAL_MS, "the peer needs all slots soon");
+    assert!((0..300).all(|_| counters.hit(subject, Consistency::Cluster, &limits, NOW_MS).admitted));
+
+    assert_eq!(tally.wake_ms(), NOW_MS + 500);
+    tally.poll(NOW_MS + 500);
+    assert_eq!((tally.wake_ms(), tally.stats().tracked), (NOW_MS + 1_500, 0));
+    tally.on(TallyInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS + 501);
+    assert!(tally.wake_ms() <= NOW_MS + 500 + URGENT_INTERVAL_MS, "the peer needs all slots soon");
+}
+
+/// Returns the count of a subject at the node with the index `at`.
+fn count_at(pair: &Pair, at: usize, subject: u64, period: Period) -> u64 {
+    pair.nodes[at].1.window_counts(subject, Consistency::Cluster, period.into(), pair.now_ms).current
+}
+
+#[test]
+fn cold_hits_wake_nobody_and_reach_the_peer_with_a_round() {
+    let mut pair = Pair::new();
+    pair.run(2_000, |_| {});
+    let wakeups = Arc::new(AtomicU64::new(0));
+    let counted = wakeups.clone();
+    pair.nodes[0].1.on_wakeup(Arc::new(move || _ = counted.fetch_add(1, Relaxed)));
+
+    let limits = [Limit { period: Period::Month, limit: 100_000.0 }];
+    pair.run(5_000, |pair| {
+        assert!(pair.nodes[0].1.hit(1 + pair.now_ms % 500, Consistency::Cluster, &limits, pair.now_ms).admitted);
+    });
+    pair.run(1_100, |_| {});
+
+    let stats = pair.nodes.iter().map(|(tally, _)| tally.stats()).map(|it| (it.tracked, it.counters));
+    assert_eq!((wakeups.load(Relaxed), Vec::from_iter(stats)), (0, vec![(0, 500), (0, 0)]));
+    assert!((1..=500).all(|subject| count_at(&pair, 1, subject, Period::Month) == 10));
+}
+
+#[test]
+fn a_counter_heats_with_a_burst_and_keeps_its_counts_when_it_cools() {
+    let mut pair = Pair::new();
+    pair.run(2_000, |_| {});
+    let tracked = |pair: &Pair| [0, 1].map(|at| pair.nodes[at].0.stats().tracked);
+    assert!((0..40).all(|_| pair.hit(0, Period::Month, 100.0)));
+    pair.run(20, |_| {});
+    assert_eq!((tracked(&pair), count_at(&pair, 1, 5, Period::Month)), ([1, 1], 40));
+
+    // A slow client keeps no counter hot.
+    pair.run(30_000, |pair| assert!(pair.now_ms % 3_000 != 0 || pair.hit(1, Period::Month, 100.0)));
+    pair.run(1_100, |_| {});
+    assert_eq!((tracked(&pair), count_at(&pair, 0, 5, Period::Month)), ([0, 0], 50));
+    assert_eq!(admitted_of(&mut pair, 0, 100, 20), 50);
+}
+
+#[test]
+fn the_count_of_a_counter_that_is_evicted_before_a_round_reaches_the_peer() {
+    let mut pair = Pair::new();
+    pair.run(2_000, |_| {});
+    let limits = [Limit { period: Period::Month, limit: 1_000.0 }];
+    let subjects =
+        Vec::from_iter((0..1_500_u64).map(|n| pair.nodes[0].1.subject(Uuid::nil(), Uuid::nil(), &n.to_le_bytes())));
+    for subject in &subjects {
+        assert!(pair.nodes[0].1.hit(*subject, Consistency::Cluster, &limits, pair.now_ms).admitted);
+    }
+    pair.run(1_100, |_| {});
+
+    assert_eq!(pair.nodes[0].0.stats().evicted, 500);
+    assert!(subjects.iter().all(|subject| count_at(&pair, 1, *subject, Period::Month) == 1));
+}
+
+#[test]
+fn a_new_peer_gets_a_large_table_in_parts_that_fit_its_queue() {
+    const MANY: u64 = 100_000;
+    let counters = Arc::new(Counters::new(CounterOptions { capacity: 2 * MANY as usize, key: [7; 16] }));
+    let me = TallyIdentity { node_id: "a".to_owned(), incarnation: 1 };
+    let options = TallyOptions { budget_per_s: 1 << 20, partition: PartitionPolicy::Redistribute };
+    let mut tally = Tally::new(me, counters.clone(), options, NOW_MS);
+    for identifier in 0..MANY {
+        let subject = counters.subject(Uuid::nil(), Uuid::nil(), &identifier.to_le_bytes());
+        counters.hit(subject, Consistency::Cluster, &[Limit { period: Period::Month, limit: 100.0 }], NOW_MS);
+    }
+    tally.poll(NOW_MS + 1_000);
+
+    tally.on(TallyInput::Connected { peer: "b".to_owned(), incarnation: 1 }, NOW_MS + 1_000);
+    let mut sent = BTreeSet::new();
+    for now_ms in (NOW_MS + 1_000..NOW_MS + 10_000).step_by(50) {
+        let before = sent.len();
+        for TallyOutput::Send { frame, .. } in tally.poll(now_ms) {
+            let Frame::Counts(counts) = frame else { continue };
+            sent.extend(counts.groups.iter().flat_map(|group| &group.slots).map(|slot| slot.key));
+        }
+        assert!(sent.len() - before < 20_000);
+    }
+    assert_eq!(sent.len() as u64, MANY);
 }
 
 #[test]

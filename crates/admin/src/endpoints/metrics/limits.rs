@@ -46,7 +46,7 @@ fn decisions(page: &mut MetricsPage, stats: &LimitStats) {
 fn counters(page: &mut MetricsPage, stats: &LimitStats) {
     page.gauge("tidegate_limits_counters", "Counters in memory, one per limited subject and period.")
         .value(stats.counters);
-    page.gauge("tidegate_limits_tracked", "Counters that are exchanged with peers.").value(stats.tracked);
+    page.gauge("tidegate_limits_tracked", "Counters that are busy or near their limit.").value(stats.tracked);
     let help = "Times that a counter was not sent to peers because its count was too small.";
     page.counter("tidegate_limits_withheld", help).value(stats.withheld);
     page.counter("tidegate_limits_evicted_total", "Counters removed to make room for others.").value(stats.evicted);

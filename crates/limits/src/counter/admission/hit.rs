@@ -67,8 +67,8 @@ pub(crate) struct HitOutcome {
     pub is_shown_full: bool,
     /// Whether the counter should get a display name.
     pub needs_name: bool,
-    /// Whether the counter has changed and has to be put into the queue of changed counters.
-    pub newly_dirty: bool,
+    /// Whether the tally has to read the counter at once.
+    pub alerts: bool,
     /// Whether the request was counted in the window after the requested one.
     pub in_next_window: bool,
 }
@@ -100,8 +100,8 @@ impl HitOutcome {
     /// An outcome without room and without any of the flags.
     pub(crate) fn new(usage: u64, refusal: Option<RefusalReason>) -> HitOutcome {
         let needs_name = false;
-        let newly_dirty = false;
+        let alerts = false;
         let in_next_window = false;
-        HitOutcome { usage, refusal, room: 0, is_shown_full: false, needs_name, newly_dirty, in_next_window }
+        HitOutcome { usage, refusal, room: 0, is_shown_full: false, needs_name, alerts, in_next_window }
     }
 }

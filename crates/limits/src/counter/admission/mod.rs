@@ -1,5 +1,6 @@
 //! One request at one counter: its input and outcome, what other requests hold, and the rule that decides it.
 
+pub(crate) mod alert;
 pub(crate) mod check;
 pub(crate) mod held;
 pub(crate) mod hit;

@@ -9,13 +9,14 @@
 //! A count is never incremented first and decremented after a refusal, because a peer may receive the higher number in
 //! between, and it keeps the highest number it receives.
 //!
-//! A hit checks the dirty flag after it has counted, and the task that reports counts clears the flag before it reads
+//! A hit checks the dirty flag after it has counted, and a task that reports counts clears the flag before it reads
 //! the count. All four operations are sequentially consistent, so the task sees the hit, or the hit queues the counter
 //! again.
 //!
 //! One task writes the counts and forecasts of peers, under a sequence lock: the word `peers` contains a version, which
 //! is odd while the task writes. Entries are assigned and freed under the lock of their table shard.
 
+mod attention;
 mod publishing;
 
 use std::hint::spin_loop;
@@ -25,12 +26,13 @@ use std::sync::atomic::fence;
 
 use zerocopy::{FromBytes, IntoBytes, KnownLayout};
 
+use crate::counter::admission::alert::AlertCheck;
 use crate::counter::admission::check::{CONNECTING_MS, RefusalReason};
 use crate::counter::admission::hit::{CounterHit, Gate, HitKind, HitOutcome};
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::packed::{
-    CounterHistory, CounterMetadata, DIRTY_BIT, ONE_REFUSAL, PackedRate, TaggedCount, WindowTag, mode_in,
+    CounterHistory, CounterMetadata, ONE_REFUSAL, PackedRate, TaggedCount, WindowTag, mode_in, noted_in, pack_mode,
 };
 use crate::counter::period::{Consistency, Period};
 use crate::counter::sliding::WindowCounts;
@@ -61,7 +63,8 @@ pub(crate) struct Counter {
     /// Rate at which peers admit requests, and the time since which the forecast accumulates at this rate; a
     /// `PackedRate`.
     forecast: AtomicU64,
-    /// Which caps apply in addition to the limit (`AdmissionMode`), and in which window.
+    /// Which caps apply in addition to the limit (`AdmissionMode`), and in which window. Without a cap: the own
+    /// count that the tally has read last.
     mode: AtomicU64,
     /// Forecast rate of peers in the next window, and the maximum own count before they report; a `PackedRate`. A
     /// sliding counter has the count of peers in the previous window instead of that maximum.
@@ -86,12 +89,13 @@ impl Counter {
             word.store(0, Relaxed);
         }
         let period = window.period.calendar().unwrap_or(Period::Second);
-        let refused_tag = tag.no_window_16();
+        let refused_tag = tag.no_window_15();
         let metadata = CounterMetadata {
             limit,
             period,
             consistency,
             dirty: false,
+            is_watched: false,
             named: false,
             closed_by_forecast: false,
             is_shown_full: false,
@@ -120,10 +124,10 @@ impl Counter {
         self.own.load(Acquire)
     }
 
-    /// Whether this process has counted a request since the entry was assigned.
+    /// Whether this process has counted a request in a window since the entry was assigned.
     #[inline]
-    pub(crate) fn is_hit(&self) -> bool {
-        TaggedCount::unpack(self.own.load(Relaxed)).count > 0
+    pub(crate) fn is_hit_in(&self, tag: WindowTag) -> bool {
+        TaggedCount::unpack(self.own.load(Relaxed)).in_window(tag).is_some_and(|count| count > 0)
     }
 
     /// Gives a counter that is not hit its own counts of the previous and the current `window` back. The caller holds the
@@ -137,6 +141,7 @@ impl Counter {
             own if own.count == 0 && tag.after(own.tag) >= 0 => TaggedCount { tag, count, ..own }.pack(),
             _ => word,
         });
+        let _ = self.mode.compare_exchange(0, pack_mode(tag, AdmissionMode::Forecast, count), Relaxed, Relaxed);
     }
 
     /// Adds to the own count of `window`, after the counter has moved on to the next one.
@@ -172,15 +177,7 @@ impl Counter {
     /// open gate and finds it closed.
     #[inline]
     pub(crate) fn hit(&self, hit: &CounterHit<'_>) -> Option<HitOutcome> {
-        let Some(usage) = self.hit_fast(hit) else { return self.hit_slow(hit) };
-        let newly_dirty = hit.consistency != Consistency::Local && self.becomes_dirty();
-        Some(HitOutcome { newly_dirty, ..HitOutcome::new(usage, None) })
-    }
-
-    /// Marks the counter as changed. Returns whether the caller has to put it into the queue of changed counters.
-    #[inline]
-    pub(crate) fn becomes_dirty(&self) -> bool {
-        self.metadata.load(SeqCst) & DIRTY_BIT == 0 && self.metadata.fetch_or(DIRTY_BIT, SeqCst) & DIRTY_BIT == 0
+        self.hit_fast(hit).map(|usage| HitOutcome::new(usage, None)).or_else(|| self.hit_slow(hit))
     }
 
     /// Counts one request, unless the word from `simple_usage` has changed.
@@ -198,7 +195,8 @@ impl Counter {
     }
 
     /// Returns the word `own` and the usage in the most frequent case: the window has been hit before, no request was
-    /// refused in it, nothing is held, gate and metadata stay the same, and counts and forecast admit one more request.
+    /// refused in it, nothing is held, gate and metadata stay the same, counts and forecast admit one more request, and
+    /// that request does not make the counter a watched one.
     #[inline(always)]
     pub(crate) fn simple_usage(&self, hit: &CounterHit<'_>) -> Option<(u64, u64)> {
         if hit.window.period.is_sliding() || !hit.held.is_empty() {
@@ -219,6 +217,15 @@ impl Counter {
         let is_restricted = is_unreported
             || mode_in(mode, hit.tag) != AdmissionMode::Forecast
             || hit.now_ms < hit.parameters.guard_until_ms().max(hit.parameters.boot_ms() + CONNECTING_MS);
+        let alert = || AlertCheck {
+            limit: hit.limit,
+            room: hit.limit - usage - 1,
+            own: own.count + 1,
+            noted: noted_in(mode, hit.tag),
+            mode: AdmissionMode::Forecast,
+            is_brief: hit.window.period.is_brief(),
+            divisor: hit.parameters.allowance_divisor(),
+        };
         let is_simple = self.key.load(Acquire) == hit.key
             && !is_restricted
             && hit.gate.is_open_after(own.is_open()) == own.is_open()
@@ -226,7 +233,8 @@ impl Counter {
             && !metadata.refused_in(hit.tag)
             && (metadata.named || own.count + 1 < naming_threshold(hit.limit))
             && usage < hit.limit
-            && usage as f64 + PackedRate::unpack(forecast).accumulated(hit.now_ms) < hit.limit as f64;
+            && usage as f64 + PackedRate::unpack(forecast).accumulated(hit.now_ms) < hit.limit as f64
+            && (hit.consistency == Consistency::Local || metadata.is_watched || !alert().is_due());
         is_simple.then_some((word, usage))
     }
 
@@ -254,11 +262,11 @@ impl Counter {
             if is_first {
                 self.start_window(state.own, state.tag);
             }
-            let newly_dirty = self.update_metadata(hit, state.tag, refusal.filter(|refusal| hit.records(*refusal)));
+            self.update_metadata(hit, state.tag, refusal.filter(|refusal| hit.records(*refusal)));
             let held = if hit.gate == Gate::Closes { hit.held.in_window(state.window) + 1 } else { 0 };
             let count = after.count + held;
             let needs_name = !state.metadata.named && (refusal.is_some() || count >= naming_threshold(hit.limit));
-            return Some(HitOutcome { needs_name, newly_dirty, ..outcome });
+            return Some(HitOutcome { needs_name, alerts: state.alerts(hit, &outcome, added), ..outcome });
         }
     }
 
@@ -288,9 +296,8 @@ impl Counter {
         });
     }
 
-    /// Updates limit, consistency and refusals if they have changed. Returns whether the counter has become dirty, so
-    /// that it has to be put into the queue of changed counters.
-    fn update_metadata(&self, hit: &CounterHit<'_>, tag: WindowTag, refusal: Option<RefusalReason>) -> bool {
+    /// Updates limit, consistency and refusals if they have changed.
+    fn update_metadata(&self, hit: &CounterHit<'_>, tag: WindowTag, refusal: Option<RefusalReason>) {
         if refusal.is_some() && !matches!(hit.kind, HitKind::Retry(_)) {
             self.history.fetch_add(ONE_REFUSAL, Relaxed);
         }
@@ -298,9 +305,10 @@ impl Counter {
         loop {
             let old = CounterMetadata::unpack(word);
             if refusal.is_none() && old.unchanged_by(hit.limit, hit.consistency) {
-                return false;
+                return;
             }
-            let dirty = old.dirty || hit.consistency != Consistency::Local;
+            // With another consistency, the counter belongs into other feeds.
+            let dirty = old.dirty && hit.consistency == old.consistency;
             let mut new = CounterMetadata { limit: hit.limit, consistency: hit.consistency, dirty, ..old };
             if hit.limit > old.limit {
                 new = new.without_refusals(tag);
@@ -308,18 +316,18 @@ impl Counter {
             if let Some(refusal) = refusal {
                 new = if new.refused_in(tag) { new } else { new.without_refusals(tag) };
                 new.closed_by_forecast |= refusal == RefusalReason::Forecast;
-                new.refused_tag = tag.low_16();
+                new.refused_tag = tag.low_15();
             }
             if new == old {
-                return false;
+                return;
             }
             match self.metadata.compare_exchange_weak(word, new.pack(), AcqRel, Relaxed) {
                 Ok(_) => {
                     if hit.limit > old.limit && old.limit != 0 {
                         // The published cap was computed from the lower limit. The cluster's task will publish another.
-                        self.mode.store(0, Relaxed);
+                        update(&self.mode, |word| if mode_in(word, tag) == AdmissionMode::Forecast { word } else { 0 });
                     }
-                    return new.dirty && !old.dirty;
+                    return;
                 }
                 Err(other) => word = other,
             }
@@ -365,21 +373,14 @@ impl Counter {
         }
     }
 
-    /// Clears the dirty flag, so that the next hit puts the counter into the queue of changed counters again.
-    pub(crate) fn clear_dirty(&self) {
-        if self.metadata.load(Relaxed) & DIRTY_BIT != 0 {
-            self.metadata.fetch_and(!DIRTY_BIT, SeqCst);
-        }
-    }
-
     /// Records that a client has received the latest recorded refusal.
     pub(crate) fn set_shown_full(&self) {
         update(&self.metadata, |word| CounterMetadata { is_shown_full: true, ..CounterMetadata::unpack(word) }.pack());
     }
 
-    /// Makes a local counter a shared and dirty one. Returns whether it was local.
+    /// Makes a local counter a shared one, which the caller has to queue again. Returns whether it was local.
     pub(crate) fn share(&self) -> bool {
-        let shared = |old: CounterMetadata| CounterMetadata { consistency: Consistency::Cluster, dirty: true, ..old };
+        let shared = |old: CounterMetadata| CounterMetadata { consistency: Consistency::Cluster, dirty: false, ..old };
         let change = |word| Some(CounterMetadata::unpack(word)).filter(|old| old.consistency == Consistency::Local);
         self.metadata.fetch_update(AcqRel, Relaxed, |word| change(word).map(|old| shared(old).pack())).is_ok()
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::fence;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::{AnyWindow, Window};
-use crate::counter::packed::{PackedRate, TaggedCount, WindowTag, pack_mode};
+use crate::counter::packed::{PackedRate, TaggedCount, WindowTag, noted_in, pack_mode};
 use crate::counter::view::{AdmissionMode, PeerCounts};
 
 impl Counter {
@@ -24,19 +24,31 @@ impl Counter {
         let mode = AdmissionMode::Forecast;
         let usage =
             PeerCounts { window, admitted, rate_per_ms, forecast_from_ms: now_ms, next_rate_per_ms, mode, next_cap: 0 };
-        let is_published = self.publish(window.period, &usage, now_ms);
+        let noted = noted_in(self.mode.load(Relaxed), WindowTag::of(window.number));
+        let is_published = self.publish_noting(window.period, &usage, noted, now_ms);
         if previous > 0 {
             self.publish_previous(window, previous);
         }
         is_published
     }
 
-    /// Stores the usage that peers reported. Returns `false`, and changes nothing, if the period is another, the window
-    /// has not begun, or a later one was published already. The caller holds the shard's lock.
+    /// Stores the usage that peers reported, and renews the allowance. Returns `false`, and changes nothing, if the period
+    /// is another, the window has not begun, or a later one was published already. The caller holds the shard's lock.
     pub(crate) fn publish<P: Copy + Into<AnyPeriod>>(
         &self,
         period: AnyPeriod,
         update: &PeerCounts<P>,
+        now_ms: u64,
+    ) -> bool {
+        let own = TaggedCount::unpack(self.own.load(Relaxed)).in_window(WindowTag::of(update.window.number));
+        self.publish_noting(period, update, own.unwrap_or(0), now_ms)
+    }
+
+    fn publish_noting<P: Copy + Into<AnyPeriod>>(
+        &self,
+        period: AnyPeriod,
+        update: &PeerCounts<P>,
+        noted: u64,
         now_ms: u64,
     ) -> bool {
         let old = TaggedCount::unpack(self.peers.load(Relaxed));
@@ -58,7 +70,7 @@ impl Counter {
             (true, false) => 0,
         };
         self.write_published(old, TaggedCount { tag, extra: 0, count: update.admitted.max(before) }, || {
-            self.mode.store(pack_mode(tag, update.mode), Relaxed);
+            self.mode.store(pack_mode(tag, update.mode, noted), Relaxed);
             let forecast = PackedRate { per_ms: update.rate_per_ms, value: update.forecast_from_ms as u32 };
             self.forecast.store(forecast.pack(), Relaxed);
             let value = u32::try_from(value).unwrap_or(u32::MAX);

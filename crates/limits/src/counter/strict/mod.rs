@@ -15,7 +15,7 @@
 //! All numbers of a counter, and the schedule, are changed under one lock per shard, so no right can be spent twice.
 //! Strict limits do not use atomics as other limits do, because five numbers change together here.
 //!
-//! Memory is bounded: there are at most a quarter as many strict counters as `CounterOptions::capacity`. When the table
+//! Memory is bounded: the number of strict counters follows from `CounterOptions::capacity`. When the table
 //! is full, further subjects are refused; no counter is evicted.
 
 pub mod share;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::table::{Allocator, CounterTable, ENTRIES_PER_COUNTER, TableShard};
+use crate::counter::view::ColdReading;
 
 /// Number of entries sampled per eviction; the one with the lowest usage is evicted.
 const SAMPLE_LEN: u32 = 16 * ENTRIES_PER_COUNTER as u32;
@@ -39,13 +40,26 @@ impl CounterTable {
             let Some((rank, entry, own)) = least else { continue };
             // Before the entry is free, so that a concurrent hit finds one of the two.
             self.evicted.fetch_add(1, Relaxed);
-            let reading = shard.counter(entry).map(|counter| counter.read(allocator.period(entry, counter), now_ms));
-            if let Some(reading) = reading.filter(|it| rank >= LASTING_RANK && (it.own > 0 || it.previous.is_some())) {
-                self.recall.on_evicted(reading);
+            if let Some(counter) = shard.counter(entry).filter(|_| rank >= 0.0) {
+                self.keep_counts(entry, counter.read_cold(allocator.period(entry, counter), now_ms));
             }
             if self.free(shard, allocator, entry, own) {
                 return;
             }
+        }
+    }
+
+    /// Keeps the counts of an entry that is about to be evicted, until the book and the peers have them.
+    fn keep_counts(&self, entry: u32, reading: ColdReading) {
+        let counts = reading.counts;
+        if counts.own == 0 && counts.previous.is_none() {
+            return;
+        }
+        if self.feeds.unsent.contains(self.position((self.shard(counts.key) as u32) << 24 | entry)) {
+            self.feeds.on_evicted(reading);
+        }
+        if !(counts.window.period.is_lasting() && self.recall.on_evicted(counts)) {
+            self.losses.fetch_add(1, Relaxed);
         }
     }
 }

@@ -18,10 +18,16 @@
 //! Expired counters are freed by a periodic task, and a few by each new key.
 
 mod block;
+mod changed;
+pub(crate) mod dirty_queue;
 mod eviction;
+mod feeds;
 mod free_entries;
 mod index;
+mod reading;
 pub(crate) mod recall;
+pub(crate) mod received;
+pub(crate) mod row;
 
 use std::sync::Mutex;
 use std::sync::MutexGuard;
@@ -37,14 +43,15 @@ use crate::counter::any_period::AnyPeriod;
 use crate::counter::atomic::Counter;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::names::CounterNames;
+use crate::counter::packed::WindowTag;
 use crate::counter::period::Consistency;
 use crate::counter::table::block::BLOCK_LEN;
 use crate::counter::table::block::allocate_block;
+use crate::counter::table::feeds::ChangeFeeds;
 use crate::counter::table::free_entries::FreeEntries;
 use crate::counter::table::index::CounterIndex;
 use crate::counter::table::index::ENTRIES_MAX;
 use crate::counter::table::recall::{Recall, StoredCount};
-use crate::counter::view::ChangeMarks;
 use crate::counter::view::CounterHandle;
 use crate::counter::view::ScanCursor;
 
@@ -71,7 +78,10 @@ pub(crate) struct CounterTable {
     shards: Box<[TableShard]>,
     pub names: CounterNames,
     pub recall: Recall,
+    pub feeds: ChangeFeeds,
     evicted: AtomicU64,
+    /// Number of times that counts of an open window were dropped for lack of room.
+    pub losses: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -131,8 +141,15 @@ impl CounterTable {
     pub(crate) fn new(capacity: usize) -> CounterTable {
         let shards = (capacity / COUNTERS_PER_SHARD).next_power_of_two().clamp(1, SHARDS_MAX);
         let share = capacity.div_ceil(shards).clamp(1, ENTRIES_MAX);
-        let shards = (0..shards).map(|_| TableShard::new(share)).collect();
-        CounterTable { shards, names: CounterNames::default(), recall: Recall::default(), evicted: AtomicU64::new(0) }
+        let shards: Box<[TableShard]> = (0..shards).map(|_| TableShard::new(share)).collect();
+        CounterTable {
+            feeds: ChangeFeeds::new(shards.iter().map(|shard| shard.entries as usize).sum()),
+            shards,
+            names: CounterNames::default(),
+            recall: Recall::default(),
+            evicted: AtomicU64::new(0),
+            losses: AtomicU64::new(0),
+        }
     }
 
     /// Returns the counter of a key, and the number of its entry with the shard in the upper 8 bits.
@@ -144,18 +161,18 @@ impl CounterTable {
         Some(((at as u32) << 24 | entry, shard.counter(entry)?))
     }
 
-    /// Like `find`. A counter of a long window that this process has not hit gets its stored counts first.
+    /// Like `find`. A counter that this process has not hit in this window gets its stored counts first.
     #[inline]
     pub(crate) fn find_recalled(&self, key: u64, window: AnyWindow, now_ms: u64) -> Option<(u32, &Counter)> {
         let found = self.find(key);
-        if found.is_some_and(|(_, counter)| counter.is_hit()) || !window.period.is_lasting() {
+        if found.is_some_and(|(_, counter)| counter.is_hit_in(WindowTag::of(window.number))) {
             return found;
         }
         self.stored(key, window).and_then(|stored| self.restore(key, window, stored, now_ms)).or(found)
     }
 
     pub(crate) fn stored(&self, key: u64, window: AnyWindow) -> Option<StoredCount> {
-        self.recall.find(key, window, self.evicted() > 0)
+        (!window.period.is_brief()).then(|| self.recall.find(key, window, self.evicted() > 0))?
     }
 
     fn restore(&self, key: u64, window: AnyWindow, stored: StoredCount, now_ms: u64) -> Option<(u32, &Counter)> {
@@ -240,29 +257,6 @@ impl CounterTable {
             cursor.entry = Some(0);
         }
         found
-    }
-
-    /// Visits the counters with a lasting period whose own count or policy differs from its mark, and updates the marks.
-    pub(crate) fn lasting_changes(&self, marks: &mut ChangeMarks, mut visit: impl FnMut(&Counter, AnyPeriod)) {
-        marks.0.resize_with(self.shards.len(), Vec::new);
-        for (shard, marks) in self.shards.iter().zip(&mut marks.0) {
-            let used = shard.lock().used;
-            for first in (0..used).step_by(CHUNK_LEN) {
-                let allocator = shard.lock();
-                for entry in first..used.min(first + CHUNK_LEN as u32) {
-                    let Some(counter) = shard.counter(entry).filter(|counter| counter.key() != 0) else { continue };
-                    let policy = u64::from(counter.metadata().consistency == Consistency::Local) << 63;
-                    let at = entry as usize;
-                    let mark = counter.key() ^ counter.own() ^ policy;
-                    let period = (marks.get(at) != Some(&mark)).then(|| allocator.period(entry, counter));
-                    if let Some(period) = period.filter(|period| period.is_lasting()) {
-                        marks.resize(marks.len().max(used as usize), 0);
-                        marks[at] = mark;
-                        visit(counter, period);
-                    }
-                }
-            }
-        }
     }
 
     /// Frees the expired counters among the next `entries_max` entries. Visits no shard twice in one call, except the
@@ -354,7 +348,7 @@ impl CounterTable {
         let Some(counter) = shard.counter(entry).filter(|counter| counter.key() != 0) else { return false };
         let own = counter.own();
         let window = counter.latest_window(allocator.period(entry, counter), now_ms);
-        if now_ms / 1000 < window.end_s().saturating_add(window.period.grace_s()) {
+        if now_ms / 1000 < window.expires_s() {
             return false;
         }
         self.free(shard, allocator, entry, own)

@@ -1,4 +1,4 @@
-//! A queue of the counters that changed since they were last reported to peers: worker threads push, one task drains.
+//! A queue of the watched counters that changed since they were last reported to peers: worker threads push, one task drains.
 //!
 //! A counter is pushed only if it is not in the queue already, which its dirty flag tells; so a hit on a busy counter
 //! does not touch the queue. The queue is a ring buffer. When the task falls behind by more than its length, the oldest
