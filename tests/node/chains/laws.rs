@@ -113,10 +113,15 @@ fn removals_hold(case: &Case<'_>, _: &mut Gateway) -> Result<bool, Violation> {
     let exists = |part: Part| part != Part::Member || !request.has_frames();
     let kept = |at: usize, value: &str| format!("{} does not remove {value}", chain.plugins[at].0);
     let calls_function = chain.promises().any(|(_, promise)| promise == Promise::CallsService);
+    let is_copied_before = |at: usize| {
+        let copies = |(earlier, promise)| earlier < at && promise == Promise::CopiesFormToQuery;
+        request.has_form() && chain.promises().any(copies)
+    };
     let mut applies = false;
     for (at, promise) in chain.promises_about_requests() {
         if let Promise::HidesFromService(part, value) = promise
             && exists(part)
+            && !(part == Part::Member && is_copied_before(at))
             && !(calls_function && request.has_in_camel_case(value))
         {
             require(!has_reached(exchange, value), || kept(at, value))?;

@@ -10,7 +10,7 @@ use crate::chains::promises::Input::{Body, Consumer};
 use crate::chains::promises::Instance;
 use crate::chains::promises::Part::{Argument, Header, Member};
 use crate::chains::promises::Promise::{
-    Admits, CallsService, Forbids, Guards, GuardsBy, HidesFromClient, HidesFromService, Supplies,
+    Admits, CallsService, CopiesFormToQuery, Forbids, Guards, GuardsBy, HidesFromClient, HidesFromService, Supplies,
 };
 use crate::chains::requests::{Request, SIGNING_SECRET, signature};
 use crate::chains::service::{ACTIVE_TOKEN, Ports, SECRET_HEADER, SECRET_MEMBER, SECRET_TRAILER};
@@ -346,7 +346,9 @@ fn request_transformer(random: &mut Random, _: Ports) -> Instance {
     if sets_method {
         config["http_method"] = random.pick(&["GET", "POST"]).into();
     }
+    let copies_form = config["http_method"] == "GET";
     Instance::new(config)
+        .promise_if(copies_form, CopiesFormToQuery)
         .promise(HidesFromService(Header, HEADER))
         .promise(HidesFromService(Argument, ARGUMENT))
         .promise_if(edits_body, HidesFromService(Member, MEMBER))

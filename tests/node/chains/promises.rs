@@ -31,6 +31,8 @@ pub enum Promise {
     HidesFromService(Part, &'static str),
     /// Removes the part of responses that has this value.
     HidesFromClient(Part, &'static str),
+    /// Copies the members of a form to the query, as Kong does for the method GET. Later plugins see them as arguments.
+    CopiesFormToQuery,
     /// Calls the service itself, so that no later plugin sees the request.
     CallsService,
 }

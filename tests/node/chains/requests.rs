@@ -149,6 +149,10 @@ impl Request {
         if self.arguments.is_empty() { self.path.clone() } else { format!("{}?{}", self.path, form(&self.arguments)) }
     }
 
+    pub fn has_form(&self) -> bool {
+        self.content_type == FORM
+    }
+
     /// Whether the messages of the request and its response are in the frames of gRPC-Web.
     pub fn has_frames(&self) -> bool {
         [WEB, WEB_TEXT, WEB_JSON].contains(&self.content_type)
