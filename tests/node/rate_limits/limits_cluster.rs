@@ -67,7 +67,7 @@ pub fn limit_by_header(period: &str, limit: u64) -> Value {
 }
 
 /// Sends `per_s` requests per second to each node until `until`. The nodes receive their requests at evenly
-/// spaced times.
+/// spaced times. A load that has fallen behind also ends then, so that it reaches no further window.
 fn send_load(fleet: &Fleet, per_s: f64, until: Instant) -> Vec<RequestCounts> {
     send_load_to(fleet, &Vec::from_iter(0..fleet.nodes.len()), "all", per_s, until)
 }
@@ -81,7 +81,7 @@ fn send_load_to(fleet: &Fleet, nodes: &[usize], who: &str, per_s: f64, until: In
                 let mut client = Client::new(fleet.nodes[node].proxy, false);
                 let (mut counts, mut due) =
                     (RequestCounts::default(), Instant::now() + pause.mul_f64(node as f64 / NODES as f64));
-                while due < until {
+                while due.max(Instant::now()) < until {
                     thread::sleep(due.saturating_duration_since(Instant::now()));
                     send_request(&mut client, who, &mut counts);
                     due += pause;
