@@ -152,10 +152,9 @@ impl FormEntries {
                 if map.is_empty() && !empty { Value::Null } else { map.into() }
             }
             FormControl::Record(_) if !field.is_required && !self.has(name) => Value::Null,
-            FormControl::Record(members) => {
+            FormControl::Record(_) => {
                 let stored = if stored.is_null() { &field.initial_members() } else { stored };
-                let member = |member: &FormField| self.value(member, &joined(name, member.name), &stored[member.name]);
-                members.iter().map(|field| (field.name, member(field))).collect()
+                field.record_of(|member| self.value(member, &joined(name, member.name), &stored[member.name]))
             }
         }
     }

@@ -46,6 +46,8 @@ pub(crate) struct FormField {
     pub is_required: bool,
     /// Whether the node generates a value for a new entity that has none.
     pub is_generated: bool,
+    /// Whether an entity has no member for the field while it is null, because Kong does not know it.
+    pub omits_null: bool,
 }
 
 /// How a value is edited.
@@ -126,7 +128,17 @@ impl FormField {
     /// Returns the value with which a record begins when it is set.
     pub(crate) fn initial_members(&self) -> Value {
         let initial = |member: &Self| self.default.get(member.name).cloned().unwrap_or_else(|| member.initial());
-        self.members().iter().map(|member| (member.name, initial(member))).collect()
+        self.record_of(initial)
+    }
+
+    /// Returns a value of this record, from those of its members.
+    pub(crate) fn record_of(&self, value_of: impl Fn(&Self) -> Value) -> Value {
+        let entry = |member: &Self| {
+            let value = value_of(member);
+            let is_omitted = member.omits_null && value.is_null();
+            (!is_omitted).then_some((member.name, value))
+        };
+        self.members().iter().filter_map(entry).collect()
     }
 
     /// Whether the user must enter a value.
@@ -165,6 +177,7 @@ impl FormField {
             default: Value::Null,
             is_required: false,
             is_generated: false,
+            omits_null: false,
         }
     }
 
@@ -185,6 +198,7 @@ impl FormField {
             default: field.default.as_ref().map_or(Value::Null, Literal::value),
             is_required: field.required,
             is_generated: field.auto.is_some(),
+            omits_null: field.tidegate_only,
         }
     }
 
