@@ -31,7 +31,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("./target/guided/tidegate start", "the same program as a guided build"),
     ("./tests/run.sh", "runs this test"),
     ("docker ", "needs Docker"),
-    ("AWS_LC_SYS_NO_JITTER_ENTROPY=1 cargo ", "`tests/packages/install.sh` tests it"),
+    ("AWS_LC_SYS_NO_JITTER_ENTROPY=1 ", "`tests/packages/install.sh` tests it"),
     ("for crate in ", "`tests/packages/install.sh` tests it"),
     ("packaging/deb/build.sh ", "`tests/packages/install.sh` tests it"),
     ("sudo ", "changes the system"),
