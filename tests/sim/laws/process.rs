@@ -75,6 +75,8 @@ pub struct LimitProcess {
     pub seeks_heir: bool,
     /// By peer: the virtual time at which the last connection opened.
     pub linked_ms: BTreeMap<usize, u64>,
+    /// The number of its last poll of the database.
+    pub poll_number: u64,
     pub started_ms: u64,
     /// Virtual times of the next poll, and of the next one that concerns more than the tally.
     pub due_ms: u64,
@@ -153,6 +155,7 @@ impl LimitCluster {
             stopping: None,
             seeks_heir: true,
             linked_ms: BTreeMap::new(),
+            poll_number: 0,
             started_ms,
             due_ms: u64::MAX,
             all_due_ms: 0,

@@ -180,8 +180,11 @@ impl LimitCluster {
             usage_digest: self.counts.usage.digest(),
         };
         let (process, now) = self.enter(node);
-        process.keeper.on_database_poll(poll);
-        process.metering.keeper.on_database_poll(poll, now);
+        if process.poll_number < poll.number {
+            process.poll_number = poll.number;
+            process.keeper.on_database_poll(poll);
+            process.metering.keeper.on_database_poll(poll, now);
+        }
     }
 
     /// Performs a task where it arrives, and sends the result back.
