@@ -236,8 +236,8 @@ impl CountKeeper {
         let capacity = self.replica.counters.stats().capacity;
         (self.save_due_ms < self.is_full_until_ms).then(|| {
             format!(
-                "the tables of rate limits, with room for {capacity} counters, are full, so the smallest counts are \
-                 dropped: give the node more memory, or increase limit_counters_max"
+                "the tables of rate limits are full, so the smallest counts are dropped: increase limit_counters_max, \
+                 which is {capacity} and by default follows the node's memory"
             )
         })
     }

@@ -69,6 +69,12 @@ impl Tally {
         outputs
     }
 
+    /// Whether a batch or a round is planned for the peers. Rounds have all periods.
+    #[doc(hidden)]
+    pub fn has_batch(&self, _period: usize) -> bool {
+        self.rounds.batch_due_ms().min(self.round_due_ms()) < u64::MAX && self.sources.connected_count() > 0
+    }
+
     /// Whether slots go only to the home nodes of their key, and to the peers that count it.
     pub(super) fn is_sparse(&self, now_ms: u64) -> bool {
         self.node_count() > ALL_PEERS_MAX || self.budget.is_economizing(now_ms)
