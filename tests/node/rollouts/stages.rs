@@ -132,7 +132,7 @@ fn the_watching_command_tells_the_end_by_its_status() {
 }
 
 #[test]
-#[ignore = "needs the program of the previous release in RELEASED_PROGRAM"]
+#[ignore = "needs a program without rollouts, such as build 6f5f7513, in RELEASED_PROGRAM"]
 fn a_rollout_starts_only_outside_the_regions_of_older_nodes() {
     let Some(released) = std::env::var_os("RELEASED_PROGRAM") else {
         return skip::without_outside_data("RELEASED_PROGRAM is not set");
