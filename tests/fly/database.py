@@ -78,6 +78,7 @@ client_tls_cert_file = {self.folder}/certificate.pem
         return backup
 
     def destroy(self) -> None:
-        for process in [self.pooler, self.server]:
-            process.send_signal(signal.SIGQUIT)
+        # PgBouncer would ignore SIGQUIT if a shell has started the tests in the background.
+        for process, stop in [(self.pooler, signal.SIGKILL), (self.server, signal.SIGQUIT)]:
+            process.send_signal(stop)
             process.wait()
