@@ -59,7 +59,7 @@ impl CustomerCluster {
 
     /// Lets the nodes share strict limits, and waits until each has its share.
     pub fn share_strict_limits(&self) -> BenchResult<()> {
-        // With PostgreSQL, the nodes do so on their own.
+        // Only the embedded store needs this request. With PostgreSQL, the nodes assign their shares themselves.
         if self.statements.is_none() {
             let is_accepted = |node| self.fleet.admin(node, "POST", "/cluster/strict", Value::Null).status < 300;
             self.until("accept POST /cluster/strict", 0, is_accepted)?;

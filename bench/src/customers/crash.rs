@@ -42,7 +42,7 @@ pub fn measure(
     cluster.start()?;
     cluster.add_service("customers", &[json!({"name": "key-auth"}), rate_limiting(json!({"minute": LIMIT}))])?;
 
-    // Not in second 0, in which a node may still be in the previous window.
+    // Waits for the start of a minute. Second 0 is skipped, because the clock of a node may lag behind.
     while !(1..=START_MAX_S).contains(&(unix_s()? % 60)) {
         interrupt::sleep(Duration::from_millis(100))?;
     }

@@ -160,7 +160,7 @@ pub struct LimitStats {
     pub evicted: u64,
     /// Hits decided by the approximate sketch, because the table was full and no counter could be evicted.
     pub sketched: u64,
-    /// Times that a count was too small to be sent, or that a counter stayed cold because `tracked` was at its maximum.
+    /// Times that a count was too small to be sent, or that a counter could not become hot because too many were.
     pub withheld: u64,
     /// Times that slots had to wait because the byte budget was used up.
     pub over_budget: u64,

@@ -3,8 +3,8 @@
 //!
 //! A snapshot is written to a temporary file, synced and renamed, and the previous one is kept. So a crash at any time
 //! leaves a complete file, and a damaged current file is replaced by the previous one. The file has the format of
-//! `tidegate_proto::Snapshot`, followed by its SHA-256. A second file may have the changes that follow it
-//! (`snapshot_changes`); older program versions ignore that file. All functions block.
+//! `tidegate_proto::Snapshot`, followed by its SHA-256. Later changes are appended to a second file
+//! (`snapshot_changes`), which older program versions ignore. All functions block.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

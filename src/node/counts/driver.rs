@@ -211,7 +211,7 @@ impl<K: Keeper> KeeperDriver<K> {
     ) -> Result<NextCalls<K::Call>, JoinError> {
         let driver = self.clone();
         let advance = move |keeper: &mut K, now: Now| {
-            // A poll does not wake the keeper, which runs often enough.
+            // A new poll of the database needs no wake-up: the keeper reads it here, at its next regular run.
             let poll = *driver.context.ledger.polls().borrow();
             keeper.apply_poll(poll, now);
             let next = keeper.advance(outcomes, driver.context.database_reach(), now);

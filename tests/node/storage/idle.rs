@@ -12,7 +12,7 @@ use crate::harness::postgres::Server;
 use crate::harness::process::settings_of;
 use crate::storage::store::{postgres_in, service};
 
-/// Number of polls in a row. They take longer than the intervals at which the keepers would ask by themselves.
+/// Number of polls that the test observes. They last long enough to reveal a keeper that queries on a timer of its own.
 const POLLS: usize = 8;
 
 #[test]

@@ -1,9 +1,9 @@
 //! The count book: the counts of long windows in the form in which they are stored and transferred.
 //!
-//! A counter is a grow-only counter whose actors are processes. A book has the dots of many counters in a few sorted
-//! runs, because a tree for each of a million counters needs fifteen times the memory. One `crdts::VClock`, the state of
-//! a `GCounter`, merges the dots of each counter in turn. Books merge in any order and any number of times without
-//! counting a hit twice, so the disk, the database and peers can all hold parts of the same counts.
+//! A counter is a grow-only counter whose actors are processes. It has one total for each process. A book keeps the
+//! totals of many counters in a few sorted runs, because a tree for each of a million counters needs fifteen times the
+//! memory. A merge keeps the greatest total of each process, by `crdts::VClock`. So books merge in any order and any number
+//! of times without counting a hit twice, and the disk, the database and peers can all hold parts of the same counts.
 //!
 //! The book of a node is a log-structured merge tree: changes become a new run, which merges only with runs of a similar
 //! length. So the work of a change grows with the logarithm of the book's length, and a copy of the book shares its runs.

@@ -169,7 +169,8 @@ impl DatabaseExchange {
         self.need == Need::AtOnce
     }
 
-    /// A smaller id shows that the database was restored or replaced.
+    /// Plans a comparison if the id of the last row has changed. A smaller id means that the database was restored or
+    /// replaced, so that comparison is urgent.
     fn on_last_id(&mut self, last_id: i64) {
         let need = if last_id < self.last_id { Need::Urgent } else { Need::Regular };
         self.need = if last_id == self.last_id { self.need } else { self.need.max(need) };

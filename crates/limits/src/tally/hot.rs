@@ -116,7 +116,7 @@ impl Tally {
         has_room
     }
 
-    /// Creates the state of a hot counter, whose demand begins with the hits that no round has read.
+    /// Makes a cold counter hot. Its first rate of requests is estimated from the hits that the tally has not read yet.
     fn heat(&mut self, handle: CounterHandle, reading: &ColdReading, (window, limit): (AnyWindow, u64), now_ms: u64) {
         let ColdReading { counts, noted, is_watched, .. } = *reading;
         let mut counter = SharedCounter::new(handle, window, limit, now_ms);

@@ -69,7 +69,8 @@ impl ReceivedTotals {
         self.len
     }
 
-    /// Adds a total, or raises that of its process. Returns `false` if there is no room; `len_max` totals fit.
+    /// Stores the sender's total for a counter, unless a greater one is stored. Returns `false` if there is no room,
+    /// because `len_max` totals are stored.
     pub(crate) fn add(&mut self, sender: &Sender, total: ReceivedCount, len_max: usize) -> bool {
         if self.len >= len_max {
             self.remove_booked(u64::MAX);
