@@ -15,9 +15,17 @@ const SAMPLES_MAX: usize = 6;
 const LASTING_RANK: f64 = 1.0;
 
 impl CounterTable {
-    /// Frees one expired counter, or evicts the one with the lowest usage of a sample. Does nothing if no sample has a
-    /// counter that may be evicted.
+    /// Makes room for one counter, if a search finds one that may be evicted.
     pub(super) fn evict(&self, shard: &TableShard, allocator: &mut Allocator, now_ms: u64) {
+        if allocator.backoff.permits_search(now_ms) {
+            let has_freed = self.free_one_of_samples(shard, allocator, now_ms);
+            allocator.backoff.on_search(has_freed);
+        }
+    }
+
+    /// Frees one expired counter, or evicts the one with the lowest usage of a sample. Returns `false` if no sample has
+    /// a counter that may be evicted.
+    fn free_one_of_samples(&self, shard: &TableShard, allocator: &mut Allocator, now_ms: u64) -> bool {
         for _ in 0..SAMPLES_MAX {
             let mut least: Option<(f64, u32, u64)> = None;
             let first = allocator.sample;
@@ -27,7 +35,7 @@ impl CounterTable {
             allocator.sample = (first + SAMPLE_LEN + used / 8 * 5) % used;
             for entry in (0..SAMPLE_LEN.min(used)).map(|step| (first + step) % used) {
                 if self.expire_entry(shard, allocator, entry, now_ms) {
-                    return;
+                    return true;
                 }
                 let candidate = shard
                     .counter(entry)
@@ -44,9 +52,10 @@ impl CounterTable {
                 self.keep_counts(entry, counter.read_cold(allocator.period(entry, counter), now_ms));
             }
             if self.free(shard, allocator, entry, own) {
-                return;
+                return true;
             }
         }
+        false
     }
 
     /// Keeps the counts of an entry that is about to be evicted, until the book and the peers have them.

@@ -28,6 +28,7 @@ mod reading;
 pub(crate) mod recall;
 pub(crate) mod received;
 pub(crate) mod row;
+mod search_backoff;
 
 use std::sync::Mutex;
 use std::sync::MutexGuard;
@@ -52,6 +53,7 @@ use crate::counter::table::free_entries::FreeEntries;
 use crate::counter::table::index::CounterIndex;
 use crate::counter::table::index::ENTRIES_MAX;
 use crate::counter::table::recall::{Recall, StoredCount};
+use crate::counter::table::search_backoff::SearchBackoff;
 use crate::counter::view::CounterHandle;
 use crate::counter::view::ScanCursor;
 
@@ -114,6 +116,7 @@ struct Allocator {
     sweep: u32,
     /// First entry of the next sample for an eviction.
     sample: u32,
+    backoff: SearchBackoff,
     /// By entry: the code of a period that is not one of the calendar, else 0. A `Counter` has no room for it, and hits
     /// bring their period with them. Empty while there are only calendar periods.
     period_codes: Vec<u32>,
