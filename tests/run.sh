@@ -362,17 +362,17 @@ finish_ring() {
 
 run_ring() { start_ring "$@" && finish_ring "$1"; }
 
-# Runs the tests that a debug build ignores, in a release build.
+# Runs the tests that a debug build ignores, and the simulator with all its seeds, in a release build.
 run_ignored_tests() {
-    local ring names
+    local names in_release=("${nextest[@]}" --release --profile ignored --run-ignored all)
     step "release build of the ignored tests and the benchmarks"
     cargo build "${workspace[@]}" --locked --release --bins --test node --test sim
-    for ring in node sim; do
-        cargo test "${workspace[@]}" --locked --quiet --test "$ring" -- --ignored --list >"$logs/$ring-ignored.txt"
-        mapfile -t names < <(sed -n 's/: test$//p' "$logs/$ring-ignored.txt")
-        [ ${#names[@]} = 0 ] || run_ring "$ring-ignored" 0 "${nextest[@]}" --release --test "$ring" --profile ignored \
-            --run-ignored all -- --exact "${names[@]}"
-    done
+    cargo test "${workspace[@]}" --locked --quiet --test node -- --ignored --list >"$logs/node-ignored.txt"
+    mapfile -t names < <(sed -n 's/: test$//p' "$logs/node-ignored.txt")
+    # The simulator gets the processors while the nodes wait.
+    start_ring sim-all 19 env ALL_SEEDS=1 "${in_release[@]}" --test sim
+    run_ring node-ignored 0 "${in_release[@]}" --test node -- --exact "${names[@]}"
+    finish_ring sim-all
 }
 
 # ---- What a change seldom breaks ------------------------------------------------------------------------------------

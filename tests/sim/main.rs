@@ -38,10 +38,3 @@ mod revocations;
 mod rollouts;
 mod strict;
 mod world;
-
-#[test]
-#[ignore = "repeats the other tests with all their seeds"]
-fn all_seeds_pass() {
-    let run = std::process::Command::new(std::env::current_exe().unwrap()).env("ALL_SEEDS", "1").output().unwrap();
-    assert!(run.status.success(), "{}", String::from_utf8_lossy(&run.stdout));
-}
