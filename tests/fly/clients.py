@@ -4,13 +4,16 @@ import http.client
 import http.server
 import json
 import socket
+import socketserver
 import ssl
 import threading
 import time
 from collections import Counter
-from typing import NamedTuple, Self
+from pathlib import Path
+from typing import Any, NamedTuple, Self
 
 from fly_proxy import CLIENT_ADDRESS, PUBLIC_ADDRESS
+from host import run
 from network import Network
 
 HOST = "gateway.test"
@@ -20,7 +23,7 @@ TLS.check_hostname, TLS.verify_mode = False, ssl.CERT_NONE
 
 class Response(NamedTuple):
     status: int
-    body: object
+    body: Any
 
 
 class Echo(http.server.BaseHTTPRequestHandler):
@@ -34,20 +37,30 @@ class Echo(http.server.BaseHTTPRequestHandler):
         self.wfile.write(head.encode() + body)
 
 
-class Service(http.server.ThreadingHTTPServer):
+class Service(socketserver.ThreadingTCPServer):
     """Another app of the organization."""
 
     address_family = socket.AF_INET6
+    daemon_threads = True
     request_queue_size = 64
     url = "http://echo.internal:8080"
 
     def __init__(self, network: Network, region: str):
         address = "fdaa:0:1:a7b:ec40::2"
         network.add_address(address, region)
-        network.publish(address, ["echo.internal"])
+        network.resolver.hosts["echo.internal"] = address
         Echo.log_message = lambda *_: None
         super().__init__((address, 8080), Echo)
         threading.Thread(target=self.serve_forever, daemon=True).start()
+
+
+def create_certificate(folder: Path) -> None:
+    """Writes the files with which the proxy and the database accept TLS."""
+    key = folder / "key.pem"
+    certificate = folder / "certificate.pem"
+    request = f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={HOST}"
+    run("openssl", *request.split(), "-keyout", key, "-out", certificate)
+    (folder / "both.pem").write_text(certificate.read_text() + key.read_text())
 
 
 def send(connection: http.client.HTTPConnection, method: str, path: str, headers: dict, body=None) -> Response:

@@ -4,11 +4,11 @@ import shutil
 import signal
 from pathlib import Path
 
-from host import run, start, wait_for
+from host import IS_ROOT, give, run, start, wait_for
 from network import Network
 
 PASSWORD = "p@ss/word"
-AS_POSTGRES = {"user": "postgres", "group": "postgres", "extra_groups": [], "cwd": "/"}
+AS_POSTGRES = {"user": "postgres", "group": "postgres", "extra_groups": [], "cwd": "/"} if IS_ROOT else {}
 
 
 def program(name: str) -> Path:
@@ -19,20 +19,22 @@ class Database:
     """A new cluster in `region`. With `backup`, it is a physical copy, as after `fly mpg restore`."""
 
     def __init__(self, folder: Path, network: Network, number: int, region: str, backup: Path | None = None):
+        self.number = number
         self.folder = folder / f"database{number}"
         self.folder.mkdir()
         for file in ["key.pem", "certificate.pem"]:
             shutil.copy(folder / file, self.folder)
-        run("chown", "-R", "postgres:", self.folder)
-        self.start_server(number, backup)
-        address, name = f"fdaa:0:1:0:1::{number}", f"pgbouncer.cluster{number}.flympg.net"
-        network.add_address(address, region)
-        self.start_pooler(number, address)
-        network.publish(address, [name])
+        give(self.folder, "postgres:")
+        self.start_server(backup)
+        self.address = f"fdaa:0:1:0:1::{number}"
+        network.add_address(self.address, region)
+        self.start_pooler()
+        name = f"pgbouncer.cluster{number}.flympg.net"
+        network.resolver.hosts[name] = self.address
         # The form that `fly mpg attach` sets: without a port and without sslmode.
         self.url = f"postgresql://fly-user:p%40ss%2Fword@{name}/fly-db"
 
-    def start_server(self, number: int, backup: Path | None) -> None:
+    def start_server(self, backup: Path | None) -> None:
         data = self.folder / "data"
         if backup:
             run("cp", "-a", backup, data)
@@ -41,7 +43,7 @@ class Database:
             run(program("initdb"), "--no-sync", "--auth=trust", "--encoding=UTF8", "--locale=C", data, **AS_POSTGRES)
         options = ["--listen_addresses=", "--fsync=off", "--shared_buffers=32MB", "--restore_command=false"]
         command = [program("postgres"), "-D", data, "-k", self.folder, *options]
-        self.server = start(f"postgres{number}", *command, **AS_POSTGRES)
+        self.server = start(f"postgres{self.number}", *command, **AS_POSTGRES)
         status = data / "postmaster.pid"
         wait_for("PostgreSQL starts", lambda: "ready" in status.read_text())
         wait_for("PostgreSQL accepts writes", lambda: self.sql("SELECT pg_is_in_recovery()", "postgres") == "f")
@@ -49,13 +51,13 @@ class Database:
             self.sql('CREATE ROLE "fly-user" LOGIN', "postgres")
             self.sql('CREATE DATABASE "fly-db" OWNER "fly-user"', "postgres")
 
-    def start_pooler(self, number: int, address: str) -> None:
+    def start_pooler(self) -> None:
         (self.folder / "users").write_text(f'"fly-user" "{PASSWORD}"\n')
         (self.folder / "pgbouncer.ini").write_text(f"""
 [databases]
 fly-db = host={self.folder}
 [pgbouncer]
-listen_addr = {address}
+listen_addr = {self.address}
 listen_port = 5432
 unix_socket_dir =
 pool_mode = session
@@ -66,8 +68,15 @@ client_tls_sslmode = require
 client_tls_key_file = {self.folder}/key.pem
 client_tls_cert_file = {self.folder}/certificate.pem
 """)
-        self.pooler = start(f"pgbouncer{number}", "pgbouncer", self.folder / "pgbouncer.ini", **AS_POSTGRES)
-        wait_for("PgBouncer listens", lambda: f"[{address}]:5432" in run("ss", "--listening", "--tcp", "--numeric"))
+        self.pooler = start(f"pgbouncer{self.number}", "pgbouncer", self.folder / "pgbouncer.ini", **AS_POSTGRES)
+        wait_for(
+            "PgBouncer listens", lambda: f"[{self.address}]:5432" in run("ss", "--listening", "--tcp", "--numeric")
+        )
+
+    def stop_pooler(self) -> None:
+        """Ends all connections to the database. New ones are refused."""
+        self.pooler.kill()
+        self.pooler.wait()
 
     def sql(self, statement: str, database: str = "fly-db") -> str:
         return run(program("psql"), "-XAtc", statement, "-h", self.folder, database, **AS_POSTGRES).strip()
@@ -78,7 +87,6 @@ client_tls_cert_file = {self.folder}/certificate.pem
         return backup
 
     def destroy(self) -> None:
-        # PgBouncer would ignore SIGQUIT if a shell has started the tests in the background.
-        for process, stop in [(self.pooler, signal.SIGKILL), (self.server, signal.SIGQUIT)]:
-            process.send_signal(stop)
-            process.wait()
+        self.stop_pooler()
+        self.server.send_signal(signal.SIGQUIT)
+        self.server.wait()

@@ -10,19 +10,36 @@ from pathlib import Path
 from launcher import Process, wait_until
 
 FOLDER = "FLY_LOOK_ALIKE_FOLDER"
+# Any other user gets a user namespace, in which all programs run as that user.
+IS_ROOT = os.getuid() == 0
 
 
 def isolate() -> Path:
     """Starts this script again in new namespaces, and returns an empty folder there. The first process exits."""
     if FOLDER not in os.environ:
         with tempfile.TemporaryDirectory(prefix="tidegate-fly") as folder:
-            unshare = ["unshare", "--net", "--mount", "--pid", "--ipc", "--kill-child", "--mount-proc"]
-            environment = os.environ | {FOLDER: folder, "PATH": os.environ["PATH"] + ":/usr/sbin:/sbin"}
-            sys.exit(subprocess.call([*unshare, sys.executable, "-B", *sys.argv], env=environment))
+            sys.exit(subprocess.call(isolated(Path(folder), sys.argv)))
+    return prepare_folder()
+
+
+def isolated(folder: Path, arguments: list[str]) -> list[str]:
+    """Returns the command line that runs Python in new namespaces. The script there begins with `prepare_folder`."""
+    return [
+        *["env", f"{FOLDER}={folder}", f"PATH={os.environ['PATH']}:/usr/sbin:/sbin"],
+        *["unshare", "--net", "--mount", "--pid", "--ipc", "--kill-child", "--mount-proc"],
+        *([] if IS_ROOT else ["--map-current-user", "--keep-caps"]),
+        *[sys.executable, "-B", *arguments],
+    ]
+
+
+def prepare_folder() -> Path:
+    """Returns an empty folder that ends with the namespaces."""
     folder = Path(os.environ[FOLDER])
     run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", folder)
     # `ip netns` keeps its names in /run.
     run("mount", "-t", "tmpfs", "-o", "mode=755", "tmpfs", "/run")
+    # A killed PostgreSQL leaves its shared memory behind.
+    run("mount", "-t", "tmpfs", "tmpfs", "/dev/shm")
     (folder / "logs").mkdir()
     return folder
 
@@ -38,6 +55,12 @@ def run(*command: object, **options) -> str:
 def start(name: str, *command: object, **options) -> Process:
     """Starts a command whose output is appended to the log `name`."""
     return Process(command, log_path(name), **options)
+
+
+def give(path: Path, owner: str) -> None:
+    """Makes a folder with its files the property of the user who will write to it."""
+    if IS_ROOT:
+        run("chown", "-R", owner, path)
 
 
 def log_path(name: str) -> Path:

@@ -1,27 +1,36 @@
 """An app and its Machines: what flyctl and Fly.io do with fly.toml and the Dockerfile."""
 
 import http.client
+import itertools
 import json
+import os
+import random
 import shlex
+import shutil
 import signal
 import subprocess
 import time
+import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
+from cgroups import Cgroup
 from fly_proxy import Proxy
-from host import run, seconds, start, wait_for
+from host import IS_ROOT, give, run, seconds, start, wait_for
 from network import RESOLVER, Network
+from resolver import Instance
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 # Seconds for which the proxy still sends requests to a Machine that got its stop signal.
 PROXY_LAG = 2
+# In the image: the library that makes a disk hang, and a folder for each Machine that controls the library.
+DISK_FAULTS = "disk-faults"
 
 
 class Image:
     """The last stage of the Dockerfile, with the programs and libraries of this machine in place of the base image."""
 
-    def __init__(self, root: Path, program: Path, dockerfile: Path):
+    def __init__(self, root: Path, program: Path, dockerfile: Path, memory_bytes: int):
         self.root = root
         stage = dockerfile.read_text().rsplit("\nFROM ", 1)[1]
         instructions = [line.split(" ", 1) for line in stage.splitlines() if line[:1].isupper()]
@@ -30,30 +39,72 @@ class Image:
         self.user, self.folder = last["USER"], last["WORKDIR"]
         self.entrypoint, self.command = json.loads(last["ENTRYPOINT"]), json.loads(last["CMD"])
 
-        run(REPOSITORY / "packaging/image/lay-out.sh", program, root)
+        # The program is mounted over an empty file, because a copy of a debug build takes much memory.
+        run(REPOSITORY / "packaging/image/lay-out.sh", "/dev/null", root)
+        run("mount", "--bind", "--read-only", program, root / "usr/local/bin/tidegate")
         for name in ["bin", "sbin", "lib", "lib64"]:
             (root / name).symlink_to(f"usr/{name}")
         for name in ["usr/bin", "usr/sbin", "usr/lib", "usr/lib64", "etc/ssl", "dev", "proc"]:
             if Path("/", name).exists():
                 (root / name).mkdir()
-                run("mount", "--bind", "--read-only", Path("/", name), root / name)
+                run("mount", "--rbind", "--read-only", Path("/", name), root / name)
         (root / "etc/resolv.conf").write_text(f"nameserver {RESOLVER}\n")
         (root / "etc/hosts").write_text("127.0.0.1 localhost\n::1 localhost\n")
 
+        # A node derives the sizes of its tables from the memory that it finds.
+        (root / "meminfo").write_text(f"MemTotal: {memory_bytes >> 10} kB\n")
+        run("mount", "--bind", root / "meminfo", root / "proc/meminfo")
+
+        (root / DISK_FAULTS).mkdir()
+        source = REPOSITORY / "tests/node/storage/disks/faults.c"
+        run("cc", "-shared", "-fPIC", "-o", root / DISK_FAULTS / "library.so", source)
+
 
 class Machine:
-    def __init__(self, app: "App", number: int, region: str):
-        self.app, self.number, self.region = app, number, region
-        self.id = f"{0x3D8D9FE0C60180 + number:x}"
-        self.ipv4, self.ipv6 = app.network.add_machine(self.id, number, region)
-        self.volume = app.folder / f"volume-{self.id}"
-        run("install", "-d", "-o", app.image.user, "-g", app.image.user, self.volume)
+    def __init__(self, app: "App", region: str, volume: Path | None = None):
+        """Creates a stopped Machine, on a new volume or on that of a destroyed Machine."""
+        self.app = app
+        self.region = region
+        self.number = next(app.numbers)
+        self.id = f"{0x3D8D9FE0C60180 + self.number:x}"
+        self.ipv4, self.ipv6 = app.network.add_machine(self.id, self.number, region)
         self.process: subprocess.Popen | None = None
+        # Whether the Machine has passed its checks, and Fly's proxy sends requests to it.
+        self.is_in_service = False
+
+        self.volume = volume or app.folder / f"volume-{self.id}"
+        if not volume:
+            self.reset_disk()
+        self.disk_fault = app.image.root / DISK_FAULTS / self.id / "fault"
+        self.disk_fault.parent.mkdir()
+
+        self.cgroup = app.cgroup.child(self.id) if app.cgroup else None
+        if self.cgroup:
+            self.cgroup.create()
+            self.cgroup.limit(app.memory_bytes, app.cpus)
+
+    def __str__(self) -> str:
+        return f"{self.region}-{self.id}"
+
+    def reset_disk(self) -> None:
+        """Empties the prefix, as each start of a Machine without a volume does."""
+        shutil.rmtree(self.volume, ignore_errors=True)
+        self.volume.mkdir()
+        give(self.volume, f"{self.app.image.user}:{self.app.image.user}")
+
+    def hang_disk(self) -> None:
+        """Blocks the writes of the node to its volume."""
+        (mount,) = self.app.config["mounts"]
+        self.disk_fault.write_text(f"Hanging\n{mount['destination']}/*")
+
+    def repair_disk(self) -> None:
+        self.disk_fault.unlink()
 
     def enter(self, command: list[str], has_volume: bool = True, user: str | None = None) -> list[str]:
         """Returns the command line that runs a command in this Machine, by default as the image's user."""
         config, image = self.app.config, self.app.image
         user = user or image.user
+        as_user = [f"--userspec={user}:{user}", "--groups="] if IS_ROOT else []
         env = {"PATH": "/usr/local/bin:/usr/bin:/bin", "HOME": "/home/kong"} | image.env | config["env"]
         env |= self.app.secrets | {"FLY_APP_NAME": config["app"], "PRIMARY_REGION": config["primary_region"]}
         env |= {"FLY_MACHINE_ID": self.id, "FLY_REGION": self.region, "FLY_PRIVATE_IP": self.ipv6}
@@ -62,7 +113,7 @@ class Machine:
         return [
             *["nsenter", f"--net=/run/netns/{self.id}", "unshare", "--mount"],
             *["sh", "-ec", f'{script if has_volume else ":"}; exec "$@"', "-"],
-            *["chroot", f"--userspec={user}:{user}", "--groups=", str(image.root)],
+            *["chroot", *as_user, str(image.root)],
             *["env", "-i", "-C", image.folder, *(f"{name}={value}" for name, value in env.items()), *command],
         ]
 
@@ -72,18 +123,33 @@ class Machine:
 
     def start(self) -> None:
         """Starts the Machine, and waits for its checks as flyctl does."""
-        name, image = self.app.config["app"], self.app.image
-        self.process = start(f"machine-{self.region}", *self.enter(image.entrypoint + image.command))
-        self.app.network.publish_machine(self.ipv6, (name, self.id, self.region))
-        self.app.proxy.route(self.number, True)
-        wait_for(f"{self.region} passes its checks", self.passes_checks)
+        app = self.app
+        app.network.silence(self.ipv6, False)
+        app.network.resolver.instances[self.ipv6] = Instance(app.config["app"], self.id, self.region)
+
+        faults = ["env", f"LD_PRELOAD=/{DISK_FAULTS}/library.so", f"DISK_FAULTS=/{DISK_FAULTS}/{self.id}"]
+        self.process = start(f"machine-{self}", *self.enter(faults + app.image.entrypoint + app.image.command))
+        self.confine()
+
+        if app.proxy:
+            app.proxy.route(self.number, True)
+        wait_for(f"{self} passes its checks", self.passes_checks)
+        self.is_in_service = True
+
+    def confine(self) -> None:
+        """Gives the process the size of its Machine. A node starts one worker for each CPU that it may use."""
+        cpus = sorted(os.sched_getaffinity(0))
+        os.sched_setaffinity(self.process.pid, random.sample(cpus, min(self.app.cpus, len(cpus))))
+        if self.cgroup:
+            self.cgroup.add(self.process.pid)
 
     def passes_checks(self) -> bool:
-        assert self.process.poll() is None, f"{self.region} ended with status {self.process.returncode}"
+        assert self.process.poll() is None, f"{self} ended with status {self.process.returncode}"
         checks = self.app.config["checks"].values()
         assert all(check["type"] == "http" for check in checks), f"checks are not supported: {checks}"
         statuses = [self.probe(check, seconds(check["timeout"]))[0] for check in checks]
-        return all(status == 200 for status in statuses) and self.app.proxy.is_routing_to(self.number)
+        is_routed = not self.app.proxy or self.app.proxy.is_routing_to(self.number)
+        return is_routed and all(status == 200 for status in statuses)
 
     def probe(self, target: dict, timeout: float) -> tuple[int, str]:
         """Requests the `port` and `path` of a check or of the metrics, by IPv4."""
@@ -96,33 +162,67 @@ class Machine:
             connection.close()
 
     def stop(self) -> None:
-        """`fly machine stop`. The process must end by itself, and without an error."""
-        assert self.process.poll() is None, f"{self.region} ended with status {self.process.returncode}"
+        """`fly machine stop`. The process must end by itself, and on a healthy disk without an error."""
+        assert self.process.poll() is None, f"{self} ended with status {self.process.returncode}"
         self.process.send_signal(signal.Signals[self.app.config["kill_signal"]])
         time.sleep(PROXY_LAG)
-        self.app.proxy.route(self.number, False)
+        self.leave_service()
         status = self.process.wait(seconds(self.app.config["kill_timeout"]) - PROXY_LAG)
-        assert status == 0, f"{self.region} stopped with status {status}"
-        self.app.network.publish_machine(self.ipv6, None)
+        assert status == 0 or self.disk_fault.exists(), f"{self} stopped with status {status}"
+        self.leave_network()
+
+    def kill(self) -> None:
+        """`fly machine kill`, `fly machine destroy --force`, or the failure of a host."""
+        self.leave_service()
+        self.process.kill()
+        self.process.wait()
+        self.leave_network()
+
+    def leave_service(self) -> None:
+        self.is_in_service = False
+        if self.app.proxy:
+            self.app.proxy.route(self.number, False)
+
+    def leave_network(self) -> None:
+        del self.app.network.resolver.instances[self.ipv6]
+        self.app.network.silence(self.ipv6, True)
 
 
 class App:
-    def __init__(self, folder: Path, network: Network, config: dict, program: Path):
-        self.folder, self.network, self.config = folder, network, config
-        self.image = Image(folder / "image", program, REPOSITORY / config["build"]["dockerfile"])
-        self.proxy = Proxy(folder)
+    def __init__(
+        self, folder: Path, network: Network, program: Path, proxy: Proxy | None = None, cgroup: Cgroup | None = None
+    ):
+        """Without `proxy`, clients connect to the Machines. Without `cgroup`, nothing enforces their size."""
+        self.folder = folder
+        self.network = network
+        self.proxy = proxy
+        self.cgroup = cgroup
+
+        self.config = tomllib.loads((REPOSITORY / "fly.toml").read_text())
+        (vm,) = self.config["vm"]
+        self.memory_bytes = int(vm["memory"].removesuffix("mb")) << 20
+        self.cpus = int(vm["size"].removeprefix("shared-cpu-").removesuffix("x"))
+        dockerfile = REPOSITORY / self.config["build"]["dockerfile"]
+        self.image = Image(folder / "image", program, dockerfile, self.memory_bytes)
+
         # Like staged secrets, changes apply to each Machine at its next start.
         self.secrets: dict[str, str] = {}
+        self.numbers = itertools.count(1)
         self.machines: list[Machine] = []
-        self.release_machine = Machine(self, 1, config["primary_region"])
+        self.release_machine = Machine(self, self.config["primary_region"])
+
+    def release(self) -> None:
+        """Runs the release command, with which each deployment begins."""
+        command = self.image.entrypoint + shlex.split(self.config["deploy"]["release_command"])
+        run(*self.release_machine.enter(command, has_volume=False), timeout=300)
 
     def deploy(self, after_each: Callable[[int], None] = lambda _: None) -> None:
         """`fly deploy`. `after_each` gets the number of Machines that are replaced so far."""
         deploy = self.config["deploy"]
         assert (deploy["strategy"], deploy["max_unavailable"]) == ("rolling", 1), f"not supported: {deploy}"
-        release = self.image.entrypoint + shlex.split(deploy["release_command"])
-        run(*self.release_machine.enter(release, has_volume=False), timeout=300)
-        self.proxy.configure(self.config["services"])
+        self.release()
+        if self.proxy:
+            self.proxy.configure(self.config["services"])
         for count, machine in enumerate(self.machines, 1):
             machine.stop()
             machine.start()
@@ -132,5 +232,5 @@ class App:
 
     def add_machine(self, region: str) -> None:
         """`fly scale count`."""
-        self.machines.append(Machine(self, len(self.machines) + 2, region))
+        self.machines.append(Machine(self, region))
         self.machines[-1].start()

@@ -2,9 +2,11 @@
 
     python3 tests/fly/main.py PROGRAM
 
-Needs root, /dev/net/tun, and the Debian packages dnsmasq-base, haproxy, iproute2, openssl, pgbouncer and postgresql.
+Needs root, /dev/net/tun, and the Debian packages bind9-dnsutils, gcc, haproxy, iproute2, openssl, pgbouncer and
+postgresql.
+
 Everything runs in namespaces of its own, without a connection to other networks. After a failure, the ends of all logs
-are printed. The look-alike has no limits of CPU or memory, and does not restart a Machine whose process ends.
+are printed. These Machines have no limits of CPU or memory, and are not restarted when their process ends.
 """
 
 import copy
@@ -17,15 +19,15 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from clients import HOST, Response, Service, Traffic, private, public
+from admin import TOKEN, admin, create, secrets
+from clients import HOST, Service, Traffic, create_certificate, private, public
 from database import Database
-from fly_proxy import CLIENT_ADDRESS
-from host import isolate, run, wait_for
+from fly_proxy import CLIENT_ADDRESS, Proxy
+from host import isolate, wait_for
 from machines import REPOSITORY, App, Machine
 from network import RESOLVER, Network
 from shop import PORT, PRIMARY, ShopMachine, machine_id
 
-TOKEN = {"Kong-Admin-Token": "token of the look-alike"}
 KEY = {"apikey": "key-of-ann"}
 FORGED = {
     "Fly-Client-IP": "192.0.2.66",
@@ -40,15 +42,6 @@ FORGED = {
 
 def expect(actual: object, expected: object) -> None:
     assert actual == expected, f"expected {expected}, but got {actual}"
-
-
-def admin(machine: Machine, method: str, path: str, body: dict | None = None) -> Response:
-    return private(machine.ipv6, 8001, method, path, TOKEN, body)
-
-
-def create(machine: Machine, path: str, **entity: object) -> None:
-    response = admin(machine, "POST", path, entity)
-    assert response.status == 201, f"POST {path} in {machine.region}: {response}"
 
 
 def states(machine: Machine) -> dict[str, str]:
@@ -69,15 +62,13 @@ class Deployment:
     """The steps of the test. Each builds on those before it."""
 
     def __init__(self, folder: Path, program: Path):
-        self.folder, self.network = folder, Network(folder)
-        key, certificate = folder / "key.pem", folder / "certificate.pem"
-        request = f"req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={HOST}"
-        run("openssl", *request.split(), "-keyout", key, "-out", certificate)
-        (folder / "both.pem").write_text(certificate.read_text() + key.read_text())
+        self.folder = folder
+        self.network = Network()
+        create_certificate(folder)
         Service(self.network, "fra")
         self.shop = [ShopMachine(self.network, number, region) for number, region in enumerate(["fra", "iad", "syd"])]
         self.database = Database(folder, self.network, 1, "fra")
-        self.app = App(folder, self.network, tomllib.loads((REPOSITORY / "fly.toml").read_text()), program)
+        self.app = App(folder, self.network, program, Proxy(folder))
         self.machines = self.app.machines
 
     def wait_for_cluster(self) -> None:
@@ -101,11 +92,7 @@ class Deployment:
             expect(self.statuses("/after-the-backup", KEY), expected)
 
     def nodes_form_a_cluster(self) -> None:
-        self.app.secrets = {
-            "DATABASE_URL": self.database.url,
-            "TIDEGATE_ADMIN_TOKEN": TOKEN["Kong-Admin-Token"],
-            "TIDEGATE_CLUSTER_SECRET": run("openssl", "rand", "-hex", "32").strip(),
-        }
+        self.app.secrets = secrets(self.database.url)
         self.app.deploy()
         self.app.add_machine("iad")
         self.app.add_machine("syd")
@@ -117,6 +104,23 @@ class Deployment:
             for metrics in self.app.config["metrics"]:
                 assert "tidegate_cluster_members" in machine.probe(metrics, 30)[1]
         print(self.machines[-1].console("tidegate cluster status"))
+
+    def the_status_listener_answers_on_the_private_network(self) -> None:
+        for machine in self.machines:
+            expect(private(machine.ipv6, 8007, "GET", "/cluster", {}).body["self"], machine.id)
+
+    def dns_has_the_names_of_fly(self) -> None:
+        def dig(kind: str, prefix: str) -> list[str]:
+            return self.machines[-1].console(f"dig +short {kind} {prefix}.shop.internal").splitlines()
+
+        fra, iad, syd = (machine.address for machine in self.shop)
+        expect(dig("AAAA", "global"), [fra, iad, syd])
+        expect(dig("AAAA", "fra"), [fra])
+        expect(dig("AAAA", f"{machine_id('iad')}.vm"), [iad])
+        expect(dig("AAAA", "top2.nearest.of"), [syd, iad])
+        expect(dig("TXT", "regions"), ['"fra,iad,syd"'])
+        vms = ",".join(f"{machine_id(machine.region)} {machine.region}" for machine in self.shop)
+        expect(dig("TXT", "vms"), [f'"{vms}"'])
 
     def a_far_node_writes(self) -> None:
         times = []
@@ -286,6 +290,8 @@ class Deployment:
 
 STEPS = [
     Deployment.nodes_form_a_cluster,
+    Deployment.the_status_listener_answers_on_the_private_network,
+    Deployment.dns_has_the_names_of_fly,
     Deployment.a_far_node_writes,
     Deployment.changes_reach_all_nodes,
     Deployment.forged_headers_do_not_reach_the_service,

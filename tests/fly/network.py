@@ -1,119 +1,141 @@
-"""The private network: IPv6 with the delays between regions, and its DNS.
+"""The private network: IPv6 with the delays between regions.
 
 Each Machine has a TUN device, as with WireGuard, and a relay passes the packets between these devices. The relay adds
 the delays, because many kernels lack netem. Machines have IPv4 only to their host, where the proxy runs.
 """
 
-import asyncio
 import fcntl
+import heapq
 import os
+import select
 import socket
 import struct
-import subprocess
 import threading
-from pathlib import Path
+import time
+from typing import NamedTuple
 
-from host import log_path, run, start, wait_for
+from host import run
+from resolver import Resolver
 
 MTU = 1420
 RESOLVER = "fdaa::3"
-ROUND_TRIPS_MS = {("fra", "iad"): 90, ("fra", "syd"): 280, ("iad", "syd"): 210}
+ROUND_TRIPS_MS = {
+    ("ams", "fra"): 8,
+    ("ams", "iad"): 85,
+    ("ams", "syd"): 275,
+    ("fra", "iad"): 90,
+    ("fra", "syd"): 280,
+    ("iad", "syd"): 210,
+}
 # From linux/if_tun.h.
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 
 
-def ip(command: str) -> None:
-    run("ip", *command.split())
+class Route(NamedTuple):
+    device: int
+    # Without a region, there is no delay.
+    region: str | None
+
+
+def ip(*commands: str, namespace: str | None = None) -> None:
+    enter = ["nsenter", f"--net=/run/netns/{namespace}"] if namespace else []
+    run(*enter, "ip", "-batch", "-", input="\n".join(commands))
+
+
+def packed(address: str) -> bytes:
+    return socket.inet_pton(socket.AF_INET6, address)
+
+
+def round_trip_ms(source: Route, destination: Route) -> int:
+    regions = (source.region, destination.region)
+    return ROUND_TRIPS_MS.get(regions) or ROUND_TRIPS_MS.get(regions[::-1], 0)
 
 
 class Network:
-    def __init__(self, folder: Path):
-        self.loop = asyncio.new_event_loop()
-        threading.Thread(target=self.loop.run_forever, daemon=True).start()
-        # The device and the region of each address, by its 16 bytes.
-        self.routes: dict[bytes, tuple[int, str | None]] = {}
-        ip("link set lo up")
+    def __init__(self) -> None:
+        self.routes: dict[bytes, Route] = {}
+        self.silent: set[bytes] = set()
+        # Pairs of regions. Only TCP passes from the first to the second, so nodes still reach services and databases.
+        self.cut_links: set[tuple[str, str]] = set()
+        # A heap of the delayed packets, each after the time at which it is due and its device.
+        self.in_flight: list[tuple[float, int, bytes]] = []
+        self.devices = select.epoll()
+
         self.own_device = self.create_device("private")
-        ip("link set private up")
-        # Without a region, so the resolver and the requests of the test have no delay.
+        ip("link set lo up", f"link set private mtu {MTU} up")
+        # Also the source of the requests of the test.
         self.add_address(RESOLVER, None)
         ip(f"route add fdaa::/16 dev private src {RESOLVER}")
+        self.devices.register(self.own_device, select.EPOLLIN)
 
-        self.silent: set[bytes] = set()
-        # The app, the id and the region of each Machine that runs, by its address.
-        self.machines: dict[str, tuple[str, str, str]] = {}
-        self.records: set[tuple[str, str]] = set()
-        self.hosts = folder / "records"
-        self.dns: subprocess.Popen | None = None
-        self.restart_resolver()
+        self.resolver = Resolver(RESOLVER, self.distance_ms)
+        threading.Thread(target=self.relay, daemon=True).start()
 
     def add_address(self, address: str, region: str | None) -> None:
         """Adds an address for a server that runs outside of the Machines."""
-        self.routes[socket.inet_pton(socket.AF_INET6, address)] = (self.own_device, region)
+        self.routes[packed(address)] = Route(self.own_device, region)
         ip(f"address add {address}/128 dev private nodad")
 
     def add_machine(self, name: str, number: int, region: str) -> tuple[str, str]:
         """Creates the network namespace `name`, and returns its IPv4 and IPv6 addresses."""
-        host, ipv4, ipv6 = f"172.19.{number}.1", f"172.19.{number}.2", f"fdaa:0:1:a7b:{number}::2"
+        ipv4 = f"172.19.{number}.2"
+        ipv6 = f"fdaa:0:1:a7b:{number}::2"
+        device = self.create_device(f"private{number}")
+
         ip(f"netns add {name}")
-        ip(f"link add name host{number} mtu {MTU} type veth peer name eth0 mtu {MTU} netns {name}")
-        ip(f"address add {host}/29 dev host{number}")
-        ip(f"link set host{number} up")
-        self.routes[socket.inet_pton(socket.AF_INET6, ipv6)] = (self.create_device(f"private{number}"), region)
-        ip(f"link set private{number} netns {name}")
-        for device in ["lo", "eth0", f"private{number}"]:
-            ip(f"-n {name} link set {device} up")
-        ip(f"-n {name} address add {ipv4}/29 dev eth0")
-        ip(f"-n {name} address add {ipv6}/112 dev private{number} nodad")
-        ip(f"-n {name} route add fdaa::/16 dev private{number}")
+        ip(
+            f"link add name host{number} mtu {MTU} type veth peer name eth0 mtu {MTU} netns {name}",
+            f"address add 172.19.{number}.1/29 dev host{number}",
+            f"link set host{number} up",
+            f"link set private{number} netns {name}",
+        )
+        ip(
+            "link set lo up",
+            "link set eth0 up",
+            f"link set private{number} mtu {MTU} up",
+            f"address add {ipv4}/29 dev eth0",
+            f"address add {ipv6}/112 dev private{number} nodad",
+            f"route add fdaa::/16 dev private{number}",
+            namespace=name,
+        )
+
+        self.routes[packed(ipv6)] = Route(device, region)
+        self.devices.register(device, select.EPOLLIN)
         return ipv4, ipv6
-
-    def publish(self, address: str, names: list[str]) -> None:
-        """Sets the names that have this address."""
-        self.records = {record for record in self.records if record[0] != address} | {(address, n) for n in names}
-        self.restart_resolver()
-
-    def publish_machine(self, address: str, machine: tuple[str, str, str] | None) -> None:
-        """Sets the records of a Machine from its app, id and region; None: it has stopped."""
-        if machine is None:
-            del self.machines[address]
-            return self.publish(address, [])
-        app, machine_id, region = self.machines[address] = machine
-        return self.publish(address, [f"{prefix}{app}.internal" for prefix in ["", f"{region}.", f"{machine_id}.vm."]])
-
-    def restart_resolver(self) -> None:
-        """dnsmasq reads TXT records only at its start."""
-        lists: dict[str, set[str]] = {}
-        for app, machine_id, region in self.machines.values():
-            lists.setdefault(f"regions.{app}.internal", set()).add(region)
-            lists.setdefault(f"vms.{app}.internal", set()).add(f"{machine_id} {region}")
-        texts = self.hosts.with_name("texts")
-        texts.write_text("".join(f'txt-record={name},"{",".join(sorted(items))}"\n' for name, items in lists.items()))
-        self.hosts.write_text("".join(f"{address} {name}\n" for address, name in sorted(self.records)))
-        if self.dns:
-            self.dns.terminate()
-            self.dns.wait()
-        log_path("dns").write_text("")
-        options = f"--keep-in-foreground --conf-file={texts} --pid-file= --log-facility=- --no-resolv --no-hosts"
-        options += f" --bind-interfaces --listen-address={RESOLVER} --local=/#/ --local-ttl=5 --user=root"
-        self.dns = start("dns", "dnsmasq", *options.split(), f"--addn-hosts={self.hosts}")
-        wait_for("the resolver starts", lambda: f"read {self.hosts}" in log_path("dns").read_text(), 0.01)
 
     def silence(self, address: str, is_silent: bool) -> None:
         """Sets whether the packets to an address are dropped."""
-        (self.silent.add if is_silent else self.silent.discard)(socket.inet_pton(socket.AF_INET6, address))
+        (self.silent.add if is_silent else self.silent.discard)(packed(address))
+
+    def distance_ms(self, source: str, destination: str) -> int:
+        return round_trip_ms(self.routes[packed(source)], self.routes[packed(destination)])
 
     def create_device(self, name: str) -> int:
         device = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
         fcntl.ioctl(device, TUNSETIFF, struct.pack("16sH22x", name.encode(), IFF_TUN | IFF_NO_PI))
-        ip(f"link set {name} mtu {MTU}")
-        self.loop.call_soon_threadsafe(self.loop.add_reader, device, self.relay, device)
         return device
 
-    def relay(self, device: int) -> None:
-        packet = os.read(device, MTU)
-        source, destination = self.routes.get(packet[8:24]), self.routes.get(packet[24:40])
-        if source and destination and packet[24:40] not in self.silent:
-            regions = (source[1], destination[1])
-            round_trip_ms = ROUND_TRIPS_MS.get(regions) or ROUND_TRIPS_MS.get(regions[::-1], 0)
-            self.loop.call_later(round_trip_ms / 2000, os.write, destination[0], packet)
+    def relay(self) -> None:
+        while True:
+            pause_s = self.deliver_due_packets()
+            for device, _ in self.devices.poll(pause_s, 16):
+                self.accept(os.read(device, MTU))
+
+    def deliver_due_packets(self) -> float | None:
+        """Returns the seconds until the next packet is due, if there is one."""
+        now = time.monotonic()
+        while self.in_flight and self.in_flight[0][0] <= now:
+            _, device, packet = heapq.heappop(self.in_flight)
+            os.write(device, packet)
+        return self.in_flight[0][0] - now if self.in_flight else None
+
+    def accept(self, packet: bytes) -> None:
+        source = self.routes.get(packet[8:24])
+        destination = self.routes.get(packet[24:40])
+        if not source or not destination or packet[24:40] in self.silent:
+            return
+        if packet[6] != socket.IPPROTO_TCP and (source.region, destination.region) in self.cut_links:
+            return
+
+        due = time.monotonic() + round_trip_ms(source, destination) / 2000
+        heapq.heappush(self.in_flight, (due, destination.device, packet))

@@ -1,0 +1,84 @@
+"""Limits the memory and the CPU time of Machines with cgroups of version 1 or 2. Needs root."""
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+from host import wait_for
+
+ROOT = Path("/sys/fs/cgroup")
+# A shared CPU of Fly.io may run for 5 ms of each 80 ms, once its balance for bursts is spent.
+PERIOD_US = 80_000
+SHARED_CPU_QUOTA_US = 5_000
+
+
+class Cgroup(NamedTuple):
+    """The folders of a group for two controllers. In version 2 they are the same."""
+
+    memory: Path
+    cpu: Path
+
+    @property
+    def is_version_2(self) -> bool:
+        return self.memory == self.cpu
+
+    def child(self, name: str) -> "Cgroup":
+        return Cgroup(self.memory / name, self.cpu / name)
+
+    def create(self) -> None:
+        if self.is_version_2:
+            (self.cpu.parent / "cgroup.subtree_control").write_text("+cpu +memory")
+        for folder in set(self):
+            folder.mkdir()
+
+    def limit(self, memory_bytes: int, shared_cpus: int) -> None:
+        quota_us = shared_cpus * SHARED_CPU_QUOTA_US
+        if self.is_version_2:
+            (self.cpu / "cpu.max").write_text(f"{quota_us} {PERIOD_US}")
+            (self.memory / "memory.max").write_text(str(memory_bytes))
+            swap = self.memory / "memory.swap.max"
+        else:
+            (self.cpu / "cpu.cfs_period_us").write_text(str(PERIOD_US))
+            (self.cpu / "cpu.cfs_quota_us").write_text(str(quota_us))
+            (self.memory / "memory.limit_in_bytes").write_text(str(memory_bytes))
+            swap = self.memory / "memory.swappiness"
+
+        if swap.exists():
+            swap.write_text("0")
+
+    def add(self, pid: int) -> None:
+        for folder in set(self):
+            (folder / "cgroup.procs").write_text(str(pid))
+
+    def remove(self) -> None:
+        """Removes the group and its children, when their processes have ended."""
+        for folder in set(self):
+            for members in [*folder.glob("*/cgroup.procs"), *folder.glob("cgroup.procs")]:
+                wait_for(f"{members} is empty", lambda members=members: not members.read_text())
+                members.parent.rmdir()
+
+
+def named(name: str) -> Cgroup:
+    """Returns the place of a group that belongs to this process."""
+    own = {}
+    for line in Path("/proc/self/cgroup").read_text().splitlines():
+        _, controllers, path = line.split(":", 2)
+        own |= dict.fromkeys(controllers.split(","), Path(path.lstrip("/")))
+
+    if "memory" in own:
+        return Cgroup(ROOT / "memory" / own["memory"], ROOT / "cpu" / own["cpu"]).child(name)
+    # In version 2, a group with processes cannot give controllers to children, so the new one is a sibling.
+    parent = ROOT / own[""].parent
+    return Cgroup(parent, parent).child(name)
+
+
+@contextlib.contextmanager
+def temporary(name: str) -> Iterator[None]:
+    """Keeps the group `named(name)` while its block runs."""
+    group = named(name)
+    try:
+        group.create()
+        yield
+    finally:
+        group.remove()
