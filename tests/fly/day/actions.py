@@ -1,0 +1,265 @@
+"""What operators, Fly.io and services do in each move."""
+
+import time
+
+from admin import create, delete
+from host import wait_for
+from launcher import wait_until
+from machines import Machine
+from shop import PRIMARY
+
+from day.configuration import key_of
+from day.situation import HEALTHY, WITHOUT_DATABASE
+from day.traffic import Excuse, Purpose
+from day.world import EVERYWHERE, UNREPORTED_S, World, at_once, member_states, sleep_until
+
+# Seconds after a deployment in which the nodes divide the monthly rights equally again.
+REBALANCE_S = 35
+# Seconds in which a change reaches a node through the database.
+SPREAD_S = 15
+# Seconds for which a target is stopped or hangs.
+OUTAGE_S = 6
+# Seconds in which the end of a connection reaches the farthest region.
+CLOSE_S = 0.5
+
+
+def rolling(world: World) -> None:
+    release(world)
+    for machine in world.in_order():
+        restart(world, [machine], has_volumes=True)
+
+
+def rolling_without_volumes(world: World) -> None:
+    release(world)
+    for machine in world.in_order():
+        restart(world, [machine], has_volumes=False)
+
+
+def immediate(world: World) -> None:
+    release(world)
+    restart(world, world.in_order(), has_volumes=True)
+
+
+def immediate_without_volumes(world: World) -> None:
+    release(world)
+    restart(world, world.in_order(), has_volumes=False)
+
+
+def bluegreen(world: World) -> None:
+    """Like `canary`, this strategy is impossible with volumes."""
+    release(world)
+    blue = world.in_order()
+    at_once(world.start, [Machine(world.app, machine.region) for machine in blue])
+    at_once(world.stop, blue)
+
+
+def canary(world: World) -> None:
+    """flyctl tries a further Machine, destroys it by force, and then rolls. The operator cleans up after it."""
+    machine = Machine(world.app, world.app.config["primary_region"])
+    world.start(machine)
+    world.await_state(machine, "alive")
+    world.kill(machine)
+    rolling_without_volumes(world)
+
+    remove_dead(world)
+    if not world.has_all_rights("month"):
+        reclaim(world)
+    world.absent.clear()
+
+
+def add_region(world: World, region: str) -> None:
+    world.start(Machine(world.app, region))
+
+
+def leave_region(world: World, region: str) -> None:
+    """Stops the Machine regularly. Its volume is never used again."""
+    world.stop(world.machine_in(region))
+
+
+def stop_all_wake_one(world: World, region: str) -> None:
+    """As `auto_stop_machines` does. The Machine that wakes has stopped first, so its disk is the oldest."""
+    first = world.machine_in(region)
+    world.stop(first)
+    world.absent = world.in_order()
+    for machine in world.absent:
+        world.stop(machine)
+    world.start(first)
+
+
+def wake_all(world: World) -> None:
+    at_once(world.start, world.absent)
+    world.absent.clear()
+
+
+def crash(world: World, region: str) -> None:
+    let_rights_settle(world)
+    world.kill(world.machine_in(region))
+
+
+def restart_crashed(world: World) -> None:
+    world.start(world.absent.pop())
+
+
+def scale_down(world: World, region: str) -> None:
+    """`fly scale count 1` destroys the other Machines by force, and leaves their volumes."""
+    let_rights_settle(world)
+    for machine in world.in_order():
+        if machine.region != region:
+            world.kill(machine)
+
+
+def remove_dead(world: World) -> None:
+    machine = world.any_machine()
+    for dead in world.absent:
+        wait_for(f"{dead} is dead", lambda dead=dead: member_states(machine).get(dead.id, "dead") == "dead", 1)
+        machine.console(f"tidegate cluster remove {dead.id}")
+        world.departures[dead.id] = time.time()
+
+
+def scale_up(world: World) -> None:
+    """`fly scale count` puts Machines with new ids on the volumes that are left."""
+    at_once(world.start, [Machine(world.app, old.region, old.volume) for old in world.absent])
+    world.absent.clear()
+
+
+def reclaim(world: World) -> None:
+    for machine in world.machines:
+        world.await_state(machine, "alive")
+    world.any_machine().console("tidegate limits reclaim")
+    world.has_reclaimed = True
+    world.absent.clear()
+
+
+def stop_database(world: World) -> None:
+    world.database.stop_pooler()
+
+
+def start_database(world: World) -> None:
+    world.database.start_pooler()
+
+
+def silence_database(world: World) -> None:
+    world.network.silence(world.database.address, True)
+
+
+def reconnect_database(world: World) -> None:
+    world.network.silence(world.database.address, False)
+
+
+def cut_link(world: World, _: str) -> None:
+    """Drops what one node sends to one peer."""
+    world.network.cut_links = {world.situation.link}
+
+
+def partition(world: World, region: str) -> None:
+    """Separates a node from all peers. It stays in DNS, and reaches the database."""
+    let_rights_settle(world)
+    for other in world.situation.others(region):
+        world.network.cut_links |= {(region, other), (other, region)}
+
+
+def repair_network(world: World) -> None:
+    world.network.cut_links = set()
+
+
+def hang_disk(world: World, region: str) -> None:
+    world.machine_in(region).hang_disk()
+
+
+def repair_disk(world: World) -> None:
+    with_hanging_disk(world).repair_disk()
+
+
+def migrate(world: World) -> None:
+    """Fly.io moves the Machine with its volume to a healthy host. The stopping node cannot record its leases."""
+    machine = with_hanging_disk(world)
+    world.stop(machine)
+    world.lost_leases += 1
+    machine.repair_disk()
+    world.start(machine)
+
+
+def stop_target(world: World, region: str) -> None:
+    """A Machine of the shop finishes its requests, stops, and starts again."""
+    with world.traffic.paused():
+        world.shop[region].stop()
+        time.sleep(CLOSE_S)
+    time.sleep(OUTAGE_S - CLOSE_S)
+    world.shop[region].start()
+
+
+def restart_primary(world: World) -> None:
+    stop_target(world, PRIMARY)
+
+
+def hang_target(world: World, region: str) -> None:
+    world.traffic.excuses.add(Excuse.SERVICE_HANGS)
+    world.shop[region].responsive.clear()
+    time.sleep(OUTAGE_S)
+    world.shop[region].responsive.set()
+    world.traffic.excuses.remove(Excuse.SERVICE_HANGS)
+
+
+def revoke_key(world: World, region: str) -> None:
+    """Revokes the key of the most active customer."""
+    with world.traffic.paused():
+        customer = world.traffic.customers.pop(0)
+    delete(world.machine_in(region), f"/consumers/{customer}/key-auth/{key_of(customer)}{confirmation(world)}")
+    await_unconfirmed(world, customer, 401)
+    world.traffic.revoked.append(customer)
+
+
+def add_customer(world: World, region: str) -> None:
+    """Adds a customer, who becomes the most active one."""
+    machine = world.machine_in(region)
+    customer = f"newcomer-{world.random.getrandbits(32):x}"
+    create(machine, "/consumers", username=customer)
+    create(machine, f"/consumers/{customer}/key-auth{confirmation(world)}", key=key_of(customer))
+    await_unconfirmed(world, customer, 200)
+
+    world.traffic.customers.insert(0, customer)
+    for machine in world.machines:
+        world.traffic.send(machine, customer, "shared", Purpose.BYSTANDER)
+
+
+def release(world: World) -> None:
+    """Without the database, a deployment stands for `fly secrets set`, which runs no release command."""
+    if world.situation.state not in WITHOUT_DATABASE:
+        world.app.release()
+
+
+def restart(world: World, machines: list[Machine], has_volumes: bool) -> None:
+    def replace(machine: Machine) -> None:
+        world.stop(machine)
+        if not has_volumes:
+            machine.reset_disk()
+        world.start(machine)
+
+    at_once(replace, machines)
+
+
+def let_rights_settle(world: World) -> None:
+    """Gives the nodes the time in which they must report the last probes, and divide the rights equally."""
+    time.sleep(UNREPORTED_S)
+    sleep_until(world.disturbed_at + REBALANCE_S * world.patience)
+
+
+def with_hanging_disk(world: World) -> Machine:
+    (machine,) = (machine for machine in world.machines if machine.disk_fault.exists())
+    return machine
+
+
+def confirmation(world: World) -> str:
+    """Returns the query of a write. Only a healthy cluster can confirm that all nodes have it."""
+    return EVERYWHERE if world.situation.state in HEALTHY else ""
+
+
+def await_unconfirmed(world: World, customer: str, status: int) -> None:
+    """Waits until the change of a key has reached all nodes, unless the write has confirmed that."""
+
+    def has_spread() -> bool:
+        return all(world.traffic.send(machine, customer, "shared").status == status for machine in world.machines)
+
+    if not confirmation(world):
+        description = f"all nodes respond {status} to {customer}"
+        wait_until(has_spread, description, interval_s=1, limit_s=SPREAD_S * world.patience)

@@ -1,0 +1,89 @@
+"""Runs several days at once, each in namespaces and a cgroup of its own, and reports their results."""
+
+import contextlib
+import shlex
+import shutil
+import signal
+import sys
+import tempfile
+import threading
+import time
+from argparse import Namespace
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import cgroups
+from host import isolated
+from launcher import Process
+
+# Seconds between the starts of two days, because creating a database takes a whole core.
+STAGGER_S = 4
+
+
+class Jobs:
+    def __init__(self, options: Namespace):
+        self.options = options
+        self.starting = threading.Lock()
+        self.interrupted = threading.Event()
+
+    def run_all(self, seeds: range) -> bool:
+        """Returns whether all days have passed."""
+        for number in [signal.SIGHUP, signal.SIGINT, signal.SIGTERM]:
+            signal.signal(number, lambda *_: self.interrupted.set())
+
+        print(f"each day writes its progress to {self.options.logs}/seed-*/day", flush=True)
+        with ThreadPoolExecutor(self.options.jobs) as pool:
+            passed = sum(pool.map(self.run, seeds))
+        print(f"{passed} of {len(seeds)} days passed")
+        return passed == len(seeds)
+
+    def run(self, seed: int) -> bool:
+        with self.starting:
+            if self.interrupted.wait(0 if seed == self.options.seed else STAGGER_S):
+                return False
+
+        logs = logs_of(self.options, seed)
+        shutil.rmtree(logs, ignore_errors=True)
+        logs.mkdir(parents=True)
+        arguments = arguments_of(self.options, seed)
+        has_passed = self.run_isolated([*arguments, f"--logs={self.options.logs}"], logs / "day")
+
+        report = f"---- seed {seed}: {'passed' if has_passed else 'FAILED'}\n{(logs / 'day').read_text()}"
+        if has_passed:
+            shutil.rmtree(logs)
+        else:
+            report += f"logs: {logs}\nrepeat: python3 {shlex.join(arguments)}\n"
+        print(report, flush=True)
+        return has_passed
+
+    def run_isolated(self, arguments: list[str], log: Path) -> bool:
+        with contextlib.ExitStack() as stack:
+            folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tidegate-day-")))
+            if not self.options.no_limits:
+                stack.enter_context(cgroups.temporary(folder.name))
+
+            process = Process(isolated(folder, arguments), log)
+            while process.poll() is None and not self.interrupted.is_set():
+                time.sleep(1)
+            # `unshare` ignores SIGTERM.
+            process.kill()
+            return process.wait() == 0
+
+
+def logs_of(options: Namespace, seed: int) -> Path:
+    return options.logs / f"seed-{seed}"
+
+
+def arguments_of(options: Namespace, seed: int) -> list[str]:
+    """Returns the arguments of Python that run this one day."""
+    return [
+        sys.argv[0],
+        str(options.program),
+        f"--seed={seed}",
+        f"--moves={options.moves}" if options.moves else f"--length={options.length}",
+        f"--customers={options.customers}",
+        f"--monthly-limit={options.monthly_limit}",
+        *(["--busy-host"] if options.busy_host else []),
+        *(["--no-limits"] if options.no_limits else []),
+        *(["--keep-going"] if options.keep_going else []),
+    ]

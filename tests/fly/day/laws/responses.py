@@ -1,0 +1,33 @@
+"""Judges the responses that customers have got."""
+
+from collections.abc import Iterator
+
+from day.traffic import NO_RESPONSE, Excuse, Purpose, Request
+from day.world import World
+
+
+def bystanders_are_served(world: World) -> Iterator[str]:
+    with world.traffic.paused():
+        requests = world.traffic.take_unjudged(Purpose.BYSTANDER)
+    for request in requests:
+        if request.status != 200 and not is_excused(world, request):
+            yield str(request)
+
+
+def revoked_keys_are_refused(world: World) -> Iterator[str]:
+    """Each node also gets these keys as its first requests."""
+    for machine in world.machines:
+        world.traffic.try_revoked_keys(machine)
+    for request in world.traffic.take_unjudged(Purpose.REVOKED):
+        if request.status != 401:
+            yield str(request)
+
+
+def is_excused(world: World, request: Request) -> bool:
+    if request.excuses & {Excuse.SERVICE_HANGS, Excuse.NOT_IN_SERVICE}:
+        return True
+    if request.status == NO_RESPONSE:
+        return any(crash.may_have_lost(request) for crash in world.crashes)
+    if request.status != 429 or request.route not in world.strict_limits:
+        return False
+    return Excuse.RIGHTS_OUT_OF_REACH in request.excuses or (world.is_host_busy and request.route == "minute")

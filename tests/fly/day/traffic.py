@@ -1,0 +1,144 @@
+"""Sends the requests of customers to each Machine in service, and records them for the laws."""
+
+import contextlib
+import http.client
+import itertools
+import threading
+import time
+from collections import Counter
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
+from enum import Enum, auto
+from random import Random
+
+from clients import private
+from machines import Machine
+
+from day.configuration import key_of
+
+# Seconds between two requests of the steady traffic, which uses these routes in turn.
+INTERVAL_S = 0.4
+ROUTES = ["shared", "minute", "writes", "month", "shared", "writes", "echo"]
+NO_RESPONSE = 0
+
+
+class Purpose(Enum):
+    # A customer below all limits.
+    BYSTANDER = auto()
+    # A key whose revocation is confirmed.
+    REVOKED = auto()
+    # The sender judges the response.
+    PROBE = auto()
+
+
+class Excuse(Enum):
+    """A reason for which the request of a bystander may fail."""
+
+    RIGHTS_OUT_OF_REACH = auto()
+    SERVICE_HANGS = auto()
+    # Fly's proxy would try another Machine.
+    NOT_IN_SERVICE = auto()
+
+
+@dataclass
+class Request:
+    number: int
+    machine: Machine
+    customer: str
+    route: str
+    purpose: Purpose
+    # Those that applied when the request began or ended.
+    excuses: set[Excuse]
+    sent_at: float
+    ended_at: float = 0
+    status: int = NO_RESPONSE
+    body: object = None
+
+    def __str__(self) -> str:
+        sent = time.strftime("%X", time.gmtime(self.sent_at))
+        return f"/{self.route} of {self.customer} at {self.machine}, sent at {sent}, got {self.status} {self.body}"
+
+
+class Traffic:
+    def __init__(self, seed: int, machines: list[Machine], customers: list[str], strict_limits: dict[str, int]):
+        self.random = Random(seed)
+        self.machines = machines
+        # The most active first.
+        self.customers = customers
+        self.revoked: list[str] = []
+        self.strict_limits = strict_limits
+        self.strict_uses: Counter[tuple[str, str, int]] = Counter()
+        self.excuses: set[Excuse] = set()
+
+        self.numbers = itertools.count()
+        # In the order in which they have ended.
+        self.requests: list[Request] = []
+        self.judged: Counter[Purpose] = Counter()
+
+        self.senders = ThreadPoolExecutor(64)
+        self.pending: list[Future] = []
+        self.sending = threading.Lock()
+
+    def begin(self) -> None:
+        threading.Thread(target=self.flow, daemon=True).start()
+
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """No request of the steady traffic is in progress while the block runs."""
+        with self.sending:
+            while self.pending:
+                self.pending.pop().result()
+            yield
+
+    def send(self, machine: Machine, customer: str, route: str, purpose: Purpose = Purpose.PROBE) -> Request:
+        request = Request(next(self.numbers), machine, customer, route, purpose, set(self.excuses), time.time())
+        headers = {"apikey": key_of(customer), "Request-Number": str(request.number)}
+        method = "POST" if route == "writes" else "GET"
+        row = request.number if route == "writes" else None
+        try:
+            request.status, request.body = private(machine.ipv4, 8000, method, f"/{route}", headers, row)
+        except (OSError, http.client.HTTPException) as error:
+            request.body = repr(error)
+            if isinstance(error, ConnectionRefusedError) and not machine.is_in_service:
+                request.excuses.add(Excuse.NOT_IN_SERVICE)
+
+        request.ended_at = time.time()
+        request.excuses |= self.excuses
+        self.requests.append(request)
+        return request
+
+    def try_revoked_keys(self, machine: Machine) -> None:
+        for customer in self.revoked:
+            self.send(machine, customer, "shared", Purpose.REVOKED)
+
+    def take_unjudged(self, purpose: Purpose) -> list[Request]:
+        """Returns the requests that have ended since the last call for this purpose."""
+        ended = self.requests[self.judged[purpose] :]
+        self.judged[purpose] += len(ended)
+        return [request for request in ended if request.purpose == purpose]
+
+    def flow(self) -> None:
+        for route in itertools.cycle(ROUTES):
+            time.sleep(INTERVAL_S)
+            with self.sending:
+                self.submit(route)
+
+    def submit(self, route: str) -> None:
+        machines = [machine for machine in self.machines if machine.is_in_service]
+        if not machines:
+            return
+        machine = self.random.choice(machines)
+
+        # Zipf's law: the logarithm of the rank is uniform.
+        rank = int((len(self.customers) + 1) ** self.random.random())
+        customer = self.customers[rank - 1]
+        if route in self.strict_limits and not self.count_strict_use(customer, route):
+            route = "shared"
+        self.pending.append(self.senders.submit(self.send, machine, customer, route, Purpose.BYSTANDER))
+
+    def count_strict_use(self, customer: str, period: str) -> bool:
+        """Returns whether the customer stays within half of the limit, which leaves room for lost leases."""
+        window = int(time.time() // 60) if period == "minute" else 0
+        self.strict_uses[customer, period, window] += 1
+        return self.strict_uses[customer, period, window] <= self.strict_limits[period] // 2

@@ -1,0 +1,166 @@
+"""The deployment of one day, and the record of what has happened to it."""
+
+import json
+import time
+from argparse import Namespace
+from collections.abc import Callable, Iterable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from random import Random
+from typing import NamedTuple
+
+from admin import create, read, secrets
+from cgroups import Cgroup
+from clients import Service, create_certificate
+from database import Database
+from host import run, wait_for
+from machines import App, Machine
+from network import Network
+from shop import ShopMachine
+
+from day import configuration
+from day.situation import FIRST_REGIONS, Situation
+from day.traffic import Request, Traffic
+
+# The counts of this many seconds before a crash may be lost.
+UNREPORTED_S = 5
+# Maximum number of customers whose strict limits the laws use up after one move.
+PROBES_PER_MOVE = 5
+EVERYWHERE = "?wait=all&timeout_ms=25000"
+
+
+class Crash(NamedTuple):
+    machine: Machine
+    at: float
+
+    def may_have_lost(self, request: Request) -> bool:
+        is_recent = request.sent_at <= self.at <= request.ended_at + UNREPORTED_S
+        return request.machine is self.machine and is_recent
+
+
+class UsedCustomer(NamedTuple):
+    """A customer who has spent a part of the strict monthly limit."""
+
+    name: str
+    spent: int
+    earlier_lost_leases: int
+
+
+class World:
+    """All times are Unix times, because the windows of limits are."""
+
+    def __init__(self, folder: Path, options: Namespace, moves: int, cgroup: Cgroup | None):
+        self.random = Random(options.seed)
+        # On a busy host, a stopping node may run out of time to give up its share in the next minute.
+        self.is_host_busy: bool = options.busy_host
+        # Factor for the times in which nodes must react.
+        self.patience = 4 if self.is_host_busy else 1
+        self.strict_limits = {"minute": configuration.MINUTE_LIMIT, "month": options.monthly_limit}
+
+        create_certificate(folder)
+        self.network = Network()
+        Service(self.network, "fra")
+        self.shop = {region: ShopMachine(self.network, number, region) for number, region in enumerate(FIRST_REGIONS)}
+        self.database = Database(folder, self.network, 1, "fra")
+        self.app = App(folder, self.network, options.program, cgroup=cgroup)
+        self.app.secrets = secrets(self.database.url)
+
+        # The Machines that run, and those of `Situation.absent`.
+        self.machines = self.app.machines
+        self.absent: list[Machine] = []
+        customers = [f"customer-{number}" for number in range(options.customers)]
+        self.traffic = Traffic(options.seed, self.machines, customers, self.strict_limits)
+        self.fresh_customers = [f"probe-{number}" for number in range(PROBES_PER_MOVE * (moves + 1))]
+        self.used_customer: UsedCustomer | None = None
+
+        # During a move, this is the situation to which it leads.
+        self.situation = Situation()
+        self.moved_at = 0.0
+        # The end of the last move that has affected the nodes, and whether strict limits were measured since.
+        self.disturbed_at = 0.0
+        self.are_rights_measured = False
+        # The start of the first minute in which the latest shares apply.
+        self.shares_apply_at = 0.0
+        # When each node has left or was removed, by its id.
+        self.departures: dict[str, float] = {}
+        self.crashes: list[Crash] = []
+        self.starts: list[Machine] = []
+        self.lost_leases = 0
+        self.has_reclaimed = False
+
+    def open(self) -> None:
+        """Deploys the gateway in three regions, and begins the traffic."""
+        self.app.release()
+        entities = configuration.declarative(self.traffic.customers + self.fresh_customers)
+        run(*self.app.release_machine.enter(["tidegate", "config", "db_import", "-"]), input=json.dumps(entities))
+
+        first, *others = (Machine(self.app, region) for region in FIRST_REGIONS)
+        self.start(first)
+        at_once(self.start, others)
+        for machine in self.machines:
+            self.await_state(machine, "alive")
+
+        for period, limit in self.strict_limits.items():
+            create(first, f"/routes/{period}/plugins{EVERYWHERE}", **configuration.strict_limit(period, limit))
+        wait_for("the strict limits have their rights", lambda: all(map(self.has_all_rights, self.strict_limits)), 1)
+        self.traffic.begin()
+
+    def machine_in(self, region: str) -> Machine:
+        (machine,) = (machine for machine in self.machines if machine.region == region)
+        return machine
+
+    def in_order(self) -> list[Machine]:
+        """Returns the running Machines in an order that does not depend on which has started faster."""
+        return sorted(self.machines, key=lambda machine: machine.number)
+
+    def any_machine(self) -> Machine:
+        return self.random.choice(self.in_order())
+
+    def start(self, machine: Machine) -> None:
+        machine.start()
+        self.traffic.try_revoked_keys(machine)
+        self.machines.append(machine)
+        self.starts.append(machine)
+        self.departures.pop(machine.id, None)
+
+    def stop(self, machine: Machine) -> None:
+        machine.stop()
+        self.machines.remove(machine)
+        self.departures[machine.id] = time.time()
+
+    def kill(self, machine: Machine) -> None:
+        machine.kill()
+        self.machines.remove(machine)
+        self.absent.append(machine)
+        self.crashes.append(Crash(machine, time.time()))
+        self.lost_leases += 1
+
+    def await_state(self, member: Machine, state: str) -> None:
+        """Waits until all running nodes list a member with this state."""
+
+        def holds() -> bool:
+            return all(member_states(machine).get(member.id) == state for machine in self.machines)
+
+        wait_for(f"all nodes list {member} as {state}", holds, 1)
+
+    def has_all_rights(self, period: str) -> bool:
+        """Whether the nodes report the whole of a strict limit for a customer who has used nothing."""
+        (counter,) = read(self.machines[0], f"/consumers/{self.fresh_customers[0]}/usage?route={period}")["data"]
+        return counter["remaining"] == self.strict_limits[period]
+
+    def deadline(self, seconds: float) -> float:
+        """Returns the time by which the nodes must have reacted to the last move."""
+        return self.moved_at + seconds * self.patience
+
+
+def member_states(machine: Machine) -> dict[str, str]:
+    return {node["node_id"]: node["state"] for node in read(machine, "/cluster")["nodes"]}
+
+
+def at_once(action: Callable[[Machine], None], machines: Iterable[Machine]) -> None:
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(action, list(machines)))
+
+
+def sleep_until(moment: float) -> None:
+    time.sleep(max(0, moment - time.time()))
