@@ -3,7 +3,8 @@
 #
 #     tests/run.sh            all checks that a change is likely to break
 #     tests/run.sh --long     also slow tests, ignored tests in a release build, rustdoc, other selections of features,
-#                             benchmarks, licences and packages; as root also the image, and a look-alike of Fly.io
+#                             benchmarks, licences and packages; as root also the image, and 20 days on a look-alike of
+#                             Fly.io
 #     tests/run.sh CRATE      the unit tests and lints of one crate, without compiling the crates above or beside it: a
 #                             folder of crates, or proto, program, bench, or sim for the simulator
 #     tests/run.sh SUBJECT    all tests whose name contains this text, such as acme, and the lints of Rust
@@ -12,8 +13,8 @@
 # sudo. Other tools are installed into the folder "tmp" of the target folder. The tests start their own servers on free
 # loopback ports and leave nothing running.
 #
-# The tests form three rings: node, sim and unit. Their logs stay in the folder "rings" of the target folder until the
-# next run. Only a failed build ends the run early. It ends with a list of what was skipped and what failed. If the
+# The tests form four rings: day, node, sim and unit. Their logs stay in the folder "rings" of the target folder until
+# the next run. Only a failed build ends the run early. It ends with a list of what was skipped and what failed. If the
 # variable CI is set, a missing tool is a failure.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -140,8 +141,8 @@ install_missing_packages() {
     compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || missing+=(postgresql)
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
-    for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base h2load:nghttp2-client \
-        ${long:+ip:iproute2 gunicorn:gunicorn git:git dpkg-shlibdeps:dpkg-dev mvn:maven valgrind:valgrind}; do
+    for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base h2load:nghttp2-client ip:iproute2 \
+        ${long:+gunicorn:gunicorn git:git dpkg-shlibdeps:dpkg-dev mvn:maven valgrind:valgrind}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
     if [ -n "$long" ] && can_run_containers; then
@@ -349,7 +350,8 @@ finish_ring() {
     local name=$1 status=0
     await_job "$name" || status=$?
     mapfile -t -O "${#results[@]}" results < <(
-        grep -E '^ *Summary \[|^test result: .*([1-9][0-9]* passed|FAILED)' "$logs/$name.log" | grep -v ' 0 tests run'
+        grep -E '^ *Summary \[|^test result: .*([1-9][0-9]* passed|FAILED)| days passed$' "$logs/$name.log" |
+            grep -v ' 0 tests run'
     )
     if [ "$status" = 0 ]; then
         step "tests, ring $name: passed within $((SECONDS - job_began[$name])) s"
@@ -373,6 +375,40 @@ run_ignored_tests() {
     start_ring sim-all 19 env ALL_SEEDS=1 "${in_release[@]}" --test sim
     run_ring node-ignored 0 "${in_release[@]}" --test node -- --exact "${names[@]}"
     finish_ring sim-all
+}
+
+# ---- Ordinary days --------------------------------------------------------------------------------------------------
+
+ordinary_day=(python3 -B tests/fly/ordinary_day.py --logs "$logs/days")
+
+can_imitate_fly() {
+    local as_user=()
+    [ "$(id -u)" = 0 ] || as_user=(--map-current-user --keep-caps)
+    PATH=$PATH:/usr/sbin unshare "${as_user[@]}" --net --mount --pid --ipc --fork --mount-proc \
+        ip tuntap add mode tun 2>/dev/null
+}
+
+# The seed has a deployment and an outage of the database, and no move that waits for the next minute. The niceness
+# and --busy-host keep the other rings from deciding its result.
+start_short_day() {
+    if can_imitate_fly; then
+        start_ring day 0 "${ordinary_day[@]}" "$target/debug/tidegate" --seed 625 --length 3 --no-limits --busy-host
+    else
+        skipped+=("a short ordinary day: it needs /dev/net/tun, and root or user namespaces")
+    fi
+}
+
+run_long_days() {
+    local limits=()
+    if ! can_imitate_fly; then
+        skipped+=("20 ordinary days: they need /dev/net/tun, and root or user namespaces")
+        return
+    fi
+    if [ ! -w /sys/fs/cgroup/memory ] && [ ! -w /sys/fs/cgroup/cgroup.subtree_control ]; then
+        skipped+=("the limits of memory and CPU in the ordinary days: they need root and cgroups")
+        limits=(--no-limits)
+    fi
+    run_ring days 0 "${ordinary_day[@]}" "$target/release/tidegate" --days 20 --jobs 20 "${limits[@]}"
 }
 
 # ---- What a change seldom breaks ------------------------------------------------------------------------------------
@@ -468,6 +504,7 @@ check_workspace() {
         exit 1
     fi
 
+    [ -n "$subject" ] || start_short_day
     # The ring "node" has real sockets and time limits, and often waits. All else only computes, and gets the processors
     # while that ring does not need them. 10 is the niceness of a node's background threads, which other tests would
     # otherwise starve.
@@ -483,6 +520,7 @@ check_workspace() {
         lint_other_languages
         check "scripts of the image" tests/packages/image.sh "$target/debug/tidegate"
     fi
+    [ -z "${job_pid[day]:-}" ] || finish_ring day
     finish_ring sim
     finish_ring node
     if [ -n "$subject" ]; then
@@ -526,5 +564,6 @@ if [ -n "$long" ]; then
     run_ignored_tests
     check "bounds of the benchmarks" timeout "$job_limit" bench/check.sh "$target/release"
     check_deployments
+    run_long_days
 fi
 report
