@@ -9,6 +9,7 @@ use tidegate_base::lock::Lock;
 
 use crate::balancer::circuit_breaker::CircuitBreaker;
 use crate::balancer::health::{HealthEvent, HealthLimits, HealthState};
+use crate::balancer::readiness::MachineState;
 
 /// Health of one address of an upstream. All worker threads read and change it.
 #[derive(Debug)]
@@ -27,6 +28,8 @@ pub struct AddressHealth {
     is_timed_out: AtomicBool,
     /// Used only by upstreams with a circuit breaker.
     breaker: Mutex<CircuitBreaker>,
+    /// Changes only for the checked Machines of an app on Fly.io.
+    pub(super) readiness: Mutex<MachineState>,
     /// Shared by all addresses of the upstream. Incremented when one of them becomes available or unavailable, so that
     /// the workers notice it.
     generation: Arc<AtomicU64>,
@@ -43,6 +46,7 @@ impl AddressHealth {
             is_suspect: AtomicBool::new(false),
             is_timed_out: AtomicBool::new(false),
             breaker: Mutex::default(),
+            readiness: Mutex::default(),
             generation,
         }
     }
@@ -65,6 +69,15 @@ impl AddressHealth {
     /// Whether the address is unavailable and does not answer its checks at all.
     pub fn is_silent(&self) -> bool {
         self.is_timed_out.load(Relaxed) && !self.state().is_available()
+    }
+
+    /// Whether a probe has shown that the app at this address is ready, and none has failed since.
+    pub fn is_known_ready(&self) -> bool {
+        *self.readiness.locked() == MachineState::Ready
+    }
+
+    pub(super) fn is_on_standby(&self) -> bool {
+        *self.readiness.locked() == MachineState::Standby
     }
 
     /// Applies a change by an operator that was made at `at_ms`, in Unix ms, unless a later one was applied before. If

@@ -5,6 +5,7 @@
 //! ([`shared_pool`]). A service whose host is no upstream uses its addresses in turn ([`RoundRobin`]).
 
 pub mod address_health;
+mod candidates;
 pub mod capacity_queue;
 pub mod checks;
 pub mod circuit_breaker;
@@ -12,11 +13,13 @@ pub mod health;
 mod latency;
 mod levels;
 pub mod manual_health;
+pub mod missing_machines;
 pub mod places;
 pub mod pool;
 pub mod probe_schedule;
 pub mod probe_sharing;
 mod ranking;
+pub mod readiness;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod reference;
@@ -27,6 +30,7 @@ pub mod retry_budget;
 mod ring;
 pub mod selector;
 pub mod shared_pool;
+pub mod steering;
 mod warm_up;
 pub mod wheel;
 pub mod xxhash32;

@@ -118,12 +118,26 @@ pub struct AddressPool {
     pub(super) levels: Box<[PoolLevel]>,
     /// The places of `addresses`, at the same positions.
     pub(super) places: Box<[AddressPlace]>,
+    pub(super) machines: PoolMachines,
     /// The regions of the addresses, the nearest first. Empty without `PoolOptions::locality`.
     pub(super) regions: Vec<Box<str>>,
     /// Token and position of each address, sorted by token. Empty unless the algorithm is `StickySessions`.
     tokens: Box<[(u64, u32)]>,
     /// `None` for the empty pool of an upstream that was not built yet.
     pub(super) built_at: Option<Instant>,
+}
+
+/// What replays and readiness need beyond the places of a pool's addresses.
+#[derive(Debug, Default)]
+pub(super) struct PoolMachines {
+    /// Whether DNS has shown that the host of a target is an app on Fly.io.
+    pub is_app: bool,
+    /// Whether new addresses are on standby until a probe finds them ready.
+    pub tracks_readiness: bool,
+    /// Number of addresses at the end that belong to the app, but not to the target's host. Their level is `UNUSED`.
+    pub unlisted: usize,
+    /// For each address, the level that it would have if it were listed and ready.
+    pub region_levels: Box<[u32]>,
 }
 
 /// The addresses of one priority level, in the form that the algorithm needs.
@@ -164,7 +178,9 @@ impl AddressPool {
         let tokens = Box::default();
         let built_at = Some(now);
         let places = Box::default();
-        let mut pool = Self { options, targets, resolutions, addresses, levels, places, regions, tokens, built_at };
+        let machines = PoolMachines::default();
+        let mut pool =
+            Self { options, targets, resolutions, addresses, levels, places, machines, regions, tokens, built_at };
         if pool.options.algorithm == Algorithm::StickySessions {
             let mut tokens: Vec<_> =
                 (0..).zip(&pool.addresses).map(|(at, address)| (pool.token(address), at)).collect();
@@ -172,6 +188,28 @@ impl AddressPool {
             pool.tokens = tokens.into();
         }
         pool
+    }
+
+    /// Adds the places of the addresses. No cookie selects an unlisted address.
+    pub(super) fn with_places(self, places: Box<[AddressPlace]>, machines: PoolMachines) -> Self {
+        let listed = self.addresses.len() - machines.unlisted;
+        let tokens = self.tokens.iter().copied().filter(|(_, at)| (*at as usize) < listed).collect();
+        Self { places, machines, tokens, ..self }
+    }
+
+    /// Returns the addresses to which the hosts of the targets resolve.
+    pub(super) fn listed(&self) -> &[PoolAddress] {
+        &self.addresses[..self.addresses.len().saturating_sub(self.machines.unlisted)]
+    }
+
+    /// Whether DNS has shown that the host of a target is an app on Fly.io.
+    pub fn is_fly_app(&self) -> bool {
+        self.machines.is_app
+    }
+
+    /// Whether new addresses are on standby until a probe finds them ready.
+    pub fn tracks_readiness(&self) -> bool {
+        self.machines.tracks_readiness
     }
 
     /// Returns where the address with this health runs.

@@ -71,7 +71,10 @@ impl ProbeSchedule {
                 planned.extend(before.filter(|probe| probe.is_running).map(|probe| (key, probe)));
                 continue;
             };
-            let mut first = || now + interval.min(FIRST_DELAY_MAX).mul_f64(random());
+            let mut first = || match address.health.is_on_standby() {
+                true => now,
+                false => now + interval.min(FIRST_DELAY_MAX).mul_f64(random()),
+            };
             let mut probe = before.unwrap_or_else(|| PlannedProbe { due: first(), last: None, is_running: false });
             // The interval is shorter than before if the health or the configuration has changed.
             probe.due = probe.due.min(now + interval.mul_f64(1.0 + JITTER));
@@ -83,6 +86,7 @@ impl ProbeSchedule {
             if !probe.is_running && probe.due <= now && running < options.concurrency {
                 let is_for_this_node = !options.is_shared
                     || is_suspect
+                    || address.health.is_on_standby()
                     || !address.health.state().is_available()
                     || is_prober(address.socket);
                 probe.due = now + interval.mul_f64(1.0 + JITTER * (2.0 * random() - 1.0));

@@ -75,6 +75,22 @@ pub(super) fn set_levels(
     }
 }
 
+/// Moves the addresses on standby to levels behind all others, and removes empty levels. Returns the number of the
+/// first level for standby.
+pub(super) fn set_standby_levels(addresses: &mut [PoolAddress]) -> usize {
+    let key = |address: &PoolAddress| Some((address.health.is_on_standby(), address.priority()?));
+    let keys: Vec<_> = addresses.iter().map(key).collect();
+    let mut levels: Vec<_> = keys.iter().flatten().copied().collect();
+    levels.sort_unstable();
+    levels.dedup();
+
+    for (address, key) in addresses.iter_mut().zip(keys) {
+        let level = key.and_then(|key| levels.binary_search(&key).ok());
+        address.level = level.map_or(UNUSED, |level| level as u32);
+    }
+    levels.partition_point(|(is_on_standby, _)| !is_on_standby)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

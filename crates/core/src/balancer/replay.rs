@@ -6,21 +6,31 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidegate_base::order::Order;
-use tidegate_entity::syntax::fly_names::{app_of, area_includes};
+use tidegate_entity::syntax::fly_names::app_of;
 use tidegate_entity::syntax::fly_replay::{Fallback, Replay};
 
-use crate::balancer::pool::{AddressPool, PoolAddress, UNUSED};
-use crate::balancer::xxhash32::xxhash32;
+use crate::balancer::candidates::{Candidate, HostMembership, candidates};
+use crate::balancer::pool::{AddressPool, UNUSED};
 
 /// Maximum number of replays of one request, as on Fly.io.
 const REPLAYS_MAX: usize = 10;
+/// Time for which a replay without `timeout` and `fallback` waits for a Machine on Fly.io; enough for a restart.
+const DEFAULT_WAIT: Duration = Duration::from_secs(15);
+/// Maximum time for which the replays of one request wait together.
+const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The addresses that have asked for a replay of one request.
 #[derive(Debug)]
 pub struct ReplayChain {
     askers: Vec<SocketAddr>,
+    replays: usize,
+    /// Instance id and region of the last of `askers`.
+    source: (String, Arc<str>),
+    /// Time for which the earlier replays have waited.
+    waited: Duration,
     /// Differs between requests, and orders the addresses of equal distance.
     seed: u32,
 }
@@ -38,84 +48,112 @@ pub struct ReplayPlan {
     pub source: (String, Arc<str>),
 }
 
-/// An address with the names by which a replay can select it.
-struct Candidate<'a> {
-    address: &'a PoolAddress,
-    host: &'a str,
-    region: Arc<str>,
-    /// The id of the Machine, or else of the target.
-    instance: String,
+/// Why a replay has no address to try.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ReplayRefusal {
+    /// For the client and the log.
+    pub cause: String,
+    /// Whether an address may still appear or recover.
+    pub is_temporary: bool,
 }
 
 impl ReplayChain {
     pub fn new(seed: u32) -> Self {
-        Self { askers: Vec::new(), seed }
+        Self { askers: Vec::new(), replays: 0, source: Default::default(), waited: Duration::ZERO, seed }
     }
 
     /// Plans the replay that the address `asker` has asked for. The error is the cause, for the client and the log.
     pub fn plan(&mut self, replay: &Replay, asker: SocketAddr, pool: &AddressPool) -> Result<ReplayPlan, String> {
-        self.askers.push(asker);
-        if self.askers.len() > REPLAYS_MAX {
+        self.begin(asker, pool)?;
+        self.plan_round(replay, pool, true).map_err(|refusal| refusal.cause)
+    }
+
+    /// Records that the address `asker` has asked for a replay. The error is the cause.
+    pub fn begin(&mut self, asker: SocketAddr, pool: &AddressPool) -> Result<(), String> {
+        self.replays += 1;
+        if self.replays > REPLAYS_MAX {
             return Err(format!("it is a loop: the request was replayed {REPLAYS_MAX} times"));
         }
-        let all = self.candidates(pool);
-        let source = all.iter().find(|candidate| candidate.address.socket == asker);
+        self.askers.push(asker);
+        let position = pool.addresses.iter().position(|address| address.socket == asker);
+        let source = position.and_then(|at| Candidate::new(pool, at));
+        self.source = source.map(|it| (it.instance, it.region)).unwrap_or_default();
+        Ok(())
+    }
+
+    /// Returns the time for which a replay tries to reach an address. `connect_timeout` is that of the service.
+    pub fn wait_max(&self, replay: &Replay, pool: &AddressPool, connect_timeout: Duration) -> Duration {
+        let waits_by_default = pool.is_fly_app() && replay.fallback.is_none();
+        let default = if waits_by_default { DEFAULT_WAIT.min(connect_timeout) } else { Duration::ZERO };
+        replay.timeout.unwrap_or(default).min(WAIT_MAX.saturating_sub(self.waited))
+    }
+
+    /// Records that a replay has ended after waiting. An address that has asked may have become the primary meanwhile,
+    /// so it can get the request again.
+    pub fn end_wait(&mut self, waited: Duration) {
+        self.waited += waited;
+        self.askers.clear();
+    }
+
+    /// Plans one round of tries for the replay that has begun. `is_last`: whether its time is over.
+    pub fn plan_round(&self, replay: &Replay, pool: &AddressPool, is_last: bool) -> Result<ReplayPlan, ReplayRefusal> {
         if let Some(app) = &replay.app
-            && !all.iter().any(|candidate| app_of(candidate.host) == Some(app))
+            && !pool.targets.iter().any(|target| app_of(&target.host) == Some(app))
         {
-            return Err(format!("it names the app '{app}', and only targets of this service are followed"));
+            let cause = format!("it names the app '{app}', and only targets of this service are followed");
+            return Err(ReplayRefusal { cause, is_temporary: false });
         }
-        let mut named: Vec<_> = all.iter().filter_map(|it| Some((it.rank(replay)?, it))).collect();
+        let is_asker = |it: &Candidate<'_>| self.askers.last() == Some(&it.address.socket);
+        let has_id =
+            |it: &Candidate<'_>| replay.instance.iter().chain(&replay.prefer_instance).any(|id| *id == it.instance);
+        let mut all = candidates(pool, self.seed);
+        all.retain(|it| it.membership != HostMembership::OtherGroup || has_id(it) || is_asker(it));
+        let uses_standby = (is_last && replay.fallback.is_none()) || !all.iter().any(Candidate::is_ready);
+
+        let mut named: Vec<_> = all.iter().filter_map(|it| Some((rank(it, replay)?, it))).collect();
         named.order_by(|(one, _), (other, _)| one.cmp(other));
         let is_preferred = |it: &Candidate<'_>| replay.prefer_instance.as_ref() == Some(&it.instance);
         let may_get = |it: &Candidate<'_>, is_first_choice: bool| match self.times_asked(it) {
-            _ if !it.is_usable() => false,
+            _ if !it.is_usable() || (it.is_on_standby && !uses_standby) => false,
             0 => true,
             times => times == 1 && !is_first_choice && !replay.elsewhere,
         };
         let fitting = named
             .iter()
             .filter(|(rank, it)| !is_preferred(it) && may_get(it, *rank == 0 && replay.prefer_instance.is_none()));
-        let is_asker = |it: &&Candidate<'_>| it.address.socket == asker;
+        let source = all.iter().find(|it| is_asker(it));
         let others = all.iter().filter(|it| replay.fallback == Some(Fallback::PreferSelf) && !is_asker(it));
         let fallback = source.filter(|_| replay.fallback.is_some()).into_iter().chain(others);
         let plan = ReplayPlan {
             preferred: sockets(all.iter().filter(|it| is_preferred(it) && may_get(it, true))),
             fitting: sockets(fitting.map(|(_, it)| *it)),
             fallback: sockets(fallback.filter(|it| it.is_usable())),
-            source: source.map(|it| (it.instance.clone(), Arc::clone(&it.region))).unwrap_or_default(),
+            source: self.source.clone(),
         };
         if plan.preferred.len() + plan.fitting.len() + plan.fallback.len() > 0 {
             return Ok(plan);
         }
-        let wanted = replay.wanted();
-        Err(match named.iter().map(|(_, it)| it).find(|it| it.address.level != UNUSED) {
-            None if named.is_empty() => format!("the service has no target {wanted}"),
-            None => format!(
-                "the targets {wanted} are not used, because the tag locality:region or the algorithm excludes them"
-            ),
-            Some(_) if named.iter().any(|(_, it)| self.times_asked(it) > 0) => {
-                format!("it is a loop: each available target {wanted} has itself asked for a replay")
-            }
-            Some(_) => format!("no target {wanted} is healthy"),
-        })
+        Err(self.refusal(replay, &named))
     }
 
-    /// Returns all addresses, the nearest first. Each of equal distance comes first in proportion to its weight.
-    fn candidates<'a>(&self, pool: &'a AddressPool) -> Vec<Candidate<'a>> {
-        let candidate = |(at, address): (usize, &'a PoolAddress)| {
-            let target = pool.targets.get(address.target as usize)?;
-            let place = pool.places.get(at)?.clone();
-            let instance = place.machine.as_deref().map_or_else(|| target.id.to_string(), str::to_owned);
-            let draw = xxhash32(&[self.seed.to_le_bytes(), (at as u32).to_le_bytes()].concat());
-            let turn = -((f64::from(draw) + 1.0) / 2_f64.powi(32)).ln() / f64::from(address.weight);
-            Some((turn, Candidate { address, host: &target.host, region: place.region.unwrap_or_default(), instance }))
-        };
-        let mut all: Vec<_> = pool.addresses.iter().enumerate().filter_map(candidate).collect();
-        all.order_by(|(turn, one), (other_turn, other)| {
-            one.address.level.cmp(&other.address.level).then(turn.total_cmp(other_turn))
-        });
-        all.into_iter().map(|(_, candidate)| candidate).collect()
+    /// Returns why none of the addresses that a replay names can be tried.
+    fn refusal(&self, replay: &Replay, named: &[(usize, &Candidate<'_>)]) -> ReplayRefusal {
+        let wanted = replay.wanted();
+        if named.is_empty() {
+            ReplayRefusal { cause: format!("the service has no target {wanted}"), is_temporary: true }
+        } else if named.iter().all(|(_, it)| it.level == UNUSED) {
+            let cause = format!(
+                "the targets {wanted} are not used, because the tag locality:region or the algorithm excludes them"
+            );
+            // A Machine whose region is not known yet may turn out to be local.
+            ReplayRefusal { cause, is_temporary: named.iter().any(|(_, it)| it.region.is_empty()) }
+        } else if named.iter().any(|(_, it)| self.times_asked(it) > 0) {
+            let cause = format!("it is a loop: each available target {wanted} has itself asked for a replay");
+            ReplayRefusal { cause, is_temporary: false }
+        } else {
+            ReplayRefusal { cause: format!("no target {wanted} is healthy"), is_temporary: true }
+        }
     }
 
     fn times_asked(&self, candidate: &Candidate<'_>) -> usize {
@@ -123,21 +161,11 @@ impl ReplayChain {
     }
 }
 
-impl Candidate<'_> {
-    /// Returns the position of the first of the replay's regions that has this address; `None` if it does not fit.
-    fn rank(&self, replay: &Replay) -> Option<usize> {
-        let fits = replay.app.as_deref().is_none_or(|app| app_of(self.host) == Some(app))
-            && replay.instance.as_ref().is_none_or(|instance| *instance == self.instance);
-        match &replay.regions[..] {
-            _ if !fits => None,
-            [] => Some(0),
-            areas => areas.iter().position(|area| area_includes(area, &self.region)),
-        }
-    }
-
-    fn is_usable(&self) -> bool {
-        self.address.level != UNUSED && self.address.health.state().is_available()
-    }
+/// Returns the position of the first of the replay's regions that has an address; `None` if the address does not fit.
+fn rank(candidate: &Candidate<'_>, replay: &Replay) -> Option<usize> {
+    let fits = replay.app.as_deref().is_none_or(|app| app_of(&candidate.target.host) == Some(app))
+        && replay.instance.as_ref().is_none_or(|instance| *instance == candidate.instance);
+    candidate.position_in(&replay.regions).filter(|_| fits)
 }
 
 fn sockets<'a>(candidates: impl Iterator<Item = &'a Candidate<'a>>) -> Vec<SocketAddr> {
@@ -148,7 +176,7 @@ fn sockets<'a>(candidates: impl Iterator<Item = &'a Candidate<'a>>) -> Vec<Socke
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::net::IpAddr;
-    use std::time::{Duration, Instant};
+    use std::time::Instant;
 
     use proptest::prelude::*;
 
@@ -228,6 +256,36 @@ mod tests {
         let pool = shop(false, &[]);
         let firsts = (0..1_000).filter(|seed| plan(&mut ReplayChain::new(*seed), "region=fra", 4, &pool) == "|0 1|");
         assert!((450..550).contains(&firsts.count()));
+    }
+
+    #[test]
+    fn the_replays_of_a_request_wait_for_a_minute_at_most() {
+        let pool = shop(false, &[]);
+        for (header, connect_s, waited_s, expected_s) in [
+            ("region=iad", 60, 0, 15),
+            ("region=iad", 2, 0, 2),
+            ("timeout=10s", 2, 0, 10),
+            ("fallback=force_self", 60, 0, 0),
+            ("timeout=999m", 600, 45, 15),
+        ] {
+            let mut chain = ReplayChain::new(1);
+            chain.end_wait(Duration::from_secs(waited_s));
+            let replay = Replay::from_header(header.as_bytes()).unwrap();
+            assert_eq!(chain.wait_max(&replay, &pool, Duration::from_secs(connect_s)).as_secs(), expected_s);
+        }
+    }
+
+    #[test]
+    fn after_a_wait_the_request_may_return_but_the_chain_ends() {
+        let pool = shop(false, &[]);
+        let mut chain = ReplayChain::new(1);
+        for _ in 0..REPLAYS_MAX / 2 {
+            for (header, asker, expected) in [("instance=m3", 0, "|3|"), ("instance=m0", 3, "|0|")] {
+                assert_eq!(plan(&mut chain, header, asker, &pool), expected);
+                chain.end_wait(Duration::from_secs(1));
+            }
+        }
+        assert!(plan(&mut chain, "instance=m3", 0, &pool).contains("10 times"));
     }
 
     proptest! {

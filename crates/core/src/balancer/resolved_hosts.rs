@@ -40,6 +40,8 @@ pub(super) struct PoolSources {
     /// The places of the addresses of those host names that are apps on Fly.io.
     pub places: HashMap<Box<str>, AppPlaces, foldhash::fast::RandomState>,
     pub manual_changes: ManualChanges,
+    /// Whether available addresses get active checks.
+    pub is_probed: bool,
 }
 
 /// An address that will be in the pool.
@@ -78,6 +80,26 @@ impl PoolSources {
         });
         let resolutions = resolutions.collect();
         (addresses, resolutions)
+    }
+
+    /// Returns the only target with its places, if it is an app on Fly.io.
+    pub fn only_app(&self) -> Option<(&PoolTarget, &AppPlaces)> {
+        let [target] = &*self.targets else { return None };
+        Some((target, self.places.get(&target.host)?))
+    }
+
+    /// Returns the Machines of `only_app` that are not among the `listed` addresses.
+    pub fn unlisted(&self, listed: &[SourceAddress<'_>]) -> Vec<SourceAddress<'_>> {
+        let Some((target, places)) = self.only_app().filter(|(target, _)| target.weight > 0) else { return Vec::new() };
+        let mut ips: Vec<IpAddr> = places.keys().copied().collect();
+        ips.retain(|ip| listed.iter().all(|address| address.socket.ip() != *ip));
+        ips.sort_unstable();
+
+        let address = |ip| {
+            let socket = SocketAddr::new(ip, target.port);
+            SourceAddress { host: &target.host, srv_name: None, target: 0, socket, weight: target.weight }
+        };
+        ips.into_iter().map(address).collect()
     }
 
     /// Returns the host names of the targets.

@@ -18,8 +18,10 @@ use uuid::Uuid;
 use crate::balancer::address_health::AddressHealth;
 use crate::balancer::capacity_queue::CapacityQueue;
 use crate::balancer::manual_health::ManualHealth;
+use crate::balancer::missing_machines::MissingMachines;
 use crate::balancer::places::{AddressPlace, AppPlaces};
-use crate::balancer::pool::{AddressPool, PoolAddress, PoolOptions, PoolTarget};
+use crate::balancer::pool::{AddressPool, PoolAddress, PoolMachines, PoolOptions, PoolTarget, UNUSED};
+use crate::balancer::readiness::{MachineState, ReadinessSign};
 use crate::balancer::region;
 use crate::balancer::resolved_hosts::{HostResult, PoolSources, SourceAddress};
 use crate::balancer::retry_budget::RetryRecord;
@@ -55,6 +57,9 @@ pub struct SharedPool {
     sources: Mutex<PoolSources>,
     /// Requests that wait because all addresses have reached `PoolOptions::max_connections`.
     pub queue: CapacityQueue,
+    /// Replays that wait until an address can be reached.
+    pub waiting_replays: CapacityQueue,
+    pub missing_machines: MissingMachines,
     /// The retries of requests to the upstream.
     pub retries: Mutex<RetryRecord>,
     /// Number of workers that have started to use the pool. Each begins its rotation at another address.
@@ -117,7 +122,8 @@ impl SharedPool {
         failures
     }
 
-    /// Sets where the addresses of a host name run; `None`: the name is no app on Fly.io.
+    /// Sets where the addresses of a host name run; `None`: the name is no app on Fly.io. If the name is that of
+    /// the only target, replays can also reach the places to which it does not resolve.
     pub fn set_places(&self, name: &str, places: Option<AppPlaces>, now: Instant) {
         let mut sources = self.sources.locked();
         if sources.places.get(name) != places.as_ref() && sources.names().any(|needed| needed == name) {
@@ -127,9 +133,38 @@ impl SharedPool {
         }
     }
 
+    /// Sets whether available addresses get active checks. Without them, no Machine is on standby.
+    pub fn set_probed(&self, is_probed: bool, now: Instant) {
+        let mut sources = self.sources.locked();
+        let was_probed = std::mem::replace(&mut sources.is_probed, is_probed);
+        if was_probed != is_probed && sources.only_app().is_some() {
+            self.replace(self.build(&sources, now));
+        }
+    }
+
+    /// Applies the result of a probe. If this begins or ends the address's standby, returns whether it is ready now.
+    pub fn report_readiness(&self, health: &AddressHealth, sign: ReadinessSign, now: Instant) -> Option<bool> {
+        let sources = self.sources.locked();
+        if !self.current().tracks_readiness() {
+            return None;
+        }
+        let was_on_standby = health.is_on_standby();
+        let next = health.readiness.locked().after(sign);
+        *health.readiness.locked() = next;
+        if was_on_standby == health.is_on_standby() {
+            return None;
+        }
+        self.replace(self.build(&sources, now));
+        Some(was_on_standby)
+    }
+
     /// Builds the pool of these sources, with the known health of the addresses.
     fn build(&self, sources: &PoolSources, now: Instant) -> AddressPool {
-        let (addresses, resolutions) = sources.addresses();
+        let (mut addresses, resolutions) = sources.addresses();
+        let listed = addresses.len();
+        let unlisted = sources.unlisted(&addresses);
+        addresses.extend(unlisted);
+
         let key = |address: &SourceAddress<'_>| AddressKey {
             host: address.host.into(),
             srv_name: address.srv_name.cloned(),
@@ -149,18 +184,46 @@ impl SharedPool {
             level: 0,
             health,
         };
-        let place = |address: &SourceAddress<'_>| {
-            let target = sources.targets.get(address.target as usize)?;
-            Some(AddressPlace::of(target.region.as_deref(), address.socket.ip(), sources.places.get(address.host)))
+        let place = |(at, address): (usize, &SourceAddress<'_>)| {
+            let target = sources.targets.get(address.target as usize).filter(|_| at < listed);
+            let region = target.and_then(|target| target.region.as_deref());
+            AddressPlace::of(region, address.socket.ip(), sources.places.get(address.host))
         };
-        let places: Box<[AddressPlace]> = addresses.iter().map(|address| place(address).unwrap_or_default()).collect();
+        let places: Box<[AddressPlace]> = addresses.iter().enumerate().map(place).collect();
         let mut addresses: Vec<PoolAddress> = addresses.iter().zip(health).map(address).collect();
         let regions = region::by_distance(&sources.options, &addresses, &places);
         region::set_levels(&sources.options, &sources.targets, &regions, (&mut addresses, &places));
+
+        let machines = PoolMachines {
+            is_app: !sources.places.is_empty(),
+            tracks_readiness: sources.is_probed && sources.only_app().is_some(),
+            unlisted: addresses.len() - listed,
+            region_levels: addresses.iter().map(|address| address.level).collect(),
+        };
+        for address in &mut addresses[listed..] {
+            address.level = UNUSED;
+        }
+        self.reset_readiness(&addresses, machines.tracks_readiness);
+        let first_standby = sources.only_app().map_or(usize::MAX, |_| region::set_standby_levels(&mut addresses));
+
         let targets = Arc::clone(&sources.targets);
         let mut pool = AddressPool::new(sources.options.clone(), targets, resolutions.into(), addresses, regions, now);
-        pool.places = places;
-        pool
+        for level in pool.levels.iter_mut().skip(first_standby) {
+            level.is_failover = true;
+        }
+        pool.with_places(places, machines)
+    }
+
+    /// Sets the readiness of the addresses that enter the pool. A Machine keeps its address through a restart.
+    fn reset_readiness(&self, addresses: &[PoolAddress], is_tracked: bool) {
+        let previous = self.current();
+        let has_others = is_tracked && !previous.listed().is_empty();
+        let state = if has_others { MachineState::Standby } else { MachineState::Presumed };
+        for address in addresses {
+            if !is_tracked || !previous.addresses.iter().any(|known| Arc::ptr_eq(&known.health, &address.health)) {
+                *address.health.readiness.locked() = state;
+            }
+        }
     }
 
     /// Requests an early check of an address, because another node reported a failed check.
@@ -265,7 +328,7 @@ impl SharedPool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::balancer::pool::{Locality, UNUSED};
+    use crate::balancer::pool::Locality;
 
     fn socket(last: u8) -> SocketAddr {
         SocketAddr::from(([10, 0, 0, last], 80))

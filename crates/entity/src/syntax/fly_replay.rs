@@ -19,7 +19,7 @@ pub struct Replay {
     pub app: Option<String>,
     /// Whether the instance that asks must not get the request again.
     pub elsewhere: bool,
-    /// Maximum time to connect to an address.
+    /// Time for which the gateway tries to reach an address.
     pub timeout: Option<Duration>,
     pub fallback: Option<Fallback>,
     state: Option<String>,
