@@ -33,6 +33,10 @@ names! {
     FLY_REPLAY_FAILED = "fly-replay-failed";
     FLY_REPLAY_CACHE_STATUS = "fly-replay-cache-status";
     FLY_INSTANCE_UNAVAILABLE = "fly-preferred-instance-unavailable";
+    FLY_PREFER_REGION = "fly-prefer-region";
+    FLY_PREFER_INSTANCE = "fly-prefer-instance-id";
+    FLY_FORCE_REGION = "fly-force-region";
+    FLY_FORCE_INSTANCE = "fly-force-instance-id";
     REQUEST_ID = "x-kong-request-id";
     PROXY_LATENCY = "x-kong-proxy-latency";
     UPSTREAM_LATENCY = "x-kong-upstream-latency";

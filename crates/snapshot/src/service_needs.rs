@@ -41,6 +41,9 @@ pub(crate) struct RegionalService {
     pub host: Box<str>,
     port: u16,
     pub tags: RegionTags,
+    is_for_streams: bool,
+    /// Whether the service speaks HTTP/1 without TLS.
+    pub is_plain_http: bool,
 }
 
 impl ServiceNeeds {
@@ -54,7 +57,15 @@ impl ServiceNeeds {
                 needs.stream_hosts.insert(host.clone());
             }
             if service.tags.locality.is_some() || service.tags.follows_replays {
-                let regional = RegionalService { host: host.clone(), port: *port, tags: service.tags };
+                let is_for_streams = service.stream.is_some();
+                let is_plain_http = !is_for_streams && !service.destination.tls && !service.destination.uses_http2();
+                let regional = RegionalService {
+                    host: host.clone(),
+                    port: *port,
+                    tags: service.tags,
+                    is_for_streams,
+                    is_plain_http,
+                };
                 needs.regional.insert(service.destination.id, regional);
             }
         }
@@ -64,7 +75,7 @@ impl ServiceNeeds {
 
 impl RegionalService {
     /// Returns the name, the settings and the only target of the upstream, if the host is an app on Fly.io. The target's
-    /// id depends on the name alone. With a locality, the upstream has checks that only open a connection.
+    /// id depends on the name alone. The upstream has checks that only open a connection.
     pub(crate) fn upstream(&self, own_region: &str) -> Option<(String, UpstreamSettings, PoolTarget)> {
         let host = self.host.to_ascii_lowercase();
         let port = self.port;
@@ -77,7 +88,8 @@ impl RegionalService {
         let id = Uuid::new_v5(&Uuid::NAMESPACE_DNS, name.as_bytes());
         let upstream = Upstream { tags: tag.map(|tag| vec![tag]), ..Upstream::default() };
         let mut settings = UpstreamSettings::new(&upstream, own_region);
-        if self.tags.locality.is_some() {
+        // Streams have no replays, and may use UDP.
+        if self.tags.locality.is_some() || !self.is_for_streams {
             let limits = HealthLimits { successes: 1, http_failures: 0, tcp_failures: 2, timeouts: 2 };
             settings.is_checked = true;
             settings.probes = ProbeOptions {

@@ -56,6 +56,8 @@ pub struct TargetGroups {
     /// The ids of the services that follow replays, and of their upstreams.
     followers: HashSet<Uuid, RandomState>,
     followed: HashSet<Uuid, RandomState>,
+    /// The ids of those in `of_apps` whose Machines speak HTTP/1 without TLS.
+    plain_http_apps: HashSet<Uuid, RandomState>,
 }
 
 impl CompiledUpstream {
@@ -115,6 +117,9 @@ impl TargetGroups {
                 let new = || group(earlier, &upstream, [target].into(), None, now);
                 let backend = ServiceBackend::Group(Arc::clone(self.of_apps.entry(upstream.id).or_insert_with(new)));
                 self.app_backends.insert(*service_id, backend.clone());
+                if service.is_plain_http {
+                    self.plain_http_apps.insert(upstream.id);
+                }
                 Some(backend)
             };
             let backend = named.or_else(of_app);
@@ -141,7 +146,8 @@ impl TargetGroups {
         };
         let by_id = own(&self.by_id, &live.by_id);
         let of_apps = own(&self.of_apps, &live.of_apps);
-        Self { by_id, of_apps, followed: self.followed.clone(), ..Self::default() }
+        let plain_http_apps = self.plain_http_apps.clone();
+        Self { by_id, of_apps, followed: self.followed.clone(), plain_http_apps, ..Self::default() }
     }
 
     /// Whether `all` has an upstream with this id.
@@ -157,7 +163,17 @@ impl TargetGroups {
 
     /// Whether it matters where the addresses of an upstream run.
     pub fn needs_places(&self, group: &UpstreamGroup) -> bool {
-        group.settings.pool.locality.is_some() || self.followed.contains(&group.id)
+        group.settings.pool.locality.is_some() || self.is_followed(group)
+    }
+
+    /// Whether a service of an upstream follows replays.
+    pub fn is_followed(&self, group: &UpstreamGroup) -> bool {
+        self.followed.contains(&group.id)
+    }
+
+    /// Whether an upstream is that of a service for an app on Fly.io, which speaks HTTP/1 without TLS.
+    pub fn is_plain_http_app(&self, group: &UpstreamGroup) -> bool {
+        self.plain_http_apps.contains(&group.id)
     }
 
     pub(crate) fn is_empty(&self) -> bool {

@@ -12,7 +12,9 @@ use crate::upstream::tries::{ListedAddresses, UpstreamResponse};
 pub(super) struct DivertedRequest {
     pub edits: RequestEdits,
     pub verifies_certificate: bool,
-    /// Set for a replay.
+    /// Whether the body may contain a credential for the server, so that logs must not get it.
+    pub hides_body: bool,
+    /// Set for a replay, and for a request that asks for a region or a Machine.
     pub only: Option<ListedAddresses>,
 }
 
@@ -26,7 +28,7 @@ impl DivertedRequest {
                 None => edits.headers.remove(&name),
             }
         }
-        Self { edits, verifies_certificate: diversion.verifies_certificate, only: None }
+        Self { edits, verifies_certificate: diversion.verifies_certificate, hides_body: true, only: None }
     }
 }
 

@@ -27,7 +27,7 @@ use crate::exchange::request::fly_proxy;
 use crate::exchange::request::forwarded::{ForwardedHeaders, passed_fields};
 use crate::exchange::spooling::spool_body;
 use crate::grpc::GrpcStatus;
-use crate::upstream::failure::UpstreamFailure;
+use crate::upstream::failure::{LISTEN_ADVICE, UpstreamFailure};
 use crate::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
 use crate::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
 
@@ -139,9 +139,8 @@ pub(super) async fn forward<C: ClientExchange>(
             cold_path();
             capture.capture_request(&worker.options.access_log, destination.tls, &added);
             if worker.options.access_log.format().needs.request_body || record.plugins.reads_response_variables() {
-                match diverted {
+                match diverted.filter(|request| request.hides_body) {
                     None => capture.capture_body(&slices),
-                    // The body for the server may contain a credential.
                     Some(_) => capture.capture_body(record.plugins.state().body.as_deref().as_slice()),
                 }
             }
@@ -180,12 +179,7 @@ pub(super) async fn forward<C: ClientExchange>(
     };
     let into_early_end = |failure: UpstreamFailure| {
         cold_path();
-        if let UpstreamFailure::Client(fault) = failure {
-            return EarlyEnd::from(fault);
-        }
-        let service = destination.id;
-        tracing::info!(reason = failure.to_string(), request_id = facts.id.as_str(), %service, "upstream request failed");
-        EarlyEnd::Respond(record.upstream_failed(failure))
+        early_end(record, destination, failure)
     };
     let origin = worker.origins.origin_of(destination).map_err(into_early_end)?;
     // HTTP/2 has no protocol upgrade.
@@ -229,4 +223,28 @@ pub(super) async fn forward<C: ClientExchange>(
         response.target.cookie = cookie.or_else(|| sticky_cookie(group, response.target.new_token?));
     }
     Ok(response)
+}
+
+/// Logs and notes why a destination gave no response.
+#[cold]
+fn early_end(record: &ExchangeRecord, destination: &Destination, failure: UpstreamFailure) -> EarlyEnd {
+    let reason = match failure {
+        UpstreamFailure::Client(fault) => return fault.into(),
+        UpstreamFailure::NoTarget if has_never_listened(&destination.backend) => {
+            format!("{failure}: no Machine has ever accepted a connection: {LISTEN_ADVICE}")
+        }
+        _ => failure.to_string(),
+    };
+    let service = destination.id;
+    tracing::info!(reason, request_id = record.facts.id.as_str(), %service, "upstream request failed");
+    record.cause.gateway_answers(record.cause.reason_for(&reason));
+    EarlyEnd::Respond(failure.into())
+}
+
+/// Whether a backend is an app on Fly.io whose Machines run, but have all failed each of their checks to connect.
+fn has_never_listened(backend: &ServiceBackend) -> bool {
+    let ServiceBackend::Group(group) = backend else { return false };
+    let pool = group.pool.current();
+    let mut used = pool.addresses.iter().filter(|address| address.priority().is_some()).peekable();
+    pool.tracks_readiness() && used.peek().is_some() && used.all(|address| address.health.connect_time().is_none())
 }

@@ -313,7 +313,8 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     }
 
     fn connect_timeout(&self) -> Duration {
-        self.connect_timeout.map_or(self.origin.connect_timeout, |timeout| self.origin.connect_timeout.min(*timeout))
+        let usual = self.origin.connect_timeout_at(&self.selected.target, &self.connector.names, self.retries);
+        self.connect_timeout.map_or(usual, |timeout| usual.min(*timeout))
     }
 
     pub fn has_whole_body(&self) -> bool {

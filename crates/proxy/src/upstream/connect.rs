@@ -1,6 +1,6 @@
 //! Opens connections to upstreams: TCP, then TLS. The connect timeout covers both.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::upstream::connection_key::{ConnectionKey, TlsParameters};
+use crate::upstream::failure::LISTEN_ADVICE;
 use crate::upstream::keepalive::times::ConnectTime;
 use crate::upstream::stream::UpstreamStream;
 use crate::upstream::tls::TlsClientConfigs;
@@ -19,6 +20,8 @@ use crate::upstream::tls::TlsClientConfigs;
 /// Probes on idle connections, which keep them in the tables of firewalls and show when a server has vanished.
 const TCP_KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(15)).with_interval(Duration::from_secs(15)).with_retries(8);
+/// The first 16 bits of the addresses in the private network of Fly.io.
+const FLY_NETWORK: u16 = 0xfdaa;
 
 /// Why a connection could not be opened.
 #[derive(Clone)]
@@ -92,9 +95,17 @@ pub(super) async fn open(
 }
 
 async fn open_tcp(key: &ConnectionKey) -> Result<TcpStream, String> {
-    let stream = TcpStream::connect(key.address).await.map_err(|error| format!("cannot connect: {error}"))?;
+    let stream = TcpStream::connect(key.address).await.map_err(|error| failure_reason(key.address, &error))?;
     stream.set_nodelay(true).map_err(|error| error.to_string())?;
     Ok(stream)
+}
+
+fn failure_reason(address: SocketAddr, error: &io::Error) -> String {
+    let is_machine = matches!(address, SocketAddr::V6(address) if address.ip().segments()[0] == FLY_NETWORK);
+    match is_machine && error.kind() == ErrorKind::ConnectionRefused {
+        true => format!("cannot connect: {error}: {LISTEN_ADVICE}"),
+        false => format!("cannot connect: {error}"),
+    }
 }
 
 /// Completes the TLS handshake if `key` asks for one.
@@ -120,4 +131,19 @@ async fn secure(
 /// verifies the address.
 fn server_name(secured: &TlsParameters, key: &ConnectionKey) -> ServerName<'static> {
     ServerName::try_from(secured.name.as_ref().to_owned()).unwrap_or_else(|_| key.address.ip().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_refusal_by_a_machine_names_the_address_to_listen_on() {
+        let has_advice = |network: u16, kind: ErrorKind| {
+            failure_reason(SocketAddr::from(([network, 0, 0, 0, 0, 0, 0, 2], 80)), &kind.into()).contains("[::]")
+        };
+        assert!(has_advice(FLY_NETWORK, ErrorKind::ConnectionRefused));
+        assert!(!has_advice(FLY_NETWORK, ErrorKind::HostUnreachable));
+        assert!(!has_advice(0xfd00, ErrorKind::ConnectionRefused));
+    }
 }

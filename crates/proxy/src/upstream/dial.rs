@@ -87,7 +87,8 @@ impl<'a> StreamTries<'a> {
         loop {
             let SelectedTarget { target, address } = self.begin().await?;
             let key = ConnectionKey { address, tls: wanted.tls.and_then(|_| target.tls_parameters(name.as_ref())) };
-            match within(self.origin.connect_timeout, open(configs, &key, wanted.preface, wanted.protocol)).await {
+            let timeout = self.origin.connect_timeout_at(&target, &self.connector.names, &self.retries);
+            match within(timeout, open(configs, &key, wanted.preface, wanted.protocol)).await {
                 Ok(stream) => {
                     self.succeed();
                     return Ok(stream);

@@ -7,6 +7,10 @@ use std::time::Instant;
 use crate::upstream::body_source::ClientFault;
 use crate::upstream::retry::failed_try::TryProgress;
 
+/// The way out when the Machines of an app refuse connections. Fly's proxy needs only IPv4, so many apps lack IPv6.
+pub(crate) const LISTEN_ADVICE: &str =
+    "an app on Fly.io must listen on [::] at the port of the service, not on 0.0.0.0";
+
 /// Timing of the last try, and the number of tries.
 #[derive(Clone, Copy)]
 pub struct UpstreamTiming {

@@ -19,6 +19,7 @@ use tidegate_core::balancer::resolved_hosts::HostAddress;
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::balancer::{AddressSequence, RoundRobin};
 use tidegate_entity::kinds::service_tags::KeepaliveTags;
+use tidegate_entity::syntax::fly_names::app_of;
 use tidegate_snapshot::affinity::TargetKey;
 use tidegate_snapshot::live::service_version::ServiceVersion;
 use tidegate_snapshot::plan::{Destination, ServiceBackend};
@@ -30,11 +31,15 @@ use crate::upstream::keepalive::recipe::ServerUse;
 use crate::upstream::resolve::NameResolver;
 use crate::upstream::resolve::name_service::ResolveError;
 use crate::upstream::retry::budget::{NodeRetries, ServiceBudget};
+use crate::upstream::retry::request::RequestRetries;
 use crate::upstream::upstream_targets::{SelectedPoolTarget, TriedTargets, UpstreamTargets, WorkerSelectors};
 
 /// Maximum number of cached origins. When it is reached, origins whose destination is in no snapshot any more are
 /// removed. If none is removed, the whole cache is cleared and fills up again with use.
 const ORIGINS_MAX: usize = 16_384;
+/// Time limit for connecting to a Machine on Fly.io if another try can follow. A stopped Machine answers nothing. The
+/// time allows for one lost packet on the longest round trip.
+pub(crate) const MACHINE_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A destination prepared for sending requests.
 pub struct Origin {
@@ -188,6 +193,25 @@ impl Origin {
     pub(super) fn take_shared_turn(&self) {
         if let Some(upstream) = &self.upstream {
             upstream.targets.take_shared_turn();
+        }
+    }
+
+    /// Returns the time limit for connecting in the current try.
+    #[cold]
+    pub(super) fn connect_timeout_at(
+        &self,
+        target: &OriginTarget,
+        names: &NameResolver,
+        retries: &RequestRetries<'_>,
+    ) -> Duration {
+        let addresses = match (&target.host, &self.upstream) {
+            (TargetHost::Name(name), None) if app_of(name).is_some() => names.cached_count(name),
+            (TargetHost::Name(name), Some(upstream)) if app_of(name).is_some() => upstream.targets.available_count(),
+            (TargetHost::Name(_) | TargetHost::Address(_), _) => return self.connect_timeout,
+        };
+        match retries.has_alternative(addresses, Instant::now() + MACHINE_CONNECT_TIMEOUT) {
+            true => self.connect_timeout.min(MACHINE_CONNECT_TIMEOUT),
+            false => self.connect_timeout,
         }
     }
 

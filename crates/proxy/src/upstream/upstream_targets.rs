@@ -87,6 +87,12 @@ impl UpstreamTargets {
         self.selector.borrow().has_untried(&failed)
     }
 
+    /// Returns the number of addresses that can get a try.
+    pub fn available_count(&self) -> usize {
+        let pool = self.group.pool.current();
+        pool.addresses.iter().filter(|it| it.priority().is_some() && it.health.state().is_available()).count()
+    }
+
     /// See `Selector::take_shared_turn`.
     pub fn take_shared_turn(&self) {
         let now = (!self.group.settings.pool.slow_start.is_zero()).then(Instant::now);
@@ -134,7 +140,7 @@ impl UpstreamTargets {
         key: TargetKey,
     ) -> Result<ChosenAddress, UpstreamFailure> {
         if self.group.pool.current().is_pending() {
-            self.wait_for_names().await;
+            wait_for_names(&self.group.pool).await;
             if let Some(chosen) = self.choose_now(tried, key) {
                 return Ok(chosen);
             }
@@ -153,13 +159,6 @@ impl UpstreamTargets {
                 return Ok(chosen);
             }
             tokio::time::timeout_at(deadline, woken).await.map_err(|_| UpstreamFailure::Overload)?;
-        }
-    }
-
-    async fn wait_for_names(&self) {
-        let deadline = Instant::now() + RESOLVE_WAIT_MAX;
-        while self.group.pool.current().is_pending() && Instant::now() < deadline {
-            tokio::time::sleep(RESOLVE_POLL).await;
         }
     }
 
@@ -264,5 +263,13 @@ impl<'a> TriedTargets<'a> {
     /// Returns the lease of the current try, which the exchange keeps until the end of the response.
     pub fn take_lease(&mut self) -> Option<TargetLease> {
         self.lease.take()
+    }
+}
+
+/// Waits for a limited time until the host names of all targets are resolved.
+pub(crate) async fn wait_for_names(pool: &SharedPool) {
+    let deadline = Instant::now() + RESOLVE_WAIT_MAX;
+    while pool.current().is_pending() && Instant::now() < deadline {
+        tokio::time::sleep(RESOLVE_POLL).await;
     }
 }

@@ -1,21 +1,23 @@
 //! Corrects the `X-Forwarded-*` headers of requests that come through the proxy of Fly.io, and keeps clients from
-//! steering that proxy when a service is behind it too.
+//! steering that proxy when a service is behind it too. Reads the same headers where the gateway replaces that proxy.
 //!
 //! Fly's proxy has to be in `trusted_ips`, but it passes on the `X-Forwarded-*` headers of its clients. Only its own
 //! headers, such as `Fly-Forwarded-Port`, are reliable. The head is corrected before the exchange starts, so the router,
 //! plugins, logs and services all get the same values.
 
 use http::{HeaderName, HeaderValue};
+use tidegate_core::balancer::steering::Steering;
 use tidegate_core::http1::fields::RequestFields;
-use tidegate_core::http1::head_fields::HeadFieldsMut;
+use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
 use tidegate_core::http1::header_name::{NameSet, StaticHeaderName};
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_entity::syntax::fly_names::is_proxied;
 use tidegate_snapshot::plan::ServiceBackend;
 
 use crate::header_names::{
-    FLY_CLIENT_IP, FLY_FORWARDED_PORT, FLY_FORWARDED_PROTO, FLY_FORWARDED_SSL, X_FORWARDED_HOST, X_FORWARDED_PATH,
-    X_FORWARDED_PORT, X_FORWARDED_PREFIX, X_FORWARDED_PROTO, X_FORWARDED_SSL,
+    FLY_CLIENT_IP, FLY_FORCE_INSTANCE, FLY_FORCE_REGION, FLY_FORWARDED_PORT, FLY_FORWARDED_PROTO, FLY_FORWARDED_SSL,
+    FLY_PREFER_INSTANCE, FLY_PREFER_REGION, X_FORWARDED_HOST, X_FORWARDED_PATH, X_FORWARDED_PORT, X_FORWARDED_PREFIX,
+    X_FORWARDED_PROTO, X_FORWARDED_SSL,
 };
 
 /// The headers with which a client makes Fly's proxy select a Machine.
@@ -26,6 +28,39 @@ const STEERING: &[&str] = &[
     "fly-prefer-region",
     "fly-replay-cache-control",
 ];
+
+/// Maximum number of regions in one header. Further ones are ignored.
+const REGIONS_MAX: usize = 40;
+
+/// Returns where a request asks to be sent, after the edits of plugins; `None` if it does not ask.
+pub(crate) fn steering(received: HeadFields<'_>, edits: &RequestEdits) -> Option<Steering> {
+    let value = |name: &'static StaticHeaderName| {
+        let value = edits.headers.field_values(received, &name.header).last()?;
+        Some(String::from_utf8_lossy(value).to_ascii_lowercase()).filter(|value| !value.is_empty())
+    };
+    let regions = |list: String| list.split(',').take(REGIONS_MAX).map(|it| it.trim().to_owned()).collect::<Vec<_>>();
+    let mut steering = Steering {
+        preferred_regions: value(&FLY_PREFER_REGION).map(regions).unwrap_or_default(),
+        preferred_instance: value(&FLY_PREFER_INSTANCE),
+        forced_regions: value(&FLY_FORCE_REGION).map(regions).unwrap_or_default(),
+        forced_instance: value(&FLY_FORCE_INSTANCE),
+    };
+    if steering == Steering::default() {
+        return None;
+    }
+
+    // Fly's proxy has applied such a header to the Machines of the gateway, and the app may have none that fits.
+    let chose_gateway = |name: &StaticHeaderName| {
+        received.has(&FLY_CLIENT_IP.header) && !edits.headers.lines().any(|(edited, _)| *edited == name.header)
+    };
+    if chose_gateway(&FLY_FORCE_INSTANCE) {
+        steering.forced_instance = None;
+    }
+    if chose_gateway(&FLY_FORCE_REGION) {
+        steering.preferred_regions.append(&mut steering.forced_regions);
+    }
+    Some(steering)
+}
 
 /// Returns edits that also remove the client's `STEERING` headers, if it may have sent any and the backend is behind
 /// Fly's proxy. They were meant for the hop to the gateway. Those that plugins have set stay.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join;
 use futures_util::{FutureExt, StreamExt};
 use hashbrown::{HashMap, HashSet};
 use tidegate_core::balancer::health::HealthEvent;
@@ -133,7 +134,7 @@ impl TargetMonitor {
             if now >= updates_due {
                 updates_due = now + UPDATE_INTERVAL;
                 self.located.borrow_mut().retain(|id, _| upstreams.contains(*id));
-                upstreams.all().for_each(|group| self.update(group, upstreams.needs_places(group), now));
+                upstreams.all().for_each(|group| self.update(group, &upstreams, now));
                 has_updates = upstreams.all().any(|group| needs_updates(group));
             }
             let next_probe = self.start_probes(&upstreams, now);
@@ -152,18 +153,21 @@ impl TargetMonitor {
 
     /// Updates the state that changes with time: the addresses of host names, the distances of regions, and the pauses
     /// of circuit breakers.
-    fn update(self: &Rc<Self>, group: &Arc<UpstreamGroup>, needs_places: bool, now: Instant) {
-        self.resolve_names(group, needs_places);
+    fn update(self: &Rc<Self>, group: &Arc<UpstreamGroup>, upstreams: &TargetGroups, now: Instant) {
+        group.pool.set_probed(group.settings.probes.check_interval(true).is_some(), now);
+        self.resolve_names(group, upstreams);
         group.pool.update_distances(now);
         group.resume_paused(now);
     }
 
     /// Resolves the names of an upstream in the background, unless that is already running.
-    fn resolve_names(self: &Rc<Self>, group: &Arc<UpstreamGroup>, needs_places: bool) {
+    fn resolve_names(self: &Rc<Self>, group: &Arc<UpstreamGroup>, upstreams: &TargetGroups) {
         let names = group.pool.names();
         if names.is_empty() || !self.resolving.borrow_mut().insert(group.id) {
             return;
         }
+        let needs_places = upstreams.needs_places(group);
+        let needs_whole_app = upstreams.is_followed(group) && group.targets.len() == 1;
         let monitor = Rc::clone(self);
         let group = Arc::clone(group);
         let mut located = self.located.borrow_mut().remove(&group.id).unwrap_or_default();
@@ -171,11 +175,17 @@ impl TargetMonitor {
             let resolve = |name: Box<str>| {
                 let monitor = &monitor;
                 let group = &group;
-                let host = located.remove(&name).unwrap_or_default();
+                let mut host = located.remove(&name).unwrap_or_default();
                 async move {
                     let result = host_result(monitor.names.addresses(&name).await);
-                    if let Some(addresses) = result.as_ref().ok().filter(|_| needs_places) {
-                        monitor.locate(group, &name, addresses, host).await;
+                    let mut addresses = result.clone().unwrap_or_default();
+                    if needs_whole_app {
+                        addresses = monitor.whole_app(group, &name, addresses, &mut host).await;
+                    }
+                    if needs_places {
+                        monitor.locate(group, &name, &addresses, host).await;
+                    } else {
+                        group.pool.set_places(&name, None, Instant::now());
                     }
                     (name, result)
                 }
@@ -198,6 +208,20 @@ impl TargetMonitor {
             monitor.resolving.borrow_mut().remove(&group.id);
             monitor.probe_finished.notify_one();
         });
+    }
+
+    /// Adds the other Machines of a name's app to its addresses, for replays.
+    async fn whole_app(
+        &self,
+        group: &UpstreamGroup,
+        name: &str,
+        addresses: Arc<[HostAddress]>,
+        host: &mut LocatedHost,
+    ) -> Arc<[HostAddress]> {
+        let Some(app) = app_of(name) else { return addresses };
+        let lookups = host.lookups(group.pool.missing_machines.take());
+        let (of_app, found) = join(self.names.app_addresses(app), self.names.addresses_at(app, lookups)).await;
+        host.looked_up([&addresses[..], &of_app[..]].concat(), &found)
     }
 
     /// Gives the pool the places of a name's addresses, if it is an app on Fly.io. Precedes the addresses themselves, so
@@ -241,6 +265,7 @@ impl TargetMonitor {
                     socket: address.socket,
                     host: host.unwrap_or_default(),
                     health: Arc::clone(&address.health),
+                    asks_readiness: pool.tracks_readiness() && upstreams.is_plain_http_app(group),
                 };
                 tokio::task::spawn_local(Rc::clone(self).probe(target));
             }
@@ -265,6 +290,12 @@ impl TargetMonitor {
         let is_shared = group.settings.probes.is_shared && target.health.state().is_available();
         if is_failure && is_shared && self.sharing.is_prober(target.socket) {
             self.sharing.report((group.id, target.socket));
+        }
+        // Before the health, so that a Machine that has restarted gets no request while it loads.
+        if let Some(is_ready) = group.pool.report_readiness(&target.health, result.sign, Instant::now()) {
+            let state = if is_ready { "ready" } else { "on standby until it is ready" };
+            let address = target.socket;
+            tracing::info!(upstream = &*group.name, %address, reason = &*result.reason, "target is {state}");
         }
         if let Some(is_available) = result.event.and_then(|event| target.health.report_check(event, limits)) {
             group.log_availability(target.socket, is_available, &result.reason);

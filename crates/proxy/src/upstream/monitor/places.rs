@@ -1,6 +1,7 @@
 //! Keeps the places of a Fly app's addresses. An address belongs to one Machine for as long as it is in DNS, so only new
 //! addresses cause queries.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,6 +13,8 @@ use crate::upstream::resolve::name_service::ResolveError;
 
 /// The pauses between searches for the places of the same addresses.
 const PAUSES: Backoff = Backoff::from_ms(1_000, 60_000);
+/// Maximum number of Machines and regions that are looked up in each round because the name of their app lacks them.
+const UNLISTED_MAX: usize = 16;
 
 /// The places of the addresses of one host name.
 #[derive(Clone, Default)]
@@ -21,9 +24,44 @@ pub(super) struct LocatedHost {
     pub places: Option<AppPlaces>,
     /// The end of the last search for these addresses, and the pause after it.
     searched: Option<(Instant, Duration)>,
+    /// The Machines and regions that only their own names have revealed.
+    unlisted: Vec<AddressPlace>,
 }
 
 impl LocatedHost {
+    /// Returns the Machines and regions to look up in this round. An unlisted one is used only while its name resolves.
+    pub(super) fn lookups(&self, mut missing: Vec<AddressPlace>) -> Vec<AddressPlace> {
+        if self.places.is_none() {
+            return Vec::new();
+        }
+        missing.retain(|place| !self.unlisted.contains(place));
+        missing.extend_from_slice(&self.unlisted);
+        missing
+    }
+
+    /// Stores the results of `lookups`. Returns their addresses together with the `listed` ones.
+    pub(super) fn looked_up(
+        &mut self,
+        mut listed: Vec<HostAddress>,
+        found: &[(Vec<IpAddr>, AddressPlace)],
+    ) -> Arc<[HostAddress]> {
+        let is_listed = |ip: &IpAddr| listed.iter().any(|address| address.ip == *ip);
+        let unlisted = found.iter().filter(|(ips, _)| !ips.iter().all(is_listed));
+        self.unlisted = unlisted.map(|(_, place)| place.clone()).take(UNLISTED_MAX).collect();
+
+        for (ips, name) in found {
+            for ip in ips {
+                let place = self.places.get_or_insert_default().entry(*ip).or_default();
+                place.region = name.region.clone().or(place.region.take());
+                place.machine = name.machine.clone().or(place.machine.take());
+                listed.push((*ip).into());
+            }
+        }
+        listed.sort_unstable();
+        listed.dedup();
+        listed.into()
+    }
+
     /// Sets the current addresses. Returns whether their places have to be searched now.
     pub(super) fn needs_search(&mut self, addresses: &Arc<[HostAddress]>, now: Instant) -> bool {
         if self.addresses != *addresses {
@@ -60,8 +98,6 @@ impl LocatedHost {
 
 #[cfg(test)]
 mod tests {
-    use std::net::IpAddr;
-
     use super::*;
 
     fn addresses(lasts: &[u8]) -> Arc<[HostAddress]> {

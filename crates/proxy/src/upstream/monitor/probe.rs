@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use tidegate_core::balancer::address_health::AddressHealth;
 use tidegate_core::balancer::health::HealthEvent;
+use tidegate_core::balancer::readiness::ReadinessSign;
 use tidegate_snapshot::upstream_group::UpstreamGroup;
 use tidegate_snapshot::upstream_tls::UpstreamTls;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -24,6 +25,8 @@ use crate::upstream::tls::TlsClientConfigs;
 
 /// Maximum length of a status line in bytes.
 const STATUS_LINE_MAX: usize = 1_024;
+/// `User-Agent` of the request that shows whether a new Machine is ready.
+const READINESS_AGENT: &str = "tidegate-readiness";
 
 /// The address to probe.
 pub(super) struct ProbeTarget {
@@ -32,18 +35,21 @@ pub(super) struct ProbeTarget {
     /// Host of the target.
     pub host: Box<str>,
     pub health: Arc<AddressHealth>,
+    /// Whether a check that only connects also sends a request, until the address is ready.
+    pub asks_readiness: bool,
 }
 
 pub(super) struct ProbeResult {
     /// The health event that results from the probe. `None`: no health check is configured for the current state of the
     /// address, or the status of the response counts neither as healthy nor as unhealthy.
     pub event: Option<HealthEvent>,
+    pub sign: ReadinessSign,
     /// Description of the result, for logs.
     pub reason: Cow<'static, str>,
 }
 
 fn failure(event: HealthEvent, reason: impl Into<Cow<'static, str>>) -> ProbeResult {
-    ProbeResult { event: Some(event), reason: reason.into() }
+    ProbeResult { event: Some(event), sign: ReadinessSign::Failing, reason: reason.into() }
 }
 
 impl ProbeTarget {
@@ -59,25 +65,44 @@ impl ProbeTarget {
         };
         let stream = match connected {
             Ok(stream) => stream,
-            Err(_) if !is_check => return ProbeResult { event: None, reason: "no check".into() },
+            Err(_) if !is_check => {
+                return ProbeResult { event: None, sign: ReadinessSign::Failing, reason: "no check".into() };
+            }
             Err(error) if error.timeout => return failure(HealthEvent::Timeout, "probe: connect timeout"),
             Err(error) => return failure(HealthEvent::TcpFailure, format!("probe: {}", error.reason)),
         };
         self.health.record_connect_time(start.elapsed());
         if !is_check {
-            return ProbeResult { event: None, reason: "no check".into() };
+            return ProbeResult { event: None, sign: ReadinessSign::Serving, reason: "no check".into() };
         }
         if options.only_connects() {
-            return ProbeResult { event: Some(HealthEvent::Success), reason: "probe: connected".into() };
+            let (sign, reason) = match self.is_loading(stream).await {
+                true => (ReadinessSign::Loading, "probe: status 503"),
+                false => (ReadinessSign::Serving, "probe: connected"),
+            };
+            return ProbeResult { event: Some(HealthEvent::Success), sign, reason: reason.into() };
         }
         match timeout(options.timeout, self.check(stream)).await {
             Err(_) => failure(HealthEvent::Timeout, "probe: no response in time"),
             Ok(Err(error)) => failure(HealthEvent::TcpFailure, format!("probe: {error}")),
             Ok(Ok(None)) => failure(HealthEvent::HttpFailure, "probe: invalid status line"),
             Ok(Ok(Some(status))) => {
-                ProbeResult { event: options.rules.event(status), reason: format!("probe: status {status}").into() }
+                let event = options.rules.event(status);
+                let has_failed = event == Some(HealthEvent::HttpFailure);
+                let sign = if has_failed { ReadinessSign::Failing } else { ReadinessSign::Serving };
+                ProbeResult { event, sign, reason: format!("probe: status {status}").into() }
             }
         }
+    }
+
+    /// Whether a Machine that has started answers `GET /` with 503. No other outcome counts, because that page of a
+    /// working app may be missing, protected or slow.
+    async fn is_loading(&self, stream: UpstreamStream) -> bool {
+        if !self.asks_readiness || self.health.is_known_ready() {
+            return false;
+        }
+        let request = request("/", &[("User-Agent".into(), READINESS_AGENT.into())], self.named_host());
+        matches!(timeout(self.group.settings.probes.timeout, status(stream, &request)).await, Ok(Ok(Some(503))))
     }
 
     /// Returns the value of `Host` in the probe. It is that of ordinary requests, but without a port.

@@ -27,17 +27,13 @@ pub(super) async fn search(service: &dyn NameService, app: &str, known: &AppPlac
         (Err(ResolveError::NotFound), Err(error)) | (Err(error), Err(_)) => return Err(error),
         (regions, machines) => (regions.unwrap_or_default(), machines.unwrap_or_default()),
     };
-    let regions = entries(&regions).map(|(region, _)| (region.to_owned(), place(Some(region), None)));
+    let regions = entries(&regions).map(|(region, _)| place(Some(region), None));
+    let is_known = |id: &str| known.values().any(|it| it.machine.as_deref() == Some(id) && it.region.is_some());
     let machines = entries(&machines)
-        .filter(|(machine, _)| !known.values().any(|place| place.machine.as_deref() == Some(*machine)))
-        .map(|(machine, region)| (format!("{machine}.vm"), place(region, Some(machine))));
-    let resolve = |(label, place): (String, AddressPlace)| async move {
-        let found = in_time(service.machines(&format!("{label}.{app}.internal."))).await;
-        (found.iter().flat_map(|found| found.addresses.iter().map(|address| address.ip)).collect(), place)
-    };
+        .filter(|(machine, _)| !is_known(machine))
+        .map(|(machine, region)| place(region, Some(machine)));
     let names = regions.take(NAMES_MAX).chain(machines.take(NAMES_MAX));
-    let found: Vec<(Vec<IpAddr>, AddressPlace)> =
-        stream::iter(names).map(resolve).buffered(NAMES_AT_ONCE).collect().await;
+    let found = addresses_at(service, app, names.collect()).await;
     let mut places = known.clone();
     for (ip, AddressPlace { region, machine }) in
         found.iter().flat_map(|(ips, place)| ips.iter().map(move |ip| (ip, place)))
@@ -49,7 +45,25 @@ pub(super) async fn search(service: &dyn NameService, app: &str, known: &AppPlac
     Ok(places)
 }
 
-async fn in_time<T>(query: impl Future<Output = Result<T, ResolveError>>) -> Result<T, ResolveError> {
+/// Returns the addresses of each place: those of its Machine, or else of its region. A failed query gives none.
+pub(super) async fn addresses_at(
+    service: &dyn NameService,
+    app: &str,
+    places: Vec<AddressPlace>,
+) -> Vec<(Vec<IpAddr>, AddressPlace)> {
+    let resolve = |place: AddressPlace| async move {
+        let name = match &place.machine {
+            Some(machine) => format!("{machine}.vm.{app}.internal."),
+            None => format!("{}.{app}.internal.", place.region.as_deref().unwrap_or_default()),
+        };
+        let found = in_time(service.machines(&name)).await;
+        let ips: Vec<_> = found.iter().flat_map(|found| found.addresses.iter().map(|address| address.ip)).collect();
+        (ips, place)
+    };
+    stream::iter(places).map(resolve).buffered(NAMES_AT_ONCE).collect().await
+}
+
+pub(super) async fn in_time<T>(query: impl Future<Output = Result<T, ResolveError>>) -> Result<T, ResolveError> {
     tokio::time::timeout(QUERY_TIMEOUT, query).await.unwrap_or_else(|_| Err(ResolveError::Failed("timeout".into())))
 }
 

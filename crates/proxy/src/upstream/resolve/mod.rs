@@ -15,13 +15,14 @@ mod hosts_file;
 pub(super) mod name_service;
 
 use std::cell::RefCell;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidegate_base::clock::aging_now;
 use tidegate_base::lock::Lock;
-use tidegate_core::balancer::places::AppPlaces;
+use tidegate_core::balancer::places::{AddressPlace, AppPlaces};
 use tidegate_core::balancer::resolved_hosts::HostAddress;
 use tokio::sync::watch;
 
@@ -92,6 +93,25 @@ impl NameResolver {
     /// Returns where the Machines of an app on Fly.io run. Those in `known` are not searched again.
     pub(super) async fn places(&self, app: &str, known: &AppPlaces) -> Result<AppPlaces, ResolveError> {
         fly_places::search(&*self.service, app, known).await
+    }
+
+    /// Returns the addresses of all Machines of an app on Fly.io; none if DNS does not answer soon.
+    pub(super) async fn app_addresses(self: &Rc<Self>, app: &str) -> Arc<[HostAddress]> {
+        fly_places::in_time(self.addresses(&format!("{app}.internal"))).await.unwrap_or_default()
+    }
+
+    /// Returns the addresses of single Machines or regions of an app on Fly.io. Not from the cache, whose backoff for
+    /// missing names would hide a Machine that has just started.
+    pub(super) async fn addresses_at(&self, app: &str, places: Vec<AddressPlace>) -> Vec<(Vec<IpAddr>, AddressPlace)> {
+        fly_places::addresses_at(&*self.service, app, places).await
+    }
+
+    /// Returns the number of addresses that this worker has cached for a name.
+    pub(super) fn cached_count(&self, name: &str) -> usize {
+        match self.own_cache.borrow().lookup(name, aging_now()) {
+            CacheLookup::Fresh(all) | CacheLookup::Renew(all) | CacheLookup::Query { fallback: Some(all) } => all.len(),
+            CacheLookup::Query { fallback: None } | CacheLookup::Failed(_) => 0,
+        }
     }
 
     /// Returns the addresses from a query. If the name service fails, returns the expired ones. `has_fallback`: whether
@@ -189,7 +209,6 @@ impl SharedNameCache {
 mod tests {
     use std::cell::Cell;
     use std::collections::VecDeque;
-    use std::net::IpAddr;
 
     use futures_util::FutureExt;
     use futures_util::future::LocalBoxFuture;

@@ -57,6 +57,11 @@ impl<'a> RequestRetries<'a> {
         self.has_tries_left() && self.is_repeatable(failed, now)
     }
 
+    /// Whether a connect timeout at the time `at` would be followed by a try at an untried one of `addresses`.
+    pub fn has_alternative(&self, addresses: usize, at: Instant) -> bool {
+        (self.tries as usize) < addresses && self.allows(FailedTry::unconnected(true), at)
+    }
+
     /// Whether the request is sent to the same address again after a reused connection has failed. Servers close idle
     /// connections at any time, so that does not count as a try. But the request itself may have caused the close, so
     /// one that was sent reconnects only once, and the budget pays.
