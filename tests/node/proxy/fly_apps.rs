@@ -1,4 +1,6 @@
-//! Services that are apps on Fly.io: regions from DNS, a region that goes silent, and Flycast.
+//! Services that are apps on Fly.io: regions from DNS, Machines that start, stop or never listen, and Flycast.
+
+use std::sync::atomic::Ordering::SeqCst;
 
 use serde_json::{Value, json};
 
@@ -12,6 +14,111 @@ fn region(node: &Node, path: &str) -> String {
     let response = node.get(node.proxy, path).unwrap_or_else(|error| panic!("{path}: {}", error.text));
     let region = response.json().and_then(|body| Some(body["region"].as_str()?.to_owned()));
     region.unwrap_or_else(|| response.status.to_string())
+}
+
+/// Waits until this number of upstreams have the address of a Machine with this availability.
+fn wait_for_address(node: &mut Node, app: &FlyApp, machine: usize, (upstreams, available): (usize, char)) {
+    let address = app.address(machine).to_string();
+    node.wait_for("the address has another state", WAIT_MAX, |node| {
+        let metrics = node.get(node.status, "/metrics").unwrap().text();
+        let states = metrics.lines().filter(|line| line.starts_with("tidegate_upstream_address_available"));
+        states.filter(|line| line.contains(&address) && line.ends_with(available)).count() == upstreams
+    });
+}
+
+/// Returns how many of 20 requests are not answered by the Machine `m-fra`.
+fn strays(node: &Node, path: &str) -> usize {
+    (0..20).filter(|_| region(node, path) != "fra").count()
+}
+
+#[test]
+fn a_machine_is_lost_capacity_only_if_it_has_listened() {
+    let app = FlyApp::start();
+    app.place([Some("fra"), Some("fra"), Some("syd")]);
+    app.machines[1].refuse();
+    let mut node = app.node().into_ready();
+    app.add_service(&node, "shop", "shop.internal", &["locality:nearest"]);
+    wait_for_address(&mut node, &app, 1, (1, '0'));
+    assert_eq!(strays(&node, "/shop"), 0);
+
+    app.machines[1].set_silent(false);
+    node.wait_for("the Machine is not used", WAIT_MAX, |node| region(node, "/shop") == "iad");
+    app.machines[1].refuse();
+    node.wait_for("no other region helps", WAIT_MAX, |node| region(node, "/shop") == "syd");
+}
+
+#[test]
+fn a_new_machine_gets_no_request_while_it_answers_503() {
+    let app = FlyApp::start();
+    app.publish(&["fra"]);
+    let mut node = app.node().into_ready();
+    app.add_service(&node, "service", "shop.internal", &["locality:nearest"]);
+    let checks = json!({"active": {"healthy": {"interval": 1}, "timeout": 60}});
+    node.admin_ok("POST", "/upstreams", &json!({"name": "shop", "tags": ["locality:nearest"], "healthchecks": checks}));
+    node.admin_ok("POST", "/upstreams/shop/targets", &json!({"target": format!("shop.internal:{}", app.port)}));
+    app.add_service(&node, "target", "shop", &[]);
+    wait_for_address(&mut node, &app, 0, (2, '1'));
+
+    let paths = ["/service", "/target"];
+    app.machines[1].is_loading.store(true, SeqCst);
+    app.place([Some("fra"), Some("fra"), None]);
+    wait_for_address(&mut node, &app, 1, (2, '1'));
+    assert_eq!(paths.map(|path| strays(&node, path)), [0, 0]);
+
+    app.place([None, Some("fra"), None]);
+    node.wait_for("the last Machine is not used", WAIT_MAX, |node| {
+        region(node, "/service") == "503" && app.machines[1].connections.load(SeqCst) > 0
+    });
+
+    app.machines[1].is_loading.store(false, SeqCst);
+    app.place([Some("fra"), Some("fra"), None]);
+    for path in paths {
+        node.wait_for("the Machines do not share", WAIT_MAX, |node| (5..=15).contains(&strays(node, path)));
+    }
+}
+
+#[test]
+fn without_a_tag_requests_pass_over_a_stopped_machine() {
+    let app = FlyApp::start();
+    app.publish(&["fra", "iad"]);
+    app.machines[1].stop();
+    let mut node = app.node();
+    node.change_setting("nginx_worker_processes", "1");
+    let node = node.into_ready();
+    app.add_service(&node, "shop", "shop.internal", &[]);
+    // Longer than the test waits.
+    node.admin_ok("PATCH", "/services/shop", &json!({"connect_timeout": 600_000}));
+    for _ in 0..2 {
+        let response = Client::new(node.proxy, false).request("POST", "/shop", &[], b"row", WAIT_MAX).unwrap();
+        assert_eq!(response.status, 200);
+    }
+    node.wait_for_log("connect timeout");
+}
+
+#[test]
+fn the_cause_tells_an_app_that_refuses_where_to_listen() {
+    let app = FlyApp::start();
+    app.publish(&["iad"]);
+    app.machines[1].refuse();
+    let mut node = app.node().into_ready();
+    app.add_service(&node, "shop", "shop.internal", &["locality:nearest"]);
+    wait_for_address(&mut node, &app, 1, (1, '0'));
+    assert_eq!(region(&node, "/shop"), "503");
+
+    let reason = |node: &Node| node.admin_ok("GET", "/cluster/failures", &Value::Null)["data"][0]["reason"].clone();
+    node.wait_for("the failure is not kept", WAIT_MAX, |node| reason(node).is_string());
+    assert!(reason(&node).to_string().contains("must listen on [::]"), "{}", reason(&node));
+}
+
+#[test]
+fn the_global_name_of_an_app_keeps_requests_in_their_region() {
+    let app = FlyApp::start();
+    let node = app.node().into_ready();
+    app.add_service(&node, "service", "global.shop.internal", &["locality:region"]);
+    node.admin_ok("POST", "/upstreams", &json!({"name": "shop", "tags": ["locality:region"]}));
+    node.admin_ok("POST", "/upstreams/shop/targets", &json!({"target": format!("global.shop.internal:{}", app.port)}));
+    app.add_service(&node, "target", "shop", &[]);
+    assert_eq!([strays(&node, "/service"), strays(&node, "/target")], [0, 0]);
 }
 
 #[test]

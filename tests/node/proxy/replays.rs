@@ -1,6 +1,8 @@
 //! Services that answer with `fly-replay`: the gateway follows it, or passes it on to the proxy of Fly.io.
 
 use std::sync::atomic::Ordering::SeqCst;
+use std::thread;
+use std::time::Duration;
 
 use serde_json::json;
 
@@ -25,6 +27,123 @@ fn following(app: &FlyApp) -> (Node, [Client; 2]) {
     app.add_service(&node, "shop", "shop.internal", &["locality:nearest", "fly-replay:follow"]);
     let clients = [Client::new(node.proxy, false), Client::http2(http2, node.proxy)];
     (node, clients)
+}
+
+/// Sends a write, and returns the region that has stored it, or else the status.
+fn write(node: &Node, path: &str, headers: &[(&str, &str)], body: &[u8]) -> String {
+    let response = send(&mut Client::new(node.proxy, false), "POST", path, headers, body);
+    let region = response.json().and_then(|body| Some(body["region"].as_str()?.to_owned()));
+    region.unwrap_or_else(|| response.status.to_string())
+}
+
+#[test]
+fn no_write_fails_while_the_primary_restarts_for_six_seconds() {
+    const WRITES: u8 = 28;
+    let app = FlyApp::start();
+    let mut node = app.node();
+    // The TTL of Fly.io.
+    node.change_setting("dns_valid_ttl", "5");
+    let node = &node.into_ready();
+    app.add_service(node, "shop", "shop.internal", &["locality:nearest", "fly-replay:follow"]);
+    let write_row = |row: u8| write(node, "/shop", &[("x-fra", "instance=m-iad;timeout=10s")], &[row]);
+    assert_eq!(write_row(0), "iad");
+
+    let primary = &app.machines[1];
+    primary.stop();
+    app.publish(&["fra", "syd"]);
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            thread::sleep(Duration::from_secs(6));
+            primary.set_silent(false);
+            app.publish(&["fra", "iad", "syd"]);
+        });
+        let mut writes = Vec::new();
+        for row in 1..=WRITES {
+            writes.push(scope.spawn(move || write_row(row)));
+            thread::sleep(Duration::from_millis(250));
+        }
+        let regions: Vec<_> = writes.into_iter().map(|write| write.join().unwrap()).collect();
+        assert_eq!(regions, ["iad"; WRITES as usize]);
+    });
+    let mut rows = primary.bodies.lock().unwrap().concat();
+    rows.sort_unstable();
+    assert_eq!(rows, Vec::from_iter(0..=WRITES));
+}
+
+#[test]
+fn a_replay_finds_machines_that_the_cached_or_partial_answer_of_dns_lacks() {
+    let app = FlyApp::start();
+    app.publish(&["fra"]);
+    let mut node = app.node();
+    node.change_setting("dns_valid_ttl", "600");
+    let node = node.into_ready();
+    app.add_service(&node, "shop", "shop.internal", &["fly-replay:follow"]);
+    assert_eq!(write(&node, "/shop", &[], b""), "fra");
+
+    app.names.set("m-iad.vm.shop.internal", vec![app.machines[1].ip.into()]);
+    app.names.set("syd.shop.internal", vec![app.machines[2].ip.into()]);
+    let replayed = ["instance=m-iad", "region=syd"].map(|replay| write(&node, "/shop", &[("x-fra", replay)], b""));
+    assert_eq!(replayed, ["iad", "syd"]);
+
+    let crash = [("x-fra", "instance=m-iad;timeout=10s"), ("x-crash", "iad")];
+    assert_eq!(write(&node, "/shop", &crash, b"once"), "502");
+    assert_eq!(app.machines[1].bodies.lock().unwrap().concat(), b"once", "a write that was sent is not repeated");
+}
+
+#[test]
+fn the_host_decides_which_other_machines_replays_and_clients_reach() {
+    let app = FlyApp::start();
+    let node = app.node().into_ready();
+    let asks = [
+        ("x-none", "1"),
+        ("x-fra", "instance=m-iad"),
+        ("x-fra", "region=us;fallback=force_self"),
+        ("fly-prefer-region", "iad"),
+        ("fly-force-instance-id", "m-iad"),
+    ];
+    for (name, host, locality, expected) in [
+        ("a", "top1.nearest.of.shop.internal", "none", ["fra", "iad", "iad", "iad", "iad"]),
+        ("b", "fra.shop.internal", "none", ["fra", "iad", "iad", "fra", "502"]),
+        ("c", "web.process.shop.internal", "locality:nearest", ["fra", "iad", "fra", "fra", "502"]),
+        ("d", "top1.nearest.of.shop.internal", "locality:region", ["fra", "502", "fra", "fra", "502"]),
+    ] {
+        app.names.set(host, vec![app.machines[0].ip.into()]);
+        app.add_service(&node, name, host, &[locality, "fly-replay:follow"]);
+        assert_eq!(asks.map(|header| write(&node, &format!("/{name}"), &[header], b"")), expected, "{name}");
+    }
+}
+
+#[test]
+fn a_client_steers_a_large_upload_to_the_primary() {
+    let app = FlyApp::start();
+    let (node, mut clients) = following(&app);
+    let large = vec![b'x'; 2 * MIB];
+    for (client, header) in clients.iter_mut().zip([("fly-prefer-region", "iad"), ("fly-force-instance-id", "m-iad")]) {
+        let response = send(client, "POST", "/shop", &[("x-fra", "region=iad"), header], &large);
+        assert_eq!(response.status, 200, "{}", response.text());
+        assert!(app.machines[1].bodies.lock().unwrap().pop().unwrap() == large);
+    }
+
+    let by_fly = ("fly-client-ip", "192.0.2.1");
+    for (headers, expected) in [
+        (&[("fly-prefer-region", "gru, apac,iad")][..], "syd"),
+        (&[("fly-prefer-region", "gru")], "fra"),
+        (&[("fly-prefer-region", "syd"), ("x-syd", "region=iad")], "iad"),
+        (&[("fly-prefer-instance-id", "m-syd")], "syd"),
+        (&[("fly-force-region", "gru")], "502"),
+        (&[("fly-force-region", "gru"), by_fly], "fra"),
+        (&[("fly-force-region", "iad"), by_fly], "iad"),
+        (&[("fly-force-instance-id", "gateway"), by_fly], "fra"),
+    ] {
+        assert_eq!(write(&node, "/shop", headers, b""), expected, "{headers:?}");
+    }
+    let received = send(&mut clients[0], "GET", "/shop", &[("fly-prefer-instance-id", "gone")], b"").json().unwrap();
+    assert_eq!(received["fly-preferred-instance-unavailable"], "gone");
+
+    app.add_service(&node, "plain", "shop.internal", &["locality:nearest"]);
+    let config = json!({"remove": {"headers": ["fly-prefer-region"]}});
+    node.admin_ok("POST", "/routes/shop/plugins", &json!({"name": "request-transformer", "config": config}));
+    assert_eq!(["/plain", "/shop"].map(|path| write(&node, path, &[("fly-prefer-region", "iad")], b"")), ["fra"; 2]);
 }
 
 #[test]
@@ -67,7 +186,7 @@ fn a_replay_that_cannot_be_followed_is_a_502_with_the_cause() {
     for (headers, body, cause) in [
         (&[("x-fra", "region=fra")][..], &b""[..], "it is a loop"),
         (&[("x-fra", "region=iad"), ("x-iad", "region=syd"), ("x-syd", "instance=m-fra")], b"", "it is a loop"),
-        (&[("x-fra", "region=gru")], b"", "no target in the region gru"),
+        (&[("x-fra", "region=gru;timeout=100ms")], b"", "no target in the region gru"),
         (&[("x-fra", "app=billing")], b"", "the app 'billing'"),
         (&[("x-fra", "region=<b>")], b"", "its field region must be"),
         (&[("x-fra", "{")], b"", "no JSON object"),
@@ -104,7 +223,7 @@ fn replays_use_the_tags_of_targets_and_pass_over_those_that_refuse() {
         ("region=\"down,primary\"".to_owned(), "iad", "fly-replay-src", ";region=fra;"),
         (format!("prefer_instance={down};elsewhere=true"), "iad", "fly-preferred-instance-unavailable", &down),
         (
-            "region=down;fallback=force_self;timeout=30s".to_owned(),
+            "region=down;fallback=force_self;timeout=500ms".to_owned(),
             "fra",
             "fly-replay-failed",
             "reason=retries_exhausted",
