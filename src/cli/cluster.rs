@@ -9,7 +9,7 @@ use tidegate_admin::answers::cluster::{ClusterReport, RemovalRefusal, ShownMembe
 use tidegate_admin::answers::counters::{CounterList, LimitMode};
 use tidegate_admin::answers::word::Word;
 use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_cluster::core::view::MemberState;
+use tidegate_cluster::core::view::{MemberState, Reachability};
 
 use crate::cli::arguments::{ClusterCommand, GlobalOptions, MemberListOptions};
 use crate::cli::database::block_on;
@@ -21,7 +21,10 @@ use crate::cli::terminal::{
 };
 use crate::node::process::pid_file;
 
-const MEMBER_COLUMNS: [&str; 8] = ["NODE", "REGION", "STATE", "ADDRESS", "REVISION", "RTT", "HEARD", "VERSION"];
+const MEMBER_COLUMNS: [&str; 9] =
+    ["NODE", "REGION", "STATE", "ADDRESS", "REVISION", "RTT", "HEARD", "VERSION", LINK_COLUMN];
+/// The column that exists only while a link is broken.
+const LINK_COLUMN: &str = "NO LINK TO";
 /// The columns that a narrow terminal loses, one after the other, and the length to which it first cuts the ids.
 const SPARE_COLUMNS: [&str; 4] = ["ADDRESS", "HEARD", "VERSION", "REVISION"];
 const ID_CHARS_MIN: usize = 14;
@@ -129,9 +132,9 @@ fn alive_and_expected(cluster: &ClusterReport) -> (usize, usize) {
     (cluster.count(MemberState::Alive), cluster.nodes.len() - cluster.count(MemberState::Left))
 }
 
-/// Whether the nodes differ in their configuration without a known reason, as they do just after a write.
+/// Whether the cluster is incomplete without a known reason, as it is just after a write or a start.
 fn is_converging(cluster: &ClusterReport) -> bool {
-    !cluster.converged && cluster.problems.is_empty()
+    !is_complete(cluster) && cluster.problems.is_empty()
 }
 
 /// Whether all nodes that have not left are alive and have the same configuration, and there is no problem.
@@ -160,9 +163,11 @@ fn format_members(cluster: &ClusterReport, width: Option<usize>) -> String {
 
 /// Returns the most complete table of the members that fits `width`.
 fn member_table(cluster: &ClusterReport, width: usize) -> String {
+    let has_all_links = cluster.nodes.iter().all(|node| node.broken_links.is_empty());
     let without = |id_chars_max: usize, spared: &[&str]| {
         let rows = cluster.nodes.iter().map(|node| member_row(node, node.node_id == cluster.me, id_chars_max));
-        let header = MEMBER_COLUMNS.map(|name| if spared.contains(&name) { "" } else { name });
+        let is_hidden = |name| spared.contains(&name) || name == LINK_COLUMN && has_all_links;
+        let header = MEMBER_COLUMNS.map(|name| if is_hidden(name) { "" } else { name });
         table(header, header.len(), rows)
     };
 
@@ -181,8 +186,14 @@ fn other_databases(cluster: &ClusterReport) -> String {
     if names.is_empty() { String::new() } else { format!("on another database: {}\n", names.join(", ")) }
 }
 
-fn member_row(node: &ShownMember, is_own: bool, id_chars_max: usize) -> [String; 8] {
+fn member_row(node: &ShownMember, is_own: bool, id_chars_max: usize) -> [String; 9] {
     let is_alive = node.state == MemberState::Alive;
+    let is_indirect = node.reachable == Reachability::Indirect;
+    let state = match is_alive {
+        true if node.draining => "draining",
+        true if is_indirect => "indirect",
+        true | false => node.state.as_str(),
+    };
     let build = node.build.as_deref().map(|build| format!("+{}", printable(build))).unwrap_or_default();
     let duration = |ms: Option<f64>| match ms.filter(|_| !is_own) {
         Some(ms) if ms >= 1000.0 => format!("{:.1} s", ms / 1000.0),
@@ -193,12 +204,13 @@ fn member_row(node: &ShownMember, is_own: bool, id_chars_max: usize) -> [String;
     [
         shortened(&printable(&node.node_id), id_chars_max) + if is_own { " *" } else { "" },
         printable(&node.region),
-        printable(if node.draining && is_alive { "draining" } else { node.state.as_str() }),
+        printable(state),
         printable(&node.address),
         node.revision.to_string(),
-        duration(node.rtt_ms.filter(|_| is_alive)),
+        duration(node.rtt_ms.filter(|_| is_alive && !is_indirect)),
         duration(Some(node.last_heard_ms as f64)),
         printable(&node.version) + &build,
+        if node.broken_links.is_empty() { "-".to_owned() } else { printable(&node.broken_links.join(",")) },
     ]
 }
 

@@ -24,7 +24,7 @@ use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::write_watch::HANG_TIME;
 use tidegate_cluster::core::refusal::{HandshakeRefusal, RefusalCause};
-use tidegate_cluster::core::view::Cluster;
+use tidegate_cluster::core::view::{Cluster, SeedState};
 use tidegate_cluster::membership::seeds::look_up;
 use tidegate_cluster::transport::Identity;
 use tidegate_store::ledger::Ledger;
@@ -69,6 +69,8 @@ struct SeedContacts {
     /// The addresses of each seed; empty if its name was never resolved.
     resolved: Vec<Vec<SocketAddr>>,
     own_addresses: Vec<SocketAddr>,
+    /// The addresses of nodes that have left or were removed.
+    vacated: Vec<SocketAddr>,
     refusals: Vec<HandshakeRefusal>,
 }
 
@@ -149,7 +151,8 @@ impl SeedWatch {
             let nodes = cluster.view().nodes;
             let [me] = &nodes[..] else { return };
             let own_addresses = me.address.parse::<SocketAddr>().into_iter().chain([self.listen]).collect();
-            let contacts = SeedContacts { resolved: resolved.clone(), own_addresses, refusals };
+            let vacated = cluster.attendance().seeds_in(SeedState::Vacated).collect();
+            let contacts = SeedContacts { resolved: resolved.clone(), own_addresses, vacated, refusals };
             self.problems.update(problem_codes::REFUSED, refusal_sentence(&contacts.refusals));
             let silence = contacts.silence_sentence(&self.seeds).filter(|_| started.elapsed() >= SILENCE_MAX);
             self.problems.update(problem_codes::SEEDS_UNREACHABLE, silence);
@@ -203,9 +206,10 @@ impl SeedContacts {
         if by_others(&self.refusals).next().is_some() {
             return None;
         }
+        let should_answer = |address: &SocketAddr| !self.is_own(address) && !self.vacated.contains(address);
         let cause = |(seed, addresses): (&String, &Vec<SocketAddr>)| match addresses.is_empty() {
             true => Some(format!("cannot resolve {seed}")),
-            false => addresses.iter().any(|address| !self.is_own(address)).then(|| format!("no answer from {seed}")),
+            false => addresses.iter().any(should_answer).then(|| format!("no answer from {seed}")),
         };
         let causes: Vec<String> = seeds.iter().zip(&self.resolved).filter_map(cause).take(NAMED_MAX).collect();
         (!causes.is_empty()).then(|| {
@@ -253,6 +257,7 @@ mod tests {
         SeedContacts {
             resolved: seeds.iter().map(|ports| ports.iter().copied().map(address).collect()).collect(),
             own_addresses: vec![address(1)],
+            vacated: Vec::new(),
             refusals: refusals.iter().map(refusal).collect(),
         }
     }

@@ -173,9 +173,9 @@ pub static NODE_FILES: &[NodeFile] = &[
     },
     NodeFile {
         name: "peers.json",
-        contents: "The members that the last process had",
+        contents: "The nodes that should run, and those that have left or were removed",
         has_secrets: false,
-        loss: "The next start waits only for the seeds",
+        loss: "The node expects only the nodes that its seeds, its peers and PostgreSQL name",
         backups: &[Backup::PrefixCopy],
         problem: DiskProblem::PREFIX,
     },

@@ -64,20 +64,25 @@ declare! {
         meaning: "The last access of the node to its database has failed. It serves the configuration that it has",
         way_out: "Remove the cause that the log names",
     }
+    LINK_BROKEN = "link_broken" {
+        meaning: "Two nodes run, but reach each other only through other members. The sentence names both",
+        way_out: "Let UDP pass between them in both directions, or run `tidegate cluster leave` on one of them",
+    }
     NO_SEEDS = "no_seeds" {
         meaning: "The node has a secret or certificate files but no `cluster_seeds`, and no node has connected within \
                   10 s of the start",
         way_out: "Set `cluster_seeds`",
     }
     NODES_DEAD = "nodes_dead" {
-        meaning: "Members are dead",
-        way_out: "Start them or repair their network. Run `tidegate cluster remove NODE` for each that is gone for \
-                  good",
+        meaning: "Nodes that have neither left nor been removed do not answer. They have failed, or the cluster is \
+                  split",
+        way_out: "Start them or repair their network. For each that is gone for good, run the command \
+                  `tidegate cluster remove` in the sentence",
     }
     NOT_CAUGHT_UP = "not_caught_up" {
-        meaning: "The node has started from its disk without the database or a peer, and may accept credentials that \
-                  were revoked meanwhile",
-        way_out: "Check that the database and the peers run and can be reached",
+        meaning: "The node has started from its disk without the database or a current peer, and may accept \
+                  credentials that were revoked meanwhile",
+        way_out: "Check that the database and the peers run and can be reached. Remove those that are gone for good",
     }
     OTHER_DATABASE = "other_database" {
         meaning: "Alive nodes use another PostgreSQL database. This is normal during a move",
@@ -107,6 +112,11 @@ declare! {
     ROLLOUTS_UNSAVED = "rollouts_unsaved" {
         meaning: "The node cannot write the file `rollouts.json`, so a restart may lose the abort of a rollout",
         way_out: REPAIR_DISK,
+    }
+    SEEDS_MISSING = "seeds_missing" {
+        meaning: "For a minute, `cluster_seeds` has listed an address that belongs to no member. The cluster may be split",
+        way_out: "Start the node or repair its network. If no node belongs there, correct the seeds or their DNS \
+                  records, or run `tidegate cluster remove` with the address",
     }
     SEEDS_UNREACHABLE = "seeds_unreachable" {
         meaning: "No seed has responded within 10 s of the start. The node serves alone and keeps trying. This is \

@@ -70,6 +70,11 @@ pub fn dismiss(path: &Path) {
     }
 }
 
+/// Whether a write of this process hangs.
+pub fn is_hanging() -> bool {
+    WRITES.locked().running.values().any(|running| running.since.elapsed() >= HANG_TIME)
+}
+
 /// Returns the faults of the files in `folder`, by their paths below it.
 pub(crate) fn faults(folder: &Path, now: Instant) -> BTreeMap<PathBuf, WriteFault> {
     let writes = WRITES.locked();

@@ -27,10 +27,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tidegate_cluster::core::member_record::MemberRecord;
 use tidegate_entity::{Change, Entity, StampedChange};
 use tidegate_limits::metering::message::{UsageAnswer, UsageQuestion};
 use tidegate_proto::call::messages::KeyUse;
 use tidegate_proto::{Revision, VersionVector};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 /// Persists entities.
@@ -121,6 +123,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns where the counts of rate limits are kept for all nodes; `None` if nodes do not share the store.
     fn count_table(&self) -> Option<&dyn CountTable> {
+        None
+    }
+
+    /// Returns where the nodes that use the store are listed; `None` if nodes do not share it.
+    fn member_table(&self) -> Option<&dyn MemberTable> {
         None
     }
 
@@ -258,6 +265,18 @@ pub trait UsageTable: Send + Sync {
 
 /// A row of a `CountTable`: its id, and an encoded set of rate-limit counts (`CountBook`).
 pub type StoredBook = (i64, Vec<u8>);
+
+/// The records of the nodes that share a store.
+pub trait MemberTable: Send + Sync {
+    /// Adds records of different nodes. The record with the greater rank wins.
+    fn write<'a>(&'a self, records: &'a [MemberRecord]) -> BoxFuture<'a, Result<(), StoreError>>;
+
+    /// Returns the records, without the running nodes of a database of which this one is a copy. Removes old ends.
+    fn read(&self) -> BoxFuture<'_, Result<Vec<MemberRecord>, StoreError>>;
+
+    /// Returns a channel that gets a hash of the records from each `Store::summary`.
+    fn digests(&self) -> watch::Receiver<u64>;
+}
 
 /// The last uses of API keys in a store that nodes share.
 pub trait KeyUseTable: Send + Sync {

@@ -2,9 +2,9 @@
 //! closed, the node is not ready, and named tokens are refused. `tidegate_cluster::core::catch_up` decides.
 
 mod closed_ports;
-mod earlier_peers;
 mod task;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,10 +28,12 @@ pub(super) struct StartGate {
 
 impl StartGate {
     /// Starts to catch up. The gate is open at once if no other node can have changed the configuration.
+    /// `departed` are the addresses of peers that had left, and may run again.
     pub(super) fn start(
         settings: &Settings,
         ledger: &Arc<Ledger>,
         cluster: &Arc<dyn Cluster>,
+        departed: Vec<SocketAddr>,
         supervisor: &Supervisor,
     ) -> Self {
         let is_shared = match settings.database {
@@ -44,7 +46,7 @@ impl StartGate {
         }
 
         let (opener, opening) = oneshot::channel();
-        let task = CatchUpTask::new(settings, ledger.clone(), cluster.clone(), opener);
+        let task = CatchUpTask::new(settings, ledger.clone(), cluster.clone(), departed, opener);
         supervisor.spawn("catching up", task, |task| Box::pin(task.run()));
         Self { opening: Some(opening), waited_in_vain: Duration::ZERO }
     }

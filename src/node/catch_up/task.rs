@@ -1,43 +1,32 @@
-//! Collects the evidence that a starting node has caught up, and then keeps the list of its peers for the next start.
+//! Collects the evidence that a starting node has caught up.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tidegate_base::file_writer::FileWriter;
 use tidegate_base::problem_codes;
-use tidegate_base::write_watch::HANG_TIME;
 use tidegate_cluster::core::catch_up::{DatabaseProgress, StartEvidence, StartVerdict};
 use tidegate_cluster::core::databases::ReadStatus;
 use tidegate_cluster::core::refusal::RefusalCause;
-use tidegate_cluster::core::view::Cluster;
-use tidegate_cluster::membership::seeds::look_up;
+use tidegate_cluster::core::view::{Attendance, Cluster, Member, MemberState, SeedState};
 use tidegate_store::ledger::Ledger;
 use tokio::sync::oneshot;
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::node::catch_up::closed_ports::ClosedPorts;
-use crate::node::catch_up::earlier_peers::{self, EarlierPeer};
-use crate::node::cluster;
 use crate::settings::Settings;
 
 /// Interval at which a waiting node checks its probes and its time limits.
 const CHECK_INTERVAL: Duration = Duration::from_millis(25);
-/// Interval at which earlier peers are dialled, and their number each time.
+/// Interval at which peers that had left are dialled, and their number each time.
 const DIAL_INTERVAL: Duration = Duration::from_millis(500);
 const DIALS_MAX: usize = 3;
 /// Time for which the node waits for a peer that had left, and may run again: enough for a distant handshake.
 const RETURN_WAIT: Duration = Duration::from_secs(2);
-/// Time after which earlier peers that were not found are dropped, like dead members.
-const EXPECTED_MAX: Duration = Duration::from_secs(3_600);
-/// Minimum time between two writes of the list of peers.
-const WRITE_PAUSE: Duration = Duration::from_millis(100);
 
 const FROM_DISK: &str = "this node serves the configuration from its disk, because it has caught up with neither a \
-    database nor a peer since its start, and may accept credentials that were revoked meanwhile: check that they run \
-    and can be reached";
+    database nor a current peer since its start, and may accept credentials that were revoked meanwhile: check that \
+    they run and can be reached, and remove the nodes that are gone for good";
 
 pub(super) struct CatchUpTask {
     ledger: Arc<Ledger>,
@@ -48,12 +37,9 @@ pub(super) struct CatchUpTask {
     timeout: Duration,
     /// Whether the disk has no configuration that could be outdated.
     is_new: bool,
-    /// The configured seeds as `HOST:PORT`.
-    seeds: Vec<String>,
-    own_addresses: Vec<SocketAddr>,
-    path: PathBuf,
-    /// The content of the file at `path`.
-    stored: Vec<EarlierPeer>,
+    has_seeds: bool,
+    /// The addresses of peers that had left, and may run again.
+    departed: Vec<SocketAddr>,
 }
 
 impl CatchUpTask {
@@ -61,21 +47,16 @@ impl CatchUpTask {
         settings: &Settings,
         ledger: Arc<Ledger>,
         cluster: Arc<dyn Cluster>,
+        departed: Vec<SocketAddr>,
         opener: oneshot::Sender<Duration>,
     ) -> Self {
-        let listen = settings.cluster.listen;
-        let seeds = listen.map(|listen| cluster::seeds(&settings.cluster, listen.port())).unwrap_or_default();
-        let advertised = cluster.view().nodes.first().and_then(|me| me.address.parse::<SocketAddr>().ok());
-        let path = settings.node.prefix.join("peers.json");
         Self {
             opener: Some(opener),
             started: Instant::now(),
             timeout: settings.cluster.join_timeout,
             is_new: ledger.vector().revision().number == 0,
-            own_addresses: listen.into_iter().chain(advertised).collect(),
-            stored: if listen.is_some() { earlier_peers::load(&path, &seeds) } else { Vec::new() },
-            seeds,
-            path,
+            has_seeds: settings.cluster.listen.is_some() && !settings.cluster.seeds.is_empty(),
+            departed,
             ledger,
             cluster,
         }
@@ -83,84 +64,89 @@ impl CatchUpTask {
 
     pub(super) async fn run(&mut self) {
         self.catch_up().await;
-        self.cluster.set_sought(Vec::new());
+        self.cluster.set_outdated(false);
         self.ledger.problems().clear(problem_codes::NOT_CAUGHT_UP);
-        self.open(Duration::ZERO);
-        self.keep_peers().await;
+
+        // A node waits in vain for a seed that has left.
+        let is_alone = self.database_progress() == DatabaseProgress::Absent && self.cluster.peer_progress().is_empty();
+        self.open(if is_alone && !self.is_new { self.started.elapsed() } else { Duration::ZERO });
     }
 
     /// Returns when the node has caught up. Opens the gate earlier if the node has to serve from its disk.
     async fn catch_up(&mut self) {
         let mut changes = self.cluster.view_changes();
         let mut database = self.ledger.database();
-        let mut lookup = pin!(look_up(self.seeds.clone()));
-        let mut resolved: Option<Vec<SocketAddr>> = None;
         let mut ports = ClosedPorts::default();
         let mut dials = interval(DIAL_INTERVAL);
         dials.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut dialled = 0;
+        let mut departed = self.departed.clone().into_iter().cycle();
 
         loop {
-            let earlier = self.earlier_peers();
-            let sought = earlier.iter().filter(|peer| !peer.has_left);
-            self.cluster.set_sought(sought.map(|peer| peer.node_id.clone()).collect());
-
+            let attendance = self.cluster.attendance();
             let waited = self.started.elapsed();
-            match self.evidence(resolved.as_deref(), &earlier, &mut ports).verdict(waited, self.timeout) {
+            match self.evidence(&attendance, waited, &mut ports).verdict(waited, self.timeout) {
                 StartVerdict::Wait => {}
                 StartVerdict::CaughtUp => return,
-                StartVerdict::FromDisk if self.is_new => return,
+                // While members are absent, a new node may have got the outdated configuration of a peer.
+                StartVerdict::FromDisk if self.is_new && absent(&attendance).next().is_none() => return,
                 StartVerdict::FromDisk => {
+                    self.cluster.set_outdated(true);
                     self.ledger.problems().set(problem_codes::NOT_CAUGHT_UP, FROM_DISK);
                     self.open(waited);
                 }
             }
 
             tokio::select! {
-                found = &mut lookup, if resolved.is_none() => resolved = Some(found),
                 () = changes.next() => {}
                 Ok(()) = database.changed() => {}
                 () = sleep(CHECK_INTERVAL), if self.opener.is_some() => {}
                 _ = dials.tick() => {
-                    for _ in 0..DIALS_MAX.min(earlier.len()) {
-                        self.cluster.dial(earlier[dialled % earlier.len()].address);
-                        dialled += 1;
+                    for address in departed.by_ref().take(DIALS_MAX) {
+                        self.cluster.dial(address);
                     }
                 }
             }
         }
     }
 
-    /// `seeds` is `None` until their names are resolved.
-    fn evidence(
-        &self,
-        seeds: Option<&[SocketAddr]>,
-        earlier: &[EarlierPeer],
-        ports: &mut ClosedPorts,
-    ) -> StartEvidence {
+    fn evidence(&self, attendance: &Attendance, waited: Duration, ports: &mut ClosedPorts) -> StartEvidence {
+        let is_resolving = self.has_seeds && attendance.seeds.is_none();
         let mut evidence = StartEvidence {
             database: self.database_progress(),
             peers: self.cluster.peer_progress(),
-            expected: if seeds.is_none() { self.seeds.clone() } else { Vec::new() },
+            expected: Vec::from_iter(is_resolving.then(|| "the seeds".to_owned())),
             is_refused: false,
         };
 
         let refusals = self.cluster.refusals();
-        let may_return = self.started.elapsed() < RETURN_WAIT;
-        let of_seeds = seeds.unwrap_or_default().iter().map(|address| (*address, false));
-        let of_earlier = earlier.iter().map(|peer| (peer.address, peer.has_left));
-        for (address, has_left) in of_seeds.chain(of_earlier) {
+        for (address, has_left) in self.awaited(attendance, waited) {
             let refusal = refusals.iter().find(|refusal| refusal.address == address);
-            if self.own_addresses.contains(&address) || refusal.is_some_and(|it| it.cause == RefusalCause::OwnAddress) {
+            let is_own = attendance.view.nodes.first().is_some_and(|me| me.address.parse() == Ok(address));
+            if is_own || refusal.is_some_and(|it| it.cause == RefusalCause::OwnAddress) {
                 continue;
             }
             if refusal.is_some() || ports.is_closed(address) {
                 evidence.is_refused |= !has_left;
-            } else if !has_left || may_return {
+            } else {
                 evidence.expected.push(address.to_string());
             }
         }
         evidence
+    }
+
+    /// Returns the addresses at which a node with a newer configuration may run, each with whether its node had left.
+    fn awaited(&self, attendance: &Attendance, waited: Duration) -> Vec<(SocketAddr, bool)> {
+        let members = absent(attendance).filter_map(|member| member.address.parse().ok());
+        let seeds = attendance.seeds_in(SeedState::Unknown).chain(attendance.seeds_in(SeedState::Missing));
+        let mut awaited: Vec<_> = seeds.chain(members).map(|address| (address, false)).collect();
+
+        if waited < self.timeout {
+            awaited.extend(attendance.seeds_in(SeedState::Vacated).map(|address| (address, true)));
+        }
+        if waited < RETURN_WAIT.min(self.timeout) {
+            awaited.extend(self.departed.iter().map(|address| (*address, true)));
+        }
+        awaited
     }
 
     fn database_progress(&self) -> DatabaseProgress {
@@ -178,38 +164,15 @@ impl CatchUpTask {
         }
     }
 
-    /// Returns the stored peers that have neither expired nor been removed by an operator.
-    fn earlier_peers(&self) -> Vec<EarlierPeer> {
-        if self.started.elapsed() >= EXPECTED_MAX {
-            return Vec::new();
-        }
-        let removed = self.cluster.removed();
-        self.stored.iter().filter(|peer| !removed.contains_key(&peer.node_id)).cloned().collect()
-    }
-
     fn open(&mut self, waited_in_vain: Duration) {
         if let Some(opener) = self.opener.take() {
             // Fails only if the node stops.
             let _ = opener.send(waited_in_vain);
         }
     }
+}
 
-    /// Stores each change of the members. The earlier peers stay until this process has found one.
-    async fn keep_peers(&mut self) {
-        let mut changes = self.cluster.member_changes();
-        let writer = FileWriter::default();
-        let mut has_found_peer = false;
-        loop {
-            let current = earlier_peers::of_view(&self.cluster.view());
-            has_found_peer |= !current.is_empty();
-            let peers = if has_found_peer { current } else { self.earlier_peers() };
-
-            if peers != self.stored {
-                let _ = earlier_peers::store(&writer, &self.path, &self.seeds, &peers).wait(HANG_TIME).await;
-                self.stored = peers;
-                sleep(WRITE_PAUSE).await;
-            }
-            let _ = timeout(EXPECTED_MAX, changes.next()).await;
-        }
-    }
+/// Returns the peers that should run, and from which no frames arrive.
+fn absent(attendance: &Attendance) -> impl Iterator<Item = &Member> {
+    attendance.view.nodes.iter().filter(|member| matches!(member.state, MemberState::Suspect | MemberState::Dead))
 }

@@ -31,6 +31,7 @@ use crate::node::limits::places::PlaceExchange;
 use crate::node::listener_resources::ListenerResources;
 use crate::node::maps::SharedMaps;
 use crate::node::maps::driver::SharedMap;
+use crate::node::members::LastingMembers;
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
@@ -91,6 +92,8 @@ impl Node {
         };
         let seed_watch = SeedWatch::new(&settings, identity.as_ref(), &ledger)?;
         let (cluster, rights) = cluster::start(&settings, identity.clone(), &node_id, &parts).await?;
+        let members = LastingMembers::start(&settings, &ledger, &cluster, &supervisor);
+        let departed = members.as_ref().map(|members| members.departed.clone()).unwrap_or_default();
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
         let counts = LastingCounts::start(count_file, loaded, &settings.node, &ledger, &cluster, &live, &supervisor);
         let places = PlaceExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
@@ -180,6 +183,7 @@ impl Node {
             counters,
             strict,
             counts,
+            members,
             places,
             maps,
             acme,
@@ -190,7 +194,7 @@ impl Node {
             published: publisher.published(),
             publisher: Some(publisher),
             revisions: ledger.revisions(),
-            gate: StartGate::start(&settings, &ledger, &cluster, &supervisor),
+            gate: StartGate::start(&settings, &ledger, &cluster, departed, &supervisor),
             ledger,
             first_configuration: None,
             is_joining: false,

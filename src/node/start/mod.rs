@@ -17,7 +17,7 @@ use crate::node::process::process_limits::ConnectionShares;
 use crate::node::process::signals::Signals;
 use crate::node::process::{ownership, private_files};
 use crate::node::reload::ReloadTasks;
-use crate::node::start::running::{CLEANUP_TIMEOUT, Node};
+use crate::node::start::running::{Node, disk_timeout};
 use crate::node::tasks::failing_files;
 use crate::node::telemetry::{self, Telemetry};
 use crate::settings::Settings;
@@ -47,8 +47,8 @@ pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
     if let (Err(error), true) = (&ended, log_elsewhere) {
         tracing::error!("{error}");
     }
-    runtime.shutdown_timeout(CLEANUP_TIMEOUT);
-    telemetry.flush(CLEANUP_TIMEOUT);
+    runtime.shutdown_timeout(disk_timeout());
+    telemetry.flush(disk_timeout());
     ended
 }
 

@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use futures_util::future::{Fuse, FusedFuture};
+use futures_util::future::{Fuse, FusedFuture, OptionFuture, join};
 use tidegate_admin::Admin;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::version::split_build;
+use tidegate_base::write_watch;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
 use tidegate_core::traffic::Traffic;
@@ -26,6 +27,7 @@ use crate::node::counts::LastingCounts;
 use crate::node::limits::places::PlaceExchange;
 use crate::node::listener_resources::{ListenerResources, console_places, listed};
 use crate::node::maps::SharedMaps;
+use crate::node::members::LastingMembers;
 use crate::node::process::build_id;
 use crate::node::process::signals::Signals;
 use crate::node::reload::ReloadTargets;
@@ -38,7 +40,9 @@ use crate::settings::Settings;
 /// Maximum time for the requests of the Admin API to complete during a drain. The proxy has `drain_timeout`.
 const ADMIN_DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Time limit for each of the last steps: leaving the cluster, ending background tasks and writing logs.
-pub(super) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same limit for a step that may wait for the disk, while that hangs.
+const HANGING_DISK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// All parts of a running node.
 pub(super) struct Node {
@@ -51,6 +55,8 @@ pub(super) struct Node {
     pub counters: Arc<Counters>,
     pub strict: StrictLimits,
     pub counts: LastingCounts,
+    /// `None` without a mesh.
+    pub members: Option<Arc<LastingMembers>>,
     pub places: PlaceExchange,
     pub maps: SharedMaps,
     pub acme: Arc<AcmeTask>,
@@ -194,13 +200,20 @@ impl Node {
         }
         let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, self.maps.hand_over());
         let _ = tokio::join!(self.strict.stop(), self.counts.save_last(), handed_over);
-        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
-        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.counts.save_received()).await;
+        let stored = OptionFuture::from(self.members.as_ref().map(|members| members.store_departure(disk_timeout())));
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.cluster.leave(), stored)).await;
+        let _ = tokio::time::timeout(disk_timeout(), self.counts.save_received()).await;
         self.supervisor.stop();
-        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.supervisor.wait()).await;
+        let _ = tokio::time::timeout(disk_timeout(), self.supervisor.wait()).await;
         tracing::info!("stopped");
-        let _ = tokio::task::spawn_blocking(move || self.listener_resources.flush(CLEANUP_TIMEOUT)).await;
+        let _ = tokio::task::spawn_blocking(move || self.listener_resources.flush(disk_timeout())).await;
     }
+}
+
+/// Returns the time limit for one of the last steps that may wait for the disk. With the full limit for each of them, a
+/// node with a hanging disk would be killed before it ends.
+pub(super) fn disk_timeout() -> Duration {
+    if write_watch::is_hanging() { HANGING_DISK_TIMEOUT } else { CLEANUP_TIMEOUT }
 }
 
 /// Waits for the result in `Node::first_configuration`. The future never completes if that is `None`.

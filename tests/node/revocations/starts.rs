@@ -48,7 +48,10 @@ fn restarted_nodes_catch_up_with_a_serving_peer_and_not_with_each_other() {
     // Node 2 is no seed.
     fleet.relay.partition(&[&[0, 1], &[2]]);
     fleet.nodes[..2].iter_mut().for_each(Node::start);
-    fleet.until("the restarted nodes do not connect", |fleet| fleet.is_converged(2));
+    fleet.until("the restarted nodes do not connect", |fleet| {
+        (0..2)
+            .all(|node| fleet.member_state(node, 1 - node) == "alive" && fleet.cluster_view(node)["converged"] == true)
+    });
     for node in &fleet.nodes[..2] {
         assert_eq!([with_key(node, "revoked"), with_token(node, &token)], [None, Some(503)]);
     }

@@ -26,7 +26,7 @@ pub struct ClusterReport {
     /// The revision of this node's configuration.
     #[schemars(with = "RevisionSchema")]
     pub revision: Revision,
-    /// The members, with this node.
+    /// The members, with this node and all others that should run.
     pub nodes: Vec<ShownMember>,
     /// How this node decides limits.
     pub limits: LimitMode,
@@ -56,12 +56,14 @@ pub struct ShownMember {
     /// The revision of the node's configuration.
     #[schemars(with = "RevisionSchema")]
     pub revision: Revision,
-    /// The round-trip time; null before the first measurement.
+    /// The round-trip time; null before the first measurement, and while frames arrive only through others.
     pub rtt_ms: Option<f64>,
     /// The time since a member last received a frame from the node.
     pub last_heard_ms: u64,
     /// How frames of the node arrive here.
     pub reachable: Word<Reachability>,
+    /// The ids of the alive nodes that the node reaches only through other members.
+    pub broken_links: Vec<String>,
     /// Whether the node asks load balancers to send it no requests.
     pub draining: bool,
     /// Whether the node uses the same PostgreSQL database as this node; null without PostgreSQL or a cluster.

@@ -13,7 +13,7 @@ use tidegate_base::problem_codes;
 use tidegate_base::version::split_build;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists};
-use tidegate_cluster::core::view::{ClusterView, Member, MemberState};
+use tidegate_cluster::core::view::{Attendance, ClusterView, Member, MemberState, SeedState};
 use tidegate_entity::catalog::conflicts::{DanglingReference, KeyConflict};
 use tidegate_entity::{Doc, Kind};
 use tidegate_lua::custom::registry;
@@ -40,45 +40,31 @@ const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
 
 /// `GET /cluster`: the members of the cluster as this node sees them.
 pub(crate) fn show(handles: &AdminHandles) -> Reply {
-    let view = handles.cluster.view();
+    let attendance = handles.cluster.attendance();
+    let view = &attendance.view;
     let databases = handles.cluster.database_relations();
-    let shown = |member: &Member| node(member, member.node_id == view.me, databases.get(&member.node_id).copied());
+    let shown = |member: &Member| node(member, &attendance, databases.get(&member.node_id).copied());
     typed::ok(ClusterReport {
         converged: view.converged,
         revision: view.vector.revision(),
         nodes: view.nodes.iter().map(shown).collect(),
-        limits: LimitMode::new(&view, &handles.cluster.stats().limits),
-        problems: problems(handles, &view)
+        limits: LimitMode::new(&attendance, &handles.cluster.stats().limits),
+        problems: problems(handles, &attendance)
             .into_iter()
             .map(|(code, message)| NodeProblem { code: code.to_owned(), message })
             .collect(),
-        cluster_id: view.cluster_id,
-        me: view.me,
+        cluster_id: view.cluster_id.clone(),
+        me: view.me.clone(),
     })
 }
 
-/// Returns the problems of this node as (code, sentence): dead members, an outage of the store, missing
+/// Returns the problems of this node as (code, sentence): absent nodes, broken links, an outage of the store, missing
 /// plugins, and those on the board.
-pub(crate) fn problems(handles: &AdminHandles, view: &ClusterView) -> Vec<(&'static str, String)> {
-    let dead = view.nodes.iter().filter(|member| member.state == MemberState::Dead);
-    let dead: Vec<&str> = dead.map(|member| member.node_id.as_str()).collect();
-    let sentence = match dead[..] {
-        [] => None,
-        [id] => Some(format!(
-            "the node {id} is dead: start it or repair its network; if it is gone for good, run 'tidegate cluster \
-             remove {id}'"
-        )),
-        _ => Some(format!(
-            "{} nodes are dead: start them or repair their network; run 'tidegate cluster remove NODE' for each that \
-             is gone for good",
-            dead.len()
-        )),
-    };
+pub(crate) fn problems(handles: &AdminHandles, attendance: &Attendance) -> Vec<(&'static str, String)> {
     let outage = "the node cannot use its database, and serves the configuration that it has: its log names the cause";
     let outage = (!handles.ledger.reachable()).then(|| (problem_codes::DATABASE_UNREACHABLE, outage.to_owned()));
-    let dead = sentence.map(|sentence| (problem_codes::NODES_DEAD, sentence));
-    let missing = missing_plugins(handles, view).map(|sentence| (problem_codes::PLUGIN_MISSING, sentence));
-    dead.into_iter().chain(outage).chain(missing).chain(handles.ledger.problems().list()).collect()
+    let missing = missing_plugins(handles, &attendance.view).map(|sentence| (problem_codes::PLUGIN_MISSING, sentence));
+    attendance.problems().into_iter().chain(outage).chain(missing).chain(handles.ledger.problems().list()).collect()
 }
 
 /// Returns a sentence about the custom plugins that have enabled instances, and that some nodes lack.
@@ -108,10 +94,13 @@ fn missing_plugins(handles: &AdminHandles, view: &ClusterView) -> Option<String>
 }
 
 /// `DELETE /cluster/nodes/{node_id}`: removes a node that has ended from the list of members, on all nodes. The id may
-/// also be the UUID that `GET /clustering/data-planes` shows.
+/// also be the UUID that `GET /clustering/data-planes` shows, or the address of a seed that belongs to no member.
 pub(crate) async fn remove(handles: &AdminHandles, key: &str) -> Reply {
-    let ids = handles.cluster.view().nodes.into_iter().map(|member| member.node_id);
-    let ids = ids.chain(handles.cluster.out_of_contact(&handles.ledger.vector()));
+    let attendance = handles.cluster.attendance();
+    let seeds = attendance.seeds.into_iter().flatten().filter(|(_, state)| *state != SeedState::Member);
+    let ids = attendance.view.nodes.into_iter().map(|member| member.node_id);
+    let ids = ids.chain(handles.cluster.member_records().into_iter().map(|record| record.node_id));
+    let ids = ids.chain(seeds.map(|(address, _)| address.to_string()));
     let mut ids = ids.chain(handles.cluster.removed().into_keys());
     let found = ids.find(|id| id == key || key.eq_ignore_ascii_case(&uuid_of_node(id).to_string()));
     let usage = handles.live.usage.get().and_then(Weak::upgrade);
@@ -201,7 +190,7 @@ pub(crate) fn data_planes(handles: &AdminHandles, request: &AdminRequest<'_>, no
         Ok(page) => page,
         Err(rejection) => return reply::rejected(rejection),
     };
-    let view = handles.cluster.view();
+    let view = handles.cluster.attendance().view;
     if !view.has_mesh() {
         return no_control_plane();
     }
@@ -219,7 +208,7 @@ pub(crate) fn data_planes(handles: &AdminHandles, request: &AdminRequest<'_>, no
 
 /// `GET /clustering/status`: the same nodes as a map from id to node, in Kong's older, deprecated format.
 pub(crate) fn status(handles: &AdminHandles, now_s: i64) -> Reply {
-    let view = handles.cluster.view();
+    let view = handles.cluster.attendance().view;
     if !view.has_mesh() {
         return no_control_plane();
     }
@@ -238,7 +227,8 @@ pub(crate) fn status(handles: &AdminHandles, now_s: i64) -> Reply {
     reply
 }
 
-fn node(member: &Member, is_me: bool, database: Option<DatabaseRelation>) -> ShownMember {
+fn node(member: &Member, attendance: &Attendance, database: Option<DatabaseRelation>) -> ShownMember {
+    let is_me = member.node_id == attendance.view.me;
     let (version, build) = split_build(&member.version);
     ShownMember {
         node_id: member.node_id.clone(),
@@ -252,6 +242,7 @@ fn node(member: &Member, is_me: bool, database: Option<DatabaseRelation>) -> Sho
         rtt_ms: if is_me { Some(0.0) } else { member.rtt_ms.map(|rtt_ms| (rtt_ms * 10.0).round() / 10.0) },
         last_heard_ms: member.since_last_heard_ms,
         reachable: member.reachable.into(),
+        broken_links: attendance.unlinked_peers(&member.node_id),
         draining: member.draining,
         database: database.map(Word::Known),
     }

@@ -5,7 +5,7 @@
 //! serves requests normally.
 
 use tidegate_base::order::Order;
-use tidegate_cluster::core::view::{ClusterView, LimitStats, Member, MemberState};
+use tidegate_cluster::core::view::{Attendance, LimitStats, Member, MemberState, Reachability, SeedState};
 use tidegate_limits::counter::{AnyPeriod, Window};
 use tidegate_limits::report::CounterSummary;
 
@@ -23,7 +23,8 @@ const SIZE_DEFAULT: usize = 20;
 const LISTED_MAX: usize = 10;
 
 impl LimitMode {
-    pub(crate) fn new(view: &ClusterView, stats: &LimitStats) -> Self {
+    pub(crate) fn new(attendance: &Attendance, stats: &LimitStats) -> Self {
+        let view = &attendance.view;
         if !view.has_mesh() {
             return Self { mode: CountCoverage::Solo.into(), reason: None };
         }
@@ -43,7 +44,16 @@ impl LimitMode {
         if unreachable.len() > LISTED_MAX {
             reasons.push(format!("{} more are not alive", unreachable.len() - LISTED_MAX));
         }
-        match stats.disconnected_peers {
+        let seeds = attendance.seeds_in(SeedState::Missing).take(LISTED_MAX);
+        reasons.extend(seeds.map(|address| format!("the seed {address} does not answer")));
+
+        let mut stale = stats.disconnected_peers as usize;
+        let indirect = view.nodes.iter().filter(|member| member.reachable == Reachability::Indirect);
+        for member in indirect.take(stale.min(LISTED_MAX)) {
+            reasons.push(format!("the counts of {} arrive only through other nodes", member.node_id));
+            stale -= 1;
+        }
+        match stale {
             0 => {}
             1 => reasons.push("the counts of one peer are stale".to_owned()),
             count => reasons.push(format!("the counts of {count} peers are stale")),
@@ -62,7 +72,7 @@ impl LimitMode {
 
 /// Returns the current mode of this node.
 pub(crate) fn current_mode(handles: &AdminHandles) -> LimitMode {
-    LimitMode::new(&handles.cluster.view(), &handles.cluster.stats().limits)
+    LimitMode::new(&handles.cluster.attendance(), &handles.cluster.stats().limits)
 }
 
 /// `GET /cluster/limits`: the `size` rate-limit counters that have used the largest part of their limit. Kong has no
@@ -73,10 +83,10 @@ pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: 
         Ok(size) => size,
         Err(rejection) => return reply::rejected(rejection),
     };
-    let view = handles.cluster.view();
+    let attendance = handles.cluster.attendance();
     let stats = handles.cluster.stats().limits;
     let summary = LimitSummary {
-        mode: LimitMode::new(&view, &stats),
+        mode: LimitMode::new(&attendance, &stats),
         counters: stats.counters,
         tracked: stats.tracked,
         stale_peers: stats.disconnected_peers,
@@ -84,7 +94,7 @@ pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: 
     };
 
     let data = most_used(handles, size).iter().map(|(usage, current)| row(usage, current, identifiers)).collect();
-    reply::ok(&CounterList { me: view.me, summary, data })
+    reply::ok(&CounterList { me: attendance.view.me, summary, data })
 }
 
 /// Returns the fullest counters with the limits that apply now, including their credits.
@@ -139,7 +149,7 @@ fn row(row: &CounterSummary<AnyPeriod>, current: &CurrentLimit, identifiers: boo
 
 #[cfg(test)]
 mod tests {
-    use tidegate_cluster::core::view::Reachability;
+    use tidegate_cluster::core::view::ClusterView;
     use tidegate_proto::{Revision, VersionVector};
 
     use super::*;
@@ -174,7 +184,7 @@ mod tests {
                 nodes: states.iter().enumerate().map(named).collect(),
             };
             let stats = LimitStats { disconnected_peers: stale_peers, ..LimitStats::default() };
-            assert_eq!(LimitMode::new(&view, &stats), expected);
+            assert_eq!(LimitMode::new(&view.into(), &stats), expected);
         };
         use MemberState::{Alive, Dead, Left, Suspect};
         let degraded =
@@ -196,6 +206,6 @@ mod tests {
             converged: true,
             nodes: vec![Member { address: String::new(), ..alone }],
         };
-        assert_eq!(LimitMode::new(&view, &LimitStats::default()), plain(CountCoverage::Solo));
+        assert_eq!(LimitMode::new(&view.into(), &LimitStats::default()), plain(CountCoverage::Solo));
     }
 }

@@ -1,7 +1,7 @@
 //! Decides when a starting node may use its configuration, which lacks what was revoked while the node was stopped.
 //!
-//! The node has caught up when it has read the database, or has all transactions of a peer that serves requests. A peer
-//! that is starting may be as outdated as this node, so it suffices only when no other peer can be expected.
+//! The node has caught up when it has read the database, or has all transactions of a peer that has caught up. Any other
+//! peer may be as outdated as this node, so it suffices only when no node is missing.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ pub enum PeerStanding {
     Silent,
     /// The peer may have transactions that this node lacks.
     Ahead,
-    /// This node has the transactions of the peer, which serves no requests yet.
+    /// This node has the transactions of the peer, which serves no requests yet, or serves from its disk.
     Starting,
     /// This node has the transactions with which the peer serves requests.
     Serving,
@@ -83,8 +83,7 @@ impl StartEvidence {
             return wait_for(timeout);
         }
 
-        let is_alone = self.is_refused && !has_peer(PeerStanding::Starting);
-        if is_alone || self.database == DatabaseProgress::Failed {
+        if self.is_refused || self.database == DatabaseProgress::Failed {
             StartVerdict::FromDisk
         } else {
             StartVerdict::CaughtUp

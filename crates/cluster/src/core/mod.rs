@@ -4,6 +4,7 @@
 //! Events, frames and the current time are arguments; frames to send and other actions are results. `cluster::driver`
 //! runs the state machines, and connects them to the network, the storage and the clock.
 
+mod attendance;
 pub mod calls;
 pub mod catch_up;
 pub mod clock_sync;
@@ -11,6 +12,7 @@ pub mod cluster_id;
 pub mod database_distance;
 pub mod databases;
 pub mod hybrid_clock;
+pub mod member_record;
 pub mod members;
 pub mod plausibility;
 pub mod plugin_lists;

@@ -2,6 +2,7 @@
 //! statistics. The `Cluster` trait provides them.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -21,6 +22,7 @@ use uuid::Uuid;
 
 use crate::core::catch_up::PeerProgress;
 use crate::core::databases::DatabaseRelation;
+use crate::core::member_record::MemberRecord;
 use crate::core::refusal::HandshakeRefusal;
 
 /// Extension number in `Hello::extensions` of the machine's host name, UTF-8.
@@ -139,6 +141,30 @@ impl ClusterView {
     }
 }
 
+/// The cluster compared with what it should be.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct Attendance {
+    /// The members, and as suspect or dead ones all other nodes that should run, however long they have been silent.
+    pub view: ClusterView,
+    /// The addresses of the seeds. `None` without seeds, and before their first lookup.
+    pub seeds: Option<BTreeMap<SocketAddr, SeedState>>,
+    /// The ids of pairs of alive nodes that reach each other only through other members.
+    pub broken_links: Vec<[String; 2]>,
+}
+
+/// What is known about an address of a seed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SeedState {
+    /// It belongs to a node that should run, possibly to this one.
+    Member,
+    /// Its node has left or was removed.
+    Vacated,
+    Unknown,
+    /// It has been unknown for longer than a machine takes to start or stop.
+    Missing,
+}
+
 /// Statistics of the cluster layer since the start of the process.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClusterStats {
@@ -203,7 +229,24 @@ pub type PeerAnswer = (String, BoxStream<'static, Vec<u8>>);
 /// What the other parts of the node, such as the Admin API, can read of the cluster and ask of it. A node without peers
 /// implements it as well (`SingleNodeCluster`).
 pub trait Cluster: Send + Sync {
+    /// Returns the members that this process works with. It drops a dead one after an hour.
     fn view(&self) -> ClusterView;
+    /// Returns the cluster as it should be, for the status.
+    fn attendance(&self) -> Attendance {
+        self.view().into()
+    }
+    /// Returns the records of this node, of all that should run, and of the latest that have ended.
+    fn member_records(&self) -> Vec<MemberRecord> {
+        Vec::new()
+    }
+    /// Returns a number that grows when `member_records` change in more than their ages. `member_changes` announces it.
+    fn member_records_version(&self) -> u64 {
+        0
+    }
+    /// Adds records from the disk or the database.
+    fn merge_member_records(&self, _records: Vec<MemberRecord>) {}
+    /// Records in `member_records` that this process leaves.
+    fn record_departure(&self) {}
     /// Waits until the id of the cluster differs from `known`, and returns it. By default, the id never changes.
     fn next_cluster_id<'a>(&'a self, known: &'a str) -> futures_util::future::BoxFuture<'a, String> {
         let id = self.view().cluster_id;
@@ -237,14 +280,14 @@ pub trait Cluster: Send + Sync {
         timeout: std::time::Duration,
     ) -> futures_util::future::BoxFuture<'_, Result<(), Vec<String>>>;
     /// Returns the ids of the nodes that `wait_until_applied` leaves out although they may serve requests without the
-    /// transactions in `vector`: suspect and dead members, and those of `set_sought`.
+    /// transactions in `vector`: the suspect and dead ones of `attendance`.
     fn out_of_contact(&self, _vector: &VersionVector) -> Vec<String> {
         Vec::new()
     }
-    /// Sets the ids of the peers that this node had before its start, and still looks for.
-    fn set_sought(&self, _node_ids: Vec<String>) {}
+    /// Reports to the peers whether this node serves without having caught up, so that they do not rely on it.
+    fn set_outdated(&self, _is_outdated: bool) {}
     /// Makes one attempt to connect to a node, unless it is connected.
-    fn dial(&self, _address: std::net::SocketAddr) {}
+    fn dial(&self, _address: SocketAddr) {}
     /// Compares the configuration of this node with those of its peers.
     fn peer_progress(&self) -> Vec<PeerProgress> {
         Vec::new()

@@ -27,9 +27,12 @@ use uuid::Uuid;
 use crate::core::catch_up::{PeerProgress, PeerStanding};
 use crate::core::clock_sync::ClockSync;
 use crate::core::databases::{DatabaseComparison, DatabaseRelation};
+use crate::core::member_record::MemberRecord;
 use crate::core::members::Members;
 use crate::core::refusal::HandshakeRefusal;
-use crate::core::view::{Cluster, ClusterChanges, ClusterStats, ClusterView, Member, MemberState, PeerAnswer, Reports};
+use crate::core::view::{
+    Attendance, Cluster, ClusterChanges, ClusterStats, ClusterView, Member, MemberState, PeerAnswer, Reports,
+};
 use crate::driver::limit_sync::LimitSync;
 use crate::driver::peer_positions::PeerPositions;
 use crate::driver::target_health;
@@ -51,8 +54,8 @@ pub struct ClusterHandle {
     pub problems: Arc<ProblemBoard>,
     /// Whether an operator has requested a drain. The next tick reports a change to the peers.
     pub is_drain_requested: AtomicBool,
-    /// See `Cluster::set_sought`.
-    sought: Mutex<Vec<String>>,
+    /// See `Cluster::set_outdated`.
+    pub is_outdated: AtomicBool,
     shutdown: ShutdownSenders,
 }
 
@@ -93,6 +96,10 @@ impl ClusterState {
         self.databases.as_ref()?.relation_to_process(&peer.node_id, peer.incarnation)
     }
 
+    fn has_one_database(&self, view: &ClusterView) -> bool {
+        self.alive_relations(view).iter().all(|relation| *relation == DatabaseRelation::Same)
+    }
+
     /// Returns the relations to the databases of the alive peers.
     pub fn alive_relations(&self, view: &ClusterView) -> Vec<DatabaseRelation> {
         let alive = view.nodes.iter().filter(|node| node.state == MemberState::Alive);
@@ -124,7 +131,7 @@ impl ClusterHandle {
             started,
             limit_sync,
             problems,
-            sought: Mutex::default(),
+            is_outdated: AtomicBool::new(false),
             shutdown,
         }
     }
@@ -160,6 +167,7 @@ impl ClusterHandle {
         let mut hasher = DefaultHasher::new();
         let now_ms = self.now_ms();
         self.with_state(|state| {
+            state.members.records_version().hash(&mut hasher);
             for node in state.members.view(now_ms).nodes {
                 let has_same_database = state.relation(&node) == Some(DatabaseRelation::Same);
                 (node.node_id, node.incarnation, node.state, node.reachable.name()).hash(&mut hasher);
@@ -215,13 +223,37 @@ impl Cluster for ClusterHandle {
         let now_ms = self.now_ms();
         self.with_state(|state| {
             let mut view = state.members.view(now_ms);
-            view.converged &= state.alive_relations(&view).iter().all(|relation| *relation == DatabaseRelation::Same);
+            view.converged &= state.has_one_database(&view);
             view
         })
     }
 
+    fn attendance(&self) -> Attendance {
+        self.with_state(|state| {
+            let mut attendance = state.members.attendance(self.now_ms());
+            attendance.view.converged &= state.has_one_database(&attendance.view);
+            attendance
+        })
+    }
+
+    fn member_records(&self) -> Vec<MemberRecord> {
+        self.with_state(|state| state.members.records(self.now_ms()))
+    }
+
+    fn member_records_version(&self) -> u64 {
+        self.with_state(|state| state.members.records_version())
+    }
+
+    fn merge_member_records(&self, records: Vec<MemberRecord>) {
+        self.with_state(|state| state.members.merge_records(records, self.now_ms()));
+    }
+
+    fn record_departure(&self) {
+        self.with_state(|state| state.members.record_departure(self.now_ms()));
+    }
+
     fn database_relations(&self) -> std::collections::BTreeMap<String, DatabaseRelation> {
-        let view = self.view();
+        let view = self.attendance().view;
         self.with_state(|state| {
             let relation = |node: &Member| {
                 let relation =
@@ -282,18 +314,15 @@ impl Cluster for ClusterHandle {
     }
 
     fn out_of_contact(&self, vector: &VersionVector) -> Vec<String> {
-        let members = self.view().nodes;
-        let mut node_ids = self.sought.locked().clone();
-        node_ids.retain(|node_id| members.iter().all(|member| member.node_id != *node_id));
-
+        let members = self.attendance().view.nodes;
         let silent = members.into_iter().filter(|it| matches!(it.state, MemberState::Suspect | MemberState::Dead));
-        node_ids.extend(silent.map(|member| member.node_id));
+        let mut node_ids: Vec<String> = silent.map(|member| member.node_id).collect();
         self.with_state(|state| node_ids.retain(|node_id| !state.positions.covers(node_id, vector)));
         node_ids
     }
 
-    fn set_sought(&self, node_ids: Vec<String>) {
-        *self.sought.locked() = node_ids;
+    fn set_outdated(&self, is_outdated: bool) {
+        self.is_outdated.store(is_outdated, Ordering::SeqCst);
     }
 
     fn dial(&self, address: SocketAddr) {

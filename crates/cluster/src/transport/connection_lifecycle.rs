@@ -185,13 +185,18 @@ async fn exchange_hellos(mesh: &Arc<MeshState>, address: SocketAddr, connection:
     };
     if name.node == mesh.hello.node_id {
         let is_itself = handshake::is_own_certificate(mesh, &connection);
+        if is_itself {
+            mesh.aliases.record(address, &mesh.hello);
+        }
         refuse(&connection, CloseReason::Identity, "");
         return refused(if is_itself { RefusalCause::OwnAddress } else { RefusalCause::IdInUse });
     }
     if !mesh.table().begin_handshake(&name.node) {
         refuse(&connection, CloseReason::Duplicate, "");
         // The address may be a further one of a connected peer.
-        if mesh.table().link(&name.node).is_some() {
+        let link = mesh.table().link(&name.node);
+        if let Some(link) = link {
+            mesh.aliases.record(address, &link.hello);
             mesh.refusals.connected(address);
         }
         return;
@@ -219,7 +224,10 @@ async fn exchange_hellos(mesh: &Arc<MeshState>, address: SocketAddr, connection:
 async fn run_connection(mesh: Arc<MeshState>, link: Arc<PeerLink>, send: SendStream, recv: RecvStream) {
     tracing::debug!(peer = link.hello.node_id, address = link.hello.address, outbound = link.outbound, "connected");
     let addresses = [Some(canonical(link.connection.remote_address())), link.hello.address.parse().ok()];
-    addresses.into_iter().flatten().for_each(|address| mesh.refusals.connected(address));
+    for address in addresses.into_iter().flatten() {
+        mesh.aliases.record(address, &link.hello);
+        mesh.refusals.connected(address);
+    }
     let replaced = async {
         link.replaced.cancelled().await;
         tokio::time::sleep(LINGER_TIME).await;

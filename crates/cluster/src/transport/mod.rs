@@ -5,6 +5,7 @@
 //! secret learn nothing from which it could be guessed (`proof`). All queues are bounded. `proto/README.md`
 //! specifies the protocol.
 
+mod aliases;
 mod answer;
 pub mod auth;
 mod channels;
@@ -121,6 +122,14 @@ impl Mesh {
     /// Returns the addresses at which this node's attempts to connect are refused, the oldest first.
     pub(crate) fn refusals(&self) -> Vec<HandshakeRefusal> {
         self.state.refusals.of_dials()
+    }
+
+    /// Returns the id of the node that has `address` beside its advertised one, as far as handshakes have shown.
+    pub(crate) fn node_at(&self, address: SocketAddr) -> Option<String> {
+        if self.state.own_addresses.contains(&address) {
+            return Some(self.state.hello.node_id.clone());
+        }
+        self.state.aliases.node_at(address)
     }
 
     /// Queues a frame for `peer`. Returns `false` if there is no connection or if the queue for this kind of frame is

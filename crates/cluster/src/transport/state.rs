@@ -15,6 +15,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::core::replica_storage::ReplicaStorage;
 use crate::core::view::QueryResponder;
+use crate::transport::aliases::AddressAliases;
 use crate::transport::auth::identity::Identity;
 use crate::transport::connections::{ConnectionTable, PeerLink};
 use crate::transport::dials::PendingDials;
@@ -48,6 +49,7 @@ pub struct MeshState {
     pub events: EventSenders,
     pub metrics: MeshMetrics,
     pub refusals: RecentRefusals,
+    pub aliases: AddressAliases,
     /// Permits for transfers of the full configuration to peers.
     pub transfer_permits: Arc<Semaphore>,
     pub tasks: TaskTracker,
@@ -95,6 +97,7 @@ impl MeshState {
             events,
             metrics: MeshMetrics::new(),
             refusals: RecentRefusals::new(),
+            aliases: AddressAliases::default(),
             transfer_permits: Arc::new(Semaphore::new(TRANSFERS_MAX)),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),

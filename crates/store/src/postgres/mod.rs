@@ -12,6 +12,7 @@ mod error;
 mod fingerprints;
 mod key_uses;
 mod kong;
+mod members;
 mod migrate;
 mod notifications;
 mod options;
@@ -49,7 +50,7 @@ use crate::postgres::notifications::RevisionNotifications;
 use crate::postgres::pool::{Pooling, SingleConnectionPool};
 use crate::postgres::summary::SummaryQuery;
 use crate::postgres::write::{BeginOutcome, PostgresTransaction};
-use crate::{CountTable, KeyUseTable, UsageTable};
+use crate::{CountTable, KeyUseTable, MemberTable, UsageTable};
 use crate::{Store, StoreContents, StoreError, StoreSummary, StoreUpdates, Transaction};
 
 /// Stores entities in a PostgreSQL database.
@@ -176,6 +177,10 @@ impl Store for PostgresStore {
 
     fn count_table(&self) -> Option<&dyn CountTable> {
         Some(&self.reader)
+    }
+
+    fn member_table(&self) -> Option<&dyn MemberTable> {
+        Some(self)
     }
 
     fn key_use_table(&self) -> Option<&dyn KeyUseTable> {

@@ -16,20 +16,21 @@ use crate::handles::AdminHandles;
 const STATES: [MemberState; 4] = [MemberState::Alive, MemberState::Suspect, MemberState::Dead, MemberState::Left];
 
 pub(crate) fn render(page: &mut MetricsPage, cluster: &dyn Cluster, epochs_adopted: u64) {
-    let view = cluster.view();
-    members(page, &view);
-    databases(page, cluster, &view);
-    peers(page, &view);
+    let attendance = cluster.attendance();
+    let view = &attendance.view;
+    members(page, view);
+    databases(page, cluster, view);
+    peers(page, view);
     let stats = cluster.stats();
     traffic(page, &stats);
-    limits::render(page, &stats.limits, &LimitMode::new(&view, &stats.limits));
+    limits::render(page, &stats.limits, &LimitMode::new(&attendance, &stats.limits));
     limits::in_progress(page, cluster.counters().map(|counters| counters.in_progress().stats()).unwrap_or_default());
     limits::reservations(page, cluster.counters().map_or(0, |counters| counters.open_reservations()));
     events(page, &stats, epochs_adopted);
 }
 
 pub(crate) fn problems(page: &mut MetricsPage, handles: &AdminHandles) {
-    let problems = cluster::problems(handles, &handles.cluster.view());
+    let problems = cluster::problems(handles, &handles.cluster.attendance());
     page.gauge("tidegate_cluster_problems", "Number of problems that this node reports.").value(problems.len());
     page.gauge("tidegate_cluster_problem", "1 for each problem that this node reports, by code.");
     page.by("code", problems.iter().map(|(code, _)| (*code, 1)));

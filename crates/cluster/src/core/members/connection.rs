@@ -6,7 +6,7 @@ use std::collections::{BTreeSet, VecDeque};
 use tidegate_proto::frame::{Heartbeat, extension};
 use tidegate_proto::{Revision, VersionVector};
 
-/// Extension number in `Heartbeat::extensions`, without content. The sender serves no requests yet.
+/// Extension number in `Heartbeat::extensions`, without content. The sender has not caught up since its start.
 pub const STARTING: u16 = 11;
 
 /// Number of sent heartbeats per connection that are remembered to measure the round trip from their echo.
@@ -39,6 +39,10 @@ pub struct PeerConnection {
     pub departures: Vec<String>,
     /// Ids of removed nodes whose removal was not sent over this connection.
     pub unsent_removals: BTreeSet<String>,
+    /// Ids of nodes whose current record was not sent over this connection.
+    pub unsent_records: BTreeSet<String>,
+    /// Whether the last heartbeat had room for only a part of `unsent_records`.
+    pub has_backlog: bool,
 }
 
 impl PeerConnection {

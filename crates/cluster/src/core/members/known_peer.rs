@@ -151,7 +151,7 @@ impl KnownPeer {
         })
     }
 
-    fn reachability(&self, now_ms: u64) -> Reachability {
+    pub fn reachability(&self, now_ms: u64) -> Reachability {
         let is_recent = |at_ms: Option<u64>| at_ms.is_some_and(|at_ms| now_ms.saturating_sub(at_ms) <= SUSPECT_MS);
         if self.is_current() && is_recent(self.last_frame_ms) {
             Reachability::Direct
@@ -215,7 +215,7 @@ impl KnownPeer {
     }
 
     /// Returns the time at which this node or another member last received a frame.
-    fn last_heard_ms(&self) -> Option<u64> {
+    pub fn last_heard_ms(&self) -> Option<u64> {
         self.last_frame_ms.max(self.reported_ms)
     }
 

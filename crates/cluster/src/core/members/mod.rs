@@ -4,40 +4,50 @@
 //! The membership protocol (gossip) only shows that a node exists, so that this node tries to connect. A process is
 //! identified by node id and incarnation; information about an older incarnation never replaces that of a newer one.
 //!
-//! Memory is bounded: dead nodes and nodes that left are removed after a while, and gossip does not bring them back.
+//! Dead nodes and nodes that left are removed from the table of peers after a while, and gossip does not bring them back.
+//! The `register` keeps a record of each, with which the status compares the peers (`expected`).
+//!
 //! Failures are detected by a fixed time limit. With regular heartbeats over a connection that retransmits, a
 //! phi-accrual detector would be no better.
 
 mod connection;
 mod events;
+mod expected;
 mod known_peer;
 mod peer_table;
 mod progress;
+mod records;
+mod register;
 mod removals;
 mod reports;
 mod roster;
 mod schedule;
+mod seed_list;
 
 #[cfg(test)]
 mod tests;
+
+use std::collections::BTreeMap;
 
 use tidegate_limits::rights::{PROMISE, Promise};
 use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{Heartbeat, Hello, extension};
 
 use crate::core::cluster_id::{CLUSTER_ID, is_replaced_by};
+use crate::core::member_record::MemberRecord;
 use crate::core::members::connection::STARTING;
 pub use crate::core::members::events::MemberEvent;
 pub use crate::core::members::known_peer::{DEAD_MS, SUSPECT_MS};
 use crate::core::members::known_peer::{KnownPeer, UNHEARD_MS};
 pub use crate::core::members::peer_table::PEERS_MAX;
 use crate::core::members::peer_table::PeerTable;
-use crate::core::members::removals::{REMOVALS, removals_in};
+use crate::core::members::register::{MemberRegister, RECORDS};
+use crate::core::members::removals::REMOVALS;
 use crate::core::members::reports::{
     PEER_REPORTS, PeerReport, REPORTS_LEN_MAX, UNHEARD, encode_names, encode_reports, peer_reports, unheard,
 };
 use crate::core::members::schedule::{HeartbeatKind, HeartbeatSchedule, round_interval_ms};
-use crate::core::view::{ClusterView, Member, MemberState, Reachability};
+use crate::core::members::seed_list::SeedList;
 
 /// Extension number in `Heartbeat::extensions`, without content. With it, a node asks one of its nearest peers to
 /// forward new transactions to it, in case their writer's own message was lost on a long path.
@@ -74,7 +84,7 @@ pub struct Members {
     vector: VersionVector,
     digest: u64,
     draining: bool,
-    /// Whether this node serves no requests yet.
+    /// Whether this node serves no requests yet, or serves from its disk.
     is_starting: bool,
     /// Promise of this node about strict limits; `None` before the first.
     promise: Option<Promise>,
@@ -89,12 +99,21 @@ pub struct Members {
     sequence: u64,
     peers: PeerTable,
     schedule: HeartbeatSchedule,
+    register: MemberRegister,
+    records_version: u64,
+    seeds: SeedList,
+    /// Earliest time at which nodes are dialled that only the register has.
+    next_absent_dial_ms: u64,
+    /// Pairs of alive nodes of which one receives nothing from the other, each with the time at which that began.
+    silent_links: BTreeMap<[String; 2], u64>,
 }
 
 impl Members {
     pub fn new(me: &Hello, vector: VersionVector) -> Self {
         let seed = me.node_id.bytes().fold(me.incarnation, |seed, byte| seed.rotate_left(7) ^ u64::from(byte));
         let digest = vector.digest();
+        let mut register = MemberRegister::default();
+        register.merge(MemberRecord::of_process(me), 0);
         Self {
             me: me.clone(),
             vector,
@@ -108,6 +127,11 @@ impl Members {
             sequence: 0,
             peers: PeerTable::new(&me.node_id, seed),
             schedule: HeartbeatSchedule::default(),
+            register,
+            records_version: 0,
+            seeds: SeedList::default(),
+            next_absent_dial_ms: 0,
+            silent_links: BTreeMap::new(),
         }
     }
 
@@ -142,25 +166,12 @@ impl Members {
         }
     }
 
-    pub fn view(&self, now_ms: u64) -> ClusterView {
-        let mut nodes = vec![self.local_member()];
-        nodes.extend(self.peers.iter().map(|peer| peer.to_member(now_ms)));
-        let mut alive = nodes.iter().filter(|node| node.state == MemberState::Alive);
-        let converged = alive.all(|node| self.has_applied_all(node));
-        let me = &self.me;
-        ClusterView {
-            cluster_id: me.cluster_id.clone(),
-            me: me.node_id.clone(),
-            vector: self.vector.clone(),
-            converged,
-            nodes,
-        }
-    }
-
-    /// Returns the addresses to connect to now, at most `max`: those of known peers without a connection.
+    /// Returns the addresses to connect to now, at most `max`: those of known nodes without a connection.
     pub fn due_to_dial(&mut self, max: usize, now_ms: u64) -> Vec<String> {
         self.peers.remove_expired(now_ms);
-        self.peers.due_to_dial(max, now_ms)
+        let mut addresses = self.peers.due_to_dial(max, now_ms);
+        addresses.extend(self.absent_to_dial(max - addresses.len(), now_ms));
+        addresses
     }
 
     /// Reacts to peers that have become silent. Has to be called at least twice per second.
@@ -178,6 +189,8 @@ impl Members {
         }
         let left_ms = |node_id: &String| self.peers.peer(node_id)?.left_ms;
         self.departed.retain(|node_id| left_ms(node_id).is_some_and(|left_ms| now_ms <= left_ms + UNHEARD_MS));
+        self.reconcile(now_ms);
+        self.check_links(now_ms);
         self.probe(now_ms);
     }
 
@@ -196,8 +209,12 @@ impl Members {
             outdated.for_each(|peer| self.schedule.push(peer, HeartbeatKind::Notification));
         }
         let due = self.schedule.take_due(now_ms).into_iter();
-        due.filter_map(|(peer, kind)| self.heartbeat_to(&peer, kind, now_ms, unix_ms).map(|beat| (peer, beat)))
-            .collect()
+        let due = due.filter_map(|(peer, kind)| self.heartbeat_to(&peer, kind, now_ms, unix_ms).map(|it| (peer, it)));
+        let heartbeats: Vec<_> = due.collect();
+        if !heartbeats.is_empty() {
+            self.continue_backlogs(now_ms);
+        }
+        heartbeats
     }
 
     /// Measures the difference between the peer's clock and this node's with a heartbeat of the peer. `None` if the
@@ -305,6 +322,7 @@ impl Members {
         }
         let reports = encode_reports(&reports);
         let removals = self.peers.take_unsent_removals(node_id, REPORTS_LEN_MAX - reports.len(), now_ms);
+        let records = self.take_unsent_records(node_id, REPORTS_LEN_MAX - reports.len() - removals.len(), now_ms);
         let peer = self.peers.peer_mut(node_id)?;
         let lacks_id = is_replaced_by(&peer.hello.cluster_id, &self.me.cluster_id);
         if lacks_id {
@@ -319,6 +337,7 @@ impl Members {
             (kind == HeartbeatKind::Request).then(|| (ANSWER_REQUEST, Vec::new())),
             (!removals.is_empty()).then_some((REMOVALS, removals)),
             self.is_starting.then(|| (STARTING, Vec::new())),
+            (!records.is_empty()).then_some((RECORDS, records)),
         ];
         self.sequence += 1;
         Some(Heartbeat {
@@ -337,6 +356,8 @@ impl Members {
         }
         self.adopt_cluster_id(&hello.cluster_id, now_ms);
         self.peers.connected(hello, now_ms);
+        self.reconcile(now_ms);
+        self.queue_all_records(&node_id);
         if let Some(peer) = self.peers.peer(&node_id) {
             self.schedule.push(peer, HeartbeatKind::Notification);
         }
@@ -345,6 +366,9 @@ impl Members {
     /// Adds a node that gossip reported. If the node has restarted, sends a heartbeat over the connection to its earlier
     /// process. A new process at the same address answers with a stateless reset, which closes the stale connection.
     fn discovered(&mut self, hello: Hello, now_ms: u64) {
+        if self.is_past(&hello, now_ms) {
+            return;
+        }
         let node_id = hello.node_id.clone();
         self.peers.discovered(hello, now_ms);
         if let Some(peer) = self.peers.peer(&node_id).filter(|peer| peer.has_stale_connection()) {
@@ -358,6 +382,7 @@ impl Members {
         let Some(peer) = self.peers.peer_mut(&node_id).filter(is_new) else { return };
         peer.left_ms = Some(now_ms);
         peer.has_sent_leave = true;
+        self.reconcile(now_ms);
         self.report_about(&node_id);
         if !self.departed.contains(&node_id) {
             self.departed.push(node_id);
@@ -392,7 +417,7 @@ impl Members {
                 self.schedule.push(peer, HeartbeatKind::Request);
             }
         }
-        removals_in(&heartbeat.extensions).iter().for_each(|removal| self.peers.apply_removal(removal, now_ms));
+        self.records_received(node_id, heartbeat, now_ms);
         if let Some(id) = extension(&heartbeat.extensions, CLUSTER_ID).and_then(|id| std::str::from_utf8(id).ok()) {
             self.adopt_cluster_id(id, now_ms);
         }
@@ -461,19 +486,5 @@ impl Members {
                 self.schedule.push(peer, HeartbeatKind::Notification);
             }
         }
-    }
-
-    fn local_member(&self) -> Member {
-        let mut me = KnownPeer::new(self.me.clone(), 0);
-        (me.last_frame_ms, me.revision, me.digest) = (Some(0), self.vector.revision(), self.digest);
-        me.draining = self.draining;
-        Member { reachable: Reachability::Direct, ..me.to_member(0) }
-    }
-
-    /// Whether a node has applied everything that this node has. Equal digests mean equal version vectors. When the
-    /// database is the only writer, a greater revision also includes all transactions.
-    fn has_applied_all(&self, node: &Member) -> bool {
-        let has_one_writer = self.vector.counts.keys().all(String::is_empty);
-        node.digest == self.digest || has_one_writer && node.revision >= self.vector.revision()
     }
 }

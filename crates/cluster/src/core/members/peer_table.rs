@@ -308,6 +308,11 @@ impl PeerTable {
         self.removals.remove_expired(now_ms);
     }
 
+    /// Drops a peer that has ended according to its record.
+    pub fn discard(&mut self, node_id: &str) {
+        self.peers.remove(node_id);
+    }
+
     /// Returns the entry of a node, updated to the given incarnation if that is newer. `None`: the table is full of
     /// peers that are alive or suspect.
     fn find_or_insert(&mut self, hello: Hello, now_ms: u64) -> Option<&mut KnownPeer> {

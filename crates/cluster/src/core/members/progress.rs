@@ -8,7 +8,7 @@ use crate::core::members::known_peer::KnownPeer;
 use crate::core::view::MemberState;
 
 impl Members {
-    /// Sets whether this node serves no requests yet. Its heartbeats report that.
+    /// Sets whether this node serves no requests yet, or serves from its disk. Its heartbeats report that.
     pub fn set_starting(&mut self, is_starting: bool) {
         if std::mem::replace(&mut self.is_starting, is_starting) != is_starting {
             self.notify_all();

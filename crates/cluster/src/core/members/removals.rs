@@ -11,7 +11,7 @@ use crate::core::members::reports::{push_name, take_name};
 
 /// Extension number in `Heartbeat::extensions`: `Removal`s that the sender has not sent over this connection before.
 pub const REMOVALS: u16 = 9;
-/// Age in ms at which a removal expires. Dead nodes are dropped from the list of members much earlier.
+/// Age in ms at which a removal expires. The record of the node keeps it for longer.
 const KEPT_MS: u32 = 24 * 3_600_000;
 /// Maximum number of removals. A further one replaces the oldest.
 const REMOVALS_MAX: usize = 1_000;

@@ -4,11 +4,28 @@ use std::collections::BTreeMap;
 
 use tidegate_base::version::split_build;
 
+use crate::core::member_record::{MemberFate, MemberRecord};
 use crate::core::members::Members;
+use crate::core::members::known_peer::KnownPeer;
 use crate::core::members::removals::Removal;
-use crate::core::view::MemberState;
+use crate::core::view::{ClusterView, Member, MemberState, Reachability};
 
 impl Members {
+    pub fn view(&self, now_ms: u64) -> ClusterView {
+        let mut nodes = vec![self.local_member()];
+        nodes.extend(self.peers.iter().map(|peer| peer.to_member(now_ms)));
+        let mut alive = nodes.iter().filter(|node| node.state == MemberState::Alive);
+        let converged = alive.all(|node| self.has_applied_all(node));
+        let me = &self.me;
+        ClusterView {
+            cluster_id: me.cluster_id.clone(),
+            me: me.node_id.clone(),
+            vector: self.vector.clone(),
+            converged,
+            nodes,
+        }
+    }
+
     /// Whether this node has peers, and a connection to each of them.
     pub fn is_complete(&self) -> bool {
         self.peers.len() > 0 && self.peers.missing_count() == 0
@@ -43,6 +60,7 @@ impl Members {
 
     /// Removes a node on all members, because an operator states that it has ended. Of a node that is not in the list,
     /// the processes that started until `unix_ms` are removed. The error is the state of a node that may run.
+    /// `node_id` may also be an address of a seed, at which no node is expected afterwards.
     pub fn remove(&mut self, node_id: &str, unix_ms: u64, now_ms: u64) -> Result<(), MemberState> {
         if node_id == self.me.node_id {
             return Err(MemberState::Alive);
@@ -52,7 +70,17 @@ impl Members {
             Some((MemberState::Dead | MemberState::Left, incarnation)) => incarnation,
             None => unix_ms,
         };
-        self.peers.apply_removal(&Removal { node_id: node_id.to_owned(), incarnation, age_ms: 0 }, now_ms);
+        let recorded = self.register.entries.get(node_id).map_or(0, |entry| entry.record.incarnation);
+        let incarnation = incarnation.max(recorded);
+
+        if let Some(peer) = self.peers.peer(node_id) {
+            // Gossip may be the only source of the process, and would bring it to later nodes.
+            self.register.merge(MemberRecord::of_process(&peer.hello), now_ms);
+        } else if self.seeds.addresses().any(|address| address.to_string() == node_id) {
+            self.register.merge(removed_seed(node_id, unix_ms), now_ms);
+        }
+        self.apply_removal(&Removal { node_id: node_id.to_owned(), incarnation, age_ms: 0 }, now_ms);
+        self.reconcile(now_ms);
         self.notify_all();
         Ok(())
     }
@@ -61,5 +89,34 @@ impl Members {
     /// removed incarnation.
     pub fn removed(&self) -> BTreeMap<String, u64> {
         self.peers.removals.incarnations()
+    }
+
+    fn local_member(&self) -> Member {
+        let mut me = KnownPeer::new(self.me.clone(), 0);
+        me.last_frame_ms = Some(0);
+        me.revision = self.vector.revision();
+        me.digest = self.digest;
+        me.draining = self.draining;
+        Member { reachable: Reachability::Direct, ..me.to_member(0) }
+    }
+
+    /// Whether a node has applied everything that this node has. Equal digests mean equal version vectors. When the
+    /// database is the only writer, a greater revision also includes all transactions.
+    fn has_applied_all(&self, node: &Member) -> bool {
+        let has_one_writer = self.vector.counts.keys().all(String::is_empty);
+        node.digest == self.digest || has_one_writer && node.revision >= self.vector.revision()
+    }
+}
+
+fn removed_seed(address: &str, unix_ms: u64) -> MemberRecord {
+    MemberRecord {
+        node_id: address.to_owned(),
+        address: address.to_owned(),
+        region: String::new(),
+        version: String::new(),
+        incarnation: unix_ms,
+        renewals: 0,
+        fate: MemberFate::Removed,
+        age_ms: 0,
     }
 }

@@ -3,6 +3,7 @@
 use tidegate_proto::frame::{Spans, extension};
 
 use super::*;
+use crate::core::view::MemberState;
 
 /// Number of dials that the tests allow at the same time.
 const DIALS_MAX: usize = 100;

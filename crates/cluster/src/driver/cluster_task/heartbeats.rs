@@ -1,5 +1,6 @@
 //! Completes and sends the heartbeats of this node.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_base::order::Order;
@@ -14,7 +15,7 @@ impl ClusterTask {
         self.refresh_own_database();
         let now_ms = self.handle.now_ms();
         let (heartbeats, wake_ms) = self.handle.with_clock(|state, _, unix_ms| {
-            state.members.set_starting(!self.announced.serves());
+            state.members.set_starting(!self.announced.serves() || self.handle.is_outdated.load(Ordering::SeqCst));
             let mut heartbeats = state.members.due_heartbeats(now_ms, unix_ms);
             for (peer, heartbeat) in &mut heartbeats {
                 state.positions.add_acknowledgement(peer, self.announced.vector(), heartbeat);

@@ -4,6 +4,7 @@
 //! in other tasks and report their results as events, so this task never waits for them.
 
 mod databases;
+mod dials;
 mod heartbeats;
 mod peer_claims;
 
@@ -32,7 +33,7 @@ use crate::driver::handle::ClusterHandle;
 use crate::driver::storage_queue::{StorageJob, StorageQueue, StorageResult};
 use crate::driver::target_health::HealthExchange;
 use crate::membership::Membership;
-use crate::membership::seeds::{Seeds, look_up};
+use crate::membership::seeds::Seeds;
 use crate::transport::{Mesh, MeshEvent};
 
 /// Maximum time between two ticks, which check for failed members and due connection attempts.
@@ -56,8 +57,8 @@ pub struct ClusterTaskInputs {
     pub stored: mpsc::Receiver<StorageResult>,
     /// Results of transfers of the full configuration.
     pub transfers: mpsc::Receiver<TransferReport>,
-    /// Resolved addresses of the seeds.
-    pub seed_addresses: mpsc::Receiver<Vec<SocketAddr>>,
+    /// Resolved addresses of each seed.
+    pub seed_addresses: mpsc::Receiver<Vec<Vec<SocketAddr>>>,
     /// Request to leave the cluster; confirmed over the enclosed channel.
     pub leave: mpsc::Receiver<oneshot::Sender<()>>,
 }
@@ -78,7 +79,7 @@ pub struct ClusterTask {
     pub seeds: Seeds,
     pub transfers: ConfigTransfers,
     /// Sender for the tasks that resolve the seeds.
-    pub seed_addresses: mpsc::Sender<Vec<SocketAddr>>,
+    pub seed_addresses: mpsc::Sender<Vec<Vec<SocketAddr>>>,
     /// Cancelled when this node shuts down and takes no new traffic.
     pub draining: CancellationToken,
     /// Version vector in the last heartbeats.
@@ -130,10 +131,7 @@ impl ClusterTask {
                     hints.into_iter().for_each(|hint| self.update_members(hint));
                     self.shorten_tick();
                 }
-                Some(addresses) = inputs.seed_addresses.recv() => {
-                    self.seeds.set_addresses(addresses);
-                    self.tick_soon();
-                }
+                Some(addresses) = inputs.seed_addresses.recv() => self.on_seeds_resolved(&addresses),
                 () = draining.cancelled(), if !drains => {
                     drains = true;
                     self.update_local_state();
@@ -397,26 +395,6 @@ impl ClusterTask {
             self.handle.notify_members_changed();
         }
         self.handle.notify_changed();
-    }
-
-    /// Dials members without a connection, as many as the transport can handle now.
-    fn dial_members(&mut self, now: Duration) {
-        let max = self.mesh().dial_vacancies();
-        let due = self.handle.with_state(|state| state.members.due_to_dial(max, as_millis(now)));
-        for address in due.iter().filter_map(|address| address.parse().ok()) {
-            self.mesh().dial(address);
-        }
-    }
-
-    fn dial_seeds(&mut self, now: Duration) {
-        let alive = self.handle.with_state(|state| state.members.alive_count(as_millis(now)));
-        if let Some(names) = self.seeds.due_to_look_up(alive, now) {
-            let found = self.seed_addresses.clone();
-            tokio::spawn(async move { found.send(look_up(names).await).await });
-        }
-        for address in self.seeds.due_to_dial(alive, &self.membership.addresses(), now) {
-            self.mesh().dial(address);
-        }
     }
 
     /// Processes a transaction that this node committed or read from its store. An empty span announces that the

@@ -1,0 +1,85 @@
+//! Keeps the records of the members (`tidegate_cluster::core::member_record`) on the disk and in PostgreSQL.
+
+mod database;
+mod file;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_base::clock::unix_ms;
+use tidegate_base::file_writer::FileWriter;
+use tidegate_base::supervisor::Supervisor;
+use tidegate_base::write_watch::HANG_TIME;
+use tidegate_cluster::core::view::Cluster;
+use tidegate_store::ledger::Ledger;
+use tokio::time::{sleep, timeout};
+
+use crate::node::cluster;
+use crate::node::members::file::MemberFile;
+use crate::settings::Settings;
+
+/// Minimum time between two writes of the file.
+const WRITE_PAUSE: Duration = Duration::from_millis(100);
+/// Maximum time between two writes, and so the error of the stored ages after a crash.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The stores of the records.
+pub(super) struct LastingMembers {
+    ledger: Arc<Ledger>,
+    cluster: Arc<dyn Cluster>,
+    file: MemberFile,
+    /// The addresses of peers that had left shortly before the last process ended.
+    pub departed: Vec<SocketAddr>,
+}
+
+impl LastingMembers {
+    /// Gives the cluster the records on the disk, and starts the tasks. `None` for a node without a mesh.
+    pub(super) fn start(
+        settings: &Settings,
+        ledger: &Arc<Ledger>,
+        cluster: &Arc<dyn Cluster>,
+        supervisor: &Supervisor,
+    ) -> Option<Arc<Self>> {
+        let file = MemberFile {
+            seeds: cluster::seeds(&settings.cluster, settings.cluster.listen?.port()),
+            path: settings.node.prefix.join("peers.json"),
+            node_id: cluster.view().me,
+            writer: FileWriter::default(),
+        };
+        let stored = file.load();
+        let departed = stored.departed();
+        cluster.merge_member_records(stored.into_records(unix_ms()));
+
+        let members = Arc::new(Self { ledger: ledger.clone(), cluster: cluster.clone(), file, departed });
+        supervisor.spawn("members on the disk", members.clone(), |members| Box::pin(members.keep_file()));
+        supervisor.spawn("members in the database", members.clone(), |members| {
+            Box::pin(database::keep(&members.ledger, &*members.cluster))
+        });
+        Some(members)
+    }
+
+    /// Stores that this process leaves, for the nodes that do not run now. Waits at most `patience` for a hanging disk.
+    pub(super) async fn store_departure(&self, patience: Duration) {
+        self.cluster.record_departure();
+        let records = self.cluster.member_records();
+        let written = self.file.store(records.clone()).wait(patience);
+        let _ = tokio::join!(written, database::store_departure(&self.ledger, records));
+    }
+
+    async fn keep_file(&self) {
+        let mut changes = self.cluster.member_changes();
+        loop {
+            let version = self.cluster.member_records_version();
+            let _ = self.file.store(self.cluster.member_records()).wait(HANG_TIME).await;
+            sleep(WRITE_PAUSE).await;
+
+            let changed = async {
+                while self.cluster.member_records_version() == version {
+                    changes.next().await;
+                }
+            };
+            let _ = timeout(REFRESH_INTERVAL, changed).await;
+        }
+    }
+}
