@@ -36,5 +36,6 @@ mod replication;
 mod restore;
 mod revocations;
 mod rollouts;
+mod status;
 mod strict;
 mod world;
