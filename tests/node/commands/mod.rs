@@ -1,6 +1,7 @@
 //! The commands of the program, the files that they read, and the start and stop of a node.
 
 mod cluster_problems;
+mod cluster_status;
 pub mod command;
 pub mod demo;
 mod documentation;

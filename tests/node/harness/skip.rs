@@ -19,6 +19,11 @@ pub fn without_root() {
     record("it needs root");
 }
 
+/// Skips the running test because the machine has no IPv6 address.
+pub fn without_ipv6() {
+    record("it needs IPv6");
+}
+
 /// Returns the path of a program, or skips the running test. Also searches the folders of daemons, which are not in
 /// the `PATH` of ordinary users.
 pub fn program(name: &str) -> Option<PathBuf> {

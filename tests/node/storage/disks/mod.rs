@@ -3,15 +3,19 @@
 mod faulty_disk;
 mod scenes;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{fs, io, thread};
 
 use serde_json::{Value, json};
 use tidegate_base::node_files::NODE_FILES;
 
-use crate::harness::process::Node;
+use crate::harness::backend::Backend;
+use crate::harness::fleet::Fleet;
+use crate::harness::postgres::Server;
+use crate::harness::process::{Node, START_LIMIT, settings_of};
 use crate::harness::skip;
+use crate::lua::plugin_folder::add_route;
 use crate::storage::disks::faulty_disk::{Fault, FaultyDisk, problems, wait};
 
 /// Files, and a scene in which a node has to write them.
@@ -46,16 +50,21 @@ const TABLE: &[Row] = &[
     (&["ssl/status-default.key"], scenes::first_start),
 ];
 
+/// Compiles `faults.c` in `folder`, and returns the library.
+fn build_library(folder: &Path) -> Option<PathBuf> {
+    let mut compiler = Command::new(skip::program("cc")?);
+    let library = folder.join("faults.so");
+    let source = folder.join("faults.c");
+    fs::write(&source, include_str!("faults.c")).unwrap();
+    assert!(compiler.args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status().unwrap().success());
+    Some(library)
+}
+
 /// Runs all rows at once, because they mainly wait.
 fn check(fault: Fault) {
-    let [Some(compiler), Some(_), Some(_)] = ["cc", "curl", "openssl"].map(skip::program) else { return };
+    let [Some(_), Some(_)] = ["curl", "openssl"].map(skip::program) else { return };
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let library = folder.path().join("faults.so");
-    let source = folder.path().join("faults.c");
-    fs::write(&source, include_str!("faults.c")).unwrap();
-    assert!(
-        Command::new(compiler).args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status().unwrap().success()
-    );
+    let Some(library) = build_library(folder.path()) else { return };
 
     thread::scope(|scope| {
         for (files, scene) in TABLE {
@@ -86,6 +95,37 @@ fn each_file_is_named_and_kept_on_a_read_only_disk() {
 #[test]
 fn each_file_is_named_and_kept_on_a_hanging_disk() {
     check(Fault::Hanging);
+}
+
+#[test]
+fn a_node_whose_whole_disk_hangs_names_it_and_leaves_on_a_signal() {
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let Some(library) = build_library(folder.path()) else { return };
+    let names = Vec::from_iter(NODE_FILES.iter().map(|file| file.name));
+    let mut disk = FaultyDisk::new(Fault::Hanging, &names, &library);
+    let database = Server::shared().create_database();
+    let mut fleet = Fleet::new(2, |_| settings_of(&database));
+    let node = disk.attach(fleet.nodes.remove(1));
+    fleet.nodes.push(node);
+    let mut fleet = fleet.started();
+
+    let backend = Backend::responding_ok();
+    let node = &mut fleet.nodes[1];
+    let limit = json!({"year": 1_000, "policy": "cluster", "guarantee": "strict"});
+    add_route(node, "shop", &backend.url(), &[("rate-limiting", limit), ("metering", json!({}))]);
+    let is_served = |node: &Node| node.get(node.proxy, "/shop").is_ok_and(|response| response.status == 200);
+    wait(node, "the node has no rights", is_served);
+
+    disk.fail(node);
+    wait(node, "the problems do not name the disk", |node| {
+        is_served(node);
+        let problems = Value::from(problems(node)).to_string();
+        ["counts_disk", "strict_disk", "usage_disk"].iter().all(|code| problems.contains(code))
+    });
+
+    assert_eq!(node.stop(START_LIMIT), Some(0));
+    println!("{}", node.log());
+    fleet.until("the node has not left", |fleet| fleet.member_state(0, 1) == "left");
 }
 
 /// The kernel's own fault: the prefix is a small tmpfs in a mount namespace of the node.
