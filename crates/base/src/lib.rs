@@ -2,6 +2,7 @@
 
 pub mod appended_file;
 pub mod backoff;
+pub mod bounded_writes;
 pub mod clock;
 pub mod damaged_file;
 pub mod durable_file;

@@ -5,6 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use tidegate_base::bounded_writes::BoundedWrites;
 use tidegate_base::{appended_file, durable_file, write_watch};
 use tidegate_limits::metering::files::{PartSource, UsageFiles};
 use tidegate_limits::metering::part::PartId;
@@ -13,24 +14,28 @@ use tidegate_limits::metering::part::PartId;
 const DAMAGED: &str = ".damaged";
 
 /// The folder `usage`. It is created with the first part.
-pub struct UsageFolder(PathBuf);
+pub struct UsageFolder {
+    folder: PathBuf,
+    /// While the disk hangs, usage still has to reach the peers and the database.
+    writes: BoundedWrites,
+}
 
 impl UsageFolder {
     pub fn new(prefix: &Path) -> Self {
-        Self(prefix.join("usage"))
+        Self { folder: prefix.join("usage"), writes: BoundedWrites::default() }
     }
 
     fn path(&self, id: PartId) -> PathBuf {
-        self.0.join(id.file_name())
+        self.folder.join(id.file_name())
     }
 
     fn damaged_path(&self, id: PartId) -> PathBuf {
-        self.0.join(id.file_name() + DAMAGED)
+        self.folder.join(id.file_name() + DAMAGED)
     }
 
     /// Returns the parts that have a file with this ending.
     fn ids(&self, ending: &str) -> io::Result<Vec<PartId>> {
-        let names: Vec<OsString> = write_watch::watch(&self.0, || match fs::read_dir(&self.0) {
+        let names: Vec<OsString> = write_watch::watch(&self.folder, || match fs::read_dir(&self.folder) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
             entries => entries?.map(|entry| Ok(entry?.file_name())).collect(),
         })?;
@@ -48,16 +53,18 @@ impl UsageFiles for UsageFolder {
     }
 
     fn append(&self, id: PartId, bytes: &[u8], is_durable: bool) -> io::Result<()> {
-        appended_file::append_to(&self.path(id), bytes, is_durable)
+        let bytes = bytes.to_vec();
+        self.writes.run(self.path(id), move |path| appended_file::append_to(path, &bytes, is_durable))
     }
 
     fn replace(&self, id: PartId, bytes: &[u8]) -> io::Result<()> {
-        durable_file::replace_in_folder(&self.path(id), bytes)
+        let bytes = bytes.to_vec();
+        self.writes.run(self.path(id), move |path| durable_file::replace_in_folder(path, &bytes))
     }
 
     fn remove(&self, id: PartId) -> io::Result<()> {
-        durable_file::remove(&self.damaged_path(id))?;
-        durable_file::remove(&self.path(id))
+        self.writes.run(self.damaged_path(id), durable_file::remove)?;
+        self.writes.run(self.path(id), durable_file::remove)
     }
 
     fn keep_damaged(&self, id: PartId) -> io::Result<()> {

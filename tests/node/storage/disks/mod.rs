@@ -113,6 +113,7 @@ fn a_node_whose_whole_disk_hangs_names_it_and_leaves_on_a_signal() {
     let node = &mut fleet.nodes[1];
     let limit = json!({"year": 1_000, "policy": "cluster", "guarantee": "strict"});
     add_route(node, "shop", &backend.url(), &[("rate-limiting", limit), ("metering", json!({}))]);
+    add_route(node, "free", &backend.url(), &[("metering", json!({}))]);
     let is_served = |node: &Node| node.get(node.proxy, "/shop").is_ok_and(|response| response.status == 200);
     wait(node, "the node has no rights", is_served);
 
@@ -123,8 +124,10 @@ fn a_node_whose_whole_disk_hangs_names_it_and_leaves_on_a_signal() {
         ["counts_disk", "strict_disk", "usage_disk"].iter().all(|code| problems.contains(code))
     });
 
+    let served = || database.sql("select coalesce(sum(requests), 0) from usage").trim().parse::<u64>();
+    (0..200).for_each(|_| assert_eq!(node.get(node.proxy, "/free").unwrap().status, 200));
     assert_eq!(node.stop(START_LIMIT), Some(0));
-    println!("{}", node.log());
+    fleet.until("the usage has not left the node", |_| served().unwrap() > 200);
     fleet.until("the node has not left", |fleet| fleet.member_state(0, 1) == "left");
 }
 
