@@ -1,6 +1,7 @@
 //! Resolves the host names of all upstreams and checks the health of their targets, on a thread of its own. So neither
 //! requests nor the Admin API wait for this, and an upstream is checked even while no service uses it.
 
+mod dropped;
 mod grpc_probe;
 mod places;
 mod probe;
@@ -197,7 +198,10 @@ impl TargetMonitor {
                 while let Some(Some(next)) = results.next().now_or_never() {
                     batch.push(next);
                 }
-                for (host, reason) in group.pool.set_addresses(batch, Instant::now()) {
+                let before = group.pool.current();
+                let failures = group.pool.set_addresses(batch, Instant::now());
+                monitor.check_dropped(&group, &before);
+                for (host, reason) in failures {
                     let upstream = &*group.name;
                     let host = &*host;
                     let reason = &*reason;

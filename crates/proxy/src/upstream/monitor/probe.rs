@@ -29,6 +29,7 @@ const STATUS_LINE_MAX: usize = 1_024;
 const READINESS_AGENT: &str = "tidegate-readiness";
 
 /// The address to probe.
+#[derive(Clone)]
 pub(super) struct ProbeTarget {
     pub group: Arc<UpstreamGroup>,
     pub socket: SocketAddr,
