@@ -137,8 +137,8 @@ declare! {
     }
     STRICT_RIGHTS_MISSING = "strict_rights_missing" {
         meaning: "The connected nodes have only a part of the rights of strict limits in a current window",
-        way_out: "Start the absent nodes. If the rights are lost, give clients a credit, or set `guarantee=forecast` \
-                  until the window ends",
+        way_out: "Start the absent nodes. If they are gone, remove them, and start nodes with their disks or run \
+                  `tidegate limits reclaim`",
     }
     STRICT_TABLE_FULL = "strict_table_full" {
         meaning: "Strict limits refuse further consumers or addresses. A node has a quarter of `limit_counters_max` \

@@ -121,6 +121,11 @@ pub trait Store: Send + Sync + 'static {
         Box::pin(std::future::pending())
     }
 
+    /// Returns where stopping nodes leave the rights of strict limits; `None` if nodes do not share the store.
+    fn deposit_table(&self) -> Option<&dyn DepositTable> {
+        None
+    }
+
     /// Returns where the counts of rate limits are kept for all nodes; `None` if nodes do not share the store.
     fn count_table(&self) -> Option<&dyn CountTable> {
         None
@@ -257,6 +262,24 @@ pub trait CountTable: Send + Sync {
     /// Atomically replaces the books `ids` with their merge.
     fn replace<'a>(&'a self, ids: &'a [i64], book: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>>;
 }
+
+/// Encoded parcels of rights (`tidegate_limits::rights`) in a store that nodes share.
+pub trait DepositTable: Send + Sync {
+    /// Removes the deposits that nobody needs. Fails unless the store takes writes.
+    fn prune(&self) -> BoxFuture<'_, Result<(), StoreError>>;
+
+    /// Adds a deposit, unless one has this id. After an error it may have been added.
+    fn add<'a>(&'a self, id: Uuid, parcel: &'a [u8]) -> BoxFuture<'a, Result<(), StoreError>>;
+
+    /// Returns the unclaimed deposit with the least id above `after`.
+    fn next(&self, after: Uuid) -> BoxFuture<'_, Result<Option<StoredDeposit>, StoreError>>;
+
+    /// Returns whether this claimant is the first, and so the only one that may use the rights.
+    fn claim(&self, id: Uuid, claimant: Uuid) -> BoxFuture<'_, Result<bool, StoreError>>;
+}
+
+/// A row of a `DepositTable`: its id, and the parcel.
+pub type StoredDeposit = (Uuid, Vec<u8>);
 
 /// A copy of the usage that `metering` records, in a store that nodes share.
 pub trait UsageTable: Send + Sync {

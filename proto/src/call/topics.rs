@@ -60,6 +60,18 @@ pub const STRICT_BEQUEST: Call<BequestPart, bool> = Call {
     response: Format::JSON,
 };
 
+/// Returns the shares of strict limits that the peer has in the windows that have begun; none while its disk fails.
+pub const fn strict_shares<Share: Message>() -> Call<(), Option<Vec<Share>>> {
+    let topic = finite("strict_shares", MIB, 2_000, Priority::Urgent);
+    Call { topic, request: Format::NOTHING, response: Format::BINCODE }
+}
+
+/// Returns the rights of the peer for a reclaim; none if they may have changed since that has begun.
+pub const fn strict_holdings<Query: Message, Holdings: Message>() -> Call<Query, Option<Holdings>> {
+    let topic = finite("strict_holdings", 64 * MIB, 20_000, Priority::Normal);
+    Call { topic, request: Format::BINCODE, response: Format::BINCODE }
+}
+
 /// Follows the requests in progress of the peer.
 pub const IN_PROGRESS: Call<(), Vec<PlaceRow>> = Call {
     topic: endless("in_progress", Some(Duration::from_secs(6)), Priority::Urgent),

@@ -58,6 +58,15 @@ pub(crate) enum LimitsCommand {
         #[command(flatten)]
         remote: RemoteOptions,
     },
+    /// Return the rights of strict limits that were lost with removed nodes or their disks
+    #[command(after_help = examples!("tidegate limits reclaim"))]
+    Reclaim {
+        /// Print the response of the node as JSON
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        remote: RemoteOptions,
+    },
 }
 
 /// The options that select counters. Without any, `limits` lists the most used counters.

@@ -1,5 +1,6 @@
 //! `tidegate limits`: shows how much of its limits a client has used, and corrects that.
 
+mod reclaim;
 pub(super) mod report;
 
 use std::collections::BTreeMap;
@@ -68,6 +69,7 @@ pub(crate) async fn run(
                 false => format_credits(&credits(&admin, &options).await?),
             }
         }
+        Some(LimitsCommand::Reclaim { json, remote }) => reclaim::run(admin(&remote)?, json).await?,
         Some(LimitsCommand::Revoke { id, remote }) => {
             let response = admin(&remote)?.delete(&format!("/usage/credits/{id}")).await?;
             if !response.status.is_success() {

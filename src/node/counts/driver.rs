@@ -20,8 +20,8 @@ use crate::node::counts::context::{ConfiguredLimits, KeeperContext};
 
 /// Time after which the start, the stop and the removal of a node continue without a keeper whose disk hangs.
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time limit for the last calls to the peers and the database.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limit for the last calls to the peers and the database. A node on another continent needs some 20 round trips.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// A state machine that keeps the totals of processes on the disk, at the peers and in the database.
 pub(super) trait Keeper: Send + Sized + 'static {

@@ -96,6 +96,7 @@ impl Node {
         let departed = members.as_ref().map(|members| members.departed.clone()).unwrap_or_default();
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
         let counts = LastingCounts::start(count_file, loaded, &settings.node, &ledger, &cluster, &live, &supervisor);
+        let strict = strict.with_reclaim(&counts, &live);
         let places = PlaceExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             supervisor.spawn(

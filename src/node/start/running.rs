@@ -119,7 +119,8 @@ impl Node {
                     let wait = cluster::count_wait(&self.settings.cluster, &self.live, self.gate.waited_in_vain);
                     let counts = self.counts.clone().wait(wait);
                     let places = self.places.clone();
-                    counts_arrived = counts.then(|()| places.wait()).boxed().fuse();
+                    let strict = self.strict.clone();
+                    counts_arrived = counts.then(|()| places.wait()).then(|()| strict.wait()).boxed().fuse();
                 }
                 () = &mut counts_arrived => self.open_proxy()?,
                 () = self.leave.cancelled() => return Ok(()),

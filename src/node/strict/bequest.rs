@@ -1,14 +1,13 @@
-//! Sends all rights of a node that stops to an heir, and takes those of peers.
+//! Sends parcels of rights to peers, and takes theirs.
 //!
-//! The rights travel as compressed JSON in a sequence of calls. No call is repeated, so they arrive at most once.
+//! A parcel travels in a sequence of calls. No call is repeated, so each sending arrives at most once.
 
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tidegate_base::lock::Lock;
-use tidegate_limits::rights::Estate;
+use tidegate_limits::rights::{Parcel, Receipt};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BequestPart;
 use tidegate_proto::call::topics::STRICT_BEQUEST;
@@ -19,9 +18,6 @@ use crate::node::strict::context::StrictContext;
 
 /// Bytes of a bequest in one call.
 const PART_LEN: usize = 192 << 10;
-/// Maximum length in bytes of a bequest, and of its JSON.
-const PACKED_LEN_MAX: usize = 16 << 20;
-const TEXT_LEN_MAX: u64 = 128 << 20;
 /// Maximum number of incomplete bequests. The oldest is dropped for a new one.
 const INCOMPLETE_MAX: usize = 8;
 /// Time limits for all calls, and for the first one to each heir.
@@ -43,23 +39,23 @@ enum Received {
     Invalid,
 }
 
-/// Sends this node's rights to the first heir that takes them, or keeps them if it is certain that none has.
-pub(super) async fn send(context: &StrictContext, estate: Estate, heirs: &[String]) {
-    let packed = serde_json::to_vec(&estate).ok().and_then(|text| zstd::bulk::compress(&text, 1).ok());
+/// Offers a parcel to these peers in turn, until one may have taken it.
+pub(super) async fn send(context: &StrictContext, packed: &[u8], peers: &[String]) -> Receipt {
     let deadline = Instant::now() + SEND_TIMEOUT;
-    if let Some(packed) = packed.filter(|packed| packed.len() <= PACKED_LEN_MAX) {
-        for heir in heirs {
-            if Instant::now() + SEND_TIMEOUT / 2 < deadline && may_have_taken(context, heir, &packed, deadline).await {
-                return;
-            }
+    for peer in peers {
+        if Instant::now() + SEND_TIMEOUT / 2 >= deadline {
+            break;
+        }
+        match send_to(context, peer, packed, deadline).await {
+            Receipt::Refused => {}
+            receipt @ (Receipt::Taken | Receipt::Unknown) => return receipt,
         }
     }
-    tracing::warn!("no peer has taken the rights of strict limits: they stay on this node's disk");
-    context.rights.change(|rights, _| rights.keep(estate));
+    Receipt::Refused
 }
 
-/// Sends a bequest. The first part is empty, so that a peer that has just failed costs no rights.
-async fn may_have_taken(context: &StrictContext, heir: &str, packed: &[u8], deadline: Instant) -> bool {
+/// The first part is empty, so that a peer that has just failed costs no rights.
+async fn send_to(context: &StrictContext, heir: &str, packed: &[u8], deadline: Instant) -> Receipt {
     let id = Uuid::now_v7();
     let mut offset = 0;
     for bytes in std::iter::once(&[][..]).chain(packed.chunks(PART_LEN)) {
@@ -70,13 +66,14 @@ async fn may_have_taken(context: &StrictContext, heir: &str, packed: &[u8], dead
         match (answer.unwrap_or(Err(CallError::Lost)), offset == packed.len()) {
             (Ok(true), false) => {}
             (Ok(true), true) => tracing::info!(peer = heir, "gave the rights of strict limits to a peer"),
-            (Ok(false) | Err(CallError::Busy | CallError::TooLong), true) | (_, false) => return false,
+            (Ok(false) | Err(CallError::Busy | CallError::TooLong), true) | (_, false) => return Receipt::Refused,
             (Err(error @ (CallError::Unknown | CallError::Lost)), true) => {
                 tracing::warn!(peer = heir, %error, "the peer has not confirmed the rights of strict limits");
+                return Receipt::Unknown;
             }
         }
     }
-    true
+    Receipt::Taken
 }
 
 impl Heir {
@@ -87,11 +84,23 @@ impl Heir {
             Received::Incomplete => return Ok(true),
             Received::Invalid => return Ok(false),
         };
-        let inherit = move || {
-            unpack(&packed).is_some_and(|estate| self.context.rights.change(|rights, _| rights.inherit(&estate)))
+        let context = self.context.clone();
+        let accept = move || {
+            let parcel = Parcel::from_bytes(&packed)?;
+            context.rights.change(|rights, _| rights.accept(&parcel)).then(|| parcel.is_gift())
         };
         // After a panic the rights may have been added.
-        tokio::task::spawn_blocking(inherit).await.map_err(|_| CallError::Lost)
+        let Some(is_gift) = tokio::task::spawn_blocking(accept).await.map_err(|_| CallError::Lost)? else {
+            return Ok(false);
+        };
+        if is_gift {
+            self.context
+                .until(SEND_TIMEOUT, |rights, _| rights.is_durable().then_some(()))
+                .await
+                .ok_or(CallError::Lost)?;
+            tracing::info!("received a share of strict limits in the current windows");
+        }
+        Ok(true)
     }
 
     fn add(&self, part: BequestPart) -> Received {
@@ -99,7 +108,7 @@ impl Heir {
         let len = part.len as usize;
         let mut incomplete = self.incomplete.locked();
         let mut bytes = incomplete.remove(&part.id).unwrap_or_default();
-        if offset != bytes.len() || offset + part.bytes.len() > len || len > PACKED_LEN_MAX {
+        if offset != bytes.len() || offset + part.bytes.len() > len || len > Parcel::LEN_MAX {
             return Received::Invalid;
         }
         bytes.extend(part.bytes);
@@ -112,10 +121,4 @@ impl Heir {
         incomplete.insert(part.id, bytes);
         Received::Incomplete
     }
-}
-
-fn unpack(packed: &[u8]) -> Option<Estate> {
-    let mut text = Vec::new();
-    zstd::Decoder::new(packed).ok()?.take(TEXT_LEN_MAX).read_to_end(&mut text).ok()?;
-    serde_json::from_slice(&text).ok()
 }

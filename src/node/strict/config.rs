@@ -1,13 +1,14 @@
 //! Passes the strict limits and the weights of the configuration to `Rights`.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_cluster::driver::strict::StrictConfig;
 use tidegate_entity::Kind;
 use tidegate_limits::counter::strict::ConfiguredLimit;
-use tidegate_limits::rights::RightsInput;
 use tidegate_plugins::bundled::strict_limits;
+use tidegate_proto::Revision;
 use tidegate_snapshot::compile_cache::CompileCache;
 use tokio::sync::watch;
 
@@ -15,6 +16,8 @@ use crate::node::strict::context::StrictContext;
 
 /// Pause after a failed attempt to read the weights from the database.
 const CONFIRM_RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Time after which a node asks for a share although it could not read the weights.
+const JOIN_WAIT: Duration = Duration::from_secs(5);
 
 /// Applies the configuration whenever plugins or weights change, and sends it to `sender`.
 pub(super) async fn follow(context: &StrictContext, sender: &watch::Sender<StrictConfig>) {
@@ -48,16 +51,30 @@ async fn follow_changes(context: &StrictContext, sender: &watch::Sender<StrictCo
     }
 }
 
-/// Reads the weights from the database if the node has to know that it was not removed.
+/// Reads the weights from the database before they may list this node. They show whether it was removed, and whether
+/// an earlier disk of it may have had a share.
 async fn confirm(context: &StrictContext) {
-    while context.has_database() && context.rights.read(|rights, _| rights.needs_confirmation()) {
-        if context.ledger.catch_up().await.is_ok() {
-            let assignment = context.stored_weights().in_force;
-            return context.rights.change(|rights, now| {
-                rights.on(RightsInput::Assignment(assignment), now);
-                rights.confirm_assignment();
-            });
-        }
+    if !context.has_database() {
+        return;
+    }
+    let _ = context.ledger.revisions().wait_for(|revision| *revision != Revision::default()).await;
+    if context.stored_weights().automatic.is_some() {
+        let _ = tokio::time::timeout(JOIN_WAIT, read_weights(context)).await;
+    }
+    context.may_join.store(true, Ordering::Relaxed);
+    context.is_needed.send_modify(|_| {});
+
+    while context.rights.read(|rights, _| rights.needs_confirmation()) && !read_weights(context).await {
         tokio::time::sleep(CONFIRM_RETRY_PAUSE).await;
     }
+}
+
+/// Returns whether the database has answered.
+pub(super) async fn read_weights(context: &StrictContext) -> bool {
+    let has_answered = context.ledger.catch_up().await.is_ok();
+    if has_answered {
+        context.apply_weights();
+        context.rights.change(|rights, _| rights.confirm_assignment());
+    }
+    has_answered
 }

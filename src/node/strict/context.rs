@@ -1,27 +1,32 @@
 //! What the tasks for strict limits share: the parts of the node, and what follows from their state.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use serde_json::Value;
 use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
+use tidegate_cluster::core::member_record::MemberFate;
+use tidegate_cluster::core::view::{Cluster, Member, MemberState};
 use tidegate_cluster::core::weights_entity;
 use tidegate_cluster::driver::rights_handle::RightsHandle;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::declare::EntityLookup;
-use tidegate_entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_entity::{Doc, Kind};
 use tidegate_limits::counter::Counters;
-use tidegate_limits::rights::{Roster, ShareAssignment, StrictFacts};
+use tidegate_limits::rights::weights::ClusterWeights;
+use tidegate_limits::rights::{Now, Rights, RightsInput, Roster, ShareAssignment, StrictFacts};
 use tidegate_store::ledger::Ledger;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 /// Key under which a node publishes its `StrictFacts`, as JSON.
 pub(super) const FACTS: &str = "strict";
 /// Time in ms after the start in which a node finds its peers, so that the first weights list them.
 const DISCOVERY_MS: u64 = 2_000;
+/// Interval at which the end of a write to the disk is checked.
+const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The parts of the node that the tasks use.
 pub(super) struct StrictContext {
@@ -35,11 +40,18 @@ pub(super) struct StrictContext {
     pub is_needed: watch::Sender<bool>,
     /// Why the last write of automatic weights failed; `None` if it did not.
     pub write_error: Mutex<Option<String>>,
+    /// Whether weights may list this node. Not before it has tried to read them from the database.
+    pub may_join: AtomicBool,
+    pub is_stopping: AtomicBool,
+    /// Has a permit unless a parcel is on its way to or from this node. A stop takes it for good.
+    pub transit: Semaphore,
+    /// For each member that is neither alive nor has left, the Unix time in seconds of its last frame.
+    pub silent_since_s: Mutex<BTreeMap<String, u64>>,
 }
 
 /// The weights in a state of the configuration.
 pub(super) struct StoredWeights {
-    pub automatic: Option<AutomaticWeights>,
+    pub automatic: Option<ClusterWeights>,
     pub in_force: Option<ShareAssignment>,
 }
 
@@ -68,7 +80,11 @@ impl StrictContext {
         }
         let is_alone = !self.has_mesh || !self.has_seeds && self.cluster.view().nodes.len() == 1;
         let may_begin = is_alone || self.has_database() && self.remaining_discovery().is_none();
-        Roster { removed: self.cluster.removed(), may_begin, ..roster }
+        // The records also have the removals that were made before this process started.
+        let records = self.cluster.member_records().into_iter().filter(|record| record.fate == MemberFate::Removed);
+        let removed =
+            records.map(|record| (record.node_id, record.incarnation)).chain(self.cluster.removed()).collect();
+        Roster { removed, may_begin, ..roster }
     }
 
     /// Returns the time that the node still has to find its peers, or `None` if it is over.
@@ -93,16 +109,27 @@ impl StrictContext {
             Some(ShareAssignment::new(&serde_json::from_value(Value::Object(doc)).ok()?).written_at(written_s))
         };
         let written = draft.entities(Kind::STRICT_WEIGHTS.name).into_iter().filter_map(assignment);
-        let automatic = weights_entity::read(draft);
-        let in_force = ShareAssignment::in_force(written.max_by_key(ShareAssignment::version), automatic.as_ref());
+        let automatic = weights_entity::read_whole(draft);
+        let in_force = ShareAssignment::in_force_with(written.max_by_key(ShareAssignment::version), automatic.as_ref());
         StoredWeights { automatic, in_force }
     }
 
-    /// Returns the directly connected peers by node id, each with what it has published about strict limits. Only these
-    /// can give rights to this node.
-    pub fn donors(&self) -> BTreeMap<String, Option<StrictFacts>> {
-        let direct = self.peers().into_iter().filter(|(peer, _)| peer.reachable == Reachability::Direct);
-        direct.map(|(peer, facts)| (peer.node_id, facts)).collect()
+    /// Passes the stored weights to `Rights`, without waiting for the task that follows the configuration.
+    pub fn apply_weights(&self) {
+        let assignment = self.stored_weights().in_force;
+        self.rights.change(|rights, now| rights.on(RightsInput::Assignment(assignment), now));
+    }
+
+    /// Waits until `take` returns a value, which usually needs a write to the disk. `None` after the time `limit`.
+    pub async fn until<T>(&self, limit: Duration, mut take: impl FnMut(&mut Rights, Now) -> Option<T>) -> Option<T> {
+        let deadline = Instant::now() + limit;
+        loop {
+            let value = self.rights.change(&mut take);
+            if value.is_some() || Instant::now() >= deadline {
+                return value;
+            }
+            tokio::time::sleep(WRITE_CHECK_INTERVAL).await;
+        }
     }
 }
 

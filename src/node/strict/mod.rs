@@ -4,11 +4,17 @@
 mod bequest;
 mod config;
 mod context;
+mod deposits;
+mod gifts;
+mod peers;
 mod problems;
+mod reclaim;
 mod stop;
 mod weights;
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
@@ -17,15 +23,27 @@ use tidegate_cluster::driver::rights_handle::RightsHandle;
 use tidegate_cluster::driver::strict::StrictConfig;
 use tidegate_limits::counter::Counters;
 use tidegate_proto::call::topics::STRICT_BEQUEST;
+use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
+use crate::node::counts::LastingCounts;
 use crate::node::strict::bequest::Heir;
 use crate::node::strict::context::StrictContext;
+use crate::node::strict::deposits::{Claimant, FirstSearch};
+use crate::node::strict::reclaim::NodeReclaimer;
 use crate::settings::Settings;
 
+/// Longest time for which the proxy of a starting node waits for the rights that the database may have.
+const CLAIM_WAIT: Duration = Duration::from_secs(8);
+
 /// The tasks for strict limits.
-pub(crate) struct StrictLimits(Arc<StrictContext>);
+#[derive(Clone)]
+pub(crate) struct StrictLimits {
+    context: Arc<StrictContext>,
+    first_search: FirstSearch,
+    reclaimer: Option<Arc<NodeReclaimer>>,
+}
 
 /// The rights of this node in the running cluster layer, and the channel by which they get their configuration.
 pub(crate) struct NodeRights {
@@ -51,8 +69,14 @@ impl StrictLimits {
             rights: rights.handle,
             is_needed: watch::Sender::new(false),
             write_error: Mutex::default(),
+            may_join: AtomicBool::new(ledger.store().deposit_table().is_none()),
+            is_stopping: AtomicBool::new(false),
+            transit: Semaphore::new(1),
+            silent_since_s: Mutex::default(),
         });
-        if !context.has_database() && context.stored_weights().automatic.is_none() {
+        if context.has_database() {
+            context.rights.change(|rights, _| rights.use_database());
+        } else if context.stored_weights().automatic.is_none() {
             // The configuration is on the same disk as the rights, and shows no earlier use of strict limits.
             context.rights.change(|rights, _| rights.confirm_first_disk());
         }
@@ -61,17 +85,48 @@ impl StrictLimits {
         supervisor.spawn("strict weights", context.clone(), |context| Box::pin(weights::maintain(context)));
         let state = (context.clone(), settings.node.prefix.clone());
         supervisor.spawn("strict problems", state, |(context, prefix)| Box::pin(problems::report(context, prefix)));
-        Self(context)
+        supervisor.spawn("strict gifts", context.clone(), |context| Box::pin(gifts::give(context)));
+        let first_search = FirstSearch::default();
+        let claimant = Claimant::new(context.clone(), first_search.clone());
+        supervisor.spawn("strict deposits", claimant, |claimant| Box::pin(claimant.run()));
+        Self { context, first_search, reclaimer: None }
+    }
+
+    /// Lets the Admin API reclaim rights.
+    pub(super) fn with_reclaim(mut self, counts: &LastingCounts, live: &LiveSnapshot) -> Self {
+        let reclaimer = NodeReclaimer { context: self.context.clone(), counts: counts.clone() };
+        let reclaimer = self.reclaimer.insert(Arc::new(reclaimer));
+        let _ = live.reclaimer.set(Arc::<NodeReclaimer>::downgrade(reclaimer));
+        self
+    }
+
+    /// Waits until the node has looked for rights in the database, unless it and its peers have all. To be called when
+    /// the counts have arrived, and before the proxy opens.
+    pub async fn wait(self) {
+        let context = &self.context;
+        context.apply_weights();
+        self.first_search.may_begin.cancel();
+        // A database that has not answered this process keeps the proxy closed no longer.
+        let has_answered = context.has_database() && context.ledger.store().round_trip().is_some();
+        if has_answered && context.stored_weights().in_force.is_some() {
+            peers::exchange(context);
+            let whole = context.until(CLAIM_WAIT, |rights, now| rights.has_all_shares(now).then_some(()));
+            self.first_search.has_ended.run_until_cancelled(whole).await;
+        }
     }
 
     pub fn add_handlers(&self, handlers: &mut Handlers) {
-        let heir = Arc::new(Heir { context: self.0.clone(), incomplete: Mutex::default() });
+        let heir = Arc::new(Heir { context: self.context.clone(), incomplete: Mutex::default() });
         handlers.on(STRICT_BEQUEST, &heir, Heir::take);
+        handlers.on_read(peers::SHARES, &self.context, |context, ()| {
+            context.rights.read(|rights, now| rights.held_shares(now))
+        });
+        handlers.on(reclaim::HOLDINGS, &self.context, reclaim::holdings);
     }
 
-    /// Passes the rights on to peers or to the next process. To be called when the proxy is closed, and before the node
+    /// Passes the rights on to a peer, the database or the next process. To be called when the proxy is closed, and before the node
     /// leaves the cluster.
     pub async fn stop(&self) {
-        stop::pass_on(&self.0).await;
+        stop::pass_on(&self.context).await;
     }
 }

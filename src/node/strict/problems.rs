@@ -1,4 +1,4 @@
-//! Publishes this node's `StrictFacts`, and puts the problems of strict limits on the board.
+//! Regularly exchanges the state of strict limits with the peers, and puts their problems on the board.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,10 +8,11 @@ use tidegate_base::lock::Lock;
 use tidegate_base::node_files::NODE_FILES;
 use tidegate_base::problem_codes;
 use tidegate_base::write_watch;
-use tidegate_limits::rights::{StrictFacts, Surroundings};
+use tidegate_limits::rights::Surroundings;
 use tokio::time::Instant;
 
-use crate::node::strict::context::{FACTS, StrictContext};
+use crate::node::strict::context::StrictContext;
+use crate::node::strict::peers;
 
 /// Requests only increase totals and wake no task, so their refusals are sampled at this interval.
 const INTERVAL: Duration = Duration::from_millis(500);
@@ -33,7 +34,6 @@ struct Refusals(u64, Option<Instant>);
 /// Reports while the configuration has strict limits or automatic weights.
 pub(super) async fn report(context: &StrictContext, prefix: &Path) {
     let mut is_needed = context.is_needed.subscribe();
-    let mut published = None;
     let mut since: BTreeMap<&'static str, Instant> = BTreeMap::new();
     let mut full = Refusals::default();
     let mut timed_out = Refusals::default();
@@ -41,6 +41,7 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path) {
     let board = context.ledger.problems();
     loop {
         let keeps_reporting = *is_needed.borrow_and_update() || full.is_recent() || timed_out.is_recent();
+        peers::exchange(context);
         let (condition, without_account, now) =
             context.rights.read(|rights, now| (rights.condition(now), rights.stats().accounts_refused, now));
         let has_limits = !condition.periods.is_empty();
@@ -48,14 +49,8 @@ pub(super) async fn report(context: &StrictContext, prefix: &Path) {
             dismiss_failed_writes(prefix);
         }
 
-        let term = condition.facts.term.filter(|_| context.ledger.store().writable());
-        let facts = StrictFacts { term, ..condition.facts.clone() };
-        if published.as_ref() != Some(&facts) {
-            context.cluster.publish(FACTS, serde_json::to_string(&facts).unwrap_or_default());
-            published = Some(facts);
-        }
         let me = context.cluster.view().me;
-        let peers = context.donors();
+        let peers = context.rights.read(|rights, _| rights.donors());
         let without_weights = why_no_weights(context);
         let around = Surroundings { me: &me, peers: &peers, without_weights, now_s: now.cluster_ms / 1000 };
         // The problem of the disk is reported with those of all other files.

@@ -1,58 +1,97 @@
 //! Takes the steps by which a process that stops passes its rights on; `tidegate_limits::rights` lists them.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_cluster::core::databases::DatabaseRelation;
-use tidegate_limits::rights::{Now, Rights, StrictFacts};
+use tidegate_limits::rights::{Receipt, Rights, StrictFacts};
 use tokio::time::timeout;
 
 use crate::node::strict::context::StrictContext;
-use crate::node::strict::{bequest, weights};
+use crate::node::strict::{bequest, deposits, peers, weights};
 
-/// Time limits for the departure from the weights, and for a write of the file.
-const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time limits for each exchange with the store, for a write of the file, and for a parcel that is on its way.
+const STORE_TIMEOUT: Duration = Duration::from_secs(6);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Interval at which the end of a write is checked.
-const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
+const TRANSIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bounds of the time in which peers that stop at the same time learn of each other.
 const NOTICE_MIN: Duration = Duration::from_millis(100);
 const NOTICE_MAX: Duration = Duration::from_secs(1);
 
 pub(super) async fn pass_on(context: &StrictContext) {
-    if context.has_mesh && *context.is_needed.borrow() {
-        let rtt_ms = context.peers().iter().filter_map(|(peer, _)| peer.rtt_ms).reduce(f64::max);
-        if let Some(rtt_ms) = rtt_ms {
-            // Otherwise two nodes would give their rights to each other, and both would be gone before they arrive.
-            tokio::time::sleep(Duration::from_millis((2.0 * rtt_ms) as u64).clamp(NOTICE_MIN, NOTICE_MAX)).await;
-        }
-        let _ = timeout(DEPARTURE_TIMEOUT, depart(context)).await;
-        let heirs = heirs(context);
-        let stopping = context.cluster.view().stopping_or_gone();
-        if heirs.is_empty() || !context.rights.change(|rights, _| rights.give_up()) {
-            context.rights.change(|rights, now| rights.hand_over(&stopping, now));
-        } else if let Ok(estate) = timeout(WRITE_TIMEOUT, until(context, Rights::bequest)).await {
-            bequest::send(context, estate, &heirs).await;
-        }
+    context.is_stopping.store(true, Ordering::Relaxed);
+    if *context.is_needed.borrow() {
+        let (_permit, ()) = tokio::join!(timeout(TRANSIT_TIMEOUT, context.transit.acquire()), depart(context));
+        context.transit.close();
+        give_away(context).await;
     }
     context.rights.change(Rights::save);
-    if timeout(WRITE_TIMEOUT, until(context, |rights, _| rights.is_saved().then_some(()))).await.is_err() {
+    if context.until(WRITE_TIMEOUT, |rights, _| rights.is_saved().then_some(())).await.is_none() {
         tracing::error!("cannot save the rights of strict limits: they may be lost in the current windows");
     }
 }
 
-/// Takes this node out of the automatic weights, if it can come back in the same way.
+/// Ends the term of this node, if it can take itself out of the automatic weights or leave that to another node.
 async fn depart(context: &StrictContext) {
-    let roster = context.roster();
-    let stored = context.stored_weights();
-    let may_depart = !stored.is_manual() && stored.automatic.is_some_and(|weights| roster.may_depart(&weights));
-    let is_reachable = may_depart && (!context.has_database() || context.ledger.catch_up().await.is_ok());
-    if !is_reachable || !context.rights.change(|rights, _| rights.depart(false)) {
+    let rtt_ms = context.peers().iter().filter_map(|(peer, _)| peer.rtt_ms).reduce(f64::max);
+    if let Some(rtt_ms) = rtt_ms {
+        // Otherwise two nodes would give their rights to each other, and both would be gone before they arrive.
+        tokio::time::sleep(Duration::from_millis((2.0 * rtt_ms) as u64).clamp(NOTICE_MIN, NOTICE_MAX)).await;
+    }
+    if !context.has_mesh || context.stored_weights().is_manual() {
         return;
     }
-    let departure_s = until(context, |rights, _| rights.departure_s()).await;
-    weights::write(context, |stored| roster.without_me(stored.automatic.as_ref()?, departure_s)).await;
-    // With the embedded store, nobody else has the write.
-    let _ = context.cluster.wait_until_applied(context.ledger.vector(), NOTICE_MAX).await;
+
+    let (is_reachable, roster) = tokio::join!(is_store_reachable(context), peers::answering_roster(context));
+    let Some(stored) = context.stored_weights().automatic else { return };
+    let has_trustee = !heirs(context).is_empty() || context.has_database() && is_reachable;
+    let can_write = is_reachable && context.rights.read(|rights, _| rights.writer(roster.clone())).can_depart(&stored);
+    let departs =
+        |rights: &mut Rights, _| (can_write || has_trustee && rights.are_peers_current()) && rights.depart(false);
+    if !context.rights.change(departs) {
+        return;
+    }
+
+    let departure_s = context.until(WRITE_TIMEOUT, |rights, _| rights.departure_s()).await;
+    if let Some(departure_s) = departure_s.filter(|_| can_write) {
+        let writer = context.rights.change(|rights, _| rights.begin_write(roster));
+        let written = weights::write(context, |stored| writer.without_me(stored.automatic.as_ref()?, departure_s));
+        let _ = timeout(STORE_TIMEOUT, written).await;
+        // With the embedded store, nobody else has the write.
+        let _ = context.cluster.wait_until_applied(context.ledger.vector(), NOTICE_MAX).await;
+    }
+}
+
+async fn is_store_reachable(context: &StrictContext) -> bool {
+    let limit = if context.ledger.reachable() { STORE_TIMEOUT } else { NOTICE_MAX };
+    !context.has_database() || matches!(timeout(limit, context.ledger.catch_up()).await, Ok(Ok(_)))
+}
+
+/// Gives all rights to the first heir that takes them, or else to the database. Otherwise they stay with this node.
+async fn give_away(context: &StrictContext) {
+    let heirs = heirs(context);
+    let has_sound_disk = context.rights.read(|rights, now| rights.held_shares(now).is_some());
+    let mut table = if has_sound_disk && heirs.is_empty() { deposits::open(context).await } else { None };
+    let has_receiver = !heirs.is_empty() || table.is_some();
+    if !(has_sound_disk && has_receiver && context.rights.change(|rights, _| rights.give_up())) {
+        let stopping = context.cluster.view().stopping_or_gone();
+        return context.rights.change(|rights, now| rights.hand_over(&stopping, now));
+    }
+
+    let Some(parcel) = context.until(WRITE_TIMEOUT, Rights::last_parcel).await else { return };
+    if let Some(packed) = parcel.to_bytes() {
+        if bequest::send(context, &packed, &heirs).await != Receipt::Refused {
+            return;
+        }
+        if table.is_none() {
+            table = deposits::open(context).await;
+        }
+        if let Some(table) = table {
+            return deposits::leave(table, &packed).await;
+        }
+    }
+    tracing::warn!("no peer has taken the rights of strict limits: they stay on this node's disk");
+    context.rights.change(|rights, _| rights.keep_parcel(parcel));
 }
 
 /// Returns the peers that can take all rights of this node, in the order in which they are asked.
@@ -63,14 +102,4 @@ fn heirs(context: &StrictContext) -> Vec<String> {
     let staying = staying.into_iter().filter_map(|(peer, facts)| Some((peer.node_id, facts?)));
     let staying = staying.filter(|(peer, _)| databases.get(peer) != Some(&DatabaseRelation::Other));
     StrictFacts::heirs(staying.collect(), stopping.iter().filter(|(peer, _)| peer.node_id < me).count())
-}
-
-/// Waits until `take` returns a value.
-async fn until<T>(context: &StrictContext, take: impl Fn(&mut Rights, Now) -> Option<T>) -> T {
-    loop {
-        if let Some(value) = context.rights.change(&take) {
-            return value;
-        }
-        tokio::time::sleep(WRITE_CHECK_INTERVAL).await;
-    }
 }

@@ -1,19 +1,20 @@
-//! Writes the automatic weights that `Roster` decides.
+//! Writes the automatic weights that `WeightsWriter` decides.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidegate_base::clock::unix_s;
 use tidegate_base::lock::Lock;
 use tidegate_cluster::core::weights_entity;
-use tidegate_entity::kinds::automatic_weights::AutomaticWeights;
-use tidegate_limits::rights::Roster;
+use tidegate_limits::rights::{WeightsChange, WeightsWriter};
 use tidegate_store::ledger::WriteError;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::node::strict::context::{StoredWeights, StrictContext};
+use crate::node::strict::peers;
 
-/// Longest time between two comparisons of the weights with the members. No event tells of a peer's promise.
-const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// Longest time between two comparisons of the weights with the members. No event tells of a promise or a seat.
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// Time for which a node leaves a change to each node with a lower id, for at most `TURNS_MAX` of them. So one node
 /// usually writes it.
 const TURN: Duration = Duration::from_millis(1_500);
@@ -27,17 +28,19 @@ pub(super) async fn maintain(context: &StrictContext) {
     let mut members = context.cluster.member_changes();
     let mut due_since: Option<Instant> = None;
     while context.ledger.store().writable() && is_needed.wait_for(|is_needed| *is_needed).await.is_ok() {
+        peers::exchange(context);
         let roster = context.roster();
         let stored = context.stored_weights();
-        let is_due = next_weights(context, &roster, &stored).is_some();
+        let writer = context.rights.read(|rights, _| rights.writer(roster.clone()));
+        let is_due = next_weights(context, &writer, &stored).is_some();
         due_since = is_due.then(|| due_since.unwrap_or_else(Instant::now));
-        let is_asked = stored.automatic.is_some_and(|weights| weights.number == 0);
+        let is_asked = stored.automatic.is_some_and(|weights| weights.listed.number == 0);
         let before_me = roster.members.keys().take_while(|node| **node != roster.me && !is_asked).count();
         let turns = u32::try_from(before_me).unwrap_or(u32::MAX).min(TURNS_MAX);
         let turn = due_since.map(|since| since + TURN * turns);
         if turn.is_some_and(|turn| turn <= Instant::now()) {
             due_since = None;
-            if !write(context, |stored| next_weights(context, &roster, stored)).await {
+            if !write_next(context).await {
                 sleep(RETRY_PAUSE).await;
             }
             continue;
@@ -54,13 +57,13 @@ pub(super) async fn maintain(context: &StrictContext) {
 /// Replaces the automatic weights with those that `decide` returns for the latest ones. Returns whether it has.
 pub(super) async fn write(
     context: &StrictContext,
-    decide: impl Fn(&StoredWeights) -> Option<AutomaticWeights> + Send + Sync,
+    decide: impl Fn(&StoredWeights) -> Option<WeightsChange> + Send + Sync,
 ) -> bool {
     let now_s = unix_s();
     let written = context.ledger.write_from_anywhere(now_s, |draft| {
         let stored = context.weights_in(draft);
         let Some(next) = decide(&stored).filter(|_| !stored.is_manual()) else { return Ok(None) };
-        weights_entity::write(draft, &next, now_s).map(|()| Some(next))
+        weights_entity::write_whole(draft, &next.weights, now_s).map(|()| Some(next))
     });
     let (next, error) = match written.await {
         Ok((next, _)) => (next, None),
@@ -68,8 +71,9 @@ pub(super) async fn write(
         Err(WriteError::Store(error)) => (None, Some(error.to_string())),
     };
     if let Some(next) = &next {
-        let nodes: Vec<&String> = next.nodes.keys().collect();
-        tracing::info!(number = next.number, ?nodes, "wrote the weights of strict limits");
+        context.rights.change(|rights, _| rights.weights_written(next));
+        let nodes: Vec<&String> = next.weights.listed.nodes.keys().collect();
+        tracing::info!(number = next.weights.listed.number, ?nodes, "wrote the weights of strict limits");
     }
     let before = std::mem::replace(&mut *context.write_error.locked(), error.clone());
     if let (Some(error), None) = (error, before) {
@@ -78,9 +82,28 @@ pub(super) async fn write(
     next.is_some()
 }
 
-fn next_weights(context: &StrictContext, roster: &Roster, stored: &StoredWeights) -> Option<AutomaticWeights> {
+/// Writes the change that is due for the members that answer. Returns whether it has.
+async fn write_next(context: &StrictContext) -> bool {
+    let is_first = context.stored_weights().in_force.is_none();
+    // Seats stay returnable while the database is away.
+    if !is_first && context.has_database() && context.ledger.catch_up().await.is_err() {
+        return false;
+    }
+    let roster = if is_first { context.roster() } else { peers::answering_roster(context).await };
+    let stored = context.stored_weights();
+    let writer = context.rights.change(|rights, now| {
+        let can_promise = is_first || rights.held_shares(now).is_some();
+        let is_due = next_weights(context, &rights.writer(roster.clone()), &stored).is_some();
+        (can_promise && is_due).then(|| rights.begin_write(roster))
+    });
+    let Some(writer) = writer else { return false };
+    write(context, |stored| next_weights(context, &writer, stored)).await
+}
+
+fn next_weights(context: &StrictContext, writer: &WeightsWriter, stored: &StoredWeights) -> Option<WeightsChange> {
     // A node without a mesh only records that limits were used, for later disks and later peers.
-    let is_first = stored.automatic.as_ref().is_none_or(|weights| weights.number == 0);
-    let may_write = !stored.is_manual() && (context.has_mesh || is_first);
-    may_write.then(|| roster.next_weights(stored.automatic.as_ref())).flatten()
+    let is_first = stored.automatic.as_ref().is_none_or(|weights| weights.listed.number == 0);
+    let is_member = context.may_join.load(Ordering::Relaxed) && !context.is_stopping.load(Ordering::Relaxed);
+    let may_write = is_member && !stored.is_manual() && (context.has_mesh || is_first);
+    may_write.then(|| writer.next(stored.automatic.as_ref())).flatten()
 }

@@ -13,8 +13,8 @@ from day.situation import HEALTHY, WITHOUT_DATABASE
 from day.traffic import Excuse, Purpose
 from day.world import EVERYWHERE, UNREPORTED_S, World, at_once, member_states, sleep_until
 
-# Seconds after a deployment in which the nodes divide the monthly rights equally again.
-REBALANCE_S = 35
+# Seconds after a deployment in which the nodes divide the monthly rights equally again. A new node waits for 45.
+REBALANCE_S = 55
 # Seconds in which a change reaches a node through the database.
 SPREAD_S = 15
 # Seconds for which a target is stopped or hangs.

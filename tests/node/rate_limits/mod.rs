@@ -18,6 +18,7 @@ mod served;
 mod starting;
 mod strict;
 mod strict_automatic;
+mod strict_operations;
 mod strict_survival;
 pub mod usage;
 mod year_of_usage;

@@ -23,7 +23,7 @@ fn crash(node: &mut Node) {
     node.wait_ready(WAIT_MAX);
 }
 
-fn start(fleet: &mut Fleet, nodes: std::ops::Range<usize>) {
+pub(super) fn start(fleet: &mut Fleet, nodes: std::ops::Range<usize>) {
     fleet.nodes[nodes.clone()].iter_mut().for_each(Node::start);
     fleet.nodes[nodes].iter_mut().for_each(|node| _ = node.wait_ready(WAIT_MAX));
 }
@@ -175,9 +175,9 @@ fn a_credit_returns_the_rights_of_a_lost_disk_and_outlasts_a_crash() {
     let mut first = Node::started(settings_of(&database));
     add_limit(&first, &backend, "year", 30);
     assert_eq!(admitted(&first, "ann", 10), 10);
-    assert_eq!(first.stop(WAIT_MAX), Some(0));
+    first.kill();
     let mut second = Node::started(settings_of(&database));
-    second.wait_for_log("give a client a credit, or set guarantee=forecast");
+    second.wait_for_log("run 'tidegate limits reclaim'");
     for _ in 0..2 {
         let (status, answer) = keyed(&second, "/usage/credit", "lost-disk", "header=X-Who:ann&amount=20");
         assert_eq!((status, &answer["data"][0]["remaining"]), (200, &json!(20)), "{answer}");

@@ -12,11 +12,14 @@ pub mod exchange;
 mod invoices;
 mod metering;
 mod moves;
+#[cfg(test)]
+mod operations;
 mod operator;
 mod oracle;
 pub mod process;
 #[cfg(test)]
 mod quotas;
+mod rights;
 #[cfg(test)]
 mod sequences;
 pub mod storage;
@@ -24,6 +27,7 @@ pub mod strict;
 mod traffic;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use crate::laws::cluster::LimitCluster;
@@ -64,16 +68,23 @@ fn shrink(seed: u64, mut moves: Vec<Move>, mut violation: Violation) -> (Vec<Mov
     (moves, violation)
 }
 
+fn number(name: &str) -> Option<u64> {
+    std::env::var(name).ok().map(|text| text.parse().unwrap())
+}
+
+/// Returns the seeds that the environment selects. Without a selection there are `usual` ones, or with `ALL_SEEDS` `all`.
+fn selected_seeds(usual: u64, all: u64) -> Range<u64> {
+    let count = number("SEEDS").unwrap_or(if std::env::var_os("ALL_SEEDS").is_some() { all } else { usual });
+    let first = number("FIRST_SEED").unwrap_or(0);
+    number("SEED").map_or(first..first + count, |seed| seed..seed + 1)
+}
+
 /// Runs the selected seeds that have this store.
 fn check(has_database: bool) {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = if std::env::var_os("ALL_SEEDS").is_some() { ALL_SEEDS } else { SEEDS };
-    let (first, count) = match number("SEED") {
-        Some(seed) => (seed, 1),
-        None => (number("FIRST_SEED").unwrap_or(0), number("SEEDS").unwrap_or(seeds)),
-    };
+    let seeds = selected_seeds(SEEDS, ALL_SEEDS);
+    let count = seeds.end - seeds.start;
     let mut broken = BTreeMap::<_, Vec<u64>>::new();
-    for seed in (first..first + count).filter(|seed| seed.is_multiple_of(2) == has_database) {
+    for seed in seeds.filter(|seed| seed.is_multiple_of(2) == has_database) {
         let moves = random_moves(seed, MOVES);
         let Err(violation) = run(seed, &moves) else { continue };
         let seeds = broken.entry(violation.law).or_default();

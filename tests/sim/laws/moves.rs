@@ -81,6 +81,14 @@ pub enum Action {
     Partition {
         side: u8,
     },
+    /// Cuts the link between a region and the next one.
+    Cut {
+        region: usize,
+    },
+    /// All faults end, and an operator reclaims the rights that are missing, while a customer sends requests.
+    Reclaim {
+        region: usize,
+    },
     Loss,
     Database(DatabaseFault),
     Clock {
@@ -141,7 +149,7 @@ pub enum DatabaseFault {
 }
 
 /// Number of kinds of moves besides requests.
-const KINDS: usize = 26;
+const KINDS: usize = 28;
 
 /// Each seed has only some kinds of moves and some customers, so that the few have the room to meet.
 pub fn random_moves(seed: u64, count: usize) -> Vec<Move> {
@@ -203,6 +211,8 @@ fn other(random: &mut Random, kind: usize, customer: Customer) -> Action {
         23 if random.chance(0.3) => Action::Revoke { customer: changeable, region },
         23 => Action::Credit { customer: changeable, region, amount: random.between(1, 50) },
         24 if random.chance(0.1) => Action::Idle,
+        26 => Action::Cut { region },
+        27 => Action::Reclaim { region },
         _ => Action::Calm,
     }
 }

@@ -3,6 +3,7 @@
 use tidegate_limits::counter::Consistency;
 
 use crate::laws::cluster::LimitCluster;
+use crate::laws::customers::Customer;
 use crate::laws::moves::{Action, DatabaseFault, DiskFault, Ending, Move, REGIONS};
 use crate::laws::oracle::{Holder, Law, Violation};
 use crate::laws::storage::{CountRows, Volume};
@@ -35,6 +36,7 @@ impl LimitCluster {
             Action::Reset { customer, region } => self.credit(customer, region, None),
             Action::Revoke { customer, region } => self.revoke(customer, region),
             Action::Calm => self.calm(),
+            Action::Reclaim { region } => self.calm_and_reclaim(region),
             Action::Idle => {
                 self.oracle.has_outcasts |= self.now_ms() >= 7 * 86_400_000 && self.is_partitioned();
                 self.run_ms(620_000);
@@ -123,6 +125,11 @@ impl LimitCluster {
                     (0..self.processes.len()).partition(|node| side >> (node % REGIONS) & 1 == 1);
                 self.world.partition(&[&cut, &rest]);
             }
+            Action::Cut { region } => {
+                self.fault_network(u64::MAX);
+                let [one, other] = [region, (region + 1) % REGIONS].map(|region| self.regions[region]);
+                self.world.network.faults.cuts.extend([(one, other), (other, one)]);
+            }
             Action::Loss => {
                 self.fault_network(u64::MAX);
                 (self.world.network.faults.loss, self.world.network.faults.duplication) = (0.2, 0.1);
@@ -135,6 +142,16 @@ impl LimitCluster {
             }
             _ => unreachable!("{action:?} is no disturbance"),
         }
+    }
+
+    fn calm_and_reclaim(&mut self, region: usize) {
+        self.calm();
+        let Some(node) = self.serving(region) else { return };
+        let key = self.process(node).counters.hash_key();
+        self.oracle.excuse_unreported(key);
+        (0..40).for_each(|at| self.request_after(at * 30, Customer::Strict, region));
+        // A reclaim that has begun has cancelled the rights of the nodes that do not run.
+        self.oracle.may_lack_rights |= self.reclaim(node).is_err();
     }
 
     fn is_partitioned(&self) -> bool {
@@ -208,8 +225,8 @@ impl LimitCluster {
             return;
         }
         self.oracle.destroy(Holder::Disk(node));
-        self.oracle.may_lack_rights |=
-            self.oracle.crashes > 0 || self.running().is_empty() || self.running().len() + 1 < self.used_regions;
+        let may_lack_heir = self.running().is_empty() || self.running().len() + 1 < self.used_regions;
+        self.oracle.may_lack_rights |= self.oracle.crashes > 0 || may_lack_heir && self.world.database.is_none();
         self.oracle.is_proof_void |= self.world.nodes.iter().any(|node| node.skew_ms != self.shift_ms);
         self.regions[region] += REGIONS;
         self.removed.push(node);
@@ -267,7 +284,10 @@ impl LimitCluster {
                 database.restore(backup);
                 (database.up, self.counts) = (is_up, counts.clone());
             }
-            (DatabaseFault::Moved, _) => self.counts = CountRows::default(),
+            (DatabaseFault::Moved, _) => {
+                self.oracle.may_lack_rights |= !self.counts.deposits.is_empty();
+                self.counts = CountRows::default();
+            }
         }
         self.oracle.has_database_failed |= !matches!(fault, DatabaseFault::Up | DatabaseFault::Dump);
         self.oracle.may_lack_rights |= matches!(fault, DatabaseFault::Down | DatabaseFault::Restored);

@@ -105,6 +105,8 @@ pub struct Oracle {
     /// The customers whose plan was changed, with the greatest limit.
     pub changed: BTreeMap<Customer, u64>,
     pub corrections: Vec<Correction>,
+    /// The requests that a reclaim may have issued again, because no copy of their counts was owed.
+    unreported: BTreeMap<(Customer, AnyWindow), u64>,
     /// True times of all requests.
     offered: BTreeMap<Customer, Vec<u64>>,
     processes: usize,
@@ -132,6 +134,16 @@ impl Oracle {
 
     pub fn destroy(&mut self, holder: Holder) {
         self.all_mut().for_each(|admission| _ = admission.holders.remove(&holder));
+    }
+
+    /// Records which requests a reclaim by a node with this key of the subject hash need not know.
+    pub fn excuse_unreported(&mut self, key: [u8; 16]) {
+        self.unreported.clear();
+        for Admission { decision, count, holders, .. } in &self.admissions {
+            if holders.is_empty() || decision.key != key {
+                *self.unreported.entry((decision.customer, decision.window)).or_default() += count;
+            }
+        }
     }
 
     fn all_mut(&mut self) -> impl Iterator<Item = &mut Admission> {
@@ -188,6 +200,7 @@ impl Oracle {
             let strict = self.admitted(customer, window, |it| it.decision.plan.consistency == Consistency::Strict);
             let limit = customer.first_plan().limit.max(self.changed.get(&customer).copied().unwrap_or(0));
             let limit = limit + self.credited(customer, window, |_| true);
+            let limit = limit + self.unreported.get(&(customer, window)).unwrap_or(&0);
             self.require(strict <= limit, Law::StrictIsNeverExceeded, || {
                 format!("{customer:?} got {strict} of {limit}")
             });

@@ -13,7 +13,8 @@ use tidegate_limits::counter::{CounterOptions, Counters};
 use tidegate_limits::keeper::{CountKeeper, KeeperInput, KeeperPeer, LoadedCounts, PolicyPeriods, StartWait};
 use tidegate_limits::places::{PeerPlaces, Place};
 use tidegate_limits::rights::{
-    Now, PROMISE, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, StoredLeases,
+    Now, PROMISE, PersistedShares, Promise, Rights, RightsIdentity, RightsInput, RightsOutput, RightsStanding,
+    StoredLeases, StrictFacts,
 };
 use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
 use tidegate_proto::VersionVector;
@@ -73,6 +74,9 @@ pub struct LimitProcess {
     pub stopping: Option<Stopping>,
     /// Whether a regular stop looks for a peer that takes all rights.
     pub seeks_heir: bool,
+    /// What peers know about its rights, and the monotonic time at which that is renewed.
+    pub published: Option<(StrictFacts, RightsStanding)>,
+    pub tending_ms: u64,
     /// By peer: the virtual time at which the last connection opened.
     pub linked_ms: BTreeMap<usize, u64>,
     /// The number of its last poll of the database.
@@ -132,7 +136,9 @@ impl LimitCluster {
             (strict.as_deref().and_then(PersistedShares::from_text), StoredLeases::from_bytes(&leases, stamp).ok());
         let mut rights = Rights::with_leases(identity, counters.clone(), shares, leases, now);
         let has_database = self.world.database.is_some();
-        if !has_database && self.weights(node).is_none() {
+        if has_database {
+            rights.use_database();
+        } else if self.weights(node).is_none() {
             rights.confirm_first_disk();
         }
         let id = self.oracle.started(node);
@@ -154,6 +160,8 @@ impl LimitCluster {
             peer_places: BTreeMap::new(),
             stopping: None,
             seeks_heir: true,
+            published: None,
+            tending_ms: 0,
             linked_ms: BTreeMap::new(),
             poll_number: 0,
             started_ms,

@@ -254,6 +254,10 @@ fn run(seed: u64) {
                 run.is_receiver_up = !run.is_receiver_up;
                 run.run_ms(pause_ms);
             }
+            // A reclaim admits again what was never reported, and this run does not record that.
+            Action::Reclaim { .. } if !is_lossless || run.cluster.oracle.crashes > 0 => {
+                run.make(Action::Calm, pause_ms)
+            }
             action => {
                 is_lossless &= !matches!(
                     action,

@@ -47,6 +47,8 @@ pub struct CountRows {
     pub rows: Vec<(i64, Vec<u8>)>,
     pub last_id: i64,
     pub usage: UsageRows,
+    /// The parcels of rights that no node has claimed, each with its epoch.
+    pub deposits: Vec<(u64, Vec<u8>)>,
 }
 
 pub struct Host {

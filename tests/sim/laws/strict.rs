@@ -3,8 +3,8 @@
 use tidegate_cluster::core::view::MemberState;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::strict::ConfiguredLimit;
-use tidegate_limits::rights::weights::{AutomaticWeights, StrictWeights};
-use tidegate_limits::rights::{Estate, RightsInput, Roster, ShareAssignment, StrictFacts};
+use tidegate_limits::rights::weights::{ClusterWeights, StrictWeights};
+use tidegate_limits::rights::{Parcel, Receipt, RightsInput, Roster, ShareAssignment, StrictFacts, WeightsChange};
 use tidegate_limits::tally::TallyInput;
 use uuid::Uuid;
 
@@ -30,7 +30,7 @@ pub struct Stopping {
 #[derive(Clone, Copy)]
 enum Step {
     Notice,
-    Departure,
+    Departure { can_write: bool },
     Bequest,
     Save,
     Leave,
@@ -50,13 +50,13 @@ impl LimitCluster {
         self.world.nodes[node].disk.docs.get(&manual_weights_entity()).map(|text| serde_json::from_str(text).unwrap())
     }
 
-    pub fn weights(&self, node: usize) -> Option<AutomaticWeights> {
+    pub fn weights(&self, node: usize) -> Option<ClusterWeights> {
         self.world.nodes[node].disk.docs.get(&weights_entity()).map(|text| serde_json::from_str(text).unwrap())
     }
 
     pub fn configure_rights(&mut self, node: usize) {
         let manual = self.manual_weights(node).as_ref().map(ShareAssignment::new);
-        let assignment = ShareAssignment::in_force(manual, self.weights(node).as_ref());
+        let assignment = ShareAssignment::in_force_with(manual, self.weights(node).as_ref());
         let given = self.options.strict_limits.as_ref().map(|limits| limits[node].clone());
         let (process, now) = self.enter(node);
         let strict = Customer::ALL.into_iter().filter(|it| process.plan(*it).consistency == Consistency::Strict);
@@ -72,7 +72,7 @@ impl LimitCluster {
         self.tell_rights(node, RightsInput::InUse(self.has_strict_limits(node)));
     }
 
-    fn has_strict_limits(&self, node: usize) -> bool {
+    pub fn has_strict_limits(&self, node: usize) -> bool {
         self.options.strict_limits.as_ref().is_none_or(|limits| !limits[node].is_empty())
     }
 
@@ -86,17 +86,31 @@ impl LimitCluster {
         let names: Vec<String> = self.removed.iter().map(|removed| self.world.nodes[*removed].name.clone()).collect();
         let (members, mut names) = (&mut self.world.nodes[node].process.as_mut().unwrap().members, names.iter());
         self.removed.retain(|_| !is_serving || members.remove(names.next().unwrap(), unix_ms, now_ms).is_err());
-        if self.process(node).rights.needs_confirmation() && self.world.catch_up(node) {
+        if self.process(node).rights.needs_confirmation() || self.process(node).published.is_none() {
+            self.read_weights(node);
+        }
+        self.tend_rights(node);
+        // Not every node notices a change in the same round. An operator's request for the first weights is served at once.
+        if self.world.network.random.chance(0.2) || self.world.database.is_none() && self.weights(node).is_none() {
+            let is_due = |cluster: &Self| {
+                cluster.process(node).rights.writer(cluster.roster(node)).next(cluster.weights(node).as_ref()).is_some()
+            };
+            if is_due(self) && (self.world.database.is_none() || self.world.catch_up(node)) && is_due(self) {
+                let roster = self.roster(node);
+                let writer = self.enter(node).0.rights.begin_write(roster);
+                self.write_weights(node, |stored| writer.next(stored));
+            }
+        }
+    }
+
+    /// Returns whether the database has answered.
+    pub fn read_weights(&mut self, node: usize) -> bool {
+        let has_answered = self.world.catch_up(node);
+        if has_answered {
             self.configure(node);
             self.enter(node).0.rights.confirm_assignment();
         }
-        // Not every node notices a change in the same round. An operator's request for the first weights is served at once.
-        if self.world.network.random.chance(0.2) || self.world.database.is_none() && self.weights(node).is_none() {
-            let roster = self.roster(node);
-            if roster.next_weights(self.weights(node).as_ref()).is_some() {
-                self.write_weights(node, |stored| roster.next_weights(stored));
-            }
-        }
+        has_answered
     }
 
     pub fn begin_stop(&mut self, node: usize) {
@@ -121,14 +135,17 @@ impl LimitCluster {
                 Step::Save
             }
             Step::Notice if elapsed_ms >= NOTICE_MS => self.depart(node),
-            Step::Departure if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
-                let (roster, departure_s) = (self.roster(node), process.rights.departure_s());
-                self.write_weights(node, |stored| roster.without_me(stored?, departure_s?));
+            Step::Departure { can_write } if process.rights.departure_s().is_some() || elapsed_ms >= STEP_MS => {
+                if let Some(departure_s) = process.rights.departure_s().filter(|_| can_write) {
+                    let roster = self.roster(node);
+                    let writer = self.enter(node).0.rights.begin_write(roster);
+                    self.write_weights(node, |stored| writer.without_me(stored?, departure_s));
+                }
                 self.give_up(node)
             }
             Step::Bequest => {
-                match self.enter(node).0.rights.bequest(now) {
-                    Some(estate) => self.bequeath(node, estate),
+                match self.enter(node).0.rights.last_parcel(now) {
+                    Some(parcel) => self.bequeath(node, parcel),
                     None if elapsed_ms < STEP_MS => return,
                     None => {}
                 }
@@ -154,14 +171,23 @@ impl LimitCluster {
     fn depart(&mut self, node: usize) -> Step {
         let is_reachable = self.world.database.is_none() || self.world.catch_up(node);
         let weights = self.weights(node).filter(|_| self.manual_weights(node).is_none());
-        let may_depart = is_reachable && weights.is_some_and(|it| self.roster(node).may_depart(&it));
-        if may_depart && self.enter(node).0.rights.depart(false) { Step::Departure } else { self.give_up(node) }
+        self.exchange_rights(node);
+        let rights = &self.process(node).rights;
+        let can_write = is_reachable && weights.is_some_and(|it| rights.writer(self.roster(node)).can_depart(&it));
+        let has_trustee = !self.heirs(node).0.is_empty() || self.world.database.is_some() && is_reachable;
+        let may_depart = can_write || has_trustee && rights.are_peers_current();
+        if may_depart && self.enter(node).0.rights.depart(false) {
+            Step::Departure { can_write }
+        } else {
+            self.give_up(node)
+        }
     }
 
     fn give_up(&mut self, node: usize) -> Step {
         let (heirs, stopping) = self.heirs(node);
+        let has_receiver = !heirs.is_empty() || self.world.catch_up(node);
         let (process, now) = self.enter(node);
-        if process.seeks_heir && !heirs.is_empty() && process.rights.give_up() {
+        if process.seeks_heir && has_receiver && process.rights.held_shares(now).is_some() && process.rights.give_up() {
             return Step::Bequest;
         }
         process.rights.hand_over(&stopping, now);
@@ -169,15 +195,17 @@ impl LimitCluster {
         Step::Save
     }
 
-    fn bequeath(&mut self, node: usize, estate: Estate) {
+    fn bequeath(&mut self, node: usize, parcel: Parcel) {
         for heir in self.heirs(node).0 {
-            let heir = self.world.link(node, &heir).map(|(_, heir)| heir);
-            // The first call is empty, so a peer that does not answer gets nothing.
-            if heir.is_some_and(|heir| self.can_call(node, heir) && self.enter(heir).0.rights.inherit(&estate)) {
+            if self.send_parcel(node, &heir, &parcel) != Receipt::Refused {
                 return;
             }
         }
-        self.enter(node).0.rights.keep(estate);
+        if self.world.catch_up(node) {
+            self.counts.deposits.push((self.world.database.as_ref().unwrap().epoch, parcel.to_bytes().unwrap()));
+        } else {
+            self.enter(node).0.rights.keep_parcel(parcel);
+        }
     }
 
     /// Returns the peers that are asked to take the rights of a node, and those that must not get any.
@@ -196,7 +224,7 @@ impl LimitCluster {
     }
 
     /// Returns the running peers that a node lists as alive.
-    fn alive_peers(&self, node: usize) -> Vec<usize> {
+    pub fn alive_peers(&self, node: usize) -> Vec<usize> {
         let view = self.world.view(node);
         let is_alive = |peer: &usize| {
             let is_it = |name: &str, incarnation| {
@@ -210,7 +238,12 @@ impl LimitCluster {
     pub fn roster(&self, node: usize) -> Roster {
         let own = |node: usize| self.process(node).rights.roster(self.now(node));
         let mut roster = own(node);
-        roster.members.extend(self.alive_peers(node).into_iter().flat_map(|peer| own(peer).members));
+        for peer in self.alive_peers(node) {
+            match self.process(peer).published {
+                Some(_) => roster.members.extend(own(peer).members),
+                None => roster.has_strangers = true,
+            }
+        }
         roster.removed = self.world.nodes[node].process.as_ref().unwrap().members.removed();
         // With the embedded store, an operator asks the first process for the first weights.
         let is_writer = self.world.database.is_some() || self.process(node).id == 0;
@@ -221,10 +254,16 @@ impl LimitCluster {
     pub fn write_weights(
         &mut self,
         node: usize,
-        decide: impl Fn(Option<&AutomaticWeights>) -> Option<AutomaticWeights>,
+        decide: impl Fn(Option<&ClusterWeights>) -> Option<WeightsChange>,
     ) -> bool {
         self.world.catch_up(node);
-        let text = decide(self.weights(node).as_ref()).map(|next| serde_json::to_string(&next).unwrap());
-        text.is_some() && self.manual_weights(node).is_none() && self.world.commit(node, &[(weights_entity(), text)])
+        let Some(change) = decide(self.weights(node).as_ref()) else { return false };
+        let text = serde_json::to_string(&change.weights).unwrap();
+        let is_written =
+            self.manual_weights(node).is_none() && self.world.commit(node, &[(weights_entity(), Some(text))]);
+        if is_written {
+            self.enter(node).0.rights.weights_written(&change);
+        }
+        is_written
     }
 }

@@ -16,7 +16,9 @@ use crate::strict::run::{StrictRun, TICK_MS};
 impl StrictRun {
     pub fn apply_fault(&mut self, fault: &Fault) {
         let lists = |at: usize, node: usize| {
-            self.cluster.weights(at).is_some_and(|it| it.nodes.contains_key(&self.cluster.world.nodes[node].name))
+            self.cluster
+                .weights(at)
+                .is_some_and(|it| it.listed.nodes.contains_key(&self.cluster.world.nodes[node].name))
         };
         self.removed.take_if(|node| {
             self.cluster.processes[*node].is_some() && self.cluster.running().into_iter().all(|at| lists(at, *node))
@@ -127,11 +129,12 @@ impl StrictRun {
         // From this Unix time on the node has opened no window, by its disk or by its clock.
         let until_s = file.map_or(0, |file| file.schedule().until_s).max(self.nodes[node].latest_ms / 1000 + 15);
         let name = self.cluster.world.nodes[node].name.clone();
-        let is_listed = self.cluster.weights(writer).is_some_and(|weights| weights.nodes.contains_key(&name));
+        let is_listed = self.cluster.weights(writer).is_some_and(|weights| weights.listed.nodes.contains_key(&name));
         let is_ahead = until_s > roster.now_s + LEAD_S;
         if is_listed && self.cluster.processes[node].is_none() && !is_ahead && self.removed.is_none() {
             let roster = Roster { removed: [(name, u64::MAX)].into(), ..roster };
-            if self.cluster.write_weights(writer, |stored| roster.next_weights(stored)) {
+            let next = self.cluster.enter(writer).0.rights.begin_write(roster);
+            if self.cluster.write_weights(writer, |stored| next.next(stored)) {
                 self.removed = Some(node);
             }
         }
@@ -140,7 +143,7 @@ impl StrictRun {
     /// Whether all nodes but the removed one run, and follow the latest automatic weights.
     fn have_latest_weights(&self) -> bool {
         let weights = (0..self.nodes.len()).filter_map(|node| self.cluster.weights(node));
-        let latest = weights.map(|weights| ShareAssignment::automatic(&weights).version()).max();
+        let latest = weights.map(|weights| ShareAssignment::of_nodes(&weights).version()).max();
         (0..self.nodes.len()).filter(|node| self.removed != Some(*node)).all(|node| {
             self.cluster.processes[node].as_ref().is_some_and(|process| {
                 matches!(process.rights.status(), StrictStatus::Active { .. })

@@ -9,6 +9,18 @@ use tidegate_limits::counter::Consistency;
 use crate::answers::shared::EntityId;
 use crate::answers::word::{Vocabulary, Word};
 
+/// The answer to `POST /cluster/strict/reclaim`.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[non_exhaustive]
+pub struct ReclaimReport {
+    /// For each period of an hour or more, the part of every strict limit that no node had, from 0 to 1.
+    pub shares: BTreeMap<String, f64>,
+    /// For each node that ended without a last report, the Unix time from which its requests may not be counted.
+    pub unknown_since: BTreeMap<String, u64>,
+}
+
 /// The answer to `GET /cluster/limits`.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]

@@ -2,7 +2,7 @@
 
 use crate::answers::cluster::ClusterReport;
 use crate::answers::conflicts::ConflictReport;
-use crate::answers::counters::{CounterList, ShadowedClient};
+use crate::answers::counters::{CounterList, ReclaimReport, ShadowedClient};
 use crate::answers::models::ModelReport;
 use crate::answers::traffic::TrafficReport;
 use crate::contract::operation::{ApiOperation, PathOperations, empty, json};
@@ -83,6 +83,16 @@ pub(crate) const BEGIN_STRICT: PathOperations = &[ApiOperation::own(
         json(201, "The nodes have written their first weights.", MESSAGE),
         json(202, "The nodes write their first weights when all of them can follow them.", MESSAGE),
         json(409, "A node is not reachable.", MESSAGE),
+    ],
+)];
+
+pub(crate) const RECLAIM: PathOperations = &[ApiOperation::own(
+    "POST",
+    "reclaim_strict_limits",
+    "Returns the rights of removed nodes and lost disks to the cluster, less the requests that they have reported.",
+    &[
+        json(200, "The nodes have all rights of the current windows again.", shape_of::<ReclaimReport>()),
+        json(409, "A node with a share is not connected, or there are no automatic weights.", MESSAGE),
     ],
 )];
 

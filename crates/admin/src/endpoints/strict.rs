@@ -1,6 +1,7 @@
-//! The first weights of strict limits: the request for them that the embedded store needs, and what the response to a
-//! write of a strict limit says while there are none, or while the node has lost its rights.
+//! The rights of strict limits: the request for the first weights that the embedded store needs, the reclaim, and what
+//! the response to a write of a strict limit says while there are no weights, or while the node has lost its rights.
 
+use std::sync::Weak;
 use std::time::Duration;
 
 use http::StatusCode;
@@ -14,8 +15,10 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::declare::EntityLookup;
 use tidegate_entity::kinds::automatic_weights::AutomaticWeights;
 use tidegate_limits::counter::Window;
+use tidegate_limits::rights::reclaim::ReclaimError;
 use tidegate_plugins::bundled::strict_limits;
 
+use crate::answers::counters::ReclaimReport;
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
 
@@ -56,6 +59,22 @@ pub(crate) async fn begin(handles: &AdminHandles, now_s: i64) -> Reply {
             StatusCode::ACCEPTED,
             "the weights are written when all nodes that share the limits run, with this version",
         ),
+    }
+}
+
+/// `POST /cluster/strict/reclaim`: issues the rights again that no running node has.
+pub(crate) async fn reclaim(handles: &AdminHandles) -> Reply {
+    let reclaimed = match handles.live.reclaimer.get().and_then(Weak::upgrade) {
+        Some(reclaimer) => reclaimer.reclaim().await,
+        None => Err(ReclaimError::Changing),
+    };
+    match reclaimed {
+        Ok(reclaimed) => reply::ok(&ReclaimReport {
+            shares: reclaimed.shares.into_iter().map(|(period, part)| (period.to_string(), part)).collect(),
+            unknown_since: reclaimed.unknown_since_s,
+        }),
+        Err(error @ ReclaimError::Store(_)) => reply::message(StatusCode::SERVICE_UNAVAILABLE, &error.to_string()),
+        Err(error) => reply::message(StatusCode::CONFLICT, &error.to_string()),
     }
 }
 

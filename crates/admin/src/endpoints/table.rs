@@ -95,6 +95,9 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/cluster/strict", Right::CLUSTER, of_cluster::BEGIN_STRICT, |call| {
         strict::begin(call.handles, call.entities.now_s).boxed()
     }),
+    awaited("/cluster/strict/reclaim", Right::CLUSTER, of_cluster::RECLAIM, |call| {
+        strict::reclaim(call.handles).boxed()
+    }),
     direct("/cluster/tail", Right::CLUSTER, requests::TAIL, |call| tail::follow(call.handles, &call.request.query)),
     report("/cluster/traffic", Right::CLUSTER, of_cluster::TRAFFIC, |handles, query| {
         traffic::show(handles, query).boxed()

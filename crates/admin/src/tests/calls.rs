@@ -7,6 +7,8 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
 use tidegate_limits::counter::consumption::credits::CreditRecord;
+use tidegate_limits::counter::strict::InheritedShare;
+use tidegate_limits::rights::reclaim::{Holdings, HoldingsQuery};
 use tidegate_proto::call::{Call, Extent, topics};
 use tidegate_store::ledger::near_peers::WRITE;
 
@@ -53,6 +55,8 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::STORE_COUNTS),
         check(topics::METERING),
         check(topics::STRICT_BEQUEST),
+        check(topics::strict_shares::<InheritedShare>()),
+        check(topics::strict_holdings::<HoldingsQuery, Holdings>()),
         check(topics::IN_PROGRESS),
         check(topics::credits::<CreditRecord>()),
         check(topics::CREDIT),

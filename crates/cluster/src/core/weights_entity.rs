@@ -7,12 +7,21 @@ use tidegate_entity::kinds::automatic_weights::{AutomaticWeights, ENTITY_ID};
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{Intent, prepare_standalone};
 use tidegate_entity::{Doc, Kind};
+use tidegate_limits::rights::weights::ClusterWeights;
 
 pub fn read(draft: &Draft<'_>) -> Option<AutomaticWeights> {
+    read_whole(draft).map(|weights| weights.listed)
+}
+
+pub fn read_whole(draft: &Draft<'_>) -> Option<ClusterWeights> {
     serde_json::from_value(Value::Object(draft.get(Kind::AUTOMATIC_WEIGHTS, ENTITY_ID)?.doc())).ok()
 }
 
 pub fn write(draft: &mut Draft<'_>, weights: &AutomaticWeights, now_s: i64) -> Result<(), Rejection> {
+    write_whole(draft, &weights.clone().into(), now_s)
+}
+
+pub fn write_whole(draft: &mut Draft<'_>, weights: &ClusterWeights, now_s: i64) -> Result<(), Rejection> {
     let doc: Doc = json!(weights).as_object().cloned().unwrap_or_default();
     let intent = Intent::Replace { id: Some(ENTITY_ID) };
     draft.put(prepare_standalone(Kind::AUTOMATIC_WEIGHTS, doc, intent, &Plugins::default(), now_s)?).map(drop)

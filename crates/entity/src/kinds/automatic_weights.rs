@@ -27,6 +27,8 @@ pub static DECLARATION: Declaration = Declaration {
         whole("floor_s"),
         Field::map("nodes", &NODE, &TERM),
         Field::map("gone", &NODE, &TERM),
+        Field::map("frozen", &NODE, &BOUNDS),
+        Field::integer("reclaimed_s").checks(&[Check::Between(0, 1 << 53)]),
     ],
     exported: false,
     ..Declaration::EMPTY
@@ -34,6 +36,7 @@ pub static DECLARATION: Declaration = Declaration {
 
 static NODE: Field = Field::string("").required();
 static TERM: Field = whole("");
+static BOUNDS: Field = Field::array("", &TERM).required();
 
 const fn whole(name: &'static str) -> Field {
     Field::integer(name).required().checks(&[Check::Between(0, 1 << 53)])

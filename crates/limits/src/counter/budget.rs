@@ -40,7 +40,7 @@ pub struct BudgetClaim {
 /// The state of a budget in its current window, as far as this node has the counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BudgetBalance {
-    /// The limit less the settled amounts.
+    /// The limit less the settled amounts, and less the rights that are known to be missing.
     pub left: u64,
     /// The part of `left` that a request to this node can reserve now.
     pub free: u64,
@@ -127,7 +127,8 @@ impl Counters {
         let Budget { subject, consistency, limit, .. } = *budget;
         if consistency == Consistency::Strict {
             let [left, free, reserved] = self.strict_balance(held, budget.strict_subject(), limit, unix_ms);
-            return BudgetBalance { left, free, reserved };
+            let at_peers = self.strict.at_peers(budget.strict_subject(), limit, true, unix_ms);
+            return BudgetBalance { left: left.min(at_peers.saturating_add(free + reserved)), free, reserved };
         }
 
         let counts = self.estimated.counts(subject, consistency, limit.period, unix_ms);

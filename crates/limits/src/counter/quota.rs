@@ -66,7 +66,7 @@ pub struct QuotaRequest<'a> {
 pub struct QuotaUse {
     /// The counted units less the credits.
     pub used: u64,
-    /// The units that are neither counted nor held.
+    /// The units that are neither counted nor held, nor known to lack rights.
     pub remaining: u64,
     /// Whether the limit has refused the request.
     pub refuses: bool,
@@ -197,7 +197,7 @@ impl Counters {
                 Err(wait) => {
                     hold.settle_locked(held, 0, unix_ms);
                     self.read_strict(held, limits, uses, unix_ms);
-                    return self.wait_for_rights(request, (at, wait), uses, unix_ms);
+                    return self.wait_for_rights(held, request, (at, wait), uses, unix_ms);
                 }
             }
         }
@@ -311,6 +311,7 @@ impl Counters {
     #[cold]
     fn wait_for_rights(
         &self,
+        held: &HeldAmounts,
         request: &QuotaRequest<'_>,
         (at, wait): (usize, Option<ReservationWait>),
         uses: &mut [QuotaUse],
@@ -324,8 +325,15 @@ impl Counters {
 
         let limit = &request.limits[at];
         self.strict.refuse(limit.strict_subject(), limit.any(), request.units, unix_ms);
+
+        let [_, free, reserved] = self.strict_balance(held, limit.strict_subject(), limit.any(), unix_ms);
+        let at_peers = self.strict.at_peers(limit.strict_subject(), limit.any(), request.is_held, unix_ms);
+        let is_provisional = refusal_is_provisional(request, uses, at_peers.saturating_add(free + reserved));
         uses[at].refuses = true;
-        QuotaOutcome::Refused { is_provisional: refusal_is_provisional(request, uses, u64::MAX) }
+        if uses[at].remaining >= request.units {
+            uses[at].remaining = free.min(request.units.saturating_sub(1));
+        }
+        QuotaOutcome::Refused { is_provisional }
     }
 
     fn read_strict(&self, held: &HeldAmounts, limits: &[QuotaLimit], uses: &mut [QuotaUse], unix_ms: u64) {
@@ -335,17 +343,18 @@ impl Counters {
     }
 
     fn strict_use(&self, held: &HeldAmounts, limit: &QuotaLimit, unix_ms: u64) -> QuotaUse {
-        let [left, _, reserved] = self.strict_balance(held, limit.strict_subject(), limit.any(), unix_ms);
+        let [left, free, reserved] = self.strict_balance(held, limit.strict_subject(), limit.any(), unix_ms);
+        let at_peers = self.strict.at_peers(limit.strict_subject(), limit.any(), false, unix_ms);
         QuotaUse {
             used: limit.limit.saturating_sub(left),
-            remaining: left.saturating_sub(reserved),
+            remaining: left.saturating_sub(reserved).min(at_peers.saturating_add(free)),
             ..Default::default()
         }
     }
 }
 
 /// Marks the strict limits that are used up as refusing. Returns whether the counts of all limits have room for the
-/// request; `room` is the least of those that are not strict.
+/// request; `room` is what the other limits, or the rights within reach, leave.
 fn refusal_is_provisional(request: &QuotaRequest<'_>, uses: &mut [QuotaUse], mut room: u64) -> bool {
     for (limit, state) in request.limits.iter().zip(uses).filter(|(limit, _)| limit.is_strict()) {
         let left = limit.limit.saturating_sub(state.used).max(state.remaining);

@@ -257,6 +257,12 @@ impl CountKeeper {
         self.replica.excerpt(|group| matches!(question, BookQuestion::Whole) || own.contains(&group.process))
     }
 
+    /// Returns all counts of long windows that this node has.
+    pub fn book(&mut self, now: Now) -> std::sync::Arc<CountBook> {
+        self.replica.complete(now);
+        self.replica.book.clone()
+    }
+
     /// Writes the changed counts to the disk now.
     pub fn save(&mut self, now: Now) {
         self.save_due_ms = (now.mono_ms + 1).next_multiple_of(SAVE_INTERVAL_MS);

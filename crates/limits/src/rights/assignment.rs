@@ -7,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
 use crate::counter::strict::share::{SHARE_PLACES, Share};
-use crate::rights::weights::AutomaticWeights;
-use crate::rights::weights::StrictWeights;
+use crate::rights::weights::{AutomaticWeights, ClusterWeights, StrictWeights};
 
 /// If the weights add up to at least this, they are scaled to a sum of 1. So three equal weights can be written as
 /// 0.333.
@@ -34,7 +33,7 @@ pub struct ShareAssignment {
     /// Nodes that will never run again.
     pub(crate) gone: BTreeSet<String>,
     /// The automatic weights from which the shares were computed, or those that an operator's weights replace.
-    automatic: AutomaticWeights,
+    automatic: ClusterWeights,
     is_automatic: bool,
     /// Unix time in seconds at which an operator's weights were written; 0 if that is unknown.
     written_s: u64,
@@ -74,26 +73,33 @@ impl ShareAssignment {
         let gone: BTreeSet<String> = weights.gone.iter().flatten().cloned().collect();
         let digest = digest(weights.epoch, &shares, &gone);
         let version = AssignmentVersion { epoch: weights.epoch, digest };
-        let automatic = AutomaticWeights::default();
+        let automatic = ClusterWeights::default();
         ShareAssignment { version, shares, gone, automatic, is_automatic: false, written_s: 0 }
     }
 
     /// Computes equal shares for the nodes of automatic weights.
     pub fn automatic(weights: &AutomaticWeights) -> ShareAssignment {
-        let bound = |index: usize| (u64::from(SHARE_PLACES) * index as u64 / weights.nodes.len() as u64) as u32;
-        let share = |(index, name): (usize, &String)| (name.clone(), Share::new(bound(index), bound(index + 1)));
+        ShareAssignment::of_nodes(&weights.clone().into())
+    }
+
+    /// Like `automatic`, and keeps the frozen shares.
+    pub fn of_nodes(whole: &ClusterWeights) -> ShareAssignment {
+        let weights = &whole.listed;
         let mut hasher = SipHasher13::new();
         for (nodes, time_s) in [(&weights.nodes, weights.from_s), (&weights.gone, weights.floor_s)] {
             hasher.write(&time_s.to_le_bytes());
             hasher.write(&(nodes.len() as u64).to_le_bytes());
             nodes.iter().for_each(|(name, term)| hasher.write(format!("{} {name} {term} ", name.len()).as_bytes()));
         }
+        for (name, (from, to)) in &whole.frozen {
+            hasher.write(format!("{} {name} {from} {to} ", name.len()).as_bytes());
+        }
         let digest = (weights.number.min(NUMBER_MAX) << HASH_BITS) | (hasher.finish() >> (u64::BITS - HASH_BITS));
         ShareAssignment {
             version: AssignmentVersion { epoch: weights.epoch, digest },
-            shares: weights.nodes.keys().enumerate().map(share).collect(),
+            shares: equal_shares(whole),
             gone: BTreeSet::new(),
-            automatic: weights.clone(),
+            automatic: whole.clone(),
             is_automatic: true,
             written_s: 0,
         }
@@ -101,9 +107,17 @@ impl ShareAssignment {
 
     /// Returns the assignment that applies: the one with the greater version. `written`: an operator's latest weights.
     pub fn in_force(written: Option<ShareAssignment>, automatic: Option<&AutomaticWeights>) -> Option<ShareAssignment> {
-        let Some(automatic) = automatic.filter(|weights| weights.number > 0) else { return written };
+        ShareAssignment::in_force_with(written, automatic.cloned().map(ClusterWeights::from).as_ref())
+    }
+
+    /// Like `in_force`, with all fields of the automatic weights.
+    pub fn in_force_with(
+        written: Option<ShareAssignment>,
+        automatic: Option<&ClusterWeights>,
+    ) -> Option<ShareAssignment> {
+        let Some(automatic) = automatic.filter(|weights| weights.listed.number > 0) else { return written };
         let written = written.map(|written| ShareAssignment { automatic: automatic.clone(), ..written });
-        written.into_iter().chain([ShareAssignment::automatic(automatic)]).max_by_key(ShareAssignment::version)
+        written.into_iter().chain([ShareAssignment::of_nodes(automatic)]).max_by_key(ShareAssignment::version)
     }
 
     /// Records the Unix time in seconds at which an operator has written the weights.
@@ -123,7 +137,17 @@ impl ShareAssignment {
 
     /// Returns the automatic weights of this assignment, or those that it replaces. They are empty if there are none.
     pub(super) fn automatic_weights(&self) -> &AutomaticWeights {
-        &self.automatic
+        &self.automatic.listed
+    }
+
+    /// See `ClusterWeights::reclaimed_s`.
+    pub(super) fn reclaimed_s(&self) -> u64 {
+        self.automatic.reclaimed_s
+    }
+
+    /// Whether a node keeps its share of earlier weights. No node waits for its promise, and its share does not grow.
+    pub(super) fn is_frozen(&self, node: &str) -> bool {
+        self.is_automatic && self.automatic.frozen.contains_key(node)
     }
 
     /// Whether a node has a share in the assignment, which may be empty.
@@ -133,7 +157,7 @@ impl ShareAssignment {
 
     /// Whether the assignment lists a node as gone, with this term or a later one.
     pub(super) fn retires(&self, node: &str, term: u64) -> bool {
-        let has_left = self.automatic.gone.get(node).is_some_and(|gone| term <= *gone);
+        let has_left = self.automatic.listed.gone.get(node).is_some_and(|gone| term <= *gone);
         self.gone.contains(node) || has_left && !self.has_share(node)
     }
 
@@ -151,7 +175,7 @@ impl ShareAssignment {
         self.shares.get(node).copied().unwrap_or(Share::EMPTY)
     }
 
-    /// Returns all nodes with a share, also an empty one. Their promises are required before a share can grow.
+    /// Returns all nodes with a share, also an empty one.
     pub fn nodes(&self) -> impl Iterator<Item = &String> {
         self.shares.keys()
     }
@@ -172,6 +196,28 @@ impl Promise {
         let version = AssignmentVersion { epoch: number(epoch), digest: number(digest) };
         rest.is_empty().then_some(Promise { version, from_s: number(from_s) })
     }
+}
+
+/// Divides the places between the frozen shares among the other nodes, as equally as one interval for each permits.
+fn equal_shares(weights: &ClusterWeights) -> BTreeMap<String, Share> {
+    let frozen = |node: &String| weights.frozen.get(node).copied().map(Share::from_bounds);
+    let present = || weights.listed.nodes.keys().filter(|node| frozen(node).is_none());
+    let gaps = Share::gaps(weights.listed.nodes.keys().filter_map(frozen));
+
+    let mut gaps: Vec<(Share, u64)> = gaps.into_iter().map(|gap| (gap, 0)).collect();
+    for _ in present() {
+        let widest = gaps.iter_mut().max_by_key(|(gap, nodes)| (*nodes == 0, u64::from(gap.places()) / (nodes + 1)));
+        if let Some((_, nodes)) = widest {
+            *nodes += 1;
+        }
+    }
+
+    let mut parts = gaps.into_iter().flat_map(|(gap, nodes)| {
+        let bound = move |index: u64| gap.bounds().0 + (u64::from(gap.places()) * index / nodes) as u32;
+        (0..nodes).map(move |index| Share::from_bounds((bound(index), bound(index + 1))))
+    });
+    let share = |node: &String| (node.clone(), frozen(node).or_else(|| parts.next()).unwrap_or(Share::EMPTY));
+    weights.listed.nodes.keys().map(share).collect()
 }
 
 fn digest(epoch: u64, shares: &BTreeMap<String, Share>, gone: &BTreeSet<String>) -> u64 {

@@ -1,17 +1,19 @@
 //! Decides the next automatic weights from the stored ones and the members of the cluster.
 //!
-//! A change shrinks shares at once, but they grow only when all listed nodes have promised it. So nothing is written
-//! while a node that would remain listed is absent.
+//! A change shrinks shares at once, but they grow only when all listed nodes have promised it. So the share of an absent
+//! node is frozen, and no node waits for it. Where that is not possible, nothing is written until the node is back.
 
 use std::collections::BTreeMap;
 
-use crate::rights::assignment::{AssignmentVersion, NUMBER_MAX, ShareAssignment};
-use crate::rights::weights::AutomaticWeights;
-use crate::rights::weights::NODES_MAX;
+use crate::rights::assignment::{AssignmentVersion, NUMBER_MAX, Promise, ShareAssignment};
+use crate::rights::estate::Seat;
+use crate::rights::weights::{AutomaticWeights, ClusterWeights, NODES_MAX};
 
 /// A change of automatic weights applies to windows that start this many seconds after it was written. That is longer
 /// than any node may open windows ahead, so all nodes switch at the same window, and none goes without a holder.
 pub const LEAD_S: u64 = 20;
+/// Longest time in seconds for which a change waits until the shares of the previous one have grown.
+const GROWTH_S: u64 = 5;
 
 /// What a node knows when it decides about the weights.
 #[derive(Clone, Debug, Default)]
@@ -35,82 +37,211 @@ pub struct Roster {
     pub may_begin: bool,
 }
 
+/// A roster, with what the rights of this node add to it.
+#[derive(Clone, Debug, Default)]
+pub struct WeightsWriter {
+    pub(super) roster: Roster,
+    /// Whether a database orders all changes, and all members can follow weights with frozen shares.
+    pub(super) may_freeze: bool,
+    /// The latest weights that all their nodes have promised.
+    pub(super) settled: Option<Promise>,
+    /// For the members that report it, the version of the weights to which their shares have grown.
+    pub(super) grown: BTreeMap<String, Option<AssignmentVersion>>,
+    /// The seats of the nodes that have left.
+    pub(super) seats: Vec<Seat>,
+    pub(super) reclaimed_s: u64,
+}
+
+/// Weights that replace the stored ones.
+#[derive(Clone, Debug)]
+pub struct WeightsChange {
+    pub weights: ClusterWeights,
+    /// The seats of the nodes that the change retires.
+    pub(super) seats: Vec<Seat>,
+}
+
 impl Roster {
-    /// Returns the weights that should replace the stored ones; `None` if these should stay.
-    ///
-    /// Stored weights with the number 0 are an operator's request to their only node to write the first weights.
+    /// Like `WeightsWriter::next`, for a node that has no seats and freezes no shares.
     pub fn next_weights(&self, stored: Option<&AutomaticWeights>) -> Option<AutomaticWeights> {
-        let current = stored.filter(|stored| stored.number > 0);
-        let is_asked = stored.is_some_and(|stored| stored.nodes.contains_key(&self.me));
-        let is_first = current.is_none() && self.promised.is_none();
-        if is_first && (self.has_strangers || self.has_peer_promise || !(self.may_begin || is_asked)) {
-            return None;
-        }
-        let mut next = current.cloned().unwrap_or_default();
-        for (node, term) in &self.required {
-            if !next.nodes.contains_key(node) && next.gone.get(node).is_none_or(|gone| gone < term) {
-                list(&mut next, node, *term);
-            }
-        }
-        let is_removed = |(node, term): &(String, u64)| {
-            !self.members.contains_key(node) && self.removed.get(node).is_some_and(|incarnation| term <= incarnation)
-        };
-        let removed: Vec<(String, u64)> = next.nodes.clone().into_iter().filter(is_removed).collect();
-        removed.iter().for_each(|(node, term)| retire(&mut next, node, *term));
-        if self.lacks_a_node(&next) {
-            return None;
-        }
-        for (node, term) in &self.members {
-            let known = next.nodes.get(node).or_else(|| next.gone.get(node));
-            if known.is_none_or(|known| known < term) && (next.nodes.len() < NODES_MAX || known.is_some()) {
-                list(&mut next, node, *term);
-            }
-        }
-        let is_outdated = self.promised > current.map(version_of);
-        if current == Some(&next) && !is_outdated {
-            return None;
-        }
-        if !is_first {
-            next.from_s = self.now_s + LEAD_S;
-        }
-        // Weights that were deleted or lost may have had nodes that are gone.
-        if !removed.is_empty() || is_outdated {
-            next.floor_s = next.floor_s.max(next.from_s);
-        }
-        Some(self.numbered(next, current))
+        let writer = WeightsWriter { roster: self.clone(), ..WeightsWriter::default() };
+        writer.next(stored.cloned().map(ClusterWeights::from).as_ref()).map(|change| change.weights.listed)
     }
 
-    /// Whether this node can leave the weights without blocking the shares of others.
+    /// Whether this node can leave the weights without freezing or blocking the shares of others.
     pub fn may_depart(&self, stored: &AutomaticWeights) -> bool {
         stored.nodes.get(&self.me) == self.members.get(&self.me)
-            && self.promised <= Some(version_of(stored))
-            && !self.lacks_a_node(stored)
+            && self.promised <= Some(ShareAssignment::automatic(stored).version())
+            && self.absent(stored).next().is_none()
     }
 
     /// Returns the weights without this node, which has no share in windows that start at `departure_s` or later.
     pub fn without_me(&self, stored: &AutomaticWeights, departure_s: u64) -> Option<AutomaticWeights> {
-        let term = self.members.get(&self.me).filter(|term| stored.nodes.get(&self.me) == Some(*term))?;
+        let listed = stored.nodes.get(&self.me)?;
+        let term = self.members.get(&self.me).filter(|term| listed <= term)?;
         let mut next = stored.clone();
         retire(&mut next, &self.me, *term);
-        (next.from_s, next.floor_s) = (next.from_s.max(departure_s), next.floor_s.max(departure_s));
+        next.from_s = next.from_s.max(departure_s);
+        next.floor_s = next.floor_s.max(departure_s);
         Some(self.numbered(next, Some(stored)))
     }
 
-    fn lacks_a_node(&self, weights: &AutomaticWeights) -> bool {
-        weights.nodes.keys().any(|node| !self.members.contains_key(node))
+    /// Returns the listed nodes that are no members.
+    pub(super) fn absent<'a>(&self, weights: &'a AutomaticWeights) -> impl Iterator<Item = &'a String> {
+        weights.nodes.keys().filter(|node| !self.members.contains_key(*node))
     }
 
     /// Gives weights a version above that of the stored ones and of this node's promise.
-    fn numbered(&self, next: AutomaticWeights, stored: Option<&AutomaticWeights>) -> AutomaticWeights {
-        let last = stored.map(version_of).max(self.promised);
+    pub(super) fn numbered(&self, next: AutomaticWeights, stored: Option<&AutomaticWeights>) -> AutomaticWeights {
+        let last = stored.map(|stored| ShareAssignment::automatic(stored).version()).max(self.promised);
         let (epoch, number) = last.map_or((0, 0), |last| (last.epoch, last.number()));
         let (epoch, number) = if number < NUMBER_MAX { (epoch, number + 1) } else { (epoch + 1, 1) };
         AutomaticWeights { epoch, number, ..next }
     }
+
+    /// Lists the nodes of this node's promises that the weights have lost.
+    fn list_required(&self, next: &mut AutomaticWeights) {
+        for (node, term) in &self.required {
+            if !next.nodes.contains_key(node) && next.gone.get(node).is_none_or(|gone| gone < term) {
+                list(next, node, *term);
+            }
+        }
+    }
+
+    /// Retires the nodes that an operator has removed. Returns whether there were any.
+    fn retire_removed(&self, next: &mut AutomaticWeights) -> bool {
+        let is_removed = |(node, term): &(String, u64)| {
+            !self.members.contains_key(node) && self.removed.get(node).is_some_and(|incarnation| term <= incarnation)
+        };
+        let removed: Vec<(String, u64)> = next.nodes.clone().into_iter().filter(is_removed).collect();
+        for (node, term) in &removed {
+            retire(next, node, *term);
+        }
+        !removed.is_empty()
+    }
+
+    /// Lists the members that are new, or have a new term.
+    fn list_members(&self, next: &mut AutomaticWeights) {
+        for (node, term) in &self.members {
+            let known = next.nodes.get(node).or_else(|| next.gone.get(node));
+            if known.is_none_or(|known| known < term) && (next.nodes.len() < NODES_MAX || known.is_some()) {
+                list(next, node, *term);
+            }
+        }
+    }
 }
 
-fn version_of(weights: &AutomaticWeights) -> AssignmentVersion {
-    ShareAssignment::automatic(weights).version()
+impl WeightsWriter {
+    /// Returns the weights that should replace the stored ones; `None` if these should stay.
+    ///
+    /// Stored weights with the number 0 are an operator's request to their only node to write the first weights.
+    pub fn next(&self, stored: Option<&ClusterWeights>) -> Option<WeightsChange> {
+        let roster = &self.roster;
+        let current = stored.filter(|stored| stored.listed.number > 0);
+        let is_asked = stored.is_some_and(|stored| stored.listed.nodes.contains_key(&roster.me));
+        let is_first = current.is_none() && roster.promised.is_none();
+        if is_first && (roster.has_strangers || roster.has_peer_promise || !(roster.may_begin || is_asked)) {
+            return None;
+        }
+        if current.is_some_and(|current| self.is_growing(current)) {
+            return None;
+        }
+
+        let mut next = current.cloned().unwrap_or_default();
+        roster.list_required(&mut next.listed);
+        let seats = self.retire_departed(&mut next.listed);
+        let has_removed = roster.retire_removed(&mut next.listed);
+        let is_vacant = next.listed.nodes.is_empty();
+        roster.list_members(&mut next.listed);
+        next.reclaimed_s = next.reclaimed_s.max(self.reclaimed_s);
+        let is_outdated = self.is_outdated(current);
+        if current == Some(&next) && !is_outdated && !self.can_thaw(&next) {
+            return None;
+        }
+        self.freeze_absent(&mut next, current)?;
+
+        let listed = &mut next.listed;
+        if !is_first {
+            listed.from_s = roster.now_s + LEAD_S;
+        }
+        // Weights that were deleted or lost may have had nodes that are gone. Up to the floor, the writer inherits the
+        // shares of the seats, because those of the remaining nodes do not move earlier.
+        if has_removed || is_outdated || !seats.is_empty() && !is_vacant {
+            listed.floor_s = listed.floor_s.max(listed.from_s);
+        }
+        next.listed = roster.numbered(next.listed, current.map(|current| &current.listed));
+        Some(WeightsChange { weights: next, seats })
+    }
+
+    /// Returns the weights without this node, which has no share in windows that start at `departure_s` or later.
+    /// `None` if they would block the shares of others.
+    pub fn without_me(&self, stored: &ClusterWeights, departure_s: u64) -> Option<WeightsChange> {
+        let listed = self.roster.without_me(&stored.listed, departure_s).filter(|_| !self.is_outdated(Some(stored)))?;
+        let mut next = ClusterWeights { listed, ..stored.clone() };
+        self.freeze_absent(&mut next, Some(stored))?;
+        Some(WeightsChange { weights: next, seats: Vec::new() })
+    }
+
+    /// Whether `without_me` has weights.
+    pub fn can_depart(&self, stored: &ClusterWeights) -> bool {
+        self.without_me(stored, 0).is_some()
+    }
+
+    /// Whether this node has promised later weights than the stored ones.
+    fn is_outdated(&self, stored: Option<&ClusterWeights>) -> bool {
+        self.roster.promised > stored.map(|stored| ShareAssignment::of_nodes(stored).version())
+    }
+
+    /// Whether shares are about to grow to recent weights. After the next change they would grow only in later windows,
+    /// and nobody would have them in the earlier ones.
+    fn is_growing(&self, stored: &ClusterWeights) -> bool {
+        let version = Some(ShareAssignment::of_nodes(stored).version());
+        let written_s = stored.listed.from_s.saturating_sub(LEAD_S);
+        let lags = |node: &String| self.grown.get(node).is_some_and(|grown| *grown < version);
+        self.roster.now_s.abs_diff(written_s) < GROWTH_S && stored.listed.nodes.keys().any(lags)
+    }
+
+    /// Retires the nodes whose seats this node has, and returns the seats of the listed ones. The others become gone too,
+    /// because a peer may be about to list them.
+    fn retire_departed(&self, next: &mut AutomaticWeights) -> Vec<Seat> {
+        let mut used = Vec::new();
+        for seat in &self.seats {
+            if !seat.is_open_in(next) {
+                continue;
+            }
+            if next.nodes.contains_key(&seat.node_id) {
+                next.floor_s = next.floor_s.max(seat.departure_s);
+                used.push(seat.clone());
+            }
+            retire(next, &seat.node_id, seat.term);
+        }
+        used
+    }
+
+    /// Whether a frozen node is back, and no other is absent. So the sides of a partition do not undo each other.
+    fn can_thaw(&self, weights: &ClusterWeights) -> bool {
+        weights.frozen.keys().any(|node| self.roster.members.contains_key(node))
+            && self.roster.absent(&weights.listed).all(|node| weights.frozen.contains_key(node))
+    }
+
+    /// Lets the absent nodes keep their shares of the stored weights. `None` if one of them may have more than that.
+    fn freeze_absent(&self, next: &mut ClusterWeights, stored: Option<&ClusterWeights>) -> Option<()> {
+        next.frozen.clear();
+        let absent: Vec<String> = self.roster.absent(&next.listed).cloned().collect();
+        if absent.is_empty() {
+            return Some(());
+        }
+
+        let stored = ShareAssignment::of_nodes(stored.filter(|_| self.may_freeze && !self.is_outdated(stored))?);
+        for node in absent {
+            if !stored.is_frozen(&node) {
+                let settled = self.settled.filter(|it| it.version == stored.version() && stored.has_share(&node))?;
+                next.listed.floor_s = next.listed.floor_s.max(settled.from_s);
+            }
+            let bounds = stored.share(&node).bounds();
+            next.frozen.insert(node, bounds);
+        }
+        Some(())
+    }
 }
 
 fn list(weights: &mut AutomaticWeights, node: &str, term: u64) {
@@ -195,7 +326,7 @@ mod tests {
             roster.members = terms(&[("a", 1), ("b", 1), ("c", 3)]);
             for stored in [None, Some(first())] {
                 let next = roster.next_weights(stored.as_ref()).unwrap();
-                assert!(Some(version_of(&next)) > promised);
+                assert!(Some(ShareAssignment::automatic(&next).version()) > promised);
                 assert_eq!((&next.nodes, next.floor_s), (&roster.members, NOW_S + LEAD_S));
             }
         }

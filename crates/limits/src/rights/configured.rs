@@ -1,7 +1,9 @@
 //! The strict limits in the configuration, and those of them that were lowered in the current windows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
+use crate::counter::shift::SHIFT_UNIT_S;
 use crate::counter::strict::{ConfiguredLimit, CounterFamily, Lowering, Lowerings, is_long};
 use crate::counter::{AnyPeriod, AnyWindow, Window};
 
@@ -25,6 +27,12 @@ impl LimitHistory {
     /// Returns the highest limit that the counters of a family have in the current configuration.
     pub fn highest(&self, family: CounterFamily, period: AnyPeriod) -> Option<u64> {
         self.families.get(&period.unshifted())?.get(&family).copied()
+    }
+
+    /// Whether a current window of a shifted period may start within these Unix times in seconds.
+    pub fn may_start_shifted(&self, starts: Range<u64>, now_s: u64) -> bool {
+        let earliest_s = starts.start.max(now_s.saturating_sub(self.shifted_s + self.shifted_s / 10));
+        self.shifted_s > 0 && earliest_s.next_multiple_of(SHIFT_UNIT_S) < starts.end
     }
 
     /// Replaces the limits. Returns whether they have changed. A new or changed limit counts as lowered if its family

@@ -4,7 +4,7 @@ use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest};
 
 use crate::rights::assignment::{Promise, ShareAssignment};
 use crate::rights::persisted::PersistedShares;
-use crate::rights::share_protocol::StrictStatus;
+use crate::rights::status::StrictStatus;
 
 /// Identity of this process.
 #[derive(Clone, Debug)]

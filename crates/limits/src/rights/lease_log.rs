@@ -11,8 +11,9 @@ use tokio::sync::Notify;
 
 use crate::counter::strict::{LostWindows, SavedRights, SavedWindow};
 use crate::counter::{AnyWindow, Period};
+use crate::rights::estate::{Custody, Estate};
 use crate::rights::events::RightsOutput;
-use crate::rights::persisted::{Estate, PersistedShares};
+use crate::rights::persisted::PersistedShares;
 
 /// The beginning of the file, with the version of its format. The stamp follows.
 const HEADER: &str = "tidegate leases 1";
@@ -26,6 +27,11 @@ pub struct StoredLeases {
     /// The windows in which the writer had lost the shares of `strict.json`.
     pub(super) lost: [LostWindows; 2],
     pub(super) estate: Estate,
+    /// The latest reclaim that the writer had applied. The file is valid only if `strict.json` has the same.
+    #[serde(default)]
+    pub(super) reclaimed_s: u64,
+    #[serde(default)]
+    pub(super) custody: Box<Custody>,
 }
 
 /// One write to the file.
@@ -48,6 +54,7 @@ pub enum LeaseOutcome {
 }
 
 /// The state of the writes.
+#[derive(Default)]
 pub(super) struct Leases {
     pub id: u64,
     pub wake: Arc<Notify>,
@@ -62,6 +69,10 @@ pub(super) struct Leases {
     pub held: Vec<(u64, AnyWindow, RightsOutput)>,
     /// During a write, the number of `held` frames that wait for it.
     pub writing: Option<usize>,
+    /// Number of changes that need a new file: all so far, those in the latest write, and those on the disk.
+    pub changes: u64,
+    pub writing_changes: u64,
+    pub written_changes: u64,
 }
 
 impl LeaseWrite {
@@ -94,10 +105,11 @@ impl StoredLeases {
     }
 
     /// Returns the rights that the crashed process has left. Its shares become inherited ones, so they are lost in
-    /// `state`, as after any crash. `None` if the file does not belong to `state`, this node and this key.
-    pub(super) fn recover(self, state: &mut PersistedShares, me: &str, key_id: u64, now_s: u64) -> Option<SavedRights> {
+    /// `state`, as after any crash. `None` if the file does not belong to `state` and this key.
+    pub(super) fn recover(self, state: &mut PersistedShares, key_id: u64, now_s: u64) -> Option<SavedRights> {
         let has_other_key = self.estate.key_id != key_id && !self.estate.rights.windows.is_empty();
-        if state.history.leases != Some(self.id) || self.node_id != me || has_other_key {
+        let has_other_reclaim = self.reclaimed_s != state.history.reclaimed_s.unwrap_or(0);
+        if state.history.leases != Some(self.id) || has_other_reclaim || has_other_key {
             return None;
         }
         let until_s = state.until_s;
@@ -105,7 +117,7 @@ impl StoredLeases {
         let unrecorded = LostWindows { length_s: history.longest_s.min(Period::Hour.length_s() - 1), until_s };
         let rights = self.estate.rights.after_crash(&state.to_inherited(until_s, self.lost), unrecorded, now_s)?;
         if state.spans().any(|(from_s, ..)| from_s < until_s) {
-            state.history.lost = state.history.lost.union(LostWindows { length_s: u64::MAX, until_s });
+            state.history.lost = state.history.lost.union(LostWindows::before(until_s));
         }
         Some(rights)
     }

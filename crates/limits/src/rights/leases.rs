@@ -10,9 +10,11 @@ use tokio::sync::Notify;
 
 use crate::counter::Counters;
 use crate::counter::strict::SavedRights;
+use crate::counter::strict::share::Share;
+use crate::rights::estate::{Estate, FoundRights};
 use crate::rights::events::{Now, RightsIdentity, RightsOutput};
 use crate::rights::lease_log::{LeaseOutcome, LeaseWrite, Leases, StoredLeases};
-use crate::rights::persisted::{Estate, PersistedShares};
+use crate::rights::persisted::PersistedShares;
 use crate::rights::transfer::key_id;
 use crate::rights::transfer::period_field::window_in;
 use crate::rights::{RETRY_MS, Rights};
@@ -34,20 +36,18 @@ impl Rights {
         now: Now,
     ) -> Rights {
         let wake = counters.strict().require_records();
-        let mut id = me.incarnation;
-        let mut rights = Rights::new(me, counters.clone(), persisted, now);
-        let state = rights.shares.before_first_write();
-        if let Some(stored) = stored
-            && let Some(left) = stored.recover(state, &rights.me, key_id(&counters), now.cluster_ms / 1000)
-        {
-            id = state.history.leases.unwrap_or(id);
-            counters.strict().restore(&left, state.until_s);
-            rights.apply_schedule();
-        }
+        let incarnation = me.incarnation;
+        let mut rights = Rights::new(me, counters, persisted, now);
+        let id = stored.and_then(|stored| rights.recover(stored, now)).unwrap_or(incarnation);
         rights.shares.lease_id = Some(id);
-        let (basis, held) = Default::default();
-        rights.leases = Some(Leases { id, wake, outcome: None, room: 0, basis, retry_ms: 0, held, writing: None });
+        rights.leases = Some(Leases { id, wake, changes: 1, ..Leases::default() });
         rights
+    }
+
+    /// Whether the disk has recorded which shares this process has given away and received.
+    pub fn is_durable(&self) -> bool {
+        let has_leases = self.leases.as_ref().is_none_or(|leases| leases.written_changes == leases.changes);
+        (has_leases || !self.shares.is_in_use()) && self.shares.is_written()
     }
 
     /// Returns what is notified when `poll_leases` may have a write.
@@ -75,6 +75,9 @@ impl Rights {
         let Some(leases) = &mut self.leases else { return };
         let Some(mut recorded) = leases.writing.take() else { return };
         leases.outcome = Some(outcome);
+        if outcome != LeaseOutcome::Failed {
+            leases.written_changes = leases.writing_changes;
+        }
         match outcome {
             LeaseOutcome::Written => self.counters.strict().confirm_records(),
             LeaseOutcome::Removed => {
@@ -133,6 +136,40 @@ impl Rights {
         Vec::new()
     }
 
+    /// Has the file replaced by the next write.
+    pub(super) fn rewrite_leases(&mut self) {
+        if let Some(leases) = &mut self.leases {
+            leases.room = 0;
+            leases.changes += 1;
+        }
+    }
+
+    /// Continues from the leases of a killed process, and returns their id. If that was another node, its rights wait
+    /// for its removal, and its share in later windows remains its own.
+    fn recover(&mut self, mut stored: StoredLeases, now: Now) -> Option<u64> {
+        let key_id = key_id(&self.counters);
+        let state = self.shares.before_first_write();
+        let other_node = Some(std::mem::take(&mut stored.node_id)).filter(|node_id| *node_id != self.me);
+        if other_node.is_some() && state.standalone {
+            return None;
+        }
+        let custody = std::mem::take(&mut stored.custody);
+        let rights = stored.recover(state, key_id, now.cluster_ms / 1000)?;
+        let id = state.history.leases;
+
+        self.custody = *custody;
+        match other_node {
+            None => self.counters.strict().restore(&rights, state.until_s),
+            Some(node_id) => {
+                state.change_share(state.until_s, |_| Share::EMPTY);
+                state.history.term = self.transfers.incarnation.max(state.history.term + 1);
+                self.custody.found.push(FoundRights { node_id, estate: Estate { key_id, rights } });
+            }
+        }
+        self.apply_schedule();
+        id
+    }
+
     fn next_write(&self, leases: &mut Leases, now: Now) -> Option<LeaseWrite> {
         let strict = self.counters.strict();
         // Read after the records, because another thread may replace the key.
@@ -148,8 +185,16 @@ impl Rights {
         let (key_id, lost) = basis();
         let own = || Estate { key_id, rights: SavedRights { inherited: strict.inherited(), ..records } };
         let mut estate = self.estate.clone().unwrap_or_else(own);
-        self.drop_unneeded(&mut estate, now);
+        self.drop_unneeded(&mut estate.rights.inherited, now);
         (leases.basis, leases.room) = ((estate.key_id, lost), estate.rights.windows.len().max(APPENDED_MIN));
-        Some(LeaseWrite::Replace(StoredLeases { id: leases.id, node_id: self.me.clone(), lost, estate }))
+        leases.writing_changes = leases.changes;
+        Some(LeaseWrite::Replace(StoredLeases {
+            id: leases.id,
+            node_id: self.me.clone(),
+            lost,
+            estate,
+            reclaimed_s: self.shares.reclaimed_s,
+            custody: Box::new(self.custody.clone()),
+        }))
     }
 }

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::counter::strict::share::Share;
-use crate::counter::strict::{InheritedShare, LostWindows, RecordedFamilies, SavedRights, ShareSchedule};
+use crate::counter::strict::{InheritedShare, LostWindows, RecordedFamilies, ShareSchedule};
 use crate::counter::{Period, Window};
 use crate::rights::assignment::Promise;
+use crate::rights::estate::{Estate, FoundRights, Seat};
 
 /// Each write to the disk permits a process to open windows that start within this many seconds. After a crash, the next
 /// process has base rights only in later windows.
@@ -41,6 +42,11 @@ pub struct PersistedShares {
     /// The rights of a process that has stopped regularly. The next process removes them before it uses them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) saved: Option<Estate>,
+    /// What that process has kept for other nodes. Written and removed together with `saved`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) seats: Vec<Seat>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) found: Vec<FoundRights>,
 }
 
 /// What the processes on this disk have done, besides their promises.
@@ -74,14 +80,15 @@ pub(super) struct DiskHistory {
     /// The id of the file `leases` that is valid. Releases that do not write it drop the id before they spend its rights.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub leases: Option<u64>,
-}
-
-/// All rights of a process that has stopped.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Estate {
-    /// Fingerprint of the key with which the subjects of the counters were hashed.
-    pub key_id: u64,
-    pub rights: SavedRights,
+    /// The term that the last departure has ended. Only its seat is taken back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub former_term: Option<u64>,
+    /// The latest automatic weights that all their nodes have promised, with the latest start in these promises.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settled: Option<Promise>,
+    /// The latest reclaim that was applied to the rights on this disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reclaimed_s: Option<u64>,
 }
 
 impl PersistedShares {
@@ -104,7 +111,7 @@ impl PersistedShares {
     }
 
     pub fn schedule(&self) -> ShareSchedule {
-        let shares = self.shares.iter().map(|(from_s, (from, to))| (*from_s, Share::new(*from, *to))).collect();
+        let shares = self.shares.iter().map(|(from_s, bounds)| (*from_s, Share::from_bounds(*bounds))).collect();
         ShareSchedule { shares, until_s: self.until_s }
     }
 
@@ -129,6 +136,9 @@ impl PersistedShares {
         if state.saved.is_none() && had_share && !history.families.lose(open) {
             history.lost = history.lost.union(open);
         }
+        if history.departure_s.is_some() {
+            history.former_term = Some(history.term);
+        }
         if history.departure_s.take().is_some() || history.term == 0 {
             history.term = incarnation.max(history.term + 1);
         }
@@ -151,8 +161,8 @@ impl PersistedShares {
         let later = self.shares.iter().filter(|(other_s, _)| *other_s > from_s).copied();
         let later: Vec<_> = std::iter::once((from_s, current.bounds())).chain(later).collect();
         self.shares.retain(|(other_s, _)| *other_s < from_s);
-        for (from_s, (from, to)) in later {
-            let bounds = change(Share::new(from, to)).bounds();
+        for (from_s, bounds) in later {
+            let bounds = change(Share::from_bounds(bounds)).bounds();
             if self.shares.last().map_or(Share::EMPTY.bounds(), |(_, last)| *last) != bounds {
                 self.shares.push((from_s, bounds));
             }
@@ -164,7 +174,7 @@ impl PersistedShares {
     pub(super) fn spans(&self) -> impl Iterator<Item = (u64, u64, Share)> {
         let ends = self.shares.iter().skip(1).map(|(from_s, _)| *from_s).chain([u64::MAX]);
         let spans = self.shares.iter().zip(ends);
-        let spans = spans.map(|((from_s, (from, to)), end_s)| (*from_s, end_s, Share::new(*from, *to)));
+        let spans = spans.map(|((from_s, bounds), end_s)| (*from_s, end_s, Share::from_bounds(*bounds)));
         spans.filter(|(.., share)| *share != Share::EMPTY)
     }
 
@@ -187,6 +197,41 @@ impl PersistedShares {
             .filter(|(from_s, ..)| *from_s < until_s)
             .flat_map(|span| inherited(span).without(also_lost))
             .collect()
+    }
+
+    /// Whether the node has a share in windows that it may not have opened yet.
+    pub(super) fn has_future_share(&self) -> bool {
+        self.spans().any(|(_, end_s, _)| end_s > self.until_s)
+    }
+
+    /// Empties the share in the windows that start at `earliest_s` or later and are not open. Returns what was there.
+    pub(super) fn end_term(&mut self, me: &str, earliest_s: u64) -> Seat {
+        let departure_s = self.until_s.max(earliest_s);
+        let all = self.to_inherited(u64::MAX, [self.history.lost, LostWindows::default()]);
+        self.change_share(departure_s, |_| Share::EMPTY);
+        self.until_s = departure_s;
+        self.history.departure_s = Some(departure_s);
+        Seat {
+            node_id: me.to_owned(),
+            term: self.history.term,
+            promised: self.promised.map(|promise| promise.version),
+            departure_s,
+            shares: all.into_iter().filter_map(|share| share.within(departure_s..u64::MAX)).collect(),
+            is_retiring: false,
+        }
+    }
+
+    /// Restores the shares that `end_term` has emptied, unless the node has made a promise or left again since.
+    pub(super) fn resume(&mut self, seat: &Seat) {
+        let is_same_promise = self.promised.map(|promise| promise.version) == seat.promised;
+        if is_same_promise && self.history.former_term.take_if(|term| *term == seat.term).is_some() {
+            for share in &seat.shares {
+                self.change_share(share.from_s, |_| Share::from_bounds(share.bounds));
+                if share.until_s < u64::MAX {
+                    self.change_share(share.until_s, |_| Share::EMPTY);
+                }
+            }
+        }
     }
 
     /// Gives up old shares beyond `SHARES_MAX`.

@@ -8,7 +8,7 @@ use tidegate_base::problem_codes;
 
 use crate::counter::strict::share::SHARE_PLACES;
 use crate::counter::{AnyPeriod, Window};
-use crate::rights::share_protocol::StrictStatus;
+use crate::rights::status::StrictStatus;
 
 /// Maximum number of nodes that a sentence names.
 const NAMED_MAX: usize = 5;
@@ -79,7 +79,6 @@ impl StrictCondition {
     }
 
     fn of_weights(&self, around: &Surroundings<'_>) -> Option<String> {
-        let remove = if self.is_automatic { "run 'tidegate cluster remove NODE'" } else { "list it in 'gone'" };
         Some(match &self.status {
             StrictStatus::Standalone | StrictStatus::Active { .. } => return None,
             StrictStatus::Skewed => "strict limits refuse all requests until the clock of this node differs by less \
@@ -92,12 +91,14 @@ impl StrictCondition {
             ),
             StrictStatus::MissingNode { node, .. } => format!(
                 "new strict weights are not applied until they name the node {node}, which had a share: start it, or \
-                 if it will never run again, {remove}"
+                 if it will never run again, {}",
+                self.removal_of(node)
             ),
             StrictStatus::Waiting { nodes, .. } => format!(
                 "a part of each strict limit cannot be used until {} confirmed the weights: start each, or if it will \
-                 never run again, {remove}",
-                subject(nodes.iter())
+                 never run again, {}",
+                subject(nodes.iter()),
+                self.removal_of(nodes.first()?)
             ),
         })
     }
@@ -116,8 +117,8 @@ impl StrictCondition {
         let part = format!("strict limits per {period} admit only {percent} % of their requests");
         let is_absent = |node: &&String| *node != around.me && !around.peers.contains_key(*node);
         let absent: Vec<&String> = self.listed.iter().filter(is_absent).collect();
-        if !absent.is_empty() {
-            let remove = if self.is_automatic { "run 'tidegate cluster remove NODE'" } else { "list it in 'gone'" };
+        if let Some(first) = absent.first() {
+            let remove = self.removal_of(first);
             return Some(format!(
                 "{part} until {} returned with the rest: if a node will never run again, {remove}",
                 subject(absent.into_iter())
@@ -127,11 +128,20 @@ impl StrictCondition {
             Ok(Ok(end)) if period.length_s() >= 60 => format!("until {}", end.strftime("%Y-%m-%d %H:%M:%S UTC")),
             _ => "for a few seconds".to_owned(),
         };
+        let way_out = match (period.is_lasting(), self.is_automatic) {
+            (false, _) => "",
+            (true, true) => ". Start a node with that disk, or else run 'tidegate limits reclaim'",
+            (true, false) => ". To admit more, give a client a credit with 'tidegate limits credit'",
+        };
         Some(format!(
             "{part} {until}: the rest belongs to a node that was removed, lost its disk, was killed without leases, \
-             or has stopped without a peer and not started again; or the window began before the weights. To admit \
-             more, give a client a credit, or set guarantee=forecast until then"
+             or has stopped without a peer and the database; or the window began before the weights{way_out}"
         ))
+    }
+
+    /// Returns how an operator takes a node out of the weights.
+    fn removal_of(&self, node: &str) -> String {
+        if self.is_automatic { format!("run 'tidegate cluster remove {node}'") } else { "list it in 'gone'".to_owned() }
     }
 }
 

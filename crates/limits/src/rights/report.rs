@@ -12,7 +12,7 @@ use crate::rights::automatic::Roster;
 use crate::rights::events::Now;
 use crate::rights::lease_log::LeaseOutcome;
 use crate::rights::problems::{StrictCondition, StrictFacts};
-use crate::rights::share_protocol::StrictStatus;
+use crate::rights::status::StrictStatus;
 use crate::rights::transfer::TransferStats;
 
 impl Rights {
@@ -102,7 +102,8 @@ fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSumm
     counters.strict().for_each_any(|reading| {
         let is_current =
             |rights: &&WindowRights<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
-        if let Some(rights) = reading.windows.iter().find(is_current) {
+        // A window that a reclaim has opened has no limit before its next request.
+        if let Some(rights) = reading.windows.iter().find(is_current).filter(|rights| rights.limit > 0) {
             rows.push(CounterSummary {
                 key: reading.key,
                 period: rights.window.period,

@@ -3,22 +3,20 @@
 //! The caller takes these steps in order, and polls between them:
 //!
 //! 1. With automatic weights, `depart` ends the node's term. Once `departure_s` is known, the caller writes weights
-//!    without the node.
-//! 2. If `StrictFacts::heirs` names a peer, `give_up` closes the counters, and `bequest` then returns all rights for the
-//!    first heir that takes them. So they remain if the node never returns. Otherwise `hand_over` gives the unspent
-//!    rights of the open counters to peers.
+//!    without the node. If it cannot, whoever gets the rights does that (`seats`).
+//! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
+//!    then returns all rights for the first heir that takes them, or else for the database. So they remain if the node
+//!    never returns. Otherwise `hand_over` gives the unspent rights of the open counters to peers.
 //! 3. `save` writes the remaining rights to the disk for the next process.
 
-use crate::counter::shift::SHIFT_UNIT_S;
 use crate::counter::strict::InheritedShare;
 use crate::counter::{AnyPeriod, Window};
 use crate::rights::Rights;
+use crate::rights::estate::{Estate, Parcel};
 use crate::rights::events::Now;
-use crate::rights::persisted::{Estate, SHARES_MAX, is_needed};
+use crate::rights::inheritance::INHERITED_MAX;
+use crate::rights::persisted::{SHARES_MAX, is_needed};
 use crate::rights::transfer::key_id;
-
-/// Maximum number of inherited shares. A node that has as many refuses further bequests.
-const INHERITED_MAX: usize = 1_024;
 
 impl Rights {
     /// Ends the term of this node, so that it has no share in windows that start after `LEAD_S`; with `has_heir`, also
@@ -50,7 +48,7 @@ impl Rights {
         let lost = self.lost_at_close.take()?;
         let mut estate = self.estate.take()?;
         estate.rights.inherited.extend(self.shares.persisted().to_inherited(until_s, lost));
-        self.drop_unneeded(&mut estate, now);
+        self.drop_unneeded(&mut estate.rights.inherited, now);
         Some(estate)
     }
 
@@ -59,21 +57,19 @@ impl Rights {
         self.estate = Some(estate);
     }
 
-    /// Adds the bequest of a peer to this node's rights. Returns `false`, and adds nothing, if it cannot use them.
-    pub fn inherit(&mut self, estate: &Estate) -> bool {
-        let strict = self.counters.strict();
-        let has_inherited = !self.is_closed
-            && !self.shares.has_old_rights()
-            && self.shares.is_confirmed()
-            && estate.key_id == key_id(&self.counters)
-            && !estate.rights.open_windows().any(|window| self.shares.is_too_early_for(window))
-            && strict.inherited().len() + estate.rights.inherited.len() <= INHERITED_MAX
-            && strict.inherit(&estate.rights);
-        if has_inherited {
-            self.transfers.rights_changed();
-            self.leases.iter_mut().for_each(|leases| leases.room = 0);
-        }
-        has_inherited
+    /// Like `bequest`, with the seat of this node and all that it keeps for others.
+    pub fn last_parcel(&mut self, now: Now) -> Option<Parcel> {
+        let estate = self.bequest(now)?;
+        let persisted = self.shares.persisted();
+        let unused_from_s = persisted.standalone.then_some(persisted.until_s);
+        Some(Parcel { unused_from_s, ..self.with_custody(estate) })
+    }
+
+    /// Takes the `last_parcel` back, so that `save` writes it.
+    pub fn keep_parcel(&mut self, parcel: Parcel) {
+        self.seats = parcel.seats;
+        self.custody.found = parcel.found;
+        self.keep(Estate { key_id: parcel.key_id, rights: parcel.rights });
     }
 
     /// Gives the unspent rights of open counters to peers, except to those that are `stopping`.
@@ -88,8 +84,9 @@ impl Rights {
     pub fn save(&mut self, now: Now) {
         self.close();
         let mut estate = self.bequest(now).or_else(|| self.estate.take()).unwrap_or_default();
-        self.drop_unneeded(&mut estate, now);
-        self.shares.save(estate, self.counters.strict().lost());
+        self.drop_unneeded(&mut estate.rights.inherited, now);
+        let parcel = self.with_custody(estate);
+        self.shares.save(parcel, self.counters.strict().lost());
     }
 
     /// Whether the write that `save` began is complete.
@@ -99,28 +96,34 @@ impl Rights {
 
     /// Drops the inherited shares in which no current window of a usual or a configured length starts. Shifted windows
     /// may start at any quarter of an hour; their shares are kept while there is room.
-    pub(super) fn drop_unneeded(&self, estate: &mut Estate, now: Now) {
+    pub(super) fn drop_unneeded(&self, shares: &mut Vec<InheritedShare>, now: Now) {
         let history = &self.transfers.history;
         let now_s = now.cluster_ms / 1000;
-        let keeps_all = history.limits.is_none() && estate.rights.inherited.len() <= SHARES_MAX;
-        let may_start = |from_s: u64, until_s: u64| {
-            let earliest_s = from_s.max(now_s.saturating_sub(history.shifted_s + history.shifted_s / 10));
-            history.shifted_s > 0 && earliest_s.next_multiple_of(SHIFT_UNIT_S) < until_s
-        };
-        let shifted = estate.rights.inherited.iter().filter(|share| may_start(share.from_s, share.until_s));
+        let keeps_all = history.limits.is_none() && shares.len() <= SHARES_MAX;
+        let shifted = shares.iter().filter(|share| history.may_start_shifted(share.from_s..share.until_s, now_s));
         let keeps_shifted = shifted.count() <= INHERITED_MAX / 2;
-        estate.rights.inherited.retain(|InheritedShare { from_s, until_s, .. }| {
+        shares.retain(|InheritedShare { from_s, until_s, .. }| {
             let starts = |period: &AnyPeriod| (*from_s..*until_s).contains(&Window::at(*period, now_s).start_s());
             keeps_all
-                || (keeps_shifted && may_start(*from_s, *until_s))
+                || (keeps_shifted && history.may_start_shifted(*from_s..*until_s, now_s))
                 || is_needed(*from_s, *until_s, now_s)
                 || history.families.keys().any(starts)
         });
     }
 
+    /// Returns a parcel with this estate, and takes the seats and the found rights out for it.
+    fn with_custody(&mut self, estate: Estate) -> Parcel {
+        let has_departed = self.departure_s().is_some();
+        let mut seats = std::mem::take(&mut self.seats);
+        seats.extend(self.shares.freed_seat.take_if(|_| has_departed));
+        let found = std::mem::take(&mut self.custody.found);
+        Parcel { key_id: estate.key_id, seats, found, ..self.parcel_of(estate.rights) }
+    }
+
     /// Moves the rights from the counters to `estate`, unless that still has those of the previous process.
     fn close(&mut self) {
         if !std::mem::replace(&mut self.is_closed, true) {
+            self.take_gift_back();
             let rights = self.counters.strict().close();
             self.estate.get_or_insert(Estate { key_id: key_id(&self.counters), rights });
         }

@@ -45,6 +45,25 @@ pub struct AutomaticWeights {
     pub gone: BTreeMap<String, u64>,
 }
 
-fn null_as_empty<'de, D: Deserializer<'de>>(input: D) -> Result<BTreeMap<String, u64>, D::Error> {
+/// All fields of the entity `automatic_weights`. Release 0.2.0 reads and writes only those of `listed`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterWeights {
+    #[serde(flatten)]
+    pub listed: AutomaticWeights,
+    /// The listed nodes that are absent, with the bounds of the shares that they keep. The others divide the rest.
+    #[serde(default, deserialize_with = "null_as_empty")]
+    pub(super) frozen: BTreeMap<String, (u32, u32)>,
+    /// The latest reclaim applies to the windows that start before this Unix time in seconds; 0 if there was none.
+    #[serde(default, deserialize_with = "null_as_empty")]
+    pub(super) reclaimed_s: u64,
+}
+
+impl From<AutomaticWeights> for ClusterWeights {
+    fn from(listed: AutomaticWeights) -> Self {
+        Self { listed, ..Self::default() }
+    }
+}
+
+fn null_as_empty<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(input: D) -> Result<T, D::Error> {
     Option::deserialize(input).map(Option::unwrap_or_default)
 }

@@ -14,6 +14,7 @@ use arc_swap::cache::Cache;
 use tidegate_base::lock::Lock;
 use tidegate_entity::Change;
 use tidegate_limits::metering::report::UsageArchive;
+use tidegate_limits::rights::reclaim::Reclaimer;
 use tidegate_proto::Revision;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -36,6 +37,8 @@ pub struct LiveSnapshot {
     pub acme: AcmeLink,
     /// The usage that the plugin `metering` has recorded.
     pub usage: OnceLock<Weak<dyn UsageArchive>>,
+    /// Issues the lost rights of strict limits again.
+    pub reclaimer: OnceLock<Weak<dyn Reclaimer>>,
     /// The part of this node in rollouts.
     pub rollouts: OnceLock<Weak<dyn RolloutMember>>,
     /// Sends requests to the task that publishes snapshots.

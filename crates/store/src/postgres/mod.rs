@@ -8,6 +8,7 @@
 
 mod connect;
 mod counts;
+mod deposits;
 mod error;
 mod fingerprints;
 mod key_uses;
@@ -50,7 +51,7 @@ use crate::postgres::notifications::RevisionNotifications;
 use crate::postgres::pool::{Pooling, SingleConnectionPool};
 use crate::postgres::summary::SummaryQuery;
 use crate::postgres::write::{BeginOutcome, PostgresTransaction};
-use crate::{CountTable, KeyUseTable, MemberTable, UsageTable};
+use crate::{CountTable, DepositTable, KeyUseTable, MemberTable, UsageTable};
 use crate::{Store, StoreContents, StoreError, StoreSummary, StoreUpdates, Transaction};
 
 /// Stores entities in a PostgreSQL database.
@@ -173,6 +174,10 @@ impl Store for PostgresStore {
 
     fn next_announcement(&self) -> BoxFuture<'_, Revision> {
         if self.keeps_connections() { Box::pin(self.notifications.next()) } else { Box::pin(std::future::pending()) }
+    }
+
+    fn deposit_table(&self) -> Option<&dyn DepositTable> {
+        Some(&self.reader)
     }
 
     fn count_table(&self) -> Option<&dyn CountTable> {

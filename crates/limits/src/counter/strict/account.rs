@@ -100,6 +100,11 @@ impl<P> WindowRights<P> {
         (self.admitted + self.given).saturating_sub(self.base + self.received)
     }
 
+    /// Returns the unspent rights, or the debt as a negative number.
+    pub(super) fn balance(&self) -> i64 {
+        self.spare().cast_signed() - self.debt().cast_signed()
+    }
+
     /// Returns these rights with `more` received ones. Of a negative number, what was not received counts as given.
     pub(super) fn plus(self, more: i64) -> Self {
         let received = self.received.cast_signed().saturating_add(more);

@@ -24,6 +24,7 @@ mod account;
 mod carry;
 mod credit;
 mod decision;
+mod division;
 mod family;
 mod lease;
 mod lowering;
@@ -31,6 +32,7 @@ mod requests;
 mod reservation;
 mod saved;
 mod shard;
+mod shortage;
 mod succession;
 mod wait;
 
@@ -207,7 +209,7 @@ impl StrictCounters {
 
     /// Returns the strict counter whose admitted requests the estimated counter with this key counts, if there is one.
     pub fn counted_by(&self, key: u64, period: AnyPeriod) -> Option<StrictReading<AnyPeriod>> {
-        self.read(key ^ TWIN_MASK, period)
+        self.read(key ^ TWIN_MASK, period).filter(|reading| reading.windows.iter().any(|rights| rights.limit > 0))
     }
 
     /// Returns the key of the estimated counter that also counts the requests of the strict counter with this key.

@@ -157,6 +157,12 @@ impl StrictCounters {
         base_rights.saturating_add(credit).saturating_sub(counted)
     }
 
+    /// Returns the credits of a counter that have rights of their own.
+    pub(crate) fn credit(&self, key: u64, window: AnyWindow, now_ms: u64) -> u64 {
+        let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
+        self.carryover.ordinary_count(subject_of(key, window.period), window, unix_ms).1.min(STRICT_LIMIT_MAX)
+    }
+
     pub(super) fn cluster_ms(&self, unix_ms: u64) -> u64 {
         self.carryover.estimated.as_ref().map_or(unix_ms, |estimated| estimated.parameters.past_cluster_ms(unix_ms))
     }

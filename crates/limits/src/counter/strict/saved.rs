@@ -1,5 +1,7 @@
 //! The rights of a process that has stopped, in the form in which its successor or a peer takes them.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 use crate::counter::any_period::AnyPeriod;
@@ -44,6 +46,12 @@ pub struct LostWindows {
 }
 
 impl SavedRights {
+    /// Drops the rights in the windows that start at this Unix time in seconds or later.
+    pub(crate) fn truncate(&mut self, until_s: u64) {
+        self.inherited = self.inherited.iter().filter_map(|share| share.within(0..until_s)).collect();
+        self.windows.retain(|saved| saved.read().is_none_or(|(_, rights)| rights.window.start_s() < until_s));
+    }
+
     /// Returns the valid ones of the open windows.
     pub(crate) fn open_windows(&self) -> impl Iterator<Item = AnyWindow> {
         self.windows.iter().filter_map(|saved| Some(saved.read()?.1.window))
@@ -54,6 +62,12 @@ impl SavedWindow {
     pub(super) fn new(key: u64, rights: &WindowRights<AnyPeriod>) -> SavedWindow {
         let numbers = [rights.limit, rights.base, rights.received, rights.given, rights.admitted];
         SavedWindow(key, rights.window.period.code(), rights.window.number, numbers)
+    }
+
+    /// Returns a window that has these unspent rights under this limit, or with a negative number this debt.
+    pub(crate) fn with_balance(key: u64, window: AnyWindow, limit: u64, balance: i64) -> SavedWindow {
+        let none = WindowRights { window, limit, base: 0, received: 0, given: 0, admitted: 0, refused: 0 };
+        SavedWindow::new(key, &none.plus(balance))
     }
 
     /// Returns the key and the rights; `None` if a number is out of range.
@@ -67,12 +81,35 @@ impl SavedWindow {
 }
 
 impl InheritedShare {
+    /// Returns a share in all windows that start within these Unix times in seconds.
+    pub(crate) fn new(starts: Range<u64>, share: Share) -> Self {
+        Self {
+            from_s: starts.start,
+            until_s: starts.end,
+            bounds: share.bounds(),
+            lost: LostWindows::default(),
+            ended_s: 0,
+        }
+    }
+
+    /// Returns the part for the windows that start within these times; `None` if there is none.
+    pub(crate) fn within(self, starts: Range<u64>) -> Option<Self> {
+        let part = Self { from_s: self.from_s.max(starts.start), until_s: self.until_s.min(starts.end), ..self };
+        (part.from_s < part.until_s).then_some(part)
+    }
+
+    /// Returns the times at which every window of an hour or more may start that gets the share.
+    pub(crate) fn lasting_starts(&self) -> Range<u64> {
+        let lost_until_s = if self.lost.length_s > LostWindows::SHORT.length_s { self.lost.until_s } else { 0 };
+        self.from_s.max(lost_until_s)..self.until_s
+    }
+
     /// Returns the share in a window.
     pub fn in_window(&self, window: AnyWindow) -> Share {
         let applies = (self.from_s..self.until_s).contains(&window.start_s())
             && window.end_s() > self.ended_s
             && !self.lost.contains(window);
-        if applies { Share::new(self.bounds.0, self.bounds.1) } else { Share::EMPTY }
+        if applies { Share::from_bounds(self.bounds) } else { Share::EMPTY }
     }
 
     /// Returns the parts of this share that remain when further windows are lost. The union of the lost windows would
@@ -93,6 +130,14 @@ impl InheritedShare {
 }
 
 impl LostWindows {
+    /// All windows below an hour.
+    pub(crate) const SHORT: Self = Self { length_s: 3_599, until_s: u64::MAX };
+
+    /// Returns the windows of any length that start before this time.
+    pub(crate) fn before(until_s: u64) -> Self {
+        Self { length_s: u64::MAX, until_s }
+    }
+
     pub fn contains(self, window: AnyWindow) -> bool {
         window.period.length_s() <= self.length_s && window.start_s() < self.until_s
     }

@@ -45,6 +45,8 @@ pub(crate) struct StrictShard {
     /// Whether the rights were taken out, because the process stops.
     pub is_closed: bool,
     pub prospect: RightProspect,
+    /// The unshifted periods in whose current windows the connected nodes lack shares, with the places of the peers.
+    pub shortages: Vec<(AnyPeriod, u32)>,
     /// Whether all requests are refused, even if there are rights.
     pub suspended: bool,
     pub stats: StrictStats,
@@ -60,7 +62,7 @@ pub(crate) struct StrictShard {
     pub opening: watch::Sender<()>,
     pub(super) leases: ShardLeases,
     /// Maximum number of counters.
-    capacity: usize,
+    pub(super) capacity: usize,
 }
 
 #[derive(Default)]
@@ -147,6 +149,7 @@ impl StrictShard {
             lowerings: Arc::default(),
             is_closed: false,
             prospect: RightProspect::None,
+            shortages: Vec::new(),
             suspended: false,
             stats: StrictStats::default(),
             counters: HashMap::default(),

@@ -17,7 +17,7 @@ pub const SHARE_PLACES_LOG2: u32 = 20;
 /// Number of places on the cycle.
 pub const SHARE_PLACES: u32 = 1 << SHARE_PLACES_LOG2;
 
-/// An interval of places; the end is excluded.
+/// An interval of places; the end is excluded. One that ends after `SHARE_PLACES` continues at place 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
 pub struct Share {
     from: u32,
@@ -35,6 +35,38 @@ impl Share {
         if from < to { Share { from, to } } else { Share::EMPTY }
     }
 
+    /// The inverse of `bounds`. Unlike `new`, it continues at the beginning of the cycle.
+    pub(crate) fn from_bounds((from, to): (u32, u32)) -> Share {
+        match to.saturating_sub(from) {
+            0 => Share::EMPTY,
+            SHARE_PLACES.. => Share::WHOLE,
+            places => Share { from: from % SHARE_PLACES, to: from % SHARE_PLACES + places },
+        }
+    }
+
+    /// Returns the intervals between these shares.
+    pub(crate) fn gaps(shares: impl Iterator<Item = Share>) -> Vec<Share> {
+        let mut taken: Vec<(u32, u32)> = shares.filter(|share| *share != Share::EMPTY).map(Share::bounds).collect();
+        taken.sort_unstable();
+        let Some(&(first, _)) = taken.first() else { return vec![Share::WHOLE] };
+
+        let wrapped_to = taken.iter().map(|(_, to)| to.saturating_sub(SHARE_PLACES));
+        let mut covered_to = wrapped_to.fold(first, u32::max);
+        let mut gaps = Vec::new();
+        for (from, to) in taken.into_iter().chain([(first + SHARE_PLACES, 0)]) {
+            if covered_to < from {
+                gaps.push(Share::from_bounds((covered_to, from)));
+            }
+            covered_to = covered_to.max(to);
+        }
+        gaps
+    }
+
+    /// Returns the number of places.
+    pub(crate) fn places(self) -> u32 {
+        self.to - self.from
+    }
+
     /// Returns the first place, and the one after the last.
     pub fn bounds(self) -> (u32, u32) {
         (self.from, self.to)
@@ -45,9 +77,15 @@ impl Share {
         f64::from(self.to - self.from) / f64::from(SHARE_PLACES)
     }
 
-    /// Returns the places that are in both intervals.
+    /// Returns the places that are in both intervals. If these form two intervals, returns the longer one.
     pub fn intersection(self, other: Share) -> Share {
-        Share::new(self.from.max(other.from), self.to.min(other.to))
+        if self == Share::WHOLE || other == Share::WHOLE {
+            return if other == Share::WHOLE { self } else { other };
+        }
+        let (first, second) = if self.from <= other.from { (self, other) } else { (other, self) };
+        let before_end = Share::from_bounds((second.from, first.to.min(second.to)));
+        let after_end = Share::from_bounds((first.from, first.to.min(second.to.saturating_sub(SHARE_PLACES))));
+        if before_end.places() >= after_end.places() { before_end } else { after_end }
     }
 
     /// Whether all places of this interval are in `other`.
@@ -59,7 +97,10 @@ impl Share {
     pub fn rights(self, limit: u64) -> u64 {
         let cycles = limit >> SHARE_PLACES_LOG2;
         let rest = limit as u32 & (SHARE_PLACES - 1);
-        let part = places_below(rest, self.to) - places_below(rest, self.from);
+        let mut part = places_below(rest, self.to) - places_below(rest, self.from);
+        if self.to > SHARE_PLACES {
+            part += places_below(rest, self.to - SHARE_PLACES);
+        }
         cycles * u64::from(self.to - self.from) + u64::from(part)
     }
 }
@@ -114,6 +155,23 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_share_and_its_gap_are_disjoint_and_have_all_rights(
+            from in 0..SHARE_PLACES, places in 1..SHARE_PLACES, other in (0..SHARE_PLACES, 0..=SHARE_PLACES),
+            limit in 0_u64..3_000_000,
+        ) {
+            let share = Share::from_bounds((from, from + places));
+            let gap = Share::gaps([share].into_iter())[0];
+            prop_assert_eq!((share.intersection(gap), share.rights(limit) + gap.rights(limit)), (Share::EMPTY, limit));
+
+            let other = Share::from_bounds((other.0, other.0 + other.1));
+            let both = share.intersection(other);
+            prop_assert!(both.is_within(share) && both.is_within(other) && both.intersection(gap) == Share::EMPTY);
+            for gap in Share::gaps([share, other].into_iter()) {
+                prop_assert_eq!([share, other].map(|it| it.intersection(gap)), [Share::EMPTY; 2]);
+            }
+        }
+
         #[test]
         fn rights_equal_those_counted_one_by_one(
             from in 0..SHARE_PLACES, len in 0..SHARE_PLACES, limit in 0_u64..5_000,

@@ -44,6 +44,7 @@ impl StrictShard {
             for rights in counter.windows.iter_mut().filter(|rights| !opened.contains(&(*key, rights.window))) {
                 *rights = rights.plus(inherited_rights(shares, rights.window, rights.limit));
             }
+            counter.refused_in = None;
             counter.wake();
         }
         let mut has_all = true;
@@ -65,13 +66,12 @@ impl StrictShard {
         let Some((counter, at)) = self.window_mut(key, of_peer.window) else { return };
         let of_shares = |limit| inherited_rights(shares, of_peer.window, limit);
         let own = counter.windows[at];
-        let balance = of_peer.spare().cast_signed() - of_peer.debt().cast_signed();
-        counter.windows[at] = own.plus(balance + of_shares(own.limit) - of_shares(of_peer.limit));
+        counter.windows[at] = own.plus(of_peer.balance() + of_shares(own.limit) - of_shares(of_peer.limit));
     }
 
     /// Gives up all shares in the windows that start before `until_s` and are not open.
     pub(super) fn lose(&mut self, until_s: u64) {
-        self.lost = self.lost.union(LostWindows { length_s: u64::MAX, until_s });
+        self.lost = self.lost.union(LostWindows::before(until_s));
         self.inherited.clear();
     }
 }

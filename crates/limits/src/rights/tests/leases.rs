@@ -255,3 +255,82 @@ fn a_credit_is_whole_where_the_share_is_lost_and_outlasts_a_crash() {
     credit(&mut node, Period::Day, 300);
     assert_eq!(node.serve(Period::Day, 1_000, 1_300), 1_200);
 }
+
+fn peer_of(leased: &Leased) -> Vec<RightsPeer> {
+    let rights = &leased.node.rights;
+    let (facts, standing) = (Some(rights.facts(at(leased.ms))), Some(rights.standing()));
+    vec![RightsPeer {
+        node_id: rights.me.clone(),
+        incarnation: 1,
+        is_direct: true,
+        is_stopping: false,
+        facts,
+        standing,
+    }]
+}
+
+/// Returns a node that has the whole of the day, and one that has joined it.
+fn founder_and_newcomer() -> [Leased; 2] {
+    let [mut a, mut b] = ["a", "b"].map(|name| Leased::start(name, false, (None, Vec::new()), 0));
+    let first = roster(&[&a.node], 0).next_weights(None).unwrap_or_default();
+    agree(&mut [&mut a.node], &first, 0);
+    let second = roster(&[&a.node, &b.node], 0).next_weights(Some(&first)).unwrap_or_default();
+    agree(&mut [&mut a.node, &mut b.node], &second, 0);
+    let family = CounterFamily::UNKNOWN;
+    let limit = ConfiguredLimit { plugin: uuid::Uuid::nil(), family, period: Period::Day.into(), limit: 1_000 };
+    a.node.rights.set_limits([limit].into(), at(0));
+    a.node.rights.set_peers(peer_of(&b), at(0));
+    [a, b]
+}
+
+fn prepare_gift(giver: &mut Leased) {
+    assert!(!giver.node.rights.has_surplus(at(0)), "the newcomer may be a canary");
+    giver.node.rights.prepare_gift(&[("b".to_owned(), Vec::new())].into(), at(gifts::TRIAL_MS));
+    assert!(giver.node.rights.next_delivery().is_none(), "the disk has not recorded the gift");
+    giver.write();
+}
+
+#[test]
+fn a_gift_arrives_exactly_once_whichever_node_is_killed() {
+    let [mut a, mut b] = founder_and_newcomer();
+    assert_eq!(a.serve(Period::Day, 1_000, 100), 100);
+    prepare_gift(&mut a);
+    for is_recorded in [false, true, true] {
+        (a, b) = (a.after_crash(), b.after_crash());
+        [&mut a, &mut b].into_iter().for_each(|leased| leased.node.rights.confirm_assignment());
+        a.node.rights.set_peers(peer_of(&b), at(a.ms));
+        assert!(a.node.rights.next_delivery().is_some_and(|delivery| b.node.rights.accept(&delivery.parcel)));
+        if is_recorded {
+            b.write();
+        }
+        assert_eq!(b.node.rights.is_durable(), is_recorded);
+    }
+    assert_eq!((a.rest(), b.rest()), (440, 450), "half of 900 each, less one lease");
+}
+
+#[test]
+fn a_gift_under_a_lowered_limit_takes_its_part_of_the_debt() {
+    let [mut a, mut b] = founder_and_newcomer();
+    assert_eq!((a.serve(Period::Day, 1_000, 900), a.serve(Period::Day, 100, 1)), (900, 0));
+    prepare_gift(&mut a);
+    assert!(a.node.rights.next_delivery().is_some_and(|delivery| b.node.rights.accept(&delivery.parcel)));
+    assert_eq!((a.rest(), b.rest()), (50, 50));
+}
+
+#[test]
+fn the_sample_of_rights_that_belong_to_the_cluster_is_read_whole() {
+    fn read<T: serde::Serialize + serde::de::DeserializeOwned>(name: &str) -> T {
+        let all: serde_json::Value = include_str!("../../../../../tests/releases/rights-1.json").parse().unwrap();
+        let value: T = serde_json::from_value(all[name].clone()).unwrap();
+        assert_eq!(serde_json::to_value(&value).unwrap(), all[name], "{name}");
+        value
+    }
+    read::<PersistedShares>("shares");
+    read::<StoredLeases>("leases");
+    assert_eq!(ShareAssignment::of_nodes(&read("weights")).share("a").rights(60), 40);
+
+    let mut deposit = Parcel::from_bytes(&read::<Parcel>("deposit").to_bytes().unwrap()).unwrap();
+    let mut next = Leased::start("a", false, (None, Vec::new()), 0);
+    assert!(next.node.rights.prepare_claim(&mut deposit) && next.node.rights.accept(&deposit));
+    assert_eq!((next.serve(Period::Month, 200, 201), next.rest()), (100, 400));
+}

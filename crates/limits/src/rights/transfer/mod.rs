@@ -17,6 +17,7 @@
 
 mod demand;
 pub(super) mod family_field;
+mod frames;
 mod handover;
 mod inquiry;
 mod limit_change;
@@ -30,7 +31,7 @@ mod watch;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use tidegate_proto::frame::{Extensions, Frame, RightsGrant, RightsRequest, extension};
+use tidegate_proto::frame::{RightsGrant, RightsRequest, extension};
 use uuid::Uuid;
 
 use crate::counter::strict::{ConfiguredLimit, STRICT_LIMIT_MAX, WindowRights};
@@ -62,8 +63,6 @@ const RTT_MS: f64 = 50.0;
 const GRACE_S: u64 = 10;
 /// Extension number in `RightsRequest::extensions`, without bytes: hits wait for the answer.
 const WAITING: u16 = 2;
-/// Extension number in both frames of the sender's `key_id`, 8 bytes little-endian.
-const KEY_ID: u16 = 3;
 /// Extension number in `RightsRequest::extensions`, without bytes: the rights are for a debt.
 const DEBT: u16 = 5;
 
@@ -74,7 +73,11 @@ type AccountId = (u64, AnyWindow);
 pub struct RightsTransfers {
     /// Node id of this process, and its incarnation, which is greater after each restart.
     me: String,
-    incarnation: u64,
+    pub(super) incarnation: u64,
+    /// The latest reclaim that this node has applied.
+    pub(super) reclaimed_s: u64,
+    /// Until this time a gift of this node may be on its way, so a counter without rights is not used up.
+    pub(super) in_transit_until_ms: u64,
     counters: Arc<Counters>,
     pub(super) history: LimitHistory,
     peers: BTreeMap<String, Peer>,
@@ -172,6 +175,8 @@ impl RightsTransfers {
         RightsTransfers {
             me: me.to_owned(),
             incarnation,
+            reclaimed_s: 0,
+            in_transit_until_ms: 0,
             counters,
             history: LimitHistory::default(),
             peers: BTreeMap::new(),
@@ -242,7 +247,7 @@ impl RightsTransfers {
             return Vec::new();
         };
         let is_valid =
-            request.limit > 0 && request.wanted_total <= STRICT_LIMIT_MAX && self.has_my_key(&request.extensions);
+            request.limit > 0 && request.wanted_total <= STRICT_LIMIT_MAX && self.is_compatible(&request.extensions);
         if !is_current || request.donor_incarnation != self.incarnation || !is_valid {
             return Vec::new();
         }
@@ -288,6 +293,12 @@ impl RightsTransfers {
             account.denied.remove(peer);
         }
         self.stats.given += donation.given;
+        if spare == 0 && now.mono_ms < self.in_transit_until_ms && window.period.is_lasting() {
+            // The peer asks again, or gets an offer from the receiver of the gift.
+            return Vec::from_iter(
+                (donation.given > 0).then(|| self.grant(id, peer, request.incarnation, total, 1, limit)),
+            );
+        }
         vec![self.grant(id, peer, request.incarnation, total, spare, limit)]
     }
 
@@ -299,7 +310,7 @@ impl RightsTransfers {
             return Vec::new();
         };
         let id = (grant.key, window);
-        if !self.has_my_key(&grant.extensions) {
+        if !self.is_compatible(&grant.extensions) {
             return Vec::new();
         }
         self.receive_answer(id, peer, grant, now);
@@ -377,6 +388,18 @@ impl RightsTransfers {
         })
     }
 
+    /// Returns the rights of an account that were given to these processes or to other peers that still run, less those
+    /// that were received from these processes.
+    pub fn lent(&self, id: AccountId, processes: &BTreeMap<String, u64>) -> i64 {
+        let Some(account) = self.accounts.get(&id) else { return 0 };
+        let is_named = |(node, incarnation): &(String, u64)| processes.get(node) == Some(incarnation);
+        let runs =
+            |(node, incarnation): &(String, u64)| self.peers.get(node).is_some_and(|it| it.incarnation == *incarnation);
+        let given: u64 = account.given.iter().filter(|(to, _)| is_named(to) || runs(to)).map(|(_, total)| total).sum();
+        let received: u64 = account.received.iter().filter(|(from, _)| is_named(from)).map(|(_, total)| total).sum();
+        given.cast_signed() - received.cast_signed()
+    }
+
     /// Returns the window if it is the current one or adjacent to it, as seen by a slightly different clock, and has
     /// not expired.
     fn open_window(&self, window: Option<AnyWindow>, now: Now) -> Option<AnyWindow> {
@@ -395,39 +418,6 @@ impl RightsTransfers {
         let demand = account.demand.update(&rights, now);
         let left_ms = (id.1.end_s() * 1000).saturating_sub(now.cluster_ms);
         (demand * left_ms as f64) as u64
-    }
-
-    /// Returns a grant frame that reports `spare` rights under this `limit`.
-    fn grant(&self, id: AccountId, peer: &str, incarnation: u64, total: u64, spare: u64, limit: u64) -> RightsOutput {
-        let mut grant = RightsGrant { total, spare, ..self.empty_grant(id, incarnation) };
-        grant.extensions.insert(0, limit_field::to_extension(limit));
-        RightsOutput::Send { peer: peer.to_owned(), frame: Frame::RightsGrant(grant) }
-    }
-
-    /// Returns a grant of no rights to the process with this incarnation.
-    fn empty_grant(&self, (key, window): AccountId, incarnation: u64) -> RightsGrant {
-        RightsGrant {
-            key,
-            period: period_field::number(window.period),
-            window: window.number,
-            total: 0,
-            incarnation,
-            donor_incarnation: self.incarnation,
-            spare: 0,
-            extensions: self.extensions(window),
-        }
-    }
-
-    /// Returns the extensions of every frame about a window.
-    fn extensions(&self, window: AnyWindow) -> Extensions {
-        let key_id = (KEY_ID, key_id(&self.counters).to_le_bytes().to_vec());
-        period_field::to_extension(window.period).into_iter().chain([key_id]).collect()
-    }
-
-    /// Whether the sender of a frame hashes subjects like this node. Otherwise one subject would have two counters here,
-    /// each with base rights.
-    fn has_my_key(&self, extensions: &Extensions) -> bool {
-        extension(extensions, KEY_ID).is_none_or(|bytes| bytes == key_id(&self.counters).to_le_bytes())
     }
 
     /// Returns an account, and creates it if necessary, with the demand of the previous window. `None`: the window has

@@ -97,7 +97,6 @@ impl RightsTransfers {
         if is_urgent {
             account.urged.insert(donor.clone());
             request.extensions.push((WAITING, Vec::new()));
-            request.extensions.sort_unstable();
         } else {
             account.urged.remove(&donor);
         }

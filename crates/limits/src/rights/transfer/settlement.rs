@@ -12,8 +12,9 @@ use tidegate_proto::frame::{Frame, RightsGrant, RightsRequest, extension};
 use crate::counter::strict::Lowering;
 use crate::rights::events::{Now, RightsOutput};
 use crate::rights::transfer::family_field::family_in;
+use crate::rights::transfer::frames::KEY_ID;
 use crate::rights::transfer::inquiry::{DebtAnswer, Inquiries, answer_extension, answer_in, inquiry_extension};
-use crate::rights::transfer::{AccountId, KEY_ID, RightsTransfers, SKIP_MS};
+use crate::rights::transfer::{AccountId, RightsTransfers, SKIP_MS};
 
 /// Time in ms for which a node that has answered accepts no higher limit for the window. Requests of clients and of
 /// peers that are under way with the old limit end within it.

@@ -21,7 +21,9 @@ impl RightsTransfers {
         let has_account = (!self.idle || rights.debt() > 0) && self.account_mut(id).is_some();
         let account = self.accounts.get(&id).filter(|_| has_account);
         let donors = account.map(|account| self.donors_for(account, lacking, rights.limit, now)).unwrap_or_default();
-        if donors.is_empty() && !account.is_some_and(Account::expects_answers) {
+        if now.mono_ms < self.in_transit_until_ms && account.is_some() && window.period.is_lasting() {
+            self.watched.insert(id);
+        } else if donors.is_empty() && !account.is_some_and(Account::expects_answers) {
             self.counters.strict().set_exhausted(key, window, true);
         }
         let more = lacking.max(rights.limit / REQUEST_MIN_DIVISOR);

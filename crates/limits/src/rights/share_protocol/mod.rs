@@ -4,14 +4,18 @@
 //! the requests that this part permits in it. The module page of `rights` has the rules and the proof. Each decision is
 //! written to the disk before it takes effect.
 
+mod promises;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::counter::strict::share::Share;
 use crate::counter::strict::{CounterFamily, LostWindows};
 use crate::counter::{AnyPeriod, AnyWindow};
-use crate::rights::assignment::{AssignmentVersion, Promise, ShareAssignment};
+use crate::rights::assignment::{Promise, ShareAssignment};
 use crate::rights::automatic::LEAD_S;
-use crate::rights::persisted::{AHEAD_S, Estate, PersistedShares};
+use crate::rights::estate::{Estate, Parcel, Seat};
+use crate::rights::persisted::{AHEAD_S, PersistedShares};
+use crate::rights::status::StrictStatus;
 
 /// The file is written again when less than this many seconds of the permitted time remain: every 10 s while strict
 /// limits are in use.
@@ -21,44 +25,6 @@ const RENEWAL_S: u64 = 5;
 const DISCOVERY_S: u64 = 3;
 /// Maximum number of peers whose promises are remembered.
 const PROMISES_MAX: usize = 2_000;
-
-/// State of strict limits on this node, for logs and metrics. `epoch` is that of the configured weights; it increases
-/// with each change of them.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum StrictStatus {
-    /// The node runs without peers and has the whole of every limit.
-    Standalone,
-    /// The clock of this node differs too much from those of its peers. All hits are refused.
-    Skewed,
-    /// The configuration contains no weights, so this node has no share.
-    NoWeights,
-    /// The disk of this node is new, and the assignment may be older. A greater epoch is needed.
-    NewDisk { epoch: u64 },
-    /// The assignment does not list `node`, which an earlier one lists. It is not applied.
-    MissingNode { epoch: u64, node: String },
-    /// `nodes` have not promised the assignment yet.
-    Waiting { epoch: u64, nodes: Vec<String> },
-    /// All nodes have promised the assignment.
-    Active { epoch: u64 },
-}
-
-impl StrictStatus {
-    /// All values of `name`, for metrics.
-    pub const NAMES: [&str; 7] = ["alone", "skewed", "unsaid", "new_disk", "forgets", "waits", "settled"];
-
-    /// Returns the name that metrics use.
-    pub fn name(&self) -> &'static str {
-        match self {
-            StrictStatus::Standalone => "alone",
-            StrictStatus::Skewed => "skewed",
-            StrictStatus::NoWeights => "unsaid",
-            StrictStatus::NewDisk { .. } => "new_disk",
-            StrictStatus::MissingNode { .. } => "forgets",
-            StrictStatus::Waiting { .. } => "waits",
-            StrictStatus::Active { .. } => "settled",
-        }
-    }
-}
 
 /// State machine for changes of this node's share.
 #[derive(Debug)]
@@ -99,7 +65,18 @@ pub struct ShareProtocol {
     pub(super) lease_id: Option<u64>,
     /// Set when the process stops: its rights, the windows in which it has lost its shares, and whether both are on the
     /// disk.
-    stop: Option<(Estate, LostWindows, bool)>,
+    stop: Option<(Parcel, LostWindows, bool)>,
+    /// The latest weights of which a peer reports that all their nodes have promised them.
+    pub(super) settled_by_report: Option<Promise>,
+    /// Whether weights were read from the database after the start, and whether they did not list this node.
+    pub(super) has_read_database: bool,
+    was_unlisted: bool,
+    /// The seat that the departure of this process has freed, and that of its predecessor if it has come back.
+    pub(super) freed_seat: Option<Seat>,
+    pub(super) returned_seat: Option<Seat>,
+    /// The windows in which the schedule no longer gives rights, and the latest reclaim; also before they are written.
+    pub(super) lost: LostWindows,
+    pub(super) reclaimed_s: u64,
 }
 
 impl ShareProtocol {
@@ -114,6 +91,7 @@ impl ShareProtocol {
             has_file,
             has_old_rights: state.saved.is_some(),
             is_confirmed: state.standalone || !state.history.is_automatic,
+            reclaimed_s: state.history.reclaimed_s.unwrap_or(0),
             persisted: PersistedShares { saved: None, ..state },
             pending: None,
             assignment: None,
@@ -126,6 +104,12 @@ impl ShareProtocol {
             gives_up: false,
             lease_id: None,
             stop: None,
+            settled_by_report: None,
+            has_read_database: false,
+            was_unlisted: false,
+            freed_seat: None,
+            returned_seat: None,
+            lost: LostWindows::default(),
         }
     }
 
@@ -178,6 +162,8 @@ impl ShareProtocol {
     /// Records that the last assignment was read from the database after the start of the process.
     pub fn confirm(&mut self) {
         self.is_confirmed = true;
+        self.has_read_database = true;
+        self.was_unlisted |= self.assignment.as_ref().is_some_and(|it| it.is_automatic() && !it.has_share(&self.me));
     }
 
     pub fn is_confirmed(&self) -> bool {
@@ -223,8 +209,8 @@ impl ShareProtocol {
     }
 
     /// Writes the rights of the process, which has closed its counters, with the last content of the file.
-    pub fn save(&mut self, estate: Estate, lost: LostWindows) {
-        self.stop.get_or_insert((estate, lost, false));
+    pub fn save(&mut self, parcel: Parcel, lost: LostWindows) {
+        self.stop.get_or_insert((parcel, lost, false));
     }
 
     /// Whether the file has its last content.
@@ -255,7 +241,26 @@ impl ShareProtocol {
     pub fn promise(&self) -> Option<Promise> {
         let history = &self.persisted.history;
         let has_left = history.is_automatic && history.terms.get(&self.me).is_some_and(|term| *term != history.term);
-        self.persisted.promised.filter(|_| !self.persisted.standalone && !has_left)
+        let has_its_seat = self.share(u64::MAX) != Share::EMPTY;
+        self.persisted.promised.filter(|_| !self.persisted.standalone && (!has_left || has_its_seat))
+    }
+
+    /// Returns the latest automatic weights that all their nodes are known to have promised.
+    pub(super) fn settled(&self) -> Option<Promise> {
+        let seen = self.assignment.as_ref().filter(|it| it.is_automatic()).and_then(|it| self.promised_by_all(it));
+        [seen, self.settled_by_report, self.persisted.history.settled].into_iter().flatten().max_by_key(|it| it.version)
+    }
+
+    /// Whether the file has `lost` and `reclaimed_s`.
+    pub(super) fn is_written(&self) -> bool {
+        let history = &self.persisted.history;
+        history.lost.union(self.lost) == history.lost && history.reclaimed_s.unwrap_or(0) == self.reclaimed_s
+    }
+
+    /// Whether all nodes follow the assignment, and the file has this node's whole share of it.
+    pub(super) fn is_at_rest(&self) -> bool {
+        let has_grown = self.assignment.as_ref().is_some_and(|it| it.share(&self.me) == self.share(u64::MAX));
+        has_grown && self.pending.is_none() && matches!(self.status(), StrictStatus::Active { .. })
     }
 
     /// Returns the content to write to the file next. The caller then calls `write_finished` or `write_failed`; until
@@ -270,8 +275,14 @@ impl ShareProtocol {
         self.end_discovery(now_s);
         self.is_confirmed = self.is_confirmed || self.is_confirmed_by_peers(now_s);
         let mut next = self.persisted.clone();
+        next.history.lost = next.history.lost.union(self.lost);
+        next.history.reclaimed_s = Some(self.reclaimed_s).filter(|reclaimed_s| *reclaimed_s > 0);
+        if let Some(seat) = self.returned_seat.as_ref().filter(|_| next.history.departure_s.is_none()) {
+            next.resume(seat);
+        }
         match self.departs {
-            true => end_term(&mut next, now_s),
+            true if next.history.departure_s.is_some() => {}
+            true => self.freed_seat = Some(next.end_term(&self.me, now_s + LEAD_S)),
             false if next.standalone => self.take_whole_limit(&mut next),
             false => {
                 self.promise_assignment(&mut next, now_s);
@@ -284,7 +295,7 @@ impl ShareProtocol {
         next.history.longest_s = next.history.longest_s.max(self.longest_s);
         next.history.leases = self.lease_id.filter(|_| self.is_in_use() && !self.gives_up);
         if self.gives_up {
-            next.history.lost = next.history.lost.union(LostWindows { length_s: u64::MAX, until_s: next.until_s });
+            next.history.lost = next.history.lost.union(LostWindows::before(next.until_s));
         }
         self.unrecorded.retain(|(family, period)| !self.persisted.history.families.contains(*family, *period));
         self.unrecorded.iter().for_each(|(family, period)| next.history.families.insert(*family, *period));
@@ -337,7 +348,12 @@ impl ShareProtocol {
                 return StrictStatus::MissingNode { epoch, node: node.clone() };
             }
         }
-        let has_promised = |node: &&String| self.promised_from(node, version).is_some();
+        let is_reported = self.settled_by_report.is_some_and(|settled| settled.version == version);
+        let has_promised = |node: &&String| {
+            self.promised_from(node, version).is_some()
+                || assignment.is_frozen(node)
+                || is_reported && **node != self.me
+        };
         let nodes: Vec<String> = assignment.nodes().filter(|node| !has_promised(node)).cloned().collect();
         if nodes.is_empty() { StrictStatus::Active { epoch } } else { StrictStatus::Waiting { epoch, nodes } }
     }
@@ -350,15 +366,17 @@ impl ShareProtocol {
     /// Returns the content with the rights of the stopped process, once. Without a file, no window was opened, and with
     /// the rights of the previous process in it, the file is right as it is.
     fn last_content(&mut self) -> Option<PersistedShares> {
-        let (estate, lost, is_written) = self.stop.as_mut()?;
+        let (parcel, lost, is_written) = self.stop.as_mut()?;
         if std::mem::replace(is_written, true) || !self.has_file || self.has_old_rights {
             return None;
         }
         let mut next = self.persisted.clone();
         next.history.lost = next.history.lost.union(*lost);
         next.history.leases = None;
+        next.history.reclaimed_s = Some(self.reclaimed_s).filter(|reclaimed_s| *reclaimed_s > 0);
         self.pending = Some(next.clone());
-        Some(PersistedShares { saved: Some(estate.clone()), ..next })
+        let Parcel { key_id, rights, seats, found, .. } = parcel.clone();
+        Some(PersistedShares { saved: Some(Estate { key_id, rights }), seats, found, ..next })
     }
 
     /// Records that there was no assignment within `DISCOVERY_S` after the start, so that any later one is new.
@@ -370,7 +388,7 @@ impl ShareProtocol {
 
     /// Whether this node has no share in further windows, or most nodes of its weights have promised no later ones.
     fn is_confirmed_by_peers(&self, now_s: u64) -> bool {
-        if self.persisted.spans().all(|(_, end_s, _)| end_s <= self.persisted.until_s) {
+        if !self.persisted.has_future_share() {
             return true;
         }
         let Some(promised) = self.persisted.promised else { return true };
@@ -387,104 +405,4 @@ impl ShareProtocol {
             next.change_share(0, |_| Share::WHOLE);
         }
     }
-
-    /// Promises a new assignment. The share shrinks at once, for windows that have not been opened yet.
-    fn promise_assignment(&self, next: &mut PersistedShares, now_s: u64) {
-        let Some(assignment) = &self.assignment else { return };
-        let automatic = assignment.automatic_weights();
-        if let Some(gone) = automatic.gone.get(&self.me).filter(|gone| **gone >= next.history.term) {
-            next.history.term = self.incarnation.max(gone + 1);
-        }
-        let is_promised = next.promised.is_some_and(|promised| promised.version >= assignment.version());
-        let is_listed = assignment.has_share(&self.me);
-        let is_for_other_term = assignment.is_automatic() && is_listed && !self.has_my_term(assignment);
-        if is_promised || is_for_other_term || self.may_predate_disk(assignment) {
-            return;
-        }
-        let Ok(omitted_from_s) = self.omitted_from_s(assignment) else { return };
-        let share = assignment.share(&self.me);
-        let shrink_s = if is_listed && assignment.is_automatic() { automatic.from_s } else { 0 };
-        next.change_share(shrink_s.max(next.until_s), |current| current.intersection(share));
-        let history = &mut next.history;
-        if std::mem::take(&mut history.is_unused) && self.is_founder(assignment) {
-            history.floor_s = 0;
-        }
-        // An operator does not say until when the nodes that are gone have run.
-        let gone_s = if assignment.is_automatic() { 0 } else { next.until_s.max(now_s) };
-        history.floor_s = history.floor_s.max(automatic.floor_s).max(gone_s);
-        history.is_automatic = assignment.is_automatic();
-        history.new_since_s = None;
-        for (node, term) in &automatic.nodes {
-            let known = history.terms.entry(node.clone()).or_default();
-            *known = (*known).max(*term);
-        }
-        next.nodes.extend(assignment.nodes().chain(automatic.nodes.keys()).cloned());
-        next.nodes.retain(|node| !assignment.retires(node, history.terms.get(node).copied().unwrap_or(0)));
-        history.terms.retain(|node, _| next.nodes.contains(node));
-        let from_s = next.within_from_s(share).max(omitted_from_s);
-        next.promised = Some(Promise { version: assignment.version(), from_s });
-    }
-
-    /// Grows the share to that of the assignment once all nodes have promised it, for windows to which all promises
-    /// apply.
-    fn grow_share(&self, next: &mut PersistedShares) {
-        let Some(assignment) = &self.assignment else { return };
-        let promised = |node: &String| self.promised_from(node, assignment.version());
-        let starts: Option<Vec<u64>> = assignment.nodes().chain([&self.me]).map(promised).collect();
-        let Some(latest_s) = starts.and_then(|starts| starts.into_iter().max()) else { return };
-        // This node's own promise has to be on the disk first.
-        if next.promised == self.persisted.promised && (!assignment.is_automatic() || self.has_my_term(assignment)) {
-            let share = assignment.share(&self.me);
-            next.change_share(latest_s.max(next.history.floor_s), |_| share);
-        }
-    }
-
-    /// Returns the start of the windows for which a node has promised this version; `None` if it has not.
-    fn promised_from(&self, node: &str, version: AssignmentVersion) -> Option<u64> {
-        let promise = if node == self.me { self.persisted.promised } else { self.promises.get(node).copied() };
-        promise.filter(|promise| promise.version == version).map(|promise| promise.from_s)
-    }
-
-    fn has_my_term(&self, assignment: &ShareAssignment) -> bool {
-        assignment.automatic_weights().nodes.get(&self.me) == Some(&self.persisted.history.term)
-    }
-
-    /// Whether these are the first weights of the cluster, and this disk is one of those that they were written for.
-    fn is_founder(&self, assignment: &ShareAssignment) -> bool {
-        assignment.is_automatic() && assignment.automatic_weights().from_s == 0 && self.has_my_term(assignment)
-    }
-
-    /// Whether this node may have promised an operator's assignment, or a later one, before its old disk was lost.
-    fn may_predate_disk(&self, assignment: &ShareAssignment) -> bool {
-        let is_initial = self.initial_epoch.is_some_and(|epoch| assignment.version().epoch <= epoch);
-        let is_older = self.persisted.history.new_since_s.is_some_and(|since_s| assignment.written_s() < since_s);
-        is_initial && is_older && !assignment.is_automatic()
-    }
-
-    /// Returns the start of the windows from which on the nodes that earlier assignments list and this one omits have
-    /// no share. The error is one that has not promised this assignment. A node that the assignment omits itself need
-    /// not wait for any, because no share grows by its promise.
-    fn omitted_from_s<'a>(&'a self, assignment: &'a ShareAssignment) -> Result<u64, &'a String> {
-        if !assignment.has_share(&self.me) {
-            return Ok(0);
-        }
-        let replaced = &assignment.automatic_weights().nodes;
-        let term = |node: &String| self.persisted.history.terms.get(node).max(replaced.get(node)).copied().unwrap_or(0);
-        let earlier = self.persisted.nodes.iter().chain(replaced.keys());
-        let mut omitted = earlier.filter(|node| !assignment.has_share(node) && !assignment.retires(node, term(node)));
-        omitted.try_fold(0, |latest_s: u64, node| {
-            self.promised_from(node, assignment.version()).map(|from_s| from_s.max(latest_s)).ok_or(node)
-        })
-    }
-}
-
-/// Empties the share in the windows that start after `LEAD_S`, unless that was done.
-fn end_term(next: &mut PersistedShares, now_s: u64) {
-    if next.history.departure_s.is_some() {
-        return;
-    }
-    let until_s = next.until_s.max(now_s + LEAD_S);
-    next.change_share(until_s, |_| Share::EMPTY);
-    next.until_s = until_s;
-    next.history.departure_s = Some(until_s);
 }
