@@ -206,7 +206,7 @@ fn member_row(node: &ShownMember, is_own: bool, id_chars_max: usize) -> [String;
         printable(&node.region),
         printable(state),
         printable(&node.address),
-        node.revision.to_string(),
+        if is_alive || node.revision.epoch > 0 { node.revision.to_string() } else { "-".to_owned() },
         duration(node.rtt_ms.filter(|_| is_alive && !is_indirect)),
         duration(Some(node.last_heard_ms as f64)),
         printable(&node.version) + &build,

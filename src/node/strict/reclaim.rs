@@ -49,7 +49,7 @@ impl NodeReclaimer {
                 begun => break begun?,
             }
         };
-        let holdings = self.collect(&query).await.ok_or(ReclaimError::Changing)?;
+        let holdings = self.collect(&query).await.ok_or(ReclaimError::Interrupted)?;
 
         if query.nodes.len() > 1 {
             sleep(Duration::from_millis(REPORT_MS)).await;
@@ -59,7 +59,7 @@ impl NodeReclaimer {
         let roster = context.roster();
         let has_all = query.nodes.keys().all(|node| roster.members.contains_key(node));
         let counts = timeout(DISK_TIMEOUT, self.counts.book()).await.ok().flatten();
-        let counts = counts.filter(|_| has_all).ok_or(ReclaimError::Changing)?;
+        let counts = counts.filter(|_| has_all).ok_or(ReclaimError::Interrupted)?;
         let mut reclaimed = context.rights.change(|rights, now| rights.reclaim(&query, holdings, &counts, now))?;
         context.until(DISK_TIMEOUT, |rights, _| rights.is_durable().then_some(())).await;
 
@@ -71,11 +71,10 @@ impl NodeReclaimer {
         Ok(reclaimed)
     }
 
-    /// Writes the weights of the reclaim.
+    /// Writes the weights of the reclaim, if all nodes answer: they would cancel the rights of one that was just killed.
     async fn begin(&self) -> Result<HoldingsQuery, ReclaimError> {
         let context = &self.context;
-        peers::exchange(context);
-        let roster = context.roster();
+        let roster = peers::answering_roster(context).await;
         let stored = context.stored_weights();
         let is_automatic = stored.in_force.is_some() && !stored.is_manual();
         let before = stored.automatic.filter(|_| is_automatic).ok_or(ReclaimError::NoWeights)?;

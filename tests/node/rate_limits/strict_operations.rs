@@ -143,6 +143,9 @@ fn each_node_has_its_share_of_the_month_after_a_deployment_and_rights_pass_a_bro
 fn new_nodes_continue_the_rights_on_the_disks_of_removed_ones() {
     let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
     let mut fleet = scaled_down_by_force(&database, &backend);
+    let (is_done, text) = reclaim(&fleet.nodes[0]);
+    assert!(!is_done && text.contains("does not answer"), "a refused reclaim cancels nothing: {text}");
+
     for node in 1..3 {
         remove(&fleet, node, 0);
         fleet.nodes[node].change_setting("node_id", &node_name(node + 2));

@@ -118,7 +118,9 @@ pub(crate) async fn remove(handles: &AdminHandles, key: &str) -> Reply {
     };
     let way_out = match state {
         MemberState::Suspect => "try again in some seconds, when it counts as dead",
-        MemberState::Alive | MemberState::Dead | MemberState::Left => "run 'tidegate cluster leave' on that node",
+        MemberState::Alive | MemberState::Dead | MemberState::Left => {
+            "run 'tidegate cluster leave' on that node, or if it has just crashed, try again in 8 s"
+        }
     };
     let message = format!("cannot remove the node '{node_id}': it is {}; {way_out}", state.name());
     reply::json(StatusCode::CONFLICT, &RemovalRefusal { message, node_id: Some(node_id) })

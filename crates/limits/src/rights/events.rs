@@ -69,6 +69,7 @@ pub enum RightsInput {
 
 /// Action that the caller has to perform.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "released without a box, and never stored")]
 pub enum RightsOutput {
     Send {
         peer: String,

@@ -182,7 +182,7 @@ impl Rights {
     /// Applies an event, and returns the frames that it causes at once. The caller has to call `poll` afterwards.
     pub fn on(&mut self, input: RightsInput, now: Now) -> Vec<RightsOutput> {
         match relay::receive(input) {
-            Arrival::Forward(output) => vec![output],
+            Arrival::Forward { peer, frame } => vec![RightsOutput::Send { peer, frame }],
             Arrival::Apply(input) => {
                 let outputs = self.apply(input, now);
                 self.relays.send(outputs)

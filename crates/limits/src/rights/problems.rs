@@ -92,14 +92,17 @@ impl StrictCondition {
             StrictStatus::MissingNode { node, .. } => format!(
                 "new strict weights are not applied until they name the node {node}, which had a share: start it, or \
                  if it will never run again, {}",
-                self.removal_of(node)
+                self.removal_of(&[node])
             ),
-            StrictStatus::Waiting { nodes, .. } => format!(
-                "a part of each strict limit cannot be used until {} confirmed the weights: start each, or if it will \
-                 never run again, {}",
-                subject(nodes.iter()),
-                self.removal_of(nodes.first()?)
-            ),
+            StrictStatus::Waiting { nodes, .. } => {
+                let others: Vec<&String> = nodes.iter().filter(|node| *node != around.me).collect();
+                let way_out = match others.is_empty() {
+                    true => "check its disk and the database".to_owned(),
+                    false => format!("start each, or if it will never run again, {}", self.removal_of(&others)),
+                };
+                let subject = subject(nodes.iter());
+                format!("a part of each strict limit cannot be used until {subject} confirmed the weights: {way_out}")
+            }
         })
     }
 
@@ -117,8 +120,8 @@ impl StrictCondition {
         let part = format!("strict limits per {period} admit only {percent} % of their requests");
         let is_absent = |node: &&String| *node != around.me && !around.peers.contains_key(*node);
         let absent: Vec<&String> = self.listed.iter().filter(is_absent).collect();
-        if let Some(first) = absent.first() {
-            let remove = self.removal_of(first);
+        if !absent.is_empty() {
+            let remove = self.removal_of(&absent);
             return Some(format!(
                 "{part} until {} returned with the rest: if a node will never run again, {remove}",
                 subject(absent.into_iter())
@@ -139,9 +142,13 @@ impl StrictCondition {
         ))
     }
 
-    /// Returns how an operator takes a node out of the weights.
-    fn removal_of(&self, node: &str) -> String {
-        if self.is_automatic { format!("run 'tidegate cluster remove {node}'") } else { "list it in 'gone'".to_owned() }
+    /// Returns how an operator takes nodes out of the weights.
+    fn removal_of(&self, nodes: &[&String]) -> String {
+        if !self.is_automatic {
+            return "list it in 'gone'".to_owned();
+        }
+        let commands = nodes.iter().take(NAMED_MAX).map(|node| format!("'tidegate cluster remove {node}'"));
+        format!("run {}", commands.collect::<Vec<_>>().join(", "))
     }
 }
 

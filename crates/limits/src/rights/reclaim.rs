@@ -57,8 +57,10 @@ pub enum ReclaimError {
     /// This node of the weights does not run, or has no connection.
     Absent(String),
     OldRelease,
-    /// Nodes, weights or shares have changed meanwhile.
+    /// Nodes or weights are changing. The reclaim has not begun.
     Changing,
+    /// Nodes, weights or shares have changed after the first step.
+    Interrupted,
     TableFull,
     /// The weights cannot be written, for this reason.
     Store(String),
@@ -167,7 +169,7 @@ impl Rights {
     ) -> Result<Reclaimed, ReclaimError> {
         let has_one_key = holdings.iter().all(|held| held.key_id == key_id(&self.counters));
         if query.reclaimed_s != self.shares.reclaimed_s || holdings.len() != query.nodes.len() || !has_one_key {
-            return Err(ReclaimError::Changing);
+            return Err(ReclaimError::Interrupted);
         }
         let now_s = now.cluster_ms / 1_000;
         let mut missing = missing_shares(&holdings, query.reclaimed_s);
@@ -194,7 +196,7 @@ impl Rights {
             return Err(ReclaimError::TableFull);
         }
         if !self.accept(&self.parcel_of(rights)) {
-            return Err(ReclaimError::Changing);
+            return Err(ReclaimError::Interrupted);
         }
         Ok(Reclaimed { shares, unknown_since_s: last_signs_of_life(counts, query) })
     }
@@ -284,16 +286,20 @@ impl fmt::Display for ReclaimError {
         f.write_str("cannot reclaim the rights of strict limits: ")?;
         match self {
             Self::NoWeights => f.write_str(
-                "the nodes have written no weights, or strict_weights are in force; give clients a credit instead",
+                "there is no strict limit, or its shares are not automatic; with strict_weights, give clients a credit",
             ),
             Self::Absent(node) => write!(
                 f,
-                "the node {node} has a share and is not connected; start it and check the network, or if it will \
-                 never run again, run 'tidegate cluster remove {node}'"
+                "the node {node} has a share and does not answer; start it and check its network and disk, or if it \
+                 will never run again, run 'tidegate cluster remove {node}'"
             ),
             Self::OldRelease => f.write_str("a node runs an older release; upgrade all nodes"),
-            Self::Changing => f.write_str(
-                "a node has started, stopped or not answered meanwhile; see 'tidegate cluster status', and try again",
+            Self::Changing => {
+                f.write_str("nodes are starting or stopping; see 'tidegate cluster status', and try again")
+            }
+            Self::Interrupted => f.write_str(
+                "a node has started, stopped or not answered meanwhile, and the disks of absent nodes no longer have \
+                 rights; see 'tidegate cluster status', and try again",
             ),
             Self::TableFull => f.write_str("the table of strict counters is too small; increase limit_counters_max"),
             Self::Store(reason) => write!(f, "{reason}; try again when the store takes writes"),

@@ -32,7 +32,7 @@ pub(super) struct Route {
 /// What a node does with an event.
 pub(super) enum Arrival {
     Apply(RightsInput),
-    Forward(RightsOutput),
+    Forward { peer: String, frame: Frame },
 }
 
 impl Relays {
@@ -78,7 +78,7 @@ pub(super) fn receive(mut input: RightsInput) -> Arrival {
         RightsInput::RightsGrant { peer, grant } if is_for_other => (peer, Frame::RightsGrant(grant)),
         input => return Arrival::Apply(input),
     };
-    Arrival::Forward(RightsOutput::Send { peer, frame })
+    Arrival::Forward { peer, frame }
 }
 
 /// Replaces `peer` with the node that the extensions name, if any. Returns whether that is the receiver.

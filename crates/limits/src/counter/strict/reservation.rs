@@ -13,7 +13,7 @@ use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::keys::key_of;
 use crate::counter::limit::AnyLimit;
 use crate::counter::strict::StrictCounters;
-use crate::counter::strict::account::{RightProspect, STRICT_LIMIT_MAX};
+use crate::counter::strict::account::STRICT_LIMIT_MAX;
 use crate::counter::strict::decision::{Room, StrictHitOutcome, WAITING_MAX, WindowLimit};
 use crate::counter::strict::family::StrictSubject;
 use crate::counter::strict::shard::{OpenError, StrictShard};
@@ -136,14 +136,13 @@ impl StrictShard {
             }
         };
         let [left, free, reserved] = self.balance(limit);
-        let has_peers = self.prospect != RightProspect::None;
+        let peers_may_give = !self.is_out_of_reach(limit.key(), limit.window, true);
         let is_recorded = self.is_recorded(limit.key(), limit.window, amount);
         let (counter, at) = self.window_mut(limit.key(), limit.window).ok_or(None)?;
         // The window may have a lower ceiling than the limit that `balance` assumes.
         let has_rights =
             matches!(room, Room::Right | Room::Unrecorded) && amount <= free.min(counter.windows[at].spare());
-        // Also after all peers have reported that they have no rights, because their requests may return some.
-        let may_come = amount <= left && (has_peers || reserved > 0);
+        let may_come = amount <= left && (peers_may_give || reserved > 0);
         let may_wait = (has_rights || may_come) && counter.waiting_count() < WAITING_MAX as u64;
         if has_rights || may_come {
             counter.lease.claim = amount;

@@ -9,6 +9,7 @@ use crate::counter::limit::AnyLimit;
 use crate::counter::strict::StrictCounters;
 use crate::counter::strict::account::RightProspect;
 use crate::counter::strict::family::StrictSubject;
+use crate::counter::strict::shard::StrictShard;
 use crate::counter::strict::share::Share;
 
 impl StrictCounters {
@@ -32,14 +33,28 @@ impl StrictCounters {
     pub(crate) fn at_peers(&self, subject: StrictSubject, limit: AnyLimit, may_return: bool, unix_ms: u64) -> u64 {
         let window = AnyWindow::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
         let shard = self.shard_of(subject.hash);
-        let counter = shard.counters.get(&key_of(subject.hash, limit.period));
-        let is_exhausted = counter.is_some_and(|counter| counter.exhausted_in == Some(window.number));
-        let shortage = shard.shortages.iter().find(|(period, _)| *period == limit.period.unshifted());
-        match (shard.prospect, shortage) {
-            (RightProspect::None, _) => 0,
-            (RightProspect::FromPeers, _) if is_exhausted && (shortage.is_some() || !may_return) => 0,
-            (RightProspect::FromPeers, Some((_, places))) => Share::new(0, *places).rights(limit.max_requests()),
-            (RightProspect::FromPeers, None) | (RightProspect::FromShare, _) => u64::MAX,
+        if shard.is_out_of_reach(key_of(subject.hash, limit.period), window, may_return) {
+            return 0;
         }
+        let places = shard.shortage(limit.period).filter(|_| shard.prospect == RightProspect::FromPeers);
+        places.map_or(u64::MAX, |places| Share::new(0, places).rights(limit.max_requests()))
+    }
+}
+
+impl StrictShard {
+    /// Whether no peer is expected to give a right. If all have reported none and no share is missing, requests hold the
+    /// rest, and with `may_return` these are awaited.
+    pub(super) fn is_out_of_reach(&self, key: u64, window: AnyWindow, may_return: bool) -> bool {
+        let is_exhausted = || self.counters.get(&key).is_some_and(|it| it.exhausted_in == Some(window.number));
+        match self.prospect {
+            RightProspect::None => true,
+            RightProspect::FromShare => false,
+            RightProspect::FromPeers => (!may_return || self.shortage(window.period).is_some()) && is_exhausted(),
+        }
+    }
+
+    /// Returns the places that the peers have in a period in which shares are missing.
+    fn shortage(&self, period: AnyPeriod) -> Option<u32> {
+        self.shortages.iter().find(|(short, _)| *short == period.unshifted()).map(|(_, places)| *places)
     }
 }

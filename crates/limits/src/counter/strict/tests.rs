@@ -253,3 +253,21 @@ async fn a_request_waits_until_it_has_a_right_or_cannot_get_one() {
         "neither a peer nor the disk is slow"
     );
 }
+
+#[test]
+fn a_reservation_does_not_wait_for_the_rights_of_a_missing_share() {
+    let counters = counters(&[(0, half())], u64::MAX);
+    let strict = counters.strict();
+    let limit = Limit { period: MINUTE, limit: 100.0 }.any();
+    let subject = StrictSubject { hash: 5, family: CounterFamily::UNKNOWN };
+    let reserve = |amount| strict.reserve(subject, limit, amount, NOW_S * 1_000);
+    strict.set_prospect(RightProspect::FromPeers);
+    assert_eq!(hits(&counters, 100, NOW_S, 50), 50);
+
+    strict.set_exhausted(key(), window(NOW_S).any(), true);
+    assert!(matches!(reserve(1), Err(Some(_))), "requests at the peers may return rights");
+    strict.set_shortages(&[(MINUTE.into(), 0)]);
+    assert!(matches!(reserve(1), Err(None)));
+    strict.set_exhausted(key(), window(NOW_S).any(), false);
+    assert!(matches!(reserve(1), Err(Some(_))), "a peer has offered rights");
+}

@@ -2,7 +2,8 @@
 //!
 //! The first round goes to as many of the nearest peers as are expected to have two base rights. If that was not
 //! enough, the second round goes to all others. When every peer has answered that it has none, hits are refused without
-//! waiting until a peer offers rights. Reservations go on waiting, because requests may return rights at any time.
+//! waiting until a peer offers rights. Reservations go on waiting unless a share is missing, because requests may
+//! return rights at any time.
 
 use std::cmp::Reverse;
 
