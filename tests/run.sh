@@ -408,7 +408,7 @@ run_long_days() {
         skipped+=("the limits of memory and CPU in the ordinary days: they need root and cgroups")
         limits=(--no-limits)
     fi
-    run_ring days 0 "${ordinary_day[@]}" "$target/release/tidegate" --days 20 --jobs 20 "${limits[@]}"
+    run_ring days 0 "${ordinary_day[@]}" "$target/release/tidegate" --days 20 --jobs 10 "${limits[@]}"
 }
 
 # ---- What a change seldom breaks ------------------------------------------------------------------------------------

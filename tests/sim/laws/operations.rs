@@ -11,8 +11,9 @@ use tidegate_limits::rights::LEAD_S;
 use crate::laws::cluster::LimitCluster;
 use crate::laws::customers::Customer;
 use crate::laws::moves::{Action, DatabaseFault, Ending, Move, REGIONS};
-use crate::laws::selected_seeds;
 use crate::laws::storage::Volume;
+use crate::laws::strict::weights_entity;
+use crate::laws::{run, selected_seeds};
 use crate::node::EPOCH_MS;
 
 const MOVES: usize = 12;
@@ -266,4 +267,31 @@ fn nodes_that_restart_while_the_database_is_away_keep_their_shares() {
     operations.check_minute(0.0);
     operations.finish();
     assert!(!operations.is_broken, "{:#?}", operations.log);
+}
+
+#[test]
+fn nodes_with_different_heirs_are_retired_from_weights_that_they_never_promised() {
+    let mut operations = Operations::new(3);
+    operations.start(3, Machine::Same);
+    operations.cluster.run_ms(4 * SETTLING_MS);
+    operations.make(Action::Database(DatabaseFault::Down), 0);
+    (2..4).for_each(|node| operations.cluster.begin_stop(node));
+    assert!(operations.cluster.run_until(SETTLING_MS, |cluster| cluster.running() == [0, 1]));
+
+    // A slow write that began while both still ran.
+    let mut weights = operations.cluster.weights(0).unwrap();
+    weights.listed.number += 1;
+    operations.make(Action::Database(DatabaseFault::Up), 0);
+    assert!(operations.cluster.world.commit(0, &[(weights_entity(), serde_json::to_string(&weights).ok())]));
+
+    operations.finish();
+    assert!(!operations.is_broken, "{:#?}", operations.log);
+}
+
+#[test]
+fn a_gift_that_is_due_during_a_reclaim_creates_no_right() {
+    let requests = Action::Requests { customer: Customer::Loyal, region: Some(0), count: 12, over_ms: 0 };
+    let moves = [(requests, 0), (Action::Start { region: 4 }, 1_000), (Action::Reclaim { region: 4 }, 0)];
+    let result = run(4_656, &moves.map(|(action, pause_ms)| Move { action, pause_ms }));
+    assert!(result.is_ok(), "{result:?}");
 }

@@ -36,7 +36,7 @@ enum Step {
     Leave,
 }
 
-fn weights_entity() -> EntityKey {
+pub fn weights_entity() -> EntityKey {
     ("automatic_weights".to_owned(), [0; 16])
 }
 

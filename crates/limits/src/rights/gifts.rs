@@ -95,12 +95,12 @@ impl Rights {
         self.transfers.in_transit_until_ms = now.mono_ms + TRANSIT_MS;
     }
 
-    /// Returns a seat whose node is back, or the gift once the disk has recorded it.
+    /// Returns seats that a peer needs, or the gift once the disk has recorded it.
     pub fn next_delivery(&mut self) -> Option<Delivery> {
         if !self.is_holding() {
             return None;
         }
-        if let Some((peer, parcel)) = self.seat_to_return() {
+        if let Some((peer, parcel)) = self.seat_to_return().or_else(|| self.seats_to_gather()) {
             return Some(Delivery { peer, parcel, is_first: true });
         }
 

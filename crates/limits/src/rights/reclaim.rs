@@ -29,8 +29,8 @@ use crate::rights::weights::ClusterWeights;
 
 /// Time in ms within which a node reports its counts.
 pub const REPORT_MS: u64 = 5_000;
-/// Time in ms after the start of a reclaim in which a node makes no gift, unless it has reported its holdings.
-const COLLECTION_MS: u64 = 30_000;
+/// Time in ms after the start of a reclaim in which a node makes no gift, because that would interrupt the reclaim.
+const COLLECTION_MS: u64 = 10_000;
 /// Maximum number of counts that are deducted although no strict limit has their number now. Most belong to limits that
 /// are not strict, and each takes a strict counter.
 const DOUBTFUL_MAX: usize = 4_096;
@@ -133,14 +133,13 @@ impl Rights {
         self.shares.reclaimed_s >= query.reclaimed_s && self.is_durable()
     }
 
-    /// Returns the holdings, once for each reclaim. `None` if shares may have left this process since it has begun.
+    /// Returns the holdings, once for each reclaim. `None` if a parcel may have left or arrived since it has begun.
     pub fn holdings(&mut self, query: &HoldingsQuery) -> Option<Holdings> {
         let is_asked = query.reclaimed_s == self.shares.reclaimed_s
             && query.nodes.get(&self.me) == Some(&self.transfers.incarnation);
         if !is_asked || !self.is_durable() || self.is_closed || !std::mem::take(&mut self.may_report_holdings) {
             return None;
         }
-        self.gifts_from_ms = 0;
 
         let shares = self.counters.strict().inherited();
         let mut windows = Vec::new();

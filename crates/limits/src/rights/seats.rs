@@ -70,6 +70,25 @@ impl Rights {
         Some((seat.node_id.clone(), Parcel { seats: vec![seat], ..self.parcel_of(SavedRights::default()) }))
     }
 
+    /// Takes out the seats of absent nodes for the peer with the lowest id, if another absent node cannot be frozen. Then
+    /// one change has to retire them all, and holders of single seats would wait for each other.
+    pub(super) fn seats_to_gather(&mut self) -> Option<(String, Parcel)> {
+        let assignment = self.shares.assignment().filter(|_| !self.seats.is_empty())?;
+        let writers = self.peers.iter().filter(|peer| peer.takes_parcels() && peer.term().is_some());
+        let first = writers.map(|peer| &peer.node_id).min().filter(|first| **first < self.me)?.clone();
+
+        let is_absent = |node: &String| *node != self.me && self.peers.iter().all(|peer| peer.node_id != *node);
+        let has_seat = |node: &String| self.seats.iter().any(|seat| seat.node_id == *node);
+        let blocks = |node: &String| is_absent(node) && !has_seat(node) && !assignment.is_frozen(node);
+        let is_settled = self.shares.settled().is_some_and(|settled| settled.version == assignment.version());
+        if self.has_database && is_settled || !assignment.nodes().any(blocks) {
+            return None;
+        }
+
+        let seats: Vec<Seat> = self.seats.extract_if(.., |seat| is_absent(&seat.node_id)).collect();
+        (!seats.is_empty()).then(|| (first, Parcel { seats, ..self.parcel_of(SavedRights::default()) }))
+    }
+
     /// Drops the seats that the weights no longer have, and continues with the share of this node's own. That waits for
     /// a peer or the database, from which a removal would be known.
     pub(super) fn take_own_seat(&mut self) {
