@@ -275,8 +275,7 @@ fn nodes_with_different_heirs_are_retired_from_weights_that_they_never_promised(
     operations.start(3, Machine::Same);
     operations.cluster.run_ms(4 * SETTLING_MS);
     operations.make(Action::Database(DatabaseFault::Down), 0);
-    (2..4).for_each(|node| operations.cluster.begin_stop(node));
-    assert!(operations.cluster.run_until(SETTLING_MS, |cluster| cluster.running() == [0, 1]));
+    (2..4).for_each(|region| operations.stop(region));
 
     // A slow write that began while both still ran.
     let mut weights = operations.cluster.weights(0).unwrap();
@@ -294,4 +293,21 @@ fn a_gift_that_is_due_during_a_reclaim_creates_no_right() {
     let moves = [(requests, 0), (Action::Start { region: 4 }, 1_000), (Action::Reclaim { region: 4 }, 0)];
     let result = run(4_656, &moves.map(|(action, pause_ms)| Move { action, pause_ms }));
     assert!(result.is_ok(), "{result:?}");
+}
+
+#[test]
+fn the_share_of_a_dead_node_is_frozen_after_all_that_knew_it_are_gone() {
+    let mut operations = Operations::new(4);
+    operations.kill(0);
+    operations.make(Action::Database(DatabaseFault::Down), 0);
+    for region in 1..3 {
+        operations.stop(region);
+        operations.start(region, Machine::New);
+    }
+
+    operations.make(Action::Database(DatabaseFault::Up), 0);
+    let regions = operations.stop_together();
+    regions.into_iter().for_each(|region| operations.start_without_waiting(region, Machine::EmptyDisk));
+    operations.finish();
+    assert!(!operations.is_broken, "{:#?}", operations.log);
 }

@@ -6,7 +6,7 @@ use std::io::Read;
 use serde::{Deserialize, Serialize};
 
 use crate::counter::strict::{InheritedShare, SavedRights};
-use crate::rights::assignment::AssignmentVersion;
+use crate::rights::assignment::{AssignmentVersion, Promise};
 use crate::rights::weights::AutomaticWeights;
 
 /// Maximum length in bytes of the JSON of a parcel.
@@ -35,6 +35,9 @@ pub struct Parcel {
     pub(super) label: Option<GiftLabel>,
     /// Set by a node without peers: nobody has opened the windows that start at this Unix time or later.
     pub(super) unused_from_s: Option<u64>,
+    /// `DiskHistory::settled` of a node that stops. Without it, nodes on new disks could not freeze a dead one's share.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) settled: Option<Promise>,
 }
 
 /// The place in the weights of a node that has ended its term. Only the one process that has the seat may either retire

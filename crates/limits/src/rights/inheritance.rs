@@ -33,6 +33,7 @@ impl Rights {
 
         // The sender may have reported these windows to a reclaim already.
         self.may_report_holdings &= parcel.rights.windows.is_empty();
+        self.shares.receive_settled(parcel.settled);
         self.seats.extend_from_slice(&parcel.seats);
         self.seats.truncate(NODES_MAX);
         self.custody.found.extend_from_slice(&parcel.found);

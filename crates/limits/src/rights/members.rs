@@ -19,8 +19,7 @@ const SHORTAGE_MS: u64 = 3_000;
 impl Rights {
     /// Sets the running peers. To be called at least once a second.
     pub fn set_peers(&mut self, peers: Vec<RightsPeer>, now: Now) {
-        let reported = peers.iter().filter_map(|peer| peer.standing.as_ref()?.settled);
-        self.shares.settled_by_report = reported.chain(self.shares.settled_by_report).max_by_key(|it| it.version);
+        self.shares.receive_settled(peers.iter().filter_map(|peer| peer.standing.as_ref()?.settled));
         self.is_balanced &= self.peers == peers;
         self.peers = peers;
 

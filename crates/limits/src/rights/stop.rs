@@ -62,7 +62,7 @@ impl Rights {
         let estate = self.bequest(now)?;
         let persisted = self.shares.persisted();
         let unused_from_s = persisted.standalone.then_some(persisted.until_s);
-        Some(Parcel { unused_from_s, ..self.with_custody(estate) })
+        Some(Parcel { unused_from_s, settled: self.shares.settled(), ..self.with_custody(estate) })
     }
 
     /// Takes the `last_parcel` back, so that `save` writes it.

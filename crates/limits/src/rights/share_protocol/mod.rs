@@ -67,7 +67,7 @@ pub struct ShareProtocol {
     /// disk.
     stop: Option<(Parcel, LostWindows, bool)>,
     /// The latest weights of which a peer reports that all their nodes have promised them.
-    pub(super) settled_by_report: Option<Promise>,
+    settled_by_report: Option<Promise>,
     /// Whether weights were read from the database after the start, and whether they did not list this node.
     pub(super) has_read_database: bool,
     was_unlisted: bool,
@@ -137,6 +137,11 @@ impl ShareProtocol {
         if known.is_none_or(|known| (known.version, known.from_s) < (promise.version, promise.from_s)) {
             self.promises.insert(peer.to_owned(), promise);
         }
+    }
+
+    /// Records weights of which other nodes report that all their nodes have promised them.
+    pub(super) fn receive_settled(&mut self, reported: impl IntoIterator<Item = Promise>) {
+        self.settled_by_report = reported.into_iter().chain(self.settled_by_report).max_by_key(|it| it.version);
     }
 
     /// Sets the length of the longest window of a strict limit. While it is 0, `until_s` is not renewed.
