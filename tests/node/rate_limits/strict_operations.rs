@@ -11,6 +11,7 @@ use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, settings_of};
 use crate::rate_limits::strict_automatic::{WAIT_MAX, add_limit, admitted, problem, until_settled};
 use crate::rate_limits::strict_survival::start;
+use crate::scenario::client::Client;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -207,7 +208,8 @@ fn the_only_node_passes_a_quota_to_an_empty_disk_and_a_refusal_for_lost_rights_h
         first.admin_ok("POST", path, &body);
     }
     let call = |node: &Node| {
-        let response = node.get(node.proxy, "/?apikey=ann").unwrap();
+        // In the first 5 s of a node, a request without a right waits for its share.
+        let response = Client::new(node.proxy, false).request("GET", "/?apikey=ann", &[], b"", WAIT_MAX).unwrap();
         let number = |name| response.header(name).map(|value| value.parse::<u64>().unwrap());
         let usage = node.get(node.proxy, "/usage?apikey=ann").unwrap().json().unwrap();
         assert_eq!(usage["limits"][0]["remaining"].as_u64(), number("ratelimit-remaining"));
