@@ -1,8 +1,8 @@
 """Validates the OpenAPI description of a node, calls all its operations, and validates what is sent and received.
 
-Arguments: the addresses of the Admin API and of the proxy of a node with a database, and the address and token of the
-Admin API of a node without a database. The first node is made to leave at the end. Prints the number of operations and
-the problems.
+Arguments: the addresses of the Admin API and of the proxy of a node with a database, that of the Admin API of a node
+with automatic weights, and the address and token of the Admin API of a node without a database. The first node is made
+to leave at the end. Prints the number of operations and the problems.
 """
 
 import itertools
@@ -460,6 +460,7 @@ def check_others(api: Api) -> None:
         api.call(name, key)
     weights = {"name": "shares", "epoch": 1, "weights": {"retired": 1}}
     api.session.post(f"http://{api.address}/strict_weights", json=weights, timeout=60).raise_for_status()
+    api.call("reclaim_strict_limits", status=409)
     api.call("remove_node", "retired")
     api.call("get_status")
     for name in sorted(api.uncalled - {"leave_cluster"}):
@@ -469,7 +470,7 @@ def check_others(api: Api) -> None:
 
 
 def main() -> None:
-    admin, proxy, declarative, token = sys.argv[1:]
+    admin, proxy, strict, declarative, token = sys.argv[1:]
     api = Api(admin)
     api.problems += [str(error)[:500] for error in OpenAPIV31SpecValidator(api.document).iter_errors()]
     check_paths(api)
@@ -483,6 +484,7 @@ def main() -> None:
     check_tokens(api)
     check_errors(api, declarative)
     check_declarative(api, declarative, token)
+    api.call("reclaim_strict_limits", address=strict)
     check_others(api)
     api.problems += [f"{name} was not called" for name in sorted(api.uncalled)]
     print(json.dumps({"operations": len(api.operations), "problems": api.problems}))

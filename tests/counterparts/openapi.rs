@@ -14,7 +14,10 @@ fn all_operations_behave_as_described() {
     let mut declarative = Node::new([("database", "off"), ("admin_token", TOKEN)]);
     declarative.start();
     declarative.wait_for("the Admin API does not respond", START_LIMIT, |node| node.get(node.admin, "/").is_ok());
-    let addresses = [node.admin, node.proxy, declarative.admin].map(|address| address.to_string());
+    let strict = Node::started([("database", "embedded")]);
+    strict.admin_ok("POST", "/cluster/strict", &serde_json::Value::Null);
+    strict.wait_for_log("wrote the weights of strict limits");
+    let addresses = [node.admin, node.proxy, strict.admin, declarative.admin].map(|address| address.to_string());
     let report = python::json_output(script.args(addresses).arg(TOKEN));
     assert_eq!(report["problems"], serde_json::json!([]), "{report:#}");
     assert!(report["operations"].as_u64().unwrap() > 300, "{report}");
