@@ -169,7 +169,7 @@ impl Operations {
         let now_ms = self.cluster.true_ms();
         self.cluster.run_ms((now_ms + SETTLING_MS + LEAD_S * 1_000).next_multiple_of(60_000) + 1_000 - now_ms);
         let limit = Customer::Brief.first_plan().limit;
-        // A share has its part of a limit only up to a right or two.
+        // Shares are rounded to whole rights, so the frozen one may have more than its exact part.
         let least = if frozen > 0.0 { (limit as f64 * (1.0 - frozen)) as u64 - 1 } else { limit };
         let admitted = self.use_up(Customer::Brief);
         self.require((least..=limit).contains(&admitted), format!("a minute admits {admitted} instead of {least}"));

@@ -179,7 +179,7 @@ impl Operator {
         self.require(Law::FaultsShow, |index| !(self.has_fault(index, true) && self.machines.passes(index)))
     }
 
-    /// Whether a node lacks a link to a process of which its disk, the database or, with `has_dns`, DNS has evidence.
+    /// Whether a node has no link to a peer that it knows of: from its disk, the database, or with `has_dns` from DNS.
     fn has_fault(&self, index: usize, has_dns: bool) -> bool {
         let machines = &self.machines;
         let met = &machines.all[index].met;

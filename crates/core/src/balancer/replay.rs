@@ -161,7 +161,7 @@ impl ReplayChain {
     }
 }
 
-/// Returns the position of the first of the replay's regions that has an address; `None` if the address does not fit.
+/// Returns the position of the candidate's region in the replay's list; `None` if the replay excludes the candidate.
 fn rank(candidate: &Candidate<'_>, replay: &Replay) -> Option<usize> {
     let fits = replay.app.as_deref().is_none_or(|app| app_of(&candidate.target.host) == Some(app))
         && replay.instance.as_ref().is_none_or(|instance| *instance == candidate.instance);

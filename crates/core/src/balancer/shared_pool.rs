@@ -122,8 +122,8 @@ impl SharedPool {
         failures
     }
 
-    /// Sets where the addresses of a host name run; `None`: the name is no app on Fly.io. If the name is that of
-    /// the only target, replays can also reach the places to which it does not resolve.
+    /// Sets the Machines and regions of the Fly.io app behind a host name; `None` if it names no app. If that host is
+    /// the only target, replays can reach all these Machines, even those that the name does not resolve to.
     pub fn set_places(&self, name: &str, places: Option<AppPlaces>, now: Instant) {
         let mut sources = self.sources.locked();
         if sources.places.get(name) != places.as_ref() && sources.names().any(|needed| needed == name) {

@@ -191,8 +191,8 @@ impl WeightsWriter {
         self.roster.promised > stored.map(|stored| ShareAssignment::of_nodes(stored).version())
     }
 
-    /// Whether shares are about to grow to recent weights. After the next change they would grow only in later windows,
-    /// and nobody would have them in the earlier ones.
+    /// Whether the weights were just written, and a node has not taken its new share yet. Another change now would
+    /// leave that share without a holder for some windows.
     fn is_growing(&self, stored: &ClusterWeights) -> bool {
         let version = Some(ShareAssignment::of_nodes(stored).version());
         let written_s = stored.listed.from_s.saturating_sub(LEAD_S);

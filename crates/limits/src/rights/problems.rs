@@ -142,7 +142,7 @@ impl StrictCondition {
         ))
     }
 
-    /// Returns how an operator takes nodes out of the weights.
+    /// Returns the advice that tells an operator how to take these nodes out of the weights.
     fn removal_of(&self, nodes: &[&String]) -> String {
         if !self.is_automatic {
             return "list it in 'gone'".to_owned();

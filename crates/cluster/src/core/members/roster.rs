@@ -60,7 +60,7 @@ impl Members {
 
     /// Removes a node on all members, because an operator states that it has ended. Of a node that is not in the list,
     /// the processes that started until `unix_ms` are removed. The error is the state of a node that may run.
-    /// `node_id` may also be an address of a seed, at which no node is expected afterwards.
+    /// If `node_id` is the address of a seed, the status stops reporting that seed as missing.
     pub fn remove(&mut self, node_id: &str, unix_ms: u64, now_ms: u64) -> Result<(), MemberState> {
         if node_id == self.me.node_id {
             return Err(MemberState::Alive);
