@@ -70,6 +70,11 @@ pub enum HashInput {
 }
 
 impl UpstreamGroup {
+    /// Whether the upstream is no entity, but stands for the app that a service names. It has the id of its only target.
+    pub fn is_of_app(&self) -> bool {
+        matches!(&*self.targets, [target] if target.id == self.id)
+    }
+
     /// Applies a change of a target's health by an operator, and logs its effect.
     pub fn set_health(&self, change: ManualHealth) {
         for (address, is_available) in self.pool.set_health(change) {

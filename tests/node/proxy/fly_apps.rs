@@ -96,6 +96,18 @@ fn without_a_tag_requests_pass_over_a_stopped_machine() {
 }
 
 #[test]
+fn requests_try_machines_whose_checks_time_out_if_there_are_no_others() {
+    let app = FlyApp::start();
+    app.publish(&["iad"]);
+    app.machines[1].stop();
+    let mut node = app.node().into_ready();
+    app.add_service(&node, "shop", "shop.internal", &["locality:nearest"]);
+    node.admin_ok("PATCH", "/services/shop", &json!({"connect_timeout": 100, "retries": 0}));
+    wait_for_address(&mut node, &app, 1, (1, '0'));
+    assert_eq!(region(&node, "/shop"), "504", "the time limit of the service decides");
+}
+
+#[test]
 fn the_cause_tells_an_app_that_refuses_where_to_listen() {
     let app = FlyApp::start();
     app.publish(&["iad"]);

@@ -180,6 +180,17 @@ impl Selector {
         listed.iter().find_map(usable).cloned()
     }
 
+    /// Returns the nearest address whose checks time out, and one that has not failed if there is one.
+    #[cold]
+    pub fn choose_silent(&self, failed: &[Rc<WorkerAddress>]) -> Option<Rc<WorkerAddress>> {
+        let rank = |(listed, address): &(&PoolAddress, &Rc<WorkerAddress>)| {
+            (failed.iter().any(|failed| Rc::ptr_eq(failed, address)), address.is_failing.get(), listed.level)
+        };
+        let addresses = self.pool.addresses.iter().zip(&self.addresses);
+        let silent = addresses.filter(|(listed, _)| listed.level != UNUSED && listed.health.is_silent());
+        silent.min_by_key(rank).map(|(_, address)| Rc::clone(address))
+    }
+
     /// Makes the next choice of `RoundRobin` follow the rotation that the workers share. This is for streams: they are
     /// few and last long, so the differences between the rotations of the workers would not even out. Has no effect
     /// while several levels get requests, because each level would see only some of the turns.

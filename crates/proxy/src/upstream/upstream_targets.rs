@@ -147,7 +147,7 @@ impl UpstreamTargets {
         }
         let pool = self.group.pool.current();
         let Some(max) = pool.options.max_connections.filter(|_| pool.is_healthy()) else {
-            return Err(UpstreamFailure::NoTarget);
+            return self.last_resort(tried).ok_or(UpstreamFailure::NoTarget);
         };
         // At most as many requests may wait as the targets can serve at once.
         let places = max.saturating_mul(u32::try_from(pool.addresses.len()).unwrap_or(u32::MAX));
@@ -160,6 +160,15 @@ impl UpstreamTargets {
             }
             tokio::time::timeout_at(deadline, woken).await.map_err(|_| UpstreamFailure::Overload)?;
         }
+    }
+
+    /// Selects a Machine that may only be slow. Nobody has asked for the checks of an app, and their time limit is shorter
+    /// than the service's, so they refuse no request by it.
+    fn last_resort(&self, tried: &TriedTargets<'_>) -> Option<ChosenAddress> {
+        if !self.group.is_of_app() || tried.listed.is_some() {
+            return None;
+        }
+        Some((self.selector.borrow().choose_silent(&tried.failed)?, None))
     }
 
     /// Returns the target to which an address belongs.
