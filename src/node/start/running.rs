@@ -195,12 +195,17 @@ impl Node {
                 proxy.drain(limit).await;
             }
         };
-        tokio::select! {
-            () = wind_down => {}
-            () = signals.next_stop() => tracing::warn!("second stop signal: stopping without waiting for running requests"),
-        }
+        let began = tokio::time::Instant::now();
+        // Whoever stops the node allows for the whole drain, so strict limits may use the time that requests have left.
+        let patience = tokio::select! {
+            () = wind_down => delay + limit,
+            () = signals.next_stop() => {
+                tracing::warn!("second stop signal: stopping without waiting for running requests");
+                Duration::ZERO
+            }
+        };
         let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, self.maps.hand_over());
-        let _ = tokio::join!(self.strict.stop(), self.counts.save_last(), handed_over);
+        let _ = tokio::join!(self.strict.stop(began + patience), self.counts.save_last(), handed_over);
         let stored = OptionFuture::from(self.members.as_ref().map(|members| members.store_departure(disk_timeout())));
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.cluster.leave(), stored)).await;
         let _ = tokio::time::timeout(disk_timeout(), self.counts.save_received()).await;

@@ -26,6 +26,7 @@ use tidegate_proto::call::topics::STRICT_BEQUEST;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::{Semaphore, watch};
+use tokio::time::Instant;
 
 use crate::node::counts::LastingCounts;
 use crate::node::strict::bequest::Heir;
@@ -125,8 +126,8 @@ impl StrictLimits {
     }
 
     /// Passes the rights on to a peer, the database or the next process. To be called when the proxy is closed, and before the node
-    /// leaves the cluster.
-    pub async fn stop(&self) {
-        stop::pass_on(&self.context).await;
+    /// leaves the cluster. Slow peers are asked again until `last_offer`.
+    pub async fn stop(&self, last_offer: Instant) {
+        stop::pass_on(&self.context, last_offer).await;
     }
 }

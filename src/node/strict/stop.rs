@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_limits::rights::{Receipt, Rights, StrictFacts};
-use tokio::time::timeout;
+use tidegate_store::DepositTable;
+use tokio::time::{Instant, timeout};
 
 use crate::node::strict::context::StrictContext;
 use crate::node::strict::{bequest, deposits, peers, weights};
@@ -17,13 +18,16 @@ const TRANSIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bounds of the time in which peers that stop at the same time learn of each other.
 const NOTICE_MIN: Duration = Duration::from_millis(100);
 const NOTICE_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of times that the rights are offered to all heirs.
+const OFFERS_MAX: usize = 8;
 
-pub(super) async fn pass_on(context: &StrictContext) {
+/// Heirs that do not answer are asked again until `last_offer`.
+pub(super) async fn pass_on(context: &StrictContext, last_offer: Instant) {
     context.is_stopping.store(true, Ordering::Relaxed);
     if *context.is_needed.borrow() {
         let (_permit, ()) = tokio::join!(timeout(TRANSIT_TIMEOUT, context.transit.acquire()), depart(context));
         context.transit.close();
-        give_away(context).await;
+        give_away(context, last_offer).await;
     }
     context.rights.change(Rights::save);
     if context.until(WRITE_TIMEOUT, |rights, _| rights.is_saved().then_some(())).await.is_none() {
@@ -68,10 +72,10 @@ async fn is_store_reachable(context: &StrictContext) -> bool {
 }
 
 /// Gives all rights to the first heir that takes them, or else to the database. Otherwise they stay with this node.
-async fn give_away(context: &StrictContext) {
+async fn give_away(context: &StrictContext, last_offer: Instant) {
     let heirs = heirs(context);
     let has_sound_disk = context.rights.read(|rights, now| rights.held_shares(now).is_some());
-    let mut table = if has_sound_disk && heirs.is_empty() { deposits::open(context).await } else { None };
+    let table = if has_sound_disk && heirs.is_empty() { deposits::open(context).await } else { None };
     let has_receiver = !heirs.is_empty() || table.is_some();
     if !(has_sound_disk && has_receiver && context.rights.change(|rights, _| rights.give_up())) {
         let stopping = context.cluster.view().stopping_or_gone();
@@ -79,19 +83,32 @@ async fn give_away(context: &StrictContext) {
     }
 
     let Some(parcel) = context.until(WRITE_TIMEOUT, Rights::last_parcel).await else { return };
-    if let Some(packed) = parcel.to_bytes() {
-        if bequest::send(context, &packed, &heirs).await != Receipt::Refused {
-            return;
-        }
-        if table.is_none() {
-            table = deposits::open(context).await;
-        }
-        if let Some(table) = table {
-            return deposits::leave(table, &packed).await;
-        }
+    if let Some(packed) = parcel.to_bytes()
+        && offer(context, &packed, table, last_offer).await
+    {
+        return;
     }
     tracing::warn!("no peer has taken the rights of strict limits: they stay on this node's disk");
     context.rights.change(|rights, _| rights.keep_parcel(parcel));
+}
+
+/// Returns whether an heir or the database may have taken the parcel. `table`: the result of an earlier `deposits::open`.
+async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn DepositTable>, last_offer: Instant) -> bool {
+    for offers in 1.. {
+        if bequest::send(context, packed, &heirs(context)).await != Receipt::Refused {
+            return true;
+        }
+        let table = if table.is_some() { table } else { deposits::open(context).await };
+        if let Some(table) = table {
+            deposits::leave(table, packed).await;
+            return true;
+        }
+        if offers == OFFERS_MAX || last_offer <= Instant::now() || heirs(context).is_empty() {
+            break;
+        }
+        tracing::info!("no peer has taken the rights of strict limits yet: offering them again");
+    }
+    false
 }
 
 /// Returns the peers that can take all rights of this node, in the order in which they are asked.

@@ -9,6 +9,8 @@ use crate::harness::clock::{Clock, HOUR};
 use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, settings_of};
+use crate::harness::relay::Link;
+use crate::harness::signal::Signal;
 use crate::rate_limits::strict_automatic::{WAIT_MAX, add_limit, admitted, problem, until_settled};
 use crate::rate_limits::strict_survival::start;
 use crate::scenario::client::Client;
@@ -62,14 +64,25 @@ fn next_minute(fleet: &Fleet, nodes: &[usize], part: f64) -> u64 {
     admitted(&fleet.nodes[nodes[0]], "new", 70)
 }
 
+/// Waits until the node `to` has the counts of `from`. It lists rights in place of the counts of a strict limit, so this
+/// waits for a later request under another limit.
+fn until_reported(fleet: &Fleet, from: usize, to: usize) {
+    let sender = &fleet.nodes[from];
+    let plugin = json!({ "name": "rate-limiting", "config": { "month": 7, "policy": "cluster" } });
+    sender.admin_ok("POST", "/services/s/routes", &json!({ "name": "marker", "paths": ["/marker"] }));
+    sender.admin_ok("POST", "/routes/marker/plugins?wait=all&timeout_ms=20000", &plugin);
+    assert_eq!(sender.get(sender.proxy, "/marker").unwrap().status, 200);
+    fleet.until("the counts do not arrive", |fleet| {
+        let counters = fleet.nodes[to].admin_ok("GET", "/cluster/limits", &Value::Null);
+        counters["data"].as_array().unwrap().iter().any(|row| row["limit"] == 7 && row["remote"] == 1)
+    });
+}
+
 /// Kills two of three nodes, one of which has served 100 requests of a limit of 1,000.
 fn scaled_down_by_force(database: &Database, backend: &Backend) -> Fleet {
     let mut fleet = three_nodes(3, database, backend, "month", 1_000);
     assert_eq!(admitted(&fleet.nodes[2], "ann", 100), 100);
-    fleet.until("the counts do not arrive", |fleet| {
-        let counters = fleet.nodes[0].admin_ok("GET", "/cluster/limits", &Value::Null);
-        counters["data"].as_array().unwrap().iter().any(|row| row["remote"] == 100)
-    });
+    until_reported(&fleet, 2, 0);
     fleet.nodes[1..].iter_mut().for_each(Node::kill);
     fleet
 }
@@ -99,6 +112,22 @@ fn peers_retire_a_node_that_has_left_while_the_database_was_away() {
     server.start_again();
     until_listed(&fleet, &database, &[0, 1]);
     assert_eq!(next_minute(&fleet, &[0, 1], 1.0), 60);
+}
+
+#[test]
+fn a_node_that_stops_without_its_database_waits_for_slow_peers() {
+    let (backend, server) = (Backend::responding_ok(), Server::start());
+    let database = server.create_database();
+    let mut fleet = three_nodes(3, &database, &backend, "month", 90);
+    assert_eq!(admitted(&fleet.nodes[2], "ann", 10), 10);
+    server.stop();
+
+    (0..2).for_each(|peer| fleet.relay.set(2, peer, Link::delayed(2_500)));
+    fleet.nodes[2].signal(Signal::TERM);
+    fleet.nodes[2].wait_for_log("offering them again");
+    fleet.relay.set_all(Link::delayed(0));
+    assert_eq!(fleet.nodes[2].wait_for_exit(WAIT_MAX), Some(0));
+    assert_eq!(admitted(&fleet.nodes[0], "ann", 90), 80, "{}", fleet.nodes[2].log());
 }
 
 #[test]
