@@ -364,7 +364,7 @@ finish_ring() {
 
 run_ring() { start_ring "$@" && finish_ring "$1"; }
 
-# Runs the tests that a debug build ignores, and the simulator with all its seeds, in a release build.
+# Runs the tests that a debug build ignores, and starts the simulator with all its seeds, in a release build.
 run_ignored_tests() {
     local names in_release=("${nextest[@]}" --release --profile ignored --run-ignored all)
     step "release build of the ignored tests and the benchmarks"
@@ -374,7 +374,6 @@ run_ignored_tests() {
     # The simulator gets the processors while the nodes wait.
     start_ring sim-all 19 env ALL_SEEDS=1 "${in_release[@]}" --test sim
     run_ring node-ignored 0 "${in_release[@]}" --test node -- --exact "${names[@]}"
-    finish_ring sim-all
 }
 
 # ---- Ordinary days --------------------------------------------------------------------------------------------------
@@ -446,7 +445,6 @@ check_deployments() {
     else
         check "the image in its set-ups" check_image
     fi
-    check "installation from the packages and from git" tests/packages/install.sh
 }
 
 # Checks the licences and sources of all dependencies, and whether they are banned or have known vulnerabilities.
@@ -562,8 +560,14 @@ if [ -n "$long" ]; then
     check_other_builds
     check_dependencies
     run_ignored_tests
-    check "bounds of the benchmarks" timeout "$job_limit" bench/check.sh "$target/release"
+    # Deployments and days mainly wait, and the benchmarks check no times. What a package contains does not depend on
+    # the profile.
+    start_ring packages 19 tests/packages/install.sh --profile demo
     check_deployments
+    finish_ring sim-all
+    start_ring benchmarks 19 bench/check.sh "$target/release"
     run_long_days
+    finish_ring packages
+    finish_ring benchmarks
 fi
 report

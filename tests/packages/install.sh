@@ -121,7 +121,7 @@ install_deb() {
 }
 
 try_program() {
-    local tests=(cargo test --locked --test node --)
+    local tests=(cargo test --workspace --no-default-features --locked --test node --)
     [ -z "${NODE_TESTS:-}" ] || tests=("$NODE_TESTS")
     "$program" version | grep -F "$version"
     ! grep -q jent_entropy_init "$program" || fail "the program seeds its random numbers from CPU jitter"
