@@ -108,6 +108,22 @@ fn requests_try_machines_whose_checks_time_out_if_there_are_no_others() {
 }
 
 #[test]
+fn a_request_leaves_a_silent_machine_that_dns_drops_before_its_checks_fail() {
+    let app = FlyApp::start();
+    app.publish(&["fra", "iad"]);
+    let node = app.node().into_ready();
+    app.add_service(&node, "shop", "shop.internal", &["locality:nearest"]);
+    // Longer than the test waits.
+    node.admin_ok("PATCH", "/services/shop", &json!({"connect_timeout": 600_000, "read_timeout": 600_000}));
+    assert_eq!(strays(&node, "/shop"), 0);
+
+    app.machines[0].set_silent(true);
+    app.publish(&["iad"]);
+    let response = Client::new(node.proxy, false).request("GET", "/shop", &[], b"", WAIT_MAX).unwrap();
+    assert_eq!(response.json().unwrap()["region"], "iad");
+}
+
+#[test]
 fn the_cause_tells_an_app_that_refuses_where_to_listen() {
     let app = FlyApp::start();
     app.publish(&["iad"]);
