@@ -447,6 +447,15 @@ check_deployments() {
     fi
 }
 
+# Runs alone, because the load has to keep its pace.
+check_customers() {
+    local customers=(timeout "$job_limit" "$target/release/tidegate-bench-customers" --check)
+    # The first use of each key is written once an hour, which would dominate a shorter run.
+    check "many customers: disk" "${customers[@]}" --nodes 3 --workloads key-auth --duration 60
+    check "many customers: memory" "${customers[@]}" memory
+    check "many customers: crash" "${customers[@]}" crash
+}
+
 # Checks the licences and sources of all dependencies, and whether they are banned or have known vulnerabilities.
 check_dependencies() {
     await_job cargo-deny || true
@@ -569,5 +578,6 @@ if [ -n "$long" ]; then
     run_long_days
     finish_ring packages
     finish_ring benchmarks
+    check_customers
 fi
 report
