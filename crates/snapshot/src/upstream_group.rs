@@ -70,7 +70,8 @@ pub enum HashInput {
 }
 
 impl UpstreamGroup {
-    /// Whether the upstream is no entity, but stands for the app that a service names. It has the id of its only target.
+    /// Whether the gateway made this upstream itself, for a service whose host is an app on Fly.io. Such an upstream
+    /// has the same id as its only target.
     pub fn is_of_app(&self) -> bool {
         matches!(&*self.targets, [target] if target.id == self.id)
     }

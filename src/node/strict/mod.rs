@@ -125,8 +125,8 @@ impl StrictLimits {
         handlers.on(reclaim::HOLDINGS, &self.context, reclaim::holdings);
     }
 
-    /// Passes the rights on to a peer, the database or the next process. To be called when the proxy is closed, and before the node
-    /// leaves the cluster. Slow peers are asked again until `last_offer`.
+    /// Passes the rights on to a peer, the database or the next process. If no peer answers, tries again until the time
+    /// `last_offer`. To be called when the proxy is closed, and before the node leaves the cluster.
     pub async fn stop(&self, last_offer: Instant) {
         stop::pass_on(&self.context, last_offer).await;
     }

@@ -64,8 +64,8 @@ fn next_minute(fleet: &Fleet, nodes: &[usize], part: f64) -> u64 {
     admitted(&fleet.nodes[nodes[0]], "new", 70)
 }
 
-/// Waits until the node `to` has the counts of `from`. It lists rights in place of the counts of a strict limit, so this
-/// waits for a later request under another limit.
+/// Waits until the node `to` has received the counts of `from`. `/cluster/limits` may not show those of a strict limit,
+/// so this sends one more request under an ordinary limit, and waits for its count.
 fn until_reported(fleet: &Fleet, from: usize, to: usize) {
     let sender = &fleet.nodes[from];
     let plugin = json!({ "name": "rate-limiting", "config": { "month": 7, "policy": "cluster" } });

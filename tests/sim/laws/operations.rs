@@ -277,7 +277,7 @@ fn nodes_with_different_heirs_are_retired_from_weights_that_they_never_promised(
     operations.make(Action::Database(DatabaseFault::Down), 0);
     (2..4).for_each(|region| operations.stop(region));
 
-    // A slow write that began while both still ran.
+    // A write of the weights began before nodes 2 and 3 stopped, and commits only now.
     let mut weights = operations.cluster.weights(0).unwrap();
     weights.listed.number += 1;
     operations.make(Action::Database(DatabaseFault::Up), 0);

@@ -180,7 +180,7 @@ impl Selector {
         listed.iter().find_map(usable).cloned()
     }
 
-    /// Returns the nearest address whose checks time out, and one that has not failed if there is one.
+    /// Selects among the addresses whose checks time out. Prefers those without a failed try, and then the nearest.
     #[cold]
     pub fn choose_silent(&self, failed: &[Rc<WorkerAddress>]) -> Option<Rc<WorkerAddress>> {
         let rank = |(listed, address): &(&PoolAddress, &Rc<WorkerAddress>)| {

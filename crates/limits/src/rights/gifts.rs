@@ -95,7 +95,7 @@ impl Rights {
         self.transfers.in_transit_until_ms = now.mono_ms + TRANSIT_MS;
     }
 
-    /// Returns seats that a peer needs, or the gift once the disk has recorded it.
+    /// Returns the next parcel to send to a peer: first the seats of stopped nodes, then a gift that is on the disk.
     pub fn next_delivery(&mut self) -> Option<Delivery> {
         if !self.is_holding() {
             return None;

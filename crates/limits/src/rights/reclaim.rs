@@ -59,7 +59,7 @@ pub enum ReclaimError {
     OldRelease,
     /// Nodes or weights are changing. The reclaim has not begun.
     Changing,
-    /// Nodes, weights or shares have changed after the first step.
+    /// Nodes, weights or shares have changed while the reclaim ran.
     Interrupted,
     TableFull,
     /// The weights cannot be written, for this reason.

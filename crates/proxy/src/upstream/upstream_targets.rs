@@ -162,8 +162,7 @@ impl UpstreamTargets {
         }
     }
 
-    /// Selects a Machine that may only be slow. Nobody has asked for the checks of an app, and their time limit is shorter
-    /// than the service's, so they refuse no request by it.
+    /// Selects a Machine whose automatic checks time out. It may still answer within the service's `connect_timeout`.
     fn last_resort(&self, tried: &TriedTargets<'_>) -> Option<ChosenAddress> {
         if !self.group.is_of_app() || tried.listed.is_some() {
             return None;

@@ -42,8 +42,8 @@ impl StrictCounters {
 }
 
 impl StrictShard {
-    /// Whether no peer is expected to give a right. If all have reported none and no share is missing, requests hold the
-    /// rest, and with `may_return` these are awaited.
+    /// Whether it is useless to wait for a right from a peer. `may_return`: running requests can give reserved rights
+    /// back, so peers that have none now may have some soon. That is not awaited while a node's share is missing.
     pub(super) fn is_out_of_reach(&self, key: u64, window: AnyWindow, may_return: bool) -> bool {
         let is_exhausted = || self.counters.get(&key).is_some_and(|it| it.exhausted_in == Some(window.number));
         match self.prospect {

@@ -1,9 +1,9 @@
 //! Requests rights for the hits that wait for one, and for a debt, from several peers at once.
 //!
 //! The first round goes to as many of the nearest peers as are expected to have two base rights. If that was not
-//! enough, the second round goes to all others. When every peer has answered that it has none, hits are refused without
-//! waiting until a peer offers rights. Reservations go on waiting unless a share is missing, because requests may
-//! return rights at any time.
+//! enough, the second round goes to all others. When every peer has answered that it has none, hits are refused at once,
+//! until a peer offers rights again. Reservations still wait, because running requests may return rights. They too are
+//! refused if a node's share is missing.
 
 use std::cmp::Reverse;
 
