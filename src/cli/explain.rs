@@ -37,6 +37,9 @@ fn format_explanation(explanation: &Explanation) -> String {
     for plugin in &explanation.plugins {
         line("plugin", format!("{} ({})", printable(&plugin.name), printable(&plugin.scope)));
     }
+    if let Some(cache) = &explanation.cache {
+        line("cache", printable(cache));
+    }
 
     if let Some(upstream) = &explanation.upstream {
         line("sent as", printable(&upstream.uri));

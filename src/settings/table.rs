@@ -96,6 +96,8 @@ pub static PROPERTIES: &[Property] = &[
     supported("nginx_http_client_body_timeout", ValueType::Text, ""),
     supported("nginx_http_send_timeout", ValueType::Text, ""),
     supported("nginx_http_large_client_header_buffers", ValueType::Text, ""),
+    supported("proxy_cache_memory_max", ValueType::Text, ""),
+    supported("proxy_cache_body_max", ValueType::Text, ""),
     supported("client_memory_max", ValueType::Text, ""),
     supported("connection_memory_max", ValueType::Text, "2m"),
     supported("error_default_type", MEDIA_TYPES, "text/plain"),

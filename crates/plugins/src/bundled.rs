@@ -116,8 +116,7 @@ pub static TICKETS: &[&TicketKind] =
     &[&oauth2::TOKENS, &oauth2::AUTHORIZATION_CODES, &session::SESSIONS, &acme::CHALLENGES];
 
 /// The endpoints that plugins add to the Admin API.
-pub static ENDPOINTS: &[&PluginEndpoint] =
-    &[&proxy_cache::endpoints::ALL, &proxy_cache::endpoints::ENTRY, &proxy_cache::endpoints::ENTRY_OF_PLUGIN];
+pub static ENDPOINTS: &[&PluginEndpoint] = &[&proxy_cache::endpoints::ENTRY, &proxy_cache::endpoints::ENTRY_OF_PLUGIN];
 
 /// Returns what the instance of an entity declares about its limits, even if it is disabled. Builds the instance, so
 /// callers ask only for entities whose config suggests limits.

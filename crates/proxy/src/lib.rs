@@ -10,6 +10,7 @@
 
 #[doc(hidden)]
 pub mod benchmark;
+mod cache;
 mod cause_notes;
 mod client;
 mod compat;

@@ -80,6 +80,7 @@ impl Worker {
         }
         let limit = drain_limit.await;
         self.context.shutdown.request();
+        self.context.detached_fills.close();
         self.context.tasks.close();
         if tokio::time::timeout(limit, self.context.tasks.wait()).await.is_err() {
             tracing::warn!(tasks = self.context.tasks.len(), "shutdown time limit reached: aborting open connections");

@@ -324,6 +324,7 @@ fn build(
             failed("the plugin rejects its config. The reason is hidden, because it may contain a secret".into())
         }
     })?;
+    running.read_tags(entity);
     let consumer_group = plugin.consumer_group.map(|group| group.id);
     if let Some(group) = consumer_group {
         running.set_consumer_group(group);

@@ -52,6 +52,8 @@ pub struct Snapshot {
     pub upstreams: Arc<TargetGroups>,
     /// Whether a service has the protocol `grpc` or `grpcs`.
     pub has_grpc_services: bool,
+    /// Whether `proxy-cache` has an enabled instance.
+    pub has_cache: bool,
     pub(super) destinations: Arc<DestinationsById>,
     pub(super) router: Arc<Router>,
     /// The plans of all HTTP routes. A plan has the same position as the rule of its route in `router`.
@@ -131,11 +133,12 @@ impl Snapshot {
     pub fn with_trial(self, new: Self, trial: Arc<Trial>, percent: u8) -> Self {
         // The tasks of the node read these of the published snapshot.
         let limits = [self.limits.clone(), new.limits.clone()].into_iter().collect();
+        let has_cache = self.has_cache || new.has_cache;
         let has_grpc_services = self.has_grpc_services || new.has_grpc_services;
         let role = Some(TrialRole::New { trial: Arc::clone(&trial), old: Arc::new(self.clone()) });
         let new = Arc::new(Self { role, is_observed: true, ..new });
         let role = Some(TrialRole::Old { trial, percent, new });
-        let old = Self { role, is_observed: true, limits, has_grpc_services, ..self };
+        let old = Self { role, is_observed: true, limits, has_grpc_services, has_cache, ..self };
         old.share_manual_health();
         old
     }

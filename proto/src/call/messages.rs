@@ -74,6 +74,44 @@ impl SessionHead {
     pub const ENDED: u64 = u64::MAX;
 }
 
+/// Selects stored responses of `proxy-cache` that must no longer be served.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum CachePurge {
+    All,
+    Key([u8; 32]),
+    Url(UrlPattern),
+    Prefix(UrlPattern),
+    /// The hashes of URLs to which requests have written.
+    Written(Vec<u64>),
+}
+
+/// A host and a percent-decoded path, with ASCII letters in lower case.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UrlPattern {
+    /// `None`: all hosts.
+    pub host: Option<String>,
+    pub path: String,
+}
+
+/// A purge with its place among those of the process that has made it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PurgeRecord {
+    /// A random number that identifies the series of purges.
+    pub origin: u64,
+    /// The first one is 1.
+    pub number: u64,
+    /// Unix time in seconds.
+    pub at_s: u64,
+    /// Whether the record stands for all earlier ones of its origin too. Its purge is `All` then.
+    pub covers_earlier: bool,
+    pub purge: CachePurge,
+}
+
+/// For each origin, the number up to which a node has applied all its purges.
+pub type PurgeProgress = BTreeMap<u64, u64>;
+
 /// Asks for the records that mark logouts.
 #[derive(Clone, Serialize, Deserialize)]
 pub enum LogoutQuery {

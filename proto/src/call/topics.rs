@@ -10,8 +10,8 @@ use uuid::Uuid;
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
     AcmeQuery, AcmeValue, AcmeValues, BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, KeyUse,
-    KeyUseQuery, LogoutAnswer, LogoutQuery, NodeEvent, NodeTraffic, PlaceRow, SessionAnswer, SessionQuery, ShadowRow,
-    TrafficQuery, UpstreamFinding,
+    KeyUseQuery, LogoutAnswer, LogoutQuery, NodeEvent, NodeTraffic, PlaceRow, PurgeProgress, PurgeRecord,
+    SessionAnswer, SessionQuery, ShadowRow, TrafficQuery, UpstreamFinding,
 };
 use crate::call::{Call, Extent, Priority, Topic};
 use crate::rollout::{RolloutQuery, RolloutReport};
@@ -116,6 +116,20 @@ pub const SESSIONS: Call<SessionQuery, SessionAnswer> = Call {
 /// Returns logouts that the caller may have missed.
 pub const LOGOUTS: Call<LogoutQuery, LogoutAnswer> = Call {
     topic: Topic { concurrent_max: 1_024, ..finite("logouts", MIB, 4_000, Priority::Urgent) },
+    request: Format::BINCODE,
+    response: Format::BINCODE,
+};
+
+/// Applies a purge to the peer's cache. The response tells whether the purge is by a key that the peer had.
+pub const PURGE: Call<PurgeRecord, bool> = Call {
+    topic: Topic { concurrent_max: 1_024, ..finite("purge", KIB, 2_000, Priority::Urgent) },
+    request: Format::BINCODE,
+    response: Format::BINCODE,
+};
+
+/// Returns the purges that the caller lacks.
+pub const MISSED_PURGES: Call<PurgeProgress, Vec<PurgeRecord>> = Call {
+    topic: finite("missed_purges", 2 * MIB, 3_000, Priority::Normal),
     request: Format::BINCODE,
     response: Format::BINCODE,
 };

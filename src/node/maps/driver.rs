@@ -16,9 +16,27 @@ use tokio_util::sync::CancellationToken;
 use crate::node::maps::file::{StoredMap, save};
 use crate::node::maps::pacer::{MapJob, MapPace, MapPacer, Sources};
 
+/// Where a map is kept on this node.
+pub(in crate::node) trait MapStorage {
+    fn name(&self) -> &'static str;
+
+    /// Returns `None` for a map that is only in memory.
+    fn stored(self: Arc<Self>) -> Option<Arc<dyn StoredMap>>;
+}
+
+impl<Map: StoredMap + 'static> MapStorage for Map {
+    fn name(&self) -> &'static str {
+        self.file().name
+    }
+
+    fn stored(self: Arc<Self>) -> Option<Arc<dyn StoredMap>> {
+        Some(self)
+    }
+}
+
 /// The calls of a map. A push or a pull that returns false is repeated.
 #[async_trait]
-pub(in crate::node) trait SharedMap: StoredMap {
+pub(in crate::node) trait SharedMap: MapStorage + Send + Sync {
     fn pace(&self) -> MapPace;
 
     /// Yields when there may be something to save or to push.
@@ -60,8 +78,10 @@ pub(in crate::node) fn changes_of<T: Send + Sync + 'static>(receiver: watch::Rec
 /// Keeps a map on the disk and at the peers until the node stops, and then saves it.
 pub(super) async fn run(map: &Arc<dyn SharedMap>, cluster: &dyn Cluster, stop: &CancellationToken) {
     stop.run_until_cancelled(run_jobs(map, cluster)).await;
-    if let Err(error) = save(map.clone()).await {
-        tracing::warn!(file = map.file().name, %error, "cannot save the last changes before the stop");
+    if let Some(stored) = map.clone().stored()
+        && let Err(error) = save(stored).await
+    {
+        tracing::warn!(file = map.name(), %error, "cannot save the last changes before the stop");
     }
 }
 
@@ -116,7 +136,10 @@ async fn run_jobs(map: &Arc<dyn SharedMap>, cluster: &dyn Cluster) {
 /// Returns the job, and whether it is done.
 async fn run_job(map: &Arc<dyn SharedMap>, job: MapJob, repair_peer: Option<String>) -> (MapJob, bool) {
     let is_done = match &job {
-        MapJob::Save => save(map.clone()).await.is_ok(),
+        MapJob::Save => match map.clone().stored() {
+            Some(stored) => save(stored).await.is_ok(),
+            None => true,
+        },
         MapJob::Push => map.push().await,
         MapJob::Pull(peer) => map.pull(peer).await,
         MapJob::Repair => {

@@ -1,4 +1,4 @@
-//! Keeps small maps on the disk and at the peers: sessions, the uses of API keys, credits, and the values of `acme`.
+//! Keeps small maps on the disk and at the peers: sessions, the uses of API keys, credits, purges, and the values of `acme`.
 //!
 //! Every node has all entries of a map, and copies merge in any order. A map brings its bytes (`file`), its calls
 //! (`driver`) and its rule of merging. The `pacer` decides when to save, push and pull, and the `driver` runs these jobs.
@@ -22,9 +22,8 @@ impl SharedMaps {
     pub(super) fn start(&self, cluster: &Arc<dyn Cluster>, supervisor: &Supervisor) {
         for map in &self.0 {
             let state = (map.clone(), cluster.clone(), supervisor.stopping());
-            supervisor.spawn_graceful(map.file().name, state, |(map, cluster, stop)| {
-                Box::pin(driver::run(map, &**cluster, stop))
-            });
+            supervisor
+                .spawn_graceful(map.name(), state, |(map, cluster, stop)| Box::pin(driver::run(map, &**cluster, stop)));
         }
     }
 

@@ -42,6 +42,7 @@ use crate::node::strict::StrictLimits;
 use crate::node::tasks::follow::StoreFollower;
 use crate::node::tasks::key_uses::KeyUseMap;
 use crate::node::tasks::publisher::Publisher;
+use crate::node::tasks::purge_map::PurgeMap;
 use crate::node::tasks::sessions::SessionMap;
 use crate::node::tasks::{cache_purges, resumption, retire, session_tickets, snapshot_writer, sweep, undone_changes};
 use crate::node::telemetry::Telemetry;
@@ -112,7 +113,8 @@ impl Node {
         let entity_writer = LedgerEntityWriter::new(ledger.clone(), live.clone(), plugins.clone());
         let node = NodeIdentity { id: uuid_of_node(&node_id), hostname: hostname() };
         let exchange_metrics = Arc::<ExchangeMetrics>::default();
-        let response_cache = Arc::<ResponseCache>::default();
+        let (cache_bytes, cached_body_bytes) = settings.proxy.cache_sizes;
+        let response_cache = Arc::new(ResponseCache::with_body_max(cache_bytes, cached_body_bytes));
 
         let prefix = settings.node.prefix.clone();
         let sessions = SessionMap::open(&settings, &cluster, &mut handlers, &supervisor);
@@ -121,6 +123,7 @@ impl Node {
         let mut maps = SharedMaps(vec![sessions.clone(), key_uses]);
         maps.0.extend(CreditMap::open(&prefix, &counters, &ledger, &cluster, &supervisor));
         maps.0.extend(acme_map.clone().map(|map| map as Arc<dyn SharedMap>));
+        maps.0.extend(PurgeMap::open(&response_cache, &live, &cluster, &mut handlers, &supervisor));
         maps.start(&cluster, &supervisor);
 
         let tools = Tools {

@@ -1,11 +1,9 @@
-//! Removes stored responses of the plugin `proxy-cache` from this node when any node of the cluster receives the
-//! request to purge them. Each request is replicated as an entity of the kind `cache_purges`.
+//! Applies the purges of `proxy-cache` that reach this node only through the store, as entities of `cache_purges`.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use tidegate_core::plugin::tools::response_cache::ResponseCache;
-use tidegate_core::plugin::tools::response_cache::key::CacheKey;
+use tidegate_core::plugin::tools::response_cache::{ResponseCache, purge_entity};
 use tidegate_entity::{Entity, Kind};
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
@@ -27,9 +25,9 @@ pub async fn run(ledger: &Ledger, cache: &ResponseCache) {
 /// Executes the purges whose ids are not in `executed`, and returns the ids of all `purges`.
 fn execute(purges: &[Arc<Entity>], executed: &HashSet<Uuid>, cache: &ResponseCache) -> HashSet<Uuid> {
     for purge in purges.iter().filter(|purge| !executed.contains(&purge.id())) {
-        match purge.doc().get("key").and_then(|key| key.as_str()) {
-            Some(key) => drop(CacheKey::parse(key).map(|key| cache.remove(key))),
-            None => cache.clear(),
+        let (origin, number) = purge.id().as_u64_pair();
+        if !cache.has_received(origin, number) {
+            cache.purge_here(&purge_entity::read(purge.doc().get("key")));
         }
     }
     purges.iter().map(|purge| purge.id()).collect()

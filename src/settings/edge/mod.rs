@@ -13,6 +13,7 @@ use tidegate_core::listen::access_log::LogTarget;
 use tidegate_core::listen::tls::CertificateSources;
 use tidegate_core::listen::tls::options::ServerTlsOptions;
 use tidegate_core::plugin::tools::BODY_BUFFER_BYTES;
+use tidegate_core::plugin::tools::response_cache::{BODY_BYTES_MAX, ResponseCache};
 use tidegate_proxy::gzip::GzipOptions;
 use tidegate_proxy::options::{ClientTimeouts, EnabledHeaders};
 use tidegate_proxy::upstream::options::{UpstreamOptions, UpstreamTlsDefaults};
@@ -68,6 +69,8 @@ pub struct ProxySettings {
     pub upstream: UpstreamOptions,
     /// `None`: responses are not compressed.
     pub(crate) gzip: Option<GzipOptions>,
+    /// Maximum memory in bytes of the responses that `proxy-cache` stores, and maximum length of one body.
+    pub(crate) cache_sizes: (usize, usize),
 }
 
 /// Settings of the Admin API and of the status listener.
@@ -152,6 +155,7 @@ impl ProxySettings {
             head: head_limits(reader),
             upstream: upstream_options(reader),
             gzip: gzip_options(reader),
+            cache_sizes: cache_sizes(reader),
         }
     }
 }
@@ -311,6 +315,14 @@ fn client_max_body_size(reader: &mut SettingsReader) -> u64 {
 /// Reads an amount of memory. Less than 128 KiB would not suffice for a single request.
 fn memory_size(reader: &mut SettingsReader, name: &str) -> Option<usize> {
     reader.parsed(name, "at least 128k bytes, as in 64m", |text| memory(text).filter(|bytes| *bytes >= 128 << 10))
+}
+
+fn cache_sizes(reader: &mut SettingsReader) -> (usize, usize) {
+    let total = memory_size(reader, "proxy_cache_memory_max").unwrap_or_else(ResponseCache::default_bytes);
+    let expected = format!("1 to {} bytes, which is half of proxy_cache_memory_max", total / 2);
+    let fits = |bytes: &usize| (1..=total / 2).contains(bytes);
+    let body = reader.parsed("proxy_cache_body_max", &expected, |text| memory(text).filter(fits));
+    (total, body.unwrap_or(BODY_BYTES_MAX))
 }
 
 /// Reads the idle timeout of client connections; zero turns keep-alive off. nginx announces a second time in the header

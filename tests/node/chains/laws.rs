@@ -94,7 +94,14 @@ fn hits_equal_fresh_answers(case: &Case<'_>, gateway: &mut Gateway) -> Result<bo
     let is_hit = |response: &&Response| response.header("x-cache-status") == Some("Hit");
     let Some(hit) = case.exchange.response.as_ref().ok().filter(is_hit) else { return Ok(false) };
     let mut request = Request { outcome: Outcome::Success, ..case.request.clone() };
-    request.headers.retain(|(name, _)| !["range", "if-none-match"].contains(&name.to_lowercase().as_str()));
+    let is_ignorable = |name: &str| ["range", "if-none-match"].contains(&name.to_lowercase().as_str());
+    if request.headers.iter().any(|(name, _)| is_ignorable(name)) {
+        let obeyed = gateway.send(case.chain, Route::Uncached, &request);
+        if obeyed.response.is_ok_and(|fresh| difference(&request, hit, &fresh).is_none()) {
+            return Ok(true);
+        }
+    }
+    request.headers.retain(|(name, _)| !is_ignorable(name));
     let uncached = gateway.send(case.chain, Route::Uncached, &request);
     let difference = match &uncached.response {
         Ok(fresh) => difference(&request, hit, fresh),
@@ -204,6 +211,10 @@ fn difference(request: &Request, hit: &Response, fresh: &Response) -> Option<Str
     let mut accepted = request.headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("accept-encoding"));
     if is_compressed(hit) && !is_compressed(fresh) && !accepted.any(|(_, value)| allows_gzip(value)) {
         return Some("its coding".to_owned());
+    }
+    // A 304 has no content to describe, and the service never sends a range of a compressed body.
+    if hit.status == 304 || (hit.header("content-range").is_some() && is_compressed(hit)) {
+        return None;
     }
     let [stored, current] = [hit, fresh].map(|response| content(response).unwrap_or_default());
     if stored != current {

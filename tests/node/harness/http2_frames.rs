@@ -20,6 +20,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 #[derive(Debug)]
 pub struct Frame {
     pub kind: u8,
+    pub flags: u8,
     pub stream: u32,
     pub payload: Vec<u8>,
 }
@@ -49,10 +50,10 @@ impl FrameClient {
     pub fn read(&mut self) -> io::Result<Frame> {
         let mut header = [0; 9];
         self.stream.read_exact(&mut header)?;
-        let [high, middle, low, kind, _, stream @ ..] = header;
+        let [high, middle, low, kind, flags, stream @ ..] = header;
         let mut payload = vec![0; u32::from_be_bytes([0, high, middle, low]) as usize];
         self.stream.read_exact(&mut payload)?;
-        Ok(Frame { kind, stream: u32::from_be_bytes(stream), payload })
+        Ok(Frame { kind, flags, stream: u32::from_be_bytes(stream), payload })
     }
 
     /// Reads until the response's head, a reset of the stream, or the end of the connection. Returns the status.

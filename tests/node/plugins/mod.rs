@@ -2,6 +2,8 @@
 
 mod acme;
 mod acme_pauses;
+mod cache_fills;
+mod cache_purges;
 mod cache_separation;
 mod checked_requests;
 mod identity;

@@ -1,5 +1,5 @@
-//! Plugins whose state is shared by the nodes of a cluster: sessions, OAuth 2.0 tokens, response limits and the
-//! response cache. The nodes have a round trip of 150 ms.
+//! Plugins whose state is shared by the nodes of a cluster: sessions, OAuth 2.0 tokens and response limits.
+//! The nodes have a round trip of 150 ms.
 
 use std::io::{BufReader, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -105,26 +105,6 @@ fn tokens_and_sessions_of_one_node_are_valid_on_the_others() {
     let cookie = started.header("set-cookie").expect("a session cookie").split(';').next().unwrap().to_owned();
     assert_soon_active(&fleet, "a session", || consumer_on_node_1(("Cookie", &cookie)).as_deref() == Some("ann"));
     assert_eq!(consumer_on_node_1(("Cookie", "session=forged")).as_deref(), Some("nobody"));
-}
-
-#[test]
-fn a_purge_of_the_response_cache_reaches_all_nodes() {
-    let backend = Backend::with_handler(|stream| {
-        let (mut reader, mut stream) = (BufReader::new(stream.try_clone().unwrap()), stream);
-        let response = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok";
-        while read_head(&mut reader).is_some() && stream.write_all(response).is_ok() {}
-    });
-    let plugin = json!({"name": "proxy-cache", "config": {"strategy": "memory", "content_type": ["text/plain"]}});
-    let fleet = start_fleet(3, &backend, &[("/services/s/plugins", plugin)]);
-    let status = |node: usize| send(&fleet, node, "GET", "/", &[], "").header("x-cache-status").map(str::to_owned);
-    for node in 0..3 {
-        fleet.until_within(WAIT_MAX, "no response is stored", |_| status(node).as_deref() == Some("Hit"));
-    }
-    let purged = fleet.admin(0, "DELETE", "/proxy-cache", Value::Null);
-    assert_eq!(purged.status, 204, "{}", purged.text());
-    for node in 0..3 {
-        fleet.until_within(WAIT_MAX, "the response is still stored", |_| status(node).as_deref() == Some("Miss"));
-    }
 }
 
 #[test]

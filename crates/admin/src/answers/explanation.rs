@@ -27,6 +27,8 @@ pub struct Explanation {
     pub candidates: Vec<OtherRoute>,
     /// The plugins that run, in their order.
     pub plugins: Vec<ExplainedPlugin>,
+    /// Whether `proxy-cache` looks the request up, or why it has not stored the last response for this path.
+    pub cache: Option<String>,
     /// Where the request is sent.
     pub upstream: Option<ExplainedUpstream>,
     #[serde(skip)]

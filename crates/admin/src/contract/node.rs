@@ -161,6 +161,20 @@ pub(crate) const EXPLAIN: PathOperations = &[ApiOperation::own(
     optional("consumer", Text, "The id or username of the consumer."),
 ])];
 
+pub(crate) const PURGE_CACHE: PathOperations = &[ApiOperation::kong(
+    "DELETE",
+    "delete_proxy_cache",
+    "Removes stored responses on all nodes: those of a URL or a prefix, or else all.",
+    &[
+        empty(204, "The responses are removed. `Warning` names the nodes that have not confirmed that yet."),
+        json(503, "Some nodes can get the purge only through the store, which has failed.", ERROR),
+    ],
+)
+.query(&[
+    optional("url", Text, "A URL, or a path for all hosts. Selects its responses for all users and queries."),
+    optional("prefix", Text, "The beginning of such URLs."),
+])];
+
 const NODE: JsonShape = Named(
     "Node",
     &Object(&[

@@ -162,6 +162,14 @@ static TABLE: &[FixedEndpoint] = &[
         going_back::respond(call.entities, WayBack::Revert(&call.keys[0]), call.request).boxed()
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
+    awaited("/proxy-cache", Right::WHOLE, node::PURGE_CACHE, |call| {
+        let now_s = call.entities.now_s;
+        async move {
+                of_plugins::cache_purges::respond(call.handles, &call.request.query, &call.raw_body.1, now_s).await
+            }
+            .boxed()
+    })
+    .with(BodyUse::Raw, WriteEffect::Changes),
     direct("/metrics", Right::CLUSTER, &[node::METRICS], |call| {
         metrics::reply(call.node_info, call.handles, call.headers)
     }),

@@ -65,6 +65,8 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::LUA_EVENTS),
         check(topics::SESSIONS),
         check(topics::LOGOUTS),
+        check(topics::PURGE),
+        check(topics::MISSED_PURGES),
         check(topics::ROLLOUT),
         check(topics::KEY_USES),
         check(REQUESTS),

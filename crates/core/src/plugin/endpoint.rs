@@ -43,6 +43,7 @@ pub enum EndpointOutcome {
     Show(Value),
     NotFound,
     /// Stores a new entity, which tells the other nodes what this one has done, and responds with 204. With a read-only
-    /// store nothing is stored, because no other node shares the configuration.
+    /// store nothing is stored, because no other node shares the configuration. A purge of the cache is instead applied
+    /// on all nodes, this one included.
     Announce(Kind, Doc),
 }

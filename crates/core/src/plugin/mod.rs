@@ -11,6 +11,7 @@
 //! A plugin that responds closes the stream.
 
 pub mod body_filter;
+pub mod cache_fill;
 pub mod chain;
 pub mod directory;
 pub mod diversion;
@@ -18,6 +19,7 @@ pub mod endpoint;
 pub mod entry;
 pub mod exchange;
 pub mod limits;
+pub mod stand_in;
 #[cfg(any(test, feature = "testing"))]
 #[allow(clippy::unwrap_used)]
 pub mod testing;
@@ -44,8 +46,8 @@ use uuid::Uuid;
 
 #[doc(hidden)]
 pub use crate::compat::{StreamSession, may_hide_any, may_hide_fields};
-use tidegate_entity::Doc;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
+use tidegate_entity::{Doc, Entity};
 
 use crate::http1::header_name::StaticHeaderName;
 use crate::http1::request::RequestHead;
@@ -60,6 +62,7 @@ use crate::plugin::exchange::extensions::Extensions;
 use crate::plugin::exchange::request_edits::RequestEdits;
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::limits::DeclaredLimits;
+use crate::plugin::stand_in::StandIn;
 use crate::plugin::tools::Tools;
 use crate::plugin::trace::recorder::TraceRecorder;
 use crate::plugin::trace::report::TraceReport;
@@ -110,6 +113,11 @@ pub trait Plugin: Send + Sync {
         false
     }
 
+    /// Returns the rest of the interface of an instance that `stands_in_for_service`.
+    fn as_stand_in(&self) -> Option<&dyn StandIn> {
+        None
+    }
+
     /// Whether `access` may leave a `Diversion`.
     fn diverts(&self) -> bool {
         false
@@ -133,6 +141,11 @@ pub trait Plugin: Send + Sync {
     /// Receives the consumer group that the instance is scoped to, if it has one, before any phase runs.
     fn set_consumer_group(&mut self, id: Uuid) {
         let _ = id;
+    }
+
+    /// Receives the plugin entity for the settings in its tags, before any phase runs.
+    fn read_tags(&mut self, entity: &Entity) {
+        let _ = entity;
     }
 
     /// Runs before routing. Only instances that are not scoped to a route, service or consumer run.

@@ -1,4 +1,5 @@
-//! The kind `cache_purges`: requests to remove stored responses of the plugin `proxy-cache` on all nodes.
+//! The kind `cache_purges`: requests to remove stored responses of the plugin `proxy-cache`, for the nodes that
+//! have not confirmed the call between nodes.
 //!
 //! Kong has no such entity; it announces purges in its table `cluster_events`. The Admin API has no endpoint for the
 //! kind. Entities expire after `TTL_S`. By then, every reachable node has removed the responses.
@@ -14,7 +15,7 @@ pub static DECLARATION: Declaration = Declaration {
     fields: &[
         ID,
         CREATED_AT,
-        // Key of the stored response: 64 hexadecimal digits. Without a key, all responses are removed.
+        // Key of the stored response as 64 hexadecimal digits, or a URL or prefix as JSON. Null removes all responses.
         Field::string("key"),
     ],
     ttl: true,

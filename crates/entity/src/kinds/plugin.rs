@@ -10,6 +10,7 @@ use crate::declare::{
 };
 use crate::doc::{Doc, Reference};
 use crate::kinds::enterprise::unknown_plugin;
+use crate::kinds::setting_tags::{self, PUBLIC_RESPONSES};
 use crate::kinds::streams::{STREAM_PROTOCOLS, has_stream_protocol, runs_for_streams, strings};
 
 pub static DECLARATION: Declaration = Declaration {
@@ -55,7 +56,11 @@ pub static DECLARATION: Declaration = Declaration {
         },
     ],
     file_aliases: &["consumer_group_plugins"],
-    notices: Some(notices),
+    notices: Some(|plugin| {
+        let of_tag = PUBLIC_RESPONSES.has_unlisted_value(plugin).then_some(PUBLIC_RESPONSES.warning);
+        notices(plugin).into_iter().chain(of_tag).collect()
+    }),
+    tag_warnings: Some(|plugin| setting_tags::misspelt(plugin, "plugins")),
     ..Declaration::EMPTY
 };
 

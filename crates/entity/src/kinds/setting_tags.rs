@@ -36,6 +36,7 @@ pub const ALL: &[SettingTag] = &[
     CIRCUIT_BREAKER,
     PROBES,
     REGION,
+    PUBLIC_RESPONSES,
     COST,
     BILLING_DAY,
 ];
@@ -153,6 +154,14 @@ pub const REGION: SettingTag = SettingTag {
               target a tag such as region:fra",
 };
 
+pub const PUBLIC_RESPONSES: SettingTag = SettingTag {
+    prefix: "public-responses:",
+    kinds: &["plugins"],
+    effects: &[("shared", "`proxy-cache` shares responses with `Cache-Control: public` between all credentials")],
+    guide: "docs/traffic/cache.md#who-shares-a-response",
+    warning: "the tag public-responses must have the value shared",
+};
+
 pub(crate) const COST: SettingTag = SettingTag {
     prefix: "cost:",
     kinds: &["routes"],
@@ -181,7 +190,7 @@ impl SettingTag {
     }
 
     /// Whether an entity has this tag with `value`.
-    pub(crate) fn is_set_to(&self, entity: &Doc, value: &str) -> bool {
+    pub fn is_set_to(&self, entity: &Doc, value: &str) -> bool {
         self.values(entity).any(|other| other == value)
     }
 

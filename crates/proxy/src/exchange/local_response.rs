@@ -161,6 +161,8 @@ impl LocalResponse {
             headers.append(name, value);
         }
         match &body {
+            // The length in a 304 would be that of the body that the client has.
+            LocalBody::Bytes(_) if self.status == StatusCode::NOT_MODIFIED && self.origin.timing().is_some() => {}
             LocalBody::Bytes(body) => drop(headers.insert(header::CONTENT_LENGTH, HeaderValue::from(body.len()))),
             LocalBody::Stream(_) => drop(headers.remove(header::CONTENT_LENGTH)),
         }

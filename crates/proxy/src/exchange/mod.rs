@@ -13,6 +13,7 @@ mod diverted;
 mod early_end;
 mod error_body;
 pub mod facts;
+mod fill;
 pub mod finish;
 mod forwarding;
 mod grpc_response;
@@ -73,6 +74,11 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
         Some(reason) => Err(steps::refuse_invalid(record, reason)),
         None => steps::run(client, record).await,
     };
+    if rarely(record.plugins.snapshot().has_cache)
+        && let Ok(response) = &outcome
+    {
+        steps::outdate_other_route(record, response.head.status);
+    }
     if let Ok(response) = &mut outcome
         && rarely(handover::applies(response.head.fields()))
         // Boxed for the same reason as below.

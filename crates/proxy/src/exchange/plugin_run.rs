@@ -188,7 +188,7 @@ impl PluginRun {
     }
 
     /// Calls a function that a plugin has left for the time after `access`.
-    pub fn call(&self, request: RequestView<'_>, function: impl FnOnce(&mut Exchange<'_>) -> Step) -> Step {
+    pub fn call<T>(&self, request: RequestView<'_>, function: impl FnOnce(&mut Exchange<'_>) -> T) -> T {
         phase(&mut self.state.borrow_mut(), &self.scope(), request, |exchange, _| function(exchange))
     }
 
@@ -315,6 +315,44 @@ impl PluginRun {
             state.run = scope.chain.select_without_access();
         }
         phase(state, &scope, request, |exchange, run| scope.chain.log(run, exchange, entry));
+    }
+
+    /// Returns the instance that stands in for the service.
+    pub(super) fn stand_in(&self) -> Option<Selected> {
+        self.scope().chain.selected_stand_in(&self.state.borrow().run)
+    }
+
+    /// Whether the plugins treat a response in `twin` as they would in this run.
+    pub(super) fn allows_twin(&self) -> bool {
+        self.buffering().is_none() && self.scope().chain.filters_without_state(&self.state.borrow().run)
+    }
+
+    /// Returns a run with the same instances, edits and consumer, but without the data of plugins.
+    pub(super) fn twin(&self, state: PhaseStateCell) -> Self {
+        let own = self.state.borrow();
+        let mut copy = state.borrow_mut();
+        copy.run.clone_from(&own.run);
+        copy.request_edits.clone_from(&own.request_edits);
+        copy.response_headers.clone_from(&own.response_headers);
+        copy.consumer = own.consumer;
+        copy.credential = own.credential;
+        drop(copy);
+
+        let snapshot = self.snapshot.clone();
+        Self {
+            snapshot,
+            matched: self.matched,
+            has_run_access: Cell::new(true),
+            response_source: Cell::new(None),
+            state,
+        }
+    }
+
+    /// Hides the consumer from later phases, so that no plugin begins a session for it.
+    pub(super) fn drop_consumer(&self) {
+        let mut state = self.state.borrow_mut();
+        state.consumer = None;
+        state.credential = None;
     }
 
     /// Returns the instance that has diverted the request.

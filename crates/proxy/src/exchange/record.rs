@@ -13,6 +13,7 @@ use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::http1::fields::{HopByHop, RequestFields};
 use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::directory::Principal;
+use tidegate_core::plugin::exchange::external_consumers::ExternalConsumers;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_entity::syntax::path_readings::request_path;
 use tidegate_snapshot::affinity::AffinityRequest;
@@ -62,6 +63,8 @@ pub struct ExchangeRecord {
     pub(crate) cause: CauseNotes,
     /// Counts the request as in progress at the target of an upstream.
     pub target_lease: Option<TargetLease>,
+    /// Whether the record only fills the cache for another one, and is neither counted nor logged.
+    pub(super) is_twin: bool,
 }
 
 impl ExchangeRecord {
@@ -102,6 +105,23 @@ impl ExchangeRecord {
             capture: ResponseCapture::default(),
             cause: CauseNotes::default(),
             target_lease: None,
+            is_twin: false,
+        }
+    }
+
+    /// Returns a record that sends the same request to the upstream.
+    pub(super) fn twin(&mut self) -> Self {
+        let connection = Rc::clone(&self.facts.connection);
+        Self {
+            plugins: self.plugins.twin(PhaseStateCell::new(&connection.worker.phase_states)),
+            facts: ExchangeFacts { connection, external_consumers: ExternalConsumers::default(), ..self.facts },
+            head: Rc::clone(&self.head),
+            changed_path: self.changed_path.clone(),
+            capture: ResponseCapture { needs: Some(self.capture_needs()), ..ResponseCapture::default() },
+            cause: CauseNotes::default(),
+            target_lease: None,
+            is_twin: true,
+            ..*self
         }
     }
 

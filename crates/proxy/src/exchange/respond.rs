@@ -14,11 +14,14 @@ use tidegate_core::plugin::Step;
 use tidegate_core::plugin::chain::BodyFilters;
 use tidegate_core::plugin::entry::LogSource;
 use tidegate_core::plugin::exchange::details::ResponseSource;
-use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ReplayedResponse, ResponseOverride};
+use tidegate_core::plugin::exchange::response_control::{
+    BufferedResponse, BufferedTrailers, ReplayedResponse, ResponseOverride,
+};
 use tidegate_core::traffic::cause::Responder;
 use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
+use crate::cache::body::CachedBody;
 use crate::cause_notes::NotedReason;
 use crate::exchange::buffering::ReceivedPart;
 use crate::exchange::client::{ClientExchange, ResponseParams};
@@ -36,6 +39,7 @@ use crate::gzip::{self, GzipOptions};
 use crate::header_names::{REQUEST_ID, ROUTE_ID, ROUTE_NAME, SERVICE_ID, SERVICE_NAME};
 use crate::hint::rarely;
 use crate::representation;
+use crate::upstream::download::Download;
 use crate::upstream::failure::UpstreamFailure;
 use crate::upstream::tries::UpstreamResponse;
 
@@ -47,6 +51,8 @@ const HTTP1_READ_BYTES: (usize, usize) = (128 * 1024, 256 * 1024);
 const HTTP2_READ_BYTES: (usize, usize) = (16 * 1024, 16 * 1024);
 /// Initial and maximum size in bytes of one read of a stream of events, which are short and keep their buffer for long.
 const EVENT_READ_BYTES: (usize, usize) = (8 * 1024, 8 * 1024);
+/// Maximum length in bytes of a stored body that counts as memory of its client, which saves an allocation.
+const SHORT_BODY_BYTES: usize = 16 * 1024;
 
 /// A response whose head was passed to the client's connection, and whose body is still to be sent.
 pub(super) enum StartedResponse {
@@ -162,18 +168,18 @@ pub(super) fn start_upstream_response<C: ClientExchange>(
     let closes = (facts.is_last() || head.status.is_informational()) && !is_upgrade;
     let mut body = if rarely(has_source && framing == Framing::None) {
         // For example, a plugin has set a status that forbids a body.
-        drop(download);
+        drop(source_of(download, record));
         ResponseBody::empty()
     } else if let Some(body) = replacement {
         cold_path();
-        drop(download);
+        drop(source_of(download, record));
         ResponseBody::new(ResponseBodySource::Bytes(body), filters, compressor)
     } else {
         if let Some(received) = received.filter(|received| !received.is_empty()) {
             cold_path();
             filters.insert(0, Box::new(received));
         }
-        ResponseBody::new(ResponseBodySource::Upstream(download), filters, compressor)
+        ResponseBody::new(source_of(download, record), filters, compressor)
     };
     let is_uploading = !body.is_upload_finished();
     record.capture.capture_head(needs, LogSource::Upstream, head.fields(), &added, framing);
@@ -215,6 +221,11 @@ pub(super) fn start_local_response<C: ClientExchange>(
     }
     let mut added = AddedHeaders::default();
     let (plugins, request) = record.plugins_and_request();
+    if let (Some(ResponseSource::Service), LocalBody::Bytes(body)) = (replayed, &body)
+        && (plugins.reads_response_variables() || plugins.buffering().is_some())
+    {
+        plugins.keep(BufferedResponse { status: head.status, headers: head.header_map().clone(), body: body.clone() });
+    }
     let original = replayed.filter(|_| plugins.reads_response_variables()).map(|_| head.header_map().clone());
     let mut filters = plugins.filter_head(request, source, &mut head, &mut added);
     let mut is_replaced = false;
@@ -243,7 +254,13 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let (body, framing) = match body {
         LocalBody::Bytes(bytes) => {
             let framing = if trailers.is_some() { Framing::Chunked } else { Framing::Length(bytes.len() as u64) };
-            (ResponseBodySource::Bytes(bytes), framing)
+            let is_shared = replayed.is_some() && !is_replaced && bytes.len() > SHORT_BODY_BYTES;
+            let source = if is_shared {
+                ResponseBodySource::Cached(CachedBody::stored(bytes))
+            } else {
+                ResponseBodySource::Bytes(bytes)
+            };
+            (source, framing)
         }
         LocalBody::Stream(stream) => (ResponseBodySource::Stream(Some(stream), Bytes::new()), Framing::Chunked),
     };
@@ -261,7 +278,8 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let identity = &worker.identity_headers;
     match &origin {
         LocalOrigin::Upstream(timing) => {
-            let proxied = ProxiedResponse { version: Version::HTTP_11, started: facts.started, timing, status: None };
+            let status = replayed.map(|_| head.status);
+            let proxied = ProxiedResponse { version: Version::HTTP_11, started: facts.started, timing, status };
             response_headers::add_proxied_headers(&mut added, head.fields(), enabled, identity, &proxied);
         }
         LocalOrigin::Gateway => {
@@ -293,6 +311,18 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
     StartedResponse::Body(body)
+}
+
+/// Returns the body of an upstream. If the cache stores it, that goes on after the body is dropped.
+#[inline(always)]
+fn source_of(download: Download, record: &ExchangeRecord) -> ResponseBodySource {
+    if rarely(record.plugins.snapshot().has_cache)
+        && let Some(copy) = record.plugins.take()
+    {
+        let fills = record.facts.connection.worker.detached_fills.clone();
+        return ResponseBodySource::Cached(CachedBody::arriving(download, copy, Some(fills)));
+    }
+    ResponseBodySource::Upstream(download)
 }
 
 fn is_event_stream(head: &ResponseHead) -> bool {

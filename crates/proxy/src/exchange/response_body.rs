@@ -12,6 +12,7 @@ use tidegate_core::plugin::BodyFilter;
 use tidegate_core::plugin::ResponseStream;
 use tidegate_core::plugin::chain::BodyFilters;
 
+use crate::cache::body::CachedBody;
 use crate::exchange::compressor::{Compressor, STEP_BYTES_MAX};
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
@@ -43,6 +44,7 @@ pub struct ResponseBody {
 pub enum ResponseBodySource {
     Bytes(Bytes),
     Upstream(Download),
+    Cached(Box<CachedBody>),
     /// A stream that a plugin generates, or `None` after its end, and the current piece.
     Stream(Option<ResponseStream>, Bytes),
 }
@@ -102,25 +104,21 @@ impl ResponseBody {
 
     /// Does the work that must not wait for a slow client. Call it whenever the transfer of the body is pending.
     pub fn keep_moving<B: BodySource>(&mut self, cx: &mut Context<'_>, client: &mut B) {
-        if let ResponseBodySource::Upstream(download) = &mut self.source {
-            download.keep_moving(cx, client);
+        match &mut self.source {
+            ResponseBodySource::Upstream(download) => download.keep_moving(cx, client),
+            ResponseBodySource::Cached(body) => body.keep_moving(cx, client),
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => {}
         }
     }
 
     /// Returns the status with which a gRPC call has ended.
     pub fn grpc_status(&self) -> Option<GrpcStatus> {
-        match &self.source {
-            ResponseBodySource::Upstream(download) => download.grpc_status(),
-            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
-        }
+        self.source.download()?.grpc_status()
     }
 
     /// Returns why a gRPC call broke off, if the gateway has ended it with a status.
     pub(crate) fn call_fault(&self) -> Option<&ResponseFault> {
-        match &self.source {
-            ResponseBodySource::Upstream(download) => download.call_fault(),
-            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
-        }
+        self.source.download()?.call_fault()
     }
 
     /// Ends the body with the message of the first filter that can report a fault of the upstream. Returns the fault if
@@ -213,6 +211,7 @@ impl ResponseBody {
             _ if self.is_filtered => self.is_flushed && self.trailers.is_none(),
             ResponseBodySource::Bytes(_) => true,
             ResponseBodySource::Upstream(download) => download.is_last(),
+            ResponseBodySource::Cached(body) => body.is_last(),
             ResponseBodySource::Stream(stream, _) => stream.is_none(),
         }
     }
@@ -229,16 +228,14 @@ impl ResponseBody {
             _ if self.is_filtered => (self.is_ended() && self.trailers.is_none()).then_some(0),
             ResponseBodySource::Bytes(bytes) => Some(bytes.len() as u64),
             ResponseBodySource::Upstream(download) => download.remaining(),
+            ResponseBodySource::Cached(body) => body.remaining(),
             ResponseBodySource::Stream(..) => None,
         }
     }
 
     /// Whether the request was sent to the upstream completely, or sending it failed.
     pub fn is_upload_finished(&self) -> bool {
-        match &self.source {
-            ResponseBodySource::Upstream(download) => download.is_upload_finished(),
-            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => true,
-        }
+        self.source.download().is_none_or(Download::is_upload_finished)
     }
 
     /// Returns the size in bytes of the buffers that hold the body's data.
@@ -247,6 +244,7 @@ impl ResponseBody {
             + self.filters.iter().map(|filter| filter.buffered_bytes()).sum::<usize>()
             + match &self.source {
                 ResponseBodySource::Upstream(download) => download.buffer_bytes(),
+                ResponseBodySource::Cached(body) => body.download().map_or(0, Download::buffer_bytes),
                 ResponseBodySource::Bytes(bytes) | ResponseBodySource::Stream(_, bytes) => bytes.len(),
             }
     }
@@ -256,6 +254,7 @@ impl ResponseBody {
         match &mut self.source {
             _ if self.trailers.is_some() => self.trailers.take().map(|trailers| *trailers),
             ResponseBodySource::Upstream(download) => download.take_trailers(),
+            ResponseBodySource::Cached(body) => body.take_trailers(),
             ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
         }
     }
@@ -272,7 +271,7 @@ impl ResponseBody {
     pub fn into_download(self) -> Option<Download> {
         match self.source {
             ResponseBodySource::Upstream(download) => Some(download),
-            ResponseBodySource::Bytes(_) | ResponseBodySource::Stream(..) => None,
+            ResponseBodySource::Bytes(_) | ResponseBodySource::Cached(_) | ResponseBodySource::Stream(..) => None,
         }
     }
 }
@@ -303,6 +302,15 @@ fn run_filters(
 }
 
 impl ResponseBodySource {
+    #[inline]
+    fn download(&self) -> Option<&Download> {
+        match self {
+            Self::Upstream(download) => Some(download),
+            Self::Cached(body) => body.download(),
+            Self::Bytes(_) | Self::Stream(..) => None,
+        }
+    }
+
     fn poll_data<B: BodySource>(
         &mut self,
         cx: &mut Context<'_>,
@@ -312,6 +320,7 @@ impl ResponseBodySource {
         match self {
             Self::Bytes(_) => Poll::Ready(Ok(())),
             Self::Upstream(download) => download.poll_data(cx, client, deadline),
+            Self::Cached(body) => body.poll_data(cx, client),
             Self::Stream(stream, piece) => {
                 while let Some(running) = stream.as_mut().filter(|_| piece.is_empty()) {
                     match ready!(running.as_mut().poll_next(cx)) {
@@ -329,6 +338,7 @@ impl ResponseBodySource {
         match self {
             Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.len(),
             Self::Upstream(download) => download.ready(),
+            Self::Cached(body) => body.ready(),
         }
     }
 
@@ -336,6 +346,7 @@ impl ResponseBodySource {
         match self {
             Self::Bytes(bytes) | Self::Stream(_, bytes) => into.push(bytes),
             Self::Upstream(download) => download.slices(into),
+            Self::Cached(body) => body.slices(into),
         }
     }
 
@@ -343,6 +354,7 @@ impl ResponseBodySource {
         match self {
             Self::Bytes(bytes) | Self::Stream(_, bytes) => bytes.advance(length.min(bytes.len())),
             Self::Upstream(download) => download.consume(length),
+            Self::Cached(body) => body.consume(length),
         }
     }
 
@@ -350,6 +362,7 @@ impl ResponseBodySource {
         match self {
             Self::Bytes(bytes) => bytes.is_empty(),
             Self::Upstream(download) => download.is_ended(),
+            Self::Cached(body) => body.is_ended(),
             Self::Stream(stream, piece) => stream.is_none() && piece.is_empty(),
         }
     }

@@ -24,9 +24,10 @@ use crate::exchange::forwarding::{buffer_body, forward, plan};
 use crate::exchange::local_response::{LocalResponse, grpc_tls_required, http2_required, https_required};
 use crate::exchange::log_capture::LogCapture;
 use crate::exchange::record::ExchangeRecord;
-use crate::exchange::replay;
 use crate::exchange::request::admission::{InvalidRequest, RequestHost, admit};
 use crate::exchange::request::forwarded;
+use crate::exchange::request_view::host_name;
+use crate::exchange::{fill, replay};
 use crate::grpc;
 use crate::hint::rarely;
 use crate::upstream::tries::UpstreamResponse;
@@ -60,6 +61,12 @@ pub(super) async fn run<C: ClientExchange>(
         cold_path();
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
         return Box::pin(divert(client, record, diversion)).await;
+    }
+    if rarely(record.plugins.snapshot().has_cache)
+        && let Some(missing) = record.plugins.take()
+    {
+        // Boxed for the same reason.
+        return Box::pin(fill::run(client, record, missing)).await;
     }
     if rarely(replay::is_followed(record)) {
         // Boxed for the same reason.
@@ -174,6 +181,24 @@ pub(super) fn route_query(record: &ExchangeRecord) -> RouteQuery<'_> {
         sni: connection.tls_session.as_ref().map(|session| &*session.server_name),
         port: connection.listener.port,
         origin: Some(record),
+    }
+}
+
+/// After a successful write, outdates the stored responses of the route that a GET for the same URL takes. A cache that
+/// has run for this exchange does that itself.
+#[inline(never)]
+pub(super) fn outdate_other_route(record: &ExchangeRecord, status: StatusCode) {
+    if record.head.method.is_safe() || record.facts.is_grpc || !(status.is_success() || status.is_redirection()) {
+        return;
+    }
+    let query = RouteQuery { method: "GET", ..route_query(record) };
+    let Some(found) = record.plugins.snapshot().find(&query) else { return };
+    let is_own = record.plugins.plan().is_some_and(|plan| plan.route_id == found.plan.route_id);
+    if is_own && record.plugins.stand_in().is_some() {
+        return;
+    }
+    if let Some(cache) = found.plan.chain.stand_ins().find(|cache| cache.follows_writes()) {
+        cache.note_write(&host_name(&record.head), record.path());
     }
 }
 

@@ -35,6 +35,11 @@ pub trait BodySource {
     /// it is running.
     fn fails_at(&mut self) -> Instant;
 
+    /// Whether the client gets a stored response if the request fails. No further try then follows one that was sent.
+    fn has_fallback(&self) -> bool {
+        false
+    }
+
     /// Ready when the client has disconnected. Must be called only after the whole body was read.
     fn poll_disconnect(&mut self, cx: &mut Context<'_>) -> Poll<()>;
 }

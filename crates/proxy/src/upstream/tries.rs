@@ -181,7 +181,7 @@ where
         tracing::warn!(host = &**host, %address, tries, reason = &*try_error.reason, "request to upstream failed");
 
         let now = timing.responded_at;
-        let is_allowed = retries.allows(failed, now);
+        let is_allowed = retries.allows(failed, now) && !(failed.was_sent() && source.has_fallback());
         let mut is_retried = false;
         if is_allowed {
             is_retried = adds_no_load(failed, has_sent.get(), &targets)

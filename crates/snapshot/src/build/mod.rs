@@ -266,6 +266,7 @@ impl SnapshotBuilder {
             custom_instances: self.custom_instances.clone(),
             upstreams: Arc::clone(&self.target_groups),
             has_grpc_services: self.has_grpc_services,
+            has_cache: self.plugin_names.contains("proxy-cache"),
             destinations: Arc::clone(&self.destinations),
             router: Arc::clone(&self.router),
             plans: self.plans.clone(),

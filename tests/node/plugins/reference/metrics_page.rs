@@ -32,6 +32,11 @@ const SECTIONS: &[(&str, &str, &str)] = &[
          [`prometheus`](plugins/monitoring.md#prometheus) applies, and only if the named field of its `config` is on.",
     ),
     ("tidegate_", "Node and proxy", "Every node has these, whichever plugins it runs."),
+    (
+        "tidegate_cache_",
+        "Cache",
+        "[Cache responses](../traffic/cache.md#see-what-it-does) explains results and reasons.",
+    ),
     ("tidegate_cluster_", "Cluster", "[Cluster](../operate/cluster.md) explains members, revisions and epochs."),
     (
         "tidegate_limits_",
@@ -103,6 +108,7 @@ const WITHOUT_SAMPLES: &[(&str, &str)] = &[
     ("tidegate_acme_certificate_expiry_timestamp_seconds", "domain host"),
     ("tidegate_acme_failures", "domain host"),
     ("tidegate_acme_next_attempt_timestamp_seconds", "domain host"),
+    ("tidegate_cache_bypasses_total", "reason"),
     ("tidegate_cluster_misbehaved_total", "reason"),
     ("tidegate_cluster_problem", "code"),
     ("tidegate_cluster_refused_handshakes_total", "reason"),

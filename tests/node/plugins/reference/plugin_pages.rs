@@ -200,9 +200,8 @@ fn bounds(name: &str) -> Option<String> {
     let (cache_mib, body_mib) = (CACHE_BYTES_MAX >> 20, BODY_BYTES_MAX >> 20);
     (name == "proxy-cache").then(|| {
         format!(
-            "All instances on a node share one cache: a sixteenth of its memory, and {cache_mib} MiB at most. When it is \
-             full, old responses\nthat are not in use are evicted. A response whose body is longer than {body_mib} MiB is passed on \
-             and not stored."
+            "All instances on a node share one cache. By default it has {cache_mib} MiB at most, and stores bodies of up to \
+             {body_mib} MiB.\n[Cache responses](../../traffic/cache.md) explains freshness, sharing, purges and these sizes."
         )
     })
 }

@@ -155,6 +155,7 @@ fn chain(stored: StoredEntities<'_>, explanation: &Explanation) -> Markup {
                 h2 { "Plugins" }
                 @if let Some(consumer) = consumer { p { "For the consumer " (stored.link(Kind::CONSUMERS, consumer.id)) "." } }
                 (plugin_table(stored, plugins))
+                @if let Some(cache) = &explanation.cache { p { "Cache: " (parts::text(cache)) "." } }
                 @if let Some(note) = note { p.hint { "Note: " (parts::text(note)) "." } }
             }
             @if let (Some(service), Some(upstream)) = (service, upstream) {

@@ -76,7 +76,7 @@ fn explanation(
     let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
     let (consumer, note) = consumer::find(snapshot, ledger, plan, request, looks_up_keys)?;
     let service = plan.and_then(|plan| plan.service.as_ref());
-    let plugins = chain.applicable(consumer.map(|consumer| consumer.id));
+    let plugins: Vec<_> = chain.applicable(consumer.map(|consumer| consumer.id)).collect();
     let target = found.as_ref().zip(service);
     let upstream = target.map(|(found, service)| upstream(snapshot, found, service, consumer, request));
     let result = match found.as_ref().and_then(|found| snapshot.evaded_route(&query, found)) {
@@ -97,9 +97,15 @@ fn explanation(
         is_forwarded: result.is_ok(),
         result: result.map_or_else(|refusal| refusal, str::to_owned),
         candidates: candidates(snapshot, ledger, plan, request),
-        plugins: plugins.map(|instance| plugin(instance, ledger)).collect(),
+        cache: plan.and_then(|plan| cache(&plugins, plan, request)),
+        plugins: plugins.iter().map(|instance| plugin(instance, ledger)).collect(),
         upstream,
     })
+}
+
+fn cache(plugins: &[&Instance], plan: &RoutePlan, request: &ExplainedRequest) -> Option<String> {
+    let cache = plugins.iter().find_map(|instance| instance.plugin.as_stand_in())?;
+    Some(cache.explain(Some(plan.route_id), &request.method.parse().ok()?, &request.path, &request.headers))
 }
 
 fn route(plan: &RoutePlan) -> NamedEntity {

@@ -5,6 +5,7 @@
 //! so that a response takes little memory, whatever its length is.
 
 mod acme;
+mod cache;
 mod edge;
 mod limits;
 mod mesh;
@@ -83,6 +84,7 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     let labels = format!("node_id=\"{uuid}\",subsystem=\"http\"");
     page.sample(&labels, traffic.requests.load(Ordering::Relaxed));
     edge::render(page, traffic);
+    cache::render(page, &handles.response_cache);
     streams::render(page, traffic.streams());
     process::render(page, uuid);
     if let Some(snapshot) = handles.live.load().filter(|_| handles.exchange_metrics.shows_upstream_health()) {

@@ -14,6 +14,7 @@ mod responders;
 mod roles;
 pub mod scoped_instances;
 pub mod selection;
+mod stand_ins;
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -315,8 +316,7 @@ impl PluginChain {
         if !roles.translators.is_empty() {
             self.collect_member_edits(run, exchange);
         }
-        let stand_in = run.selected.iter().find(|selected| Some(selected.plugin) == roles.stand_in);
-        if let Some(instance) = stand_in.and_then(|selected| self.instance(*selected)) {
+        if let Some(instance) = self.selected_stand_in(run).and_then(|selected| self.instance(selected)) {
             head.header_map();
             instance.plugin.unfiltered_head(exchange, head);
         }

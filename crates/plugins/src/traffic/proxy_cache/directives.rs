@@ -1,9 +1,13 @@
 //! `Cache-Control` (RFC 9111 §5.2) and the lifetime of responses.
+//!
+//! Not the library `http-cache-semantics`: it keeps all headers of the request with each response, and has neither
+//! `stale-while-revalidate` nor `CDN-Cache-Control`.
 
 use std::time::UNIX_EPOCH;
 
-use http::header::{AGE, CACHE_CONTROL, EXPIRES, HeaderMap};
-use jiff::fmt::rfc2822;
+use http::header::{AGE, CACHE_CONTROL, DATE, EXPIRES, HeaderMap, HeaderName, HeaderValue};
+
+static CDN_CACHE_CONTROL: HeaderName = HeaderName::from_static("cdn-cache-control");
 
 /// Greater numbers of seconds count as this one (RFC 9111 §1.2.2).
 const SECONDS_MAX: u64 = 1 << 31;
@@ -23,13 +27,31 @@ pub(super) struct CacheDirectives {
     /// `u64::MAX` if the directive has no value, which accepts any staleness.
     pub(super) max_stale: Option<u64>,
     pub(super) min_fresh: Option<u64>,
+    /// `stale-while-revalidate`; 0 if it is missing.
+    pub(super) while_revalidate: u64,
+    /// `stale-if-error`; 0 if it is missing.
+    pub(super) if_error: u64,
 }
 
 impl CacheDirectives {
     pub(super) fn read(headers: &HeaderMap) -> Self {
+        Self::read_field(headers, &CACHE_CONTROL)
+    }
+
+    /// Returns the directives for gateways (RFC 9213) if they state a lifetime, and else those for all caches.
+    pub(super) fn of_response(headers: &HeaderMap) -> Self {
+        let for_all = Self::read(headers);
+        let targeted = Self::read_field(headers, &CDN_CACHE_CONTROL);
+        let directives = match targeted.max_age.or(targeted.shared_max_age) {
+            Some(_) => Self { public: targeted.public || for_all.public, ..targeted },
+            None => for_all,
+        };
+        if directives.must_revalidate { Self { while_revalidate: 0, if_error: 0, ..directives } } else { directives }
+    }
+
+    fn read_field(headers: &HeaderMap, name: &HeaderName) -> Self {
         let mut directives = Self::default();
-        let listed =
-            headers.get_all(CACHE_CONTROL).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+        let listed = headers.get_all(name).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
         for directive in listed.map(String::from_utf8_lossy) {
             let (name, value) = directive.split_once('=').unwrap_or((&directive, ""));
             let seconds = || parse_seconds(value.trim().trim_matches('"'));
@@ -46,6 +68,8 @@ impl CacheDirectives {
                 "s-maxage" => directives.shared_max_age = shortest(directives.shared_max_age),
                 "max-stale" => directives.max_stale = seconds().or(Some(u64::MAX)),
                 "min-fresh" => directives.min_fresh = seconds(),
+                "stale-while-revalidate" => directives.while_revalidate = seconds().unwrap_or(0),
+                "stale-if-error" => directives.if_error = seconds().unwrap_or(0),
                 _ => {}
             }
         }
@@ -57,16 +81,21 @@ impl CacheDirectives {
         !self.must_revalidate && self.shared_max_age.is_none()
     }
 
+    /// Returns the number of seconds after its lifetime in which a response with these directives offers to be used.
+    pub(super) fn stale_s(&self) -> u64 {
+        self.while_revalidate.max(self.if_error)
+    }
+
     /// Whether a response with these directives is declared to be the same for all users.
     pub(super) fn is_public(&self) -> bool {
         self.public && !self.private
     }
 
-    /// Whether a request with these directives accepts a stored response of this age. `ttl_s`: number of seconds for
-    /// which the response is fresh.
+    /// Whether a stored response of this age is within the limits that a request with these directives sets. `ttl_s`:
+    /// number of seconds for which the response is fresh.
     pub(super) fn accept(&self, age_s: u64, ttl_s: u64) -> bool {
         self.max_age.is_none_or(|max_age| age_s <= max_age)
-            && age_s.saturating_sub(ttl_s) <= self.max_stale.unwrap_or(0)
+            && self.max_stale.is_none_or(|max_stale| age_s.saturating_sub(ttl_s) <= max_stale)
             && self.min_fresh.is_none_or(|min_fresh| ttl_s.saturating_sub(age_s) >= min_fresh)
     }
 }
@@ -74,7 +103,8 @@ impl CacheDirectives {
 /// Returns the age in seconds up to which a response is fresh according to its headers; 0 if they do not state it.
 pub(super) fn lifetime_s(directives: &CacheDirectives, headers: &HeaderMap, now_s: u64) -> u64 {
     let stated = directives.shared_max_age.or(directives.max_age);
-    stated.or_else(|| Some(expiry_s(headers)?.saturating_sub(now_s) + received_age_s(headers))).unwrap_or(0)
+    let made_s = || headers.get(DATE).and_then(parse_date_s).unwrap_or(now_s.saturating_sub(received_age_s(headers)));
+    stated.or_else(|| Some(expiry_s(headers)?.saturating_sub(made_s()))).unwrap_or(0)
 }
 
 /// Returns the number of seconds that a response has spent in other caches. Not derived from `Date`, because a service
@@ -89,13 +119,26 @@ fn parse_seconds(text: &str) -> Option<u64> {
     is_number.then(|| text.parse().unwrap_or(SECONDS_MAX).min(SECONDS_MAX))
 }
 
-/// Returns the time in the header `Expires` in Unix seconds. Accepts the three formats of HTTP, and that of e-mail.
+/// Returns the time in the header `Expires` in Unix seconds; `None` if it is invalid or repeated.
 fn expiry_s(headers: &HeaderMap) -> Option<u64> {
-    let text = headers.get(EXPIRES)?.to_str().ok()?;
-    match httpdate::parse_http_date(text) {
-        Ok(time) => Some(time.duration_since(UNIX_EPOCH).ok()?.as_secs()),
-        Err(_) => u64::try_from(rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?.as_second()).ok(),
+    let mut lines = headers.get_all(EXPIRES).iter();
+    parse_date_s(lines.next()?).filter(|_| lines.next().is_none())
+}
+
+/// Parses a date in one of the three formats of HTTP to Unix seconds. Letter case does not matter (RFC 9111 §4.2).
+pub(super) fn parse_date_s(value: &HeaderValue) -> Option<u64> {
+    let text = value.to_str().ok()?;
+    let time = httpdate::parse_http_date(text).or_else(|_| httpdate::parse_http_date(&with_usual_case(text)));
+    Some(time.ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs())
+}
+
+fn with_usual_case(date: &str) -> String {
+    let mut usual = String::with_capacity(date.len());
+    for letter in date.chars() {
+        let is_within_word = usual.ends_with(char::is_alphabetic);
+        usual.push(if is_within_word { letter.to_ascii_lowercase() } else { letter.to_ascii_uppercase() });
     }
+    usual.replace("Gmt", "GMT")
 }
 
 #[cfg(test)]
@@ -129,14 +172,22 @@ mod tests {
     fn the_lifetime_comes_from_the_most_specific_header() {
         let check = |lines: &[(&'static str, &str)], expected: u64| {
             let headers = headers(lines);
-            assert_eq!(lifetime_s(&CacheDirectives::read(&headers), &headers, 784_111_770), expected, "{lines:?}");
+            assert_eq!(
+                lifetime_s(&CacheDirectives::of_response(&headers), &headers, 784_111_770),
+                expected,
+                "{lines:?}"
+            );
         };
         let expires = ("expires", "Sun, 06 Nov 1994 08:49:37 GMT");
         check(&[], 0);
         check(&[expires], 7);
         check(&[("expires", "Sunday, 06-Nov-94 08:49:37 GMT")], 7);
         check(&[("expires", "Sun Nov  6 08:49:37 1994")], 7);
-        check(&[("expires", "Sun, 6 Nov 1994 09:49:37 +0100")], 7);
+        check(&[("expires", "Sun, 6 Nov 1994 09:49:37 +0100")], 0);
+        check(&[("expires", "SUN, 06 nov 1994 08:49:37 gmt")], 7);
+        check(&[expires, expires], 0);
+        check(&[expires, ("date", "Sun, 06 Nov 1994 08:48:37 GMT"), ("age", "9")], 60);
+        check(&[("cache-control", "max-age=5"), ("cdn-cache-control", "max-age=60")], 60);
         check(&[expires, ("age", "100")], 107);
         check(&[("cache-control", "max-age=99999999999999999999999")], SECONDS_MAX);
         check(&[("cache-control", "max-age=5, max-age=60")], 5);
@@ -154,7 +205,6 @@ mod tests {
             assert_eq!(directives.accept(age_s, 10), expected, "{control} {age_s}");
         };
         check("", 10, true);
-        check("", 11, false);
         check("max-age=5", 5, true);
         check("max-age=5", 6, false);
         check("max-stale=2", 12, true);

@@ -8,16 +8,8 @@ use tidegate_core::http1::header_name::capitalise;
 use tidegate_core::plugin::endpoint::{EndpointOutcome, PluginCall, PluginEndpoint};
 use tidegate_core::plugin::tools::response_cache::StoredResponse;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
-use tidegate_entity::kinds::cache_purge;
 use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
-
-pub(crate) static ALL: PluginEndpoint = PluginEndpoint {
-    path: "/proxy-cache",
-    methods: "DELETE, OPTIONS",
-    summary: "Removes all stored responses on all nodes.",
-    handler: clear,
-};
 
 pub(crate) static ENTRY: PluginEndpoint = PluginEndpoint {
     path: "/proxy-cache/{cache_key}",
@@ -29,20 +21,13 @@ pub(crate) static ENTRY: PluginEndpoint = PluginEndpoint {
 pub(crate) static ENTRY_OF_PLUGIN: PluginEndpoint =
     PluginEndpoint { path: "/proxy-cache/{plugin_id}/caches/{cache_key}", handler: entry_of_plugin, ..ENTRY };
 
-fn clear(call: &PluginCall<'_>) -> EndpointOutcome {
-    call.response_cache.clear();
-    purge_on_other_nodes(None)
-}
-
 fn entry(call: &PluginCall<'_>) -> EndpointOutcome {
-    let stored = |key| Some((key, call.response_cache.response(key, u64::try_from(call.now_s).ok()?)?));
-    let key = call.keys.last().and_then(|key| CacheKey::parse(key));
-    let Some((key, response)) = key.and_then(stored) else { return EndpointOutcome::NotFound };
-    if call.method == Method::GET {
-        return EndpointOutcome::Show(document(&response));
+    let Some(key) = call.keys.last().and_then(|key| CacheKey::parse(key)) else { return EndpointOutcome::NotFound };
+    if call.method == Method::DELETE {
+        return EndpointOutcome::Announce(Kind::CACHE_PURGES, Doc::from_iter([("key".into(), json!(key.to_hex()))]));
     }
-    call.response_cache.remove(key);
-    purge_on_other_nodes(Some(key))
+    let response = call.response_cache.response(key, call.now_s.unsigned_abs());
+    response.map_or(EndpointOutcome::NotFound, |response| EndpointOutcome::Show(document(&response)))
 }
 
 /// All plugin instances share one cache, so the id can be that of any existing plugin entity.
@@ -77,10 +62,4 @@ fn document(response: &StoredResponse) -> Value {
         "version": 1,
         "req_body": "",
     })
-}
-
-/// Makes the other nodes remove the stored response with `key`, or all if `key` is `None`.
-fn purge_on_other_nodes(key: Option<CacheKey>) -> EndpointOutcome {
-    let members = [("key", json!(key.map(CacheKey::to_hex))), ("ttl", json!(cache_purge::TTL_S))];
-    EndpointOutcome::Announce(Kind::CACHE_PURGES, Doc::from_iter(members.map(|(name, value)| (name.into(), value))))
 }

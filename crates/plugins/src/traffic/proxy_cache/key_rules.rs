@@ -3,13 +3,16 @@
 //! Plugins move input from one part of a request to another, so each part counts twice: as the client sent it, and as
 //! the service receives it.
 
+use std::borrow::Cow;
+
+use http::Method;
 use http::header::{
-    ACCEPT_ENCODING, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, FORWARDED,
-    HeaderName, HeaderValue, PROXY_AUTHORIZATION, TRANSFER_ENCODING,
+    ACCEPT_ENCODING, ACCEPT_LANGUAGE, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE,
+    COOKIE, FORWARDED, HeaderName, HeaderValue, PROXY_AUTHORIZATION, TRANSFER_ENCODING,
 };
 use smallvec::SmallVec;
 use tidegate_core::http1::fields::list_members;
-use tidegate_core::http1::header_name::is_same_name;
+use tidegate_core::http1::header_name::{bloom_bit, is_same_name};
 use tidegate_core::listen::access_log::values::ExchangeValue;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::diversion::Diversion;
@@ -22,7 +25,7 @@ use tidegate_plugin_kit::identity::{AcceptedTokens, IDENTITY_HEADERS, SignedIn};
 
 use crate::traffic::proxy_cache::personal::{WHOLE_REQUEST, is_impersonal, is_per_request};
 
-/// The headers in which services usually receive the credentials of their users.
+/// The headers in which services usually receive the credentials of their users. `names_user` relies on their initials.
 static CREDENTIAL_HEADERS: [HeaderName; 7] = [
     AUTHORIZATION,
     PROXY_AUTHORIZATION,
@@ -51,14 +54,17 @@ const ABOUT_CLIENT: [&str; 3] = ["via", "x-forwarded-for", "x-real-ip"];
 /// The keys of one request, without the request headers that `Vary` names.
 #[derive(Clone, Copy)]
 pub(super) struct RequestKeys {
-    /// The key with the request's cookies.
+    /// The key with all that identifies the user.
     pub(super) own: CacheKey,
-    /// The key without cookies, for responses with `Cache-Control: public`. Equals `own` if the request has none.
+    /// The key for responses with `Cache-Control: public`: without cookies, and with `shares_public` without the user.
     pub(super) public: CacheKey,
 }
 
 /// The options that select the properties of a request that are part of the key.
 pub(super) struct KeyRules {
+    pub(super) obeys_directives: bool,
+    /// Whether requests with different credentials share public responses (RFC 9111 §3.5).
+    pub(super) shares_public: bool,
     pub(super) ignore_path_case: bool,
     /// Names of the query arguments that are part of the key; empty: all.
     pub(super) arguments: Box<[Box<str>]>,
@@ -76,10 +82,13 @@ impl KeyRules {
         let mut key = KeyHasher::default();
         key.add(exchange.route_id.unwrap_or_default().as_bytes());
         // A response that was stored under other options may depend on what those left out.
-        key.add(&[u8::from(self.ignore_path_case)]);
+        key.add(&[self.ignore_path_case, self.obeys_directives, self.shares_public].map(u8::from));
         add_list(&mut key, self.arguments.iter().map(|name| name.as_bytes()));
-        add_user(&mut key, exchange);
-        key.add(exchange.request.method.as_str().as_bytes());
+        if !self.shares_public {
+            self.add_credentials(&mut key, exchange);
+        }
+        let method = &exchange.request.method;
+        key.add(if method == Method::HEAD { b"GET" } else { method.as_str().as_bytes() });
         add_origin(&mut key, exchange);
         add_destination(&mut key, exchange);
         add_set_headers(&mut key, exchange);
@@ -96,7 +105,6 @@ impl KeyRules {
             add_headers(&mut key, exchange, &ACCEPT_ENCODING);
         }
         add_unforwarded_names(&mut key, exchange);
-        self.add_arguments(&mut key, exchange.request.target.query().unwrap_or_default());
         self.add_arguments(&mut key, exchange.query());
         if let Some(diversion) = exchange.extensions.find::<Diversion>() {
             key.add(diversion.query.as_bytes());
@@ -107,18 +115,33 @@ impl KeyRules {
             MODEL_HEADERS.iter().for_each(|name| add_headers(&mut key, exchange, name));
         }
         let public = key.finish();
-        if !exchange.request.header_map().contains_key(COOKIE) && set_values(exchange, &COOKIE).next().is_none() {
+        let has_cookies =
+            exchange.request.header_map().contains_key(COOKIE) || set_values(exchange, &COOKIE).next().is_some();
+        if !has_cookies && !self.shares_public {
             return RequestKeys { own: public, public };
         }
         let mut own = KeyHasher::default();
         own.add(public.as_bytes());
         add_list(&mut own, exchange.request.header_map().get_all(COOKIE).iter());
         add_list(&mut own, set_values(exchange, &COOKIE));
+        if self.shares_public {
+            self.add_credentials(&mut own, exchange);
+        }
         RequestKeys { own: own.finish(), public }
+    }
+
+    /// Adds the user, and the client's query, from which a plugin may have removed a credential.
+    fn add_credentials(&self, key: &mut KeyHasher, exchange: &Exchange<'_>) {
+        add_user(key, exchange);
+        let is_edited = exchange.request_edits.query.is_some();
+        self.add_arguments(key, exchange.request.target.query().filter(|_| is_edited).unwrap_or_default());
     }
 
     /// Adds the selected arguments, sorted by name. The values of one name keep their order, which services observe.
     fn add_arguments(&self, key: &mut KeyHasher, query: &[u8]) {
+        if query.is_empty() {
+            return key.add(&[]);
+        }
         let is_selected = |name: &[u8]| {
             self.arguments.is_empty()
                 || name == b"access_token"
@@ -126,12 +149,12 @@ impl KeyRules {
         };
         let mut selected: Vec<_> = arguments(query).filter(|(name, _)| is_selected(name)).collect();
         selected.sort_by(|(one, _), (other, _)| one.cmp(other));
-        key.add(&(selected.len() as u64).to_le_bytes());
         for (name, value) in selected {
-            key.add(&name);
             key.add(&[u8::from(value.is_some())]);
+            key.add(&name);
             key.add(&value.unwrap_or_default());
         }
+        key.add(&[]);
     }
 }
 
@@ -148,6 +171,14 @@ pub(super) fn variant(key: CacheKey, names: &[HeaderName], exchange: &Exchange<'
         }
     }
     variant.finish()
+}
+
+/// Returns a key for another purpose than a response, which no request has.
+pub(super) fn derived_key(purpose: &str, key: CacheKey) -> CacheKey {
+    let mut derived = KeyHasher::default();
+    derived.add(purpose.as_bytes());
+    derived.add(key.as_bytes());
+    derived.finish()
 }
 
 /// Whether plugins see the body of a request, so that its key can contain it.
@@ -189,10 +220,10 @@ fn add_origin(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     add_list(key, pairs.filter(|pair| !is_address(pair.trim_ascii())));
 }
 
-/// Adds the headers that plugins have set, except for cookies and those that differ in each request.
+/// Adds the headers that plugins have set, except for those of the user and those that differ in each request.
 fn add_set_headers(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     let lines = exchange.request_edits.headers.lines_without_ids();
-    add_lines(key, lines.filter(|(name, _)| **name != COOKIE && !is_per_request(name)));
+    add_lines(key, lines.filter(|(name, _)| **name != COOKIE && !is_per_request(name) && !names_user(name)));
 
     let by_variables = exchange.extensions.find::<VariableEdits>().into_iter().flat_map(|edits| &edits.added_headers);
     let values = by_variables.map(|(name, value)| (name, value.as_ref().map(HeaderValue::as_bytes)));
@@ -206,19 +237,22 @@ fn add_user(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     key.add(exchange.credential.map(|credential| credential.id).unwrap_or_default().as_bytes());
     add_list(key, exchange.extensions.find::<AcceptedTokens>().into_iter().flat_map(|tokens| &tokens.0));
     add_list(key, exchange.details.client_certificate().into_iter().map(|certificate| &certificate.leaf[..]));
-    let signed_in = exchange.extensions.find::<SignedIn>().map(|signed_in| signed_in.0);
-    for name in &CREDENTIAL_HEADERS {
-        let received = exchange.request.header_map().get_all(name).iter().skip(usize::from(signed_in == Some(name)));
-        add_list(key, received);
-    }
-    IDENTITY_HEADERS.iter().for_each(|name| add_list(key, exchange.header_values(name)));
+    let mut signed_in = exchange.extensions.find::<SignedIn>().map(|signed_in| signed_in.0);
+    let edits = &exchange.request_edits.headers;
+    let received = exchange.request.header_map().iter().filter(|(name, _)| names_user(name));
+    let received: SmallVec<[_; 4]> =
+        received.filter(|(name, _)| signed_in.take_if(|used| used == name).is_none()).collect();
+    add_lines(key, received.iter().copied());
 
-    // CGI and WSGI servers take a name with underscores for the same header.
-    let is_other_spelling = |name: &HeaderName| {
-        let mut known = CREDENTIAL_HEADERS.iter().chain(IDENTITY_HEADERS);
-        name.as_str().contains('_') && known.any(|other| is_same_name(name.as_ref(), other.as_ref()))
-    };
-    add_lines(key, exchange.request.header_map().iter().filter(|(name, _)| is_other_spelling(name)));
+    let forwarded = received.into_iter().filter(|(name, _)| !edits.replaces(name, bloom_bit(name.as_ref())));
+    add_lines(key, forwarded.chain(edits.lines().filter(|(name, _)| names_user(name))));
+}
+
+/// Whether a header has a credential or an identity. CGI and WSGI servers take a name with underscores for the same one.
+fn names_user(name: &HeaderName) -> bool {
+    let name = name.as_str().as_bytes();
+    let mut known = CREDENTIAL_HEADERS.iter().chain(IDENTITY_HEADERS);
+    matches!(name, [b'a', b'p' | b'u', ..] | [b'p' | b'x', ..]) && known.any(|other| is_same_name(name, other.as_ref()))
 }
 
 /// Adds the body, and the headers that say how it is read.
@@ -264,8 +298,8 @@ fn add_headers(key: &mut KeyHasher, exchange: &Exchange<'_>, name: &HeaderName) 
     key.add(name.as_ref());
     let received =
         exchange.request.header_map().iter().filter(|(other, _)| is_same_name(other.as_ref(), name.as_ref()));
-    add_list(key, received.flat_map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]));
-    add_list(key, exchange.header_values(name));
+    add_list(key, received.flat_map(|(sent, value)| [sent.as_str().as_bytes().into(), normalised(name, value)]));
+    add_list(key, exchange.header_values(name).map(|value| normalised(name, value)));
 
     let of_gateway = ABOUT_CLIENT.into_iter().find(|added| name.as_str() == *added).zip(exchange.details.variables());
     if let Some((added, variables)) = of_gateway {
@@ -273,11 +307,22 @@ fn add_headers(key: &mut KeyHasher, exchange: &Exchange<'_>, name: &HeaderName) 
     }
 }
 
+/// Returns a value without the differences that mean nothing in this header (RFC 9111 §4.1).
+fn normalised<'v>(name: &HeaderName, value: &'v HeaderValue) -> Cow<'v, [u8]> {
+    if name != ACCEPT_ENCODING && name != ACCEPT_LANGUAGE {
+        return value.as_bytes().into();
+    }
+    let members: SmallVec<[_; 8]> = list_members(value).collect();
+    let mut joined = members.join(&b',');
+    joined.make_ascii_lowercase();
+    joined.into()
+}
+
 /// Adds headers, sorted by name. The values of one name keep their order.
 fn add_lines<'h>(key: &mut KeyHasher, lines: impl Iterator<Item = (&'h HeaderName, &'h HeaderValue)>) {
     let mut lines: SmallVec<[_; 16]> =
         lines.map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]).collect();
-    add_sorted(key, &mut lines);
+    if lines.is_empty() { key.add(&[]) } else { add_sorted(key, &mut lines) }
 }
 
 /// Not generic, so that the program has one copy of the sort.

@@ -6,7 +6,7 @@ use http::header::{CACHE_CONTROL, HeaderMap, HeaderName, HeaderValue, PRAGMA, SE
 /// cannot name it, because a response with `Vary: *` is not stored.
 pub(super) static WHOLE_REQUEST: HeaderName = HeaderName::from_static("*");
 
-/// The request headers that describe only the client's software or its connection.
+/// The request headers that describe only the client's software, its copy or its connection.
 const IMPERSONAL: &[&str] = &[
     "accept",
     "accept-encoding",
@@ -14,6 +14,8 @@ const IMPERSONAL: &[&str] = &[
     "connection",
     "content-length",
     "host",
+    "if-modified-since",
+    "if-none-match",
     "keep-alive",
     "kong-debug",
     "pragma",

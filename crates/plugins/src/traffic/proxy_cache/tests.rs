@@ -1,9 +1,14 @@
 //! Which requests and responses are stored, and what later requests get.
 
+use bytes::Bytes;
 use futures_util::FutureExt;
-use http::HeaderMap;
+use http::StatusCode;
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
 use serde_json::{Value, json};
+use tidegate_core::plugin::cache_fill::CacheFill;
 use tidegate_core::plugin::directory::CredentialRef;
+use tidegate_core::plugin::exchange::body_members::MemberEdits;
+use tidegate_core::plugin::{PluginResponse, Resume};
 
 use super::*;
 use crate::testing::{ExchangeFixture, NOW_S, build_validated, principal};
@@ -23,6 +28,18 @@ fn value(headers: &HeaderMap, name: &str) -> String {
     headers.get(name).map(|value| value.to_str().unwrap().to_owned()).unwrap_or_default()
 }
 
+/// Does what the proxy does when a head has arrived.
+fn conclude(exchange: &mut Exchange<'_>) {
+    if let Some(fill) = exchange.extensions.remove::<Box<dyn CacheFill>>() {
+        assert!(fill.conclude(exchange, Some(&mut ResponseHead::default())).is_none());
+    }
+}
+
+fn set_time(exchange: &mut Exchange<'_>, now_s: u64) {
+    exchange.now_s = now_s;
+    exchange.now_ms = now_s * 1_000;
+}
+
 /// Sends a request through the plugin and returns the value of `X-Cache-Status` and the body.
 fn fetch_at(
     plugin: &dyn Plugin,
@@ -32,9 +49,12 @@ fn fetch_at(
 ) -> (String, String) {
     let body = String::from_utf8(fixture.request.target.path_and_query().to_vec()).unwrap();
     let mut exchange = fixture.exchange();
-    exchange.now_s = now_s;
+    set_time(&mut exchange, now_s);
+    // The plugin adds the time that passes until the head arrives.
+    let clock = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+    let _paused = clock.enter();
     match plugin.access(&mut exchange) {
-        Step::Continue => {}
+        Step::Continue => conclude(&mut exchange),
         Step::Respond(PluginResponse::Stored { headers, body, .. }) => {
             let headers: HeaderMap = headers.into_iter().collect();
             return (value(&headers, "x-cache-status"), String::from_utf8(body.to_vec()).unwrap());
@@ -80,7 +100,7 @@ fn the_second_request_gets_the_stored_response() {
     }
     let mut exchange = get("/a");
     let mut exchange = exchange.exchange();
-    exchange.now_s += 7;
+    set_time(&mut exchange, NOW_S + 7);
     let Step::Respond(PluginResponse::Stored { headers, status, .. }) = plugin.access(&mut exchange) else { panic!() };
     let headers: HeaderMap = headers.into_iter().collect();
     assert_eq!(
@@ -157,6 +177,7 @@ fn users_do_not_share_responses() {
         (exchange.consumer, exchange.credential) = (Some(&**consumer), Some(CredentialRef { id: consumer.id }));
         let is_missing = matches!(plugin.access(&mut exchange), Step::Continue);
         if expected {
+            conclude(&mut exchange);
             let mut head = ResponseHead::default();
             head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
             plugin.header_filter(&mut exchange, &mut head);
@@ -268,6 +289,7 @@ fn replays_and_failed_calls_are_not_stored() {
             (cache(json!({"content_type": ["*/*"]})), get("/"), ResponseHead::default());
         let mut exchange = fixture.exchange();
         assert!(matches!(plugin.access(&mut exchange), Step::Continue));
+        conclude(&mut exchange);
         head.headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
         let mut filter = plugin.body_filter(&mut exchange, &head).unwrap();
         let field = |status| (HeaderName::from_static("grpc-status"), HeaderValue::from_static(status));
@@ -292,7 +314,7 @@ fn the_age_from_other_caches_counts() {
         fetch(&*plugin, &mut get("/"), (200, &headers));
         let mut fixture = get("/");
         let mut exchange = fixture.exchange();
-        exchange.now_s += after_s;
+        set_time(&mut exchange, NOW_S + after_s);
         let found = match plugin.access(&mut exchange) {
             Step::Respond(PluginResponse::Stored { headers, .. }) => Some(value(&headers.into_iter().collect(), "age")),
             _ => None,
@@ -324,6 +346,27 @@ fn responses_can_forbid_their_use_when_stale() {
         fetch(&*plugin, &mut get("/"), (200, &headers));
         let mut fixture = get("/").with_header("cache-control", accepted);
         assert_eq!(fetch_at(&*plugin, &mut fixture, (200, &headers), NOW_S + 8).0, expected, "{control}");
+    }
+}
+
+#[test]
+fn a_stale_response_is_offered_only_within_the_stated_times() {
+    for (control, after_s, expected) in [
+        ("max-age=5, stale-while-revalidate=10", 14, (true, false)),
+        ("s-maxage=5, stale-while-revalidate=10", 14, (true, false)),
+        ("max-age=5, stale-while-revalidate=10", 15, (false, false)),
+        ("max-age=5, stale-while-revalidate=1, stale-if-error=100", 6, (false, true)),
+        ("max-age=5, stale-if-error=10", 15, (false, false)),
+        ("max-age=5, stale-while-revalidate=100, stale-if-error=100, must-revalidate", 6, (false, false)),
+    ] {
+        let plugin = cache(json!({"cache_control": true, "storage_ttl": 600}));
+        fetch(&*plugin, &mut get("/"), (200, &[("content-type", "text/plain"), ("cache-control", control)]));
+        let mut fixture = get("/");
+        let mut exchange = fixture.exchange();
+        set_time(&mut exchange, NOW_S + after_s);
+        plugin.access(&mut exchange);
+        let fill = exchange.extensions.remove::<Box<dyn CacheFill>>().unwrap();
+        assert_eq!((fill.serve_stale(&mut exchange).is_some(), fill.has_fallback()), expected, "{control} {after_s}");
     }
 }
 
@@ -381,12 +424,24 @@ async fn requests_wait_for_the_response_to_an_earlier_request() {
         Step::Wait(wait) => wait,
         other => panic!("{other:?}"),
     };
-    let (mut waits, mut times_out) = (wait(), wait());
+    let mut waits = wait();
     assert!((&mut waits).now_or_never().is_none());
-    let resume = (&mut times_out).await;
-    assert!(matches!(resume(&mut get("/").exchange()), Step::Continue), "the request waits too long");
-    assert!(matches!(plugin.access(&mut get("/").exchange()), Step::Continue), "others still wait");
+    let resume_at = |resume: Resume, fixture: &mut ExchangeFixture, after_s| {
+        let mut exchange = fixture.exchange();
+        set_time(&mut exchange, NOW_S + after_s);
+        resume(&mut exchange)
+    };
+    let mut second = get("/");
+    assert!(matches!(resume_at(wait().await, &mut get("/"), 9), Step::Wait(_)), "a slow service gets one request");
+    assert!(matches!(resume_at(wait().await, &mut second, 10), Step::Continue), "an overdue one is repeated");
+    let mut step = Step::Wait(wait());
+    for _ in 0..4 {
+        let Step::Wait(wait) = step else { panic!("others wait for either") };
+        step = resume_at(wait.await, &mut get("/"), 10);
+    }
+    assert!(matches!(step, Step::Continue), "no request waits longer than 20 s");
 
+    conclude(&mut exchange);
     let mut head = ResponseHead::default();
     head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     plugin.header_filter(&mut exchange, &mut head);
@@ -407,6 +462,7 @@ async fn a_waiting_request_does_not_get_the_personal_response_of_another() {
         let mut head = ResponseHead::default();
         head.headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
         head.headers.insert(name, HeaderValue::from_static(value));
+        conclude(&mut exchange);
         plugin.header_filter(&mut exchange, &mut head);
         if let Some(mut filter) = plugin.body_filter(&mut exchange, &head) {
             filter.filter(b"ann", true, &mut Vec::new());
@@ -432,6 +488,7 @@ proptest::proptest! {
     #[test]
     fn arbitrary_headers_do_not_panic(
         control in "[a-z=0-9, \"-]{0,40}",
+        range in "bytes=[0-9]{0,21}-[0-9, -]{0,21}",
         vary in "[a-z*, -]{0,20}",
         content_type in "[a-z/;= *\"]{0,20}",
         target in "[!-\"$-~]{0,20}",
@@ -440,7 +497,10 @@ proptest::proptest! {
         let headers = [("cache-control", &*control), ("vary", &*vary), ("content-type", &*content_type)];
         for _ in 0..2 {
             let mut fixture = get(&format!("/{target}")).with_header("cache-control", &control);
-            fetch(&*plugin, &mut fixture, (200, &headers));
+            for name in ["if-none-match", "if-modified-since"] {
+                fixture = fixture.with_header(name, &content_type);
+            }
+            fetch(&*plugin, &mut fixture.with_header("range", &range), (200, &headers));
         }
     }
 }

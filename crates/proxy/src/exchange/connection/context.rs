@@ -22,6 +22,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use crate::cache::detached::DetachedFills;
 use crate::exchange::connection::client_memory::ClientMemory;
 use crate::exchange::connection::open_connections::OpenConnections;
 use crate::exchange::phase_state::PhaseStatePool;
@@ -73,6 +74,7 @@ pub struct WorkerContext {
     /// The tasks of all client connections.
     pub tasks: TaskTracker,
     pub task_memory: Rc<TaskMemory>,
+    pub(crate) detached_fills: DetachedFills,
     pub shutdown: WorkerShutdown,
     /// Cancelled when the time for the shutdown is over. Exchanges that wait for a plugin are refused then.
     pub drain_end: CancellationToken,
@@ -183,6 +185,7 @@ impl WorkerContext {
             identity_headers: IdentityHeaders::new(),
             tasks: TaskTracker::new(),
             task_memory: Rc::default(),
+            detached_fills: DetachedFills::new(connections_max),
             shutdown: WorkerShutdown::default(),
             drain_end: CancellationToken::new(),
             request_heads: ObjectPool::default(),

@@ -23,6 +23,9 @@ use crate::hint::rarely;
 
 impl Drop for ExchangeRecord {
     fn drop(&mut self) {
+        if rarely(self.is_twin) {
+            return;
+        }
         self.facts.connection.end_exchange();
         let ended_at = Instant::now();
         if let Some(calls) = self.plugins.take() {

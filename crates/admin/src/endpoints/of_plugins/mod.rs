@@ -1,11 +1,12 @@
 //! Executes the endpoints that plugins bring.
 
+pub(crate) mod cache_purges;
+mod storing;
+
 use http::StatusCode;
 use tidegate_core::plugin::endpoint::{EndpointOutcome, PluginCall, PluginEndpoint};
-use tidegate_entity::write::{Intent, prepare};
-use tidegate_entity::{Doc, Kind};
-use tidegate_store::StoreError;
-use tidegate_store::ledger::WriteError;
+use tidegate_core::plugin::tools::response_cache::purge_entity;
+use tidegate_entity::Kind;
 
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
@@ -26,17 +27,15 @@ pub(crate) async fn respond(
     match handles.ledger.read(decide) {
         EndpointOutcome::Show(document) => reply::ok(&document),
         EndpointOutcome::NotFound => reply::nginx_not_found(),
-        EndpointOutcome::Announce(kind, doc) => announce(handles, kind, doc, now_s).await,
-    }
-}
-
-async fn announce(handles: &AdminHandles, kind: Kind, doc: Doc, now_s: i64) -> Reply {
-    let written = handles.ledger.write_from_anywhere(now_s, |draft| {
-        let checked = prepare(kind, doc.clone(), Intent::Insert, draft, &handles.plugins, now_s)?;
-        draft.insert(checked).map(drop)
-    });
-    match written.await {
-        Ok(_) | Err(WriteError::Store(StoreError::ReadOnly)) => reply::empty(StatusCode::NO_CONTENT),
-        Err(error) => reply::write_failed(error),
+        EndpointOutcome::Announce(kind, doc) if kind == Kind::CACHE_PURGES => {
+            match request.query.pairs().iter().map(|(name, _)| name).find(|name| !cache_purges::is_general(name)) {
+                Some(name) => cache_purges::refuse(&format!("a purge by key has no argument '{name}'")),
+                None => cache_purges::purge(handles, purge_entity::read(doc.get("key")), now_s).await,
+            }
+        }
+        EndpointOutcome::Announce(kind, doc) => match storing::announce(handles, kind, doc, now_s).await {
+            Ok(()) => reply::empty(StatusCode::NO_CONTENT),
+            Err(error) => reply::write_failed(error),
+        },
     }
 }

@@ -1,0 +1,119 @@
+//! Removes stored responses of `proxy-cache` on all nodes.
+//!
+//! The peers get a call, so a purge needs no database. One that has not confirmed it fetches it later from any node. The
+//! purge is then also stored, for nodes that reach only the database or are of an earlier release.
+
+use http::{StatusCode, Uri};
+use serde_json::{Value, json};
+use tidegate_core::plugin::tools::response_cache::purge_entity;
+use tidegate_core::plugin::tools::response_cache::url::CachedUrl;
+use tidegate_entity::kinds::cache_purge;
+use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_entity::syntax::path_readings::request_path;
+use tidegate_entity::{Doc, Kind};
+use tidegate_proto::call::CallError;
+use tidegate_proto::call::messages::{CachePurge, PurgeRecord, UrlPattern};
+use tidegate_proto::call::topics::PURGE;
+use uuid::Uuid;
+
+use crate::endpoints::of_plugins::storing::announce;
+use crate::handles::AdminHandles;
+use crate::message::query::QueryArguments;
+use crate::message::reply::{self, Reply};
+
+/// Maximum length of a URL in bytes, as that of a request line by default.
+const URL_BYTES_MAX: usize = 8 << 10;
+
+/// `DELETE /proxy-cache`.
+pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments, body: &[u8], now_s: i64) -> Reply {
+    // Kong's clients send an empty document with any method.
+    if !matches!(body.trim_ascii(), b"" | b"{}" | b"null") {
+        return refuse("a purge has no body: put url or prefix into the query, as curl -G does");
+    }
+    match parse(query) {
+        Ok(selected) => purge(handles, selected, now_s).await,
+        Err(reason) => refuse(&reason),
+    }
+}
+
+pub(super) fn refuse(reason: &str) -> Reply {
+    reply::bad_request(&format!("nothing was purged: {}", shorten(reason)))
+}
+
+/// Whether every write of the Admin API accepts this argument.
+pub(super) fn is_general(name: &str) -> bool {
+    ["wait", "timeout_ms"].contains(&name)
+}
+
+pub(super) async fn purge(handles: &AdminHandles, purge: CachePurge, now_s: i64) -> Reply {
+    let cache = &handles.response_cache;
+    let is_missing_here = !cache.purge_here(&purge) && matches!(purge, CachePurge::Key(_));
+    let record = cache.publish(purge, now_s.unsigned_abs());
+    let answers = handles.cluster.call_all(PURGE, &record).await;
+
+    let unconfirmed = answers.iter().filter(|(_, answer)| answer.is_err());
+    let warnings: Vec<_> =
+        unconfirmed.map(|(peer, _)| format!("node {peer} has not confirmed the purge: it follows later")).collect();
+    if answers.is_empty() || !warnings.is_empty() {
+        let has_older_peer = answers.iter().any(|(_, answer)| *answer == Err(CallError::Unknown));
+        let stored = announce(handles, Kind::CACHE_PURGES, entity(&record, has_older_peer), now_s).await;
+        if let Err(error) = stored
+            && (has_older_peer || !handles.cluster.view().has_mesh())
+        {
+            return reply::with_notices(reply::write_failed(error), &["other nodes may lack the purge: repeat it"]);
+        }
+    }
+
+    if is_missing_here && answers.iter().all(|(_, answer)| *answer == Ok(false)) {
+        return reply::nginx_not_found();
+    }
+    reply::with_notices(reply::empty(StatusCode::NO_CONTENT), &warnings)
+}
+
+/// Earlier releases know neither URLs nor the keys of this one, so they remove everything. Nodes that have the record
+/// recognise it by the id, and skip the entity.
+fn entity(record: &PurgeRecord, has_older_peer: bool) -> Doc {
+    let id = Uuid::from_u64_pair(record.origin, record.number);
+    let key = if has_older_peer { Value::Null } else { purge_entity::write(&record.purge) };
+    let members = [("id", json!(id)), ("key", key), ("ttl", json!(cache_purge::TTL_S))];
+    Doc::from_iter(members.map(|(name, value)| (name.into(), value)))
+}
+
+fn parse(query: &QueryArguments) -> Result<CachePurge, String> {
+    let mut selected = None;
+    for (name, value) in query.pairs().iter().filter(|(name, _)| !is_general(name)) {
+        let invalid = |reason: &str| format!("{name} {reason}; it is '{value}'");
+        let purge = match name.as_str() {
+            "url" | "prefix" if value.ends_with('*') => {
+                return Err(invalid(
+                    "has no wildcards: give the part before * as prefix, or encode a literal * as %2A",
+                ));
+            }
+            "prefix" if value.contains(['?', '#']) => return Err(invalid("must end before the query")),
+            "url" => CachePurge::Url(pattern(value).map_err(invalid)?),
+            "prefix" => CachePurge::Prefix(pattern(value).map_err(invalid)?),
+            _ => return Err(format!("unknown argument '{name}': give url, prefix, or none to purge everything")),
+        };
+        if selected.replace(purge).is_some() {
+            return Err("give only one url or prefix in each call".to_owned());
+        }
+    }
+    Ok(selected.unwrap_or(CachePurge::All))
+}
+
+fn pattern(url: &str) -> Result<UrlPattern, &'static str> {
+    const INVALID: &str = "must be like https://example.com/path, or /path for all hosts";
+    if url.len() > URL_BYTES_MAX {
+        return Err("must have at most 8,192 bytes");
+    }
+    let url = url.split(['?', '#']).next().unwrap_or_default();
+    if url.starts_with('/') {
+        return Ok(CachedUrl::new("", &request_path(url.as_bytes())).pattern());
+    }
+
+    // The path may have characters that `Uri` refuses, because it was decoded with the argument.
+    let (origin, path) = url.match_indices('/').nth(2).map_or((url, "/"), |(at, _)| url.split_at(at));
+    let origin: Uri = origin.parse().map_err(|_| INVALID)?;
+    let host = origin.host().filter(|host| origin.scheme().is_some() && !host.is_empty() && !host.contains('*'));
+    Ok(CachedUrl::new(host.ok_or(INVALID)?, &request_path(path.as_bytes())).pattern())
+}

@@ -1,0 +1,131 @@
+//! The request for a missing or stale response: its conditions, and the stored response that may replace its result.
+
+use std::sync::Arc;
+
+use http::{Method, StatusCode};
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::cache_fill::CacheFill;
+use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_core::plugin::exchange::response_control::ResponseBuffering;
+use tidegate_core::plugin::tools::response_cache::statistics::{BypassReason, CacheResult};
+use tidegate_core::plugin::{Exchange, PluginResponse};
+
+use crate::traffic::proxy_cache::freshness::{FoundResponse, Usability};
+use crate::traffic::proxy_cache::hit;
+use crate::traffic::proxy_cache::pending::PendingResponse;
+use crate::traffic::proxy_cache::validators::{self, CONDITIONS, ClientCopy};
+
+struct ServiceRequest {
+    pending: PendingResponse,
+    /// Whether the service gets the conditions of the cache in place of those of the client, whose 304 would fill nothing.
+    has_own_conditions: bool,
+    may_serve_stale: bool,
+}
+
+/// Leaves the request for the proxy. `usability`: that of the old response.
+pub(super) fn begin(mut pending: PendingResponse, exchange: &mut Exchange<'_>, usability: Usability) {
+    if pending.is_diverted || pending.result == CacheResult::Bypass {
+        return await_head(pending, exchange);
+    }
+    let has_own_conditions = pending.guard.is_some()
+        && [&exchange.request.method, exchange.method()] == [Method::GET; 2]
+        // The phase `response` may have changed the stored validators.
+        && exchange.extensions.find() != Some(&ResponseBuffering::ForResponsePhase);
+    if has_own_conditions {
+        pending.withheld = ClientCopy::of(exchange);
+    }
+    let may_serve_stale = usability == Usability::StaleWhileRefreshed;
+    exchange.extensions.insert::<Box<dyn CacheFill>>(Box::new(ServiceRequest {
+        pending,
+        has_own_conditions,
+        may_serve_stale,
+    }));
+}
+
+fn await_head(pending: PendingResponse, exchange: &mut Exchange<'_>) {
+    let key = (pending.result != CacheResult::Bypass).then_some(pending.fill_keys.own);
+    pending.rules.announce(exchange, pending.result, key);
+    exchange.extensions.insert(pending);
+}
+
+impl CacheFill for ServiceRequest {
+    fn edit_request(&self, edits: &mut RequestEdits) {
+        if self.has_own_conditions {
+            CONDITIONS.iter().for_each(|(name, _)| edits.headers.remove(name));
+        }
+        if let Some((name, value)) = self.validated().and_then(|old| validators::condition(&old.response)) {
+            edits.headers.set(name, value);
+        }
+    }
+
+    fn is_shared(&self) -> bool {
+        self.pending.guard.is_some()
+    }
+
+    fn has_fallback(&self) -> bool {
+        self.fallback().is_some()
+    }
+
+    fn serve_stale(&self, exchange: &mut Exchange<'_>) -> Option<PluginResponse> {
+        let old = self.pending.old.as_ref().filter(|_| self.may_serve_stale)?;
+        Some(self.serve(exchange, old))
+    }
+
+    fn lose_client(&mut self) {
+        self.pending.has_client = false;
+    }
+
+    fn conclude(
+        mut self: Box<Self>,
+        exchange: &mut Exchange<'_>,
+        head: Option<&mut ResponseHead>,
+    ) -> Option<PluginResponse> {
+        let is_error = head.as_ref().is_none_or(|head| matches!(head.status.as_u16(), 500 | 502..=504));
+        let fallback = if is_error { self.fallback() } else { None };
+        if fallback.is_some() || (head.is_none() && !self.pending.has_client) {
+            let stale = fallback.filter(|_| self.pending.has_client).map(|old| self.serve(exchange, old));
+            self.pending.fail(BypassReason::Failure);
+            return stale;
+        }
+
+        let confirmation = head.filter(|head| head.status == StatusCode::NOT_MODIFIED);
+        let confirmed = confirmation.and_then(|head| self.confirm(exchange, head));
+        await_head(self.pending, exchange);
+        confirmed
+    }
+}
+
+impl ServiceRequest {
+    /// Returns the stored response that the service is asked to confirm.
+    fn validated(&self) -> Option<&FoundResponse> {
+        let old = self.pending.old.as_ref().filter(|old| self.has_own_conditions && old.entry.notes.is_of_service)?;
+        validators::condition(&old.response).map(|_| old)
+    }
+
+    /// Returns the stored response that may replace an error now. A purge may have removed it since the lookup.
+    fn fallback(&self) -> Option<&FoundResponse> {
+        let rules = &self.pending.rules;
+        let now_ms = self.pending.now_ms();
+        let old = self.pending.old.as_ref().filter(|old| old.replaces_errors(rules, now_ms))?;
+        let stored = rules.cache.entry(old.key, now_ms / 1_000)?;
+        Arc::ptr_eq(&stored, &old.entry).then_some(old)
+    }
+
+    fn serve(&self, exchange: &mut Exchange<'_>, old: &FoundResponse) -> PluginResponse {
+        exchange.now_ms = self.pending.now_ms();
+        hit::serve(&self.pending.rules, exchange, old, self.pending.withheld.as_ref())
+    }
+
+    /// Returns the whole response for which a 304 stands. It is then judged and stored like a new one.
+    fn confirm(&mut self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) -> Option<PluginResponse> {
+        let old = self.validated()?;
+        hit::mark_replayed(exchange, &old.entry.notes);
+        let status = old.response.status;
+        let headers = validators::updated_headers(&old.response, head.header_map());
+        let body = old.response.body.clone();
+
+        self.pending.confirmed_body = Some(body.clone());
+        self.pending.result = CacheResult::Revalidated;
+        Some(PluginResponse::Stored { status, headers, body })
+    }
+}

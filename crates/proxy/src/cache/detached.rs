@@ -1,0 +1,90 @@
+//! Runs fills of the cache that no client waits for.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use http::HeaderMap;
+use tidegate_core::http1::body::Slices;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, timeout};
+
+use crate::upstream::body_source::{BodySource, ClientFault};
+
+/// Maximum number of such fills on a worker. Further ones end with their clients.
+const FILLS_MAX: usize = 64;
+/// Each fill has a socket, so a worker runs one for at most this number of possible client connections.
+const CONNECTIONS_PER_FILL: usize = 16;
+/// Maximum time of a fill after its client has left.
+const FILL_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The places of one worker for fills without a client.
+#[derive(Clone)]
+pub struct DetachedFills(Arc<Semaphore>);
+
+pub struct FillPlace(OwnedSemaphorePermit);
+
+/// Stands for the client of a fill. The request has no body.
+#[derive(Default)]
+pub struct NoClient {
+    pub has_fallback: bool,
+}
+
+impl DetachedFills {
+    pub fn new(connections_max: usize) -> Self {
+        Self(Arc::new(Semaphore::new((connections_max / CONNECTIONS_PER_FILL).clamp(1, FILLS_MAX))))
+    }
+
+    pub fn reserve(&self) -> Option<FillPlace> {
+        Arc::clone(&self.0).try_acquire_owned().ok().map(FillPlace)
+    }
+
+    /// Refuses further fills, because the worker stops.
+    pub fn close(&self) {
+        self.0.close();
+    }
+}
+
+impl FillPlace {
+    /// Runs a fill in a task for which the worker's stop does not wait.
+    pub fn run(self, fill: impl Future<Output = ()> + 'static) {
+        tokio::task::spawn_local(async move {
+            let _ = timeout(FILL_TIME_MAX, fill).await;
+            drop(self.0);
+        });
+    }
+}
+
+impl BodySource for NoClient {
+    fn poll_data(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ClientFault>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn ready(&self) -> usize {
+        0
+    }
+
+    fn slices<'a>(&'a self, _: &mut Slices<'a>) {}
+
+    fn is_last(&self) -> bool {
+        true
+    }
+
+    fn consume(&mut self, _: usize) {}
+
+    fn take_trailers(&mut self) -> Option<HeaderMap> {
+        None
+    }
+
+    fn has_fallback(&self) -> bool {
+        self.has_fallback
+    }
+
+    fn fails_at(&mut self) -> Instant {
+        Instant::now()
+    }
+
+    fn poll_disconnect(&mut self, _: &mut Context<'_>) -> Poll<()> {
+        Poll::Pending
+    }
+}

@@ -1,0 +1,225 @@
+//! Requests a response for the cache, so that the request outlasts its client.
+//!
+//! A second record, the *twin*, makes the request. The client's exchange drives the twin and takes its result, so a miss
+//! needs no task. Only if the client leaves, or has got a stale response, does the twin move to a task of its own.
+
+use std::future::poll_fn;
+
+use futures_util::future::LocalBoxFuture;
+use http::StatusCode;
+use tidegate_core::http1::added::AddedHeaders;
+use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::PluginResponse;
+use tidegate_core::plugin::cache_fill::CacheFill;
+use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_core::traffic::cause::Responder;
+
+use crate::cache::body::CachedBody;
+use crate::cache::detached::{DetachedFills, NoClient};
+use crate::cause_notes::NotedReason;
+use crate::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
+use crate::exchange::client::{ClientExchange, ResponseParams};
+use crate::exchange::early_end::EarlyEnd;
+use crate::exchange::forwarding::{buffer_body, forward};
+use crate::exchange::local_response::{LocalOrigin, LocalResponse};
+use crate::exchange::log_capture::LogCapture;
+use crate::exchange::record::ExchangeRecord;
+use crate::exchange::response_body::ResponseBody;
+use crate::exchange::whole_response::is_sent_as_head;
+use crate::exchange::{handover, replay, response_headers};
+use crate::io::deadline::Deadline;
+use crate::upstream::body_source::ClientFault;
+use crate::upstream::tries::UpstreamResponse;
+
+/// Initial and maximum size in bytes of one read of a body that no client gets.
+const READ_BYTES: (usize, usize) = (16 * 1024, 32 * 1024);
+
+type FetchOutcome = Result<UpstreamResponse, EarlyEnd>;
+
+/// The request of a twin.
+struct TwinRequest {
+    fetching: LocalBoxFuture<'static, (ExchangeRecord, FetchOutcome)>,
+    fill: Box<dyn CacheFill>,
+}
+
+/// Detaches the request that it still has when it is dropped. An HTTP/2 client that leaves drops its whole exchange.
+struct AttachedRequest {
+    request: Option<TwinRequest>,
+    fills: DetachedFills,
+}
+
+pub(super) async fn run<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    fill: Box<dyn CacheFill>,
+) -> FetchOutcome {
+    if !fill.is_shared() || client.framing() != Framing::None || !record.plugins.allows_twin() {
+        record.plugins.edit_request(|edits| fill.edit_request(edits));
+        let outcome = Box::pin(fetch(client, record)).await;
+        return conclude(record, fill, outcome);
+    }
+
+    let fills = record.facts.connection.worker.detached_fills.clone();
+    let request = TwinRequest::new(record, fill);
+    if let Some(place) = fills.reserve()
+        && let Some(stale) = record.plugins.call(record.request_view(), |exchange| request.fill.serve_stale(exchange))
+    {
+        place.run(request.complete());
+        return Err(stored_response(record, stale, "a stale response, which is being refreshed").into());
+    }
+
+    let mut attached = AttachedRequest { request: None, fills };
+    let (mut twin, outcome) = tokio::select! {
+        biased;
+        fetched = &mut attached.request.insert(request).fetching => fetched,
+        () = poll_fn(|cx| client.poll_disconnect(cx)) => return Err(EarlyEnd::ClientGone),
+    };
+    std::mem::swap(&mut record.cause, &mut twin.cause);
+    record.capture.log = twin.capture.log.take();
+    let Some(TwinRequest { fill, .. }) = attached.request.take() else { return outcome };
+    conclude(record, fill, outcome)
+}
+
+async fn fetch<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -> FetchOutcome {
+    if replay::is_followed(record) {
+        return Box::pin(replay::follow(client, record)).await;
+    }
+    let body = buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?;
+    let mut capture = record.capture_needs().tries.then(Box::<LogCapture>::default);
+    let outcome = forward(client, record, None, body.as_ref(), capture.as_deref_mut()).await;
+    record.capture.log = capture;
+    outcome
+}
+
+/// Lets the cache replace an error or a 304 by its stored response.
+fn conclude(record: &ExchangeRecord, fill: Box<dyn CacheFill>, mut outcome: FetchOutcome) -> FetchOutcome {
+    let (head, timing) = match &mut outcome {
+        Ok(response) => (Some(&mut *response.head), Some(response.timing)),
+        Err(EarlyEnd::Respond(local)) if local.status.is_server_error() => (None, local.origin.timing()),
+        Err(EarlyEnd::Respond(_) | EarlyEnd::ClientGone) => return outcome,
+    };
+    let Some(stored) = offer_head(record, fill, head) else { return outcome };
+
+    let reason = match &mut outcome {
+        Ok(response) if response.head.status == StatusCode::NOT_MODIFIED => {
+            // Returns the connection to its pool.
+            response.download.begin(Framing::None, READ_BYTES);
+            "a stored response that the service has confirmed"
+        }
+        _ => "a stale response, because the service has failed",
+    };
+    let local = stored_response(record, stored, reason);
+    Err(LocalResponse { origin: timing.map_or(local.origin, LocalOrigin::Upstream), ..local }.into())
+}
+
+fn offer_head(
+    record: &ExchangeRecord,
+    fill: Box<dyn CacheFill>,
+    mut head: Option<&mut ResponseHead>,
+) -> Option<PluginResponse> {
+    if let Some(head) = head.as_mut().filter(|head| head.status == StatusCode::NOT_MODIFIED) {
+        clean(record, head);
+    }
+    record.plugins.call(record.request_view(), |exchange| fill.conclude(exchange, head))
+}
+
+fn stored_response(record: &ExchangeRecord, stored: PluginResponse, reason: &'static str) -> LocalResponse {
+    record.cause.answer(Responder::Plugin, record.plugins.stand_in(), NotedReason::Text(reason.into()));
+    stored.into()
+}
+
+/// Removes the headers that plugins and clients never get.
+fn clean(record: &ExchangeRecord, head: &mut ResponseHead) {
+    response_headers::remove_hop_by_hop(head.fields_mut(), false, record.facts.fields.accepts_trailers);
+    handover::remove_instructions(record, head.fields_mut());
+}
+
+impl TwinRequest {
+    fn new(record: &mut ExchangeRecord, fill: Box<dyn CacheFill>) -> Self {
+        let mut twin = record.twin();
+        twin.plugins.edit_request(|edits| fill.edit_request(edits));
+        let mut client = NoClient { has_fallback: fill.has_fallback() };
+        let fetching = Box::pin(async move {
+            let outcome = fetch(&mut client, &mut twin).await;
+            (twin, outcome)
+        });
+        Self { fetching, fill }
+    }
+
+    /// Passes the response through the plugins into the cache.
+    async fn complete(mut self) {
+        self.fill.lose_client();
+        let (twin, outcome) = self.fetching.await;
+        let usable = outcome.ok().filter(|response| !handover::applies(response.head.fields()));
+        let framed = usable.and_then(|it| Some((Framing::of_response(&it.head, is_sent_as_head(&twin)).ok()?, it)));
+        let Some((framing, UpstreamResponse { mut head, mut download, .. })) = framed else {
+            return drop(offer_head(&twin, self.fill, None));
+        };
+
+        download.begin(framing, READ_BYTES);
+        clean(&twin, &mut head);
+        if let Some(PluginResponse::Stored { status, headers, .. }) = offer_head(&twin, self.fill, Some(&mut head)) {
+            head.status = status;
+            *head.header_map() = headers.into_iter().collect();
+        }
+        twin.plugins.drop_consumer();
+        twin.plugins.filter_head(twin.request_view(), ResponseSource::Service, &mut head, &mut AddedHeaders::default());
+
+        let copy = twin.plugins.take();
+        drop(twin);
+        if let Some(copy) = copy {
+            CachedBody::copy_alone(download, copy).await;
+        }
+    }
+}
+
+impl Drop for AttachedRequest {
+    fn drop(&mut self) {
+        if let Some(request) = self.request.take().filter(|_| !std::thread::panicking())
+            && let Some(place) = self.fills.reserve()
+        {
+            place.run(request.complete());
+        }
+    }
+}
+
+impl ClientExchange for NoClient {
+    fn framing(&self) -> Framing {
+        Framing::None
+    }
+
+    async fn read_ahead(&mut self, _: usize) -> Result<bool, ClientFault> {
+        Ok(true)
+    }
+
+    fn received_bytes(&self) -> u64 {
+        0
+    }
+
+    fn limit_body(&mut self, _: u64) -> Result<(), ClientFault> {
+        Ok(())
+    }
+
+    fn withhold_trailers(&mut self) {}
+
+    fn take_body(&mut self) -> BufferedBody {
+        BufferedBody::Empty
+    }
+
+    fn recycle_body(&mut self, _: BufferedBody) {}
+
+    fn lend_deadline(&mut self) -> Deadline {
+        Deadline::default()
+    }
+
+    fn return_deadline(&mut self, _: Deadline) {}
+
+    fn send_head(&mut self, _: &ExchangeRecord, _: &mut ResponseHead, _: ResponseParams<'_, '_>) {}
+
+    async fn send_body(&mut self, _: ResponseBody, _: &mut Option<ExchangeRecord>) {}
+
+    async fn tunnel(&mut self, _: ResponseBody, _: &mut Option<ExchangeRecord>) {}
+
+    fn abort(&mut self) {}
+}

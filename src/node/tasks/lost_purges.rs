@@ -1,0 +1,49 @@
+//! Finds out that a peer may have taken purges with it: its process has ended while this node was cut off from it.
+
+use std::collections::BTreeMap;
+
+use tidegate_limits::keeper::{KeeperPeer, PeerPresence};
+
+/// Number of observations in a row without contact from which on a peer counts as cut off. A regular stop can cause one.
+const SILENT_MIN: u32 = 2;
+
+/// The processes that this node has been in contact with, by node id and incarnation, each with the number of
+/// observations since.
+#[derive(Default)]
+pub(super) struct PeerContacts(BTreeMap<(String, u64), u32>);
+
+impl PeerContacts {
+    /// Returns whether a process that was cut off has ended since the last call.
+    pub(super) fn observe(&mut self, peers: Vec<KeeperPeer>) -> bool {
+        let mut ended = std::mem::take(&mut self.0);
+        for peer in peers.into_iter().filter(|peer| peer.presence != PeerPresence::Left) {
+            let process = (peer.node_id, peer.incarnation);
+            let before = ended.remove(&process);
+            let is_in_contact = matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect);
+            let silent = if is_in_contact { Some(0) } else { before.map(|silent| silent.saturating_add(1)) };
+            self.0.extend(silent.map(|silent| (process, silent)));
+        }
+        ended.into_values().any(|silent| silent >= SILENT_MIN)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_limits::keeper::PeerPresence::{Connected, Dead, Expected, Left};
+
+    use super::*;
+
+    #[test]
+    fn only_a_process_that_ends_out_of_contact_loses_purges() {
+        let losses = |course: &[(u64, PeerPresence)]| {
+            let mut contacts = PeerContacts::default();
+            let peer = |&(incarnation, presence): &_| vec![KeeperPeer { node_id: "a".into(), incarnation, presence }];
+            course.iter().filter(|state| contacts.observe(peer(state))).count()
+        };
+        assert_eq!(losses(&[(1, Connected), (1, Expected), (1, Left), (1, Left), (2, Connected)]), 0, "a deployment");
+        assert_eq!(losses(&[(1, Connected), (1, Dead), (1, Dead), (1, Connected), (1, Left)]), 0, "a partition");
+        assert_eq!(losses(&[(1, Dead), (1, Dead), (1, Dead), (2, Connected)]), 0, "dead before this node's start");
+        assert_eq!(losses(&[(1, Connected), (1, Expected), (1, Dead), (2, Connected), (2, Connected)]), 1);
+        assert_eq!(losses(&[(1, Connected), (1, Dead), (1, Dead), (1, Left), (1, Left)]), 1);
+    }
+}

@@ -1,0 +1,377 @@
+//! How `proxy-cache` fetches, validates and serves responses. Each test answers the requests at the service itself.
+//!
+//! A header `Age` makes a response stale at once, so no test waits for an expiry.
+
+use std::io::{BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::mpsc::{Receiver, channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::http2_frames::{
+    DATA, END_HEADERS, END_STREAM, FrameClient, HEADERS, INITIAL_WINDOW_SIZE, frame, request,
+};
+use crate::harness::process::{Node, free_address};
+use crate::scenario::client::{Client, Response};
+
+const LIMIT: Duration = Duration::from_secs(60);
+const FRESH: &str = "Cache-Control: max-age=600\r\n";
+const WINDOW_UPDATE: u8 = 8;
+
+struct CachedService {
+    node: Node,
+    http2: SocketAddr,
+    requests: Receiver<ServiceRequest>,
+    _backend: Backend,
+}
+
+/// A request that has reached the service. Dropping it closes the connection.
+struct ServiceRequest {
+    /// In lower case.
+    head: String,
+    stream: TcpStream,
+}
+
+impl CachedService {
+    fn start(settings: &[(&str, &str)]) -> Self {
+        let (sender, requests) = channel();
+        let backend = Backend::with_handler(move |stream| {
+            if let Some(head) = read_head(&mut BufReader::new(stream.try_clone().unwrap())) {
+                let _ = sender.send(ServiceRequest { head: head.text.to_lowercase(), stream });
+            }
+        });
+        let plain = free_address();
+        let http2 = free_address();
+        let listen = format!("{plain}, {http2} http2");
+        let own = [("database", "embedded"), ("proxy_listen", &listen), ("proxy_access_log", "/dev/stderr")];
+        let mut node = Node::new([&own, settings].concat());
+        node.proxy = plain;
+        node.start();
+        node.wait_ready(LIMIT);
+
+        let config = json!({"strategy": "memory", "cache_control": true});
+        node.admin_ok(
+            "POST",
+            "/services",
+            &json!({"name": "s", "url": backend.url(), "tags": ["warm-connections:off"]}),
+        );
+        node.admin_ok("POST", "/plugins", &json!({"name": "proxy-cache", "instance_name": "cache", "config": config}));
+        node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
+        Self { node, http2, requests, _backend: backend }
+    }
+
+    /// Sends a request such as `GET /a` in the background.
+    fn begin(&self, line: &str, headers: &[(&str, &str)]) -> JoinHandle<Response> {
+        let mut client = Client::new(self.node.proxy, false);
+        let line = line.to_owned();
+        let headers = [&[("Host", "a.test")], headers].concat();
+        let headers: Vec<_> = headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        thread::spawn(move || {
+            let (method, path) = line.split_once(' ').unwrap();
+            client.request(method, path, &headers, b"", LIMIT).unwrap_or_else(|error| panic!("{line}: {}", error.text))
+        })
+    }
+
+    fn next(&self) -> ServiceRequest {
+        self.requests.recv_timeout(LIMIT).expect("a request reaches the service")
+    }
+
+    /// Returns the summary of a response that needs no answer of the service.
+    fn send(&self, line: &str, headers: &[(&str, &str)]) -> String {
+        summary(self.begin(line, headers))
+    }
+
+    /// Returns the summary of a response for which the service gives this answer.
+    fn fetch(&self, line: &str, headers: &[(&str, &str)], (status, lines, body): (u16, &str, &str)) -> String {
+        let client = self.begin(line, headers);
+        self.next().answer(status, lines, body);
+        summary(client)
+    }
+
+    fn open(&self, path: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(self.node.proxy).unwrap();
+        stream.set_read_timeout(Some(LIMIT)).unwrap();
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: a.test\r\nConnection: close\r\n\r\n").unwrap();
+        stream
+    }
+
+    /// Sends a request by HTTP/2 that accepts no data until `read_http2`.
+    fn open_http2(&self, path: &str) -> FrameClient {
+        let mut client = FrameClient::connect(self.http2, &[(INITIAL_WINDOW_SIZE, 0)]).unwrap();
+        client.send(&frame(HEADERS, END_HEADERS | END_STREAM, 1, &request("GET", path))).unwrap();
+        client
+    }
+
+    fn wait_for_metric(&mut self, line: &str) {
+        let has_line = |node: &mut Node| node.get(node.status, "/metrics").unwrap().text().lines().any(|it| it == line);
+        self.node.wait_for(&format!("the metrics lack {line}"), LIMIT, has_line);
+    }
+
+    fn explain(&self, query: &str) -> String {
+        self.node.admin_ok("GET", &format!("/debug/match?{query}"), &Value::Null)["cache"].as_str().unwrap().to_owned()
+    }
+
+    fn assert_no_request(&self) {
+        assert_eq!(self.requests.try_recv().ok().map(|request| request.head), None);
+    }
+}
+
+impl ServiceRequest {
+    fn answer(self, status: u16, lines: &str, body: &str) {
+        self.answer_unframed(status, &format!("{lines}Content-Length: {}\r\n", body.len()), body);
+    }
+
+    /// Writes in the background, because the gateway may read no faster than its client.
+    fn answer_unframed(mut self, status: u16, lines: &str, body: &str) {
+        let text = format!("HTTP/1.1 {status} S\r\n{lines}Content-Type: text/plain\r\nConnection: close\r\n\r\n{body}");
+        thread::spawn(move || self.stream.write_all(text.as_bytes()));
+    }
+}
+
+/// Returns the status, `X-Cache-Status` and the body.
+fn summary(client: JoinHandle<Response>) -> String {
+    let response = client.join().unwrap();
+    format!("{} {} {}", response.status, response.header("x-cache-status").unwrap_or("-"), response.text())
+}
+
+fn read_http2(mut client: FrameClient) -> String {
+    client.send(&[0, 1].map(|stream| frame(WINDOW_UPDATE, 0, stream, &(1_u32 << 30).to_be_bytes())).concat()).unwrap();
+    let mut body = Vec::new();
+    loop {
+        let frame = client.read().unwrap();
+        if frame.kind == DATA {
+            body.extend(&frame.payload);
+            if frame.flags & END_STREAM != 0 {
+                return String::from_utf8(body).unwrap();
+            }
+        }
+    }
+}
+
+/// Returns a text in which each position differs.
+fn long_text(bytes: usize) -> String {
+    (0..bytes / 8).map(|number| format!("{number:8}")).collect()
+}
+
+#[test]
+fn validators_work_in_both_directions() {
+    let service = CachedService::start(&[("headers", "X-Kong-Upstream-Status")]);
+    let has_copy = [("If-None-Match", r#""x,y", W/"v1""#)];
+    let polling = service.begin("GET /a", &has_copy);
+    let first = service.next();
+    assert!(!first.head.contains("if-none-match"), "{}", first.head);
+    first.answer(200, &format!("{FRESH}ETag: \"v1\"\r\nAge: 9\r\nX-Kept: 1\r\nX-New: 1\r\n"), "hello");
+    assert_eq!(summary(polling), "304 Miss ");
+
+    assert_eq!(service.send("GET /a", &has_copy), "304 Hit ");
+    assert_eq!(service.send("GET /a", &[("If-None-Match", "\"v0\"")]), "200 Hit hello");
+    assert_eq!(service.send("GET /a", &[("Range", "bytes=1-2")]), "206 Hit el");
+    assert_eq!(service.send("GET /a", &[("Range", "bytes=1-2"), ("If-Range", "\"v0\"")]), "200 Hit hello");
+    let head = service.begin("HEAD /a", &[]).join().unwrap();
+    let shown = ["x-cache-status", "content-length", "x-kong-upstream-status"].map(|name| head.header(name));
+    assert_eq!(shown, ["Hit", "5", "200"].map(Some));
+
+    let reloading = service.begin("GET /a", &[("Cache-Control", "max-age=0"), ("If-None-Match", "\"v0\"")]);
+    let validation = service.next();
+    assert!(validation.head.contains("if-none-match: \"v1\"\r\n") && !validation.head.contains("\"v0\""));
+    validation.answer(304, "X-New: 2\r\n", "");
+    assert_eq!(summary(reloading), "200 Refresh hello");
+    let updated = service.begin("GET /a", &[]).join().unwrap();
+    assert_eq!(["x-kept", "x-new"].map(|name| updated.header(name)), ["1", "2"].map(Some));
+
+    assert_eq!(service.fetch("GET /a", &[("Cache-Control", "no-cache")], (200, FRESH, "new")), "200 Bypass new");
+    assert_eq!(service.send("GET /a", &[]), "200 Hit new");
+
+    // A response that is not stored answers the conditions too, and the service gets those of later requests.
+    assert_eq!(service.fetch("GET /b", &has_copy, (200, "ETag: \"v1\"\r\n", "own")), "304 Bypass ");
+    assert_eq!(service.fetch("GET /b", &has_copy, (304, "", "")), "304 Bypass ");
+    service.assert_no_request();
+}
+
+#[test]
+fn a_stale_response_bridges_a_refresh_and_a_failure() {
+    let mut service = CachedService::start(&[]);
+    let stale = |directive: &str| format!("Cache-Control: max-age=5, {directive}=600\r\nAge: 9\r\nETag: \"v\"\r\n");
+    let no_stale = [("Cache-Control", "min-fresh=1")];
+    for (line, status, body, expected) in [("GET /a", 200, "new", "200 Hit new"), ("GET /b", 304, "", "200 Hit old")] {
+        service.fetch(line, &[], (200, &stale("stale-while-revalidate"), "old"));
+        assert_eq!([(); 3].map(|()| service.send(line, &[])), ["200 Hit old"; 3]);
+        service.next().answer(status, FRESH, body);
+        assert_eq!(service.send(line, &no_stale), expected);
+        service.assert_no_request();
+    }
+    service.wait_for_metric("tidegate_cache_requests_total{result=\"stale\"} 6");
+
+    for line in ["GET /c", "GET /d", "GET /e", "GET /f"] {
+        service.fetch(line, &[], (200, &stale("stale-if-error"), "old"));
+    }
+    assert_eq!(service.fetch("GET /c", &[], (503, "", "down")), "200 Hit old");
+    let client = service.begin("GET /d", &[]);
+    drop(service.next());
+    assert_eq!(summary(client), "200 Hit old");
+    service.assert_no_request();
+
+    // Neither a response that has become forbidden nor a purged one returns.
+    assert_eq!(service.fetch("GET /e", &[], (403, "", "no")), "403 Bypass no");
+    assert_eq!(service.fetch("GET /e", &[], (503, "", "down")), "503 Bypass down");
+    let client = service.begin("GET /f", &[]);
+    let refresh = service.next();
+    service.node.admin("DELETE", "/proxy-cache?url=/f", &Value::Null).unwrap();
+    refresh.answer(503, "", "down");
+    assert_eq!(summary(client), "503 Bypass down");
+
+    assert_eq!(service.send("GET /d", &[]), "200 Hit old", "no request waits for a failing service");
+}
+
+#[test]
+fn a_fill_outlasts_its_client_and_obeys_the_other_plugins() {
+    let service = CachedService::start(&[]);
+    let config = json!({"add": {"headers": ["Cache-Control:max-age=600"]}});
+    service.node.admin_ok("POST", "/plugins", &json!({"name": "response-transformer", "config": config}));
+
+    let client = service.open("/a");
+    let fill = service.next();
+    drop(client);
+    service.node.wait_for_log("GET /a HTTP/1.1\" 499");
+    fill.answer(200, "", "first");
+    assert_eq!(service.send("GET /a", &[]), "200 Hit first");
+
+    let client = service.open_http2("/b");
+    let fill = service.next();
+    drop(client);
+    service.node.wait_for_log("GET /b HTTP/2.0\" 499");
+    fill.answer(200, "", "second");
+    assert_eq!(read_http2(service.open_http2("/b")), "second");
+
+    let mut client = service.open("/c");
+    let mut fill = service.next().stream;
+    fill.write_all(b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 5\r\n\r\nth").unwrap();
+    client.read_exact(&mut [0; 12]).unwrap();
+    drop(client);
+    service.node.wait_for_log("GET /c HTTP/1.1\" 200");
+    fill.write_all(b"ird").unwrap();
+    assert_eq!(service.send("GET /c", &[]), "200 Hit third");
+    service.assert_no_request();
+}
+
+#[test]
+fn a_fill_yields_only_to_purges_that_select_it() {
+    let service = CachedService::start(&[]);
+    let purge = |target: &str| service.node.admin("DELETE", target, &Value::Null).unwrap().status;
+    let client = service.begin("GET /a", &[]);
+    let fill = service.next();
+    assert_eq!(purge(&format!("/proxy-cache/{:064}", 1)), 404);
+    assert_eq!(
+        ["?url=/b", "?prefix=/a/", "?url=http://b.test/a"].map(|it| purge(&format!("/proxy-cache{it}"))),
+        [204; 3]
+    );
+    fill.answer(200, FRESH, "kept");
+    let key = client.join().unwrap().header("x-cache-key").unwrap().to_owned();
+    assert_eq!(service.send("GET /a", &[]), "200 Hit kept");
+
+    for selection in [&format!("/{key}"), "?url=https://A.test:8443/a%3Fq", "?prefix=/", ""] {
+        purge("/proxy-cache");
+        let client = service.begin("GET /a", &[]);
+        let fill = service.next();
+        assert_eq!(purge(&format!("/proxy-cache{selection}")), 204, "{selection}");
+        let later = service.begin("GET /a", &[]);
+        fill.answer(200, FRESH, "old");
+        service.next().answer(200, FRESH, "new");
+        assert_eq!([client, later].map(summary), ["200 Miss old", "200 Miss new"], "{selection}");
+    }
+
+    for invalid in ["?path=/a", "?url=", "?url=a.test/a", "?prefix=/a*", "?url=/a&url=/b", &format!("/{key}?url=/a")] {
+        assert_eq!(purge(&format!("/proxy-cache{invalid}")), 400, "{invalid}");
+    }
+    assert_eq!(service.node.admin("DELETE", "/proxy-cache", &json!({"url": "/b"})).unwrap().status, 400);
+    assert_eq!(service.send("GET /a", &[]), "200 Hit new");
+}
+
+#[test]
+fn slow_clients_are_neither_cut_nor_waited_for() {
+    let mut service = CachedService::start(&[("client_memory_max", "8m"), ("proxy_cache_memory_max", "4m")]);
+    let body = long_text(1_500_000);
+    let stalled = service.open_http2("/first");
+    service.next().answer(200, FRESH, &body);
+    assert!(read_http2(service.open_http2("/first")) == body);
+
+    // The cache has room for a few of these bodies only. Every other one has no length, so its copy ends in the middle.
+    let mut misses = vec![stalled];
+    for number in 0..8 {
+        misses.push(service.open_http2(&format!("/{number}")));
+        let length = if number % 2 == 0 { format!("Content-Length: {}\r\n", body.len()) } else { String::new() };
+        service.next().answer_unframed(200, &format!("{FRESH}{length}"), &body);
+    }
+    let lacks_room = |node: &mut Node| node.get(node.status, "/metrics").unwrap().text().contains("\"no_room\"");
+    service.node.wait_for("all bodies are copied", LIMIT, lacks_room);
+    assert!(misses.into_iter().all(|client| read_http2(client) == body));
+
+    service.node.admin("DELETE", "/proxy-cache", &Value::Null).unwrap();
+    service.fetch("GET /hit", &[], (200, FRESH, &body));
+    let hits: Vec<_> = (0..20).map(|_| service.open("/hit")).collect();
+    service.wait_for_metric("tidegate_cache_requests_total{result=\"hit\"} 21");
+    for mut client in hits {
+        let mut response = String::new();
+        client.read_to_string(&mut response).unwrap();
+        assert!(response.ends_with(&body), "{} bytes", response.len());
+    }
+}
+
+#[test]
+fn operators_see_why_a_response_is_not_stored() {
+    let mut service = CachedService::start(&[("proxy_cache_body_max", "100k")]);
+    service.fetch("GET /type", &[], (200, &format!("{FRESH}Content-Type: application/json; charset=utf-8\r\n"), "{}"));
+    assert!(service.explain("url=/type").contains("'application/json; charset=utf-8' is not in config.content_type"));
+    assert!(service.explain("url=/type&method=POST").contains("config.request_method"));
+    service.wait_for_metric("tidegate_cache_bypasses_total{reason=\"content_type\"} 1");
+    service.fetch("GET /type", &[], (200, FRESH, "plain"));
+    assert!(service.explain("url=/type").contains("no recent bypass"));
+
+    let body = long_text(800_000);
+    let client = service.begin("GET /long", &[]);
+    service.next().answer_unframed(200, FRESH, &body);
+    assert!(client.join().unwrap().text() == body);
+    assert!(service.explain("url=/long").contains("proxy_cache_body_max"));
+
+    let mut client = service.open("/cut");
+    service.next().answer_unframed(200, &format!("{FRESH}Content-Length: 9\r\n"), "part");
+    let _ = client.read_to_end(&mut Vec::new());
+    assert_eq!(service.fetch("GET /cut", &[], (200, FRESH, "whole")), "200 Miss whole");
+}
+
+#[test]
+fn changed_options_apply_to_sharing_and_to_stored_responses() {
+    let service = CachedService::start(&[]);
+    service.node.admin_ok("POST", "/plugins", &json!({"name": "key-auth"}));
+    let [ann, bob] = ["ann", "bob"].map(|name| {
+        service.node.admin_ok("POST", "/consumers", &json!({"username": name}));
+        service.node.admin_ok("POST", &format!("/consumers/{name}/key-auth"), &json!({"key": name}));
+        [("apikey", name)]
+    });
+    let change = |change: Value| service.node.admin_ok("PATCH", "/plugins/cache", &change);
+    let is_separate = |line: &str, lines: &str| {
+        assert_eq!(service.fetch(line, &ann, (200, lines, "ann")), "200 Miss ann");
+        assert_eq!(service.fetch(line, &bob, (200, lines, "bob")), "200 Miss bob");
+        assert_eq!(service.send(line, &ann), "200 Hit ann");
+    };
+    let public = "Cache-Control: public, max-age=600\r\n";
+    is_separate("GET /a", public);
+
+    change(json!({"tags": ["public-responses:shared"]}));
+    service.fetch("GET /a", &ann, (200, public, "all"));
+    assert_eq!(service.send("GET /a", &bob), "200 Hit all");
+    assert!(service.send("GET /a", &[]).starts_with("401"));
+    is_separate("GET /b", FRESH);
+    is_separate("GET /c", &format!("{public}Vary: X-Consumer-ID\r\n"));
+
+    change(json!({"config": {"cache_control": false}}));
+    service.fetch("GET /d", &ann, (200, "", "old"));
+    while service.begin("GET /d", &ann).join().unwrap().header("age") == Some("0") {
+        thread::sleep(Duration::from_millis(200));
+    }
+    change(json!({"config": {"cache_ttl": 1}}));
+    assert_eq!(service.fetch("GET /d", &ann, (200, "", "new")), "200 Miss new");
+}
