@@ -142,7 +142,7 @@ install_missing_packages() {
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
     for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base h2load:nghttp2-client ip:iproute2 \
-        ${long:+gunicorn:gunicorn git:git dpkg-shlibdeps:dpkg-dev mvn:maven valgrind:valgrind}; do
+        ${long:+apache2:apache2-bin gunicorn:gunicorn git:git dpkg-shlibdeps:dpkg-dev mvn:maven valgrind:valgrind}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
     if [ -n "$long" ] && can_run_containers; then
@@ -191,8 +191,9 @@ install_missing_packages() {
 # Installs the Python packages. If that fails, the environment is removed, and the tests that need it report so.
 install_python_packages() {
     local requirements=$target/tmp/requirements.txt
-    # Only an ignored test needs the libraries of all providers of models.
-    cat tests/counterparts/requirements.txt ${long:+tests/counterparts/clients/ai/requirements.txt} >"$requirements"
+    # Only an ignored test needs the libraries of all providers of models, and only a benchmark the servers.
+    cat tests/counterparts/requirements.txt \
+        ${long:+tests/counterparts/clients/ai/requirements.txt bench/distance/requirements.txt} >"$requirements"
     ! cmp -s "$requirements" "$venv/requirements.txt" || return 0
     step "Python packages: installing them"
     if { [ -x "$venv/bin/python" ] || python3 -m venv "$venv"; } &&
@@ -435,6 +436,8 @@ check_deployments() {
     if unshare --net true 2>/dev/null && [ -w /dev/net/tun ]; then
         check "look-alike of Fly.io" timeout "$job_limit" python3 -B tests/fly/main.py "$target/release/tidegate"
         check "distance" timeout "$job_limit" python3 -B bench/distance/main.py "$target/release/tidegate"
+        check "real servers at a distance" \
+            timeout "$job_limit" "$venv/bin/python" -B bench/distance/real_servers.py "$target/release/tidegate"
     else
         skipped+=("look-alike of Fly.io, and distance: they need root, network namespaces and /dev/net/tun")
     fi

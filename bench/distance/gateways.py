@@ -4,6 +4,8 @@ import itertools
 import json
 import os
 import shutil
+import subprocess
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -20,10 +22,19 @@ class Processes:
     def __init__(self, folder: Path, stack: ExitStack):
         self.folder, self.stack = folder, stack
 
-    def start(self, command: list[str], listens: tuple[str, int], settings: dict[str, str] | None = None) -> None:
+    def start(self, command: list[str], listens: tuple[str, int], settings: dict[str, str] | None = None) -> Process:
         host, port = listens
         process = Process(command, self.folder / f"{port}.log", env={"PATH": PATH} | (settings or {}))
         self.stack.enter_context(process).wait_for_port(port, host)
+        return process
+
+    def certificate(self) -> str:
+        """Returns the path of a file with a certificate and its key."""
+        pem = self.folder / "service.pem"
+        if not pem.exists():
+            key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=service.test"]
+            subprocess.run(["openssl", "req", "-x509", *key, "-keyout", pem, "-out", pem], check=True, capture_output=True)
+        return str(pem)
 
     def file(self, name: str, text: str) -> str:
         (self.folder / name).write_text(text)
@@ -63,21 +74,21 @@ class Processes:
         self.start(["haproxy", "-db", "-f", self.file(f"{port}.cfg", configuration)], ("127.0.0.1", port))
         return port
 
-    def tidegate(self, program: str, url: str, warm_connections: str = "on") -> int:
+    def tidegate(self, program: str, url: str, tags: Sequence[str] = (), **more_settings: object) -> int:
         port = next(PORTS)
         routes = [{"paths": ["/"], "strip_path": False}]
         settings = {
             "prefix": str(self.folder / str(port)),
             "database": "off",
             "declarative_config_string": json.dumps(
-                {"_format_version": "3.0", "services": [{"name": "far", "url": url, "routes": routes}]}
+                {"_format_version": "3.0", "services": [{"name": "far", "url": url, "tags": tags, "routes": routes}]}
             ),
             "proxy_listen": f"127.0.0.1:{port} reuseport",
             "status_listen": f"127.0.0.1:{port + 1}",
             "admin_listen": "off",
             "admin_gui_listen": "off",
             "nginx_worker_processes": "2",
-            "upstream_warm_connections": warm_connections,
+            **more_settings,
         }
         node = start_node(program, settings, log=self.folder / f"{port}.log")
         self.stack.enter_context(node).wait_for_port(port)

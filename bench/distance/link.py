@@ -8,6 +8,7 @@ import fcntl
 import os
 import struct
 import subprocess
+import sys
 import threading
 from contextlib import ExitStack
 
@@ -46,6 +47,12 @@ class Link:
         thread.start()
         stack.callback(thread.join)
         stack.callback(loop.call_soon_threadsafe, loop.stop)
+
+
+def enter_namespace() -> None:
+    """Runs the script again in a new network namespace, with the further argument --in-namespace."""
+    unshare = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
+    os.execvp("unshare", [*unshare, sys.executable, "-B", *sys.argv, "--in-namespace"])
 
 
 def create_device(name: str) -> int:

@@ -2,29 +2,27 @@
 
 The service speaks TLS 1.3 and closes idle connections. Every measurement has a gateway of its own, and all run at once,
 in network namespaces of their own. The exit code is 1 if tidegate needs more than 1.3 round trips, loses a POST, or opens
-a connection in advance to a near service or to Gunicorn.
+a connection in advance to a near service or to Gunicorn. For a burst, the bound needs the tag warm-connections:on.
 """
 
 import argparse
-import http.client
 import math
-import os
-import re
 import statistics
-import subprocess
 import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
 from itertools import product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from calls import connect, send, spares_of, timed
+from far_servers import FarServers
 from gateways import PORTS, Processes, is_installed
-from link import FAR, Link
+from link import FAR, Link, enter_namespace
 
 HERE = Path(__file__).resolve().parent
 ROUND_TRIPS_MAX = 1.3
@@ -44,7 +42,7 @@ class Load:
         with ThreadPoolExecutor(at_once) as clients:
             for _ in range(WARM_UP + self.count):
                 next_round = time.monotonic() + 1.5 * self.idle_s
-                seconds += clients.map(lambda _: timed_get(port, path), range(at_once))
+                seconds += clients.map(lambda _: timed(port, path), range(at_once))
                 time.sleep(max(0, next_round - time.monotonic()))
         return [taken / self.round_trip_s for taken in seconds[WARM_UP * at_once :]]
 
@@ -54,7 +52,7 @@ class Load:
     def failed_posts(self, port: int, path: str) -> float:
         """Sends POSTs in the round trip before a close arrives, each after a GET that reached the same worker."""
         for _ in range(WARM_UP):
-            timed_get(port, path)
+            timed(port, path)
             time.sleep(1.5 * self.idle_s)
         failed = 0
         for number in range(self.count):
@@ -65,57 +63,13 @@ class Load:
         return failed
 
 
-def connect(port: int) -> closing[http.client.HTTPConnection]:
-    return closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60))
-
-
-def send(connection: http.client.HTTPConnection, method: str, path: str) -> tuple[int, str]:
-    """Returns the status and the body; the status is 0 if the gateway closes the connection instead."""
-    try:
-        connection.request(method, path, b"order" if method == "POST" else None)
-        response = connection.getresponse()
-    except ConnectionError:
-        return 0, ""
-    return response.status, response.read().decode()
-
-
-def timed_get(port: int, path: str) -> float:
-    """Returns the seconds that a request takes; infinity if it fails."""
-    with connect(port) as connection:
-        began = time.monotonic()
-        return time.monotonic() - began if send(connection, "GET", path)[0] == 200 else math.inf
-
-
-def spares_of(port: int) -> int:
-    """Returns the number of connections that the node with this proxy port has opened in advance."""
-    with connect(port + 1) as connection:
-        metrics = send(connection, "GET", "/metrics")[1]
-    return sum(map(int, re.findall(r"^tidegate_upstream_spare_connections_total\S* (\d+)", metrics, re.MULTILINE)))
-
-
 def start_service(processes: Processes, load: Load, prefix: list[str], host: str) -> str:
-    pem, port = processes.folder / "service.pem", next(PORTS)
-    if not pem.exists():
-        key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=service.test"]
-        subprocess.run(["openssl", "req", "-x509", *key, "-keyout", pem, "-out", pem], check=True, capture_output=True)
+    pem = processes.certificate()
+    port = next(PORTS)
     processes.start(
-        [*prefix, sys.executable, str(HERE / "service.py"), str(pem), str(load.idle_s), str(port)], (host, port)
+        [*prefix, sys.executable, str(HERE / "service.py"), pem, str(load.idle_s), str(port)], (host, port)
     )
     return f"{host}:{port}"
-
-
-def start_gunicorn(processes: Processes, link: Link, threads: int) -> str:
-    port = next(PORTS)
-    command = [
-        *link.far,
-        "gunicorn",
-        f"--threads={threads}",
-        f"--bind={FAR}:{port}",
-        f"--chdir={HERE}",
-        "service:application",
-    ]
-    processes.start(command, (FAR, port), {"PYTHONDONTWRITEBYTECODE": "1"})
-    return f"{FAR}:{port}"
 
 
 def measure(program: str, load: Load, processes: Processes, link: Link) -> bool:
@@ -124,21 +78,28 @@ def measure(program: str, load: Load, processes: Processes, link: Link) -> bool:
     starts = {"nginx": processes.nginx, "haproxy": processes.haproxy}
     gateways: dict[str, Callable[[str], int]] = {name: start for name, start in starts.items() if is_installed(name)}
     gateways["tidegate"] = lambda address: processes.tidegate(program, f"https://{address}")
-    rows: list[tuple[str, Callable[[int], float], float]] = []
+    gateways["8 workers"] = lambda address: processes.tidegate(program, f"https://{address}", nginx_worker_processes=8)
+    gateways["tagged"] = lambda address: processes.tidegate(program, f"https://{address}", ["warm-connections:on"])
+    nodes = ["tidegate", "8 workers", "tagged"]
+
+    # The title, the measurement, and its bounds by gateway.
+    rows: list[tuple[str, Callable[[int], float], dict[str, float]]] = []
     for path, header in [("/", "no header"), ("/announce", "Keep-Alive")]:
-        for at_once in [1, 6]:
+        for at_once, bounded in [(1, nodes), (6, ["tagged"])]:
             median = partial(load.median_round_trips, path=path, at_once=at_once)
-            rows.append((f"median round trips, {at_once} at once, {header}", median, ROUND_TRIPS_MAX))
-        rows.append((f"failed of {load.count} POSTs at the close, {header}", partial(load.failed_posts, path=path), 0))
+            bounds = dict.fromkeys(bounded, ROUND_TRIPS_MAX)
+            rows.append((f"median round trips, {at_once} at once, {header}", median, bounds))
+        posts = partial(load.failed_posts, path=path)
+        rows.append((f"failed of {load.count} POSTs at the close, {header}", posts, dict.fromkeys(nodes, 0)))
     ports = [[start(service) for start in gateways.values()] for _ in rows]
 
     harmless = {
         "near service": processes.tidegate(program, f"https://{start_service(processes, load, [], '127.0.0.1')}")
     }
     for threads, warm in product([1, 2], ["on", "off"]) if is_installed("gunicorn") else []:
-        url = f"http://{start_gunicorn(processes, link, threads)}"
+        url = FarServers(processes, link).gunicorn(threads)
         harmless[f"Gunicorn, one worker with --threads={threads}, warm connections {warm}"] = processes.tidegate(
-            program, url, warm
+            program, url, upstream_warm_connections=warm
         )
 
     with ThreadPoolExecutor(len(rows) * len(gateways) + len(harmless)) as pool:
@@ -150,7 +111,7 @@ def measure(program: str, load: Load, processes: Processes, link: Link) -> bool:
     for name, port in harmless.items():
         times_ms = [round_trips * load.round_trip_s * 1000 for round_trips in others[name].result()]
         print(f"{name}: {min(times_ms):.0f} to {max(times_ms):.0f} ms, {spares_of(port)} connections in advance")
-    is_fast = all(values[-1].result() <= bound for (_, _, bound), values in zip(rows, results, strict=True))
+    is_fast = all(value.result() <= bounds.get(name, math.inf) for (_, _, bounds), values in zip(rows, results, strict=True) for name, value in zip(gateways, values, strict=True))
     return is_fast and not any(map(spares_of, harmless.values()))
 
 
@@ -165,8 +126,7 @@ def main() -> int:
     if not 0 < options.round_trip < options.idle * 1000 or options.count < 1:
         parser.error("--round-trip must be above 0 and below --idle, and --count at least 1")
     if not options.in_namespace:
-        unshare = ["unshare", "--net", *([] if os.geteuid() == 0 else ["--map-root-user"])]
-        os.execvp("unshare", [*unshare, sys.executable, "-B", *sys.argv, "--in-namespace"])
+        enter_namespace()
     load = Load(options.round_trip / 1000, options.idle, options.count)
     with TemporaryDirectory() as folder, ExitStack() as stack:
         link = Link(load.round_trip_s, stack)

@@ -1,11 +1,13 @@
-"""The service: answers every request over TLS, and closes idle connections. It also holds the application for Gunicorn.
+"""The service: answers every request over TLS, and closes idle connections.
+
+The file also holds the applications for other servers.
 
 Usage: service.py PEM_FILE IDLE_SECONDS PORT. The response to the path /announce has a header Keep-Alive.
 """
 
 import ssl
 import sys
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socket import socket
 from typing import Any
@@ -14,6 +16,11 @@ from typing import Any
 def application(_: object, start_response: Callable[[str, list[tuple[str, str]]], object]) -> list[bytes]:
     start_response("200 OK", [("Content-Length", "2")])
     return [b"ok"]
+
+
+async def asgi_application(_scope: object, _receive: object, send: Callable[[object], Awaitable[None]]) -> None:
+    await send({"type": "http.response.start", "status": 200, "headers": [(b"content-length", b"2")]})
+    await send({"type": "http.response.body", "body": b"ok"})
 
 
 class Handler(BaseHTTPRequestHandler):
