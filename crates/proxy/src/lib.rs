@@ -141,6 +141,7 @@ impl Proxy {
             retries: Arc::new(NodeRetries::new(next_upstream)),
             pools: NodePools {
                 warms: warms_connections,
+                workers: options.workers,
                 live: Arc::clone(&live),
                 traffic: Arc::clone(&traffic),
                 ..NodePools::default()

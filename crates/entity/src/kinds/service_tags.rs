@@ -5,10 +5,15 @@ use std::time::Duration;
 use crate::declare::rules::value_at;
 use crate::doc::Doc;
 use crate::kinds::setting_tags::{
-    FLY_REPLAY, FLY_REPLAY_CACHE, HTTP_VERSION, LOCALITY, SERVER_KEEPALIVE, WARM_CONNECTIONS, tags,
+    FLY_REPLAY, FLY_REPLAY_CACHE, HTTP_VERSION, INTERIM_RESPONSES, LOCALITY, SERVER_KEEPALIVE, WARM_CONNECTIONS, tags,
 };
 use crate::kinds::upstream_tags::{LocalityTag, UpstreamTags};
 use crate::syntax::fly_names::app_of;
+
+/// Number of spares that `warm-connections:on` allows.
+const SPARES_IF_ON: u8 = 32;
+/// The largest number in the tag `warm-connections`.
+const SPARES_MAX: u8 = 128;
 
 /// The tags that decide in which region a request is handled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,16 +46,20 @@ impl RegionTags {
 pub struct KeepaliveTags {
     /// From a tag such as `server-keepalive:5s`: the time after which the server closes an idle connection.
     pub server_idle_time: Option<Duration>,
-    /// From `warm-connections:on` or `off`: whether the server bears connections that are opened in advance. `None`:
+    /// From the tag `warm-connections`: whether the server bears connections that are opened in advance. `None`:
     /// its responses decide.
     pub bears_spares: Option<bool>,
+    /// From the same tag: the maximum number of such connections that a node keeps ready; 0 for `off`.
+    pub spares_max: Option<u8>,
 }
 
 impl KeepaliveTags {
     pub fn of(service: &Doc) -> Self {
+        let spares_max = WARM_CONNECTIONS.values(service).filter_map(spare_count).min();
         Self {
             server_idle_time: SERVER_KEEPALIVE.values(service).filter_map(idle_time).min(),
-            bears_spares: WARM_CONNECTIONS.values(service).filter_map(switch).min(),
+            bears_spares: spares_max.map(|max| max > 0),
+            spares_max,
         }
     }
 }
@@ -58,6 +67,11 @@ impl KeepaliveTags {
 /// Whether a service has the tag `http-version:2`.
 pub fn selects_http2(service: &Doc) -> bool {
     HTTP_VERSION.is_set_to(service, "2")
+}
+
+/// Returns whether the tag `interim-responses` is `on` or `off`; `None` without it.
+pub fn passes_interim_responses(service: &Doc) -> Option<bool> {
+    INTERIM_RESPONSES.values(service).filter_map(switch).min()
 }
 
 /// Returns the warnings about tags that have no effect.
@@ -70,7 +84,8 @@ pub(crate) fn warnings(service: &Doc) -> impl Iterator<Item = &'static str> {
         (LOCALITY.has_unlisted_value(service), LOCALITY.warning),
         (FLY_REPLAY.has_unlisted_value(service), FLY_REPLAY.warning),
         (FLY_REPLAY_CACHE.has_unlisted_value(service), FLY_REPLAY_CACHE.warning),
-        (WARM_CONNECTIONS.has_unlisted_value(service), WARM_CONNECTIONS.warning),
+        (WARM_CONNECTIONS.values(service).any(|value| spare_count(value).is_none()), WARM_CONNECTIONS.warning),
+        (INTERIM_RESPONSES.has_unlisted_value(service), INTERIM_RESPONSES.warning),
         (SERVER_KEEPALIVE.values(service).any(|value| idle_time(value).is_none()), SERVER_KEEPALIVE.warning),
         (
             tags.locality.is_some() && !has_regions,
@@ -87,6 +102,14 @@ pub(crate) fn warnings(service: &Doc) -> impl Iterator<Item = &'static str> {
 
 fn switch(text: &str) -> Option<bool> {
     (text == "on" || text == "off").then_some(text == "on")
+}
+
+fn spare_count(text: &str) -> Option<u8> {
+    match text {
+        "on" => Some(SPARES_IF_ON),
+        "off" => Some(0),
+        number => number.parse().ok().filter(|count| (1..=SPARES_MAX).contains(count)),
+    }
 }
 
 /// Parses a time above 0, such as `5s` or `500ms`.

@@ -31,6 +31,7 @@ pub const ALL: &[SettingTag] = &[
     PROXY_PROTOCOL,
     SERVER_KEEPALIVE,
     WARM_CONNECTIONS,
+    INTERIM_RESPONSES,
     SLOW_START,
     MAX_CONNECTIONS,
     CIRCUIT_BREAKER,
@@ -106,11 +107,23 @@ pub(crate) const WARM_CONNECTIONS: SettingTag = SettingTag {
     prefix: "warm-connections:",
     kinds: &["services"],
     effects: &[
-        ("on", "Connections to a far server are opened in advance, even if it is Gunicorn"),
+        ("8", "Each node keeps up to this many spares ready for a far server, from 1 to 128. The default is 1"),
+        ("on", "The same as 32. With either, Gunicorn and Cheroot get spares too"),
         ("off", "No connection is opened in advance"),
     ],
     guide: "docs/traffic/connections.md#warm-connections",
-    warning: "the tag warm-connections must have the value on or off",
+    warning: "the tag warm-connections must have the value on or off, or a number from 1 to 128",
+};
+
+pub(crate) const INTERIM_RESPONSES: SettingTag = SettingTag {
+    prefix: "interim-responses:",
+    kinds: &["services"],
+    effects: &[
+        ("on", "Responses 102 and 103 also reach HTTP/1.1 clients, and bypass plugins that edit response headers"),
+        ("off", "They reach no client"),
+    ],
+    guide: "docs/traffic/connections.md#interim-responses",
+    warning: "the tag interim-responses must have the value on or off",
 };
 
 pub(crate) const SLOW_START: SettingTag = SettingTag {

@@ -227,9 +227,9 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
         let connecting = within(self.connect_timeout(), open_kept(&self.connector.tls, key, None));
         let (stream, time) = self.unless_disconnected(source, connecting).await??;
         if let Some(pool) = home.upgrade() {
-            pool.borrow_mut().connected(time);
+            pool.borrow_mut().connected(time, Instant::now().into_std());
         }
-        Ok(Box::new(Http1Connection::new(home, stream, permit)))
+        Ok(Box::new(Http1Connection::new(home, stream, permit, time.is_long())))
     }
 
     /// Sends the request over a stream of a shared connection, and again if that ends before it has processed it.
@@ -258,7 +258,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                     (lease?, false)
                 }
             };
-            self.connector.http2_pool.record_request(&lease, self.usage, reused);
+            let wait = self.connector.http2_pool.record_request(&lease, self.usage, reused);
             self.has_sent.set(true);
             let (body, is_streamed) = match (self.spooled, self.request.body) {
                 (Some(spooled), _) => (OutgoingBody::from_file(SpoolReader::new(Rc::clone(spooled))), false),
@@ -267,11 +267,13 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             };
             let request = (http2, self.selected.host(self.request.host), body);
             let position = lease.take_position();
-            let StreamError { error, is_connection_gone, body } =
-                match stream::exchange(lease, request, source, self.origin.timeouts, self.deadline).await {
-                    Ok((head, download)) => return Ok((head, Download(Transfer::Http2(download)), Instant::now())),
-                    Err(error) => error,
-                };
+            let outcome = stream::exchange(lease, request, source, self.origin.timeouts, self.deadline).await;
+            let now = Instant::now();
+            wait.end(outcome.as_ref().ok().map(|(head, _)| head.status.as_u16()), now.into_std());
+            let StreamError { error, is_connection_gone, body } = match outcome {
+                Ok((head, download)) => return Ok((head, Download(Transfer::Http2(download)), now)),
+                Err(error) => error,
+            };
             let is_left_out = error.progress == TryProgress::NothingSent;
             if is_left_out && position > 0 {
                 position_max = position / 2;

@@ -55,9 +55,15 @@ impl UpstreamConnector {
     ) -> io::Result<Self> {
         let tls = Rc::new(TlsClientConfigs::new(&options.trusted_certificates, &options.tls)?);
         let connection_count = UpstreamConnectionCount::new(options.connections_max);
-        let resources = Rc::new(PoolResources { node, tls: tls.clone(), connection_count: connection_count.clone() });
+        let names = NameResolver::new(&options.dns, names);
+        let resources = Rc::new(PoolResources {
+            node,
+            names: names.clone(),
+            tls: tls.clone(),
+            connection_count: connection_count.clone(),
+        });
         Ok(Self {
-            names: NameResolver::new(&options.dns, names),
+            names,
             pool: ConnectionPool::new(options, Rc::clone(&resources)),
             http2_pool: Http2Pool::new(options, resources),
             window_budget: Arc::default(),

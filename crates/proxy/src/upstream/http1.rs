@@ -21,7 +21,9 @@ use crate::io::deadline::Deadline;
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::connection_count::UpstreamPermit;
 use crate::upstream::failure::ExchangeError;
-use crate::upstream::keepalive::server_pool::{FirstResponse, ResponseTimes, ServerPool, is_blocked_by_silence};
+use crate::upstream::keepalive::server_pool::{FirstResponse, ResponseTimes, ServerPool};
+use crate::upstream::keepalive::spares::is_blocked_by_silence;
+use crate::upstream::keepalive::strain::AnswerSummary;
 use crate::upstream::keepalive::times::announced_time;
 use crate::upstream::origin::IoTimeouts;
 use crate::upstream::retry::failed_try::TryProgress;
@@ -34,7 +36,8 @@ pub(super) const READ_BYTES: usize = 8 * 1024;
 const INTERIM_RESPONSES_MAX: usize = 64;
 
 /// The pool to which a connection returns.
-pub(super) type ConnectionHome = Weak<RefCell<ServerPool<Box<Http1Connection>>>>;
+pub(super) type ConnectionHome = Weak<RefCell<Http1Pool>>;
+pub(super) type Http1Pool = ServerPool<Box<Http1Connection>, UpstreamStream>;
 
 /// A connection to an upstream, with the state of its current exchange.
 pub struct Http1Connection {
@@ -56,6 +59,8 @@ pub struct Http1Connection {
     pub(super) has_read_body: bool,
     /// Counts the connection towards the maximum number of upstream connections.
     permit: UpstreamPermit,
+    /// Whether the server may be far enough for spares. Only then does the pool need the times of answers.
+    is_far: bool,
 }
 
 /// Limits and options of one try.
@@ -86,7 +91,7 @@ struct Progress {
 }
 
 impl Http1Connection {
-    pub(super) fn new(home: ConnectionHome, stream: UpstreamStream, permit: UpstreamPermit) -> Self {
+    pub(super) fn new(home: ConnectionHome, stream: UpstreamStream, permit: UpstreamPermit, is_far: bool) -> Self {
         Self {
             home,
             requests: 0,
@@ -98,6 +103,7 @@ impl Http1Connection {
             responded_at: Instant::now(),
             has_read_body: false,
             permit,
+            is_far,
         }
     }
 
@@ -137,11 +143,17 @@ impl Http1Connection {
                 if self.requests == 1 {
                     self.report_first_response(&head);
                 }
+                if self.is_far {
+                    self.report_answer(now, Some(head.status), self.responded_at);
+                }
                 return Ok((head, progress.last_transfer_at));
             }
             Err(ended) => ended,
         };
         cold_path();
+        if self.is_far {
+            self.report_answer(now, None, Instant::now());
+        }
         let progress = match (progress.response_started, self.upload.has_sent()) {
             (true, _) => TryProgress::ResponseStarted,
             (false, true) => TryProgress::RequestSent,
@@ -153,6 +165,14 @@ impl Http1Connection {
             ExchangeFailure::Broken(reason) => failed(reason, false, None),
             ExchangeFailure::Client(fault) => failed("the client's request failed".into(), false, Some(fault)),
         })
+    }
+
+    /// Shows the pool how long a request has waited, and for which status.
+    #[cold]
+    fn report_answer(&self, sent_at: Instant, status: Option<StatusCode>, now: Instant) {
+        if let Some(pool) = self.home.upgrade() {
+            pool.borrow_mut().answered(AnswerSummary::of(sent_at.into_std(), status.map(u16::from), now.into_std()));
+        }
     }
 
     /// Shows the pool whether the server keeps connections, and for how long.

@@ -1,7 +1,7 @@
 //! Sends requests to upstreams: name resolution, connections, keep-alive pool, TLS, timeouts and retries.
 //!
 //! Each worker thread has its own `UpstreamConnector`, so pools and timers need no locks. The workers of a node share
-//! only the cache of resolved names.
+//! the cache of resolved names, their measurements of servers, and the connections that are opened in advance.
 
 mod attempt;
 pub mod body_source;

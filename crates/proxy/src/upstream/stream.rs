@@ -1,6 +1,7 @@
 //! A TCP or TLS connection behind one type.
 
 use std::io::{self, IoSlice};
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
@@ -23,6 +24,17 @@ impl UpstreamStream {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => stream.get_ref().0,
         }
+    }
+
+    /// Registers the socket with the runtime of this thread, in place of the one that has opened it. The file descriptor
+    /// is duplicated, because a TLS stream cannot be taken apart and joined again.
+    pub(super) fn move_to_this_thread(&mut self) -> io::Result<()> {
+        let socket = match self {
+            Self::Plain(stream) => stream,
+            Self::Tls(stream) => stream.get_mut().0,
+        };
+        *socket = TcpStream::from_std(socket.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     /// Whether the upstream has neither closed the connection nor sent anything.

@@ -19,6 +19,7 @@ pub struct ServiceVersion {
     entity: Weak<Entity>,
     group: Option<Weak<UpstreamGroup>>,
     client_certificate: Option<Weak<StoredCertificate>>,
+    host: Option<Box<str>>,
 }
 
 impl ServiceVersion {
@@ -29,7 +30,21 @@ impl ServiceVersion {
             entity: Arc::downgrade(&destination.entity),
             group: group(destination).map(Arc::downgrade),
             client_certificate: client_certificate(destination).map(Arc::downgrade),
+            host: match &destination.backend {
+                ServiceBackend::Host { host, .. } => Some(host.trim_matches(['[', ']']).to_ascii_lowercase().into()),
+                ServiceBackend::Group(_) => None,
+            },
         }
+    }
+
+    /// Returns the name in lower case or the IP address to which requests go; `None` if they go to an upstream.
+    pub fn host(&self) -> Option<&str> {
+        self.host.as_deref()
+    }
+
+    /// Returns the upstream to which requests go, if it still exists.
+    pub fn upstream(&self) -> Option<Arc<UpstreamGroup>> {
+        self.group.as_ref()?.upgrade()
     }
 
     /// Whether all three are unchanged in `snapshot`, or in the configuration that it is rolling out.

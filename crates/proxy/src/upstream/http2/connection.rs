@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::task::Waker;
 use std::time::Instant;
 
@@ -12,6 +13,7 @@ use tokio::sync::Notify;
 use crate::io::receive_window::ReceiveWindow;
 use crate::upstream::connect::ConnectError;
 use crate::upstream::keepalive::recipe::SpareRecipe;
+use crate::upstream::keepalive::strain::AnswerSummary;
 
 /// Initial flow-control window in bytes for the response of one stream; the memory that a slow client occupies.
 pub(super) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
@@ -37,8 +39,12 @@ pub(super) struct SharedConnection {
     pub(super) has_response: Cell<bool>,
     pub(super) window: Rc<ReceiveWindow>,
     pub(super) task: OnceCell<Waker>,
-    /// The recipe for a successor, and the time of the last request; `None` if that request's service wants none.
+    /// The recipe for a successor, and the time of the last request; `None` before the first request.
     pub(super) succession: RefCell<Option<(SpareRecipe, Instant)>>,
+    /// The answers on this connection, which decide about a successor.
+    pub(super) answers: Cell<Option<AnswerSummary>>,
+    /// Counts the connection among the spares of the node, until its first request.
+    pub(super) spare_token: Cell<Option<Arc<()>>>,
 }
 
 enum State {
@@ -66,6 +72,8 @@ impl SharedConnection {
             window: ReceiveWindow::new(STREAM_WINDOW_BYTES),
             task: OnceCell::new(),
             succession: RefCell::default(),
+            answers: Cell::new(None),
+            spare_token: Cell::new(None),
         })
     }
 

@@ -18,12 +18,15 @@ use crate::upstream::http2::connection::{STREAM_WINDOW_BYTES, SharedConnection, 
 use crate::upstream::http2::driver::{self, DriverOptions};
 use crate::upstream::keepalive::demand::{WORKER_SPARES_MAX, needs_successor};
 use crate::upstream::keepalive::recipe::{ServerUse, SpareRecipe};
+use crate::upstream::keepalive::strain::AnswerSummary;
 use crate::upstream::options::UpstreamOptions;
 use crate::upstream::pool::resources::PoolResources;
 
 /// Number of requests that wait for the first connection to an address. RFC 9113 §6.5.2 recommends that servers allow
 /// at least this many streams.
 const STREAMS_ASSUMED: usize = 100;
+/// Maximum number of spares of a node for one server, without a tag. Unlike with HTTP/1, each serves only its worker.
+const SPARES_DEFAULT: u8 = 4;
 
 /// The connections that are open or being opened.
 pub(in crate::upstream) struct Http2Pool {
@@ -39,6 +42,20 @@ struct PoolEntry {
     key: ConnectionKey,
     connection: Rc<SharedConnection>,
     _permit: UpstreamPermit,
+}
+
+/// The wait of one request for the head of its response.
+pub(in crate::upstream) struct AnswerWait {
+    connection: Rc<SharedConnection>,
+    sent_at: Instant,
+}
+
+impl AnswerWait {
+    /// `status`: `None` if there is no response.
+    pub(in crate::upstream) fn end(self, status: Option<u16>, now: Instant) {
+        let answers = &self.connection.answers;
+        answers.set(Some(AnswerSummary::of(self.sent_at, status, now).merged(answers.get())));
+    }
 }
 
 impl Http2Pool {
@@ -78,13 +95,22 @@ impl Http2Pool {
     }
 
     /// Records that a request is sent with `lease`. `was_ready`: whether the connection was open when it came.
-    pub(in crate::upstream) fn record_request(&self, lease: &StreamLease, usage: ServerUse<'_>, was_ready: bool) {
+    pub(in crate::upstream) fn record_request(
+        &self,
+        lease: &StreamLease,
+        usage: ServerUse<'_>,
+        was_ready: bool,
+    ) -> AnswerWait {
         let counts = self.options.resources.counts();
         (if was_ready { &counts.ready } else { &counts.waited }).fetch_add(1, Relaxed);
         let mut succession = lease.0.succession.borrow_mut();
         let mut recipe = succession.take().map_or_else(SpareRecipe::default, |(recipe, _)| recipe);
         recipe.update(usage);
-        *succession = (usage.tags.bears_spares != Some(false)).then(|| (recipe, Instant::now()));
+        let sent_at = Instant::now();
+        *succession = Some((recipe, sent_at));
+
+        lease.0.spare_token.take();
+        AnswerWait { connection: Rc::clone(&lease.0), sent_at }
     }
 
     fn start(
@@ -103,36 +129,71 @@ impl Http2Pool {
         let entry = PoolEntry { pool: self.clone(), key: key.clone(), connection: connection.clone(), _permit: permit };
         tokio::task::spawn_local(async move {
             let PoolEntry { pool, key, connection, .. } = &entry;
-            if let Some(opened_at) = driver::run(connection, key, connect_timeout, &pool.options, budget.clone()).await
+            let was_spare = connection.leases.get() == 0;
+            let opened_at = driver::run(connection, key, connect_timeout, &pool.options, budget.clone()).await;
+            connection.spare_token.take();
+            pool.report_answers(connection, key, was_spare);
+
+            if let Some((opened_at, (recipe, last_request_at))) = opened_at.zip(connection.succession.take())
+                && needs_successor(opened_at.into_std(), last_request_at, Instant::now())
             {
-                pool.replace(connection, key, opened_at.into_std(), budget);
+                tokio::task::spawn_local(Rc::clone(pool).replace(key.clone(), recipe, last_request_at, budget));
             }
         });
         connection
     }
 
+    /// Shares the answers on a connection that has ended with the other workers.
+    fn report_answers(&self, ended: &SharedConnection, key: &ConnectionKey, was_spare: bool) {
+        let Some(answers) = ended.answers.take() else { return };
+        let now = Instant::now();
+        let times = self.options.resources.times_of(key);
+        let strain = &mut times.locked().strain;
+        if was_spare {
+            strain.record_spares(now);
+        }
+        strain.record_answers(answers, now);
+    }
+
     /// Opens the successor of a connection that has ended, if it was the last one to a far server that is still in use.
-    fn replace(
-        self: &Rc<Self>,
-        ended: &SharedConnection,
-        key: &ConnectionKey,
-        opened_at: Instant,
+    async fn replace(
+        self: Rc<Self>,
+        key: ConnectionKey,
+        recipe: SpareRecipe,
+        last_request_at: Instant,
         budget: Arc<WindowBudget>,
     ) {
-        let Some((recipe, last_request_at)) = ended.succession.take() else { return };
         let resources = &self.options.resources;
+        let Some(token) = self.spare_token(&key, &recipe) else { return };
+        if resources.is_listed(&recipe, key.address).await
+            && self.has_room_for_spare(&key, &recipe)
+            && let Some(permit) = resources.connection_count.permit()
+        {
+            resources.counts().spares.fetch_add(1, Relaxed);
+            let successor = self.start(&key, recipe.connect_timeout, permit, budget);
+            successor.spare_token.set(Some(token));
+            successor.succession.replace(Some((recipe, last_request_at)));
+        }
+    }
+
+    /// Counts one more spare of the node. Returns `None` if the server is near or strained, or has enough spares.
+    fn spare_token(&self, key: &ConnectionKey, recipe: &SpareRecipe) -> Option<Arc<()>> {
+        let times = self.options.resources.times_of(key);
+        let times = times.locked();
+        let spares = Arc::strong_count(&times.http2_spares) - 1;
+        let is_wanted = times.far_connect_time().is_some()
+            && !times.strain.is_paused(Instant::now())
+            && spares < usize::from(recipe.spares_max.unwrap_or(SPARES_DEFAULT));
+        is_wanted.then(|| Arc::clone(&times.http2_spares))
+    }
+
+    /// Whether this worker has no other connection to the server, and may open one.
+    fn has_room_for_spare(&self, key: &ConnectionKey, recipe: &SpareRecipe) -> bool {
         let connections = self.connections.borrow();
-        let is_wanted = self.options.keeps_alive
+        self.options.keeps_alive
             && connections.len() <= WORKER_SPARES_MAX
             && connections.get(key).into_iter().flatten().all(|sibling| sibling.is_retired())
-            && needs_successor(opened_at, last_request_at, Instant::now())
-            && resources.room_for_spares(&recipe).is_some_and(|files| files > 0)
-            && resources.times_of(key).locked().far_connect_time().is_some();
-        drop(connections);
-        if let Some(permit) = is_wanted.then(|| resources.connection_count.permit()).flatten() {
-            resources.counts().spares.fetch_add(1, Relaxed);
-            self.start(key, recipe.connect_timeout, permit, budget).succession.replace(Some((recipe, last_request_at)));
-        }
+            && self.options.resources.room_for_spares(recipe).is_some_and(|files| files > 0)
     }
 
     /// Makes a connection without streams close soon. Returns false if there is none.

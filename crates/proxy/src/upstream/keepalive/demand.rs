@@ -16,23 +16,23 @@ pub(in crate::upstream) fn needs_successor(opened_at: Instant, last_request_at: 
     now >= opened_at + Duration::from_secs(1) && now < last_request_at + WARM_TIME
 }
 
-/// For each of the last five minutes, the largest number of connections that were in use at once.
+/// For each of the last five minutes, the largest value of a measure, such as the connections in use.
 #[derive(Debug)]
-pub(super) struct Demand {
+pub(super) struct RecentPeak {
     /// The current minute first.
     peaks: [usize; MINUTES],
     minute_began: Instant,
 }
 
-impl Demand {
+impl RecentPeak {
     pub(super) fn new(now: Instant) -> Self {
         Self { peaks: [0; MINUTES], minute_began: now }
     }
 
-    /// Raises the current minute's peak to `connections`, the number that are in use now.
+    /// Raises the current minute's peak to `value`.
     #[inline]
-    pub(super) fn record(&mut self, connections: usize) {
-        self.peaks[0] = self.peaks[0].max(connections);
+    pub(super) fn record(&mut self, value: usize) {
+        self.peaks[0] = self.peaks[0].max(value);
     }
 
     pub(super) fn clear(&mut self) {

@@ -23,6 +23,8 @@ pub(in crate::upstream) struct ServerUse<'a> {
 #[derive(Clone, Default)]
 pub(in crate::upstream) struct SpareRecipe {
     pub connect_timeout: Duration,
+    /// The number in the tag of the service.
+    pub spares_max: Option<u8>,
     service: Option<Rc<ServiceVersion>>,
     health: Option<Weak<AddressHealth>>,
 }
@@ -33,10 +35,16 @@ impl SpareRecipe {
         self.connect_timeout = usage.connect_timeout;
         if !self.service.as_ref().is_some_and(|own| Rc::ptr_eq(own, usage.service)) {
             self.service = Some(Rc::clone(usage.service));
+            self.spares_max = usage.tags.spares_max;
         }
         if self.health.as_ref().map(Weak::as_ptr) != usage.health.map(Arc::as_ptr) {
             self.health = usage.health.map(Arc::downgrade);
         }
+    }
+
+    /// Returns the service of the last request.
+    pub fn service(&self) -> Option<&ServiceVersion> {
+        self.service.as_deref()
     }
 
     /// Whether spares are still of use: the service of the last request is unchanged, and the server is healthy.

@@ -1,10 +1,10 @@
-//! The idle connections of one worker to one server. `C` is a connection.
+//! The idle connections of one worker to one server. `C` is a connection, and `S` one of the node's spares.
 //!
 //! The most recently used connection is taken first, so that the pool shrinks when traffic decreases. No task waits on
 //! an idle connection: `sweep` looks whether it is still open, the more often the younger it is.
 //!
 //! A connection that is too old for a request stays until the server closes it, because that shows the server's idle
-//! time. Of the spares only one stays, and only while their time may be longer than is known.
+//! time. The oldest one stays even in a full pool: only it can disprove a short time that a restart has suggested.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -12,20 +12,16 @@ use std::time::{Duration, Instant};
 use tidegate_base::lock::Lock;
 use tidegate_entity::kinds::service_tags::KeepaliveTags;
 
-use crate::upstream::keepalive::demand::Demand;
-use crate::upstream::keepalive::times::{ConnectTime, ServerTimes, SharedTimes};
+use crate::upstream::keepalive::demand::RecentPeak;
+use crate::upstream::keepalive::spares::{PoolId, READY_DEFAULT, SharedSpares, SpareNeed, USE_MIN};
+use crate::upstream::keepalive::strain::AnswerSummary;
+use crate::upstream::keepalive::times::{ConnectTime, SharedTimes, UsableTimes};
 
 /// The shortest and the longest interval between two sweeps.
 pub(in crate::upstream) const SWEEP_INTERVALS: (Duration, Duration) =
     (Duration::from_millis(100), Duration::from_secs(1));
 /// A connection that the server closes sooner after a response was not kept at all, and shows no idle time.
 const KEPT_MIN: Duration = Duration::from_millis(100);
-/// Spares that may be used for less than this time are not worth their handshakes.
-const SPARE_USE_MIN: Duration = Duration::from_millis(250);
-/// Maximum number of connections that are kept ready for one server.
-const READY_MAX: usize = 32;
-/// Time without further spares after one could not be opened.
-const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
 /// Limits from the settings.
 #[derive(Clone, Copy, Debug)]
@@ -59,7 +55,7 @@ pub(in crate::upstream) struct FirstResponse {
 /// The resources that the worker grants to one sweep.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::upstream) struct SweepRoom {
-    /// Number of further spares that the worker allows. `None`: the server gets none, and loses those it has.
+    /// Number of further spares that the worker allows. `None`: it opens none, and closes those it has opened.
     pub spares: Option<usize>,
     /// Whether files are scarce. Connections are then closed after a second.
     pub is_scarce: bool,
@@ -72,7 +68,7 @@ pub(in crate::upstream) struct IdleSpell {
     is_spare: bool,
 }
 
-pub(in crate::upstream) struct ServerPool<C> {
+pub(in crate::upstream) struct ServerPool<C, S> {
     /// The longest idle first.
     idle: VecDeque<IdleConnection<C>>,
     limits: PoolLimits,
@@ -81,14 +77,20 @@ pub(in crate::upstream) struct ServerPool<C> {
     tagged: Option<Duration>,
     /// Derived from the three fields above by `refresh`, so that requests need no lock.
     usable: UsableTimes,
-    demand: Demand,
-    /// Number of spares that are being opened.
+    /// Number of connections in use at once.
+    demand: RecentPeak,
+    spares: SharedSpares<S>,
+    id: PoolId,
+    /// Number of spares that this pool is opening.
     opening: usize,
-    warming: Warming,
-    /// Whether the latest `Server` header named a server that blocks a thread for each connection without a request.
-    is_blocked_by_silence: bool,
-    /// Whether the last request's service has the tag `warm-connections:on`.
-    is_vouched_for: bool,
+    /// The number of spares in the tag of the last request's service.
+    spares_max: Option<u8>,
+    /// Whether the pool wanted spares at the last sweep, and the node had any.
+    is_warm: bool,
+    /// Since the last sweep: the end of the latest response after which the server kept the connection.
+    kept_at: Option<Instant>,
+    /// The answers since the last sweep.
+    answers: Option<AnswerSummary>,
     /// Time of the next sweep; `None`: as soon as possible.
     sweep_at: Option<Instant>,
 }
@@ -97,44 +99,29 @@ struct IdleConnection<C> {
     connection: C,
     /// The time from which the connection's use is limited; see `ResponseTimes::began`.
     timer_began: Instant,
-    spell: IdleSpell,
+    since: Instant,
     /// The longest idle time at which the connection was seen open.
     seen_open: Duration,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
-struct UsableTimes {
-    after_response: Duration,
-    spare: Duration,
-    /// Whether spares may last much longer than is known.
-    is_spare_time_open: bool,
-    /// The time that connecting takes; `None` unless the server is far.
-    far: Option<Duration>,
-}
-
-/// Whether spares are opened. A spare would block a server that handles one connection at a time, so the server must
-/// first keep a connection after a response, and again after each sign that it was replaced.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Warming {
-    /// Until a connection is kept whose response ends at this time or later.
-    Paused(Instant),
-    /// `has_probed`: whether a spare was opened since the pause.
-    Running { has_probed: bool },
-}
-
-impl<C> ServerPool<C> {
-    pub fn new(limits: PoolLimits, times: SharedTimes, now: Instant) -> Self {
+impl<C, S> ServerPool<C, S> {
+    pub fn new(limits: PoolLimits, spares: SharedSpares<S>, now: Instant) -> Self {
+        let id = spares.locked().new_pool_id();
+        let times = spares.locked().times.clone();
         let mut pool = Self {
             idle: VecDeque::new(),
             limits,
             times,
             tagged: None,
             usable: UsableTimes::default(),
-            demand: Demand::new(now),
+            demand: RecentPeak::new(now),
+            spares,
+            id,
             opening: 0,
-            warming: Warming::Paused(now),
-            is_blocked_by_silence: false,
-            is_vouched_for: false,
+            spares_max: None,
+            is_warm: false,
+            kept_at: None,
+            answers: None,
             sweep_at: None,
         };
         pool.refresh();
@@ -145,12 +132,12 @@ impl<C> ServerPool<C> {
     /// server, whether they are idle, in use or being opened.
     #[inline]
     pub fn begin_request(&mut self, tags: KeepaliveTags, connections: usize) {
-        if tags.bears_spares == Some(false) {
+        if tags.spares_max == Some(0) {
             self.demand.clear();
         } else {
             self.demand.record(self.in_use(connections) + 1);
         }
-        self.is_vouched_for = tags.bears_spares == Some(true);
+        self.spares_max = tags.spares_max;
         if tags.server_idle_time != self.tagged {
             self.tagged = tags.server_idle_time;
             self.refresh();
@@ -162,39 +149,61 @@ impl<C> ServerPool<C> {
     #[inline(always)]
     pub fn take(&mut self, now: Instant, mut is_open: impl FnMut(&mut C) -> bool) -> Option<(C, IdleSpell)> {
         loop {
-            let position = self.idle.iter().rposition(|idle| self.usable.allows(idle, now))?;
+            let position = self.idle.iter().rposition(|idle| idle.is_usable(&self.usable, now))?;
             let mut idle = self.idle.remove(position)?;
             if is_open(&mut idle.connection) {
-                return Some((idle.connection, idle.spell));
+                return Some((idle.connection, IdleSpell { since: idle.since, is_spare: false }));
             }
-            self.closed_early(idle.seen_open, idle.spell.is_spare, now);
+            self.closed_early(idle.seen_open, false, now);
         }
+    }
+
+    /// As `take`, for the spares of the node.
+    pub fn take_spare(&mut self, now: Instant, is_open: impl FnMut(&mut S) -> bool) -> Option<(S, IdleSpell)> {
+        self.refresh();
+        let (spare, since) = self.spares.locked().take(self.usable.spare, now, is_open)?;
+        Some((spare, IdleSpell { since, is_spare: true }))
     }
 
     /// Adds a connection after a response. `was_reused`: whether it had an earlier response.
     #[inline(always)]
     pub fn put(&mut self, connection: C, response: ResponseTimes, was_reused: bool) {
+        let ResponseTimes { began, ended } = response;
         if was_reused {
-            self.warming.resume(response.ended);
+            self.kept_at = Some(ended);
         }
-        self.push(connection, response.began, IdleSpell { since: response.ended, is_spare: false });
+        self.idle.push_back(IdleConnection { connection, timer_began: began, since: ended, seen_open: Duration::ZERO });
+        if self.idle.len() > self.limits.size {
+            self.evict(ended);
+        }
+        self.sweep_at = None;
     }
 
-    /// Records that a request got a new connection.
-    pub fn connected(&mut self, time: ConnectTime) {
-        self.times.locked().record_connect(time);
+    /// Records that a connection was opened. A late handshake counts as a slow answer: a full server accepts late.
+    pub fn connected(&mut self, time: ConnectTime, now: Instant) {
+        let mut times = self.times.locked();
+        times.record_connect(time);
+        let due_at = now.checked_sub(times.connect_delay(time)).unwrap_or(now);
+        drop(times);
+
+        self.answered(AnswerSummary::of(due_at, None, now));
         self.refresh();
+    }
+
+    /// Records how long a request has waited for the head of its response.
+    pub fn answered(&mut self, answer: AnswerSummary) {
+        self.answers = Some(answer.merged(self.answers));
+        self.sweep_at = None;
     }
 
     /// Records the first response on a connection.
     pub fn first_response(&mut self, response: FirstResponse, now: Instant) {
-        self.is_blocked_by_silence = response.is_blocked_by_silence;
+        self.spares.locked().is_blocked_by_silence = response.is_blocked_by_silence;
         if response.is_kept {
             self.times.locked().record_announced(response.announced);
             self.refresh();
         } else {
-            self.warming.pause(now);
-            self.idle.retain(|idle| !idle.spell.is_spare);
+            self.stop_spares(now);
         }
     }
 
@@ -208,22 +217,44 @@ impl<C> ServerPool<C> {
     }
 
     /// Adds a spare that `sweep` has asked for. `None`: it could not be opened.
-    pub fn spare_opened(&mut self, opened: Option<(C, ConnectTime)>, now: Instant) {
+    pub fn spare_opened(&mut self, opened: Option<(S, ConnectTime)>, now: Instant) {
         self.opening = self.opening.saturating_sub(1);
-        let Some((connection, time)) = opened else { return self.warming.pause(now + FAILURE_PAUSE) };
-        self.connected(time);
-        if matches!(self.warming, Warming::Running { .. }) {
-            self.push(connection, now, IdleSpell { since: now, is_spare: true });
+        let (spare, time) = opened.unzip();
+        if let Some(time) = time {
+            self.connected(time, now);
         }
+        self.spares.locked().opened(self.id, spare, now);
     }
 
     /// Records that a spare was cancelled before it was open. Unlike a failure, this does not pause further spares.
     pub fn spare_cancelled(&mut self) {
         self.opening = self.opening.saturating_sub(1);
+        self.spares.locked().cancelled(1);
     }
 
-    pub fn is_opening_spares(&self) -> bool {
-        self.opening > 0
+    /// Closes the spares of all workers. They begin again when the server keeps the connection of a later response.
+    pub fn stop_spares(&mut self, now: Instant) {
+        self.spares.locked().stop(now);
+    }
+
+    /// Closes the spares that this pool has opened.
+    pub fn close_own_spares(&mut self) {
+        self.spares.locked().withdraw(self.id);
+    }
+
+    /// Returns the number of spares that this pool has opened and that no request has taken.
+    pub fn own_spares(&self) -> usize {
+        self.spares.locked().owned_by(self.id)
+    }
+
+    /// Returns the number of spares that this pool is opening.
+    pub fn openings(&self) -> usize {
+        self.opening
+    }
+
+    /// Whether the pool is needed even without a connection, because spares are kept for its requests.
+    pub fn is_warm(&self) -> bool {
+        self.is_warm
     }
 
     /// Returns the time of the next sweep.
@@ -239,36 +270,32 @@ impl<C> ServerPool<C> {
         connections: usize,
         room: SweepRoom,
         is_open: impl FnMut(&mut C) -> bool,
+        is_spare_open: impl FnMut(&mut S) -> bool,
     ) -> usize {
         let in_use = self.in_use(connections);
+        self.spares.locked().observe(self.usable.spare, now, is_spare_open);
         self.observe(now, is_open);
-        let peak = self.demand.peak(now).min(READY_MAX).min(self.limits.size);
-        let is_harmless = self.is_vouched_for || !self.is_blocked_by_silence;
-        let wanted = if room.spares.is_some() && self.usable.far.is_some() && is_harmless { peak } else { 0 };
-        self.drop_useless(now, wanted > 0, room.is_scarce);
-        let spares = self.missing(wanted.saturating_sub(in_use + self.opening), now).min(room.spares.unwrap_or(0));
-        if spares > 0 {
-            self.opening += spares;
-            self.warming = Warming::Running { has_probed: true };
-        }
+        self.drop_expired(room.is_scarce);
+
+        let need = self.need(in_use, room, now);
+        let planned = self.report(need, now);
+        self.opening += planned;
+
         let youngest = self.idle.back().map_or(Duration::MAX, |idle| idle.seen_open);
-        let interval = if wanted > 0 { Duration::ZERO } else { youngest / 8 };
+        let interval = if need.is_some() { Duration::ZERO } else { youngest / 8 };
         self.sweep_at = Some(now + interval.clamp(SWEEP_INTERVALS.0, SWEEP_INTERVALS.1));
-        spares
+        planned
     }
 
-    /// Returns the number of spares, with those that are being opened.
-    pub fn spares(&self) -> usize {
-        self.opening + self.idle.iter().filter(|idle| idle.spell.is_spare).count()
+    /// Returns the time since which the connection that `evict` would close is idle.
+    pub fn evictable_since(&self, now: Instant) -> Option<Instant> {
+        self.idle.get(self.evictable(now)).map(|idle| idle.since)
     }
 
-    /// Returns the time since which the longest idle connection is idle.
-    pub fn longest_idle_since(&self) -> Option<Instant> {
-        self.idle.front().map(|idle| idle.spell.since)
-    }
-
-    pub fn close_longest_idle(&mut self) {
-        self.idle.pop_front();
+    /// Closes the connection that has been idle longest, or the next one if that measures the server's idle time.
+    #[cold]
+    pub fn evict(&mut self, now: Instant) {
+        self.idle.remove(self.evictable(now));
     }
 
     #[cfg(test)]
@@ -281,45 +308,45 @@ impl<C> ServerPool<C> {
         connections.saturating_sub(self.idle.len() + self.opening)
     }
 
-    #[inline(always)]
-    fn push(&mut self, connection: C, timer_began: Instant, spell: IdleSpell) {
-        self.idle.push_back(IdleConnection { connection, timer_began, spell, seen_open: Duration::ZERO });
-        if self.idle.len() > self.limits.size {
-            self.idle.pop_front();
-        }
-        self.sweep_at = None;
+    /// Returns the position of the connection that `evict` closes. The only useful connection does not give way.
+    fn evictable(&self, now: Instant) -> usize {
+        let is_measuring = self.idle.front().is_some_and(|oldest| !oldest.is_usable(&self.usable, now));
+        let others_min = if self.is_reuse_blocked() { 1 } else { 2 };
+        usize::from(is_measuring && self.idle.len() > others_min)
+    }
+
+    /// Whether the idle time seems so short that hardly any connection can be reused.
+    fn is_reuse_blocked(&self) -> bool {
+        self.usable.after_response < USE_MIN
     }
 
     /// Looks which connections are open, and learns from that.
     fn observe(&mut self, now: Instant, mut is_open: impl FnMut(&mut C) -> bool) {
-        let mut open = Vec::new();
         let mut closed = Vec::new();
+        let mut is_unexpected = false;
         self.idle.retain_mut(|idle| {
-            let is_open = is_open(&mut idle.connection);
-            if !is_open {
-                closed.push((idle.seen_open, idle.spell.is_spare, self.usable.allows(idle, now)));
+            if !is_open(&mut idle.connection) {
+                closed.push(idle.seen_open);
+                is_unexpected |= idle.is_usable(&self.usable, now);
                 return false;
             }
-            let age = now.saturating_duration_since(idle.spell.since);
-            if idle.seen_open < KEPT_MIN && age >= KEPT_MIN && !idle.spell.is_spare {
-                self.warming.resume(idle.spell.since);
-            }
-            // The first of each kind is the oldest.
-            if open.iter().all(|(_, is_spare)| *is_spare != idle.spell.is_spare) {
-                open.push((age, idle.spell.is_spare));
+            let age = now.saturating_duration_since(idle.since);
+            if idle.seen_open < KEPT_MIN && age >= KEPT_MIN {
+                self.kept_at = self.kept_at.max(Some(idle.since));
             }
             idle.seen_open = age;
             true
         });
-        let mut times = self.times.locked();
-        for (age, is_spare) in open {
-            times.record_open(age, is_spare);
+        if is_unexpected {
+            self.spares.locked().pause(now);
         }
-        for (seen_open, is_spare, was_usable) in closed {
-            record_close(&mut times, seen_open, is_spare);
-            if was_usable {
-                self.warming.pause(now);
-            }
+
+        let mut times = self.times.locked();
+        if let Some(oldest) = self.idle.front() {
+            times.record_open(oldest.seen_open, false);
+        }
+        for seen_open in closed.into_iter().filter(|seen_open| *seen_open >= KEPT_MIN) {
+            times.record_close(seen_open, false);
         }
         drop(times);
         self.refresh();
@@ -328,32 +355,58 @@ impl<C> ServerPool<C> {
     /// Records the close of a connection that was thought usable.
     #[cold]
     fn closed_early(&mut self, seen_open: Duration, is_spare: bool, now: Instant) {
-        record_close(&mut self.times.locked(), seen_open, is_spare);
-        self.warming.pause(now);
+        if is_spare || seen_open >= KEPT_MIN {
+            self.times.locked().record_close(seen_open, is_spare);
+        }
+        self.spares.locked().pause(now);
         self.refresh();
     }
 
-    fn drop_useless(&mut self, now: Instant, keeps_spares: bool, is_scarce: bool) {
-        let idle_timeout = self.limits.idle_timeout.min(if is_scarce { SWEEP_INTERVALS.1 } else { Duration::MAX });
-        let mut needs_witness = self.usable.is_spare_time_open;
-        self.idle.retain(|idle| match idle.spell.is_spare {
-            _ if idle.seen_open >= idle_timeout => false,
-            true => keeps_spares && (self.usable.allows(idle, now) || std::mem::take(&mut needs_witness)),
-            false => true,
+    fn drop_expired(&mut self, is_scarce: bool) {
+        let mut needs_witness = self.is_reuse_blocked();
+        self.idle.retain(|idle| {
+            let gives_way = is_scarce && idle.seen_open >= SWEEP_INTERVALS.1;
+            idle.seen_open < self.limits.idle_timeout && (!gives_way || std::mem::take(&mut needs_witness))
         });
     }
 
-    /// Returns the number of spares to open now, so that `wanted` connections are still usable when these are open.
-    fn missing(&self, wanted: usize, now: Instant) -> usize {
-        let (Warming::Running { has_probed }, Some(connect_time)) = (self.warming, self.usable.far) else { return 0 };
+    /// Returns what the pool needs of the node's spares; `None` if it wants none.
+    fn need(&mut self, in_use: usize, room: SweepRoom, now: Instant) -> Option<SpareNeed> {
+        let peak = self.demand.peak(now).min(self.limits.size);
+        let room = room.spares.filter(|_| peak > 0)?;
+        let connect_time = self.usable.far?;
+
         let opened_at = now + connect_time + connect_time / 4 + SWEEP_INTERVALS.0;
-        let missing =
-            wanted.saturating_sub(self.idle.iter().filter(|idle| self.usable.allows(idle, opened_at)).count());
-        if self.usable.spare >= SPARE_USE_MIN {
-            return missing;
+        let wanted = peak.saturating_sub(in_use).min(self.spares_max.unwrap_or(READY_DEFAULT).into());
+        let lasting = self.idle.iter().filter(|idle| idle.is_usable(&self.usable, opened_at)).count();
+        Some(SpareNeed {
+            opened_at,
+            lack: wanted.saturating_sub(lasting),
+            tagged_max: self.spares_max,
+            room,
+            usable: self.usable,
+            idle_timeout: self.limits.idle_timeout,
+        })
+    }
+
+    /// Shares the observations since the last sweep with the other workers. Returns the number of spares to open.
+    fn report(&mut self, need: Option<SpareNeed>, now: Instant) -> usize {
+        if let Some(answers) = self.answers.take() {
+            self.times.locked().strain.record_answers(answers, now);
         }
-        // A restart may have cut the last spare short. A single one shows whether they last longer.
-        missing.min(usize::from(!has_probed && self.usable.after_response >= SPARE_USE_MIN))
+        let mut spares = self.spares.locked();
+        if let Some(kept_at) = self.kept_at.take() {
+            spares.resume(kept_at);
+        }
+
+        let Some(need) = need else {
+            spares.withdraw(self.id);
+            self.is_warm = false;
+            return 0;
+        };
+        let planned = spares.plan(self.id, need, now);
+        self.is_warm = spares.count() > 0;
+        planned
     }
 
     #[cold]
@@ -370,42 +423,18 @@ impl<C> ServerPool<C> {
     }
 }
 
-impl UsableTimes {
-    /// Whether a request may leave on a connection at this time.
+impl<C, S> Drop for ServerPool<C, S> {
+    fn drop(&mut self) {
+        let mut spares = self.spares.locked();
+        spares.cancelled(self.opening);
+        spares.withdraw(self.id);
+    }
+}
+
+impl<C> IdleConnection<C> {
+    /// Whether a request may leave on the connection at this time.
     #[inline]
-    fn allows<C>(&self, idle: &IdleConnection<C>, at: Instant) -> bool {
-        let usable = if idle.spell.is_spare { self.spare } else { self.after_response };
-        at.saturating_duration_since(idle.timer_began) < usable
-    }
-}
-
-impl Warming {
-    fn pause(&mut self, until: Instant) {
-        *self = match *self {
-            Self::Paused(earlier) => Self::Paused(earlier.max(until)),
-            Self::Running { .. } => Self::Paused(until),
-        };
-    }
-
-    /// Records that the server has kept a connection whose response ended at this time.
-    #[inline]
-    fn resume(&mut self, response_ended: Instant) {
-        if matches!(*self, Self::Paused(until) if response_ended >= until) {
-            *self = Self::Running { has_probed: false };
-        }
-    }
-}
-
-/// Whether this `Server` header names a server in which a connection without a request occupies a thread.
-///
-/// Threaded Gunicorn has few threads, so spares would delay real requests. The header is the only sign of that before
-/// the delay happens.
-pub(in crate::upstream) fn is_blocked_by_silence(server: &[u8]) -> bool {
-    server.starts_with(b"gunicorn")
-}
-
-fn record_close(times: &mut ServerTimes, seen_open: Duration, is_spare: bool) {
-    if is_spare || seen_open >= KEPT_MIN {
-        times.record_close(seen_open, is_spare);
+    fn is_usable(&self, usable: &UsableTimes, at: Instant) -> bool {
+        at.saturating_duration_since(self.timer_began) < usable.after_response
     }
 }

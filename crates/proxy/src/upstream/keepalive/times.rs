@@ -8,6 +8,8 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use tidegate_base::lock::Lock;
 
+use crate::upstream::keepalive::strain::Strain;
+
 /// A server is far if connecting to it takes longer than this.
 const FAR: Duration = Duration::from_millis(20);
 /// The idle time that a server is assumed to allow before the first request, until a spare has lasted longer. No
@@ -39,6 +41,20 @@ pub(in crate::upstream) struct ServerTimes {
     announced: Option<Duration>,
     /// The idle time that a spare is known to last. Servers have another timer for the first request.
     spare_time: Duration,
+    pub strain: Strain,
+    /// Each HTTP/2 spare of the node holds a clone, so the number of references counts them.
+    pub http2_spares: Arc<()>,
+}
+
+/// How long the connections to a server may be used.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct UsableTimes {
+    pub after_response: Duration,
+    pub spare: Duration,
+    /// Whether spares may last much longer than is known.
+    pub is_spare_time_open: bool,
+    /// The time that connecting takes; `None` unless the server is far.
+    pub far: Option<Duration>,
 }
 
 /// How long the opening of a connection took.
@@ -73,7 +89,15 @@ impl ServerTable {
 impl Default for ServerTimes {
     fn default() -> Self {
         let (round_trips, connects, closes) = Default::default();
-        Self { round_trips, connects, closes, announced: None, spare_time: SPARE_TIME_ASSUMED }
+        Self {
+            round_trips,
+            connects,
+            closes,
+            announced: None,
+            spare_time: SPARE_TIME_ASSUMED,
+            strain: Strain::default(),
+            http2_spares: Arc::default(),
+        }
     }
 }
 
@@ -123,6 +147,11 @@ impl ServerTimes {
         self.round_trips.min().unwrap_or_default()
     }
 
+    /// Returns by how much an opening took longer than the fastest one.
+    pub(super) fn connect_delay(&self, time: ConnectTime) -> Duration {
+        time.whole.saturating_sub(self.connects.min().unwrap_or(time.whole))
+    }
+
     pub(super) fn spare_time(&self) -> Duration {
         self.spare_time
     }
@@ -132,6 +161,13 @@ impl ServerTimes {
     /// The server's timer starts half a round trip before its response arrives, and a request needs another half.
     pub(super) fn usable_time(&self, idle_time: Duration) -> Duration {
         idle_time.saturating_sub(self.round_trip() + MARGIN_MAX.min(idle_time / 4))
+    }
+}
+
+impl ConnectTime {
+    /// Whether the server may be far.
+    pub fn is_long(self) -> bool {
+        self.whole > FAR
     }
 }
 

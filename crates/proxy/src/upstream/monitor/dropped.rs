@@ -1,5 +1,7 @@
 //! Goes on checking the addresses that DNS no longer lists. Fly.io drops a Machine sooner than checks find it silent,
 //! and the requests that wait for it move to another region only then.
+//!
+//! Such an address may already belong to someone else. So a check only connects: it sends no request and no certificate.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -31,6 +33,7 @@ impl TargetMonitor {
                 host: before.targets.get(address.target as usize).map(|target| target.host.clone()).unwrap_or_default(),
                 health: Arc::clone(&address.health),
                 asks_readiness: false,
+                is_dropped: true,
             };
             tokio::task::spawn_local(Rc::clone(self).check_until_silent(target));
         }

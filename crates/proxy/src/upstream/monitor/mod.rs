@@ -270,6 +270,7 @@ impl TargetMonitor {
                     host: host.unwrap_or_default(),
                     health: Arc::clone(&address.health),
                     asks_readiness: pool.tracks_readiness() && upstreams.is_plain_http_app(group),
+                    is_dropped: false,
                 };
                 tokio::task::spawn_local(Rc::clone(self).probe(target));
             }

@@ -38,6 +38,8 @@ pub(super) struct ProbeTarget {
     pub health: Arc<AddressHealth>,
     /// Whether a check that only connects also sends a request, until the address is ready.
     pub asks_readiness: bool,
+    /// Whether DNS no longer lists the address. The probe then ends after the handshake of TCP.
+    pub is_dropped: bool,
 }
 
 pub(super) struct ProbeResult {
@@ -73,7 +75,7 @@ impl ProbeTarget {
             Err(error) => return failure(HealthEvent::TcpFailure, format!("probe: {}", error.reason)),
         };
         self.health.record_connect_time(start.elapsed());
-        if !is_check {
+        if !is_check || self.is_dropped {
             return ProbeResult { event: None, sign: ReadinessSign::Serving, reason: "no check".into() };
         }
         if options.only_connects() {
@@ -117,7 +119,10 @@ impl ProbeTarget {
         let parameters = |settings: &Arc<UpstreamTls>| {
             Rc::new(TlsParameters { name: name.into(), settings: Some(Arc::clone(settings)) })
         };
-        ConnectionKey { address: self.socket, tls: self.group.probe_tls.as_ref().map(parameters) }
+        ConnectionKey {
+            address: self.socket,
+            tls: self.group.probe_tls.as_ref().filter(|_| !self.is_dropped).map(parameters),
+        }
     }
 
     /// Sends the request and returns the status of the response; `None` if the status line is invalid.

@@ -2,6 +2,7 @@
 //! that these ask for.
 
 pub(crate) mod resources;
+mod spare_table;
 
 use std::cell::{Cell, RefCell};
 use std::hint::cold_path;
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use tidegate_base::clock::suspended_ms;
+use tidegate_base::lock::Lock;
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -20,12 +22,13 @@ use crate::hint::rarely;
 use crate::upstream::connect::{open_kept, within};
 use crate::upstream::connection_count::UpstreamPermit;
 use crate::upstream::connection_key::ConnectionKey;
-use crate::upstream::http1::{ConnectionHome, Http1Connection};
+use crate::upstream::http1::{ConnectionHome, Http1Connection, Http1Pool};
 use crate::upstream::keepalive::demand::WORKER_SPARES_MAX;
 use crate::upstream::keepalive::recipe::{ServerUse, SpareRecipe};
 use crate::upstream::keepalive::server_pool::{IdleSpell, PoolLimits, SWEEP_INTERVALS, ServerPool, SweepRoom};
 use crate::upstream::options::UpstreamOptions;
 use crate::upstream::pool::resources::PoolResources;
+use crate::upstream::stream::UpstreamStream;
 
 /// The idle HTTP/1 connections of one worker.
 pub(super) struct ConnectionPool {
@@ -33,7 +36,7 @@ pub(super) struct ConnectionPool {
     /// Maximum number of requests per connection.
     requests_max: u64,
     resources: Rc<PoolResources>,
-    /// A server stays while it has a connection in any state.
+    /// A server stays while it has a connection in any state, or spares are kept for it.
     servers: RefCell<HashMap<ConnectionKey, Server, RandomState>>,
     /// `clock::suspended_ms` when the connections were opened.
     suspended_ms: Cell<u64>,
@@ -45,18 +48,38 @@ pub(super) struct ConnectionPool {
 }
 
 struct Server {
-    /// Each connection has a weak reference, so their number is that of the connections.
-    pool: Rc<RefCell<ServerPool<Box<Http1Connection>>>>,
+    /// Each connection but an open spare has a weak reference, so their number is that of the connections.
+    pool: Rc<RefCell<Http1Pool>>,
+    /// The permits of the open spares that this worker has opened. A worker that takes a spare uses a permit of its own.
+    spare_permits: Rc<RefCell<Vec<UpstreamPermit>>>,
     recipe: SpareRecipe,
     /// Shared with the tasks that are opening spares. Cancelling it ends them.
     openings: CancellationToken,
 }
 
 impl Server {
+    /// Returns the number of spares that count for this worker, with those that are being opened.
+    fn spares(&self) -> usize {
+        self.spare_permits.borrow().len() + self.pool.borrow().openings()
+    }
+
+    /// Closes the spares that this worker has opened, and returns whether that freed a permit.
+    fn close_spares(&self) -> bool {
+        let has_permits = !self.spare_permits.take().is_empty();
+        if has_permits {
+            self.pool.borrow_mut().close_own_spares();
+        }
+        has_permits
+    }
+
+    fn is_needed(&self) -> bool {
+        Rc::weak_count(&self.pool) > 0 || self.pool.borrow().is_warm()
+    }
+
     /// Cancels the tasks that are opening spares, and returns whether there were any. They close their sockets in the
     /// next round of the event loop.
     fn cancel_openings(&mut self) -> bool {
-        let has_openings = self.pool.borrow().is_opening_spares();
+        let has_openings = self.pool.borrow().openings() > 0;
         if has_openings {
             std::mem::take(&mut self.openings).cancel();
         }
@@ -125,10 +148,24 @@ impl ConnectionPool {
             }
             None => {
                 cold_path();
-                self.resources.counts().waited.fetch_add(1, Relaxed);
-                PoolOffer::Nothing(Rc::downgrade(&server.pool))
+                self.offer_spare(&mut pool, Rc::downgrade(&server.pool), may_reuse, now)
             }
         }
+    }
+
+    /// Offers one of the node's spares to a request that has found no idle connection.
+    #[cold]
+    fn offer_spare(&self, pool: &mut Http1Pool, home: ConnectionHome, may_reuse: bool, now: Instant) -> PoolOffer {
+        if may_reuse
+            && let Some((mut stream, spell)) = pool.take_spare(now, UpstreamStream::is_silent)
+            && let Some(permit) = self.resources.connection_count.permit()
+            && stream.move_to_this_thread().is_ok()
+        {
+            self.unreported.set(self.unreported.get() + 1);
+            return PoolOffer::Idle(Box::new(Http1Connection::new(home, stream, permit, true)), spell);
+        }
+        self.resources.counts().waited.fetch_add(1, Relaxed);
+        PoolOffer::Nothing(home)
     }
 
     /// Adds a connection that is ready for another request. Closes it if the limits do not allow keeping it.
@@ -144,13 +181,16 @@ impl ConnectionPool {
         }
     }
 
-    /// Closes the connection that has been idle longest. Returns false if there is none.
+    /// Closes the connection that has been idle longest, or else the spares of a server. Returns false if there are none.
     pub(super) fn close_longest_idle(&self) -> bool {
         let servers = self.servers.borrow();
-        let idle = servers.values().filter_map(|server| Some((server, server.pool.borrow().longest_idle_since()?)));
-        let Some((server, _)) = idle.min_by_key(|(_, since)| *since) else { return false };
+        let now = Instant::now();
+        let idle = servers.values().filter_map(|server| Some((server, server.pool.borrow().evictable_since(now)?)));
+        let Some((server, _)) = idle.min_by_key(|(_, since)| *since) else {
+            return servers.values().any(Server::close_spares);
+        };
 
-        server.pool.borrow_mut().close_longest_idle();
+        server.pool.borrow_mut().evict(now);
         true
     }
 
@@ -167,8 +207,16 @@ impl ConnectionPool {
     #[cold]
     fn new_server(self: &Rc<Self>, key: &ConnectionKey, now: Instant) -> Server {
         self.stir();
-        let pool = ServerPool::new(self.limits, self.resources.times_of(key), now);
-        Server { pool: Rc::new(RefCell::new(pool)), recipe: SpareRecipe::default(), openings: CancellationToken::new() }
+        let node = &self.resources.node;
+        let times = self.resources.times_of(key);
+        let spares = node.spares.locked().spares_of(key, times, node.workers, now);
+        let pool = ServerPool::new(self.limits, spares, now);
+        Server {
+            pool: Rc::new(RefCell::new(pool)),
+            spare_permits: Rc::default(),
+            recipe: SpareRecipe::default(),
+            openings: CancellationToken::new(),
+        }
     }
 
     /// Drops all connections after a suspension of the machine. They are probably dead.
@@ -196,7 +244,7 @@ impl ConnectionPool {
 
         let mut servers = self.servers.borrow_mut();
         let is_scarce = SOCKETS.is_scarce();
-        let spares: usize = servers.values().map(|server| server.pool.borrow().spares()).sum();
+        let spares: usize = servers.values().map(Server::spares).sum();
         let mut spares_left = WORKER_SPARES_MAX.saturating_sub(spares);
 
         for (key, server) in servers.iter_mut().filter(|(_, server)| server.pool.borrow().sweep_at(now) <= now) {
@@ -207,7 +255,14 @@ impl ConnectionPool {
 
             let connections = Rc::weak_count(&server.pool);
             let room = SweepRoom { spares, is_scarce };
-            let wanted = server.pool.borrow_mut().sweep(now, connections, room, |connection| connection.is_open());
+            let wanted = server.pool.borrow_mut().sweep(
+                now,
+                connections,
+                room,
+                |idle| idle.is_open(),
+                UpstreamStream::is_silent,
+            );
+            server.spare_permits.borrow_mut().truncate(server.pool.borrow().own_spares());
             spares_left -= wanted;
 
             for _ in 0..wanted {
@@ -216,7 +271,7 @@ impl ConnectionPool {
             }
         }
 
-        servers.retain(|_, server| Rc::weak_count(&server.pool) > 0);
+        servers.retain(|_, server| server.is_needed());
         servers.values().map(|server| server.pool.borrow().sweep_at(now).saturating_duration_since(now)).min()
     }
 }
@@ -244,11 +299,12 @@ async fn keep_sweeping(pool: Weak<ConnectionPool>, stirred: Rc<Notify>) {
 struct PlannedSpare {
     resources: Rc<PoolResources>,
     key: ConnectionKey,
-    connect_timeout: Duration,
+    recipe: SpareRecipe,
     cancel: CancellationToken,
     /// `None` if the worker may open no further connection.
     permit: Option<UpstreamPermit>,
     home: ConnectionHome,
+    spare_permits: Rc<RefCell<Vec<UpstreamPermit>>>,
 }
 
 impl PlannedSpare {
@@ -256,16 +312,17 @@ impl PlannedSpare {
         Self {
             resources: Rc::clone(resources),
             key: key.clone(),
-            connect_timeout: server.recipe.connect_timeout,
+            recipe: server.recipe.clone(),
             cancel: server.openings.clone(),
             permit: resources.connection_count.permit(),
             home: Rc::downgrade(&server.pool),
+            spare_permits: Rc::clone(&server.spare_permits),
         }
     }
 
     /// Opens the spare and adds it to its pool. A failure concerns neither the health of the address nor its retries.
     async fn open(self) {
-        let Self { resources, key, connect_timeout, cancel, permit, home } = self;
+        let Self { resources, key, recipe, cancel, permit, home, spare_permits } = self;
         let Some(permit) = permit else {
             if let Some(pool) = home.upgrade() {
                 pool.borrow_mut().spare_opened(None, Instant::now());
@@ -273,14 +330,21 @@ impl PlannedSpare {
             return;
         };
 
-        resources.counts().spares.fetch_add(1, Relaxed);
-        let outcome = cancel.run_until_cancelled(within(connect_timeout, open_kept(&resources.tls, &key, None))).await;
+        let opening = async {
+            if !resources.is_listed(&recipe, key.address).await {
+                home.upgrade()?.borrow_mut().stop_spares(Instant::now());
+                return None;
+            }
+            resources.counts().spares.fetch_add(1, Relaxed);
+            Some(within(recipe.connect_timeout, open_kept(&resources.tls, &key, None)).await)
+        };
+        let outcome = cancel.run_until_cancelled(opening).await.flatten();
 
         let Some(pool) = home.upgrade() else { return };
         match outcome {
-            Some(Ok((stream, time))) => {
-                let connection = Box::new(Http1Connection::new(home, stream, permit));
-                pool.borrow_mut().spare_opened(Some((connection, time)), Instant::now());
+            Some(Ok(opened)) => {
+                spare_permits.borrow_mut().push(permit);
+                pool.borrow_mut().spare_opened(Some(opened), Instant::now());
             }
             Some(Err(error)) => {
                 tracing::debug!(address = %key.address, reason = error.reason, "cannot open spare connection");

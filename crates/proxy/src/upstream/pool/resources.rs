@@ -1,7 +1,8 @@
 //! The resources that the pools of HTTP/1 and HTTP/2 share.
 
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tidegate_core::traffic::Traffic;
@@ -12,12 +13,17 @@ use crate::upstream::connection_count::UpstreamConnectionCount;
 use crate::upstream::connection_key::ConnectionKey;
 use crate::upstream::keepalive::recipe::SpareRecipe;
 use crate::upstream::keepalive::times::{ServerTable, SharedTimes};
+use crate::upstream::pool::spare_table::SpareTable;
+use crate::upstream::resolve::NameResolver;
 use crate::upstream::tls::TlsClientConfigs;
 
 /// The part of the pools that the workers of a node share.
 #[derive(Clone, Default)]
 pub(crate) struct NodePools {
     pub servers: ServerTable,
+    pub spares: Arc<Mutex<SpareTable>>,
+    /// Number of workers.
+    pub workers: usize,
     /// Whether connections are opened in advance.
     pub warms: bool,
     pub live: Arc<LiveSnapshot>,
@@ -27,6 +33,7 @@ pub(crate) struct NodePools {
 /// The resources of one worker's pools.
 pub(in crate::upstream) struct PoolResources {
     pub node: NodePools,
+    pub names: Rc<NameResolver>,
     pub tls: Rc<TlsClientConfigs>,
     pub connection_count: Rc<UpstreamConnectionCount>,
 }
@@ -38,6 +45,22 @@ impl PoolResources {
 
     pub fn counts(&self) -> &ConnectionWaits {
         self.node.traffic.connection_waits()
+    }
+
+    /// Whether a request of the recipe's service could still go to `address`. An address that DNS has dropped may belong
+    /// to someone else. Like a request, this renews an expired name.
+    pub async fn is_listed(&self, recipe: &SpareRecipe, address: SocketAddr) -> bool {
+        let Some(service) = recipe.service() else { return false };
+        let Some(host) = service.host() else {
+            let pool = service.upstream().map(|upstream| upstream.pool.current());
+            return pool.is_some_and(|pool| pool.addresses.iter().any(|listed| listed.socket == address));
+        };
+        if host.parse::<IpAddr>().is_ok() {
+            return true;
+        }
+
+        let listed = self.names.addresses(host).await.unwrap_or_default();
+        listed.iter().any(|it| it.ip == address.ip() && it.port.is_none_or(|port| port == address.port()))
     }
 
     /// Returns the number of further spares for which the worker has files that no request is likely to need. `None`: it
