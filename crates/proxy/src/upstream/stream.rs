@@ -26,6 +26,11 @@ impl UpstreamStream {
         }
     }
 
+    /// Whether the upstream has accepted the protocol that the TLS handshake offered (ALPN).
+    pub(super) fn has_agreed_protocol(&self) -> bool {
+        matches!(self, Self::Tls(stream) if stream.get_ref().1.alpn_protocol().is_some())
+    }
+
     /// Registers the socket with the runtime of this thread, in place of the one that has opened it. The file descriptor
     /// is duplicated, because a TLS stream cannot be taken apart and joined again.
     pub(super) fn move_to_this_thread(&mut self) -> io::Result<()> {

@@ -21,7 +21,7 @@ pub(super) const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 /// One connection, from the start of its opening.
 pub(super) struct SharedConnection {
     state: RefCell<State>,
-    /// Notified when the state stops being `Opening`.
+    /// Notified when the state changes.
     opened: Notify,
     /// Number of leases.
     streams: Cell<usize>,
@@ -49,6 +49,8 @@ pub(super) struct SharedConnection {
 
 enum State {
     Opening,
+    /// The upstream's settings have not arrived, so its limit of streams is unknown. One request may be sent.
+    Early(SendRequest<Bytes>),
     Open(SendRequest<Bytes>),
     /// With the reason if the connection was never open.
     Closed(Option<ConnectError>),
@@ -95,13 +97,23 @@ impl SharedConnection {
     /// Returns a handle that opens one stream; `None` unless the connection is open.
     pub(super) fn sender(&self) -> Option<SendRequest<Bytes>> {
         match &*self.state.borrow() {
-            State::Open(sender) => Some(sender.clone()),
+            State::Early(sender) | State::Open(sender) => Some(sender.clone()),
             State::Opening | State::Closed(_) => None,
         }
     }
 
     pub(super) fn is_opening(&self) -> bool {
-        matches!(*self.state.borrow(), State::Opening)
+        matches!(*self.state.borrow(), State::Opening | State::Early(_))
+    }
+
+    /// Whether a request was sent.
+    pub(super) fn has_sent(&self) -> bool {
+        self.sent.get() > 0
+    }
+
+    pub(super) fn set_early(&self, sender: SendRequest<Bytes>) {
+        self.state.replace(State::Early(sender));
+        self.opened.notify_waiters();
     }
 
     pub(super) fn set_open(&self, sender: SendRequest<Bytes>) {
@@ -144,13 +156,21 @@ impl StreamLease {
         self.0.is_opening()
     }
 
-    /// Waits until the connection is open. Returns `None` if the upstream allows too few streams for this one.
+    /// Waits until the connection is open. Returns `None` if the upstream allows too few streams for this one. The caller
+    /// must call `take_position` before it next waits.
     pub(in crate::upstream) async fn opened(self) -> Result<Option<Self>, ConnectError> {
         let connection = &self.0;
-        if connection.is_opening() {
+        while connection.is_opening() {
+            if matches!(*connection.state.borrow(), State::Early(_)) && !connection.has_sent() {
+                return Ok(Some(self));
+            }
             connection.opened.notified().await;
         }
         if let State::Closed(error) = &*connection.state.borrow() {
+            // The connection has ended after its early request.
+            if error.is_none() && connection.has_sent() {
+                return Ok(None);
+            }
             let closed = || ConnectError { reason: "connection closed".to_owned(), timeout: false };
             return Err(error.clone().unwrap_or_else(closed));
         }

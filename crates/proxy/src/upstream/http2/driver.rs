@@ -23,6 +23,8 @@ use crate::upstream::pool::resources::PoolResources;
 
 /// Maximum number of streams per connection, if the upstream allows more. It limits the damage of a lost connection.
 const STREAMS_MAX: usize = 256;
+/// h2's limit of streams until the upstream's settings arrive. No setting results in this value.
+const STREAMS_UNKNOWN: usize = usize::MAX - 1;
 /// Flow-control window in bytes of a connection. It exceeds the sum of the windows of its streams, so that the
 /// responses to slow clients never block others.
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
@@ -74,10 +76,10 @@ pub(super) async fn run(
     options: &DriverOptions,
     budget: Arc<WindowBudget>,
 ) -> Option<Instant> {
-    let (sender, protocol) = match within(connect_timeout, open(key, options)).await {
-        Ok(opened) => opened,
-        Err(error) => {
-            shared.set_closed(Some(error));
+    let (sender, protocol) = match within(connect_timeout, open(shared, key, options)).await {
+        Ok(Some(opened)) => opened,
+        ended => {
+            shared.set_closed(ended.err());
             return None;
         }
     };
@@ -105,29 +107,41 @@ pub(super) async fn run(
     Some(opened_at)
 }
 
-/// Connects, and waits for the upstream's settings. Streams that began earlier could exceed its limit.
-async fn open(key: &ConnectionKey, options: &DriverOptions) -> Result<(SendRequest<Bytes>, Protocol), String> {
+/// Connects, and waits for the upstream's settings, because several streams could exceed its limit. One request leaves
+/// earlier if the TLS handshake has confirmed HTTP/2. Returns `None` if the connection has already ended after that one.
+async fn open(
+    shared: &SharedConnection,
+    key: &ConnectionKey,
+    options: &DriverOptions,
+) -> Result<Option<(SendRequest<Bytes>, Protocol)>, String> {
     let (stream, time) = open_kept(&options.resources.tls, key, Some(b"h2")).await?;
     options.resources.times_of(key).locked().record_connect(time);
+    let is_confirmed = stream.has_agreed_protocol();
     let socket = SharedSocket::new(stream);
     let handshake = builder(options.head_bytes).handshake(socket.clone());
     let (sender, frames) = handshake.await.map_err(|error| error.to_string())?;
     let mut protocol = Protocol { frames, socket };
+    if is_confirmed {
+        shared.set_early(sender.clone());
+    }
+
+    let allows_streams = || !matches!(sender.current_max_send_streams(), 0 | STREAMS_UNKNOWN);
     let settings = poll_fn(|cx| match protocol.poll_closed(cx) {
+        Poll::Ready(_) if shared.has_sent() && allows_streams() => Poll::Ready(Ok(false)),
         Poll::Ready(closed) => Poll::Ready(Err(closed.err().unwrap_or_else(|| "connection closed".to_owned()))),
-        Poll::Pending if sender.current_max_send_streams() > 0 => Poll::Ready(Ok(())),
+        Poll::Pending if allows_streams() => Poll::Ready(Ok(true)),
         Poll::Pending => Poll::Pending,
     });
-    settings.await.map_err(|reason| {
+    let is_open = settings.await.map_err(|reason| {
         format!("HTTP/2 handshake failed: {reason}; check that the target speaks HTTP/2, and whether it needs TLS")
     })?;
-    Ok((sender, protocol))
+    Ok(is_open.then_some((sender, protocol)))
 }
 
 fn builder(head_bytes: usize) -> Builder {
     let mut builder = Builder::new();
     builder
-        .initial_max_send_streams(0)
+        .initial_max_send_streams(STREAMS_UNKNOWN)
         .enable_push(false)
         .max_header_list_size(u32::try_from(head_bytes).unwrap_or(u32::MAX))
         .initial_window_size(STREAM_WINDOW_BYTES)
