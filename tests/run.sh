@@ -142,7 +142,8 @@ install_missing_packages() {
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3-venv)
     type -P go >/dev/null || missing+=(golang-go)
     for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base h2load:nghttp2-client ip:iproute2 \
-        ${long:+apache2:apache2-bin gunicorn:gunicorn git:git dpkg-shlibdeps:dpkg-dev mvn:maven valgrind:valgrind}; do
+        ${long:+apache2:apache2-bin gunicorn:gunicorn varnishd:varnish} \
+        ${long:+git:git dpkg-shlibdeps:dpkg-dev mvn:maven valgrind:valgrind}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
     if [ -n "$long" ] && can_run_containers; then
@@ -167,8 +168,8 @@ install_missing_packages() {
     fi
     # The tests start servers of their own. A masked service is not enabled for the next boot, and the policy keeps it
     # from being started now, also without systemd.
-    for program in haproxy nginx pgbouncer prometheus redis-server slapd; do
-        if [[ " ${missing[*]} " == *" $program "* ]]; then
+    for program in haproxy nginx pgbouncer prometheus redis-server slapd varnish varnishncsa; do
+        if [[ " ${missing[*]} " == *" ${program%ncsa} "* ]]; then
             temporary+=("/etc/systemd/system/$program.service")
             "${sudo[@]}" mkdir -p /etc/systemd/system
             "${sudo[@]}" ln -sf /dev/null "${temporary[-1]}"
@@ -459,6 +460,15 @@ check_customers() {
     check "many customers: crash" "${customers[@]}" crash
 }
 
+# Runs alone, because some of its bounds are times.
+check_cache() {
+    if can_imitate_fly; then
+        check "response cache" timeout "$job_limit" python3 -B bench/cache.py --check "$target/release/tidegate"
+    else
+        skipped+=("the benchmark of the response cache: it needs /dev/net/tun, and root or user namespaces")
+    fi
+}
+
 # Checks the licences and sources of all dependencies, and whether they are banned or have known vulnerabilities.
 check_dependencies() {
     await_job cargo-deny || true
@@ -582,5 +592,6 @@ if [ -n "$long" ]; then
     finish_ring packages
     finish_ring benchmarks
     check_customers
+    check_cache
 fi
 report
