@@ -389,11 +389,12 @@ can_imitate_fly() {
         ip tuntap add mode tun 2>/dev/null
 }
 
-# The seed has a deployment and an outage of the database, and no move that waits for the next minute. The niceness
+# The day has a deployment and an outage of the database, and no move that waits for the next minute. The niceness
 # and --busy-host keep the other rings from deciding its result.
 start_short_day() {
     if can_imitate_fly; then
-        start_ring day 0 "${ordinary_day[@]}" "$target/debug/tidegate" --seed 625 --length 3 --no-limits --busy-host
+        start_ring day 0 "${ordinary_day[@]}" "$target/debug/tidegate" --no-limits --busy-host \
+            --seed 625 --moves add_customer:syd,bluegreen,stop_database,start_database
     else
         skipped+=("a short ordinary day: it needs /dev/net/tun, and root or user namespaces")
     fi

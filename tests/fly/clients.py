@@ -64,6 +64,13 @@ def create_certificate(folder: Path) -> None:
 
 
 def send(connection: http.client.HTTPConnection, method: str, path: str, headers: dict, body=None) -> Response:
+    return exchange(connection, method, path, headers, body)[0]
+
+
+def exchange(
+    connection: http.client.HTTPConnection, method: str, path: str, headers: dict, body=None
+) -> tuple[Response, http.client.HTTPMessage]:
+    """Returns the response with its headers, and closes the connection."""
     if body is not None:
         headers, body = headers | {"Content-Type": "application/json"}, json.dumps(body)
     try:
@@ -73,7 +80,7 @@ def send(connection: http.client.HTTPConnection, method: str, path: str, headers
     finally:
         connection.close()
     is_json = text and "json" in response.getheader("Content-Type", "")
-    return Response(response.status, json.loads(text) if is_json else text)
+    return Response(response.status, json.loads(text) if is_json else text), response.headers
 
 
 def public(path: str, headers: dict | None = None, port: int = 443) -> Response:

@@ -19,6 +19,8 @@ from resolver import Resolver
 
 MTU = 1420
 RESOLVER = "fdaa::3"
+# An address that all Machines reach through their host, without the relay.
+ON_THE_HOST = "172.20.0.1"
 ROUND_TRIPS_MS = {
     ("ams", "fra"): 8,
     ("ams", "iad"): 85,
@@ -62,7 +64,7 @@ class Network:
         self.devices = select.epoll()
 
         self.own_device = self.create_device("private")
-        ip("link set lo up", f"link set private mtu {MTU} up")
+        ip("link set lo up", f"address add {ON_THE_HOST}/32 dev lo", f"link set private mtu {MTU} up")
         # Also the source of the requests of the test.
         self.add_address(RESOLVER, None)
         ip(f"route add fdaa::/16 dev private src {RESOLVER}")
@@ -96,6 +98,7 @@ class Network:
             f"address add {ipv4}/29 dev eth0",
             f"address add {ipv6}/112 dev private{number} nodad",
             f"route add fdaa::/16 dev private{number}",
+            f"route add {ON_THE_HOST} via 172.19.{number}.1",
             namespace=name,
         )
 

@@ -1,16 +1,18 @@
 """What operators, Fly.io and services do in each move."""
 
 import time
+from collections.abc import Iterable
 
 from admin import create, delete
+from clients import HOST
 from host import wait_for
 from launcher import wait_until
 from machines import Machine
 from shop import PRIMARY
 
-from day.configuration import key_of
+from day.configuration import READERS, key_of
 from day.situation import HEALTHY, WITHOUT_DATABASE
-from day.traffic import Excuse, Purpose
+from day.traffic import Change, Excuse, Purpose, Request
 from day.world import EVERYWHERE, UNREPORTED_S, World, at_once, member_states, sleep_until
 
 # Seconds after a deployment in which the nodes divide the monthly rights equally again. A new node waits for 45.
@@ -21,6 +23,7 @@ SPREAD_S = 15
 OUTAGE_S = 6
 # Seconds in which the end of a connection reaches the farthest region.
 CLOSE_S = 0.5
+DOWNLOADS = 100
 
 
 def rolling(world: World) -> None:
@@ -148,18 +151,19 @@ def reconnect_database(world: World) -> None:
 
 def cut_link(world: World, _: str) -> None:
     """Drops what one node sends to one peer."""
-    world.network.cut_links = {world.situation.link}
+    world.cut({world.situation.link}, is_partition=False)
 
 
 def partition(world: World, region: str) -> None:
     """Separates a node from all peers. It stays in DNS, and reaches the database."""
     let_rights_settle(world)
-    for other in world.situation.others(region):
-        world.network.cut_links |= {(region, other), (other, region)}
+    others = world.situation.others(region)
+    world.cut({link for other in others for link in [(region, other), (other, region)]}, is_partition=True)
 
 
 def repair_network(world: World) -> None:
     world.network.cut_links = set()
+    world.cuts[-1].ended_at = time.time()
 
 
 def hang_disk(world: World, region: str) -> None:
@@ -200,6 +204,49 @@ def hang_target(world: World, region: str) -> None:
     world.traffic.excuses.remove(Excuse.SERVICE_HANGS)
 
 
+def hang_service(world: World, region: str) -> None:
+    """More requests wait for a hung service than the node can hold. The clients of other services have no excuse."""
+    machine = world.machine_in(region)
+    with world.crowd.bystanders(machine), world.crowd.waiting_requests(machine):
+        until = time.time() + OUTAGE_S
+        while time.time() < until:
+            world.traffic.send(machine, world.traffic.customers[0], "shared", Purpose.BYSTANDER)
+            time.sleep(0.1)
+
+
+def slow_downloads(world: World, region: str) -> None:
+    """Slow clients read one stored file, and then a new file each. Both are more than the node's memory for clients."""
+    machine = world.machine_in(region)
+    stored = world.crowd.new_file()
+    with world.crowd.bystanders(machine):
+        world.crowd.download(machine, stored)
+        world.crowd.download_all(machine, [stored] * DOWNLOADS)
+        world.crowd.download_all(machine, [world.crowd.new_file() for _ in range(DOWNLOADS)])
+
+
+def purge(world: World, region: str) -> None:
+    """Changes three documents, and purges them by key, by URL and by prefix."""
+    machine = world.machine_in(region)
+    by_key, reads = store_new_document(world)
+    revise(world, machine, by_key, {f"/{read.cache_key}" for read in reads})
+
+    by_url, _ = store_new_document(world)
+    revise(world, machine, by_url, [f"?url=http://{HOST}/documents{by_url}"])
+
+    by_prefix, _ = store_new_document(world)
+    revise(world, machine, by_prefix, [f"?prefix=/documents{by_prefix.removesuffix('page')}"])
+
+
+def purge_everything(world: World, region: str) -> None:
+    document, _ = store_new_document(world)
+    revise(world, world.machine_in(region), document, [""])
+
+
+def write_document(world: World, region: str) -> None:
+    document, _ = store_new_document(world)
+    world.traffic.write(world.machine_in(region), READERS[0], document)
+
+
 def revoke_key(world: World, region: str) -> None:
     """Revokes the key of the most active customer."""
     with world.traffic.paused():
@@ -236,6 +283,26 @@ def restart(world: World, machines: list[Machine], has_volumes: bool) -> None:
         world.start(machine)
 
     at_once(replace, machines)
+
+
+def store_new_document(world: World) -> tuple[str, list[Request]]:
+    """Lets all nodes store a document. It changes only once, so that no later change hides the loss of that one."""
+    document = f"/{len(world.revised)}/page"
+    world.revised.append(document)
+    world.traffic.read_everywhere([document])
+
+    reads = world.traffic.read_everywhere([document])
+    for read in reads:
+        assert read.cache_status == "Hit", f"a second read is a {read.cache_status}: {read}"
+    return document, reads
+
+
+def revise(world: World, machine: Machine, document: str, selections: Iterable[str]) -> None:
+    """Changes a document in the library itself, and then purges."""
+    version = world.library.revise(document)
+    for selection in selections:
+        delete(machine, f"/proxy-cache{selection}")
+    world.traffic.changes.append(Change(document, version, machine, time.time(), is_write=False))
 
 
 def let_rights_settle(world: World) -> None:

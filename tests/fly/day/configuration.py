@@ -1,13 +1,24 @@
 """The services, routes, limits and customers of the gateway. The path of a route is its name."""
 
 from clients import Service
+from network import ON_THE_HOST
 from shop import PORT
+
+from day import library
 
 MINUTE_LIMIT = 30
 # No customer reaches it.
 SHARED_LIMIT = 100_000
 # Long enough that a busy host causes no refusal.
 STRICT_WAIT_MS = 5000
+SHOP_ROUTES = ["shared", "minute", "month", "writes"]
+MEDIA_PORT = 8081
+HUNG_PORT = 8082
+# The customers of the library. They are few, because each has stored responses of their own.
+READERS = ["reader-0", "reader-1"]
+# The customer of downloads, event streams and the hung service.
+CROWD = "crowd"
+CACHE = {"name": "proxy-cache", "config": {"strategy": "memory", "cache_control": True}}
 
 
 def key_of(customer: str) -> str:
@@ -23,11 +34,25 @@ def declarative(customers: list[str]) -> dict:
         "tags": ["locality:nearest", "fly-replay:follow"],
         "routes": [route("shared", shared), route("minute"), route("month"), route("writes")],
     }
+    # Writes have a route of their own, without the cache.
+    documents = [
+        route("documents", CACHE) | {"methods": ["GET"]},
+        route("documents") | {"name": "revisions", "methods": ["POST"]},
+    ]
+    services = [
+        shop,
+        {"name": "echo", "url": Service.url, "routes": [route("echo")]},
+        {"name": "library", "url": library.URL, "routes": documents},
+        {"name": "files", "url": f"http://{ON_THE_HOST}:{MEDIA_PORT}", "routes": [route("files", CACHE)]},
+        {"name": "events", "url": f"http://{ON_THE_HOST}:{MEDIA_PORT}", "routes": [route("events")]},
+        {"name": "hung", "url": f"http://{ON_THE_HOST}:{HUNG_PORT}", "routes": [route("hung")]},
+    ]
+    names = [*customers, *READERS, CROWD]
     return {
         "_format_version": "3.0",
-        "services": [shop, {"name": "echo", "url": Service.url, "routes": [route("echo")]}],
+        "services": services,
         "plugins": [{"name": "key-auth"}, {"name": "metering"}],
-        "consumers": [{"username": name, "keyauth_credentials": [{"key": key_of(name)}]} for name in customers],
+        "consumers": [{"username": name, "keyauth_credentials": [{"key": key_of(name)}]} for name in names],
     }
 
 

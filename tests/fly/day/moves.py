@@ -87,6 +87,11 @@ MOVES = [
     Move(actions.stop_target, ALWAYS, at=replicas, weight=0.5),
     Move(actions.hang_target, ALWAYS, at=replicas, weight=0.5),
     Move(actions.restart_primary, ALWAYS, weight=0.5),
+    Move(actions.hang_service, ALWAYS, at=running, weight=0.5),
+    Move(actions.slow_downloads, ALWAYS, at=running, weight=0.4),
+    Move(actions.purge, ALWAYS, at=running),
+    Move(actions.purge_everything, ALWAYS, at=running, weight=0.4),
+    Move(actions.write_document, ALWAYS, at=running, weight=0.7),
     Move(actions.revoke_key, ALWAYS - WITHOUT_DATABASE, at=running),
     Move(actions.add_customer, ALWAYS - WITHOUT_DATABASE, at=running, weight=0.7),
 ]

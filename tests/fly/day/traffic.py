@@ -5,21 +5,25 @@ import http.client
 import itertools
 import threading
 import time
-from collections import Counter
-from collections.abc import Iterator
+from collections import Counter, deque
+from collections.abc import Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass
 from enum import Enum, auto
 from random import Random
+from typing import NamedTuple
 
-from clients import private
+from clients import exchange
 from machines import Machine
 
-from day.configuration import key_of
+from day.configuration import READERS, key_of
 
 # Seconds between two requests of the steady traffic, which uses these routes in turn.
 INTERVAL_S = 0.4
 ROUTES = ["shared", "minute", "writes", "month", "shared", "writes", "echo"]
+# Each of these requests is followed by one for this cached document. This part of them are writes.
+NEWS = "/news"
+NEWS_WRITES = 0.05
 NO_RESPONSE = 0
 
 
@@ -54,10 +58,28 @@ class Request:
     ended_at: float = 0
     status: int = NO_RESPONSE
     body: object = None
+    # The path below that of the route.
+    document: str = ""
+    cache_status: str | None = None
+    cache_key: str | None = None
 
     def __str__(self) -> str:
         sent = time.strftime("%X", time.gmtime(self.sent_at))
-        return f"/{self.route} of {self.customer} at {self.machine}, sent at {sent}, got {self.status} {self.body}"
+        path = f"/{self.route}{self.document}"
+        return f"{path} of {self.customer} at {self.machine}, sent at {sent}, got {self.status} {self.body}"
+
+
+class Change(NamedTuple):
+    """A new version of a document, whose purge or write a node has confirmed."""
+
+    document: str
+    version: int
+    machine: Machine
+    confirmed_at: float
+    is_write: bool
+
+    def __str__(self) -> str:
+        return f"the {'write' if self.is_write else 'purge'} for version {self.version} at {self.machine}"
 
 
 class Traffic:
@@ -75,6 +97,8 @@ class Traffic:
         # In the order in which they have ended.
         self.requests: list[Request] = []
         self.judged: Counter[Purpose] = Counter()
+        self.unjudged_reads: deque[Request] = deque()
+        self.changes: list[Change] = []
 
         self.senders = ThreadPoolExecutor(64)
         self.pending: list[Future] = []
@@ -91,13 +115,25 @@ class Traffic:
                 self.pending.pop().result()
             yield
 
-    def send(self, machine: Machine, customer: str, route: str, purpose: Purpose = Purpose.PROBE) -> Request:
+    def send(
+        self,
+        machine: Machine,
+        customer: str,
+        route: str,
+        purpose: Purpose = Purpose.PROBE,
+        document: str = "",
+        is_write: bool = False,
+    ) -> Request:
         request = Request(next(self.numbers), machine, customer, route, purpose, set(self.excuses), time.time())
+        request.document = document
         headers = {"apikey": key_of(customer), "Request-Number": str(request.number)}
-        method = "POST" if route == "writes" else "GET"
+        method = "POST" if is_write or route == "writes" else "GET"
         row = request.number if route == "writes" else None
+        connection = http.client.HTTPConnection(machine.ipv4, 8000, timeout=30)
         try:
-            request.status, request.body = private(machine.ipv4, 8000, method, f"/{route}", headers, row)
+            (request.status, request.body), fields = exchange(connection, method, f"/{route}{document}", headers, row)
+            request.cache_status = fields["X-Cache-Status"]
+            request.cache_key = fields["X-Cache-Key"]
         except (OSError, http.client.HTTPException) as error:
             request.body = repr(error)
             if isinstance(error, ConnectionRefusedError) and not machine.is_in_service:
@@ -108,6 +144,22 @@ class Traffic:
         self.requests.append(request)
         return request
 
+    def read(self, machine: Machine, reader: str, document: str) -> Request:
+        request = self.send(machine, reader, "documents", Purpose.BYSTANDER, document)
+        if request.status == 200:
+            self.unjudged_reads.append(request)
+        return request
+
+    def read_everywhere(self, documents: Iterable[str]) -> list[Request]:
+        """Each reader reads each document at each node."""
+        reads = itertools.product(self.machines, READERS, documents)
+        return list(self.senders.map(lambda read: self.read(*read), reads))
+
+    def write(self, machine: Machine, reader: str, document: str) -> None:
+        request = self.send(machine, reader, "documents", Purpose.BYSTANDER, document, is_write=True)
+        if request.status == 200:
+            self.changes.append(Change(document, request.body["version"], machine, request.ended_at, is_write=True))
+
     def try_revoked_keys(self, machine: Machine) -> None:
         for customer in self.revoked:
             self.send(machine, customer, "shared", Purpose.REVOKED)
@@ -117,6 +169,10 @@ class Traffic:
         ended = self.requests[self.judged[purpose] :]
         self.judged[purpose] += len(ended)
         return [request for request in ended if request.purpose == purpose]
+
+    def take_unjudged_reads(self) -> Iterator[Request]:
+        while self.unjudged_reads:
+            yield self.unjudged_reads.popleft()
 
     def flow(self) -> None:
         for route in itertools.cycle(ROUTES):
@@ -136,6 +192,9 @@ class Traffic:
         if route in self.strict_limits and not self.count_strict_use(customer, route):
             route = "shared"
         self.pending.append(self.senders.submit(self.send, machine, customer, route, Purpose.BYSTANDER))
+
+        use = self.write if self.random.random() < NEWS_WRITES else self.read
+        self.pending.append(self.senders.submit(use, machine, self.random.choice(READERS), NEWS))
 
     def count_strict_use(self, customer: str, period: str) -> bool:
         """Returns whether the customer stays within half of the limit, which leaves room for lost leases."""

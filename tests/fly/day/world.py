@@ -1,10 +1,12 @@
 """The deployment of one day, and the record of what has happened to it."""
 
 import json
+import math
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
 from pathlib import Path
 from random import Random
 from typing import NamedTuple
@@ -19,6 +21,8 @@ from network import Network
 from shop import ShopMachine
 
 from day import configuration
+from day.crowd import Crowd
+from day.library import Library
 from day.situation import FIRST_REGIONS, Situation
 from day.traffic import Request, Traffic
 
@@ -36,6 +40,17 @@ class Crash(NamedTuple):
     def may_have_lost(self, request: Request) -> bool:
         is_recent = request.sent_at <= self.at <= request.ended_at + UNREPORTED_S
         return request.machine is self.machine and is_recent
+
+
+@dataclass
+class Cut:
+    """A time in which the network dropped the packets between these pairs of regions."""
+
+    links: set[tuple[str, str]]
+    # Whether there was no path through a third node either.
+    is_partition: bool
+    began_at: float
+    ended_at: float = math.inf
 
 
 class UsedCustomer(NamedTuple):
@@ -61,6 +76,8 @@ class World:
         self.network = Network()
         Service(self.network, "fra")
         self.shop = {region: ShopMachine(self.network, number, region) for number, region in enumerate(FIRST_REGIONS)}
+        self.library = Library(self.network, "iad")
+        self.crowd = Crowd()
         self.database = Database(folder, self.network, 1, "fra")
         self.app = App(folder, self.network, options.program, cgroup=cgroup)
         self.app.secrets = secrets(self.database.url)
@@ -84,6 +101,9 @@ class World:
         # When each node has left or was removed, by its id.
         self.departures: dict[str, float] = {}
         self.crashes: list[Crash] = []
+        self.cuts: list[Cut] = []
+        # The documents that moves have changed.
+        self.revised: list[str] = []
         self.starts: list[Machine] = []
         self.lost_leases = 0
         self.has_reclaimed = False
@@ -134,6 +154,10 @@ class World:
         self.absent.append(machine)
         self.crashes.append(Crash(machine, time.time()))
         self.lost_leases += 1
+
+    def cut(self, links: set[tuple[str, str]], is_partition: bool) -> None:
+        self.cuts.append(Cut(links, is_partition, time.time()))
+        self.network.cut_links = links
 
     def await_state(self, member: Machine, state: str) -> None:
         """Waits until all running nodes list a member with this state."""

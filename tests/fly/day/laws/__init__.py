@@ -1,15 +1,17 @@
 """The table of laws. After each move, the checks run in this order, and each yields a sentence for each violation."""
 
-from day.laws import numbers, responses, size, status, strict
+from day.laws import cache, numbers, responses, size, status, strict
 
 LAWS = [
     ("It fits", size.nodes_fit_their_machines),
     ("Revoked stays revoked", responses.revoked_keys_are_refused),
+    ("Purged stays purged", cache.purged_stays_purged),
     # Waits until the nodes have reacted to the move, which the later checks rely on.
     ("The status is true", status.status_is_true),
     ("The numbers agree", strict.limits_admit_their_number),
     ("The numbers agree", numbers.counts_equal_what_was_served),
     ("Bystanders are served", responses.bystanders_are_served),
+    ("Bystanders are served", responses.downloads_and_streams_are_whole),
     ("It fits", size.departed_members_vanish),
     ("It fits", size.files_and_rows_are_bounded),
 ]

@@ -9,6 +9,7 @@ from admin import read
 from machines import Machine
 from shop import PRIMARY
 
+from day.configuration import CROWD, SHOP_ROUTES
 from day.situation import HEALTHY
 from day.traffic import Request
 from day.world import World
@@ -56,7 +57,7 @@ def compare_shop(world: World) -> Iterator[str]:
         is_received = str(request.number) in received
         if request.status in REFUSALS and is_received:
             yield f"the shop has received a refused request: {request}"
-        if request.status == 200 and request.route != "echo" and not is_received:
+        if request.status == 200 and request.route in SHOP_ROUTES and not is_received:
             yield f"the shop has not received a request: {request}"
 
         least = int(request.status == 200 and request.route == "writes")
@@ -68,7 +69,8 @@ def compare_node(machine: Machine, metered: Tally, shared: Tally) -> Iterator[st
     """Compares the usage of all customers, and the counters of the two most active ones."""
     rows = csv.DictReader(read(machine, "/usage/report?format=csv").splitlines())
     reported = {row["username"]: int(row["requests"]) for row in rows}
-    for customer in sorted({*reported, *metered.most}):
+    # The requests of the crowd are not recorded.
+    for customer in sorted({*reported, *metered.most} - {CROWD}):
         yield from metered.compare(f"the report of {machine}", customer, reported.get(customer, 0))
 
     for customer, _ in shared.most.most_common(2):

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 
+from day.configuration import SHOP_ROUTES
 from day.traffic import NO_RESPONSE, Excuse, Purpose, Request
 from day.world import World
 
@@ -14,6 +15,11 @@ def bystanders_are_served(world: World) -> Iterator[str]:
             yield str(request)
 
 
+def downloads_and_streams_are_whole(world: World) -> Iterator[str]:
+    yield from world.crowd.failures
+    world.crowd.failures.clear()
+
+
 def revoked_keys_are_refused(world: World) -> Iterator[str]:
     """Each node also gets these keys as its first requests."""
     for machine in world.machines:
@@ -24,7 +30,9 @@ def revoked_keys_are_refused(world: World) -> Iterator[str]:
 
 
 def is_excused(world: World, request: Request) -> bool:
-    if request.excuses & {Excuse.SERVICE_HANGS, Excuse.NOT_IN_SERVICE}:
+    if Excuse.NOT_IN_SERVICE in request.excuses:
+        return True
+    if Excuse.SERVICE_HANGS in request.excuses and request.route in SHOP_ROUTES:
         return True
     if request.status == NO_RESPONSE:
         return any(crash.may_have_lost(request) for crash in world.crashes)
