@@ -1,19 +1,22 @@
 //! Connections that are opened in advance. A slow TLS handshake makes a server on the loopback interface a far one.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Barrier, Mutex, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use hickory_resolver::proto::rr::RData;
+use hickory_resolver::proto::rr::rdata::A;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 
-use crate::harness::backend::Backend;
+use crate::harness::backend::{Backend, read_head};
 use crate::harness::http2_frames::{END_HEADERS, END_STREAM, GOAWAY, HEADERS, SETTINGS, field, frame};
+use crate::harness::name_server::{NameServer, TTL_S};
 use crate::harness::process::Node;
 use crate::harness::streams::WAIT_MAX;
 use crate::rollouts::{fill, start};
@@ -81,7 +84,7 @@ impl FarServer {
     }
 
     /// Starts a server for HTTP/1.1 that adds `header` to each response, and closes a connection after `responses` of
-    /// them. It holds requests for `/together` until `at_once` have arrived.
+    /// them. It holds requests for `/together` until `at_once` have arrived, and answers `/refused` with 503.
     fn http1(responses: usize, header: String, at_once: usize) -> Self {
         let together = Barrier::new(at_once);
         Self::start(move |stream, count| {
@@ -95,7 +98,8 @@ impl FarServer {
                 let is_last = count() == responses;
                 let connection = if is_last { "close" } else { "keep-alive" };
                 let fields = format!("{header}\r\nContent-Length: 0\r\nConnection: {connection}");
-                write!(stream.get_mut(), "HTTP/1.1 200 OK\r\n{fields}\r\n\r\n")?;
+                let status = if line.contains("/refused") { "503 Service Unavailable" } else { "200 OK" };
+                write!(stream.get_mut(), "HTTP/1.1 {status}\r\n{fields}\r\n\r\n")?;
                 if is_last {
                     return Ok(());
                 }
@@ -109,11 +113,7 @@ impl FarServer {
         Self::start(move |stream, count| {
             stream.read_exact(&mut [0; 24])?;
             stream.get_mut().write_all(&[frame(SETTINGS, 0, 0, &[]), frame(SETTINGS, 1, 0, &[])].concat())?;
-            let mut header = [0; 9];
-            while header[3] != HEADERS {
-                stream.read_exact(&mut header)?;
-                stream.read_exact(&mut vec![0; usize::from(u16::from_be_bytes([header[1], header[2]]))])?;
-            }
+            skip_to_request(stream)?;
             count();
             stream.get_mut().write_all(&frame(HEADERS, END_HEADERS | END_STREAM, 1, &field(":status", "200")))?;
             thread::sleep(Duration::from_millis(1_500));
@@ -131,6 +131,16 @@ impl FarServer {
     fn spares(&self) -> Vec<Seen> {
         self.connections.lock().unwrap().iter().copied().filter(|seen| seen.requests == 0).collect()
     }
+}
+
+/// Reads HTTP/2 frames up to the head of a request.
+fn skip_to_request(stream: &mut TlsStream) -> io::Result<()> {
+    let mut header = [0; 9];
+    while header[3] != HEADERS {
+        stream.read_exact(&mut header)?;
+        stream.read_exact(&mut vec![0; usize::from(u16::from_be_bytes([header[1], header[2]]))])?;
+    }
+    Ok(())
 }
 
 fn node(warm_connections: &str) -> Node {
@@ -170,7 +180,7 @@ fn a_far_server_gets_spares_while_it_is_healthy_and_other_servers_get_none() {
     node.admin_ok("POST", "/upstreams", &json!({"name": "far", "healthchecks": checks}));
     let target = far.backend.address.to_string();
     node.admin_ok("POST", "/upstreams/far/targets", &json!({"target": target}));
-    add_service(&node, "far", &json!({"url": "https://far"}));
+    add_service(&node, "far", &json!({"url": "https://far", "tags": ["warm-connections:2"]}));
     add_service(&node, "tagged", &json!({"url": tagged.url(), "tags": ["warm-connections:off"]}));
     add_service(&node, "synchronous", &json!({"url": synchronous.url()}));
     add_service(&node, "threaded", &json!({"url": threaded.url()}));
@@ -259,7 +269,8 @@ fn spares_whose_handshakes_hang_are_bounded_and_give_way() {
         let servers =
             Vec::from_iter((0..servers).map(|_| FarServer::http1(9, "Keep-Alive: timeout=1".into(), at_once)));
         for (number, server) in servers.iter().enumerate() {
-            add_service(&node, &format!("s{number}"), &json!({"url": server.url(), "connect_timeout": 600_000}));
+            let service = json!({"url": server.url(), "connect_timeout": 600_000, "tags": ["warm-connections:on"]});
+            add_service(&node, &format!("s{number}"), &service);
             get_together(&node, &format!("s{number}"), at_once);
             server.stalled.set(AtomicUsize::new(0)).unwrap();
         }
@@ -304,12 +315,125 @@ fn the_last_http2_connection_to_a_far_server_is_replaced_unless_its_service_has_
 }
 
 #[test]
+fn all_workers_share_one_spare_until_the_server_refuses() {
+    let mut node = Node::started([("database", "embedded"), ("nginx_worker_processes", "4")]);
+    let server = FarServer::http1(9, "Keep-Alive: timeout=1".into(), 16);
+    add_service(&node, "far", &json!({"url": server.url()}));
+    // One request waits long for the others, so that the delays of a busy machine are usual ones.
+    thread::scope(|scope| {
+        scope.spawn(|| get(&node, "/far/together"));
+        thread::sleep(Duration::from_secs(1));
+        get_together(&node, "far", 15);
+    });
+    node.wait_for("the spare is not renewed", WAIT_MAX, |_| server.spares().len() >= 3);
+    // The node has at most three, but the server may be late to see a close.
+    let open_spares = || server.spares().iter().filter(|seen| seen.is_open).count();
+    node.wait_for("there are too many spares", WAIT_MAX, |_| (1..=3).contains(&open_spares()));
+
+    for _ in 0..8 {
+        get(&node, "/far");
+    }
+    assert_eq!(node.get(node.proxy, "/far/refused").unwrap().status, 503);
+    node.wait_for("spares outlast a refusal", WAIT_MAX, |_| open_spares() == 0);
+}
+
+#[test]
+fn spares_end_when_dns_drops_their_address() {
+    let names = NameServer::start();
+    names.add("far.test");
+    let mut node = names.node();
+    let delay = Arc::<Mutex<()>>::default();
+    let [direct, balanced] = [(); 2].map(|()| FarServer::http1(9, "Keep-Alive: timeout=1".into(), 2));
+    let [direct2, balanced2] = [(); 2].map(|()| FarServer::http2(Arc::clone(&delay)));
+    let http1 = [("a", &direct), ("balanced-b", &balanced)];
+    let http2 = [("c", &direct2), ("balanced-d", &balanced2)];
+    for (servers, tag) in [(http1, "http-version:1.1"), (http2, "http-version:2")] {
+        for (name, server) in servers {
+            let mut host = format!("far.test:{}", server.backend.address.port());
+            if name.starts_with("balanced") {
+                node.admin_ok("PUT", &format!("/upstreams/{name}"), &json!({}));
+                node.admin_ok("POST", &format!("/upstreams/{name}/targets"), &json!({"target": host}));
+                host = name.to_owned();
+            }
+            add_service(&node, name, &json!({"url": format!("https://{host}"), "tags": [tag]}));
+        }
+    }
+    let use_all = |node: &Node| {
+        http1.iter().for_each(|(name, _)| get_together(node, name, 2));
+        http2.iter().for_each(|(name, _)| get(node, &format!("/{name}")));
+    };
+    let is_closed = |server: &FarServer, number: usize| !server.connections.lock().unwrap()[number].is_open;
+    let has_spare = |server: &FarServer| server.spares().iter().any(|seen| seen.is_open);
+    use_all(&node);
+    node.wait_for("a server gets no spare", WAIT_MAX, |_| http1.iter().all(|(_, server)| !server.spares().is_empty()));
+    node.wait_for("a connection stays", WAIT_MAX, |_| http2.iter().all(|(_, server)| is_closed(server, 0)));
+
+    let until_dropped = delay.lock();
+    use_all(&node);
+    names.set("far.test", vec![RData::A(A(Ipv4Addr::new(127, 0, 0, 2)))]);
+    // No request follows, so the node must renew the name by itself.
+    thread::sleep(Duration::from_secs(TTL_S.into()));
+    node.wait_for("the target keeps its address", WAIT_MAX, |node| {
+        node.admin_ok("GET", "/upstreams/balanced-d/health", &Value::Null).to_string().contains("127.0.0.2")
+    });
+    drop(until_dropped);
+    node.wait_for("spares go to the old address", WAIT_MAX, |_| http1.iter().all(|(_, server)| !has_spare(server)));
+    node.wait_for("a connection stays", WAIT_MAX, |_| http2.iter().all(|(_, server)| is_closed(server, 1)));
+    // A successor would be open within this time.
+    thread::sleep(Duration::from_millis(300));
+    assert_eq!(http2.map(|(_, server)| server.spares().len()), [0; 2]);
+}
+
+#[test]
+fn checks_of_an_address_that_dns_has_dropped_only_connect() {
+    // For each connection, whether it had a request.
+    let checks = Arc::<Mutex<Vec<bool>>>::default();
+    let seen = Arc::clone(&checks);
+    let backend = Backend::with_handler(move |stream| {
+        let mut reader = BufReader::new(stream);
+        let has_request = read_head(&mut reader).is_some();
+        seen.lock().unwrap().push(has_request);
+        let _ = reader.get_mut().write_all(b"HTTP/1.1 200 OK\r\n\r\n");
+    });
+    let names = NameServer::start();
+    names.add("far.test");
+    let mut node = names.node();
+    let healthchecks = json!({"active": {"healthy": {"interval": 1, "successes": 1}}});
+    node.admin_ok("PUT", "/upstreams/far", &json!({"healthchecks": healthchecks, "tags": ["locality:nearest"]}));
+    node.admin_ok("POST", "/upstreams/far/targets", &json!({"target": format!("far.test:{}", backend.address.port())}));
+    node.wait_for("the target is not checked", WAIT_MAX, |_| checks.lock().unwrap().contains(&true));
+
+    names.remove("far.test");
+    node.wait_for("the old address gets requests", WAIT_MAX, |_| checks.lock().unwrap().ends_with(&[false; 2]));
+}
+
+#[test]
+fn one_http2_request_leaves_before_the_settings_and_the_others_keep_to_their_limit() {
+    // Sends its settings only after a request, and serves no other one on that connection.
+    let server = FarServer::start(|stream, _| {
+        stream.read_exact(&mut [0; 24])?;
+        skip_to_request(stream)?;
+        let frames = [
+            frame(SETTINGS, 0, 0, &[0, 3, 0, 0, 0, 1]),
+            frame(HEADERS, END_HEADERS | END_STREAM, 1, &field(":status", "200")),
+            frame(GOAWAY, 0, 0, &[0, 0, 0, 1, 0, 0, 0, 0]),
+        ];
+        stream.get_mut().write_all(&frames.concat())?;
+        io::copy(stream, &mut io::sink()).map(drop)
+    });
+    let node = node("off");
+    add_service(&node, "far", &json!({"url": server.url(), "retries": 0, "tags": ["http-version:2"]}));
+    get_together(&node, "far", 5);
+}
+
+#[test]
 fn invalid_tags_cause_warnings() {
     let node = node("on");
     for (tag, warning) in [
         ("server-keepalive:5", "such as 5s or 500ms"),
         ("server-keepalive:0s", "above 0"),
         ("warm-connections:no", "must have the value on or off"),
+        ("warm-connections:129", "from 1 to 128"),
         ("warm-connection:off", "did you mean 'warm-connections:off'"),
     ] {
         let response = node.admin("POST", "/services", &json!({"host": "a.test", "tags": [tag]})).unwrap();

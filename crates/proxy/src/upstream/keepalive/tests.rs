@@ -2,14 +2,19 @@
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use tidegate_base::lock::Lock;
 use tidegate_base::random::Random;
 use tidegate_entity::kinds::service_tags::KeepaliveTags;
+use tokio::sync::Semaphore;
 
 use crate::upstream::keepalive::server_pool::{
     FirstResponse, IdleSpell, PoolLimits, ResponseTimes, ServerPool, SweepRoom,
 };
+use crate::upstream::keepalive::spares::{SERVERS_PER_ADDRESS, SharedSpares, Spares};
+use crate::upstream::keepalive::strain::AnswerSummary;
 use crate::upstream::keepalive::times::{ConnectTime, SharedTimes};
 
 const MINUTE_MS: u64 = 60_000;
@@ -26,6 +31,10 @@ struct Server {
     idle_at_first: u64,
     announces: bool,
     is_blocked_by_silence: bool,
+    /// Time that each response takes.
+    work: u64,
+    /// The additional time and the status of a response while the node has a spare.
+    beside_spares: (u64, u16),
 }
 
 const FAR: Server = Server {
@@ -35,6 +44,8 @@ const FAR: Server = Server {
     idle_at_first: 2_000,
     announces: false,
     is_blocked_by_silence: false,
+    work: 0,
+    beside_spares: (0, 200),
 };
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,12 +63,16 @@ enum Event {
     Opened {
         is_spare: bool,
     },
-    Responded(Connection),
+    Responded {
+        connection: Connection,
+        sent_at: u64,
+        status: u16,
+    },
     Lost(usize),
 }
 
 struct Worker {
-    pool: ServerPool<Connection>,
+    pool: ServerPool<Connection, Connection>,
     /// Number of connections that are in use or being opened.
     others: usize,
 }
@@ -68,6 +83,11 @@ struct World {
     server: Server,
     generation: u32,
     workers: Vec<Worker>,
+    shared: SharedSpares<Connection>,
+    /// Whether DNS lists the address.
+    is_listed: bool,
+    /// Number of responses that spares have delayed or turned into refusals.
+    harmed: usize,
     tags: KeepaliveTags,
     room: SweepRoom,
     events: BinaryHeap<Reverse<(u64, usize, Event)>>,
@@ -82,15 +102,23 @@ struct World {
 
 impl World {
     fn new(server: Server, workers: usize) -> Self {
-        let (start, times) = (Instant::now(), SharedTimes::default());
-        let limits = PoolLimits { size: 512, idle_timeout: Duration::from_millis(MINUTE_MS) };
-        let worker = |_| Worker { pool: ServerPool::new(limits, times.clone(), start), others: 0 };
+        Self::with(server, workers, 512, Arc::new(Semaphore::new(SERVERS_PER_ADDRESS)))
+    }
+
+    fn with(server: Server, workers: usize, size: usize, address_places: Arc<Semaphore>) -> Self {
+        let start = Instant::now();
+        let shared = Arc::new(Mutex::new(Spares::new(SharedTimes::default(), workers, address_places, start)));
+        let limits = PoolLimits { size, idle_timeout: Duration::from_millis(MINUTE_MS) };
+        let worker = |_| Worker { pool: ServerPool::new(limits, shared.clone(), start), others: 0 };
         Self {
             start,
             now: 0,
             server,
             generation: 0,
             workers: (0..workers).map(worker).collect(),
+            shared,
+            is_listed: true,
+            harmed: 0,
             tags: KeepaliveTags::default(),
             room: SweepRoom { spares: Some(128), is_scarce: false },
             events: BinaryHeap::new(),
@@ -116,7 +144,7 @@ impl World {
         let worker = &mut self.workers[number];
         worker.pool.begin_request(self.tags, worker.others + worker.pool.len());
         worker.others += 1;
-        let taken = worker.pool.take(now, is_open);
+        let taken = worker.pool.take(now, &is_open).or_else(|| worker.pool.take_spare(now, &is_open));
         self.waits.push(taken.is_none());
         match taken {
             None => self.open(number, false),
@@ -139,7 +167,7 @@ impl World {
             worker.pool.spare_cancelled();
             worker.others -= 1;
         }
-        assert!(!worker.pool.is_opening_spares());
+        assert_eq!(worker.pool.openings(), 0);
     }
 
     fn open(&mut self, number: usize, is_spare: bool) {
@@ -148,9 +176,13 @@ impl World {
     }
 
     fn send(&mut self, number: usize, connection: Connection) {
-        self.last_close = self.now + self.server.round_trip / 2 + self.server.idle;
+        let (delay, status) = if self.spares_now() > 0 { self.server.beside_spares } else { FAR.beside_spares };
+        self.harmed += usize::from((delay, status) != FAR.beside_spares);
+        let work = self.server.work + delay;
+        self.last_close = self.now + work + self.server.round_trip / 2 + self.server.idle;
         let connection = Connection { closes_at: self.last_close, requests: connection.requests + 1, ..connection };
-        self.events.push(Reverse((self.now + self.server.round_trip, number, Event::Responded(connection))));
+        let event = Event::Responded { connection, sent_at: self.now, status };
+        self.events.push(Reverse((self.now + work + self.server.round_trip, number, event)));
     }
 
     fn wait(&mut self, time: u64) {
@@ -183,7 +215,14 @@ impl World {
         let (now, is_open) = (self.instant(self.now), self.sight());
         let worker = &mut self.workers[number];
         if worker.pool.sweep_at(now) <= now {
-            let spares = worker.pool.sweep(now, worker.others + worker.pool.len(), self.room, is_open);
+            let spares = worker.pool.sweep(now, worker.others + worker.pool.len(), self.room, &is_open, &is_open);
+            if !self.is_listed {
+                for _ in 0..spares {
+                    worker.pool.stop_spares(now);
+                    worker.pool.spare_cancelled();
+                }
+                return;
+            }
             (worker.others, self.spares) = (worker.others + spares, self.spares + spares);
             (0..spares).for_each(|_| self.open(number, true));
         }
@@ -207,11 +246,12 @@ impl World {
                 if is_spare {
                     return worker.pool.spare_opened(Some((connection, time)), now);
                 }
-                worker.pool.connected(time);
+                worker.pool.connected(time, now);
                 worker.others += 1;
                 self.send(number, connection);
             }
-            Event::Responded(connection) => {
+            Event::Responded { connection, sent_at, status } => {
+                worker.pool.answered(AnswerSummary::of(self.start + Duration::from_millis(sent_at), Some(status), now));
                 let was_reused = connection.requests > 1;
                 if !was_reused {
                     let announced = server.announces.then(|| Duration::from_secs(server.idle / 1_000));
@@ -236,8 +276,20 @@ impl World {
         }
     }
 
+    /// Sends `count` requests at once to random workers.
+    fn burst(&mut self, count: u64, dice: &mut Dice) {
+        for _ in 0..count {
+            self.request(dice.below(self.workers.len() as u64) as usize);
+        }
+    }
+
+    /// Returns the number of the node's spares, with those that are being opened.
+    fn spares_now(&self) -> usize {
+        self.shared.locked().count()
+    }
+
     fn connections(&self) -> usize {
-        self.workers.iter().map(|worker| worker.others + worker.pool.len()).sum()
+        self.workers.iter().map(|worker| worker.others + worker.pool.len() + worker.pool.own_spares()).sum()
     }
 
     /// Returns the number of requests that waited for a connection, and starts to count anew.
@@ -311,19 +363,20 @@ fn no_request_meets_a_close_once_the_idle_time_is_known() {
 fn spares_stay_bounded_and_end_whatever_happens() {
     for seed in 0..200 {
         let mut dice = Dice(Random(seed));
-        let mut world = World::new(dice.server(), 2);
+        let mut world = World::new(dice.server(), dice.pick(&[1, 2, 4]));
+        let tag = dice.pick(&[None, None, Some(4), Some(32)]);
         for _ in 0..60 {
             match dice.below(13) {
                 0 => (world.generation, world.server) = (world.generation + 1, dice.server()),
                 1 => world.room.spares = dice.pick(&[None, Some(2), Some(128)]),
-                2 => world.tags.bears_spares = dice.pick(&[None, Some(false), Some(true)]),
-                3 => (0..dice.below(100)).for_each(|_| world.request(0)),
-                4..8 => world.request(dice.pick(&[0, 1])),
+                2 => world.tags.spares_max = dice.pick(&[None, Some(0), tag]),
+                3 => world.burst(dice.below(100), &mut dice),
+                4..8 => world.burst(1, &mut dice),
                 8 => world.cancel_openings(0),
                 _ => world.wait(dice.pick(&[10, 300, 3_000, 20_000])),
             }
             // Those in use, their successors, and one that shows how long spares last.
-            assert!(world.workers.iter().all(|worker| worker.pool.spares() <= 3 * 32 + 1), "seed {seed}");
+            assert!(world.spares_now() <= 2 * usize::from(tag.unwrap_or(1)) + 1, "seed {seed}");
         }
         world.wait(5 * MINUTE_MS);
         let spares = world.spares;
@@ -338,6 +391,7 @@ fn requests_to_a_far_server_find_a_connection() {
         [(false, 1, 2_000), (true, 1, 2_000), (false, 6, MINUTE_MS), (true, 6, 2_000)]
     {
         let mut world = World::new(Server { announces, idle_at_first, ..FAR }, 1);
+        world.tags.spares_max = (at_once > 1).then_some(at_once);
         for round in 0..200 {
             (0..at_once).for_each(|_| world.request(0));
             world.wait(3_000 + round * 7);
@@ -368,7 +422,7 @@ fn some_servers_get_no_spare() {
         let mut world = World::new(server, 1);
         world.repeat(20, 3_000);
         assert_eq!((world.spares, world.take_waits()), (0, 20), "{server:?}");
-        world.tags.bears_spares = Some(true);
+        world.tags.spares_max = Some(32);
         world.repeat(5, 3_000);
         assert_eq!(world.spares > 0, server.is_blocked_by_silence, "with the tag: {server:?}");
     }
@@ -379,7 +433,7 @@ fn spares_end_at_once_when_they_could_harm() {
     let changes: [fn(&mut World); 3] = [
         |world| world.room.spares = None,
         |world| {
-            world.tags.bears_spares = Some(false);
+            world.tags.spares_max = Some(0);
             world.request(0);
         },
         |world| (world.generation, world.server.idle) = (1, 0),
@@ -388,10 +442,10 @@ fn spares_end_at_once_when_they_could_harm() {
         let mut world = World::new(FAR, 1);
         world.repeat(5, 3_000);
         let before = world.spares;
-        assert!(world.workers[0].pool.spares() > 0);
+        assert!(world.spares_now() > 0);
         change(&mut world);
         world.wait(600);
-        assert_eq!(world.workers[0].pool.spares(), 0, "change {number}");
+        assert_eq!(world.spares_now(), 0, "change {number}");
         world.repeat(5, 3_000);
         assert_eq!(world.spares, before, "change {number}");
     }
@@ -423,4 +477,115 @@ fn a_tag_states_the_idle_time_until_it_is_removed() {
     world.tags.server_idle_time = None;
     world.repeat(3, 1_900);
     assert_eq!(world.take_waits(), 0);
+}
+
+#[test]
+fn a_lone_request_finds_a_connection_at_any_worker() {
+    for seed in 0..40 {
+        let mut dice = Dice(Random(seed));
+        let idle = dice.pick(&[2_000, 5_000, 75_000]);
+        let idle_at_first = dice.pick(&[idle, MINUTE_MS]);
+        let server = Server { idle, idle_at_first, announces: true, work: dice.pick(&[0, 700]), ..FAR };
+        let mut world = World::new(server, dice.pick(&[2, 3, 16]));
+        world.burst(2, &mut dice);
+        world.take_waits();
+        for round in 0..20 {
+            world.wait(2_500 + dice.below(8_000));
+            world.burst(1, &mut dice);
+            assert_eq!(world.take_waits(), 0, "seed {seed}, round {round}: {server:?}");
+        }
+    }
+}
+
+#[test]
+fn spares_that_delay_or_fail_requests_pause_ever_longer_and_return_when_they_are_harmless() {
+    for seed in 0..12 {
+        let mut dice = Dice(Random(seed));
+        let beside_spares = dice.pick(&[(0, 503), (500, 200), (4_000, 200)]);
+        let mut world = World::new(Server { beside_spares, announces: true, ..FAR }, 2);
+        world.tags.spares_max = dice.pick(&[None, Some(8)]);
+        let mut run_20_minutes = |world: &mut World| {
+            for _ in 0..200 {
+                world.burst(2, &mut dice);
+                world.wait(6_000);
+            }
+        };
+        run_20_minutes(&mut world);
+        // One burst before each of the four pauses.
+        assert!((1..=8).contains(&world.harmed), "seed {seed}: {} of 400", world.harmed);
+        assert_eq!(world.spares_now(), 0, "seed {seed}");
+
+        world.server.beside_spares = FAR.beside_spares;
+        run_20_minutes(&mut world);
+        assert!(world.spares_now() > 0, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_service_with_some_slow_requests_keeps_its_spares() {
+    let mut world = World::new(FAR, 2);
+    for round in 0..30 {
+        world.server.work = 0;
+        world.repeat(9, 3_000);
+        world.server.work = 2_000;
+        world.repeat(1, 3_000);
+        assert!(world.take_waits() == 0 || round < 5, "round {round}");
+    }
+}
+
+#[test]
+fn an_address_that_dns_drops_loses_the_spares_of_all_workers_until_it_gets_requests_again() {
+    for seed in 0..20 {
+        let mut dice = Dice(Random(seed));
+        let mut world = World::new(Server { announces: true, idle_at_first: dice.pick(&[2_000, MINUTE_MS]), ..FAR }, 3);
+        world.tags.spares_max = dice.pick(&[None, Some(8)]);
+        for _ in 0..2 {
+            world.burst(6, &mut dice);
+            world.wait(3_000 + dice.below(5_000));
+            assert!(world.spares_now() > 0, "seed {seed}");
+
+            world.is_listed = false;
+            world.wait(3_000);
+            world.is_listed = true;
+            world.wait(1_000);
+            assert_eq!(world.spares_now(), 0, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn only_few_names_at_one_address_get_spares_without_a_tag() {
+    let places = Arc::new(Semaphore::new(SERVERS_PER_ADDRESS));
+    let mut worlds = [None, None, None, Some(1)].map(|tag| {
+        let mut world = World::with(FAR, 1, 512, places.clone());
+        world.tags.spares_max = tag;
+        world.repeat(4, 3_000);
+        world
+    });
+    assert_eq!(worlds.each_ref().map(|world| world.spares > 0), [true, true, false, true]);
+
+    worlds[0].wait(5 * MINUTE_MS);
+    worlds[2].repeat(2, 3_000);
+    assert!(worlds[2].spares > 0);
+}
+
+#[test]
+fn reuse_returns_within_seconds_of_a_reload_however_full_the_pool_is() {
+    for seed in 0..100 {
+        let mut dice = Dice(Random(seed));
+        let server = Server { idle: 75_000, idle_at_first: MINUTE_MS, ..FAR };
+        let mut world = World::with(server, 1, dice.pick(&[1, 2, 20, 60, 512]), Arc::new(Semaphore::new(1)));
+        world.room.is_scarce = dice.below(4) == 0;
+        let interval = dice.pick(&[5, 10, 20]);
+        let run = |world: &mut World, time: u64| world.repeat((time / interval) as usize, interval);
+        run(&mut world, 2_000);
+        world.burst(20, &mut dice);
+        run(&mut world, 200 + dice.below(800));
+        world.generation += 1;
+        run(&mut world, 4_000);
+
+        world.take_waits();
+        run(&mut world, 1_000);
+        assert_eq!(world.take_waits(), 0, "seed {seed}");
+    }
 }
