@@ -20,6 +20,7 @@ mod grpc;
 pub mod gzip;
 mod header_names;
 mod hint;
+mod interim;
 mod io;
 pub mod next_upstream;
 pub mod options;

@@ -9,6 +9,7 @@ mod fly_apps;
 mod handovers;
 mod hostile_clients;
 mod http2_upstreams;
+mod interim_responses;
 mod look_around;
 mod names;
 mod open_files;

@@ -7,6 +7,7 @@ use tidegate_core::http1::response::ResponseHead;
 use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
+use crate::interim::InterimAllowance;
 use crate::io::deadline::Deadline;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
@@ -41,6 +42,9 @@ pub trait ClientExchange: BodySource {
     fn lend_deadline(&mut self) -> Deadline;
 
     fn return_deadline(&mut self, lent: Deadline);
+
+    /// Sets what `pass_interim` sends from now on.
+    fn allow_interim(&mut self, _allowance: InterimAllowance) {}
 
     /// Sends the head of the response, or prepares it to be sent with the body.
     fn send_head(&mut self, record: &ExchangeRecord, head: &mut ResponseHead, params: ResponseParams<'_, '_>);

@@ -27,6 +27,7 @@ use crate::exchange::request::fly_proxy;
 use crate::exchange::request::forwarded::{ForwardedHeaders, passed_fields};
 use crate::exchange::spooling::spool_body;
 use crate::grpc::GrpcStatus;
+use crate::interim::InterimAllowance;
 use crate::upstream::failure::{LISTEN_ADVICE, UpstreamFailure};
 use crate::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
 use crate::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
@@ -201,6 +202,7 @@ pub(super) async fn forward<C: ClientExchange>(
         let measure = sent_request.map(|_| &request.write_head);
         Http2Request::new(head, move |host| measure.into_iter().for_each(|write| write(&mut Vec::new(), host)))
     });
+    client.allow_interim(interim_allowance(record, plan, origin.interim_tag));
     let mut deadline = client.lend_deadline();
     let outcome = tries::send_from(
         &worker.connector,
@@ -223,6 +225,18 @@ pub(super) async fn forward<C: ClientExchange>(
         response.target.cookie = cookie.or_else(|| sticky_cookie(group, response.target.new_token?));
     }
     Ok(response)
+}
+
+/// Returns the interim responses that the client gets. `tag`: the service's `interim-responses`.
+#[inline(always)]
+fn interim_allowance(record: &ExchangeRecord, plan: &RoutePlan, tag: Option<bool>) -> InterimAllowance {
+    let facts = &record.facts;
+    // Clients of gRPC and WebSocket expect one head.
+    if !InterimAllowance::applies(tag, facts.version) || facts.is_grpc || facts.fields.upgrades_to_websocket {
+        return InterimAllowance::default();
+    }
+    let may_hide_links = plan.chain.phases().header_filter || record.plugins.buffering().is_some();
+    InterimAllowance::new(tag == Some(true) || !may_hide_links)
 }
 
 /// Logs and notes why a destination gave no response.

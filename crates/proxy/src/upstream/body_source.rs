@@ -4,6 +4,7 @@ use std::task::{Context, Poll};
 
 use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::response::ResponseHead;
 use tokio::time::Instant;
 
 /// The body of one request, read while it arrives.
@@ -30,6 +31,9 @@ pub trait BodySource {
     /// connection. Called while the request's body is in transfer, and while an unusually long response head is being
     /// received. The default implementation counts nothing.
     fn report_upstream_buffer(&mut self, _bytes: usize) {}
+
+    /// Offers the client an interim response (1xx) of the upstream, without waiting. The default implementation drops it.
+    fn pass_interim(&mut self, _cx: &mut Context<'_>, _head: &ResponseHead) {}
 
     /// Returns the time at which waiting for more of the body times out. The timeout starts with the first call, unless
     /// it is running.

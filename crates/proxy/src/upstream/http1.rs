@@ -212,7 +212,8 @@ impl Http1Connection {
             progress.last_transfer_at = last_transfer_at;
         }
         loop {
-            if let Some(head) = self.parse(progress, limits).map_err(|reason| ExchangeFailure::Broken(reason.into()))? {
+            let parsed = self.parse(progress, limits, |interim| source.pass_interim(cx, interim));
+            if let Some(head) = parsed.map_err(|reason| ExchangeFailure::Broken(reason.into()))? {
                 return Poll::Ready(Ok(head));
             }
             match self.poll_read_more(cx, READ_BYTES, limits.buffers) {
@@ -247,12 +248,13 @@ impl Http1Connection {
         })
     }
 
-    /// Returns the response's head if it was received completely. Skips interim responses.
+    /// Returns the response's head if it was received completely. Interim responses go to `on_interim`.
     #[inline(always)]
     fn parse(
         &mut self,
         progress: &mut Progress,
         limits: &TryLimits<'_>,
+        mut on_interim: impl FnMut(&ResponseHead),
     ) -> Result<Option<Box<ResponseHead>>, &'static str> {
         while !self.input.is_empty() {
             let mut head = limits.buffers.take_head();
@@ -269,6 +271,7 @@ impl Http1Connection {
                         return Ok(Some(head));
                     }
                     cold_path();
+                    on_interim(&head);
                     limits.buffers.put_head(head);
                     progress.interim_responses += 1;
                     if progress.interim_responses > INTERIM_RESPONSES_MAX {

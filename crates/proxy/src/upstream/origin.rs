@@ -18,7 +18,7 @@ use tidegate_core::balancer::pool::PoolTarget;
 use tidegate_core::balancer::resolved_hosts::HostAddress;
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::balancer::{AddressSequence, RoundRobin};
-use tidegate_entity::kinds::service_tags::KeepaliveTags;
+use tidegate_entity::kinds::service_tags::{KeepaliveTags, passes_interim_responses};
 use tidegate_entity::syntax::fly_names::app_of;
 use tidegate_snapshot::affinity::TargetKey;
 use tidegate_snapshot::live::service_version::ServiceVersion;
@@ -49,6 +49,8 @@ pub struct Origin {
     upstream: Option<OriginUpstream>,
     /// Whether the targets speak HTTP/2.
     pub(crate) uses_http2: bool,
+    /// The tag `interim-responses` of the service.
+    pub(crate) interim_tag: Option<bool>,
     pub(super) connect_timeout: Duration,
     pub(super) timeouts: IoTimeouts,
     keepalive_tags: KeepaliveTags,
@@ -175,6 +177,7 @@ impl Origin {
             targets,
             upstream,
             uses_http2: destination.uses_http2(),
+            interim_tag: passes_interim_responses(&destination.entity.indexed_members()),
             connect_timeout: Duration::from_millis(destination.connect_timeout_ms),
             timeouts: IoTimeouts {
                 write: Duration::from_millis(destination.write_timeout_ms),

@@ -14,6 +14,7 @@ use tidegate_core::http1::fields::RequestFields;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::head_memory::mapped_head_bytes;
 use tidegate_core::http1::request::{HeadScan, RequestHead, skip_empty_lines};
+use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::{InvalidHead, ParsedHead};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::time::Instant;
@@ -24,6 +25,7 @@ use crate::exchange::ReceivedRequest;
 use crate::exchange::connection::ClientConnection;
 use crate::exchange::request::body_allowance::BodyAllowance;
 use crate::hint::rarely;
+use crate::interim::InterimAllowance;
 use crate::io::buffer::Buffer;
 use crate::io::deadline::{Deadline, IdleTime};
 use crate::io::write_buffer::WriteBuffer;
@@ -72,7 +74,8 @@ pub struct Http1Client<S> {
     read_bytes: usize,
     pub(super) body_allowance: BodyAllowance,
     /// Number of bytes of `CONTINUE` that are still to be sent before the body is read.
-    continue_left: usize,
+    pub(super) continue_left: usize,
+    pub(super) interim: InterimAllowance,
     /// Memory in bytes that is reported to the worker's list of connections. Only memory that the connection holds
     /// while it waits is reported.
     reported_bytes: usize,
@@ -109,6 +112,7 @@ impl<S: Transport> Http1Client<S> {
             read_bytes: BODY_READ_BYTES,
             body_allowance: BodyAllowance::default(),
             continue_left: 0,
+            interim: InterimAllowance::default(),
             reported_bytes: 0,
             head_bytes: 0,
             awaits_first_byte,
@@ -456,6 +460,10 @@ impl<S: Transport> BodySource for Http1Client<S> {
 
     fn report_upstream_buffer(&mut self, bytes: usize) {
         self.report_memory(bytes);
+    }
+
+    fn pass_interim(&mut self, cx: &mut Context<'_>, head: &ResponseHead) {
+        self.send_interim(cx, head);
     }
 
     fn fails_at(&mut self) -> Instant {

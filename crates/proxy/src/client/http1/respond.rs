@@ -1,6 +1,8 @@
 //! Implements `ClientExchange` for HTTP/1: hands over the request's body and sends the response.
 
 use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::Context;
 
 use http::header::{CONNECTION, DATE};
 use http::{StatusCode, Version};
@@ -8,7 +10,7 @@ use tidegate_core::http1::body::Segments;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::write::{write_line, write_response_head};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use crate::client::client_stream::Transport;
 use crate::client::date::write_date;
@@ -21,6 +23,7 @@ use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::hint::rarely;
+use crate::interim::{InterimAllowance, write_interim};
 use crate::io::deadline::Deadline;
 use crate::io::socket::reset_on_close;
 use crate::upstream::body_source::{BodySource, ClientFault};
@@ -72,6 +75,10 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         if let BufferedBody::Buffer(buffer, _) = body {
             self.connection.worker.buffers.put(buffer);
         }
+    }
+
+    fn allow_interim(&mut self, allowance: InterimAllowance) {
+        self.interim = allowance;
     }
 
     fn lend_deadline(&mut self) -> Deadline {
@@ -152,5 +159,21 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
 
     fn abort(&mut self) {
         self.after_response = AfterResponse::Abort;
+    }
+}
+
+impl<S: Transport> Http1Client<S> {
+    /// Sends an interim response if it is allowed. Bytes that the socket does not take now precede the next head.
+    #[cold]
+    pub(super) fn send_interim(&mut self, cx: &mut Context<'_>, head: &ResponseHead) {
+        // `100 Continue` bypasses `output`, so the two could interleave.
+        if self.continue_left > 0 && !self.decoder.is_decoded() {
+            return;
+        }
+        let Some(response) = self.interim.admit(head) else { return };
+        write_interim(&mut self.output.bytes, &response);
+        // The final response meets an error again.
+        let _ = self.output.poll_write(cx, Pin::new(&mut self.stream), &[]);
+        let _ = Pin::new(&mut self.stream).poll_flush(cx);
     }
 }

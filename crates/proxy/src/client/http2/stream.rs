@@ -1,5 +1,6 @@
 //! Serves one HTTP/2 stream: passes the request to the exchange and sends the response.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -32,6 +33,7 @@ use crate::exchange::response_body::ResponseBody;
 use crate::exchange::{self, ReceivedRequest};
 use crate::grpc;
 use crate::header_names::REQUEST_ID;
+use crate::interim::InterimAllowance;
 use crate::io::deadline::Deadline;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
@@ -43,19 +45,21 @@ const CONNECTION_FIELDS: NameSet =
 pub(super) async fn serve_stream(
     served: Rc<Http2Connection>,
     request: Request<RecvStream>,
-    mut responder: SendResponse<UnsentData>,
+    responder: SendResponse<UnsentData>,
     memory: StreamMemory,
 ) {
+    let responder = RefCell::new(responder);
     let prepared = {
-        let mut running = pin!(run_exchange(&served, request, memory));
+        let mut running = pin!(run_exchange(&served, request, &responder, memory));
         let finished = poll_fn(|cx| match running.as_mut().poll(cx) {
             Poll::Ready(prepared) => Poll::Ready(Some(prepared)),
             // Ready when the client has reset the stream or closed the connection. Then the exchange is dropped.
-            Poll::Pending => responder.poll_reset(cx).map(|_| None),
+            Poll::Pending => responder.borrow_mut().poll_reset(cx).map(|_| None),
         });
         let Some(prepared) = finished.await else { return };
         prepared
     };
+    let mut responder = responder.into_inner();
     let Some((response, transfer)) = prepared else { return responder.send_reset(Reason::INTERNAL_ERROR) };
     match responder.send_response(response, transfer.as_deref().is_none_or(ResponseTransfer::is_empty)) {
         Ok(stream) => {
@@ -78,6 +82,7 @@ type PreparedResponse = (Response<()>, Option<Box<ResponseTransfer>>);
 async fn run_exchange(
     served: &Rc<Http2Connection>,
     request: Request<RecvStream>,
+    responder: &RefCell<SendResponse<UnsentData>>,
     memory: StreamMemory,
 ) -> Option<PreparedResponse> {
     let _busy = BusyGuard::new(&served.activity);
@@ -106,7 +111,14 @@ async fn run_exchange(
         (false, None) => Framing::Chunked,
     };
     let source = Http2RequestBody::new(body, Rc::clone(served), memory);
-    let mut client = Http2Client { served, source: Some(source), framing, response: None };
+    let mut client = Http2Client {
+        served,
+        source: Some(source),
+        framing,
+        responder,
+        interim: InterimAllowance::default(),
+        response: None,
+    };
     exchange::serve(&mut client, connection, ReceivedRequest { head: shared_head, fields }).await;
     client.response
 }
@@ -135,6 +147,8 @@ struct Http2Client<'a> {
     /// The request's body; `None` once the transfer of the response owns it.
     source: Option<Http2RequestBody>,
     framing: Framing,
+    responder: &'a RefCell<SendResponse<UnsentData>>,
+    interim: InterimAllowance,
     /// The response to send; `None` before the exchange has produced one, and after a failure.
     response: Option<PreparedResponse>,
 }
@@ -171,6 +185,18 @@ impl BodySource for Http2Client<'_> {
     fn report_upstream_buffer(&mut self, bytes: usize) {
         if let Some(source) = &mut self.source {
             source.report_upstream_buffer(bytes);
+        }
+    }
+
+    #[cold]
+    fn pass_interim(&mut self, cx: &mut Context<'_>, head: &ResponseHead) {
+        let Some(response) = self.interim.admit(head) else { return };
+        let mut responder = self.responder.borrow_mut();
+        // h2 would queue the frame even for a stream that the client has reset.
+        if responder.poll_reset(cx).is_pending()
+            && let Err(error) = responder.send_informational(response)
+        {
+            tracing::debug!(%error, "cannot send interim HTTP/2 response");
         }
     }
 
@@ -219,6 +245,10 @@ impl ClientExchange for Http2Client<'_> {
     }
 
     fn recycle_body(&mut self, _: BufferedBody) {}
+
+    fn allow_interim(&mut self, allowance: InterimAllowance) {
+        self.interim = allowance;
+    }
 
     fn lend_deadline(&mut self) -> Deadline {
         self.served.connection.worker.deadlines.take()

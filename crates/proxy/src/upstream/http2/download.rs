@@ -26,7 +26,7 @@ use crate::upstream::origin::IoTimeouts;
 pub(super) struct OpenStream {
     pub(super) upload: Http2Upload,
     pub(super) lease: StreamLease,
-    call: Option<GrpcCall>,
+    pub(super) call: Option<GrpcCall>,
     timeouts: IoTimeouts,
     /// Time without data in either direction.
     idle_time: IdleTime,

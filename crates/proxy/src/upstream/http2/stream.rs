@@ -92,6 +92,13 @@ fn poll_head<B: BodySource>(
     deadline: &mut Deadline,
 ) -> Poll<Result<Response<RecvStream>, StreamFault>> {
     stream.send(cx, source)?;
+    // An error stays with the stream, and is reported below.
+    while stream.call.is_none()
+        && let Poll::Ready(Some(Ok(interim))) = response.poll_informational(cx)
+    {
+        let (parts, ()) = interim.into_parts();
+        source.pass_interim(cx, &response_head(parts.status, parts.headers));
+    }
     if let Poll::Ready(response) = Pin::new(response).poll(cx) {
         return Poll::Ready(response.map_err(StreamFault::Upstream));
     }
