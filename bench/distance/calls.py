@@ -24,8 +24,12 @@ def send(connection: http.client.HTTPConnection, method: str, path: str) -> tupl
 def timed(port: int, path: str = "/", method: str = "GET") -> float:
     """Returns the seconds that a request takes; infinity if it fails."""
     with connect(port) as connection:
-        began = time.monotonic()
-        return time.monotonic() - began if send(connection, method, path)[0] == 200 else math.inf
+        return timed_on(connection, method, path)
+
+
+def timed_on(connection: http.client.HTTPConnection, method: str, path: str) -> float:
+    began = time.monotonic()
+    return time.monotonic() - began if send(connection, method, path)[0] == 200 else math.inf
 
 
 def spares_of(port: int) -> int:

@@ -33,7 +33,9 @@ class Processes:
         pem = self.folder / "service.pem"
         if not pem.exists():
             key = ["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=service.test"]
-            subprocess.run(["openssl", "req", "-x509", *key, "-keyout", pem, "-out", pem], check=True, capture_output=True)
+            subprocess.run(
+                ["openssl", "req", "-x509", *key, "-keyout", pem, "-out", pem], check=True, capture_output=True
+            )
         return str(pem)
 
     def file(self, name: str, text: str) -> str:

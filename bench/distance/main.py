@@ -66,9 +66,7 @@ class Load:
 def start_service(processes: Processes, load: Load, prefix: list[str], host: str) -> str:
     pem = processes.certificate()
     port = next(PORTS)
-    processes.start(
-        [*prefix, sys.executable, str(HERE / "service.py"), pem, str(load.idle_s), str(port)], (host, port)
-    )
+    processes.start([*prefix, sys.executable, str(HERE / "service.py"), pem, str(load.idle_s), str(port)], (host, port))
     return f"{host}:{port}"
 
 
@@ -111,7 +109,11 @@ def measure(program: str, load: Load, processes: Processes, link: Link) -> bool:
     for name, port in harmless.items():
         times_ms = [round_trips * load.round_trip_s * 1000 for round_trips in others[name].result()]
         print(f"{name}: {min(times_ms):.0f} to {max(times_ms):.0f} ms, {spares_of(port)} connections in advance")
-    is_fast = all(value.result() <= bounds.get(name, math.inf) for (_, _, bounds), values in zip(rows, results, strict=True) for name, value in zip(gateways, values, strict=True))
+    is_fast = all(
+        value.result() <= bounds.get(name, math.inf)
+        for (_, _, bounds), values in zip(rows, results, strict=True)
+        for name, value in zip(gateways, values, strict=True)
+    )
     return is_fast and not any(map(spares_of, harmless.values()))
 
 

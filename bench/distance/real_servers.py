@@ -19,7 +19,7 @@ from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 
-from calls import spares_of, timed
+from calls import connect, spares_of, timed, timed_on
 from far_servers import FarServers
 from gateways import Processes
 from link import Link, enter_namespace
@@ -38,11 +38,13 @@ POST_INTERVAL_S = 2
 class Outcome:
     burst_median_s: float
     post_median_s: float
+    slowest_s: float
     failed: int
     spares: int
 
     def __str__(self) -> str:
-        return f"{self.burst_median_s:>10.2f}{self.post_median_s:>10.2f}{self.failed:>8}{self.spares:>8}"
+        times = f"{self.burst_median_s:>10.2f}{self.post_median_s:>10.2f}{self.slowest_s:>10.2f}"
+        return f"{times}{self.failed:>8}{self.spares:>8}"
 
     def is_no_worse_than(self, other: "Outcome") -> bool:
         ratios = [self.burst_median_s / other.burst_median_s, self.post_median_s / other.post_median_s]
@@ -60,10 +62,23 @@ def send_in_turn(ports: list[int], rounds: int, at_once: int, interval_s: float)
     return [request.result() for request in requests]
 
 
+def single_posts(ports: list[int]) -> list[float]:
+    """Keeps a connection to each node. Otherwise chance would decide whether a POST finds an idle connection."""
+    seconds = []
+    with ExitStack() as stack:
+        connections = [stack.enter_context(connect(port)) for port in ports]
+        for number in range(POSTS):
+            next_post = time.monotonic() + POST_INTERVAL_S
+            seconds.append(timed_on(connections[number % len(ports)], "POST", "/"))
+            time.sleep(max(0, next_post - time.monotonic()))
+    return seconds
+
+
 def bursts_and_posts(ports: list[int], burst: int) -> Outcome:
     bursts = send_in_turn(ports, BURSTS, burst, BURST_INTERVAL_S)
-    posts = send_in_turn(ports, POSTS, 1, POST_INTERVAL_S)
-    return Outcome(median(bursts), median(posts), (bursts + posts).count(math.inf), sum(map(spares_of, ports)))
+    posts = single_posts(ports)
+    slowest = max(filter(math.isfinite, bursts + posts), default=math.inf)
+    return Outcome(median(bursts), median(posts), slowest, (bursts + posts).count(math.inf), sum(map(spares_of, ports)))
 
 
 def check_spares(program: str, servers: FarServers) -> bool:
@@ -87,10 +102,12 @@ def check_spares(program: str, servers: FarServers) -> bool:
             # Bursts at the same time would compete for the CPU.
             time.sleep(BURST_INTERVAL_S / len(runs))
 
-    print(f"{'medians in s':<36}{'bursts':>10}{'single':>10}{'failed':>8}{'spares':>8}")
+    print(f"{'medians in s':<36}{'bursts':>10}{'single':>10}{'slowest':>10}{'failed':>8}{'spares':>8}")
     for (name, mode), outcome in outcomes.items():
         print(f"{name:<28}{mode:<8}{outcome.result()}")
-    return all(outcomes[name, "default"].result().is_no_worse_than(outcomes[name, "off"].result()) for name, _, _ in cases)
+    return all(
+        outcomes[name, "default"].result().is_no_worse_than(outcomes[name, "off"].result()) for name, _, _ in cases
+    )
 
 
 def check_reload(program: str, servers: FarServers) -> bool:
@@ -101,7 +118,7 @@ def check_reload(program: str, servers: FarServers) -> bool:
         steady = pool.submit(send_in_turn, [port], 15 * rate, 1, 1 / rate)
         time.sleep(4)
         send_in_turn([port], 1, 20, 0)
-        time.sleep(0.15)
+        # The connections of the burst are idle for about a round trip when their close arrives.
         nginx.send_signal(signal.SIGHUP)
 
     seconds = steady.result()

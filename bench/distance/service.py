@@ -7,13 +7,18 @@ Usage: service.py PEM_FILE IDLE_SECONDS PORT. The response to the path /announce
 
 import ssl
 import sys
+import time
 from collections.abc import Awaitable, Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from socket import socket
 from typing import Any
 
+# Time for which a request occupies a thread of a WSGI server.
+WORK_S = 0.02
+
 
 def application(_: object, start_response: Callable[[str, list[tuple[str, str]]], object]) -> list[bytes]:
+    time.sleep(WORK_S)
     start_response("200 OK", [("Content-Length", "2")])
     return [b"ok"]
 
