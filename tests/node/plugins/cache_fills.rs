@@ -258,6 +258,19 @@ fn a_fill_outlasts_its_client_and_obeys_the_other_plugins() {
 }
 
 #[test]
+fn the_client_of_a_fill_gets_its_interim_responses() {
+    let service = CachedService::start(&[]);
+    service.node.admin_ok("PATCH", "/services/s", &json!({"tags": ["interim-responses:on"]}));
+    let mut client = BufReader::new(service.open("/a"));
+    let mut fill = service.next();
+    fill.stream.write_all(b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n").unwrap();
+    let hint = read_head(&mut client).unwrap().text;
+    assert!(hint.contains(" 103 ") && hint.contains("</a.css>"), "{hint}");
+    fill.answer(200, FRESH, "page");
+    assert_eq!(service.send("GET /a", &[]), "200 Hit page");
+}
+
+#[test]
 fn a_fill_yields_only_to_purges_that_select_it() {
     let service = CachedService::start(&[]);
     let purge = |target: &str| service.node.admin("DELETE", target, &Value::Null).unwrap().status;

@@ -1,14 +1,18 @@
 //! Runs fills of the cache that no client waits for.
 
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http::HeaderMap;
 use tidegate_core::http1::body::Slices;
+use tidegate_core::http1::response::ResponseHead;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
+use crate::interim::InterimAllowance;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
 /// Maximum number of such fills on a worker. Further ones end with their clients.
@@ -28,6 +32,9 @@ pub struct FillPlace(OwnedSemaphorePermit);
 #[derive(Default)]
 pub struct NoClient {
     pub has_fallback: bool,
+    pub allowance: InterimAllowance,
+    /// The interim responses that `allowance` has admitted, for the real client.
+    pub interim: Option<Rc<RefCell<Vec<ResponseHead>>>>,
 }
 
 impl DetachedFills {
@@ -74,6 +81,14 @@ impl BodySource for NoClient {
 
     fn take_trailers(&mut self) -> Option<HeaderMap> {
         None
+    }
+
+    fn pass_interim(&mut self, _: &mut Context<'_>, head: &ResponseHead) {
+        let (Some(queue), Some(admitted)) = (&self.interim, self.allowance.admit(head)) else { return };
+        let mut copy = ResponseHead::default();
+        copy.status = head.status;
+        *copy.header_map() = admitted.into_parts().0.headers;
+        queue.borrow_mut().push(copy);
     }
 
     fn has_fallback(&self) -> bool {

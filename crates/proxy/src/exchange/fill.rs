@@ -3,7 +3,10 @@
 //! A second record, the *twin*, makes the request. The client's exchange drives the twin and takes its result, so a miss
 //! needs no task. Only if the client leaves, or has got a stale response, does the twin move to a task of its own.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
+use std::rc::Rc;
+use std::task::{Context, Poll};
 
 use futures_util::future::LocalBoxFuture;
 use http::StatusCode;
@@ -28,6 +31,7 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::exchange::whole_response::is_sent_as_head;
 use crate::exchange::{handover, replay, response_headers};
+use crate::interim::InterimAllowance;
 use crate::io::deadline::Deadline;
 use crate::upstream::body_source::ClientFault;
 use crate::upstream::tries::UpstreamResponse;
@@ -41,6 +45,7 @@ type FetchOutcome = Result<UpstreamResponse, EarlyEnd>;
 struct TwinRequest {
     fetching: LocalBoxFuture<'static, (ExchangeRecord, FetchOutcome)>,
     fill: Box<dyn CacheFill>,
+    interim: Rc<RefCell<Vec<ResponseHead>>>,
 }
 
 /// Detaches the request that it still has when it is dropped. An HTTP/2 client that leaves drops its whole exchange.
@@ -70,11 +75,8 @@ pub(super) async fn run<C: ClientExchange>(
     }
 
     let mut attached = AttachedRequest { request: None, fills };
-    let (mut twin, outcome) = tokio::select! {
-        biased;
-        fetched = &mut attached.request.insert(request).fetching => fetched,
-        () = poll_fn(|cx| client.poll_disconnect(cx)) => return Err(EarlyEnd::ClientGone),
-    };
+    let request = attached.request.insert(request);
+    let (mut twin, outcome) = poll_fn(|cx| request.poll_for(cx, client)).await.ok_or(EarlyEnd::ClientGone)?;
     std::mem::swap(&mut record.cause, &mut twin.cause);
     record.capture.log = twin.capture.log.take();
     let Some(TwinRequest { fill, .. }) = attached.request.take() else { return outcome };
@@ -139,12 +141,31 @@ impl TwinRequest {
     fn new(record: &mut ExchangeRecord, fill: Box<dyn CacheFill>) -> Self {
         let mut twin = record.twin();
         twin.plugins.edit_request(|edits| fill.edit_request(edits));
-        let mut client = NoClient { has_fallback: fill.has_fallback() };
+        let interim = Rc::default();
+        let mut client =
+            NoClient { has_fallback: fill.has_fallback(), interim: Some(Rc::clone(&interim)), ..NoClient::default() };
         let fetching = Box::pin(async move {
             let outcome = fetch(&mut client, &mut twin).await;
             (twin, outcome)
         });
-        Self { fetching, fill }
+        Self { fetching, fill, interim }
+    }
+
+    /// Returns `None` if the client has left.
+    fn poll_for<C: ClientExchange>(
+        &mut self,
+        cx: &mut Context<'_>,
+        client: &mut C,
+    ) -> Poll<Option<(ExchangeRecord, FetchOutcome)>> {
+        let fetched = self.fetching.as_mut().poll(cx);
+        for head in self.interim.take() {
+            client.allow_interim(InterimAllowance::new(true));
+            client.pass_interim(cx, &head);
+        }
+        match fetched {
+            Poll::Ready(fetched) => Poll::Ready(Some(fetched)),
+            Poll::Pending => client.poll_disconnect(cx).map(|()| None),
+        }
     }
 
     /// Passes the response through the plugins into the cache.
@@ -214,6 +235,10 @@ impl ClientExchange for NoClient {
     }
 
     fn return_deadline(&mut self, _: Deadline) {}
+
+    fn allow_interim(&mut self, allowance: InterimAllowance) {
+        self.allowance = allowance;
+    }
 
     fn send_head(&mut self, _: &ExchangeRecord, _: &mut ResponseHead, _: ResponseParams<'_, '_>) {}
 
