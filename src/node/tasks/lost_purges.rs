@@ -7,8 +7,7 @@ use tidegate_limits::keeper::{KeeperPeer, PeerPresence};
 /// Number of observations in a row without contact from which on a peer counts as cut off. A regular stop can cause one.
 const SILENT_MIN: u32 = 2;
 
-/// The processes that this node has been in contact with, by node id and incarnation, each with the number of
-/// observations since.
+/// The processes of the peers, by node id and incarnation, each with its number of observations without contact.
 #[derive(Default)]
 pub(super) struct PeerContacts(BTreeMap<(String, u64), u32>);
 
@@ -20,8 +19,8 @@ impl PeerContacts {
             let process = (peer.node_id, peer.incarnation);
             let before = ended.remove(&process);
             let is_in_contact = matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect);
-            let silent = if is_in_contact { Some(0) } else { before.map(|silent| silent.saturating_add(1)) };
-            self.0.extend(silent.map(|silent| (process, silent)));
+            let silent = if is_in_contact { 0 } else { before.unwrap_or(0).saturating_add(1) };
+            self.0.insert(process, silent);
         }
         ended.into_values().any(|silent| silent >= SILENT_MIN)
     }
@@ -42,7 +41,7 @@ mod tests {
         };
         assert_eq!(losses(&[(1, Connected), (1, Expected), (1, Left), (1, Left), (2, Connected)]), 0, "a deployment");
         assert_eq!(losses(&[(1, Connected), (1, Dead), (1, Dead), (1, Connected), (1, Left)]), 0, "a partition");
-        assert_eq!(losses(&[(1, Dead), (1, Dead), (1, Dead), (2, Connected)]), 0, "dead before this node's start");
+        assert_eq!(losses(&[(1, Dead), (1, Dead), (1, Dead), (2, Connected)]), 1, "cut off since this node's start");
         assert_eq!(losses(&[(1, Connected), (1, Expected), (1, Dead), (2, Connected), (2, Connected)]), 1);
         assert_eq!(losses(&[(1, Connected), (1, Dead), (1, Dead), (1, Left), (1, Left)]), 1);
     }
