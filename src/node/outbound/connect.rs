@@ -15,7 +15,7 @@ use rustls::{CertificateError, ClientConfig};
 use tidegate_core::listen::certificate_verifier::{CertificateVerifier, TrustedCertificates, read_bundles};
 use tidegate_core::listen::no_verification::NoCertificateVerification;
 use tidegate_core::listen::resolver;
-use tidegate_core::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
+use tidegate_core::listen::socket_budget::{CalledServer, SOCKETS, SocketPermit, SocketUse};
 use tidegate_core::plugin::tools::outbound::{OutboundError, RemoteServer, Security, StartTls};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -57,6 +57,11 @@ pub(super) struct OutboundConnector {
 struct TlsConnectors {
     verified: TlsConnector,
     unverified: TlsConnector,
+}
+
+tokio::task_local! {
+    /// The server for which the sockets of the current call count.
+    pub(super) static CALLED: CalledServer;
 }
 
 impl<'a> ResolvedServer<'a> {
@@ -156,7 +161,8 @@ pub(super) async fn addresses(
 
 /// Waits at most `limit` for room in the budget of files.
 pub(super) async fn permit(limit: Duration) -> Result<SocketPermit, OutboundError> {
-    timeout(limit, SOCKETS.wait(SocketUse::PluginCall)).await.map_err(|_| OutboundError::Busy)
+    let server = CALLED.try_with(|server| *server).ok();
+    timeout(limit, SOCKETS.wait_for(SocketUse::PluginCall, server)).await.map_err(|_| OutboundError::Busy)
 }
 
 /// Connects to the first address that accepts. If none does, returns the last error.

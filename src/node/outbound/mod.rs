@@ -1,8 +1,10 @@
 //! Executes HTTP, TCP and UDP calls for plugins. Plugins run on worker threads; their calls run as tasks on the node's
 //! main runtime.
 //!
-//! At most `CALLS_MAX` calls run at a time and `WAITING_MAX` wait; further ones fail at once. Calls to cloud functions
-//! have a limit of their own. A call that needs a socket also waits for room in the budget of files. Idle connections
+//! At most `CALLS_MAX` calls to one server run at a time and `WAITING_MAX` wait; further ones fail at once. All servers
+//! together have twice as many; see `shares`. Calls to cloud functions have a limit of their own.
+//!
+//! A call that needs a socket also waits for room in the budget of files. Idle connections
 //! are pooled and reused for the same server, while its name has their address. Calls are repeated only after a failure
 //! on a pooled connection, once and on a new connection: an HTTP call if nothing of it was sent, a `TcpCall` after any
 //! failure.
@@ -13,6 +15,7 @@ mod http;
 mod idle;
 mod message;
 mod send;
+mod shares;
 mod socket;
 mod tunnel;
 
@@ -22,22 +25,22 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tidegate_core::listen::socket_budget::{SOCKETS, SocketUse};
+use tidegate_core::listen::socket_budget::{CalledServer, SOCKETS, SocketUse};
 use tidegate_core::plugin::tools::outbound::{HttpCall, HttpReply, Outbound, OutboundError, TcpCall, TcpSend, UdpSend};
 use tokio::runtime::Handle;
-use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::node::outbound::connect::OutboundConnector;
+use crate::node::outbound::connect::{CALLED, OutboundConnector};
 use crate::node::outbound::http::PooledHttp;
 use crate::node::outbound::idle::IdlePool;
 use crate::node::outbound::send::PooledStream;
+use crate::node::outbound::shares::ServerShares;
 
-/// Maximum number of calls that run at a time. Each occupies a socket and the memory for a request and a reply.
+/// Maximum number of running calls to one server. Each occupies a socket and the memory for a request and a reply.
 const CALLS_MAX: usize = 256;
 /// As `CALLS_MAX`, for calls to cloud functions such as AWS Lambda. Clients wait for them, and some take minutes.
 const FUNCTION_CALLS_MAX: usize = 1_024;
-/// Maximum number of calls that wait until others complete.
+/// Maximum number of calls to one server that wait until others complete.
 const WAITING_MAX: usize = 4_096;
 /// Interval at which expired idle connections are closed. So a connection stays open for up to this time after it has
 /// expired.
@@ -48,14 +51,16 @@ const SWEEP_PAUSE: Duration = Duration::from_secs(5);
 pub struct NodeOutbound {
     runtime: Handle,
     shared: Arc<Shared>,
+    /// Whether the calls go to cloud functions. Many functions have one host, so each counts as a server.
+    calls_functions: bool,
 }
 
 /// The state that all clones of a `NodeOutbound` share.
 struct Shared {
-    /// One permit per call that runs or waits.
-    accepted: Arc<Semaphore>,
-    /// One permit per call that runs.
-    running: Semaphore,
+    /// One place per call that runs or waits.
+    accepted: Arc<ServerShares>,
+    /// One place per call that runs.
+    running: Arc<ServerShares>,
     connector: Arc<OutboundConnector>,
     /// Idle connections for HTTP calls.
     http: IdlePool<PooledHttp>,
@@ -73,18 +78,19 @@ impl NodeOutbound {
     /// Returns an executor for calls to cloud functions. It has limits and idle connections of its own, and trusts the
     /// same certificates.
     pub fn for_functions(&self) -> Self {
-        Self::with_limits(self.shared.connector.clone(), FUNCTION_CALLS_MAX, WAITING_MAX)
+        let outbound = Self::with_limits(self.shared.connector.clone(), FUNCTION_CALLS_MAX, WAITING_MAX);
+        Self { calls_functions: true, ..outbound }
     }
 
     fn with_limits(connector: Arc<OutboundConnector>, calls_max: usize, waiting_max: usize) -> Self {
         let shared = Shared {
-            accepted: Arc::new(Semaphore::new(calls_max + waiting_max)),
-            running: Semaphore::new(calls_max),
+            accepted: ServerShares::new(calls_max + waiting_max),
+            running: ServerShares::new(calls_max),
             connector,
             http: IdlePool::default(),
             streams: IdlePool::default(),
         };
-        Self { runtime: Handle::current(), shared: Arc::new(shared) }
+        Self { runtime: Handle::current(), shared: Arc::new(shared), calls_functions: false }
     }
 
     /// Closes idle connections that have expired, or whose files are needed. Never returns.
@@ -101,21 +107,21 @@ impl NodeOutbound {
     /// aborts the call.
     fn run<T: Send + 'static, F>(
         &self,
+        server: CalledServer,
         call: impl FnOnce(Arc<Shared>) -> F,
     ) -> BoxFuture<'static, Result<T, OutboundError>>
     where
         F: Future<Output = Result<T, OutboundError>> + Send + 'static,
     {
-        let Ok(accepted) = self.shared.accepted.clone().try_acquire_owned() else {
+        let Some(accepted) = self.shared.accepted.take(server) else {
             return Box::pin(std::future::ready(Err(OutboundError::Busy)));
         };
         let shared = self.shared.clone();
         let call = call(self.shared.clone());
         let task = self.runtime.spawn(async move {
-            let _accepted = accepted;
-            let _running = shared.running.acquire().await.map_err(|_| OutboundError::Stopped("the node stops"))?;
+            let _running = accepted.wait_for_place_in(&shared.running).await;
             shared.make_room();
-            call.await
+            CALLED.scope(server, call).await
         });
         let task = AbortOnDropHandle::new(task);
         // The task fails only if the runtime has shut down or the call panicked.
@@ -135,20 +141,30 @@ impl Shared {
 
 impl Outbound for NodeOutbound {
     fn http(&self, call: HttpCall) -> BoxFuture<'static, Result<HttpReply, OutboundError>> {
-        self.run(|shared| async move { http::call(&shared.connector, &shared.http, call).await })
+        let function = if self.calls_functions { function_in(&call.target) } else { None };
+        let server = CalledServer::new((&call.remote.host, call.remote.port, function));
+        self.run(server, |shared| async move { http::call(&shared.connector, &shared.http, call).await })
     }
 
     fn tcp(&self, send: TcpSend) -> BoxFuture<'static, Result<(), OutboundError>> {
-        self.run(|shared| async move { send::tcp(&shared.connector, &shared.streams, send).await })
+        let server = CalledServer::new((&send.remote.host, send.remote.port));
+        self.run(server, |shared| async move { send::tcp(&shared.connector, &shared.streams, send).await })
     }
 
     fn call(&self, call: TcpCall) -> BoxFuture<'static, Result<Bytes, OutboundError>> {
-        self.run(|shared| async move { call::call(&shared.connector, &shared.streams, call).await })
+        let server = CalledServer::new((&call.remote.host, call.remote.port));
+        self.run(server, |shared| async move { call::call(&shared.connector, &shared.streams, call).await })
     }
 
     fn udp(&self, send: UdpSend) -> BoxFuture<'static, Result<(), OutboundError>> {
-        self.run(|_| async move { send::udp(send).await })
+        let server = CalledServer::new((&send.host, send.port));
+        self.run(server, |_| async move { send::udp(send).await })
     }
+}
+
+/// Returns the path of a request target, which names the cloud function.
+fn function_in(target: &str) -> Option<&str> {
+    target.split('?').next()
 }
 
 #[cfg(test)]

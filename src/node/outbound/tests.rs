@@ -282,6 +282,16 @@ async fn number_of_calls_is_limited_and_dropping_one_frees_its_slot() {
     drop(waiting);
 }
 
+#[tokio::test]
+async fn a_server_that_hangs_does_not_delay_the_calls_to_another() {
+    let mut silent = Server::start("").await;
+    let healthy = Server::start(OK).await;
+    let outbound = NodeOutbound::with_limits(Arc::new(OutboundConnector::new(Vec::new())), 1, 1);
+    let _hanging = [(); 3].map(|()| outbound.http(HttpCall::get(silent.remote(), "/")));
+    silent.next().await;
+    assert_eq!(outbound.http(HttpCall::get(healthy.remote(), "/")).await.unwrap().status, StatusCode::OK);
+}
+
 #[test]
 fn calls_work_from_any_runtime() {
     let node = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();

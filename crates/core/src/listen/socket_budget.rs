@@ -2,7 +2,11 @@
 //!
 //! The limit of open files belongs to the process, so the process has one budget. Connections to upstreams can use all
 //! of it. The other uses are limited to a part, so that a plugin that waits for a slow server cannot stop the proxy.
+//! Beyond that part, a reserve is left for the servers that have few sockets, so that one server cannot stop the calls to
+//! all others.
 
+use std::collections::HashMap;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::{LazyLock, Mutex};
 use std::time::Duration;
 
@@ -36,11 +40,17 @@ pub enum SocketUse {
     NameQuery,
 }
 
+/// Identifies a server that plugins call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct CalledServer(u64);
+
 /// Counts the open sockets, idle ones included.
 #[derive(Debug)]
 pub struct SocketBudget {
     counts: Mutex<SocketCounts>,
     closed: [Notify; USES],
+    /// Signals that a plugin lacks a socket because upstreams have most of the budget.
+    crowded_out: Notify,
     report: LogInterval,
 }
 
@@ -49,19 +59,29 @@ pub struct SocketBudget {
 pub struct SocketPermit {
     budget: &'static SocketBudget,
     purpose: SocketUse,
+    server: Option<CalledServer>,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct SocketCounts {
     max: usize,
     /// Number of open sockets of each `SocketUse`.
     open: [usize; USES],
+    /// Number of open sockets of each server that has any.
+    by_server: HashMap<CalledServer, usize>,
+}
+
+impl CalledServer {
+    /// `name`: for example the host and the port.
+    pub fn new(name: impl Hash) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(name))
+    }
 }
 
 impl SocketBudget {
     fn new(max: usize) -> Self {
-        let counts = Mutex::new(SocketCounts { max, open: [0; USES] });
-        Self { counts, closed: Default::default(), report: LogInterval::default() }
+        let counts = Mutex::new(SocketCounts { max, open: [0; USES], by_server: HashMap::new() });
+        Self { counts, closed: Default::default(), crowded_out: Notify::new(), report: LogInterval::default() }
     }
 
     /// Sets the number of files in the budget.
@@ -71,12 +91,24 @@ impl SocketBudget {
 
     /// Returns a permit for one socket, or `None` if the budget has no room for this use.
     pub fn take(&'static self, purpose: SocketUse) -> Option<SocketPermit> {
+        self.take_for(purpose, None)
+    }
+
+    /// As `take`. A socket to a named `server` can also come from the reserve.
+    pub fn take_for(&'static self, purpose: SocketUse, server: Option<CalledServer>) -> Option<SocketPermit> {
         let mut counts = self.counts.locked();
-        if counts.has_room(purpose) {
+        if counts.has_room(purpose) || server.is_some_and(|server| counts.has_reserve_for(server)) {
             counts.open[purpose as usize] += 1;
-            return Some(SocketPermit { budget: self, purpose });
+            if let Some(server) = server {
+                *counts.by_server.entry(server).or_default() += 1;
+            }
+            return Some(SocketPermit { budget: self, purpose, server });
         }
         drop(counts);
+
+        if server.is_some() && self.is_taken_by_upstreams() {
+            self.crowded_out.notify_waiters();
+        }
         // The proxy closes idle connections first, and reports the requests that still get no socket.
         if purpose != SocketUse::Upstream && self.report.is_due() {
             tracing::warn!(?purpose, "too many outgoing sockets: raise the limit of open files (ulimit -n)");
@@ -86,12 +118,28 @@ impl SocketBudget {
 
     /// Waits for a permit. The caller limits the time.
     pub async fn wait(&'static self, purpose: SocketUse) -> SocketPermit {
+        self.wait_for(purpose, None).await
+    }
+
+    /// As `wait`, with the `server` of `take_for`.
+    pub async fn wait_for(&'static self, purpose: SocketUse, server: Option<CalledServer>) -> SocketPermit {
         loop {
-            if let Some(permit) = self.take(purpose) {
+            if let Some(permit) = self.take_for(purpose, server) {
                 return permit;
             }
             let _ = tokio::time::timeout(RECHECK_INTERVAL, self.closed[purpose as usize].notified()).await;
         }
+    }
+
+    /// Whether connections to upstreams leave the other uses no room, although these have few sockets.
+    pub fn is_taken_by_upstreams(&self) -> bool {
+        let counts = self.counts.locked();
+        counts.total() >= counts.eighths(7) && counts.beside_upstreams() < counts.eighths(2)
+    }
+
+    /// Returns when a plugin is next refused a socket while `is_taken_by_upstreams` holds.
+    pub async fn plugin_crowded_out(&self) {
+        self.crowded_out.notified().await;
     }
 
     /// Whether `take` would return a permit.
@@ -101,14 +149,14 @@ impl SocketBudget {
 
     /// Whether a use is near its limit. Pools then keep few idle connections, because other threads cannot close them.
     pub fn is_scarce(&self) -> bool {
-        let counts = *self.counts.locked();
+        let counts = self.counts.locked();
         counts.total() > counts.eighths(6) || counts.beside_upstreams() > counts.eighths(2)
     }
 }
 
 impl Drop for SocketPermit {
     fn drop(&mut self) {
-        self.budget.counts.locked().open[self.purpose as usize] -= 1;
+        self.budget.counts.locked().remove(self.purpose, self.server);
         self.budget.closed[self.purpose as usize].notify_one();
     }
 }
@@ -123,6 +171,22 @@ impl SocketCounts {
         let own = self.open[purpose as usize];
         own < (self.max / 64).clamp(GUARANTEED.0, GUARANTEED.1)
             || (own < self.eighths(3) && self.beside_upstreams() < self.eighths(4) && self.total() < self.eighths(7))
+    }
+
+    /// The reserve ends where all uses other than `Upstream` have five eighths. A server can take from it while it has
+    /// fewer sockets than are left, so each one leaves room for the next.
+    fn has_reserve_for(&self, server: CalledServer) -> bool {
+        let own = self.by_server.get(&server).copied().unwrap_or(0);
+        own + self.beside_upstreams() < self.eighths(5) && own + self.total() < self.eighths(7)
+    }
+
+    fn remove(&mut self, purpose: SocketUse, server: Option<CalledServer>) {
+        self.open[purpose as usize] -= 1;
+        if let Some(server) = server
+            && let Some(count @ 2..) = self.by_server.remove(&server)
+        {
+            self.by_server.insert(server, count - 1);
+        }
     }
 
     fn total(&self) -> usize {

@@ -8,11 +8,12 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use bytes::BytesMut;
 use futures_util::FutureExt;
 use tidegate_core::listen::resolver;
-use tidegate_core::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
+use tidegate_core::listen::socket_budget::{CalledServer, SOCKETS, SocketPermit, SocketUse};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::client::TlsStream;
@@ -25,10 +26,13 @@ use crate::socket::failure::{SocketFailure, SocketResult};
 const ADDRESSES_MAX: usize = 8;
 /// Minimum room in bytes for one read.
 const READ_BYTES: usize = 4 << 10;
+/// Maximum time for which a new socket waits until the proxy has shed the requests of a stalled service.
+const SHEDDING_WAIT_MAX: Duration = Duration::from_secs(1);
 
 pub(super) type PlainStream = Either<TcpStream, UnixStream>;
 
 /// What code connects to.
+#[derive(Hash)]
 pub(super) enum Peer {
     Host(String, u16),
     Unix(PathBuf),
@@ -90,11 +94,23 @@ impl Peer {
 
 impl SocketShare {
     /// Calls `close_idle` while the budget has no room. Fails at once if that is not enough, because calls
-    /// that hold one socket and wait for another would block each other.
-    pub(super) fn new(totals: Rc<SocketTotals>, close_idle: impl Fn() -> bool) -> SocketResult<Self> {
+    /// that hold one socket and wait for another would block each other. Only sockets that upstreams hold are
+    /// waited for.
+    pub(super) async fn new(
+        totals: Rc<SocketTotals>,
+        peer: &Peer,
+        close_idle: impl Fn() -> bool,
+    ) -> SocketResult<Self> {
         while !SOCKETS.has_room(SocketUse::Lua) && close_idle() {}
+        let server = Some(CalledServer::new(peer));
+        let mut permit = SOCKETS.take_for(SocketUse::Lua, server);
+        if permit.is_none() {
+            // The proxy may have made room since the refusal, so even a wait of zero tries again.
+            let limit = if SOCKETS.is_taken_by_upstreams() { SHEDDING_WAIT_MAX } else { Duration::ZERO };
+            permit = tokio::time::timeout(limit, SOCKETS.wait_for(SocketUse::Lua, server)).await.ok();
+        }
         let full = SocketFailure::new("too many open sockets: raise the limit of open files (ulimit -n)");
-        Ok(Self { totals, buffered: 0, _permit: SOCKETS.take(SocketUse::Lua).ok_or(full)? })
+        Ok(Self { totals, buffered: 0, _permit: permit.ok_or(full)? })
     }
 
     /// Sets the number of bytes that this socket buffers, and returns that of all sockets.

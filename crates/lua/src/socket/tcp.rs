@@ -65,7 +65,9 @@ impl TcpSocket {
         let connection = match self.home.pools.take(&lease, &addresses) {
             Some(connection) => connection,
             None => {
-                let share = SocketShare::new(Rc::clone(&self.home.totals), || self.home.pools.close_longest_idle())?;
+                let share =
+                    SocketShare::new(Rc::clone(&self.home.totals), &peer, || self.home.pools.close_longest_idle())
+                        .await?;
                 Connection::open(&peer, &addresses, share).await?
             }
         };

@@ -86,7 +86,7 @@ impl Held for DatagramSocket {
 
 impl OpenDatagrams {
     async fn new(lua: &Lua, peer: &Peer) -> SocketResult<Self> {
-        let share = SocketShare::new(worker_data(lua), || worker_data::<Pools>(lua).close_longest_idle())?;
+        let share = SocketShare::new(worker_data(lua), peer, || worker_data::<Pools>(lua).close_longest_idle()).await?;
         let socket = match peer {
             Peer::Host(..) => {
                 let address = *peer.addresses().await?.first().ok_or(SocketFailure::CLOSED)?;
