@@ -25,6 +25,7 @@ mod io;
 pub mod next_upstream;
 pub mod options;
 mod representation;
+mod shedding;
 pub mod stream;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

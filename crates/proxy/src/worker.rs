@@ -7,14 +7,17 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use tidegate_base::supervisor::retry_pauses;
+use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio::net::TcpStream;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::client::accept::{self, HandshakePermits};
 use crate::exchange::connection::context::{Listener, WorkerContext};
+use crate::shedding::waiting::SURVEY_INTERVAL;
 use crate::stream::context::StreamContext;
 use crate::stream::listener::{StreamListener, StreamSocket};
 use crate::stream::options::StreamOptions;
@@ -78,6 +81,7 @@ impl Worker {
         for (socket, listener) in sockets {
             self.context.tasks.spawn_local(Rc::clone(&self).listen(socket, Carried::Requests(listener)));
         }
+        let _shedding = AbortOnDropHandle::new(tokio::task::spawn_local(Rc::clone(&self).shed_for_plugins()));
         let limit = drain_limit.await;
         self.context.shutdown.request();
         self.context.detached_fills.close();
@@ -106,6 +110,7 @@ impl Worker {
             match accepted {
                 Ok((stream, peer)) => {
                     pauses = None;
+                    self.make_room().await;
                     self.spawn_connection(stream, peer, &listener);
                     accepts = accepts.wrapping_add(1);
                     if accepts.is_multiple_of(ACCEPTS_PER_ROUND) {
@@ -123,17 +128,37 @@ impl Worker {
         self.accept_queued(&socket, &listener).await;
     }
 
-    /// Accepts a connection. At the maximum number of connections, closes the one that has been idle longest. If none
-    /// is idle, new connections wait in the kernel's accept queue.
+    /// Accepts a connection. While no room can be made for it, it waits in the kernel's accept queue.
     async fn accept(&self, socket: &tokio::net::TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
         let connections = &self.context.open_connections;
-        connections.wait_for_room().await;
-        let accepted = socket.accept().await?;
-        if connections.is_full() && connections.close_longest_idle() {
-            // The runtime closes the socket of the aborted task before it polls this one again.
-            tokio::task::yield_now().await;
+        // A request that begins to wait sends no signal.
+        while connections.is_full() && tokio::time::timeout(SURVEY_INTERVAL, connections.wait_for_room()).await.is_err()
+        {
         }
-        Ok(accepted)
+        socket.accept().await
+    }
+
+    /// Waits until fewer than the maximum number of connections are open. Sheds requests of a stalled service for that,
+    /// or closes the connection that has been idle longest.
+    async fn make_room(&self) {
+        let connections = &self.context.open_connections;
+        while connections.is_full() && !self.context.shutdown.is_requested() {
+            if !connections.shed_for_connection(Instant::now()) && connections.close_longest_idle() {
+                // The runtime closes the socket of the aborted task before it polls this one again.
+                return tokio::task::yield_now().await;
+            }
+            let _ = tokio::time::timeout(SURVEY_INTERVAL, connections.changed()).await;
+        }
+    }
+
+    /// Frees sockets whenever plugins lack them because of a stalled service. Never returns.
+    async fn shed_for_plugins(self: Rc<Self>) {
+        let sockets_max = self.context.options.upstream.connections_max;
+        loop {
+            SOCKETS.plugin_crowded_out().await;
+            self.context.open_connections.shed_for_plugins(sockets_max, Instant::now());
+            tokio::time::sleep(SURVEY_INTERVAL).await;
+        }
     }
 
     /// Accepts the connections that are already in the kernel's accept queue; closing the socket would reset them.

@@ -10,6 +10,7 @@ mod handovers;
 mod hostile_clients;
 mod http2_upstreams;
 mod interim_responses;
+mod isolation;
 mod look_around;
 mod names;
 mod open_files;

@@ -21,6 +21,7 @@ use crate::traffic::connection_waits::ConnectionWaits;
 use crate::traffic::durations::{self, BUCKETS, Durations};
 use crate::traffic::failures::RecentFailures;
 use crate::traffic::models::ModelHistory;
+use crate::traffic::shed::ShedRequests;
 use crate::traffic::streams::StreamTraffic;
 
 /// Number of seconds that are kept.
@@ -34,6 +35,7 @@ pub struct TrafficHistory {
     workers: Mutex<Vec<Arc<Mutex<WorkerHistory>>>>,
     pub(super) streams: StreamTraffic,
     pub(super) models: ModelHistory,
+    pub(super) shed: ShedRequests,
     pub(super) failures: RecentFailures,
     pub(super) connection_waits: ConnectionWaits,
 }

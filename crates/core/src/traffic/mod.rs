@@ -10,6 +10,7 @@ pub mod key_uses;
 pub mod models;
 pub mod redaction;
 pub mod requests;
+pub mod shed;
 pub mod streams;
 
 use std::sync::atomic::AtomicU64;
@@ -19,6 +20,7 @@ use crate::traffic::failures::RecentFailures;
 use crate::traffic::history::TrafficHistory;
 use crate::traffic::models::ModelHistory;
 use crate::traffic::requests::RequestFeed;
+use crate::traffic::shed::ShedRequests;
 use crate::traffic::streams::StreamTraffic;
 
 /// What the proxy's listeners have done. The counts are shown by `GET /status` and `GET /metrics`.
@@ -68,6 +70,11 @@ impl Traffic {
     /// Returns the calls to language models, which are stored like the counts of streams.
     pub fn models(&self) -> &ModelHistory {
         &self.history.models
+    }
+
+    /// Returns the counts of shed requests, which are stored like those of streams.
+    pub fn shed(&self) -> &ShedRequests {
+        &self.history.shed
     }
 
     /// Returns the last failures of each route, which are stored like the counts of streams.

@@ -1,5 +1,7 @@
 //! The interface between an exchange and the client's connection, independent of the HTTP version.
 
+use std::rc::Rc;
+
 use tidegate_core::http1::added::AddedHeaders;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::response::ResponseHead;
@@ -9,6 +11,7 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::interim::InterimAllowance;
 use crate::io::deadline::Deadline;
+use crate::shedding::waiting::BodyMemory;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
 /// The client's side of one exchange: the source of the request's body and the receiver of the response.
@@ -22,6 +25,12 @@ pub trait ClientExchange: BodySource {
 
     /// Declares that plugins need the whole body, so that only their limit and that of the node apply to its memory.
     fn hold_body_for_plugins(&mut self) {}
+
+    /// Declares that the request waits for a service or a plugin, so that its body counts towards the node's limit only.
+    /// Returns the memory of the body if the connection has that of other requests too.
+    fn park_body(&mut self) -> Option<Rc<BodyMemory>> {
+        None
+    }
 
     /// Returns the number of received bytes of the request's body.
     fn received_bytes(&self) -> u64;

@@ -32,7 +32,7 @@ impl DivertedRequest {
     }
 }
 
-/// Returns the outcome of a request with these tries; `None` if the client has left.
+/// Returns the outcome of a request with these tries; `None` if the client has left or the request was shed.
 pub(super) fn try_outcome(outcome: &Result<UpstreamResponse, EarlyEnd>, tries: &[TryRecord]) -> Option<TryOutcome> {
     match outcome {
         Ok(response) => Some(TryOutcome::Response(response.head.status)),
@@ -41,6 +41,6 @@ pub(super) fn try_outcome(outcome: &Result<UpstreamResponse, EarlyEnd>, tries: &
             // A try that sent nothing ends with its attempt to connect.
             was_sent: tries.iter().any(|tried| tried.connecting.is_none_or(|(_, ended)| ended != tried.ended)),
         }),
-        Err(EarlyEnd::ClientGone) => None,
+        Err(EarlyEnd::ClientGone | EarlyEnd::Shed(_)) => None,
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::exchange::local_response::LocalResponse;
 use crate::exchange::request::admission::InvalidRequest;
+use crate::shedding::shortage::Shortage;
 use crate::upstream::body_source::ClientFault;
 
 /// Why an exchange ended without a response from an upstream.
@@ -10,6 +11,8 @@ pub(super) enum EarlyEnd {
     Respond(LocalResponse),
     /// The client has closed the connection, so no response is sent.
     ClientGone,
+    /// The request was shed, and gets 503. The service may have received it, so it must not be sent again.
+    Shed(Shortage),
 }
 
 impl From<LocalResponse> for EarlyEnd {

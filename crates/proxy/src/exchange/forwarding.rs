@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 use std::hint::cold_path;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Instant;
 
 use http::{HeaderValue, StatusCode};
 use tidegate_core::http1::body::Slices;
@@ -25,9 +27,11 @@ use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::admission::RequestHost;
 use crate::exchange::request::fly_proxy;
 use crate::exchange::request::forwarded::{ForwardedHeaders, passed_fields};
-use crate::exchange::spooling::spool_body;
+use crate::exchange::spooling::{offer_space, spool_body};
 use crate::grpc::GrpcStatus;
 use crate::interim::InterimAllowance;
+use crate::shedding::shortage::service_of;
+use crate::shedding::waiting::Awaited;
 use crate::upstream::failure::{LISTEN_ADVICE, UpstreamFailure};
 use crate::upstream::http2::request::{GrpcCall, Http2Head, Http2Request};
 use crate::upstream::tries::{self, RequestBody, UpstreamRequest, UpstreamResponse};
@@ -79,7 +83,7 @@ pub(super) async fn buffer_body<C: ClientExchange>(
         return Ok(None);
     }
     // Boxed, because this future is rarely needed and would enlarge that of every exchange.
-    Box::pin(spool_body(client, &facts.connection)).await
+    Box::pin(spool_body(client, &facts.connection, service_of(Some(plan)))).await
 }
 
 /// Sends the request to the upstream and waits for the head of the response.
@@ -96,6 +100,9 @@ pub(super) async fn forward<C: ClientExchange>(
     let head = &record.head;
     let no_service = || LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "no Service found with those values");
     let service = plan.service.as_ref().ok_or_else(no_service)?;
+    if let Some(shortage) = facts.connection.open.waiting().refusal(&service.id) {
+        return Err(EarlyEnd::Shed(shortage));
+    }
     let visible_edits = record.plugins.request_edits();
     let request_edits = diverted.map_or(&*visible_edits, |request| &request.edits);
     let destination = destination(record, service, request_edits, diverted.is_some_and(|it| it.verifies_certificate));
@@ -204,16 +211,27 @@ pub(super) async fn forward<C: ClientExchange>(
     });
     client.allow_interim(interim_allowance(record, plan, origin.interim_tag));
     let mut deadline = client.lend_deadline();
-    let outcome = tries::send_from(
-        &worker.connector,
-        (&origin, diverted.and_then(|request| request.only.as_ref())),
-        (&request, http2.as_deref()),
-        (client, spooled),
-        &mut deadline,
-        (try_log, &record.cause),
-    )
-    .await;
+    let awaited = if http2.is_some() && spooled.is_none() { Awaited::SharedSocket } else { Awaited::Socket };
+    let listed = record.begin_wait(Some(plan), awaited, client.park_body());
+    let _offer = spooled.map(|body| offer_space(worker, service.id, body, &listed));
+    let outcome = {
+        let sending = pin!(tries::send_from(
+            &worker.connector,
+            (&origin, diverted.and_then(|request| request.only.as_ref())),
+            (&request, http2.as_deref()),
+            (client, spooled),
+            &mut deadline,
+            (try_log, &record.cause),
+        ));
+        listed.unless_shed(sending, |_| Err(UpstreamFailure::Overload)).await
+    };
     client.return_deadline(deadline);
+    if outcome.is_err()
+        && let Some(shortage) = listed.shortage()
+    {
+        record.cause.failed("no response before the request was shed", Instant::now());
+        return Err(EarlyEnd::Shed(shortage));
+    }
     let mut response = outcome.map_err(|failure| match into_early_end(failure) {
         // Not `UNAVAILABLE`, which tells clients to repeat the call.
         EarlyEnd::Respond(local) if http2.as_ref().is_some_and(|request| request.is_call_reset.get()) => {
@@ -221,6 +239,7 @@ pub(super) async fn forward<C: ClientExchange>(
         }
         end => end,
     })?;
+    connection.open.waiting().record_response(&service.id);
     if let ServiceBackend::Group(group) = &destination.backend {
         response.target.cookie = cookie.or_else(|| sticky_cookie(group, response.target.new_token?));
     }

@@ -118,6 +118,10 @@ fn end_early<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord, end
             return respond::start_local_response(client, record, local);
         }
         EarlyEnd::Respond(withheld) => record.set_status(withheld.status),
+        EarlyEnd::Shed(shortage) => {
+            let refusal = record.shed(shortage);
+            return respond::start_local_response(client, record, refusal);
+        }
         EarlyEnd::ClientGone => {}
     }
     StartedResponse::Aborted

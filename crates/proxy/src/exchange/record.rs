@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use std::hint::cold_path;
 use std::rc::Rc;
 
-use http::StatusCode;
+use http::{HeaderValue, StatusCode};
 use tidegate_core::balancer::selector::TargetLease;
 use tidegate_core::http1::fields::{HopByHop, RequestFields};
 use tidegate_core::http1::request::RequestHead;
@@ -36,6 +36,8 @@ use crate::exchange::request_view::RequestView;
 use crate::exchange::response_body::ResponseBody;
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
+use crate::shedding::shortage::{Shortage, service_of};
+use crate::shedding::waiting::{Awaited, BodyMemory, ListedWait, Waiter};
 use crate::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
 
 /// Status that nginx logs when the client closes the connection before a response.
@@ -199,6 +201,29 @@ impl ExchangeRecord {
     pub(super) fn upstream_failed(&self, failure: UpstreamFailure) -> LocalResponse {
         self.cause.gateway_answers(self.cause.reason_for(&failure));
         failure.into()
+    }
+
+    /// Lists the request as waiting, so that it can be shed. `plan`: that of its route.
+    #[inline(always)]
+    pub(super) fn begin_wait(
+        &self,
+        plan: Option<&RoutePlan>,
+        awaited: Awaited,
+        body: Option<Rc<BodyMemory>>,
+    ) -> ListedWait<'_> {
+        let open = &self.facts.connection.open;
+        let service = service_of(plan);
+        open.waiting().add(Waiter { service, since: self.facts.started, connection: open.slot(), awaited, body })
+    }
+
+    /// Reports that the request was shed, and returns the response for the client.
+    #[cold]
+    pub(super) fn shed(&mut self, shortage: Shortage) -> LocalResponse {
+        self.facts.connection.worker.open_connections.report_shed(shortage, self.plugins.plan());
+        self.cause.gateway_answers(shortage.cause());
+        self.facts.fields.close |= shortage == Shortage::Connections;
+        let refusal = LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "too many requests wait for the service");
+        refusal.with(http::header::RETRY_AFTER, HeaderValue::from_static("1"))
     }
 
     /// Logs and notes why the body that the client is receiving breaks off.

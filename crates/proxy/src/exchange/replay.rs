@@ -32,6 +32,7 @@ use crate::exchange::log_capture::LogCapture;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::request::fly_proxy;
 use crate::header_names::{FLY_INSTANCE_UNAVAILABLE, FLY_REPLAY_CACHE_STATUS, FLY_REPLAY_FAILED, FLY_REPLAY_SRC};
+use crate::shedding::waiting::Awaited;
 use crate::upstream::failure::UpstreamTiming;
 use crate::upstream::origin::MACHINE_CONNECT_TIMEOUT;
 use crate::upstream::tries::{ListedAddresses, UpstreamResponse};
@@ -276,9 +277,12 @@ impl<C: ClientExchange> Replays<'_, C> {
 
     /// Waits for this time. Fails if the client leaves, so that its write is not made later.
     async fn pause(&mut self, time: Duration) -> Result<(), EarlyEnd> {
-        match tokio::time::timeout(time, poll_fn(|cx| self.client.poll_disconnect(cx))).await {
-            Ok(()) => Err(EarlyEnd::ClientGone),
-            Err(_) => Ok(()),
+        let listed = self.record.begin_wait(self.record.plugins.plan(), Awaited::Other, self.client.park_body());
+        tokio::select! {
+            biased;
+            () = poll_fn(|cx| self.client.poll_disconnect(cx)) => Err(EarlyEnd::ClientGone),
+            shortage = listed.until_shed() => Err(EarlyEnd::Shed(shortage)),
+            () = tokio::time::sleep(time) => Ok(()),
         }
     }
 

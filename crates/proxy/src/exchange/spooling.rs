@@ -5,29 +5,42 @@ use std::future::poll_fn;
 use std::io;
 use std::rc::Rc;
 use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use http::StatusCode;
 use tidegate_core::http1::body::Slices;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
 
 use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::connection::ClientConnection;
+use crate::exchange::connection::context::WorkerContext;
 use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::local_response::LocalResponse;
 use crate::io::deadline::Deadline;
-use crate::io::spool::Spool;
+use crate::io::spool::{Spool, SpoolFile};
+use crate::shedding::shortage::Shortage;
+use crate::shedding::spooled::SpaceVerdict;
+use crate::shedding::waiting::ListedWait;
 use crate::upstream::body_source::{BodySource, ClientFault};
 use crate::upstream::spooled_body::{PIECE_BYTES, SpooledBody};
 
 /// Number of bytes from which a piece is written although the client has sent no more yet. Fewer bytes stay in memory, so
 /// that a slow client does not cause a write for each byte.
 const WRITE_BYTES_MIN: usize = 4 * 1024;
+/// Pause after which a write is repeated while another request is shed.
+const SPACE_PAUSE: Duration = Duration::from_millis(5);
+/// Maximum time for which one write waits for space.
+const SPACE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// Receives the rest of a body. Returns `None` if no file can be created, as on a read-only file system: nothing of the
 /// body was consumed then, so it can still be streamed.
 pub(super) async fn spool_body<B: BodySource>(
     client: &mut B,
     connection: &Rc<ClientConnection>,
+    service: Uuid,
 ) -> Result<Option<BufferedBody>, EarlyEnd> {
     let spool = &connection.worker.spool;
     client.report_upstream_buffer(0);
@@ -57,11 +70,49 @@ pub(super) async fn spool_body<B: BodySource>(
         }
         client.report_upstream_buffer(0);
         let _memory = HeldMemory::new(connection, piece.capacity());
-        file = file.append(piece).await.map_err(|error| refusal(spool, &error))?;
+        file = append(spool, file, piece.into(), service).await?;
     }
     drop(client.take_trailers());
     let body = Rc::new(SpooledBody::new(file, permit));
     Ok(Some(BufferedBody::Spooled { body, _memory: HeldMemory::new(connection, PIECE_BYTES) }))
+}
+
+/// Lets all workers shed a request for the space of its body. The result must be dropped before `listed`.
+#[cold]
+pub(super) fn offer_space(
+    worker: &WorkerContext,
+    service: Uuid,
+    body: &SpooledBody,
+    listed: &ListedWait<'_>,
+) -> AbortOnDropHandle<()> {
+    let file = worker.spool.waiting.add(service, body.length(), Instant::now());
+    let connections = Rc::clone(&worker.open_connections);
+    let key = listed.key();
+    AbortOnDropHandle::new(tokio::task::spawn_local(async move {
+        file.shed.cancelled().await;
+        connections.waiting.shed_one(key, 0, Shortage::Disk, Instant::now());
+        // The file stays listed until its request has ended, so that no second one is shed meanwhile.
+        std::future::pending::<()>().await;
+        drop(file);
+    }))
+}
+
+/// Appends a piece of a body for `service`. Makes room at the cost of the service whose waiting requests hold most.
+async fn append(spool: &Spool, mut file: SpoolFile, piece: Bytes, service: Uuid) -> Result<SpoolFile, EarlyEnd> {
+    let began = Instant::now();
+    loop {
+        let (returned, written) = file.append(piece.clone()).await.map_err(|error| refusal(spool, &error))?;
+        file = returned;
+        let Err(full) = written else { return Ok(file) };
+        match spool.waiting.make_room(service, file.length() + piece.len() as u64, spool.used_bytes()) {
+            SpaceVerdict::Wait if began.elapsed() < SPACE_WAIT_MAX => tokio::time::sleep(SPACE_PAUSE).await,
+            SpaceVerdict::Shed => return Err(EarlyEnd::Shed(Shortage::Disk)),
+            SpaceVerdict::Wait | SpaceVerdict::NoRoom => {
+                let reason = format!("all request bodies together may take {} MiB", full.bytes_max >> 20);
+                return Err(refusal(spool, &io::Error::other(reason)));
+            }
+        }
+    }
 }
 
 /// Moves data of the body to `piece` until it is worth a write. It stays empty only at the end of the body.

@@ -30,6 +30,7 @@ use crate::exchange::request_view::host_name;
 use crate::exchange::{fill, replay};
 use crate::grpc;
 use crate::hint::rarely;
+use crate::shedding::waiting::Awaited;
 use crate::upstream::tries::UpstreamResponse;
 
 /// Runs the steps in order.
@@ -321,12 +322,14 @@ pub(super) async fn wait_for_plugin<C: ClientExchange>(
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
         Box::pin(read_body(client, record, demand.bytes_max)).await?;
     }
+    let listed = record.begin_wait(record.plugins.plan(), Awaited::Other, client.park_body());
     tokio::select! {
         biased;
         () = record.facts.connection.worker.drain_end.cancelled() => {
             let refusal = LocalResponse::error(StatusCode::SERVICE_UNAVAILABLE, "The gateway is shutting down");
             Err(refusal.with(http::header::RETRY_AFTER, HeaderValue::from_static("1")).into())
         }
+        shortage = listed.until_shed() => Err(EarlyEnd::Shed(shortage)),
         resume = wait => Ok(resume),
         () = std::future::poll_fn(|cx| client.poll_disconnect(cx)) => Err(EarlyEnd::ClientGone),
     }

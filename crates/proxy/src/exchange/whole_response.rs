@@ -1,9 +1,10 @@
 //! Receives the body of an upstream's response into memory.
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::task::Poll;
 
-use http::Method;
+use http::{Method, Version};
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
 
@@ -12,6 +13,7 @@ use crate::exchange::early_end::EarlyEnd;
 use crate::exchange::held_memory::HeldMemory;
 use crate::exchange::record::ExchangeRecord;
 use crate::io::deadline::Deadline;
+use crate::shedding::waiting::Awaited;
 use crate::upstream::failure::{ResponseFault, UpstreamFailure, UpstreamTiming};
 use crate::upstream::tries::UpstreamResponse;
 
@@ -28,7 +30,7 @@ pub(super) fn is_sent_as_head(record: &ExchangeRecord) -> bool {
 pub(super) async fn receive<C: ClientExchange>(
     client: &mut C,
     record: &ExchangeRecord,
-    UpstreamResponse { download, timing, .. }: &mut UpstreamResponse,
+    UpstreamResponse { head, download, timing, .. }: &mut UpstreamResponse,
     framing: Framing,
     bytes_max: usize,
 ) -> Result<Vec<u8>, EarlyEnd> {
@@ -39,6 +41,8 @@ pub(super) async fn receive<C: ClientExchange>(
     if download.remaining().is_some_and(|length| length > bytes_max as u64) {
         return Ok(body);
     }
+    let awaited = if head.version == Version::HTTP_2 { Awaited::SharedSocket } else { Awaited::Socket };
+    let listed = record.begin_wait(record.plugins.plan(), awaited, client.park_body());
     while !download.is_ended() {
         let ready = poll_fn(|cx| match download.poll_data(cx, client, &mut deadline) {
             Poll::Pending if download.is_upload_finished() => {
@@ -46,7 +50,7 @@ pub(super) async fn receive<C: ClientExchange>(
             }
             polled => polled.map_err(|fault| incomplete(fault, *timing, record)),
         });
-        ready.await?;
+        listed.unless_shed(pin!(ready), |shortage| Err(EarlyEnd::Shed(shortage))).await?;
         let length = download.ready();
         let mut slices = Slices::new();
         if body.len() + length > bytes_max {

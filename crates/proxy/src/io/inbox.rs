@@ -68,6 +68,11 @@ impl Inbox {
         self.backlog.is_empty() && self.stream.is_end_stream()
     }
 
+    /// Returns the number of bytes that `poll_data` has returned.
+    pub fn returned_bytes(&self) -> usize {
+        self.received_bytes.saturating_sub(self.backlog_bytes)
+    }
+
     /// Returns the number of bytes that `gather` has moved and `poll_data` has not returned.
     pub fn backlog_bytes(&self) -> usize {
         self.backlog_bytes

@@ -12,9 +12,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 
+use bytes::Bytes;
 use tidegate_core::listen::log_interval::LogInterval;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::JoinHandle;
+
+use crate::shedding::spooled::SpooledRequests;
 
 /// Maximum number of threads that wait for the disk. They start on demand and end when they are idle.
 const THREADS_MAX: usize = 2;
@@ -30,6 +33,7 @@ pub struct Spool {
     runtime: Option<Runtime>,
     /// Limits the log lines about bodies that cannot be stored.
     pub report_failure: LogInterval,
+    pub waiting: Arc<SpooledRequests>,
 }
 
 /// One temporary file. Its space is freed when the value is dropped and no call uses the file any more.
@@ -41,17 +45,35 @@ pub struct SpoolFile {
     spool: Arc<Spool>,
 }
 
+/// The files have reached their bound.
+pub struct SpoolFull {
+    pub bytes_max: u64,
+}
+
 impl Spool {
     /// `bytes_max`: maximum size of all files together. They also never take more than half of the free space.
     pub fn new(folder: PathBuf, bytes_max: u64) -> io::Result<Self> {
         let runtime = Builder::new_current_thread().max_blocking_threads(THREADS_MAX).thread_name("spool").build()?;
         let threads = runtime.handle().clone();
         let report_failure = LogInterval::default();
-        Ok(Self { folder, bytes_max, used_bytes: AtomicU64::new(0), threads, runtime: Some(runtime), report_failure })
+        Ok(Self {
+            folder,
+            bytes_max,
+            used_bytes: AtomicU64::new(0),
+            threads,
+            runtime: Some(runtime),
+            report_failure,
+            waiting: Arc::default(),
+        })
     }
 
     pub fn folder(&self) -> &Path {
         &self.folder
+    }
+
+    /// Returns the total size in bytes of all files.
+    pub fn used_bytes(&self) -> u64 {
+        self.used_bytes.load(Relaxed)
     }
 
     /// Creates an empty file.
@@ -77,10 +99,10 @@ impl SpoolFile {
         self.length
     }
 
-    /// Appends `data` and returns the file. The error has the kind `StorageFull` if the files would exceed their bound.
-    pub async fn append(mut self, data: Vec<u8>) -> io::Result<Self> {
+    /// Appends `data` and returns the file. If the files would exceed their bound, the file stays as it is.
+    pub async fn append(mut self, data: Bytes) -> io::Result<(Self, Result<(), SpoolFull>)> {
         let threads = self.spool.threads.clone();
-        threads.spawn_blocking(move || self.write(&data).map(|()| self)).await?
+        threads.spawn_blocking(move || self.write(&data).map(|written| (self, written))).await?
     }
 
     /// Starts to read `length` bytes at `offset`.
@@ -92,7 +114,7 @@ impl SpoolFile {
         })
     }
 
-    fn write(&mut self, data: &[u8]) -> io::Result<()> {
+    fn write(&mut self, data: &[u8]) -> io::Result<Result<(), SpoolFull>> {
         let length = data.len() as u64;
         self.length += length;
         let used_bytes = self.spool.used_bytes.fetch_add(length, Relaxed) + length;
@@ -101,10 +123,11 @@ impl SpoolFile {
         let free_bytes = disk.map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
         let bytes_max = self.spool.bytes_max.min(free_bytes);
         if used_bytes > bytes_max {
-            let reason = format!("all request bodies together may take {} MiB", bytes_max >> 20);
-            return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
+            self.length -= length;
+            self.spool.used_bytes.fetch_sub(length, Relaxed);
+            return Ok(Err(SpoolFull { bytes_max }));
         }
-        self.file()?.write_all(data)
+        self.file()?.write_all(data).map(Ok)
     }
 
     fn file(&self) -> io::Result<&File> {

@@ -16,11 +16,13 @@ use tidegate_core::router::stream::{StreamProtocol, StreamQuery};
 use tidegate_core::traffic::streams::SessionCounts;
 use tidegate_entity::kinds::streams::ProxyProtocol;
 use tidegate_snapshot::affinity::{TargetKey, stream_key};
-use tidegate_snapshot::plan::ServiceBackend;
+use tidegate_snapshot::plan::{RoutePlan, ServiceBackend};
 
 use crate::cause_notes::CauseNotes;
 use crate::client::proxy_header::ProxiedAddresses;
 use crate::exchange::connection::open_connections::OpenConnection;
+use crate::shedding::shortage::service_of;
+use crate::shedding::waiting::{Awaited, Waiter};
 use crate::stream::context::StreamContext;
 use crate::stream::phases::{StreamFacts, StreamPhases};
 use crate::stream::relay::ByteCounts;
@@ -152,6 +154,29 @@ impl StreamRecord {
     /// Begins the tries to reach a target of the service.
     pub(super) fn begin_tries<'a>(&'a self, dispatch: &'a Dispatch) -> StreamTries<'a> {
         StreamTries::new(&self.context.worker.connector, &dispatch.origin, dispatch.key, (&self.tries, &self.cause))
+    }
+
+    /// Waits for the connection to the service. Meanwhile the stream can be shed like a request.
+    pub(super) async fn unless_shed<T>(
+        &self,
+        connecting: impl Future<Output = Result<T, UpstreamFailure>>,
+    ) -> Result<T, Refused> {
+        let plan = self.facts.plan.as_ref().map(|plan| -> &RoutePlan { &plan.route });
+        let listed = self.open.waiting().add(Waiter {
+            service: service_of(plan),
+            since: self.clock.started,
+            connection: self.open.slot(),
+            awaited: Awaited::Socket,
+            body: None,
+        });
+        tokio::select! {
+            biased;
+            shortage = listed.until_shed() => {
+                self.context.worker.open_connections.report_shed(shortage, plan);
+                Err(self.refusal(503, shortage.cause()))
+            }
+            connected = connecting => connected.map_err(|failure| self.failed(&failure)),
+        }
     }
 
     /// Records the stream in the traffic of the last minutes, unless it is there. Its duration is the time until its

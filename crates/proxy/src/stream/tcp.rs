@@ -123,7 +123,7 @@ async fn forward(
     };
     let mut tries = session.begin_tries(dispatch);
     session.open.change_held(0, received.capacity());
-    let mut upstream = Box::pin(tries.connect(&connection)).await.map_err(|failure| session.failed(&failure))?;
+    let mut upstream = Box::pin(session.unless_shed(tries.connect(&connection))).await?;
     // From here on, only a complete transfer ends in order.
     reset_on_close(client.socket(), true);
     session.open.change_held(received.capacity(), 0);

@@ -39,6 +39,7 @@ fn a_client_with_many_unfinished_requests_does_not_lock_out_others() {
     });
     assert!(until(|| backend.requests().len() == UPSTREAM_CONNECTIONS));
     assert_eq!(gateway.fetch("GET /quick HTTP/1.1\r\nHost: a\r\n\r\n").status, 200);
-    assert_eq!(gateway.traffic.closed_for_upstreams.load(Relaxed), 1);
-    drop(responses);
+    assert_eq!(gateway.traffic.closed_for_upstreams.load(Relaxed), 0);
+    let newest = responses.into_iter().next_back().unwrap();
+    assert_eq!(runtime.block_on(newest).unwrap().status(), 503);
 }

@@ -1,8 +1,15 @@
 //! Chunked request bodies that are too long for memory.
 
+use std::net::TcpListener;
+use std::sync::atomic::Ordering::Relaxed;
+
+use serde_json::json;
+use tidegate_entity::Kind;
+use uuid::Uuid;
+
 use crate::options::BodyOptions;
 use crate::tests::backend::TestBackend;
-use crate::tests::gateway::{Gateway, until};
+use crate::tests::gateway::{Gateway, entity, plain_route, plain_service, until};
 
 const OK: &str = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n";
 const HEAD: &str = "PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -48,6 +55,32 @@ fn all_files_together_have_a_bound() {
 }
 
 #[test]
+fn the_files_for_a_service_that_hangs_make_room_for_others() {
+    let healthy = TestBackend::responding(OK);
+    let hung = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut gateway =
+        Gateway::with_bodies(healthy.address, BodyOptions { spool_bytes_max: 450_000, ..Default::default() });
+    let route = json!({"name": "hung", "paths": ["/hung"], "service": {"id": Uuid::from_u128(3)}});
+    gateway.reload(vec![
+        entity(Kind::SERVICES, 1, plain_service(healthy.address), json!({})),
+        entity(Kind::ROUTES, 2, plain_route(), json!({})),
+        entity(Kind::SERVICES, 3, plain_service(hung.local_addr().unwrap()), json!({"name": "hung"})),
+        entity(Kind::ROUTES, 4, plain_route(), route),
+    ]);
+    let to_hung = upload(20_000).replace("PUT /", "PUT /hung");
+    let [_older, (mut newer, _unread)] = [(); 2].map(|()| {
+        let mut client = gateway.connect();
+        client.send(to_hung.as_bytes());
+        (client, hung.accept().unwrap())
+    });
+
+    assert_eq!(gateway.fetch(&to_hung).status, 503);
+    assert_eq!(gateway.fetch(&upload(20_000)).status, 200);
+    assert_eq!(newer.read_response("PUT").status, 503);
+    assert_eq!(gateway.traffic.shed().disk.load(Relaxed), 2);
+}
+
+#[test]
 fn a_body_is_streamed_if_no_file_can_be_created() {
     let backend = TestBackend::responding(OK);
     let bodies = BodyOptions { spool_folder: "/dev/null/none".into(), ..Default::default() };
@@ -59,7 +92,7 @@ fn a_body_is_streamed_if_no_file_can_be_created() {
 #[test]
 fn a_body_that_stops_gets_408() {
     let backend = TestBackend::responding(OK);
-    let gateway = Gateway::with(backend.address, serde_json::json!({}), serde_json::json!({}), |options| {
+    let gateway = Gateway::with(backend.address, json!({}), json!({}), |options| {
         options.client_timeouts.body = std::time::Duration::from_millis(200);
     });
     assert_eq!(gateway.fetch(&format!("{HEAD}{}", chunks(10_000))).status, 408);

@@ -10,7 +10,12 @@ use tidegate_core::listen::socket_budget::{SOCKETS, SocketPermit, SocketUse};
 pub(super) struct UpstreamConnectionCount {
     open: Cell<usize>,
     max: usize,
+    /// Number of requests that wait for a connection to be closed.
+    queued: Cell<usize>,
 }
+
+/// Counts a request as waiting for a permit until the value is dropped.
+pub(super) struct QueuedForPermit<'a>(&'a UpstreamConnectionCount);
 
 /// Permits one open connection. Dropping the value makes the permit available again.
 #[derive(Debug)]
@@ -21,7 +26,7 @@ pub struct UpstreamPermit {
 
 impl UpstreamConnectionCount {
     pub(super) fn new(max: usize) -> Rc<Self> {
-        Rc::new(Self { open: Cell::new(0), max: max.max(1) })
+        Rc::new(Self { open: Cell::new(0), max: max.max(1), queued: Cell::new(0) })
     }
 
     /// Returns a permit for one connection, or `None` if the maximum number is open.
@@ -34,9 +39,25 @@ impl UpstreamConnectionCount {
         Some(UpstreamPermit { count: Rc::clone(self), _socket: socket })
     }
 
+    /// As `permit`, but leaves the queued requests the room that was made for them.
+    pub(super) fn permit_behind_queue(self: &Rc<Self>) -> Option<UpstreamPermit> {
+        if self.open.get() + self.queued.get() >= self.max { None } else { self.permit() }
+    }
+
+    pub(super) fn queue(&self) -> QueuedForPermit<'_> {
+        self.queued.update(|count| count + 1);
+        QueuedForPermit(self)
+    }
+
     /// Returns the number of connections that can be opened until half of the maximum is open. `None`: more are open.
     pub(super) fn left_of_half(&self) -> Option<usize> {
         (self.max / 2).checked_sub(self.open.get())
+    }
+}
+
+impl Drop for QueuedForPermit<'_> {
+    fn drop(&mut self) {
+        self.0.queued.update(|count| count - 1);
     }
 }
 

@@ -29,7 +29,7 @@ pub struct UpstreamConnector {
     /// Limits the widened flow-control windows of the HTTP/2 connections.
     pub(super) window_budget: Arc<WindowBudget>,
     connection_count: Rc<UpstreamConnectionCount>,
-    /// Closes client connections that occupy many connections to upstreams; see `when_full`.
+    /// Ends requests that occupy connections to upstreams; see `when_full`.
     make_room: Box<dyn Fn() -> bool>,
     /// Counts the retries.
     pub(super) traffic: Arc<Traffic>,
@@ -96,15 +96,19 @@ impl UpstreamConnector {
     /// then spares that are being opened. Otherwise uses the function that `when_full` has set. Returns `None` if no
     /// connection can be closed.
     pub(crate) async fn permit(&self) -> Option<UpstreamPermit> {
+        let count = &self.connection_count;
+        let mut queued = None;
         for _ in 0..PERMIT_ROUNDS_MAX {
-            let mut permit = self.connection_count.permit();
+            let take = || if queued.is_some() { count.permit() } else { count.permit_behind_queue() };
+            let mut permit = take();
             while permit.is_none() && self.pool.close_longest_idle() {
-                permit = self.connection_count.permit();
+                permit = take();
             }
             if permit.is_some() || !(self.pool.cancel_openings() || self.http2_pool.close_idle() || (self.make_room)())
             {
                 return permit;
             }
+            queued.get_or_insert_with(|| count.queue());
             tokio::task::yield_now().await;
         }
         None

@@ -17,6 +17,16 @@ pub(super) fn render(page: &mut MetricsPage, traffic: &Traffic) {
         ("fields", &traffic.closed_for_fields),
     ];
     page.by("limit", closed.map(|(limit, counter)| (limit, counter.load(Relaxed))));
+    let help = "Requests that got 503 at a limit of the node, because their service had the most waiting requests.";
+    page.counter("tidegate_requests_shed_total", help);
+    let shed = traffic.shed();
+    let shed = [
+        ("connections", &shed.connections),
+        ("memory", &shed.memory),
+        ("upstreams", &shed.upstreams),
+        ("disk", &shed.disk),
+    ];
+    page.by("limit", shed.map(|(limit, counter)| (limit, counter.load(Relaxed))));
     let help = "HTTP/2 streams refused because their connection held too much memory.";
     page.counter("tidegate_http2_streams_refused_total", help).value(traffic.refused_streams.load(Relaxed));
     let help = "Failed requests to services that were repeated, or not because too many requests to the service were.";

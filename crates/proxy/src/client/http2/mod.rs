@@ -1,6 +1,7 @@
 //! HTTP/2 client connections, implemented with `h2`. Each stream is one exchange and runs in a task of its own.
 
 mod activity;
+mod congestion;
 mod connection;
 mod memory;
 mod request_body;
@@ -25,17 +26,17 @@ use http::Request;
 
 use crate::client::client_stream::{ClientStream, Transport};
 use crate::client::http2::activity::{CHECK_INTERVAL_MAX, ConnectionActivity};
+use crate::client::http2::congestion::{CONNECTION_WINDOW_BYTES, Congestion, STREAMS_MAX};
 use crate::client::http2::connection::Http2Connection;
-use crate::client::http2::memory::{ConnectionMemory, STREAM_WINDOW_BYTES, STREAMS_PER_LIMIT, UnsentData};
+use crate::client::http2::memory::{ConnectionMemory, STREAM_WINDOW_BYTES, UnsentData};
 use crate::client::http2::stream::serve_stream;
 use crate::client::http2::trailer_watch::{TrailerCounts, TrailerWatch};
 use crate::client::http2::write_batch::BatchedStream;
 use crate::exchange::connection::ClientConnection;
 use crate::io::receive_window::WindowTuner;
 
-/// Factor for the limits on streams while the node has gRPC services. gRPC clients open no second connection when one
-/// is full, so long calls would block all others.
-const GRPC_STREAMS_FACTOR: u32 = 8;
+/// Factor for `PENDING_RESETS_MAX` while the node has gRPC services, whose clients cancel many calls at once.
+const GRPC_RESETS_FACTOR: u32 = 8;
 /// Maximum number of pending streams that the client reset before they were accepted. If there are more, the connection
 /// is closed, as protection against rapid-reset attacks.
 const PENDING_RESETS_MAX: u32 = 20;
@@ -44,8 +45,6 @@ const PENDING_RESETS_MAX: u32 = 20;
 const ERROR_RESETS_MAX: usize = 128;
 /// h2's limit for small DATA frames that were not taken; each counts up to 256. It allows for the frames of one poll.
 const SMALL_FRAMES_BUDGET: usize = 4_096 * 256;
-/// Initial flow-control window in bytes for all request bodies of one connection.
-const CONNECTION_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Maximum number of response bytes that h2 buffers per stream.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
 /// Number of streams refused for lack of memory at which the connection is closed. The first refusal sends a GOAWAY
@@ -64,7 +63,7 @@ where
     let trailer_counts = Rc::<TrailerCounts>::default();
     let stream = ClientStream::new(stream, prefix, timeouts.send);
     let stream = BatchedStream::new(TrailerWatch::new(stream, Rc::clone(&trailer_counts), Rc::clone(&worker)));
-    let factor = if worker.serves_grpc() { GRPC_STREAMS_FACTOR } else { 1 };
+    let factor = if worker.serves_grpc() { GRPC_RESETS_FACTOR } else { 1 };
     let handshake = builder(worker.options.head.head_bytes, factor).handshake::<_, UnsentData>(stream.clone());
     let mut protocol = tokio::select! {
         biased;
@@ -78,17 +77,18 @@ where
     let activity = Rc::<ConnectionActivity>::default();
     let memory = ConnectionMemory::new(Rc::clone(&connection));
     let mut tuner = WindowTuner::new(Rc::clone(&memory.window), Arc::clone(&worker.window_budget));
+    let mut congestion = Congestion::default();
     let served = Rc::new(Http2Connection { connection, activity, memory, trailer_counts });
     let mut ended = tokio::select! {
         biased;
-        ended = accept_streams(&mut protocol, &stream, &served, &mut tuner) => Some(ended),
+        ended = accept_streams(&mut protocol, &stream, &served, &mut tuner, &mut congestion) => Some(ended),
         () = shutdown_required(&served.connection, &served.activity) => None,
     };
     if ended.is_none() {
         protocol.graceful_shutdown();
         ended = tokio::select! {
             biased;
-            ended = accept_streams(&mut protocol, &stream, &served, &mut tuner) => Some(ended),
+            ended = accept_streams(&mut protocol, &stream, &served, &mut tuner, &mut congestion) => Some(ended),
             () = served.activity.idle_for(SHUTDOWN_IDLE_MAX.min(timeouts.head)) => None,
         };
     }
@@ -97,11 +97,11 @@ where
     }
 }
 
-/// `factor`: multiplies the limits on streams.
+/// `factor`: multiplies the limit on pending resets.
 fn builder(head_bytes: usize, factor: u32) -> Builder {
     let mut builder = Builder::new();
     builder
-        .max_concurrent_streams(STREAMS_PER_LIMIT * factor)
+        .max_concurrent_streams(STREAMS_MAX)
         .max_header_list_size(u32::try_from(head_bytes).unwrap_or(u32::MAX))
         .max_pending_accept_reset_streams((PENDING_RESETS_MAX * factor) as usize)
         .max_local_error_reset_streams(Some(ERROR_RESETS_MAX))
@@ -118,12 +118,13 @@ async fn accept_streams<S: Transport>(
     stream: &BatchedStream<TrailerWatch<S>>,
     served: &Rc<Http2Connection>,
     tuner: &mut WindowTuner,
+    congestion: &mut Congestion,
 ) -> io::Result<()> {
     let mut refused = 0;
     let mut accept = |cx: &mut Context<'_>| {
         // The window of the connection limits all streams together, so they count as one.
         if let Poll::Ready(bytes) = tuner.poll(cx, 1, || protocol.ping_pong()) {
-            protocol.set_target_window_size(CONNECTION_WINDOW_BYTES + bytes);
+            protocol.set_target_window_size(congestion.widen(bytes));
             // Fails only while earlier settings are not acknowledged, and an answered PING followed those.
             let _ = protocol.set_initial_window_size(bytes);
         }
@@ -145,6 +146,9 @@ async fn accept_streams<S: Transport>(
                 }
                 Poll::Pending => {
                     served.memory.count_unread();
+                    if congestion.is_possible(served) {
+                        congestion.relieve(cx, protocol, served);
+                    }
                     return Poll::Pending;
                 }
             }

@@ -20,6 +20,7 @@ use crate::exchange::request::admission::has_outer_blanks;
 use crate::exchange::request::body_allowance::BodyAllowance;
 use crate::io::deadline::{Deadline, IdleTime};
 use crate::io::inbox::Inbox;
+use crate::shedding::waiting::BodyMemory;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
 /// Maximum time for which the rest of a body is discarded after the response. It is shorter than for HTTP/1, because the
@@ -34,11 +35,13 @@ pub(super) struct Http2RequestBody {
     inbox: Option<Rc<RefCell<Inbox>>>,
     id: StreamId,
     connection: Rc<Http2Connection>,
-    /// Memory of the stream, including `frames` unless plugins hold them.
+    /// Memory of the stream, including `frames` unless the body is parked.
     memory: StreamMemory,
-    /// Memory in bytes of a body that plugins read. It counts towards the node's limit only, as with HTTP/1: one body
-    /// may be larger than the connection's limit, and must not make the connection refuse streams.
-    plugin_bytes: Option<usize>,
+    /// `None` for a request without a body.
+    body_memory: Option<Rc<BodyMemory>>,
+    /// Whether plugins read the body, or its request has waited. It then counts towards the node's limit only, as with
+    /// HTTP/1: it may be larger than the connection's limit, and must not make the connection refuse streams.
+    is_parked: bool,
     /// Received data that was not consumed.
     frames: VecDeque<Bytes>,
     /// Number of bytes in `frames`.
@@ -57,13 +60,15 @@ impl Http2RequestBody {
     pub(super) fn new(stream: RecvStream, connection: Rc<Http2Connection>, memory: StreamMemory) -> Self {
         let id = stream.stream_id();
         let ended = stream.is_end_stream();
+        let body_memory = (!ended).then(Rc::<BodyMemory>::default);
         Self {
             id,
-            inbox: (!ended).then(|| connection.memory.add_body(stream)),
+            inbox: body_memory.clone().map(|body| connection.memory.add_body(stream, body)),
             allowance: BodyAllowance::new(connection.connection.body_bytes_max()),
             connection,
             memory,
-            plugin_bytes: None,
+            body_memory,
+            is_parked: false,
             frames: VecDeque::new(),
             ready: 0,
             has_data_ended: ended,
@@ -87,19 +92,24 @@ impl Http2RequestBody {
         self.allowance.withholds_trailers = true;
     }
 
-    pub(super) fn hold_for_plugins(&mut self) {
-        if self.plugin_bytes.is_none() {
-            self.memory.change(self.ready, 0);
-            self.plugin_bytes = Some(0);
-            self.count_frames(0, self.ready);
+    /// Takes the body out of the connection's limit, and returns its memory.
+    pub(super) fn park(&mut self) -> Option<Rc<BodyMemory>> {
+        let body = self.body_memory.as_ref()?;
+        if !std::mem::replace(&mut self.is_parked, true) {
+            self.memory.change(body.taken_bytes.get(), 0);
+            self.connection.connection.open.change_held(0, body.taken_bytes.get());
         }
+        Some(Rc::clone(body))
     }
 
     /// Changes the memory of the received data from `before` to `now` bytes.
     fn count_frames(&mut self, before: usize, now: usize) {
-        let Some(bytes) = &mut self.plugin_bytes else { return self.memory.change(before, now) };
-        *bytes = *bytes + now - before;
-        self.connection.connection.open.change_held(before, now);
+        let Some(body) = &self.body_memory else { return };
+        body.taken_bytes.update(|bytes| bytes + now - before);
+        match self.is_parked {
+            true => self.connection.connection.open.change_held(before, now),
+            false => self.memory.change(before, now),
+        }
     }
 
     /// Receives the next frame, or notes the end of the body.
@@ -128,7 +138,10 @@ impl Http2RequestBody {
     }
 
     fn end(&mut self) {
-        if let Some(inbox) = self.inbox.take() {
+        if let Some(inbox) = self.inbox.take()
+            && let Some(body) = &self.body_memory
+        {
+            body.unread_bytes.set(0);
             self.connection.memory.remove_body(&inbox);
         }
     }
@@ -172,7 +185,7 @@ impl Http2RequestBody {
     }
 
     fn has_room(&self) -> bool {
-        self.plugin_bytes.is_some() || self.connection.memory.has_room_for(0)
+        self.is_parked || self.connection.memory.has_room_for(0)
     }
 
     fn join_frames(&mut self) {
@@ -226,8 +239,8 @@ impl Drop for Http2RequestBody {
     fn drop(&mut self) {
         self.end();
         self.report_upstream_buffer(0);
-        if let Some(bytes) = self.plugin_bytes {
-            self.count_frames(bytes, 0);
+        if let Some(body) = &self.body_memory {
+            self.count_frames(body.taken_bytes.get(), 0);
         }
     }
 }
@@ -271,6 +284,9 @@ impl BodySource for Http2RequestBody {
     }
 
     fn report_upstream_buffer(&mut self, bytes: usize) {
+        if let Some(body) = &self.body_memory {
+            body.upstream_bytes.set(bytes);
+        }
         self.connection.connection.open.change_held(std::mem::replace(&mut self.upstream_bytes, bytes), bytes);
     }
 

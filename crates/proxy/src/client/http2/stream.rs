@@ -35,6 +35,7 @@ use crate::grpc;
 use crate::header_names::REQUEST_ID;
 use crate::interim::InterimAllowance;
 use crate::io::deadline::Deadline;
+use crate::shedding::waiting::BodyMemory;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
 /// Fields that make an HTTP/2 response malformed (RFC 9113 §8.2.2).
@@ -225,7 +226,11 @@ impl ClientExchange for Http2Client<'_> {
     }
 
     fn hold_body_for_plugins(&mut self) {
-        self.source.iter_mut().for_each(Http2RequestBody::hold_for_plugins);
+        self.park_body();
+    }
+
+    fn park_body(&mut self) -> Option<Rc<BodyMemory>> {
+        self.source.as_mut()?.park()
     }
 
     fn received_bytes(&self) -> u64 {

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tidegate_core::listen::log_interval::LogInterval;
 
 use crate::io::receive_window::WindowBudget;
+use crate::shedding::shortage::ShortageLog;
 
 /// The node's memory limit for client connections, of which each worker claims a part.
 #[derive(Debug)]
@@ -27,6 +28,7 @@ pub struct ClientMemory {
     pub report_upstreams: LogInterval,
     /// Limits the log lines about connections that are closed because of requests with very many fields.
     pub report_fields: LogInterval,
+    pub shortages: ShortageLog,
 }
 
 impl ClientMemory {
@@ -41,6 +43,7 @@ impl ClientMemory {
             report_full: LogInterval::default(),
             report_upstreams: LogInterval::default(),
             report_fields: LogInterval::default(),
+            shortages: ShortageLog::default(),
         }
     }
 

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Instant;
 
 use http::HeaderValue;
 use tidegate_core::http1::request::RequestHead;
@@ -160,6 +161,9 @@ impl WorkerContext {
         let buffers = Rc::new(BufferPool::default());
         let open_connections = OpenConnections::new(connections_max, Arc::clone(&client_memory), Arc::clone(&traffic));
         let clients = Rc::clone(&open_connections);
+        let sockets_max = options.upstream.connections_max;
+        let make_room =
+            move || clients.shed_for_upstreams(sockets_max, Instant::now()) || clients.close_for_upstreams();
         let connector = UpstreamConnector::of_node(&options.upstream, names, buffers.clone(), pools)?
             .widening_from(Arc::clone(&client_memory.response_windows));
         Ok(Self {
@@ -171,7 +175,7 @@ impl WorkerContext {
                 from_proxy_protocol: options.real_ip_from_proxy_protocol,
             },
             is_behind_fly: fly_proxy::is_selected_by(&options.real_ip_header),
-            connector: connector.when_full(move || clients.close_for_upstreams()).counted_in(traffic.clone()),
+            connector: connector.when_full(make_room).counted_in(traffic.clone()),
             buffers,
             open_connections,
             window_budget: Arc::clone(&client_memory.request_windows),

@@ -1,5 +1,7 @@
 //! The open client connections of one worker, and three limits on them.
 //!
+//! At each limit, waiting requests are shed if they are the cause; see `crate::shedding`. Otherwise these rules apply.
+//!
 //! **Number.** At the maximum number of connections, the one that has been idle longest is closed for a new one. So
 //! clients that open connections and send nothing cannot lock others out.
 //!
@@ -13,16 +15,21 @@
 //! A closed connection's task is aborted, because a message to the client would need memory and a descriptor that are
 //! missing.
 
+mod shed;
+
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Instant;
 
 use tidegate_core::traffic::Traffic;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
 use crate::exchange::connection::client_memory::ClientMemory;
+use crate::shedding::shortage::Shortage;
+use crate::shedding::waiting::WaitingRequests;
 
 /// Estimated memory in bytes of an exchange: its future, its record, and the small buffers of both connections.
 const EXCHANGE_BYTES: usize = 16 * 1024;
@@ -41,6 +48,11 @@ const NOT_IDLE: u64 = u64::MAX;
 
 /// All open client connections of one worker.
 pub struct OpenConnections {
+    pub waiting: WaitingRequests,
+    /// Time before which `shed_for_connection` does not read the waiting requests again.
+    next_survey_at: Cell<Option<Instant>>,
+    /// Start of the request whose end or stall `shed_for_connection` waits for.
+    watched_since: Cell<Option<Instant>>,
     slots: RefCell<Vec<ConnectionSlot>>,
     /// Indices of unused slots.
     vacant: RefCell<Vec<usize>>,
@@ -87,6 +99,9 @@ impl OpenConnections {
     /// `connections_max`: maximum number of open connections, at least 1.
     pub fn new(connections_max: usize, memory: Arc<ClientMemory>, traffic: Arc<Traffic>) -> Rc<Self> {
         Rc::new(Self {
+            waiting: WaitingRequests::default(),
+            next_survey_at: Cell::new(None),
+            watched_since: Cell::new(None),
             slots: RefCell::default(),
             vacant: RefCell::default(),
             open: Cell::new(0),
@@ -112,11 +127,17 @@ impl OpenConnections {
         self.open.get() >= self.connections_max
     }
 
-    /// Waits until a connection can be accepted: fewer than the maximum are open, or an idle one can be closed.
+    /// Waits until a connection can be accepted: fewer than the maximum are open, an idle one can be closed, or a
+    /// request can perhaps be shed.
     pub async fn wait_for_room(&self) {
-        while self.is_full() && self.idle.get() == 0 {
-            self.room.notified().await;
+        while self.is_full() && self.idle.get() == 0 && !self.has_many_waiting() {
+            self.changed().await;
         }
+    }
+
+    /// Waits until a connection is closed, or becomes idle while the maximum number is open.
+    pub async fn changed(&self) {
+        self.room.notified().await;
     }
 
     /// Adds a connection, which is idle at first.
@@ -243,14 +264,22 @@ impl OpenConnections {
         }
     }
 
-    /// Replaces the worker's claim on the node's memory. Closes connections if all claims together exceed the limit.
+    /// Replaces the worker's claim on the node's memory. Frees memory if all claims together exceed the limit.
     #[cold]
     fn claim(&self, bytes: usize) {
         let before = self.claimed_bytes.replace(bytes);
         let excess = self.memory.update_claim_and_excess(before, bytes);
-        if bytes > before && excess > self.closing_bytes.get() {
-            self.close_most_expensive(excess - self.closing_bytes.get());
+        if bytes > before && excess > self.leaving_bytes() {
+            self.shed_for_memory(excess - self.leaving_bytes());
+            if excess > self.leaving_bytes() {
+                self.close_most_expensive(excess - self.leaving_bytes());
+            }
         }
+    }
+
+    /// Returns the memory in bytes that closed connections and shed requests are about to free.
+    fn leaving_bytes(&self) -> usize {
+        self.closing_bytes.get() + self.waiting.leaving(Shortage::Memory)
     }
 
     /// Closes connections, the most expensive first, until they held `excess` bytes together.
@@ -299,6 +328,12 @@ impl OpenConnection {
         self.slot
     }
 
+    /// Returns the waiting requests of the connection's worker.
+    #[inline(always)]
+    pub fn waiting(&self) -> &WaitingRequests {
+        &self.all.waiting
+    }
+
     /// Call it when the connection's first exchange in progress begins.
     pub fn set_busy(&self) {
         if let Some(connection) = self.all.slots.borrow_mut().get_mut(self.slot) {
@@ -322,7 +357,7 @@ impl OpenConnection {
     /// Whether the connection has to yield before it takes more memory, because closed connections still hold theirs.
     /// The runtime drops an aborted task after it has polled all tasks that were ready before, which can be thousands.
     pub fn must_yield_for_memory(&self) -> bool {
-        self.all.closing_bytes.get() > CLOSING_BYTES_MAX
+        self.all.leaving_bytes() > CLOSING_BYTES_MAX
     }
 
     /// Whether the worker can spare `bytes` for work that is optional: with them, its connections hold at most half of
@@ -380,6 +415,8 @@ impl Drop for OpenConnection {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::shedding::choice::STALL_TIME;
+    use crate::shedding::waiting::{Awaited, ListedWait, SURVEY_INTERVAL, Waiter};
 
     /// Connections whose tasks never end by themselves.
     struct Fixture {
@@ -464,6 +501,49 @@ mod tests {
         assert!(waiting.as_mut().poll(&mut cx).is_pending());
         drop(connection);
         assert!(waiting.as_mut().poll(&mut cx).is_ready());
+    }
+
+    fn wait_on(connection: &OpenConnection, since: Instant) -> ListedWait<'_> {
+        connection.set_busy();
+        connection.add_exchange();
+        let service = uuid::Uuid::nil();
+        connection.waiting().add(Waiter {
+            service,
+            since,
+            connection: connection.slot(),
+            awaited: Awaited::Socket,
+            body: None,
+        })
+    }
+
+    #[test]
+    fn only_a_stalled_service_is_shed_for_a_new_connection() {
+        let fixture = Fixture::new(3, usize::MAX, 1);
+        let opened = [(); 3].map(|()| fixture.open());
+        let start = Instant::now();
+        let at = |step: usize| start + SURVEY_INTERVAL * step as u32;
+        let [oldest, older, newest] = [0, 1, 2].map(|step| wait_on(&opened[step].0, at(step)));
+        assert!(fixture.all.shed_for_connection(at(2)) && fixture.all.shed_for_connection(at(3)));
+        drop(oldest);
+        assert!(!fixture.all.shed_for_connection(at(4)), "the service answers");
+        assert_eq!([older.shortage(), newest.shortage()], [None, None]);
+
+        assert!(fixture.all.shed_for_connection(at(4) + STALL_TIME));
+        assert_eq!([older.shortage(), newest.shortage()], [None, Some(Shortage::Connections)]);
+        drop(newest);
+        assert_eq!(fixture.all.waiting.leaving(Shortage::Connections), 0);
+    }
+
+    #[test]
+    fn no_request_is_shed_for_the_memory_of_unfinished_heads() {
+        let fixture = Fixture::new(999, 8 << 20, 1);
+        let opened: Vec<_> = (0..200).map(|_| fixture.open()).collect();
+        let waits: Vec<_> = opened[..100].iter().map(|(connection, _)| wait_on(connection, Instant::now())).collect();
+        for (connection, _) in &opened[100..] {
+            connection.change_held(0, 100_000);
+        }
+        assert!(fixture.traffic.closed_for_memory.load(Relaxed) > 0);
+        assert!(waits.iter().all(|wait| wait.shortage().is_none()));
     }
 
     #[test]

@@ -1,0 +1,16 @@
+//! Counts of the requests that got 503 because their service held most of a scarce resource.
+
+use std::sync::atomic::AtomicU64;
+
+/// The counts since the start by resource, which `GET /metrics` shows.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct ShedRequests {
+    pub memory: AtomicU64,
+    /// Client connections.
+    pub connections: AtomicU64,
+    /// Outgoing sockets.
+    pub upstreams: AtomicU64,
+    /// Space for the temporary files of request bodies.
+    pub disk: AtomicU64,
+}
