@@ -27,7 +27,7 @@ pub(super) fn begin(mut pending: PendingResponse, exchange: &mut Exchange<'_>, u
     if pending.is_diverted || pending.result == CacheResult::Bypass {
         return await_head(pending, exchange);
     }
-    let has_own_conditions = pending.guard.is_some()
+    let has_own_conditions = (pending.guard.is_some() || pending.old.is_some())
         && [&exchange.request.method, exchange.method()] == [Method::GET; 2]
         // The phase `response` may have changed the stored validators.
         && exchange.extensions.find() != Some(&ResponseBuffering::ForResponsePhase);

@@ -63,6 +63,11 @@ impl FoundResponse {
         self.age_s(now_ms).saturating_sub(self.ttl_s(rules)) < self.entry.times.if_error_s
     }
 
+    /// Whether the response could be served to others when it arrived, and was not only stored to replace errors.
+    pub(super) fn was_reusable(&self, rules: &CacheRules) -> bool {
+        self.received_age_s() < self.ttl_s(rules).saturating_add(self.entry.times.while_revalidate_s)
+    }
+
     pub(super) fn is_fresh(&self, rules: &CacheRules, now_ms: u64) -> bool {
         self.age_s(now_ms) < self.ttl_s(rules)
     }

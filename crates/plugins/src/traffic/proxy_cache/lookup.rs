@@ -86,6 +86,7 @@ impl CacheLookup {
             search.usability == Usability::StaleWhileRefreshed
                 || (is_failing && found.replaces_errors(rules, exchange.now_ms))
         });
+        let may_wait = self.patience.may_wait() && search.found.as_ref().is_none_or(|found| found.was_reusable(rules));
         match (turn, usable) {
             (FillTurn::Fill(guard), _) => {
                 // A fill on another worker may have ended since the search.
@@ -97,7 +98,7 @@ impl CacheLookup {
             }
             (FillTurn::Pass, _) if may_fill => self.fetch(rules, exchange, search, None),
             (_, Some(found)) => serve(rules, exchange, found),
-            (FillTurn::Wait(watch), None) if self.patience.may_wait() => self.wait(Arc::clone(rules), watch),
+            (FillTurn::Wait(watch), None) if may_wait => self.wait(Arc::clone(rules), watch),
             _ if self.directives.only_if_cached => {
                 let status = StatusCode::GATEWAY_TIMEOUT;
                 Step::Respond(PluginResponse::Exit { status, headers: Vec::new(), body: Bytes::new() })

@@ -371,6 +371,25 @@ fn a_stale_response_is_offered_only_within_the_stated_times() {
 }
 
 #[test]
+fn requests_wait_for_each_other_only_if_the_last_response_gives_hope() {
+    let plain = ("content-type", "text/plain");
+    for (status, control, cookies, expected) in [
+        (200, "max-age=5", ["a", "a"], true),
+        (503, "no-store", ["a", "a"], true),
+        (200, "no-store", ["a", "a"], false),
+        (200, "max-age=0, stale-if-error=60", ["a", "a"], false),
+        (200, "public, max-age=5", ["b", "c"], true),
+        (200, "max-age=5", ["b", "c"], false),
+    ] {
+        let plugin = cache(json!({"cache_control": true}));
+        let with = |cookie| get("/").with_header("cookie", cookie);
+        fetch_at(&*plugin, &mut with("a"), (status, &[plain, ("cache-control", control)]), NOW_S - 9);
+        let waits = cookies.map(with).each_mut().map(|it| matches!(plugin.access(&mut it.exchange()), Step::Wait(_)));
+        assert_eq!(waits, [false, expected], "{status} {control} {cookies:?}");
+    }
+}
+
+#[test]
 fn a_successful_write_outdates_the_responses_of_all_users() {
     let headers = [("content-type", "text/plain"), ("cache-control", "max-age=60"), ("vary", "accept")];
     for (cache_control, method, status, expected) in [
