@@ -70,6 +70,11 @@ def canary(world: World) -> None:
     world.absent.clear()
 
 
+def restart_one(world: World, region: str) -> None:
+    """`fly machine restart`. Unlike after a deployment, the other nodes keep what they have in memory."""
+    restart(world, [world.machine_in(region)], has_volumes=True)
+
+
 def add_region(world: World, region: str) -> None:
     world.start(Machine(world.app, region))
 

@@ -59,6 +59,7 @@ MOVES = [
     Move(actions.bluegreen, DEPLOYABLE, restarts=True, weight=1.5),
     Move(actions.canary, CALM, restarts=True, is_abrupt=True, weight=0.5),
     # Regular stops and starts.
+    Move(actions.restart_one, DEPLOYABLE | WITHOUT_DATABASE, at=running, restarts=True, weight=0.7),
     Move(actions.add_region, CALM, at=unused, regions=Situation.with_region, restarts=True),
     Move(
         actions.leave_region, CALM | WITHOUT_DATABASE, at=one_of_three, regions=Situation.without_region, restarts=True
