@@ -4,7 +4,7 @@
 
 use tidegate_bench::workload::{PluginSetup, Workload, WorkloadKind};
 
-pub const WORKLOADS: [Workload; 31] = [
+pub const WORKLOADS: [Workload; 32] = [
     workload("plain", "plain route", WorkloadKind::Plain),
     workload("limited", "key-auth + rate-limiting", WorkloadKind::Limited),
     workload("typical", "five plugins and the access log", WorkloadKind::Typical),
@@ -48,6 +48,7 @@ pub const WORKLOADS: [Workload; 31] = [
         "",
     ),
     plugins("correlation-id", r#"[{"name": "correlation-id"}]"#, ""),
+    plugins("cache-hit", r#"[{"name": "proxy-cache", "config": {"strategy": "memory"}}]"#, ""),
     plugins("request-size-limiting", r#"[{"name": "request-size-limiting"}]"#, ""),
     plugins(
         "request-transformer",

@@ -140,7 +140,7 @@ fn stored_responses_stay_within_the_memory_of_the_cache() {
         let response = [head.into_bytes(), vec![b'x'; BODY_LEN]].concat();
         while read_head(&mut reader).is_some() && stream.write_all(&response).is_ok() {}
     });
-    let (node, _) = caching_node(&backend);
+    let (mut node, _) = caching_node(&backend);
     let request = |number: usize| {
         let response = node.get(node.proxy, &format!("/{number}")).unwrap();
         assert_eq!((response.status, response.body.len()), (200, BODY_LEN));
@@ -149,6 +149,9 @@ fn stored_responses_stay_within_the_memory_of_the_cache() {
     assert_eq!([request(0), request(0)], ["Miss", "Hit"].map(|status| Some(status.to_owned())));
     let before = node.memory_mb("RssAnon:");
     (1..RESPONSES).for_each(|number| drop(request(number)));
+    // A worker cannot reuse the pages of bodies that another one has received, and the allocator returns them with a delay.
+    let fits = |node: &mut Node| node.memory_mb("RssAnon:") - before <= 1.1 * CACHE_MB;
+    node.wait_for("the memory stays above that of the cache", Duration::from_secs(30), fits);
     let occupied = node.memory_mb("RssAnon:") - before;
     println!("{RESPONSES} responses of {BODY_LEN} bytes: {occupied:.1} MB occupied, {CACHE_MB} MB allowed");
     assert!((0.9 * CACHE_MB..=1.1 * CACHE_MB).contains(&occupied), "{occupied} MB");

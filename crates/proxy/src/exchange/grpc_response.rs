@@ -43,7 +43,7 @@ pub(super) enum CallEnding {
 impl LocalCall {
     /// Returns `None` unless the request is a call.
     pub(super) fn of(request: &RequestHead) -> Option<Self> {
-        let headers = request.header_map();
+        let headers = request.fields().has(&CONTENT_TYPE).then(|| request.header_map())?;
         let content_type = headers.get(CONTENT_TYPE)?;
         let web_type = grpc::is_web(headers).then(|| content_type.clone());
         let is_call = match web_type {

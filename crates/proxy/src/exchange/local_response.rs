@@ -7,6 +7,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LOCATION, UPGRADE};
 use http::{StatusCode, header};
+use tidegate_core::http1::request::RequestHead;
 use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::exchange::request_edits::BODY_LIMIT_EXCEEDED;
 use tidegate_core::plugin::{PluginResponse, ResponseStream};
@@ -142,20 +143,27 @@ impl LocalResponse {
         Self { origin: LocalOrigin::Upstream(timing), ..self }
     }
 
-    /// Adds the headers to `headers` and returns the body. `request`: the headers of the request, which select the
-    /// format.
-    pub fn render(self, request: &HeaderMap, default_type: &str, id: &RequestId, headers: &mut HeaderMap) -> LocalBody {
+    /// Adds the headers to `headers` and returns the body. The headers of `request` select the format.
+    pub fn render(
+        self,
+        request: &RequestHead,
+        default_type: &str,
+        id: &RequestId,
+        headers: &mut HeaderMap,
+    ) -> LocalBody {
         let body = match self.content {
             LocalContent::Bytes(body) => LocalBody::Bytes(body),
             LocalContent::Stream(body) => LocalBody::Stream(body),
             LocalContent::Message(source, text) => {
-                let format = ErrorFormat::choose(source, request, default_type);
+                let format = ErrorFormat::choose(source, request.header_map(), default_type);
                 LocalBody::Bytes(render_message(headers, format, &text, id))
             }
             LocalContent::Plain(text) => LocalBody::Bytes(render_message(headers, ErrorFormat::Plain, &text, id)),
         };
-        for (name, _) in &self.headers {
-            headers.remove(name);
+        if !headers.is_empty() {
+            for (name, _) in &self.headers {
+                headers.remove(name);
+            }
         }
         for (name, value) in self.headers {
             headers.append(name, value);
@@ -297,7 +305,9 @@ mod tests {
 
     fn render(local: LocalResponse, request: &HeaderMap) -> (HeaderMap, Bytes) {
         let mut headers = HeaderMap::new();
-        match local.render(request, "text/plain", &ID, &mut headers) {
+        let mut head = RequestHead::default();
+        head.headers = request.clone();
+        match local.render(&head, "text/plain", &ID, &mut headers) {
             LocalBody::Bytes(body) => (headers, body),
             LocalBody::Stream(_) => panic!("a stream"),
         }

@@ -201,7 +201,8 @@ pub(super) fn start_local_response<C: ClientExchange>(
     if !record.cause.has_answer() {
         record.cause.answer(Responder::Gateway, None, local.message().map_or(NotedReason::None, NotedReason::Text));
     }
-    let mut head = Box::<ResponseHead>::default();
+    let mut head = record.facts.connection.worker.buffers.take_head();
+    head.version = Version::HTTP_11;
     let replayed = record.plugins.state().extensions.find::<ReplayedResponse>().map(|replayed| replayed.0);
     let origin = local.origin;
     let source = replayed.unwrap_or(local.source());
@@ -210,7 +211,7 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let facts = &record.facts;
     let options = &record.facts.connection.worker.options;
     let mut call = LocalCall::of(&record.head).map(|call| call.answered_by(&local));
-    let mut body = local.render(record.head.header_map(), &options.error_default_type, &facts.id, head.header_map());
+    let mut body = local.render(&record.head, &options.error_default_type, &facts.id, head.header_map());
     if let LocalOrigin::Function(timing) = origin
         && let Err(refusal) = handover::check_function(record, &mut head, &mut body, timing)
     {
@@ -310,6 +311,7 @@ pub(super) fn start_local_response<C: ClientExchange>(
     record.capture.capture_head(needs, LogSource::Kong, head.fields(), &added, framing);
     let params = ResponseParams { added: &mut added, framing, closes, is_local: true, is_uploading: false };
     client.send_head(record, &mut head, params);
+    worker.buffers.put_head(head);
     StartedResponse::Body(body)
 }
 

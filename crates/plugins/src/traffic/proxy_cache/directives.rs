@@ -6,6 +6,7 @@
 use std::time::UNIX_EPOCH;
 
 use http::header::{AGE, CACHE_CONTROL, DATE, EXPIRES, HeaderMap, HeaderName, HeaderValue};
+use tidegate_core::http1::head_fields::HeadFields;
 
 static CDN_CACHE_CONTROL: HeaderName = HeaderName::from_static("cdn-cache-control");
 
@@ -34,12 +35,13 @@ pub(super) struct CacheDirectives {
 }
 
 impl CacheDirectives {
-    pub(super) fn read(headers: &HeaderMap) -> Self {
+    pub(super) fn read(headers: HeadFields<'_>) -> Self {
         Self::read_field(headers, &CACHE_CONTROL)
     }
 
     /// Returns the directives for gateways (RFC 9213) if they state a lifetime, and else those for all caches.
     pub(super) fn of_response(headers: &HeaderMap) -> Self {
+        let headers = HeadFields::Mapped(headers);
         let for_all = Self::read(headers);
         let targeted = Self::read_field(headers, &CDN_CACHE_CONTROL);
         let directives = match targeted.max_age.or(targeted.shared_max_age) {
@@ -49,9 +51,9 @@ impl CacheDirectives {
         if directives.must_revalidate { Self { while_revalidate: 0, if_error: 0, ..directives } } else { directives }
     }
 
-    fn read_field(headers: &HeaderMap, name: &HeaderName) -> Self {
+    fn read_field(headers: HeadFields<'_>, name: &HeaderName) -> Self {
         let mut directives = Self::default();
-        let listed = headers.get_all(name).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+        let listed = headers.values(name).flat_map(|value| value.split(|byte| *byte == b','));
         for directive in listed.map(String::from_utf8_lossy) {
             let (name, value) = directive.split_once('=').unwrap_or((&directive, ""));
             let seconds = || parse_seconds(value.trim().trim_matches('"'));
@@ -165,7 +167,7 @@ mod tests {
             max_stale: Some(u64::MAX),
             ..CacheDirectives::default()
         };
-        assert_eq!(CacheDirectives::read(&headers(&lines)), expected);
+        assert_eq!(CacheDirectives::read(HeadFields::Mapped(&headers(&lines))), expected);
     }
 
     #[test]
@@ -201,7 +203,7 @@ mod tests {
     #[test]
     fn requests_limit_the_age_of_stored_responses() {
         let check = |control: &str, age_s: u64, expected: bool| {
-            let directives = CacheDirectives::read(&headers(&[("cache-control", control)]));
+            let directives = CacheDirectives::read(HeadFields::Mapped(&headers(&[("cache-control", control)])));
             assert_eq!(directives.accept(age_s, 10), expected, "{control} {age_s}");
         };
         check("", 10, true);

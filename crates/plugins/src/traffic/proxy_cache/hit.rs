@@ -66,14 +66,14 @@ pub(super) fn mark_replayed(exchange: &mut Exchange<'_>, notes: &EntryNotes) {
 
 /// Returns the part of a body that a request asks for. `None`: it gets the whole body, which is always correct.
 fn requested_range(exchange: &Exchange<'_>, stored: &StoredResponse) -> Option<Range<usize>> {
-    let asked = exchange.header_values(&RANGE_HEADER).next()?;
+    let asked = exchange.header_bytes(&RANGE_HEADER).next()?;
     let is_same = |tag: &HeaderValue| tag.as_bytes().starts_with(b"\"") && Some(tag) == stored_header(stored, &ETAG);
     let applies = stored.status == StatusCode::OK
         && [&exchange.request.method, exchange.method()] == [Method::GET; 2]
         && exchange.header_values(&IF_RANGE_HEADER).all(is_same)
         // A plugin that edits the body needs all of it.
         && !exchange.extensions.find::<MemberEdits>().is_some_and(MemberEdits::changes_response);
-    parse_range(asked.to_str().ok().filter(|_| applies)?, stored.body.len())
+    parse_range(str::from_utf8(asked).ok().filter(|_| applies)?, stored.body.len())
 }
 
 /// Parses one satisfiable range of a body with this length.

@@ -11,8 +11,9 @@ use http::header::{
     COOKIE, FORWARDED, HeaderName, HeaderValue, PROXY_AUTHORIZATION, TRANSFER_ENCODING,
 };
 use smallvec::SmallVec;
-use tidegate_core::http1::fields::list_members;
-use tidegate_core::http1::header_name::{bloom_bit, is_same_name};
+use tidegate_core::http1::field_list::FieldLine;
+use tidegate_core::http1::fields::members;
+use tidegate_core::http1::header_name::is_same_name;
 use tidegate_core::listen::access_log::values::ExchangeValue;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::diversion::Diversion;
@@ -115,14 +116,13 @@ impl KeyRules {
             MODEL_HEADERS.iter().for_each(|name| add_headers(&mut key, exchange, name));
         }
         let public = key.finish();
-        let has_cookies =
-            exchange.request.header_map().contains_key(COOKIE) || set_values(exchange, &COOKIE).next().is_some();
+        let has_cookies = exchange.request.fields().has(&COOKIE) || set_values(exchange, &COOKIE).next().is_some();
         if !has_cookies && !self.shares_public {
             return RequestKeys { own: public, public };
         }
         let mut own = KeyHasher::default();
         own.add(public.as_bytes());
-        add_list(&mut own, exchange.request.header_map().get_all(COOKIE).iter());
+        add_list(&mut own, exchange.request.fields().values(&COOKIE));
         add_list(&mut own, set_values(exchange, &COOKIE));
         if self.shares_public {
             self.add_credentials(&mut own, exchange);
@@ -184,11 +184,11 @@ pub(super) fn derived_key(purpose: &str, key: CacheKey) -> CacheKey {
 /// Whether plugins see the body of a request, so that its key can contain it.
 pub(super) fn is_fully_known(exchange: &Exchange<'_>) -> bool {
     let method = &exchange.request.method;
-    let headers = exchange.request.header_map();
+    let headers = exchange.request.fields();
     let may_have_body = || {
         !method.is_safe()
-            || headers.contains_key(TRANSFER_ENCODING)
-            || headers.get(CONTENT_LENGTH).is_some_and(|length| length != "0")
+            || headers.has(&TRANSFER_ENCODING)
+            || headers.first(&CONTENT_LENGTH).is_some_and(|length| length != b"0")
     };
     exchange.body.is_some() || !may_have_body()
 }
@@ -207,15 +207,15 @@ fn add_origin(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     key.add(exchange.details.scheme().as_bytes());
     key.add(exchange.details.host().as_bytes());
 
-    let received = exchange.request.header_map();
-    let is_trusted = exchange.details.is_peer_trusted();
-    let is_passed = |name: &HeaderName| {
-        (is_trusted && STATED_BY_PROXIES.contains(&name.as_str()))
-            || OVERRIDES.iter().any(|other| is_same_name(name.as_ref(), other.as_bytes()))
+    let received = exchange.request.fields();
+    let is_passed = |line: FieldLine<'_>| {
+        (STATED_BY_PROXIES.iter().any(|name| line.is(name)) && exchange.details.is_peer_trusted())
+            || OVERRIDES.iter().any(|other| is_same_name(line.name, other.as_bytes()))
     };
-    add_lines(key, received.iter().filter(|(name, _)| is_passed(name)));
+    add_fields(key, received.lines().filter(|line| line.begins_with("x") && is_passed(*line)));
 
-    let pairs = received.get_all(FORWARDED).iter().flat_map(|it| it.as_bytes().split(|byte| b",;".contains(byte)));
+    let forwarded = FORWARDED;
+    let pairs = received.values(&forwarded).flat_map(|value| value.split(|byte| b",;".contains(byte)));
     let is_address = |pair: &[u8]| pair.starts_with(b"for=") || pair.starts_with(b"by=");
     add_list(key, pairs.filter(|pair| !is_address(pair.trim_ascii())));
 }
@@ -223,7 +223,7 @@ fn add_origin(key: &mut KeyHasher, exchange: &Exchange<'_>) {
 /// Adds the headers that plugins have set, except for those of the user and those that differ in each request.
 fn add_set_headers(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     let lines = exchange.request_edits.headers.lines_without_ids();
-    add_lines(key, lines.filter(|(name, _)| **name != COOKIE && !is_per_request(name) && !names_user(name)));
+    add_lines(key, lines.filter(|(name, _)| **name != COOKIE && !is_per_request(name) && !names_user(name.as_ref())));
 
     let by_variables = exchange.extensions.find::<VariableEdits>().into_iter().flat_map(|edits| &edits.added_headers);
     let values = by_variables.map(|(name, value)| (name, value.as_ref().map(HeaderValue::as_bytes)));
@@ -239,20 +239,27 @@ fn add_user(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     add_list(key, exchange.details.client_certificate().into_iter().map(|certificate| &certificate.leaf[..]));
     let mut signed_in = exchange.extensions.find::<SignedIn>().map(|signed_in| signed_in.0);
     let edits = &exchange.request_edits.headers;
-    let received = exchange.request.header_map().iter().filter(|(name, _)| names_user(name));
-    let received: SmallVec<[_; 4]> =
-        received.filter(|(name, _)| signed_in.take_if(|used| used == name).is_none()).collect();
-    add_lines(key, received.iter().copied());
-
-    let forwarded = received.into_iter().filter(|(name, _)| !edits.replaces(name, bloom_bit(name.as_ref())));
-    add_lines(key, forwarded.chain(edits.lines().filter(|(name, _)| names_user(name))));
+    let mut received = SmallVec::<[_; 4]>::new();
+    for line in exchange.request.fields().lines() {
+        if names_user(line.name) && signed_in.take_if(|name| line.is(name.as_str())).is_none() {
+            received.push(line);
+        }
+    }
+    add_sorted(key, &mut received);
+    // Whether the service receives each of them.
+    for line in &received {
+        key.add(&[u8::from(edits.replaces_spelled(line.name, line.bloom_bit))]);
+    }
+    add_lines(key, edits.lines().filter(|(name, _)| names_user(name.as_ref())));
 }
 
 /// Whether a header has a credential or an identity. CGI and WSGI servers take a name with underscores for the same one.
-fn names_user(name: &HeaderName) -> bool {
-    let name = name.as_str().as_bytes();
+fn names_user(name: &[u8]) -> bool {
     let mut known = CREDENTIAL_HEADERS.iter().chain(IDENTITY_HEADERS);
-    matches!(name, [b'a', b'p' | b'u', ..] | [b'p' | b'x', ..]) && known.any(|other| is_same_name(name, other.as_ref()))
+    matches!(
+        name.first_chunk::<2>().map(|start| start.map(|byte| byte.to_ascii_lowercase())),
+        Some([b'a', b'p' | b'u'] | [b'p' | b'x', _])
+    ) && known.any(|other| is_same_name(name, other.as_ref()))
 }
 
 /// Adds the body, and the headers that say how it is read.
@@ -267,9 +274,8 @@ fn add_body(key: &mut KeyHasher, exchange: &Exchange<'_>) {
 
 /// Adds the names in `Connection`, whose headers the service does not receive.
 fn add_unforwarded_names(key: &mut KeyHasher, exchange: &Exchange<'_>) {
-    let listed = exchange.request.header_map().get_all(CONNECTION).iter().flat_map(list_members);
     let is_option = |name: &[u8]| ["keep-alive", "close"].iter().any(|it| name.eq_ignore_ascii_case(it.as_bytes()));
-    add_list(key, listed.filter(|name| !is_option(name)));
+    add_list(key, exchange.request.fields().values(&CONNECTION).flat_map(members).filter(|name| !is_option(name)));
 }
 
 /// Adds where the configuration sends the request, and the method, host, scheme and target that plugins have set.
@@ -296,10 +302,12 @@ fn set_values<'e>(exchange: &'e Exchange<'_>, name: &'e HeaderName) -> impl Iter
 /// count too, because CGI and WSGI servers take them for the same header.
 fn add_headers(key: &mut KeyHasher, exchange: &Exchange<'_>, name: &HeaderName) {
     key.add(name.as_ref());
-    let received =
-        exchange.request.header_map().iter().filter(|(other, _)| is_same_name(other.as_ref(), name.as_ref()));
-    add_list(key, received.flat_map(|(sent, value)| [sent.as_str().as_bytes().into(), normalised(name, value)]));
-    add_list(key, exchange.header_values(name).map(|value| normalised(name, value)));
+    for line in exchange.request.fields().lines().filter(|line| is_same_name(line.name, name.as_ref())) {
+        add_name(key, line);
+        key.add(&normalised(name, line.value));
+    }
+    key.add(&[]);
+    add_list(key, exchange.header_bytes(name).map(|value| normalised(name, value)));
 
     let of_gateway = ABOUT_CLIENT.into_iter().find(|added| name.as_str() == *added).zip(exchange.details.variables());
     if let Some((added, variables)) = of_gateway {
@@ -308,27 +316,44 @@ fn add_headers(key: &mut KeyHasher, exchange: &Exchange<'_>, name: &HeaderName) 
 }
 
 /// Returns a value without the differences that mean nothing in this header (RFC 9111 §4.1).
-fn normalised<'v>(name: &HeaderName, value: &'v HeaderValue) -> Cow<'v, [u8]> {
+fn normalised<'v>(name: &HeaderName, value: &'v [u8]) -> Cow<'v, [u8]> {
     if name != ACCEPT_ENCODING && name != ACCEPT_LANGUAGE {
-        return value.as_bytes().into();
+        return value.into();
     }
-    let members: SmallVec<[_; 8]> = list_members(value).collect();
+    let members: SmallVec<[_; 8]> = members(value).collect();
     let mut joined = members.join(&b',');
     joined.make_ascii_lowercase();
     joined.into()
 }
 
-/// Adds headers, sorted by name. The values of one name keep their order.
 fn add_lines<'h>(key: &mut KeyHasher, lines: impl Iterator<Item = (&'h HeaderName, &'h HeaderValue)>) {
-    let mut lines: SmallVec<[_; 16]> =
-        lines.map(|(name, value)| [name.as_str().as_bytes(), value.as_bytes()]).collect();
-    if lines.is_empty() { key.add(&[]) } else { add_sorted(key, &mut lines) }
+    add_fields(key, lines.map(|(name, value)| FieldLine::of(name, value)));
 }
 
-/// Not generic, so that the program has one copy of the sort.
-fn add_sorted(key: &mut KeyHasher, lines: &mut [[&[u8]; 2]]) {
-    lines.sort_by_key(|[name, _]| *name);
-    add_list(key, lines.iter().flatten());
+fn add_fields<'h>(key: &mut KeyHasher, mut lines: impl Iterator<Item = FieldLine<'h>>) {
+    let Some(first) = lines.next() else { return key.add(&[]) };
+    let mut all = SmallVec::<[_; 8]>::from_slice(&[first]);
+    all.extend(lines);
+    add_sorted(key, &mut all);
+}
+
+/// Adds headers, sorted by name. The values of one name keep their order. Not generic, so that the program has one copy
+/// of the sort.
+fn add_sorted(key: &mut KeyHasher, lines: &mut [FieldLine<'_>]) {
+    let lower = u8::to_ascii_lowercase;
+    lines.sort_by(|one, other| one.name.iter().map(lower).cmp(other.name.iter().map(lower)));
+    for line in lines {
+        add_name(key, *line);
+        key.add(line.value);
+    }
+    key.add(&[]);
+}
+
+/// Adds the name of a header in lower case. No name is empty, so an empty property can end a list of headers.
+fn add_name(key: &mut KeyHasher, line: FieldLine<'_>) {
+    let mut name = SmallVec::<[u8; 32]>::from_slice(line.name);
+    name.make_ascii_lowercase();
+    key.add(&name);
 }
 
 /// Adds a list. Each value follows a marker, and an empty property ends the list.

@@ -38,7 +38,7 @@ struct SearchResult {
 }
 
 pub(super) fn begin(rules: &Arc<CacheRules>, exchange: &mut Exchange<'_>) -> Step {
-    let directives = rules.request_directives(exchange.request.header_map());
+    let directives = rules.request_directives(exchange.request.fields());
     let checked = check(rules, exchange, &directives);
     if let Err(reason) = &checked {
         rules.cache.statistics().count_reason(reason);
@@ -61,7 +61,7 @@ fn check(rules: &CacheRules, exchange: &Exchange<'_>, directives: &CacheDirectiv
     // A diverted body is stored after the filters of earlier plugins, which would edit it a second time.
     let is_edited_twice = exchange.extensions.find::<Diversion>().is_some()
         && exchange.extensions.find::<MemberEdits>().is_some_and(MemberEdits::changes_response);
-    match rules.check_request(&exchange.request.method, exchange.request.header_map(), directives) {
+    match rules.check_request(&exchange.request.method, exchange.request.fields(), directives) {
         Err(BypassReason::Method) => Err(BypassReason::Method),
         _ if is_edited_twice => Err(BypassReason::OtherPlugin),
         _ if !is_fully_known(exchange) => Err(BypassReason::RequestBody),
@@ -77,7 +77,7 @@ impl CacheLookup {
         }
 
         let may_fill = exchange.request.method != Method::HEAD
-            && exchange.header_values(&RANGE_HEADER).next().is_none()
+            && exchange.header_bytes(&RANGE_HEADER).next().is_none()
             && !self.directives.only_if_cached;
         let turn = if may_fill { self.join(rules, search.fill_keys, exchange.now_s) } else { FillTurn::Pass };
         let usable = search.found.as_ref().filter(|found| {

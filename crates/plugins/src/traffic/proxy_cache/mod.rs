@@ -28,6 +28,7 @@ mod validators;
 use std::sync::Arc;
 
 use http::{HeaderMap, Method};
+use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::stand_in::StandIn;
 use tidegate_core::plugin::{BodyFilter, BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
@@ -101,6 +102,10 @@ impl Plugin for ProxyCache {
         Phases { header_filter: true, body_filter: true, request_body_max, ..Phases::default() }
     }
 
+    fn reads_request_map(&self) -> bool {
+        false
+    }
+
     fn stands_in_for_service(&self) -> bool {
         true
     }
@@ -152,6 +157,7 @@ impl StandIn for ProxyCache {
 
     fn explain(&self, route: Option<Uuid>, method: &Method, path: &[u8], headers: &HeaderMap) -> String {
         let Self(rules) = self;
+        let headers = HeadFields::Mapped(headers);
         if let Err(reason) = rules.check_request(method, headers, &rules.request_directives(headers)) {
             return format!("the request bypasses the cache: {reason}");
         }

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, UPGRADE};
 use http::{Method, StatusCode};
 use serde::Deserialize;
-use tidegate_core::http1::fields::list_contains;
+use tidegate_core::http1::fields::has_member;
+use tidegate_core::http1::head_fields::HeadFields;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::plugin::tools::response_cache::key::CacheKey;
@@ -93,7 +94,7 @@ impl CacheRules {
         !is_query && (status.is_success() || status.is_redirection())
     }
 
-    pub(super) fn request_directives(&self, headers: &HeaderMap) -> CacheDirectives {
+    pub(super) fn request_directives(&self, headers: HeadFields<'_>) -> CacheDirectives {
         if self.obeys_directives { CacheDirectives::read(headers) } else { CacheDirectives::default() }
     }
 
@@ -101,12 +102,12 @@ impl CacheRules {
     pub(super) fn check_request(
         &self,
         method: &Method,
-        headers: &HeaderMap,
+        headers: HeadFields<'_>,
         directives: &CacheDirectives,
     ) -> Result<(), BypassReason> {
         if !self.has_method(method) {
             Err(BypassReason::Method)
-        } else if headers.get_all(UPGRADE).iter().any(|value| list_contains(value, b"websocket")) {
+        } else if headers.values(&UPGRADE).any(|value| has_member(value, b"websocket")) {
             Err(BypassReason::Upgrade)
         } else if directives.no_store || directives.no_cache {
             Err(BypassReason::RequestDirective)
@@ -173,5 +174,5 @@ impl CacheRules {
 
 /// Whether the client gets a header of the plugin. `shown`: the option for this header.
 fn shows(exchange: &Exchange<'_>, shown: Option<bool>) -> bool {
-    shown == Some(true) || exchange.request.header_map().contains_key(&DEBUG)
+    shown == Some(true) || exchange.request.fields().has(&DEBUG)
 }

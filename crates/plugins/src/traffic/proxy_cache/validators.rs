@@ -28,7 +28,7 @@ pub(super) enum ClientCopy {
 impl ClientCopy {
     /// Reads the conditions that the service would receive.
     pub(super) fn of(exchange: &Exchange<'_>) -> Option<Self> {
-        if !is_read(exchange) {
+        if !CONDITIONS.iter().any(|(name, _)| exchange.header_bytes(name).next().is_some()) || !is_read(exchange) {
             return None;
         }
         let [(by_tag, _), (by_date, _)] = &CONDITIONS;
@@ -59,7 +59,7 @@ impl ClientCopy {
 }
 
 /// Whether both the client and the service use a method to which a response can have the status 304.
-pub(super) fn is_read(exchange: &Exchange<'_>) -> bool {
+fn is_read(exchange: &Exchange<'_>) -> bool {
     [&exchange.request.method, exchange.method()].iter().all(|method| matches!(**method, Method::GET | Method::HEAD))
 }
 

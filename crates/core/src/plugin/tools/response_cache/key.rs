@@ -74,7 +74,6 @@ impl From<CacheKey> for [u8; 32] {
 pub struct KeyHasher(Vec<u8>);
 
 impl KeyHasher {
-    #[inline]
     pub fn add(&mut self, property: &[u8]) {
         self.0.push(property.len().min(LONG_PROPERTY_BYTES) as u8);
         match property.len() {
@@ -90,6 +89,7 @@ impl KeyHasher {
         CacheKey(key)
     }
 
+    #[cold]
     fn add_hash(&mut self, property: &[u8]) {
         self.0.extend_from_slice(digest(&SHA256, property).as_ref());
     }
