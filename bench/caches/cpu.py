@@ -12,8 +12,8 @@ from caches.programs import PROXY_PORT, Instance, Programs
 from caches.service import Resource
 
 RATIO_MAX = 0.9
-ROUNDS = 21
-REQUESTS = 6400
+ROUNDS = 101
+REQUESTS = 3200
 CONNECTIONS = 32
 
 
