@@ -1,6 +1,11 @@
 //! The fields that describe the exact bytes of a body, which a change of the body makes wrong.
 
-use http::header::{ACCEPT_RANGES, ETAG, HeaderMap, HeaderName, HeaderValue};
+use std::ops::Range;
+
+use bytes::Bytes;
+use http::StatusCode;
+use http::header::{ACCEPT_RANGES, CONTENT_LENGTH, CONTENT_RANGE, ETAG, HeaderMap, HeaderName, HeaderValue};
+use tidegate_core::http1::response::ResponseHead;
 
 /// The fields with a hash of the body (RFC 9530, and its predecessors).
 const DIGESTS: [&str; 4] = ["content-digest", "repr-digest", "digest", "content-md5"];
@@ -27,5 +32,24 @@ pub fn mark_changed(fields: &mut HeaderMap, received: Option<&HeaderMap>) {
     });
     if let Some(weak) = weak {
         fields.insert(ETAG, weak);
+    }
+}
+
+/// Reduces a whole response to a range of its body. Leaves it whole if the body lacks that range.
+#[cold]
+pub fn select_range(head: &mut ResponseHead, body: &mut Bytes, range: Range<usize>) {
+    if range.is_empty() || range.end > body.len() {
+        return;
+    }
+    let stated = format!("bytes {}-{}/{}", range.start, range.end - 1, body.len());
+    let Ok(stated) = HeaderValue::try_from(stated) else { return };
+
+    *body = body.slice(range);
+    head.status = StatusCode::PARTIAL_CONTENT;
+    let fields = head.header_map();
+    fields.insert(CONTENT_RANGE, stated);
+    fields.insert(CONTENT_LENGTH, body.len().into());
+    for name in DIGESTS {
+        fields.remove(name);
     }
 }

@@ -7,22 +7,31 @@ use tidegate_limits::keeper::{KeeperPeer, PeerPresence};
 /// Number of observations in a row without contact from which on a peer counts as cut off. A regular stop can cause one.
 const SILENT_MIN: u32 = 2;
 
-/// The processes of the peers, by node id and incarnation, each with its number of observations without contact.
 #[derive(Default)]
-pub(super) struct PeerContacts(BTreeMap<(String, u64), u32>);
+pub(super) struct PeerContacts {
+    /// The processes of the peers, by node id and incarnation, each with its number of observations without contact.
+    silences: BTreeMap<(String, u64), u32>,
+    /// Whether no contact has begun since the last loss. Whole processes can then run unseen behind the partition.
+    is_cut_off: bool,
+}
 
 impl PeerContacts {
-    /// Returns whether a process that was cut off has ended since the last call.
+    /// Returns whether purges may have been lost since the last call.
     pub(super) fn observe(&mut self, peers: Vec<KeeperPeer>) -> bool {
-        let mut ended = std::mem::take(&mut self.0);
+        let mut ended = std::mem::take(&mut self.silences);
+        let mut has_new_contact = false;
         for peer in peers.into_iter().filter(|peer| peer.presence != PeerPresence::Left) {
             let process = (peer.node_id, peer.incarnation);
             let before = ended.remove(&process);
             let is_in_contact = matches!(peer.presence, PeerPresence::Connected | PeerPresence::Indirect);
-            let silent = if is_in_contact { 0 } else { before.unwrap_or(0).saturating_add(1) };
-            self.0.insert(process, silent);
+            has_new_contact |= is_in_contact && before != Some(0);
+            self.silences.insert(process, if is_in_contact { 0 } else { before.unwrap_or(0).saturating_add(1) });
         }
-        ended.into_values().any(|silent| silent >= SILENT_MIN)
+
+        let has_lost = ended.into_values().any(|silent| silent >= SILENT_MIN);
+        let has_healed = self.is_cut_off && has_new_contact;
+        self.is_cut_off = (self.is_cut_off || has_lost) && !has_new_contact;
+        has_lost || has_healed
     }
 }
 
@@ -44,5 +53,6 @@ mod tests {
         assert_eq!(losses(&[(1, Dead), (1, Dead), (1, Dead), (2, Connected)]), 1, "cut off since this node's start");
         assert_eq!(losses(&[(1, Connected), (1, Expected), (1, Dead), (2, Connected), (2, Connected)]), 1);
         assert_eq!(losses(&[(1, Connected), (1, Dead), (1, Dead), (1, Left), (1, Left)]), 1);
+        assert_eq!(losses(&[(1, Dead), (1, Dead), (1, Left), (3, Connected), (4, Connected)]), 2, "2 ran unseen");
     }
 }

@@ -25,7 +25,7 @@ struct CachedService {
     node: Node,
     http2: SocketAddr,
     requests: Receiver<ServiceRequest>,
-    _backend: Backend,
+    backend: Backend,
 }
 
 /// A request that has reached the service. Dropping it closes the connection.
@@ -60,7 +60,7 @@ impl CachedService {
         );
         node.admin_ok("POST", "/plugins", &json!({"name": "proxy-cache", "instance_name": "cache", "config": config}));
         node.admin_ok("POST", "/services/s/routes", &json!({"paths": ["/"]}));
-        Self { node, http2, requests, _backend: backend }
+        Self { node, http2, requests, backend }
     }
 
     /// Sends a request such as `GET /a` in the background.
@@ -228,7 +228,7 @@ fn a_stale_response_bridges_a_refresh_and_a_failure() {
 
 #[test]
 fn a_fill_outlasts_its_client_and_obeys_the_other_plugins() {
-    let service = CachedService::start(&[]);
+    let mut service = CachedService::start(&[]);
     let config = json!({"add": {"headers": ["Cache-Control:max-age=600"]}});
     service.node.admin_ok("POST", "/plugins", &json!({"name": "response-transformer", "config": config}));
 
@@ -237,6 +237,7 @@ fn a_fill_outlasts_its_client_and_obeys_the_other_plugins() {
     drop(client);
     service.node.wait_for_log("GET /a HTTP/1.1\" 499");
     fill.answer(200, "", "first");
+    service.wait_for_metric("tidegate_cache_entries 1");
     assert_eq!(service.send("GET /a", &[]), "200 Hit first");
 
     let client = service.open_http2("/b");
@@ -244,6 +245,7 @@ fn a_fill_outlasts_its_client_and_obeys_the_other_plugins() {
     drop(client);
     service.node.wait_for_log("GET /b HTTP/2.0\" 499");
     fill.answer(200, "", "second");
+    service.wait_for_metric("tidegate_cache_entries 2");
     assert_eq!(read_http2(service.open_http2("/b")), "second");
 
     let mut client = service.open("/c");
@@ -255,6 +257,56 @@ fn a_fill_outlasts_its_client_and_obeys_the_other_plugins() {
     fill.write_all(b"ird").unwrap();
     assert_eq!(service.send("GET /c", &[]), "200 Hit third");
     service.assert_no_request();
+}
+
+#[test]
+fn an_abandoned_fill_holds_nobody_up() {
+    let mut service = CachedService::start(&[]);
+    let abandon = |service: &CachedService, path: &str| {
+        let client = service.open(path);
+        let fill = service.next();
+        drop(client);
+        service.node.wait_for_log(&format!("GET {path} HTTP/1.1\" 499"));
+        fill
+    };
+    let _lost = abandon(&service, "/a");
+    assert_eq!(service.fetch("GET /a", &[], (200, FRESH, "again")), "200 Miss again");
+
+    service.fetch("GET /b", &[], (200, "Cache-Control: max-age=5, stale-if-error=600\r\nAge: 9\r\n", "old"));
+    let _hung = abandon(&service, "/b");
+    assert_eq!(service.send("GET /b", &[]), "200 Hit old");
+
+    // Its time limit still applies.
+    service.node.admin_ok("PATCH", "/services/s", &json!({"read_timeout": 1_000, "retries": 0}));
+    let client = service.open("/c");
+    let _silent = service.next();
+    drop(client);
+    service.wait_for_metric("tidegate_cache_bypasses_total{reason=\"failure\"} 1");
+}
+
+#[test]
+fn an_abandoned_fill_frees_its_place_at_the_target() {
+    let service = CachedService::start(&[]);
+    let target = service.backend.url().replace("http://", "");
+    service.node.admin_ok("POST", "/upstreams", &json!({"name": "u", "tags": ["max-connections:1"]}));
+    service.node.admin_ok("POST", "/upstreams/u/targets", &json!({"target": target}));
+    service.node.admin_ok("PATCH", "/services/s", &json!({"host": "u"}));
+    let client = service.open("/a");
+    let _hung = service.next();
+    drop(client);
+    service.node.wait_for_log("GET /a HTTP/1.1\" 499");
+    assert_eq!(service.fetch("GET /b", &[], (200, FRESH, "ok")), "200 Miss ok");
+}
+
+#[test]
+fn a_range_of_a_stored_response_counts_like_the_whole() {
+    let service = CachedService::start(&[]);
+    let config = json!({"limits": [{"limit": 2, "period": "year"}], "count_statuses": [200]});
+    service.node.admin_ok("POST", "/plugins", &json!({"name": "quota", "config": config}));
+    service.fetch("GET /a", &[], (200, FRESH, "all"));
+    let range = [("Range", "bytes=0-")];
+    assert_eq!(service.send("GET /a", &range), "206 Hit all");
+    assert!(service.send("GET /a", &range).starts_with("429"));
 }
 
 #[test]
@@ -296,7 +348,15 @@ fn a_fill_yields_only_to_purges_that_select_it() {
         assert_eq!([client, later].map(summary), ["200 Miss old", "200 Miss new"], "{selection}");
     }
 
-    for invalid in ["?path=/a", "?url=", "?url=a.test/a", "?prefix=/a*", "?url=/a&url=/b", &format!("/{key}?url=/a")] {
+    for invalid in [
+        "?path=/a",
+        "?url=",
+        "?url=a.test/a",
+        "?url=//a.test/a",
+        "?prefix=/a*",
+        "?url=/a&url=/b",
+        &format!("/{key}?url=/a"),
+    ] {
         assert_eq!(purge(&format!("/proxy-cache{invalid}")), 400, "{invalid}");
     }
     assert_eq!(service.node.admin("DELETE", "/proxy-cache", &json!({"url": "/b"})).unwrap().status, 400);

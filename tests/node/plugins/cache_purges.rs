@@ -88,12 +88,13 @@ fn purges_and_writes_reach_all_nodes_without_the_database() {
 }
 
 #[test]
-fn a_node_without_peers_gets_purges_through_the_database() {
+fn a_node_outside_the_cluster_gets_purges_through_the_database() {
     let database = Server::shared().create_database();
     let settings = [settings_of(&database), vec![("db_update_frequency".to_owned(), "0.2".to_owned())]].concat();
-    let here = Node::started(settings.clone());
+    let fleet = Fleet::start(2, |_| settings.clone());
+    let here = &fleet.nodes[0];
     let backend = service();
-    configure(&here, &backend);
+    configure(here, &backend);
     let mut there = Node::started(settings);
     assert_eq!(["/x", "/y"].map(|path| hits(&there, path)), [0, 0]);
 

@@ -18,10 +18,10 @@ pub trait CacheFill {
     /// Whether a stored response can replace an error, so that the service need not get the request twice.
     fn has_fallback(&self) -> bool;
 
-    /// Returns a stale response that the client may get at once, while the request runs without it.
-    fn serve_stale(&self, exchange: &mut Exchange<'_>) -> Option<PluginResponse>;
+    /// Returns a stale response that the client may get at once. The request must then run without it.
+    fn serve_stale(&mut self, exchange: &mut Exchange<'_>) -> Option<PluginResponse>;
 
-    /// Declares that no client gets the result.
+    /// Declares that the client has left before the head of the response.
     fn lose_client(&mut self);
 
     /// Receives the head of the service's response; `None` if there is none. Returns the response that replaces it.

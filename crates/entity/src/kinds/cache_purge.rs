@@ -1,5 +1,5 @@
 //! The kind `cache_purges`: requests to remove stored responses of the plugin `proxy-cache`, for the nodes that
-//! have not confirmed the call between nodes.
+//! do not get the call between nodes.
 //!
 //! Kong has no such entity; it announces purges in its table `cluster_events`. The Admin API has no endpoint for the
 //! kind. Entities expire after `TTL_S`. By then, every reachable node has removed the responses.

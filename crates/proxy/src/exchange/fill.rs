@@ -9,6 +9,8 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 
 use futures_util::future::LocalBoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use http::StatusCode;
 use tidegate_core::http1::added::AddedHeaders;
 use tidegate_core::http1::framing::Framing;
@@ -17,6 +19,7 @@ use tidegate_core::plugin::PluginResponse;
 use tidegate_core::plugin::cache_fill::CacheFill;
 use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::traffic::cause::Responder;
+use tidegate_snapshot::plan::ServiceBackend;
 
 use crate::cache::body::CachedBody;
 use crate::cache::detached::{DetachedFills, NoClient};
@@ -43,7 +46,8 @@ type FetchOutcome = Result<UpstreamResponse, EarlyEnd>;
 
 /// The request of a twin.
 struct TwinRequest {
-    fetching: LocalBoxFuture<'static, (ExchangeRecord, FetchOutcome)>,
+    /// A set of one, for its waker: that stays valid when the request moves to another task, and timers keep their first.
+    fetching: FuturesUnordered<LocalBoxFuture<'static, (ExchangeRecord, FetchOutcome)>>,
     fill: Box<dyn CacheFill>,
     interim: Rc<RefCell<Vec<ResponseHead>>>,
 }
@@ -51,7 +55,8 @@ struct TwinRequest {
 /// Detaches the request that it still has when it is dropped. An HTTP/2 client that leaves drops its whole exchange.
 struct AttachedRequest {
     request: Option<TwinRequest>,
-    fills: DetachedFills,
+    /// `None`: the request ends with its client.
+    fills: Option<DetachedFills>,
 }
 
 pub(super) async fn run<C: ClientExchange>(
@@ -66,7 +71,7 @@ pub(super) async fn run<C: ClientExchange>(
     }
 
     let fills = record.facts.connection.worker.detached_fills.clone();
-    let request = TwinRequest::new(record, fill);
+    let mut request = TwinRequest::new(record, fill);
     if let Some(place) = fills.reserve()
         && let Some(stale) = record.plugins.call(record.request_view(), |exchange| request.fill.serve_stale(exchange))
     {
@@ -74,13 +79,19 @@ pub(super) async fn run<C: ClientExchange>(
         return Err(stored_response(record, stale, "a stale response, which is being refreshed").into());
     }
 
-    let mut attached = AttachedRequest { request: None, fills };
+    let mut attached = AttachedRequest { request: None, fills: (!has_few_connections(record)).then_some(fills) };
     let request = attached.request.insert(request);
     let (mut twin, outcome) = poll_fn(|cx| request.poll_for(cx, client)).await.ok_or(EarlyEnd::ClientGone)?;
     std::mem::swap(&mut record.cause, &mut twin.cause);
     record.capture.log = twin.capture.log.take();
     let Some(TwinRequest { fill, .. }) = attached.request.take() else { return outcome };
     conclude(record, fill, outcome)
+}
+
+/// Whether the service has `max-connections`. An abandoned request would keep a place from one whose client waits.
+fn has_few_connections(record: &ExchangeRecord) -> bool {
+    let backend = record.plugins.plan().and_then(|plan| Some(&plan.service.as_ref()?.backend));
+    matches!(backend, Some(ServiceBackend::Group(group)) if group.settings.pool.max_connections.is_some())
 }
 
 async fn fetch<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -> FetchOutcome {
@@ -145,11 +156,11 @@ impl TwinRequest {
         let interim = Rc::default();
         let mut client =
             NoClient { has_fallback: fill.has_fallback(), interim: Some(Rc::clone(&interim)), ..NoClient::default() };
-        let fetching = Box::pin(async move {
+        let fetching = async move {
             let outcome = fetch(&mut client, &mut twin).await;
             (twin, outcome)
-        });
-        Self { fetching, fill, interim }
+        };
+        Self { fetching: FuturesUnordered::from_iter([fetching.boxed_local()]), fill, interim }
     }
 
     /// Returns `None` if the client has left.
@@ -158,21 +169,20 @@ impl TwinRequest {
         cx: &mut Context<'_>,
         client: &mut C,
     ) -> Poll<Option<(ExchangeRecord, FetchOutcome)>> {
-        let fetched = self.fetching.as_mut().poll(cx);
+        let fetched = self.fetching.poll_next_unpin(cx);
         for head in self.interim.take() {
             client.allow_interim(InterimAllowance::new(true));
             client.pass_interim(cx, &head);
         }
         match fetched {
-            Poll::Ready(fetched) => Poll::Ready(Some(fetched)),
+            Poll::Ready(fetched) => Poll::Ready(fetched),
             Poll::Pending => client.poll_disconnect(cx).map(|()| None),
         }
     }
 
     /// Passes the response through the plugins into the cache.
     async fn complete(mut self) {
-        self.fill.lose_client();
-        let (twin, outcome) = self.fetching.await;
+        let Some((twin, outcome)) = self.fetching.next().await else { return };
         let usable = outcome.ok().filter(|response| !handover::applies(response.head.fields()));
         let framed = usable.and_then(|it| Some((Framing::of_response(&it.head, is_sent_as_head(&twin)).ok()?, it)));
         let Some((framing, UpstreamResponse { mut head, mut download, .. })) = framed else {
@@ -198,9 +208,9 @@ impl TwinRequest {
 
 impl Drop for AttachedRequest {
     fn drop(&mut self) {
-        if let Some(request) = self.request.take().filter(|_| !std::thread::panicking())
-            && let Some(place) = self.fills.reserve()
-        {
+        let Some(mut request) = self.request.take().filter(|_| !std::thread::panicking()) else { return };
+        request.fill.lose_client();
+        if let Some(place) = self.fills.as_ref().and_then(DetachedFills::reserve) {
             place.run(request.complete());
         }
     }

@@ -15,7 +15,7 @@ use tidegate_core::plugin::chain::BodyFilters;
 use tidegate_core::plugin::entry::LogSource;
 use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::exchange::response_control::{
-    BufferedResponse, BufferedTrailers, ReplayedResponse, ResponseOverride,
+    BufferedResponse, BufferedTrailers, ReplayedResponse, ResponseOverride, StoredRange,
 };
 use tidegate_core::traffic::cause::Responder;
 use tidegate_snapshot::plan::RoutePlan;
@@ -240,6 +240,13 @@ pub(super) fn start_local_response<C: ClientExchange>(
             trailers = None;
             is_replaced = true;
         }
+    }
+    if let (Some(StoredRange(range)), LocalBody::Bytes(bytes)) = (record.plugins.take(), &mut body)
+        && head.status == StatusCode::OK
+        && !is_replaced
+        && filters.is_empty()
+    {
+        representation::select_range(&mut head, bytes, range);
     }
     record.set_status(head.status);
     let call = call.filter(|_| replayed.is_none() || is_replaced);

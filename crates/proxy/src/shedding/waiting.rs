@@ -193,7 +193,7 @@ impl ListedWait<'_> {
         self.unless_shed(Pin::new(&mut std::future::pending()), |shortage| shortage).await
     }
 
-    /// Returns the output of `future`, or that of `when_shed` as soon as the request is shed.
+    /// Returns the output of `future`, or that of `when_shed` as soon as the request is shed. Only one task may poll it.
     #[inline(always)]
     pub fn unless_shed<F: Future>(
         &self,
@@ -208,11 +208,7 @@ impl ListedWait<'_> {
             }
             // Before the poll, in which the request can cause a shortage and be shed.
             if let Some(entry) = self.list.entries.borrow_mut().get_mut(self.key) {
-                match &mut entry.waker {
-                    // A fill of the cache moves to another task when its client leaves.
-                    Some(waker) => waker.clone_from(cx.waker()),
-                    None => entry.waker = Some(cx.waker().clone()),
-                }
+                entry.waker.get_or_insert_with(|| cx.waker().clone());
             }
             future.as_mut().poll(cx)
         })

@@ -1,7 +1,7 @@
 //! Removes stored responses of `proxy-cache` on all nodes.
 //!
 //! The peers get a call, so a purge needs no database. One that has not confirmed it fetches it later from any node. The
-//! purge is then also stored, for nodes that reach only the database or are of an earlier release.
+//! purge is also stored if possible, for nodes that reach only the database or are of an earlier release.
 
 use http::{StatusCode, Uri};
 use serde_json::{Value, json};
@@ -51,16 +51,18 @@ pub(super) async fn purge(handles: &AdminHandles, purge: CachePurge, now_s: i64)
     let record = cache.publish(purge, now_s.unsigned_abs());
     let answers = handles.cluster.call_all(PURGE, &record).await;
 
-    let unconfirmed = answers.iter().filter(|(_, answer)| answer.is_err());
+    let ledger = &handles.ledger;
     let warnings: Vec<_> =
-        unconfirmed.map(|(peer, _)| format!("node {peer} has not confirmed the purge: it follows later")).collect();
-    if answers.is_empty() || !warnings.is_empty() {
-        let has_older_peer = answers.iter().any(|(_, answer)| *answer == Err(CallError::Unknown));
+        answers.iter().filter_map(|(peer, answer)| warning(peer, answer, ledger.store().writable())).collect();
+    let has_older_peer = answers.iter().any(|(_, answer)| *answer == Err(CallError::Unknown));
+    let needs_store = has_older_peer || !handles.cluster.view().has_mesh();
+    if needs_store || ledger.reachable() {
         let stored = announce(handles, Kind::CACHE_PURGES, entity(&record, has_older_peer), now_s).await;
-        if let Err(error) = stored
-            && (has_older_peer || !handles.cluster.view().has_mesh())
-        {
-            return reply::with_notices(reply::write_failed(error), &["other nodes may lack the purge: repeat it"]);
+        if let Some(error) = stored.err().filter(|_| needs_store) {
+            return reply::with_notices(
+                reply::write_failed(error),
+                &["this node has purged, but others may not: repeat the call"],
+            );
         }
     }
 
@@ -68,6 +70,13 @@ pub(super) async fn purge(handles: &AdminHandles, purge: CachePurge, now_s: i64)
         return reply::nginx_not_found();
     }
     reply::with_notices(reply::empty(StatusCode::NO_CONTENT), &warnings)
+}
+
+fn warning(peer: &str, answer: &Result<bool, CallError>, has_store: bool) -> Option<String> {
+    Some(match answer.as_ref().err()? {
+        CallError::Unknown if !has_store => format!("node {peer} runs an earlier release: purge its cache there"),
+        _ => format!("node {peer} has not confirmed the purge: it follows later"),
+    })
 }
 
 /// Earlier releases know neither URLs nor the keys of this one, so they remove everything. Nodes that have the record
@@ -105,6 +114,9 @@ fn pattern(url: &str) -> Result<UrlPattern, &'static str> {
     const INVALID: &str = "must be like https://example.com/path, or /path for all hosts";
     if url.len() > URL_BYTES_MAX {
         return Err("must have at most 8,192 bytes");
+    }
+    if url.starts_with("//") || url.trim() != url {
+        return Err(INVALID);
     }
     let url = url.split(['?', '#']).next().unwrap_or_default();
     if url.starts_with('/') {

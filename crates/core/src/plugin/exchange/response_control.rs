@@ -1,5 +1,7 @@
 //! Values in `Exchange::extensions` with which plugins hold back or replace the response of an upstream.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 
@@ -59,3 +61,7 @@ pub enum ResponseOverride {
     /// The exchange ends without a response.
     Abort,
 }
+
+/// Accompanies a `PluginResponse::Stored`: the part of the body that the client has asked for. Plugins get the whole
+/// response, because the service may never send ranges. The client gets the part if they leave status and body unchanged.
+pub struct StoredRange(pub Range<usize>);

@@ -66,13 +66,26 @@ impl CacheFill for ServiceRequest {
         self.fallback().is_some()
     }
 
-    fn serve_stale(&self, exchange: &mut Exchange<'_>) -> Option<PluginResponse> {
+    fn serve_stale(&mut self, exchange: &mut Exchange<'_>) -> Option<PluginResponse> {
         let old = self.pending.old.as_ref().filter(|_| self.may_serve_stale)?;
-        Some(self.serve(exchange, old))
+        // The service counts as failing until it has answered, however long that takes.
+        if old.entry.since_failed_refresh_s(exchange.now_s).is_some() {
+            old.entry.note_failed_refresh(exchange.now_s);
+        }
+        let stale = self.serve(exchange, old);
+        self.pending.has_client = false;
+        Some(stale)
     }
 
     fn lose_client(&mut self) {
         self.pending.has_client = false;
+        // The service may have lost this request, so the client's next one must not wait for it.
+        if let Some(guard) = &self.pending.guard {
+            guard.make_overdue();
+        }
+        if let Some(old) = self.fallback() {
+            old.entry.note_failed_refresh(self.pending.now_ms() / 1_000);
+        }
     }
 
     fn conclude(

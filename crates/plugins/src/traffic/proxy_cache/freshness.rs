@@ -12,7 +12,7 @@ use crate::traffic::proxy_cache::rules::CacheRules;
 /// Number of seconds after a failed refresh in which a usable stale response causes no other.
 const REFRESH_PAUSE_S: u64 = 5;
 /// Number of seconds after a failed refresh in which requests do not wait for the next one to fail too.
-const FAILING_S: u64 = 60;
+const FAILING_S: u64 = 120;
 
 /// A stored response that fits a request.
 pub(super) struct FoundResponse {

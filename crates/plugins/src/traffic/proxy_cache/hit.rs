@@ -3,12 +3,11 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use http::header::{AGE, CONTENT_RANGE, ETAG, HeaderName, HeaderValue, IF_RANGE, RANGE};
+use http::header::{AGE, ETAG, HeaderName, HeaderValue, IF_RANGE, RANGE};
 use http::{Method, StatusCode};
 use tidegate_core::http1::parse_decimal;
-use tidegate_core::plugin::exchange::body_members::MemberEdits;
 use tidegate_core::plugin::exchange::details::ResponseSource;
-use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ReplayedResponse};
+use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ReplayedResponse, StoredRange};
 use tidegate_core::plugin::tools::response_cache::statistics::CacheResult;
 use tidegate_core::plugin::tools::response_cache::{EntryNotes, StoredResponse};
 use tidegate_core::plugin::{Exchange, PluginResponse};
@@ -18,7 +17,7 @@ use crate::traffic::proxy_cache::rules::{CACHE_KEY, CACHE_STATUS, CacheRules};
 use crate::traffic::proxy_cache::validators::{ABOUT_BODY, ClientCopy, stored_header};
 
 /// Number of headers that a hit can have beside the stored ones.
-const ADDED_HEADERS: usize = 4;
+const ADDED_HEADERS: usize = 3;
 
 pub(super) static RANGE_HEADER: HeaderName = RANGE;
 static IF_RANGE_HEADER: HeaderName = IF_RANGE;
@@ -47,10 +46,7 @@ pub(super) fn serve(
         return PluginResponse::Stored { status: StatusCode::NOT_MODIFIED, headers, body: Bytes::new() };
     }
     if let Some(range) = requested_range(exchange, stored).filter(|_| notes.is_of_service && notes.trailers.is_none()) {
-        let stated = format!("bytes {}-{}/{}", range.start, range.end - 1, stored.body.len());
-        headers.retain(|(name, _)| !["content-range", "content-digest", "content-md5"].contains(&name.as_str()));
-        headers.extend(HeaderValue::try_from(stated).map(|stated| (CONTENT_RANGE, stated)));
-        return PluginResponse::Stored { status: StatusCode::PARTIAL_CONTENT, headers, body: stored.body.slice(range) };
+        exchange.extensions.insert(StoredRange(range));
     }
     PluginResponse::Stored { status: stored.status, headers, body: stored.body.clone() }
 }
@@ -70,9 +66,7 @@ fn requested_range(exchange: &Exchange<'_>, stored: &StoredResponse) -> Option<R
     let is_same = |tag: &HeaderValue| tag.as_bytes().starts_with(b"\"") && Some(tag) == stored_header(stored, &ETAG);
     let applies = stored.status == StatusCode::OK
         && [&exchange.request.method, exchange.method()] == [Method::GET; 2]
-        && exchange.header_values(&IF_RANGE_HEADER).all(is_same)
-        // A plugin that edits the body needs all of it.
-        && !exchange.extensions.find::<MemberEdits>().is_some_and(MemberEdits::changes_response);
+        && exchange.header_values(&IF_RANGE_HEADER).all(is_same);
     parse_range(str::from_utf8(asked).ok().filter(|_| applies)?, stored.body.len())
 }
 

@@ -27,9 +27,10 @@ use tidegate_plugin_kit::identity::{AcceptedTokens, IDENTITY_HEADERS, SignedIn};
 use crate::traffic::proxy_cache::personal::{WHOLE_REQUEST, is_impersonal, is_per_request};
 
 /// The headers in which services usually receive the credentials of their users. `names_user` relies on their initials.
-static CREDENTIAL_HEADERS: [HeaderName; 7] = [
+static CREDENTIAL_HEADERS: [HeaderName; 8] = [
     AUTHORIZATION,
     PROXY_AUTHORIZATION,
+    HeaderName::from_static("access-token"),
     HeaderName::from_static("apikey"),
     HeaderName::from_static("api-key"),
     HeaderName::from_static("x-api-key"),
@@ -144,7 +145,7 @@ impl KeyRules {
         }
         let is_selected = |name: &[u8]| {
             self.arguments.is_empty()
-                || name == b"access_token"
+                || names_user(name)
                 || self.arguments.iter().any(|selected| selected.as_bytes() == name)
         };
         let mut selected: Vec<_> = arguments(query).filter(|(name, _)| is_selected(name)).collect();
@@ -253,13 +254,12 @@ fn add_user(key: &mut KeyHasher, exchange: &Exchange<'_>) {
     add_lines(key, edits.lines().filter(|(name, _)| names_user(name.as_ref())));
 }
 
-/// Whether a header has a credential or an identity. CGI and WSGI servers take a name with underscores for the same one.
+/// Whether a header or an argument has a credential or an identity. CGI and WSGI servers take a name with underscores
+/// for the same one.
 fn names_user(name: &[u8]) -> bool {
     let mut known = CREDENTIAL_HEADERS.iter().chain(IDENTITY_HEADERS);
-    matches!(
-        name.first_chunk::<2>().map(|start| start.map(|byte| byte.to_ascii_lowercase())),
-        Some([b'a', b'p' | b'u'] | [b'p' | b'x', _])
-    ) && known.any(|other| is_same_name(name, other.as_ref()))
+    matches!(name.first().map(u8::to_ascii_lowercase), Some(b'a' | b'p' | b'x'))
+        && known.any(|other| is_same_name(name, other.as_ref()))
 }
 
 /// Adds the body, and the headers that say how it is read.

@@ -79,7 +79,7 @@ impl CacheLookup {
         let may_fill = exchange.request.method != Method::HEAD
             && exchange.header_bytes(&RANGE_HEADER).next().is_none()
             && !self.directives.only_if_cached;
-        let turn = if may_fill { self.join(rules, search.fill_keys, exchange.now_s) } else { FillTurn::Pass };
+        let turn = if may_fill { self.join(rules, &search, exchange.now_s) } else { FillTurn::Pass };
         let usable = search.found.as_ref().filter(|found| {
             // A service that does not respond has failed, too.
             let is_failing = self.patience.has_met_delay || self.patience.setbacks > 0;
@@ -108,12 +108,15 @@ impl CacheLookup {
     }
 
     /// Joins the fill of all users while the response may be public, and else that of this user.
-    fn join(&self, rules: &CacheRules, keys: FillKeys, now_s: u64) -> FillTurn {
+    fn join(&self, rules: &CacheRules, search: &SearchResult, now_s: u64) -> FillTurn {
+        let keys = search.fill_keys;
         let fills = rules.cache.fills();
         if self.patience.has_met_stream {
             keys.all().for_each(|key| fills.begin_passing(key, now_s));
         }
-        match keys.shared().filter(|_| !self.patience.has_met_delay).map(|key| fills.join(key, now_s)) {
+        // Unless the last response was public, the request of another user is worth only a short wait.
+        let may_share = search.found.is_some() || !self.patience.has_met_delay;
+        match keys.shared().filter(|_| may_share).map(|key| fills.join(key, now_s)) {
             None | Some(FillTurn::Pass) => fills.join(keys.own, now_s),
             Some(turn) => turn,
         }

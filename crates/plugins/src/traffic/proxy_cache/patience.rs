@@ -7,9 +7,9 @@ use std::time::Duration;
 use tidegate_core::plugin::tools::response_cache::fills::FillProgress;
 
 /// Interval at which a waiting request looks at its fill.
-pub(super) const WAIT_STEP: Duration = Duration::from_secs(5);
+pub(super) const WAIT_STEP: Duration = Duration::from_secs(2);
 /// Maximum time in milliseconds for which a request waits in all.
-const WAIT_MS_MAX: u64 = 20_000;
+const WAIT_MS_MAX: u64 = 60_000;
 /// Maximum time in milliseconds that a request may have waited to wait again after a fill has failed.
 const SECOND_CHANCE_MS: u64 = 1_000;
 /// Number of seconds after which a body of unknown length counts as endless.
@@ -37,6 +37,7 @@ impl Patience {
             FillProgress::Requested => self.has_met_delay = true,
             FillProgress::Streaming { since_s } => self.has_met_stream = now_s >= since_s + STREAMING_S_MAX,
             FillProgress::Ended => self.ended_fills += 1,
+            FillProgress::Unstorable => self.ended_fills = FILLS_MAX,
             FillProgress::Failed | FillProgress::Outdated => self.setbacks += 1,
         }
     }

@@ -135,6 +135,7 @@ impl PendingResponse {
             // A second one in a row shows a URL that changes faster than it is fetched.
             BypassReason::Purged if !self.follows_setback => self.report(FillProgress::Outdated),
             _ => {
+                self.report(FillProgress::Unstorable);
                 let fills = self.rules.cache.fills();
                 self.fill_keys.all().for_each(|key| fills.begin_passing(key, self.now_ms() / 1_000));
                 self.supersede_old();

@@ -32,7 +32,7 @@ struct Config {
     cache_ttl: Option<u64>,
     cache_control: bool,
     ignore_uri_case: Option<bool>,
-    storage_ttl: Option<u64>,
+    storage_ttl: Option<i64>,
     vary_query_params: Option<Vec<String>>,
     vary_headers: Option<Vec<String>>,
     response_headers: ShownHeaders,
@@ -74,7 +74,7 @@ impl CacheRules {
             methods: config.request_method.into(),
             media_types: config.content_type.iter().filter_map(|text| MediaTypePattern::parse(text)).collect(),
             ttl_s: config.cache_ttl.ok_or("cache_ttl is not set")?,
-            storage_ttl_s: config.storage_ttl,
+            storage_ttl_s: config.storage_ttl.filter(|seconds| *seconds > 0).map(i64::unsigned_abs),
             obeys_directives: config.cache_control,
             key: KeyRules {
                 obeys_directives: config.cache_control,

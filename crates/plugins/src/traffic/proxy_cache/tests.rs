@@ -212,7 +212,9 @@ fn cookies_separate_responses_that_are_not_public() {
 #[test]
 fn bodies_and_the_edits_of_plugins_separate_responses() {
     let plugin = cache(json!({"request_method": ["GET", "POST"], "vary_query_params": ["a"]}));
-    let changes: [fn(&mut ExchangeFixture, &'static str); 8] = [
+    let changes: [fn(&mut ExchangeFixture, &'static str); 10] = [
+        |fixture, user| *fixture = get(&format!("/?apikey={user}")),
+        |fixture, user| *fixture = get("/").with_header("access_token", user),
         |fixture, user| fixture.request_edits.body = Some(user.into()),
         |fixture, user| {
             *fixture = get(&format!("/?a={user}"));
@@ -365,7 +367,7 @@ fn a_stale_response_is_offered_only_within_the_stated_times() {
         let mut exchange = fixture.exchange();
         set_time(&mut exchange, NOW_S + after_s);
         plugin.access(&mut exchange);
-        let fill = exchange.extensions.remove::<Box<dyn CacheFill>>().unwrap();
+        let mut fill = exchange.extensions.remove::<Box<dyn CacheFill>>().unwrap();
         assert_eq!((fill.serve_stale(&mut exchange).is_some(), fill.has_fallback()), expected, "{control} {after_s}");
     }
 }
@@ -454,11 +456,11 @@ async fn requests_wait_for_the_response_to_an_earlier_request() {
     assert!(matches!(resume_at(wait().await, &mut get("/"), 9), Step::Wait(_)), "a slow service gets one request");
     assert!(matches!(resume_at(wait().await, &mut second, 10), Step::Continue), "an overdue one is repeated");
     let mut step = Step::Wait(wait());
-    for _ in 0..4 {
+    for _ in 0..30 {
         let Step::Wait(wait) = step else { panic!("others wait for either") };
         step = resume_at(wait.await, &mut get("/"), 10);
     }
-    assert!(matches!(step, Step::Continue), "no request waits longer than 20 s");
+    assert!(matches!(step, Step::Continue), "no request waits longer than 60 s");
 
     conclude(&mut exchange);
     let mut head = ResponseHead::default();

@@ -42,8 +42,10 @@ pub enum FillProgress {
     Streaming {
         since_s: u64,
     },
-    /// The response was stored or may not be, or the fill was cancelled.
+    /// The response was stored, or the fill was cancelled.
     Ended,
+    /// The response may not be stored.
+    Unstorable,
     /// The service has failed.
     Failed,
     /// A purge or a write has outdated the response before it was stored.
@@ -120,6 +122,13 @@ impl FillTable {
 }
 
 impl FillGuard {
+    /// Lets the next request go to the service too.
+    pub fn make_overdue(&self) {
+        if let Some(fill) = self.table.running.locked().get_mut(&self.key) {
+            fill.since_s = 0;
+        }
+    }
+
     pub fn report(&self, progress: FillProgress) {
         *self.progress.locked() = progress;
     }
