@@ -272,6 +272,12 @@ fn an_abandoned_fill_holds_nobody_up() {
     let _lost = abandon(&service, "/a");
     assert_eq!(service.fetch("GET /a", &[], (200, FRESH, "again")), "200 Miss again");
 
+    let late = abandon(&service, "/late");
+    let client = service.begin("GET /late", &[]);
+    let _slower = service.next();
+    late.answer(200, FRESH, "first");
+    assert_eq!(summary(client), "200 Hit first");
+
     service.fetch("GET /b", &[], (200, "Cache-Control: max-age=5, stale-if-error=600\r\nAge: 9\r\n", "old"));
     let _hung = abandon(&service, "/b");
     assert_eq!(service.send("GET /b", &[]), "200 Hit old");

@@ -1,8 +1,10 @@
 //! The interface through which the proxy fetches a response for the cache.
 
+use futures_util::future::LocalBoxFuture;
+
 use crate::http1::response::ResponseHead;
 use crate::plugin::exchange::request_edits::RequestEdits;
-use crate::plugin::{Exchange, PluginResponse};
+use crate::plugin::{Exchange, PluginResponse, Resume};
 
 /// A request for a missing response. As a `Box<dyn CacheFill>` in `Exchange::extensions` after `access`, it lets the
 /// proxy complete the request without its client.
@@ -31,3 +33,7 @@ pub trait CacheFill {
         head: Option<&mut ResponseHead>,
     ) -> Option<PluginResponse>;
 }
+
+/// Accompanies a `CacheFill` that repeats an overdue one, and completes if that ends first. The `Resume` then responds
+/// with what it has stored, or continues.
+pub struct EarlierFill(pub LocalBoxFuture<'static, Resume>);

@@ -15,9 +15,9 @@ use http::StatusCode;
 use tidegate_core::http1::added::AddedHeaders;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::response::ResponseHead;
-use tidegate_core::plugin::PluginResponse;
-use tidegate_core::plugin::cache_fill::CacheFill;
+use tidegate_core::plugin::cache_fill::{CacheFill, EarlierFill};
 use tidegate_core::plugin::exchange::details::ResponseSource;
+use tidegate_core::plugin::{PluginResponse, Step};
 use tidegate_core::traffic::cause::Responder;
 use tidegate_snapshot::plan::ServiceBackend;
 
@@ -81,11 +81,25 @@ pub(super) async fn run<C: ClientExchange>(
 
     let mut attached = AttachedRequest { request: None, fills: (!has_few_connections(record)).then_some(fills) };
     let request = attached.request.insert(request);
-    let (mut twin, outcome) = poll_fn(|cx| request.poll_for(cx, client)).await.ok_or(EarlyEnd::ClientGone)?;
+    let (mut twin, outcome) = tokio::select! {
+        biased;
+        fetched = poll_fn(|cx| request.poll_for(cx, client)) => fetched.ok_or(EarlyEnd::ClientGone)?,
+        Some(stored) = response_of_earlier_fill(record) => {
+            drop(attached.request.take());
+            return Err(stored_response(record, stored, "a stored response").into());
+        }
+    };
     std::mem::swap(&mut record.cause, &mut twin.cause);
     record.capture.log = twin.capture.log.take();
     let Some(TwinRequest { fill, .. }) = attached.request.take() else { return outcome };
     conclude(record, fill, outcome)
+}
+
+async fn response_of_earlier_fill(record: &ExchangeRecord) -> Option<PluginResponse> {
+    let EarlierFill(ended) = record.plugins.take()?;
+    let resume = ended.await;
+    let Step::Respond(stored) = record.plugins.call(record.request_view(), resume) else { return None };
+    Some(stored)
 }
 
 /// Whether the service has `max-connections`. An abandoned request would keep a place from one whose client waits.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use tidegate_core::plugin::cache_fill::EarlierFill;
 use tidegate_core::plugin::diversion::Diversion;
 use tidegate_core::plugin::exchange::body_members::MemberEdits;
 use tidegate_core::plugin::tools::response_cache::CacheContent;
@@ -88,13 +89,18 @@ impl CacheLookup {
         });
         let may_wait = self.patience.may_wait() && search.found.as_ref().is_none_or(|found| found.was_reusable(rules));
         match (turn, usable) {
-            (FillTurn::Fill(guard), _) => {
+            (FillTurn::Fill(mut guard), _) => {
                 // A fill on another worker may have ended since the search.
                 let search = self.search(rules, exchange);
-                match search.needing_no_fill() {
-                    Some(found) => serve(rules, exchange, found),
-                    None => self.fetch(rules, exchange, search, Some(guard)),
+                if let Some(found) = search.needing_no_fill() {
+                    return serve(rules, exchange, found);
                 }
+                let earlier = guard.earlier.take();
+                let step = self.fetch(rules, exchange, search, Some(guard));
+                if let Some(watch) = earlier {
+                    exchange.extensions.insert(self.race(Arc::clone(rules), watch, exchange.now_ms));
+                }
+                step
             }
             (FillTurn::Pass, _) if may_fill => self.fetch(rules, exchange, search, None),
             (_, Some(found)) => serve(rules, exchange, found),
@@ -129,6 +135,21 @@ impl CacheLookup {
             let resume: Resume = Box::new(move |exchange| {
                 self.patience.note(watch.progress(), began.elapsed(), exchange.now_s);
                 self.run(&rules, exchange)
+            });
+            resume
+        }))
+    }
+
+    /// Searches again when the fill ends that this request repeats.
+    fn race(self, rules: Arc<CacheRules>, mut watch: FillWatch, now_ms: u64) -> EarlierFill {
+        EarlierFill(Box::pin(async move {
+            let began = Instant::now();
+            watch.ended().await;
+            let resume: Resume = Box::new(move |exchange| {
+                exchange.now_ms = now_ms + began.elapsed().as_millis() as u64;
+                exchange.now_s = exchange.now_ms / 1_000;
+                let search = self.search(&rules, exchange);
+                search.needing_no_fill().map_or(Step::Continue, |found| serve(&rules, exchange, found))
             });
             resume
         }))

@@ -65,6 +65,8 @@ pub struct FillGuard {
     table: Arc<FillTable>,
     key: CacheKey,
     progress: Arc<Mutex<FillProgress>>,
+    /// The overdue fill beside which this one runs.
+    pub earlier: Option<FillWatch>,
 }
 
 /// The view that a waiting request has of a fill.
@@ -79,19 +81,21 @@ impl FillTable {
             return FillTurn::Pass;
         }
         let mut running = self.running.locked();
-        let fill = match running.entry(key) {
+        let (fill, earlier) = match running.entry(key) {
             Entry::Occupied(fill) if now_s < fill.get().since_s + OVERDUE_S => {
-                let RunningFill { ended, progress, .. } = fill.get();
-                return FillTurn::Wait(FillWatch { ends: ended.subscribe(), progress: Arc::clone(progress) });
+                return FillTurn::Wait(fill.get().watch());
             }
-            Entry::Occupied(overdue) => overdue.into_mut(),
+            Entry::Occupied(overdue) => {
+                let earlier = overdue.get().watch();
+                (overdue.into_mut(), Some(earlier))
+            }
             Entry::Vacant(vacant) => {
                 let progress = Arc::new(Mutex::new(FillProgress::Requested));
-                vacant.insert(RunningFill { ended: watch::Sender::new(()), progress, since_s: now_s })
+                (vacant.insert(RunningFill { ended: watch::Sender::new(()), progress, since_s: now_s }), None)
             }
         };
         fill.since_s = now_s;
-        FillTurn::Fill(FillGuard { table: Arc::clone(self), key, progress: Arc::clone(&fill.progress) })
+        FillTurn::Fill(FillGuard { table: Arc::clone(self), key, progress: Arc::clone(&fill.progress), earlier })
     }
 
     /// Lets the requests for this key pass, for two minutes or until `end_passing`.
@@ -118,6 +122,12 @@ impl FillTable {
     fn slot_of(&self, key: CacheKey) -> Option<&AtomicU64> {
         let slot = &self.passing.get()?[key.bits() as usize % PASSING_SLOTS];
         (slot.load(Relaxed) >> 32 == key.bits() >> 32).then_some(slot)
+    }
+}
+
+impl RunningFill {
+    fn watch(&self) -> FillWatch {
+        FillWatch { ends: self.ended.subscribe(), progress: Arc::clone(&self.progress) }
     }
 }
 
