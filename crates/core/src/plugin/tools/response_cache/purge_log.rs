@@ -17,6 +17,8 @@ const ORIGIN_LIFETIME_S: u64 = 86_400;
 const ORIGINS_MAX: usize = 4_096;
 /// Maximum number of written URLs in a batch; it fits one frame. A longer batch is widened to everything.
 const BATCH_LEN_MAX: usize = 16_384;
+/// Maximum length of `PurgeLog::found`.
+const FOUND_MAX: usize = 256;
 
 pub(super) struct PurgeLog {
     own_origin: u64,
@@ -27,6 +29,8 @@ pub(super) struct PurgeLog {
     bytes_max: usize,
     /// Hashes of the URLs that were written since the last batch.
     written: BTreeSet<u64>,
+    /// Origin and number of the last purges that have found their key. A pull can overtake the call that asks for that.
+    found: VecDeque<(u64, u64)>,
 }
 
 #[derive(Default)]
@@ -44,7 +48,15 @@ impl PurgeLog {
     /// `own_origin`: a random number.
     pub(super) fn new(own_origin: u64, bytes_max: usize) -> Self {
         let origins = BTreeMap::new();
-        Self { own_origin, origins, order: VecDeque::new(), bytes: 0, bytes_max, written: BTreeSet::new() }
+        Self {
+            own_origin,
+            origins,
+            order: VecDeque::new(),
+            bytes: 0,
+            bytes_max,
+            written: BTreeSet::new(),
+            found: VecDeque::new(),
+        }
     }
 
     /// Adds a URL to the next batch. Returns whether it is the first.
@@ -100,6 +112,15 @@ impl PurgeLog {
             self.bytes += record_bytes(&record.purge);
         }
         true
+    }
+
+    pub(super) fn note_found(&mut self, record: &PurgeRecord) {
+        self.found.truncate(FOUND_MAX - 1);
+        self.found.push_front((record.origin, record.number));
+    }
+
+    pub(super) fn has_found(&self, record: &PurgeRecord) -> bool {
+        self.found.contains(&(record.origin, record.number))
     }
 
     /// Restores the bounds. Returns true if that has given up on a missing purge, so that the node must purge everything.

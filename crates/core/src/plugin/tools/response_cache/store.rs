@@ -223,12 +223,13 @@ impl ResponseCache {
     /// Applies the purge of another node once. Returns the result of `purge_here`.
     pub fn receive(&self, record: &PurgeRecord) -> bool {
         let mut log = self.log.locked();
-        // The result for a known record is lost, and claiming that the key was missing could be wrong.
-        let has_found = !log.add(record) || self.purge_here(&record.purge);
+        if log.add(record) && self.purge_here(&record.purge) {
+            log.note_found(record);
+        }
         if log.shorten() {
             self.clear();
         }
-        has_found && matches!(record.purge, CachePurge::Key(_))
+        log.has_found(record)
     }
 
     /// Whether the purge with this origin and number was applied.

@@ -101,6 +101,17 @@ fn the_hash_of_a_written_url_is_the_same_in_all_releases() {
 }
 
 #[test]
+fn a_purge_that_arrives_twice_has_one_effect_and_one_result() {
+    let [here, there] = [(); 2].map(|()| ResponseCache::new(1 << 20));
+    let records = [1, 2].map(|number| here.publish(CachePurge::Key(key(number).into()), NOW_S));
+    for left in [vec![], vec![1]] {
+        there.insert(key(1), response(1), u64::MAX, there.purges());
+        assert_eq!(records.each_ref().map(|record| there.receive(record)), [true, false]);
+        assert_eq!(stored(&there), left);
+    }
+}
+
+#[test]
 fn an_idle_origin_ends_without_a_purge_of_everything() {
     let [here, there] = [(); 2].map(|()| ResponseCache::new(1 << 20));
     for (day, origins) in [(0, 1), (1, 2), (9, 1)] {
