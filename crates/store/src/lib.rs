@@ -29,7 +29,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tidegate_cluster::core::member_record::MemberRecord;
 use tidegate_entity::{Change, Entity, StampedChange};
-use tidegate_limits::metering::message::{UsageAnswer, UsageQuestion};
+use tidegate_limits::metering::message::{PartVersion, UsageAnswer, UsageQuestion};
 use tidegate_proto::call::messages::KeyUse;
 use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::watch;
@@ -284,6 +284,17 @@ pub type StoredDeposit = (Uuid, Vec<u8>);
 /// A copy of the usage that `metering` records, in a store that nodes share.
 pub trait UsageTable: Send + Sync {
     fn ask<'a>(&'a self, question: &'a UsageQuestion) -> BoxFuture<'a, Result<UsageAnswer, StoreError>>;
+
+    /// Records that the periods up to a Unix time in seconds are final, if the store has these versions. Returns whether
+    /// it has them.
+    fn mark_final<'a>(&'a self, _until_s: u64, _parts: &'a [PartVersion]) -> BoxFuture<'a, Result<bool, StoreError>> {
+        Box::pin(async { Ok(true) })
+    }
+
+    /// Removes the names of these customers from the next few days. Returns whether no day is left.
+    fn erase<'a>(&'a self, _customers: &'a [Uuid]) -> BoxFuture<'a, Result<bool, StoreError>> {
+        Box::pin(async { Ok(true) })
+    }
 }
 
 /// A row of a `CountTable`: its id, and an encoded set of rate-limit counts (`CountBook`).

@@ -63,7 +63,7 @@ impl UsageFiles for UsageFolder {
     }
 
     fn remove(&self, id: PartId) -> io::Result<()> {
-        self.writes.run(self.damaged_path(id), durable_file::remove)?;
+        self.remove_damaged(id)?;
         self.writes.run(self.path(id), durable_file::remove)
     }
 
@@ -84,5 +84,9 @@ impl UsageFiles for UsageFolder {
 
     fn list_damaged(&self) -> io::Result<Vec<PartId>> {
         self.ids(DAMAGED)
+    }
+
+    fn remove_damaged(&self, id: PartId) -> io::Result<()> {
+        self.writes.run(self.damaged_path(id), durable_file::remove)
     }
 }

@@ -13,10 +13,12 @@ use tidegate_limits::keeper::DatabaseReach;
 use tidegate_limits::metering::keeper::{UsageCall, UsageErrand, UsageKeeper};
 use tidegate_limits::metering::message::{UsageAnswer, UsageQuestion};
 use tidegate_limits::metering::report::{Awaited, UsageArchive, UsagePeriod};
+use tidegate_limits::metering::statements::StatementSheet;
 use tidegate_limits::rights::Now;
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::topics::METERING;
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use crate::node::counts::driver::{DISK_TIMEOUT, Keeper, KeeperDriver, NextCalls, Surroundings};
 
@@ -92,11 +94,34 @@ impl Keeper for UsageKeeper {
 impl UsageArchive for UsageDriver {
     fn period(self: Arc<Self>, period: Range<u64>) -> Awaited<Option<UsagePeriod>> {
         let refreshed = async move {
-            let refresh = self.change(move |keeper, now| keeper.refresh(period, now)).await?;
+            let refresh = self.change(move |keeper, now| keeper.refresh_exactly(period, now)).await?;
             let _ = timeout(REFRESH_TIMEOUT, self.wait_for(|keeper| keeper.is_refreshed(&refresh))).await;
             self.change(move |keeper, now| keeper.period(&refresh, now)).await
         };
         Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
+    }
+
+    fn statements(self: Arc<Self>, at_s: u64) -> Awaited<Option<StatementSheet>> {
+        let refreshed = async move {
+            let refresh = self.change(move |keeper, now| keeper.refresh_statements(at_s, now)).await?;
+            let _ = timeout(REFRESH_TIMEOUT, self.wait_for(|keeper| keeper.is_refreshed(&refresh))).await;
+            self.change(move |keeper, now| keeper.statements(&refresh, at_s, now)).await
+        };
+        Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
+    }
+
+    fn erase(self: Arc<Self>, customers: Vec<Uuid>) -> Awaited<bool> {
+        Box::pin(async move {
+            let saved = self.change(move |keeper, now| keeper.erase(&customers, now));
+            timeout(REPORT_TIMEOUT, saved).await == Ok(Some(true))
+        })
+    }
+
+    fn erased(self: Arc<Self>) -> Awaited<Vec<Uuid>> {
+        Box::pin(async move {
+            let found = timeout(DISK_TIMEOUT, self.change(|keeper, _| keeper.erased())).await;
+            found.ok().flatten().unwrap_or_default()
+        })
     }
 
     fn has_node(self: Arc<Self>, node_id: String) -> Awaited<bool> {

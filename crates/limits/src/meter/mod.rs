@@ -2,8 +2,12 @@
 //!
 //! A request belongs to the hour in which it was admitted, as under a limit, although its response may decide what it
 //! costs. So an hour *closes* when its requests have their responses. What comes later counts in the first open hour.
+//! An hour in which the period of a quota begins is split there, and closes in two steps.
 
+pub mod context;
+pub mod cuts;
 pub mod entry;
+pub mod line;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::AtomicUsize;
@@ -13,7 +17,10 @@ use std::sync::{Arc, Mutex};
 use foldhash::fast::RandomState;
 use tidegate_base::lock::Lock;
 
-use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageEntry, UsageKey, UsageNames};
+use crate::meter::context::{LimitPeriod, UsageContext};
+use crate::meter::cuts::{DayCuts, QUARTER_S};
+use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageKey, UsageNames};
+use crate::meter::line::{UsageLine, UsageTotals};
 
 /// Number of tables. Each thread uses one, so that workers do not wait for each other.
 const SHARDS: usize = 16;
@@ -26,19 +33,46 @@ pub(crate) const PATIENCE_S: u64 = 120;
 
 /// Counts usage on the request path.
 #[derive(Default)]
-pub struct UsageMeter([Mutex<Slots>; SHARDS]);
+pub struct UsageMeter([Mutex<Shard>; SHARDS]);
 
-/// By the Unix time in seconds at which the hour begins, and key.
-type Slots = HashMap<(u64, UsageKey), Arc<Mutex<Slot>>, RandomState>;
+#[derive(Default)]
+struct Shard {
+    slots: HashMap<(Situation, UsageKey), Arc<Mutex<Slot>>, RandomState>,
+    /// Those since the last collection.
+    descriptions: HashMap<Situation, Arc<Description>, RandomState>,
+}
+
+/// The Unix time in seconds at which a quarter of an hour begins, and `MeteredStart::variant`.
+type Situation = (u64, u64);
+/// The name of a service, and a context.
+type Description = (Option<String>, Arc<UsageContext>);
 
 struct Slot {
-    names: UsageNames,
-    counts: UsageCounts,
+    username: Option<String>,
+    custom_id: Option<String>,
+    description: Arc<Description>,
+    totals: UsageTotals,
+    /// Cluster time of the last request, in Unix ms.
+    last_ms: u64,
     /// Number of requests that are not settled.
     open: u32,
 }
 
-/// A request that is not counted yet. Its hour waits up to `PATIENCE_S` for `admit`, `refuse` or `ignore` to *settle* it.
+/// A request that begins to count.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MeteredStart<'a> {
+    pub key: UsageKey,
+    pub username: Option<&'a str>,
+    pub custom_id: Option<&'a str>,
+    /// A hash of all that determines the service and the context.
+    pub variant: u64,
+    /// What the request costs unless its response says otherwise.
+    pub units: u64,
+    /// Cluster time in Unix ms.
+    pub now_ms: u64,
+}
+
+/// A request that is not counted yet. Its hour waits up to `PATIENCE_S` until it is *settled*.
 /// Dropping the value counts the request as admitted.
 pub struct MeteredRequest {
     slot: Arc<Mutex<Slot>>,
@@ -49,78 +83,113 @@ pub struct MeteredRequest {
 /// What the meter had.
 pub(crate) struct CollectedUsage {
     /// By day since 1970.
-    pub days: BTreeMap<u32, BTreeMap<UsageKey, UsageEntry>>,
+    pub days: BTreeMap<u32, Vec<UsageLine>>,
     /// Unix time in seconds before which all hours are closed.
     pub closed_s: u64,
+    /// The times of day at which periods begin.
+    pub cuts: DayCuts,
 }
 
 impl UsageMeter {
-    /// Begins to count a request that costs `units` unless its response says otherwise. `consumer` has the username and
-    /// the custom id, `service` returns the name of the service, and `now_ms` is cluster time.
-    pub fn begin(
+    /// Begins to count a request. `describe` returns the name of the service and the context. It runs about once for
+    /// each variant and collection.
+    pub fn start(
         &self,
-        key: UsageKey,
-        consumer: [Option<&str>; 2],
-        service: impl FnOnce() -> Option<String>,
-        units: u64,
-        now_ms: u64,
+        mut start: MeteredStart<'_>,
+        describe: impl FnOnce() -> (Option<String>, UsageContext),
     ) -> MeteredRequest {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static SHARD: usize = THREADS.fetch_add(1, Relaxed) % SHARDS);
-        let mut slots = self.0[SHARD.with(|shard| *shard)].locked();
-        let hour_s = hour_of(now_ms / 1_000);
-        let known = slots.get(&(hour_s, key)).cloned();
-        let (key, [username, custom_id]) = if known.is_some() || slots.len() < SLOTS_MAX {
-            (key, consumer)
-        } else {
-            (UsageKey { service: key.service, ..UsageKey::default() }, [None; 2])
-        };
-        let new = || {
-            let names = UsageNames { service: service(), ..UsageNames::default() };
-            Arc::new(Mutex::new(Slot { names, counts: UsageCounts::default(), open: 0 }))
-        };
-        let slot = known.unwrap_or_else(|| Arc::clone(slots.entry((hour_s, key)).or_insert_with(new)));
-        let mut state = slot.locked();
-        let Slot { names, open, .. } = &mut *state;
-        if (names.username.as_deref(), names.custom_id.as_deref()) != (username, custom_id) {
-            (names.username, names.custom_id) = (username.map(str::to_owned), custom_id.map(str::to_owned));
+        let Shard { slots, descriptions } = &mut *self.0[SHARD.with(|shard| *shard)].locked();
+
+        let mut situation = (start.now_ms / 1_000 / QUARTER_S * QUARTER_S, start.variant);
+        let is_full = slots.len() >= SLOTS_MAX && !slots.contains_key(&(situation, start.key));
+        if is_full {
+            let key = UsageKey { service: start.key.service, ..UsageKey::default() };
+            start = MeteredStart { key, username: None, custom_id: None, ..start };
+            situation.1 = key.service.as_u64_pair().1;
         }
-        *open += 1;
-        drop(state);
-        MeteredRequest { slot, units: Some(units) }
+
+        let slot = slots.entry((situation, start.key)).or_insert_with(|| {
+            let description = descriptions.entry(situation).or_insert_with(|| {
+                let (service, context) = describe();
+                Arc::new((service, if is_full { Arc::default() } else { Arc::new(context) }))
+            });
+            Arc::new(Mutex::new(Slot::new(Arc::clone(description))))
+        });
+        slot.locked().open(&start);
+        MeteredRequest { slot: Arc::clone(slot), units: Some(start.units) }
     }
 
-    /// Takes all counts, and closes the hours that are due. `closed_s` is the result of the last call.
-    pub(crate) fn collect(&self, closed_s: u64, now_s: u64) -> CollectedUsage {
-        let mut collected = CollectedUsage { days: BTreeMap::new(), closed_s: hour_of(now_s.saturating_sub(GRACE_S)) };
+    /// Takes all counts, and closes the hours that are due. `closed_s` is the result of the last call, and `cuts` has the
+    /// bounds of the known periods.
+    pub(crate) fn collect(&self, closed_s: u64, mut cuts: DayCuts, now_s: u64) -> CollectedUsage {
         for shard in &self.0 {
-            let mut slots = shard.locked();
-            slots.retain(|&(hour_s, key), slot| {
+            for (_, description) in shard.locked().descriptions.drain() {
+                cuts |= description.1.limits.iter().flat_map(|it| [it.period.start_s, it.period.end_s]).collect();
+            }
+        }
+
+        let spans = cuts | DayCuts::HOURS;
+        let mut days = BTreeMap::<u32, Vec<UsageLine>>::new();
+        let mut open_s = spans.floor(now_s.saturating_sub(GRACE_S));
+        for shard in &self.0 {
+            shard.locked().slots.retain(|&((quarter_s, _), key), slot| {
                 // Read first, because a request adds to the slot before it releases it.
                 let is_in_use = Arc::strong_count(slot) > 1;
-                let Slot { names, counts, open } = &mut *slot.locked();
-                if *open > 0 && now_s < hour_s + HOUR_S + PATIENCE_S {
-                    collected.closed_s = collected.closed_s.min(hour_s);
+                let mut slot = slot.locked();
+                if slot.open > 0 && now_s < spans.next(quarter_s) + PATIENCE_S {
+                    open_s = open_s.min(spans.floor(quarter_s));
                 }
-                let counts = std::mem::take(counts);
-                let has_counts = counts != UsageCounts::default();
+
+                let has_counts = slot.totals != UsageTotals::default();
                 if has_counts {
-                    collected.add(hour_s.max(closed_s), key, names, &counts);
+                    let start_s = spans.floor(quarter_s).max(closed_s);
+                    days.entry(day_of(start_s)).or_default().push(slot.take(key, start_s));
                 }
                 // An idle slot is freed, so that the next call reads only those of recent requests.
-                is_in_use || has_counts && hour_s + HOUR_S > now_s
+                is_in_use || has_counts && quarter_s + QUARTER_S > now_s
             });
         }
-        collected.closed_s = collected.closed_s.max(closed_s);
-        collected
+        CollectedUsage { days, closed_s: open_s.max(closed_s), cuts }
     }
 }
 
-impl CollectedUsage {
-    fn add(&mut self, hour_s: u64, key: UsageKey, names: &UsageNames, counts: &UsageCounts) {
-        let entries = self.days.entry(day_of(hour_s)).or_default();
-        let entry = entries.entry(key).or_insert_with(|| UsageEntry { key, names: names.clone(), hours: Vec::new() });
-        entry.add((hour_s % DAY_S / HOUR_S) as u8, counts);
+impl Slot {
+    fn new(description: Arc<Description>) -> Self {
+        Self { username: None, custom_id: None, description, totals: UsageTotals::default(), last_ms: 0, open: 0 }
+    }
+
+    #[inline]
+    fn open(&mut self, start: &MeteredStart<'_>) {
+        if (self.username.as_deref(), self.custom_id.as_deref()) != (start.username, start.custom_id) {
+            self.username = start.username.map(str::to_owned);
+            self.custom_id = start.custom_id.map(str::to_owned);
+        }
+        self.last_ms = start.now_ms;
+        self.open += 1;
+    }
+
+    /// Takes the totals, as usage that begins at a Unix time in seconds.
+    fn take(&mut self, key: UsageKey, start_s: u64) -> UsageLine {
+        let (service, mut context) = Description::clone(&self.description);
+        let quarter = (start_s % HOUR_S / QUARTER_S) as u32;
+        if quarter > 0 || context.limits.iter().any(|terms| terms.period.end_s <= start_s) {
+            let context = Arc::make_mut(&mut context);
+            context.quarter = quarter;
+            // The statement of a period that has closed may be final.
+            for period in context.limits.iter_mut().map(|terms| &mut terms.period).filter(|it| it.end_s <= start_s) {
+                if let Some(window) = period.window_at(start_s) {
+                    *period = LimitPeriod::new(&period.name, window);
+                }
+            }
+        }
+
+        let as_of_ms = if context.limits.is_empty() { 0 } else { self.last_ms };
+        let names = UsageNames { username: self.username.clone(), custom_id: self.custom_id.clone(), service };
+        let mut line = UsageLine::new(key, Some(context), names, as_of_ms);
+        line.add((start_s % DAY_S / HOUR_S) as u8, &std::mem::take(&mut self.totals));
+        line
     }
 }
 
@@ -128,30 +197,31 @@ impl MeteredRequest {
     /// Counts the request as let through. `units` replaces those that it began with.
     pub fn admit(&mut self, units: Option<u64>) {
         let units = units.or(self.units).unwrap_or(0);
-        self.settle(&UsageCounts { requests: 1, units, ..UsageCounts::default() });
+        self.settle(&UsageCounts { requests: 1, units, ..UsageCounts::default() }.into());
     }
 
     pub fn refuse(&mut self) {
-        self.settle(&UsageCounts { refused: 1, ..UsageCounts::default() });
+        self.settle(&UsageCounts { refused: 1, ..UsageCounts::default() }.into());
     }
 
     /// Leaves the request out.
     pub fn ignore(&mut self) {
-        self.settle(&UsageCounts::default());
+        self.settle(&UsageTotals::default());
+    }
+
+    /// Counts the request with these totals. Only the first call that settles it counts.
+    #[inline]
+    pub fn settle(&mut self, totals: &UsageTotals) {
+        if self.units.take().is_some() {
+            let mut slot = self.slot.locked();
+            slot.totals.add(totals);
+            slot.open -= 1;
+        }
     }
 
     /// Adds what the request has used besides units, such as tokens.
-    pub fn add(&self, counts: &UsageCounts) {
-        self.slot.locked().counts.add(counts);
-    }
-
-    /// Only the first call counts.
-    fn settle(&mut self, counts: &UsageCounts) {
-        if self.units.take().is_some() {
-            let mut slot = self.slot.locked();
-            slot.counts.add(counts);
-            slot.open -= 1;
-        }
+    pub fn add_totals(&self, totals: &UsageTotals) {
+        self.slot.locked().totals.add(totals);
     }
 }
 

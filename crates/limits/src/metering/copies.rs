@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::metering::head::{PartId, PartRank};
 use crate::metering::message::{DAMAGED_VERSION, PartVersion, UsageAnswer};
-use crate::metering::part::PartId;
 use crate::metering::shelf::Shelf;
 use crate::pacing::CallLane;
 
@@ -25,13 +25,15 @@ pub(super) struct UsageCopy {
     pub offer: CallLane,
     pub survey: CallLane,
     pub fetch: CallLane,
-    /// The greater versions that it has.
-    pub wanted: BTreeMap<PartId, u64>,
+    /// The higher ranks that it has.
+    pub wanted: BTreeMap<PartId, PartRank>,
     /// The parts whose files are damaged there, as of the last survey.
     pub damaged: Vec<PartId>,
     /// The first day of the survey that is due.
     pub survey_from: Option<u32>,
     pub surveyed_ms: u64,
+    /// Whether it has answered a survey.
+    pub is_surveyed: bool,
     /// The last refresh for a report that it has answered, and the last one during which a call failed.
     pub answered_refresh: u64,
     pub failed_refresh: u64,
@@ -58,6 +60,7 @@ impl UsageCopy {
     }
 
     pub(super) fn on_surveyed(&mut self, refresh: u64, answer: &UsageAnswer) {
+        self.is_surveyed = true;
         self.answered_refresh = refresh;
         self.closed_s = answer.closed_s;
 
@@ -70,7 +73,7 @@ impl UsageCopy {
         let mut is_lacking = false;
         for id in ids {
             let wanted = self.wanted.remove(id);
-            is_lacking |= wanted.is_some_and(|version| version > shelf.version(*id));
+            is_lacking |= wanted.is_some_and(|rank| rank > shelf.rank(*id));
         }
 
         // Only a new survey shows whether the copy has lost such a part, or has a later version by now.
@@ -83,16 +86,21 @@ impl UsageCopy {
 
     /// Records the versions that the copy has, from `first_day` on.
     pub(super) fn learn(&mut self, versions: &[PartVersion], shelf: &Shelf, first_day: u32) {
-        for theirs in versions.iter().filter(|it| it.day >= first_day && it.version > shelf.version(it.id())) {
+        for theirs in versions.iter().filter(|it| it.day >= first_day && it.rank() > shelf.rank(it.id())) {
             if self.wanted.len() < WANTED_MAX {
-                self.wanted.insert(theirs.id(), theirs.version);
+                self.wanted.insert(theirs.id(), theirs.rank());
             }
         }
     }
 
+    /// Whether the shelf has all that the copy has of the days before `day`.
+    pub(super) fn is_fetched_before(&self, shelf: &Shelf, day: u32) -> bool {
+        self.is_surveyed && !self.has_more(shelf, &(0..=day.saturating_sub(1)))
+    }
+
     /// Whether the copy has a greater version of a part in these days.
     pub(super) fn has_more(&self, shelf: &Shelf, days: &std::ops::RangeInclusive<u32>) -> bool {
-        self.wanted.iter().any(|(id, version)| days.contains(&id.day) && *version > shelf.version(*id))
+        self.wanted.iter().any(|(id, rank)| days.contains(&id.day) && *rank > shelf.rank(*id))
     }
 }
 
@@ -105,16 +113,16 @@ pub(super) fn spans(first_day: u32, today: u32) -> Vec<u32> {
 /// Returns the versions in each span.
 pub(super) fn by_span<'a>(
     days: &'a [u32],
-    versions: &'a BTreeMap<PartId, u64>,
+    versions: &'a BTreeMap<PartId, PartRank>,
 ) -> impl Iterator<Item = impl Iterator<Item = PartVersion> + Clone + 'a> {
     days.iter().enumerate().map(|(at, &day)| {
         let end = days.get(at + 1).copied().unwrap_or(u32::MAX);
         let in_span = versions.range(PartId { day, process: 0 }..).take_while(move |(id, _)| id.day < end);
-        in_span.map(|(id, version)| PartVersion::new(*id, *version))
+        in_span.map(|(id, rank)| PartVersion::of(*id, *rank))
     })
 }
 
 pub(super) fn digest(versions: impl Iterator<Item = PartVersion>) -> u64 {
     let hash = |it: PartVersion| xxh3_64([it.day.into(), it.process, it.version].map(u64::to_le_bytes).as_flattened());
-    versions.map(hash).fold(0, u64::wrapping_add)
+    versions.map(|it| hash(it).rotate_left(it.has_details().into())).fold(0, u64::wrapping_add)
 }

@@ -34,6 +34,11 @@ pub trait UsageFiles: Send + Sync {
     fn list_damaged(&self) -> io::Result<Vec<PartId>> {
         Ok(Vec::new())
     }
+
+    /// Removes what `keep_damaged` has kept of a file.
+    fn remove_damaged(&self, _id: PartId) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 pub trait PartSource: Read + Seek {}
@@ -125,5 +130,9 @@ impl UsageFiles for BufferedFiles {
 
     fn list_damaged(&self) -> io::Result<Vec<PartId>> {
         self.disk.list_damaged()
+    }
+
+    fn remove_damaged(&self, id: PartId) -> io::Result<()> {
+        self.disk.remove_damaged(id)
     }
 }

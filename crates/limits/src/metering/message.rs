@@ -2,7 +2,7 @@
 
 use prost::{Message, Oneof};
 
-use crate::metering::part::PartId;
+use crate::metering::head::{PartId, PartRank};
 
 #[derive(Clone, PartialEq, Oneof)]
 pub enum UsageQuestion {
@@ -47,7 +47,7 @@ pub struct UsageSurvey {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct UsageFetch {
-    /// The versions that the sender has; 0 for a part that it lacks.
+    /// The versions that the sender has; 0 for a part that it lacks. One `with_details` asks for the whole part.
     #[prost(message, repeated, tag = "1")]
     pub versions: Vec<PartVersion>,
 }
@@ -90,10 +90,13 @@ pub struct PartVersion {
     /// From the database: whether its copy is folded, and how many increments it has added to the whole part.
     #[prost(bool, tag = "4")]
     pub is_folded: bool,
+    /// The highest bit is that of `with_details`, also between nodes.
     #[prost(uint32, tag = "5")]
     pub increments: u32,
 }
 
+/// Not a field of its own, because programs construct `PartVersion` with all its fields.
+const DETAILS_BIT: u32 = 1 << 31;
 /// The version with which the answer to a survey lists a part whose file is damaged.
 pub(super) const DAMAGED_VERSION: u64 = 0;
 /// Length in bytes of the pieces of an answer, or of an offer to the database, after which no further part is added.
@@ -137,6 +140,28 @@ impl PartVersion {
 
     pub fn id(&self) -> PartId {
         PartId { day: self.day, process: self.process }
+    }
+
+    /// States whether the copy has all details; see `PartDetails::are_complete`.
+    #[must_use]
+    pub fn with_details(self, has_details: bool) -> Self {
+        Self { increments: self.added_increments() | if has_details { DETAILS_BIT } else { 0 }, ..self }
+    }
+
+    pub fn has_details(&self) -> bool {
+        self.increments & DETAILS_BIT != 0
+    }
+
+    pub(super) fn added_increments(&self) -> u32 {
+        self.increments & !DETAILS_BIT
+    }
+
+    pub(super) fn of(id: PartId, rank: PartRank) -> Self {
+        Self::new(id, rank.version).with_details(rank.has_details)
+    }
+
+    pub(super) fn rank(&self) -> PartRank {
+        PartRank { version: self.version, has_details: self.has_details() }
     }
 }
 

@@ -9,16 +9,26 @@
 //!
 //! Requests add to `crate::meter`. The `keeper` turns that into increments, puts them on the `shelf`, and exchanges parts
 //! with peers and the database. A `report` reads the shelf, and `standing` decides whether its period is final.
+//!
+//! Parts also have *notes*, which spread, close and expire like the usage: the `terms` of plans, from which `statements` are
+//! made, and `erasures`.
 
 mod copies;
+mod erasures;
 pub mod files;
+pub mod head;
+mod index;
 pub mod keeper;
 pub mod message;
 mod own;
 pub mod part;
+mod reading;
+pub mod record;
 pub mod report;
 pub mod shelf;
 pub mod standing;
+pub mod statements;
+pub mod terms;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests;

@@ -2,14 +2,18 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::meter::entry::{DAY_S, HOUR_S, UsageEntry};
+use crate::meter::cuts::DayCuts;
+use crate::meter::entry::{DAY_S, HOUR_S};
+use crate::meter::line::UsageLine;
 use crate::meter::{UsageMeter, day_of, hour_of};
+use crate::metering::head::{PartDetails, PartHead, PartId, PartRank};
+use crate::metering::index::ShelfIndex;
 use crate::metering::message::{PartVersion, UsagePiece};
-use crate::metering::part::{Increment, PartHead, PartId};
+use crate::metering::record::PartIncrement;
 use crate::metering::shelf::{EncodedIncrement, Shelf, follow};
 
-/// Maximum number of entries in an increment.
-const INCREMENT_ENTRIES: usize = 2_000;
+/// Maximum number of lines in an increment.
+const INCREMENT_LINES: usize = 2_000;
 /// Number of bytes that wait for a failing disk, above which the counts stay in the meter.
 const UNWRITTEN_LEN_MAX: usize = 32 << 20;
 /// Number of the latest parts that offers name.
@@ -17,18 +21,42 @@ const OFFERED_PARTS: usize = 3;
 /// Maximum number of removed nodes in a head.
 const REMOVED_MAX: usize = 1_000;
 
+#[derive(Default)]
 pub(super) struct OwnParts {
     /// The template for the header of the next increment. `add` sets its day and version.
     pub next: PartHead,
     /// For each day since 1970 on which this process has a part, the header of its latest increment.
-    heads: BTreeMap<u32, PartHead>,
+    heads: BTreeMap<u32, (PartHead, PartDetails)>,
+    /// The notes for the next increments, by day.
+    notes: BTreeMap<u32, Vec<UsageLine>>,
     /// The increments that are not on the disk yet, the oldest first.
     unwritten: VecDeque<EncodedIncrement>,
+    /// The increments that `collect` has not returned yet.
+    fresh: Vec<UsagePiece>,
+    /// Unix time in seconds of the last collection that had usage.
+    counted_s: u64,
+    /// Whether a request was collected whose customer needs a note.
+    pub needs_review: bool,
 }
 
 impl OwnParts {
     pub(super) fn new(me: PartHead) -> Self {
-        Self { next: me, heads: BTreeMap::new(), unwritten: VecDeque::new() }
+        Self { next: me, ..Self::default() }
+    }
+
+    pub(super) fn has_notes(&self) -> bool {
+        !self.notes.is_empty()
+    }
+
+    /// Adds a note to the part of the day with this Unix time in seconds. `collect` has to follow.
+    pub(super) fn add_note(&mut self, note: UsageLine, at_s: u64) {
+        let day = day_of(at_s.max(self.next.closed_s));
+        let notes = self.notes.entry(day).or_default();
+        notes.push(note);
+        if notes.len() >= INCREMENT_LINES {
+            let notes = std::mem::take(notes);
+            self.add_increment(day, notes);
+        }
     }
 
     pub(super) fn has_parts(&self) -> bool {
@@ -41,7 +69,13 @@ impl OwnParts {
 
     /// Returns the new increments. `is_announced`: whether the process has parts even without requests, so that other
     /// nodes wait for it.
-    pub(super) fn collect(&mut self, meter: &UsageMeter, is_announced: bool, now_s: u64) -> Vec<UsagePiece> {
+    pub(super) fn collect(
+        &mut self,
+        meter: &UsageMeter,
+        index: &mut ShelfIndex,
+        is_announced: bool,
+        now_s: u64,
+    ) -> Vec<UsagePiece> {
         let unwritten_len: usize = self.unwritten.iter().map(|increment| increment.bytes.len()).sum();
         if unwritten_len > UNWRITTEN_LEN_MAX && !self.next.has_ended {
             return Vec::new();
@@ -50,17 +84,27 @@ impl OwnParts {
         if self.next.closed_s > now_s + HOUR_S {
             self.next.closed_s = hour_of(now_s);
         }
-        let mut collected = meter.collect(self.next.closed_s, now_s);
+        let mut collected = meter.collect(self.next.closed_s, index.cuts, now_s);
+        let counted_s = if collected.days.is_empty() { self.counted_s } else { now_s };
+        for line in collected.days.values().flatten() {
+            self.needs_review |= index.terms.add_unlisted(line);
+        }
         self.next.closed_s = collected.closed_s;
-        let open = self.heads.values().filter(|head| head.closed_s < head.end_s()).map(|head| head.day);
+        index.terms.close(collected.closed_s);
+        index.cuts = collected.cuts;
+
+        for (day, notes) in std::mem::take(&mut self.notes) {
+            collected.days.entry(day).or_default().extend(notes);
+        }
+        let open = self.heads.values().filter(|(head, _)| head.closed_s < head.end_s()).map(|(head, _)| head.day);
         for day in open.chain((is_announced || self.has_parts()).then(|| day_of(collected.closed_s))) {
             collected.days.entry(day).or_default();
         }
-        let before = self.unwritten.len();
-        for (day, entries) in collected.days {
-            self.add(day, entries.into_values().collect());
+        for (day, lines) in collected.days {
+            self.add(day, lines, index);
         }
-        self.unwritten.range(before..).map(EncodedIncrement::piece).collect()
+        self.counted_s = counted_s;
+        std::mem::take(&mut self.fresh)
     }
 
     /// Puts the increments on the shelf, until that fails.
@@ -86,14 +130,23 @@ impl OwnParts {
         pieces
     }
 
-    /// Returns the versions of all parts from a day on that this node can send, in the order of their ids.
-    pub(super) fn versions(&self, shelf: &Shelf, day: u32) -> BTreeMap<PartId, u64> {
-        let unwritten = self.unwritten.iter().filter(|it| it.id.day >= day).map(|it| (it.id, it.version));
-        shelf.heads(day).map(|(id, head)| (id, head.version)).chain(unwritten).collect()
+    /// Returns the whole part, and the increments that wait for the disk.
+    pub(super) fn whole(&self, shelf: &mut Shelf, id: PartId) -> Vec<UsagePiece> {
+        let mut pieces = Vec::from_iter(shelf.whole(id));
+        pieces.extend(follow(&self.unwritten, id, shelf.version(id)).0);
+        pieces
+    }
+
+    /// Returns the ranks of all parts from a day on that this node can send, in the order of their ids.
+    pub(super) fn ranks(&self, shelf: &Shelf, day: u32) -> BTreeMap<PartId, PartRank> {
+        let unwritten = self.unwritten.iter().filter(|it| it.id.day >= day);
+        let unwritten = unwritten.map(|it| (it.id, PartRank { version: it.version, has_details: true }));
+        shelf.ranks(day).chain(unwritten).collect()
     }
 
     pub(super) fn latest_versions(&self) -> Vec<PartVersion> {
-        self.heads.values().rev().take(OFFERED_PARTS).map(|head| PartVersion::new(head.id(), head.version)).collect()
+        let latest = self.heads.values().rev().take(OFFERED_PARTS);
+        latest.map(|(head, details)| PartVersion::of(head.id(), details.rank(head))).collect()
     }
 
     pub(super) fn record_removal(&mut self, node_id: &str, now_ms: u64) {
@@ -104,24 +157,50 @@ impl OwnParts {
     }
 
     pub(super) fn expire(&mut self, first_day: u32) {
-        self.heads.retain(|day, head| *day >= first_day || head.closed_s < head.end_s());
+        self.heads.retain(|day, (head, _)| *day >= first_day || head.closed_s < head.end_s());
     }
 
-    /// Splits the new entries of a day into increments. Only the last one announces newly closed hours, so that a copy
+    /// Splits the new lines of a day into increments. Only the last one announces newly closed hours, so that a copy
     /// which has only the first ones does not take these hours for complete.
-    fn add(&mut self, day: u32, mut entries: Vec<UsageEntry>) {
-        let closed_s = self.next.closed_s.min(u64::from(day) * DAY_S);
-        let first = PartHead { day, closed_s, has_ended: false, ..self.next.clone() };
-        let head = self.heads.entry(day).or_insert(first);
-        let last = PartHead { day, version: head.version, ..self.next.clone() };
-        let mut is_done = entries.is_empty() && *head == last;
-        while !is_done {
-            let chunk = entries.split_off(entries.len().saturating_sub(INCREMENT_ENTRIES));
-            let after = head.version;
-            is_done = entries.is_empty();
-            *head = PartHead { version: after + 1, ..if is_done { last.clone() } else { head.clone() } };
-            let bytes = Increment { after, head: head.clone(), entries: chunk }.encode();
-            self.unwritten.push_back(EncodedIncrement { id: head.id(), after, version: head.version, bytes });
+    fn add(&mut self, day: u32, mut lines: Vec<UsageLine>, index: &ShelfIndex) {
+        UsageLine::sort_and_merge(&mut lines);
+        while lines.len() > INCREMENT_LINES {
+            self.add_increment(day, lines.split_off(lines.len() - INCREMENT_LINES));
         }
+
+        let (before, mut details) = self.head(day).clone();
+        let head = PartHead { day, version: before.version, ..self.next.clone() };
+        // Usage that was collected before a cut was known may lie on both sides of it.
+        let is_kept = |time_s: &u64| DayCuts::HOURS.has(*time_s) || u64::from(day) * DAY_S + time_s > self.counted_s;
+        details.add_cuts(index.cuts.times().filter(is_kept).collect());
+        details.first_day = index.first_day.filter(|first| *first < day);
+        details.erasures = index.erasures.applied();
+
+        let last = (head, details);
+        if !lines.is_empty() || *self.head(day) != last {
+            *self.head(day) = last;
+            self.add_increment(day, lines);
+        }
+    }
+
+    fn add_increment(&mut self, day: u32, lines: Vec<UsageLine>) {
+        self.head(day).0.version += 1;
+        let (head, details) = self.head(day).clone();
+        let id = head.id();
+        let version = head.version;
+        let after = version - 1;
+
+        let bytes = PartIncrement { after, head, details, lines }.encode();
+        let increment = EncodedIncrement { id, after, version, bytes };
+        self.fresh.push(increment.piece());
+        self.unwritten.push_back(increment);
+    }
+
+    fn head(&mut self, day: u32) -> &mut (PartHead, PartDetails) {
+        self.heads.entry(day).or_insert_with(|| {
+            let closed_s = self.next.closed_s.min(u64::from(day) * DAY_S);
+            let head = PartHead { day, closed_s, has_ended: false, ..self.next.clone() };
+            (head, PartDetails { are_complete: true, ..PartDetails::default() })
+        })
     }
 }

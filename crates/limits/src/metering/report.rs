@@ -1,30 +1,42 @@
 //! Sums the parts of a period by groups, one page at a time.
-//!
-//! A page keeps the smallest groups after a given one, so its memory does not depend on the period. Groups and blocks
-//! are both sorted by consumer, so all pages together read each block about once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
 use crate::meter::day_of;
-use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageEntry, UsageNames};
-use crate::metering::files::UsageFiles;
-use crate::metering::part::{PartId, PartReader};
-use crate::metering::shelf::Suspects;
-use crate::metering::standing::UsageStanding;
+use crate::meter::entry::{HOUR_S, UsageCounts, UsageNames};
+use crate::meter::line::{UsageDoubts, UsageLine, UsageTotals};
+use crate::metering::head::{PartDetails, PartId};
+use crate::metering::reading::OpenPage;
+pub use crate::metering::reading::UsagePeriod;
+use crate::metering::statements::StatementSheet;
 
 /// The usage of the cluster, as the Admin API reaches it.
 pub trait UsageArchive: Send + Sync {
     /// Asks the other copies for news, and returns the usage between two Unix times in seconds; `None` if the node
     /// stops, or its disk hangs.
     fn period(self: Arc<Self>, period: Range<u64>) -> Awaited<Option<UsagePeriod>>;
+
+    /// Like `period`, for the statements of the periods that contain a Unix time in seconds.
+    fn statements(self: Arc<Self>, _at_s: u64) -> Awaited<Option<StatementSheet>> {
+        Box::pin(async { None })
+    }
+
+    /// Erases the names of customers from all copies of the usage. Returns whether this node's disk has the erasure.
+    fn erase(self: Arc<Self>, _customers: Vec<Uuid>) -> Awaited<bool> {
+        Box::pin(async { false })
+    }
+
+    /// Returns the customers whose names are erased.
+    fn erased(self: Arc<Self>) -> Awaited<Vec<Uuid>> {
+        Box::pin(async { Vec::new() })
+    }
 
     /// Whether a node has parts.
     fn has_node(self: Arc<Self>, node_id: String) -> Awaited<bool>;
@@ -34,17 +46,6 @@ pub trait UsageArchive: Send + Sync {
 }
 
 pub type Awaited<T> = Pin<Box<dyn Future<Output = T> + Send>>;
-
-/// The parts of a period. Reading them needs no lock.
-pub struct UsagePeriod {
-    /// Whole hours in Unix seconds, without the days that have expired.
-    pub range: Range<u64>,
-    pub standing: UsageStanding,
-    /// In ascending order, each with whether it is folded.
-    pub(super) parts: Vec<(PartId, bool)>,
-    pub(super) files: Arc<dyn UsageFiles>,
-    pub(super) suspects: Suspects,
-}
 
 /// What the rows of a report differ in, and which usage they have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -58,6 +59,27 @@ pub struct ReportQuery {
     pub step_s: Option<u64>,
     pub consumer: Option<Uuid>,
     pub service: Option<Uuid>,
+}
+
+/// A `ReportQuery` with routes, and with several consumers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReportSelection {
+    pub query: ReportQuery,
+    pub by_route: bool,
+    pub route: Option<Uuid>,
+    /// In place of `query.consumer`.
+    pub consumers: Option<BTreeSet<Uuid>>,
+}
+
+/// A `UsageGroup` with its route.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ReportPlace {
+    #[serde(flatten)]
+    pub group: UsageGroup,
+    #[serde(default)]
+    pub route: Uuid,
 }
 
 /// A row's place in a report. What the query does not group by is nil, 0 or empty.
@@ -75,140 +97,142 @@ pub struct UsageSum {
     /// Those of the last hour with requests, as far as the query groups by their entities.
     pub names: UsageNames,
     pub counts: UsageCounts,
+    pub doubts: UsageDoubts,
+    pub route_name: Option<String>,
     named_s: u64,
 }
 
-/// A page that is being summed.
-struct OpenPage<'a> {
-    query: &'a ReportQuery,
-    range: &'a Range<u64>,
-    after: Option<&'a UsageGroup>,
+struct ReportPage<'a> {
+    selection: &'a ReportSelection,
+    after: Option<&'a ReportPlace>,
     size: usize,
-    sums: BTreeMap<UsageGroup, UsageSum>,
+    sums: BTreeMap<ReportPlace, UsageSum>,
+    /// The start of the day that is being read, and the period as its part can tell it apart.
+    day_s: u64,
+    range: Range<u64>,
+    /// Has the region of that part, and saves an allocation for each line.
+    place: ReportPlace,
+}
+
+impl From<ReportQuery> for ReportSelection {
+    fn from(query: ReportQuery) -> Self {
+        Self { query, consumers: query.consumer.map(|id| [id].into()), ..Self::default() }
+    }
 }
 
 impl UsagePeriod {
     /// Returns the start of a folded day whose hours a query would need.
     pub fn folded_day(&self, query: &ReportQuery) -> Option<u64> {
-        let starts = self.parts.iter().rev().filter(|(_, is_folded)| *is_folded).map(|(id, _)| start_of(*id));
-        starts.into_iter().find(|start_s| !self.takes_whole_day(query, *start_s))
+        let mut folded = self.parts.iter().filter(|part| part.is_folded);
+        folded.rfind(|part| self.needs_hours(query, part.id, &part.details)).map(|part| part.id.start_s())
     }
 
-    /// Returns the first `size` rows after a group. Blocks while it reads files.
-    pub fn page(
+    /// Returns the first `size` rows after a place.
+    pub fn rows(
         &self,
-        query: &ReportQuery,
-        after: Option<&UsageGroup>,
+        selection: &ReportSelection,
+        after: Option<&ReportPlace>,
         size: usize,
-    ) -> Result<BTreeMap<UsageGroup, UsageSum>, String> {
-        let mut page = OpenPage { query, range: &self.range, after, size, sums: BTreeMap::new() };
-        for (id, _) in &self.parts {
-            if page.may_have_day(start_of(*id)) {
-                self.read(*id, &mut page).map_err(|error| {
-                    self.suspects.locked().insert(*id);
-                    format!("cannot read the file usage/{}: {error}: ask again, or ask another node", id.file_name())
-                })?;
+    ) -> Result<BTreeMap<ReportPlace, UsageSum>, String> {
+        let place = ReportPlace::default();
+        let mut page = ReportPage { selection, after, size, sums: BTreeMap::new(), day_s: 0, range: 0..0, place };
+        for part in &self.parts {
+            if !page.may_have_day(part.id.day) {
+                continue;
             }
+            page.day_s = part.id.start_s();
+            page.range = part.details.floor(self.range.start)..part.details.floor(self.range.end);
+            self.open(part, |reader| {
+                if reader.head.is_folded && self.needs_hours(&selection.query, part.id, &reader.details) {
+                    return Err(io::Error::other("its hours were just folded"));
+                }
+                if selection.query.by_region {
+                    page.place.group.region.clone_from(&reader.head.region);
+                }
+                self.fill(reader, &mut page)
+            })?;
         }
         Ok(page.sums)
     }
 
-    fn read(&self, id: PartId, page: &mut OpenPage<'_>) -> io::Result<()> {
-        let mut reader = PartReader::new(self.files.open(id)?)?;
-        if reader.head.is_folded && !self.takes_whole_day(page.query, start_of(id)) {
-            return Err(io::Error::other("its hours were just folded"));
-        }
-        let mut group = UsageGroup::default();
-        if page.query.by_region {
-            group.region.clone_from(&reader.head.region);
-        }
-        let first = page.query.consumer.or(page.after.map(|after| after.consumer)).unwrap_or_default();
-        for block in reader.blocks(first) {
-            let block = block?;
-            for entry in &block {
-                page.add(entry, start_of(id), &mut group);
-            }
-            if block.last().is_some_and(|last| page.ends_before(last.key.consumer)) {
-                break;
-            }
-        }
-        reader.increments(|entries| {
-            for entry in &entries {
-                page.add(entry, start_of(id), &mut group);
-            }
-        })?;
-        Ok(())
-    }
-
-    fn takes_whole_day(&self, query: &ReportQuery, start_s: u64) -> bool {
-        query.step_s != Some(HOUR_S) && self.range.start <= start_s && start_s + DAY_S <= self.range.end
+    fn needs_hours(&self, query: &ReportQuery, id: PartId, details: &PartDetails) -> bool {
+        let is_uncut = |bound_s: u64| day_of(bound_s) == id.day && !details.day_cuts().has(details.floor(bound_s));
+        query.step_s == Some(HOUR_S) || is_uncut(self.range.start) || is_uncut(self.range.end)
     }
 }
 
-impl OpenPage<'_> {
-    /// `group` has the region of the part, and saves an allocation for each row.
-    fn add(&mut self, UsageEntry { key, names, hours }: &UsageEntry, day_s: u64, group: &mut UsageGroup) {
-        let query = self.query;
-        if query.consumer.is_some_and(|id| id != key.consumer) || query.service.is_some_and(|id| id != key.service) {
+impl OpenPage for ReportPage<'_> {
+    fn consumers(&self) -> (Option<&BTreeSet<Uuid>>, Uuid) {
+        (self.selection.consumers.as_ref(), self.after.map(|after| after.group.consumer).unwrap_or_default())
+    }
+
+    fn ends_before(&self, consumer: Uuid) -> bool {
+        self.selection.query.by_consumer && self.last().is_some_and(|last| last.group.consumer < consumer)
+    }
+
+    fn add(&mut self, line: &UsageLine) {
+        let ReportSelection { query, by_route, route, .. } = self.selection;
+        let own_route = || line.context.as_ref().and_then(|context| context.route()).unwrap_or_default();
+        if query.service.is_some_and(|id| id != line.key.service) || route.is_some_and(|id| id != own_route()) {
             return;
         }
         let pick = |is_picked: bool, id: Uuid| if is_picked { id } else { Uuid::nil() };
-        group.consumer = pick(query.by_consumer, key.consumer);
-        group.credential = pick(query.by_credential, key.credential);
-        group.service = pick(query.by_service, key.service);
+        self.place.group.consumer = pick(query.by_consumer, line.key.consumer);
+        self.place.group.credential = pick(query.by_credential, line.key.credential);
+        self.place.group.service = pick(query.by_service, line.key.service);
+        self.place.route = if *by_route { own_route() } else { Uuid::nil() };
 
-        for (hour_s, counts) in hours.iter().map(|(hour, counts)| (day_s + u64::from(*hour) * HOUR_S, counts)) {
-            group.start_s = query.step_s.map_or(0, |step_s| hour_s - hour_s % step_s);
-            let is_outside =
-                self.after.is_some_and(|after| *group <= *after) || self.last().is_some_and(|last| *group > *last);
-            if is_outside || !self.range.contains(&hour_s) {
+        for (start_s, totals) in line.totals(self.day_s) {
+            self.place.group.start_s = query.step_s.map_or(0, |step_s| start_s - start_s % step_s);
+            let place = &self.place;
+            let is_outside = self.after.is_some_and(|after| place <= after) || self.last().is_some_and(|it| place > it);
+            if is_outside || !self.range.contains(&start_s) {
                 continue;
             }
-            match self.sums.get_mut(group) {
-                Some(sum) => sum.add(query, names, hour_s, counts),
-                None => self.sums.entry(group.clone()).or_default().add(query, names, hour_s, counts),
+            match self.sums.get_mut(place) {
+                Some(sum) => sum.add(self.selection, line, start_s, totals),
+                None => self.sums.entry(place.clone()).or_default().add(self.selection, line, start_s, totals),
             }
             if self.sums.len() > self.size {
                 self.sums.pop_last();
             }
         }
     }
+}
 
-    /// Returns the last group if the page is full.
-    fn last(&self) -> Option<&UsageGroup> {
-        self.sums.last_key_value().filter(|_| self.sums.len() >= self.size).map(|(group, _)| group)
-    }
-
-    /// Whether neither this consumer nor a greater one can be on the page.
-    fn ends_before(&self, consumer: Uuid) -> bool {
-        let last = self.last().filter(|_| self.query.by_consumer).map(|last| last.consumer);
-        self.query.consumer.or(last).is_some_and(|last| last < consumer)
+impl ReportPage<'_> {
+    /// Returns the last place if the page is full.
+    fn last(&self) -> Option<&ReportPlace> {
+        self.sums.last_key_value().filter(|_| self.sums.len() >= self.size).map(|(place, _)| place)
     }
 
     /// Rows that do not differ in their consumer are sorted by time.
-    fn may_have_day(&self, day_s: u64) -> bool {
-        let day = |group: &UsageGroup| day_of(group.start_s);
-        let days = self.after.map_or(0, day)..=self.last().map_or(u32::MAX, day);
-        self.query.by_consumer || self.query.step_s.is_none() || days.contains(&day_of(day_s))
+    fn may_have_day(&self, day: u32) -> bool {
+        let query = &self.selection.query;
+        let day_at = |place: &ReportPlace| day_of(place.group.start_s);
+        let days = self.after.map_or(0, day_at)..=self.last().map_or(u32::MAX, day_at);
+        query.by_consumer || query.step_s.is_none() || days.contains(&day)
     }
 }
 
 impl UsageSum {
-    fn add(&mut self, query: &ReportQuery, names: &UsageNames, hour_s: u64, counts: &UsageCounts) {
-        self.counts.add(counts);
-        if hour_s >= self.named_s {
-            self.named_s = hour_s;
-            if query.by_consumer {
-                self.names.username.clone_from(&names.username);
-                self.names.custom_id.clone_from(&names.custom_id);
-            }
-            if query.by_service {
-                self.names.service.clone_from(&names.service);
-            }
+    fn add(&mut self, selection: &ReportSelection, line: &UsageLine, start_s: u64, totals: &UsageTotals) {
+        self.counts.add(&totals.counts);
+        self.doubts.add(&totals.doubts);
+        if start_s < self.named_s {
+            return;
+        }
+
+        self.named_s = start_s;
+        if selection.query.by_consumer {
+            self.names.username.clone_from(&line.names.username);
+            self.names.custom_id.clone_from(&line.names.custom_id);
+        }
+        if selection.query.by_service {
+            self.names.service.clone_from(&line.names.service);
+        }
+        if let Some(context) = line.context.as_ref().filter(|_| selection.by_route) {
+            self.route_name.clone_from(&context.route_name);
         }
     }
-}
-
-fn start_of(id: PartId) -> u64 {
-    u64::from(id.day) * DAY_S
 }

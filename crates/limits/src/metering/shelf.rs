@@ -8,10 +8,13 @@ use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
 use crate::metering::files::{BufferedFiles, PartSource, UsageFiles};
+use crate::metering::head::{PartDetails, PartHead, PartId, PartRank, damage, is_damage};
+use crate::metering::index::ShelfIndex;
 use crate::metering::message::UsagePiece;
-use crate::metering::part::{Increment, PartHead, PartId, PartReader, PartWriter, damage, is_damage};
+use crate::metering::part::{PartChange, PartReader, PartWriter, WholePart};
+use crate::metering::record::PartIncrement;
 
-/// Number of days after which the hours of a day are folded into their sum.
+/// Number of days after which the hours of a day are folded into sums.
 pub const HOURLY_DAYS: u32 = 35;
 /// A part is rewritten when its increments have this many times the bytes of its blocks, within these bounds. A rewrite
 /// reads all blocks, and each page of a report reads all increments.
@@ -21,6 +24,10 @@ const TAIL_LEN_MAX: usize = 1 << 20;
 /// Maximum number and bytes of the increments that stay in memory for copies that are a little behind.
 const RECENT_MAX: usize = 2_048;
 const RECENT_LEN_MAX: usize = 8 << 20;
+/// The work of one step of an erasure, as bytes of rewritten parts. Each search and each write of a file count as these.
+const ERASURE_STEP_LEN: usize = 1 << 20;
+const SEARCH_LEN: usize = 4 << 10;
+const WRITE_LEN: usize = 16 << 10;
 
 /// The parts that reports could not read.
 pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
@@ -28,6 +35,7 @@ pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
 pub(super) struct Shelf {
     pub files: Arc<BufferedFiles>,
     parts: BTreeMap<PartId, ShelvedPart>,
+    pub index: ShelfIndex,
     /// Ids of the usage files that are unreadable or missing. An id is removed when a peer or the database supplies an
     /// intact copy, or when the file's day expires.
     pub damaged: BTreeSet<PartId>,
@@ -41,6 +49,7 @@ pub(super) struct Shelf {
 
 struct ShelvedPart {
     head: PartHead,
+    details: PartDetails,
     sorted_len: usize,
     /// Bytes of the increments; `None` if an incomplete write follows them.
     tail_len: Option<usize>,
@@ -63,17 +72,25 @@ struct RecentIncrements {
 }
 
 impl Shelf {
-    pub(super) fn load(files: Arc<dyn UsageFiles>) -> Self {
+    /// `me` is the first head of this process.
+    pub(super) fn load(files: Arc<dyn UsageFiles>, me: &PartHead) -> Self {
         let mut shelf = Self {
             files: Arc::new(BufferedFiles::new(files)),
             parts: BTreeMap::new(),
+            index: ShelfIndex::default(),
             damaged: BTreeSet::new(),
             suspects: Suspects::default(),
             recent: RecentIncrements::default(),
             failure: None,
             list_failure: None,
         };
+        shelf.index.terms.close(me.closed_s);
         shelf.scan();
+
+        let own = shelf.parts.values().filter(|part| part.head.node_id == me.node_id);
+        if let Some(latest) = own.max_by_key(|part| (part.head.incarnation, part.head.day)) {
+            shelf.index.erasures.resume(latest.details.erasures);
+        }
         shelf
     }
 
@@ -100,28 +117,21 @@ impl Shelf {
         self.parts.range(PartId { day, process: 0 }..).map(|(id, part)| (*id, &part.head))
     }
 
-    /// Stores a piece if it is the next increment, or a greater copy. `is_durable`: whether to wait for the disk.
+    pub(super) fn details(&self, id: PartId) -> Option<&PartDetails> {
+        self.parts.get(&id).map(|part| &part.details)
+    }
+
+    pub(super) fn rank(&self, id: PartId) -> PartRank {
+        self.parts.get(&id).map(|part| part.details.rank(&part.head)).unwrap_or_default()
+    }
+
+    pub(super) fn ranks(&self, day: u32) -> impl Iterator<Item = (PartId, PartRank)> {
+        self.parts.range(PartId { day, process: 0 }..).map(|(id, part)| (*id, part.details.rank(&part.head)))
+    }
+
+    /// Stores a piece if it is the next increment, or a copy of a higher rank. `is_durable`: whether to wait for the disk.
     pub(super) fn take(&mut self, piece: &UsagePiece, is_durable: bool) -> io::Result<()> {
-        if piece.is_whole {
-            let reader = PartReader::new(Cursor::new(&piece.bytes))?;
-            if reader.head.version > self.version(reader.head.id()) {
-                // Not the bytes as they are, because they are not checked.
-                let (head, bytes) = reader.rewritten(None, false)?;
-                self.replace(head, &bytes)?;
-            }
-            return Ok(());
-        }
-        let mut rest = &piece.bytes[..];
-        let increment = Increment::decode(&mut rest)?;
-        let id = increment.head.id();
-        let after = increment.after;
-        let version = increment.head.version;
-        if after == self.version(id) {
-            let bytes = piece.bytes[..piece.bytes.len() - rest.len()].to_vec();
-            self.append(increment, &bytes, is_durable)?;
-            self.recent.push(EncodedIncrement { id, after, version, bytes });
-        }
-        Ok(())
+        if piece.is_whole { self.take_whole(&piece.bytes) } else { self.take_increment(&piece.bytes, is_durable) }
     }
 
     /// Returns what brings a copy of a part from the version `after` to that of the shelf. Empty if that cannot be read.
@@ -131,7 +141,8 @@ impl Shelf {
     }
 
     pub(super) fn whole(&mut self, id: PartId) -> Option<UsagePiece> {
-        let (_, bytes) = self.rewritten(id, None, false).ok()?;
+        self.head(id)?;
+        let bytes = self.rewritten(id, PartChange::default()).ok()?.bytes;
         Some(UsagePiece { bytes, is_whole: true })
     }
 
@@ -140,7 +151,7 @@ impl Shelf {
         for id in std::mem::take(&mut *self.suspects.clone().locked()) {
             // A report may have failed because the part has just expired.
             if self.parts.contains_key(&id) {
-                let _ = self.rewritten(id, None, false);
+                let _ = self.rewritten(id, PartChange::default());
             }
         }
         let is_old = |head: &PartHead| head.day.saturating_add(HOURLY_DAYS) < today;
@@ -148,20 +159,34 @@ impl Shelf {
             let is_over = head.has_ended || head.day.saturating_add(1) < today || head.closed_s >= head.end_s();
             is_old(head) && !head.is_folded || is_over && *tail_len != Some(0)
         });
-        if let Some((id, is_folding)) = due.map(|(id, part)| (*id, is_old(&part.head)))
-            && let Ok((head, bytes)) = self.rewritten(id, None, is_folding)
-        {
-            let _ = self.replace(head, &bytes);
+        if let Some((&id, part)) = due {
+            let folds_at = is_old(&part.head).then_some(self.index.cuts);
+            let _ = self.rewrite(id, PartChange { folds_at, next: None });
         }
     }
 
     /// Merges the increments of a part into its blocks. Damage at its end then no longer looks like an incomplete write.
     pub(super) fn seal(&mut self, id: PartId) {
-        if self.parts.get(&id).is_some_and(|part| part.tail_len != Some(0))
-            && let Ok((head, bytes)) = self.rewritten(id, None, false)
-        {
-            let _ = self.replace(head, &bytes);
+        if self.parts.get(&id).is_some_and(|part| part.tail_len != Some(0)) {
+            let _ = self.rewrite(id, PartChange::default());
         }
+    }
+
+    /// Removes the names of erased customers from the next few files.
+    pub(super) fn erase_some(&mut self) -> io::Result<()> {
+        let mut work_len = 0;
+        while !self.index.erasures.pending.is_empty() && work_len < ERASURE_STEP_LEN {
+            let Some((&id, part)) = self.parts.range(self.index.erasures.next_part..).next() else {
+                return self.finish_erasure();
+            };
+            work_len += SEARCH_LEN;
+            if part.tail_len != Some(0) || self.has_erased_names(id).unwrap_or(true) {
+                work_len += WRITE_LEN + part.sorted_len;
+                self.rewrite(id, PartChange::default())?;
+            }
+            self.index.erasures.next_part = id.next();
+        }
+        Ok(())
     }
 
     /// Removes the parts of the oldest day, if that is before `first_day`.
@@ -174,6 +199,65 @@ impl Shelf {
                 self.damaged.remove(&id);
             }
         }
+        self.index.expire(oldest.unwrap_or(first_day));
+    }
+
+    fn take_whole(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let reader = PartReader::new(Cursor::new(bytes))?;
+        if reader.details.rank(&reader.head) <= self.rank(reader.head.id()) {
+            return Ok(());
+        }
+
+        // Not the bytes as they are, because they are not checked.
+        let whole = reader.rewritten(PartChange::default(), &self.index.erasures.all)?;
+        self.index.read(&mut PartReader::new(Cursor::new(&whole.bytes))?)?;
+        self.recent.remove(whole.head.id());
+        self.replace(whole)
+    }
+
+    fn take_increment(&mut self, bytes: &[u8], is_durable: bool) -> io::Result<()> {
+        let mut rest = bytes;
+        let mut increment = PartIncrement::decode(&mut rest)?;
+        let id = increment.head.id();
+        let after = increment.after;
+        let version = increment.head.version;
+        if after != self.version(id) {
+            return Ok(());
+        }
+
+        self.index.add_day(id.day, &increment.details);
+        self.index.add_lines(id.day, &increment.lines);
+        let mut had_names = false;
+        for line in &mut increment.lines {
+            had_names |= self.index.erasures.all.apply(line);
+        }
+
+        let bytes = if had_names { increment.clone().encode() } else { bytes[..bytes.len() - rest.len()].to_vec() };
+        self.append(increment, &bytes, is_durable)?;
+        self.recent.push(EncodedIncrement { id, after, version, bytes });
+        Ok(())
+    }
+
+    fn has_erased_names(&self, id: PartId) -> io::Result<bool> {
+        let erasures = &self.index.erasures;
+        for block in self.reader(id)?.blocks_of(&erasures.pending) {
+            if block?.iter_mut().any(|line| erasures.all.apply(line)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// An erasure stays pending while the disk has files that cannot be rewritten.
+    fn finish_erasure(&mut self) -> io::Result<()> {
+        if !self.damaged.is_empty() || self.files.failure().is_some() {
+            return Ok(());
+        }
+        for id in self.files.list_damaged()? {
+            self.files.remove_damaged(id)?;
+        }
+        self.index.erasures.pending.clear();
+        Ok(())
     }
 
     fn read_heads(&mut self) -> io::Result<()> {
@@ -188,24 +272,24 @@ impl Shelf {
         Ok(())
     }
 
-    fn read_head(&self, id: PartId, checks_blocks: bool) -> io::Result<ShelvedPart> {
+    fn read_head(&mut self, id: PartId, checks_blocks: bool) -> io::Result<ShelvedPart> {
         let mut reader = self.reader(id)?;
         if checks_blocks {
-            for block in reader.blocks(Uuid::nil()) {
+            for block in reader.blocks_from(Uuid::nil()) {
                 block?;
             }
         }
 
-        let tail_len = reader.increments(drop)?;
-        Ok(ShelvedPart { sorted_len: reader.sorted_len() as usize, head: reader.head, tail_len })
+        let tail_len = self.index.read(&mut reader)?;
+        Ok(ShelvedPart { sorted_len: reader.sorted_len as usize, head: reader.head, details: reader.details, tail_len })
     }
 
-    fn append(&mut self, increment: Increment, bytes: &[u8], is_durable: bool) -> io::Result<()> {
+    fn append(&mut self, increment: PartIncrement, bytes: &[u8], is_durable: bool) -> io::Result<()> {
         let id = increment.head.id();
         let Some(part) = self.parts.get_mut(&id) else {
             let mut writer = PartWriter::default();
-            writer.add_later(increment.entries);
-            return self.replace(increment.head.clone(), &writer.finish(increment.head));
+            writer.add_unsorted(increment.lines);
+            return self.replace(writer.into_whole(increment.head, increment.details));
         };
         let tail_len_max = (TAIL_RATIO * part.sorted_len).clamp(TAIL_LEN_MIN, TAIL_LEN_MAX);
         let has_room = |len: &usize| *len < tail_len_max && !part.head.is_folded;
@@ -213,27 +297,32 @@ impl Shelf {
             && self.files.append(id, bytes, is_durable).is_ok()
         {
             part.head = increment.head;
+            part.details.follow(increment.details);
             part.tail_len = Some(tail_len + bytes.len());
             return self.note(Ok(()));
         }
-        let (head, bytes) = self.rewritten(id, Some(increment), false)?;
-        self.replace(head, &bytes)
+        self.rewrite(id, PartChange { next: Some(increment), folds_at: None })
     }
 
-    fn replace(&mut self, head: PartHead, bytes: &[u8]) -> io::Result<()> {
+    fn rewrite(&mut self, id: PartId, change: PartChange) -> io::Result<()> {
+        let whole = self.rewritten(id, change)?;
+        self.replace(whole)
+    }
+
+    fn replace(&mut self, WholePart { head, details, bytes }: WholePart) -> io::Result<()> {
         let id = head.id();
-        let written = self.files.replace(id, bytes);
+        let written = self.files.replace(id, &bytes);
         self.note(written)?;
         self.damaged.remove(&id);
-        self.parts.insert(id, ShelvedPart { head, sorted_len: bytes.len(), tail_len: Some(0) });
+        self.parts.insert(id, ShelvedPart { head, details, sorted_len: bytes.len(), tail_len: Some(0) });
         Ok(())
     }
 
-    fn rewritten(&mut self, id: PartId, next: Option<Increment>, is_folding: bool) -> io::Result<(PartHead, Vec<u8>)> {
-        let expected = next.as_ref().map_or(self.version(id), |next| next.head.version);
-        let read = self.reader(id).and_then(|reader| reader.rewritten(next, is_folding));
+    fn rewritten(&mut self, id: PartId, change: PartChange) -> io::Result<WholePart> {
+        let expected = change.next.as_ref().map_or(self.version(id), |next| next.head.version);
+        let read = self.reader(id).and_then(|reader| reader.rewritten(change, &self.index.erasures.all));
         let read =
-            read.and_then(|read| if read.0.version < expected { Err(damage("its end is lost")) } else { Ok(read) });
+            read.and_then(|read| if read.head.version < expected { Err(damage("its end is lost")) } else { Ok(read) });
         read.inspect_err(|error| {
             if is_damage(error) || error.kind() == io::ErrorKind::NotFound {
                 self.set_aside(id, error);
@@ -264,29 +353,17 @@ impl Shelf {
 }
 
 impl RecentIncrements {
+    fn remove(&mut self, id: PartId) {
+        self.increments.retain(|increment| increment.id != id);
+        self.len = self.increments.iter().map(|increment| increment.bytes.len()).sum();
+    }
+
     fn push(&mut self, increment: EncodedIncrement) {
         self.len += increment.bytes.len();
         self.increments.push_back(increment);
         while self.increments.len() > RECENT_MAX || self.len > RECENT_LEN_MAX {
             self.len -= self.increments.pop_front().map_or(self.len, |oldest| oldest.bytes.len());
         }
-    }
-}
-
-impl PartId {
-    /// Returns the name of the part's file, such as `2027-01-31.9f3c0d5e7a1b2c48`.
-    pub fn file_name(self) -> String {
-        let midnight = jiff::Timestamp::from_second(i64::from(self.day) * 86_400).unwrap_or(jiff::Timestamp::MAX);
-        format!("{}.{:016x}", midnight.strftime("%F"), self.process)
-    }
-
-    /// The inverse of `file_name`.
-    pub fn from_file_name(name: &str) -> Option<Self> {
-        let (date, process) = name.split_once('.')?;
-        let midnight: jiff::Timestamp = format!("{date}T00:00:00Z").parse().ok()?;
-        let day = u32::try_from(midnight.as_second() / 86_400).ok()?;
-        let process = u64::from_str_radix(process, 16).ok()?;
-        Some(Self { day, process }).filter(|id| id.file_name() == name)
     }
 }
 

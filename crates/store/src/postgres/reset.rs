@@ -15,6 +15,7 @@ use crate::postgres::migrate::{LIMIT, begin};
 use crate::postgres::options::{PostgresAccess, quoted};
 use crate::postgres::schema::{ADDITIONS, MIGRATIONS, Migration, REQUIRED};
 
+const USAGE_VIEWS: [&str; 3] = ["usage", "usage_by_route", "usage_statements"];
 /// Selects the views of the current schema that read one of the tables `$1`.
 const VIEWS: &str = "SELECT DISTINCT reader.relname::text FROM pg_depend \
      JOIN pg_rewrite ON classid = 'pg_rewrite'::regclass AND pg_rewrite.oid = objid \
@@ -74,7 +75,7 @@ fn created(migrations: &[&Migration], statement: &str) -> Vec<&'static str> {
 /// Whether one of the migrations creates this view. They have its name in quotes.
 fn is_own_view(view: &str, migrations: &[&Migration]) -> bool {
     let name = view.strip_prefix("tidegate_").unwrap_or(view);
-    let is_known = name == "usage" || Kind::all().iter().any(|kind| kind.name == name);
+    let is_known = USAGE_VIEWS.contains(&name) || Kind::all().iter().any(|kind| kind.name == name);
     is_known && migrations.iter().any(|migration| migration.sql.split(['\'', '"']).any(|text| text == name))
 }
 

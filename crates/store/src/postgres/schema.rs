@@ -29,6 +29,7 @@ pub static MIGRATIONS: &[Migration] = &[
     Migration { number: 10, name: "key_uses", sql: include_str!("../../migrations/0010_key_uses.sql") },
     Migration { number: 11, name: "members", sql: include_str!("../../migrations/0011_members.sql") },
     Migration { number: 12, name: "strict_deposits", sql: include_str!("../../migrations/0012_strict_deposits.sql") },
+    Migration { number: 13, name: "statements", sql: include_str!("../../migrations/0013_statements.sql") },
 ];
 
 /// Tables of applied migrations. A program refuses a database with a migration in `REQUIRED` that it does not know, and

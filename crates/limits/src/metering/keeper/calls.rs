@@ -106,6 +106,11 @@ impl CallPlanner {
         self.copies.values()
     }
 
+    /// Whether a copy that answers may have earlier days that the shelf lacks.
+    pub(super) fn is_catching_up(&self, stock: &Stock, now: Now) -> bool {
+        self.connected().any(|copy| !copy.survey.has_failed() && !copy.is_fetched_before(&stock.shelf, today(now)))
+    }
+
     pub(super) fn set_peers(&mut self, peers: Vec<KeeperPeer>) {
         let connected = || peers.iter().filter(|peer| peer.presence == PeerPresence::Connected);
         self.copies.retain(|id, copy| {
@@ -271,7 +276,7 @@ impl CallPlanner {
         };
         lane.reset();
 
-        copy.learn(&answer.versions, &stock.shelf, stock.first_day(now));
+        copy.learn(&answer.versions, &stock.shelf, stock.first_wanted_day(copy, now));
         match purpose {
             Purpose::Write => self.stored.on_written(&answer.versions),
             Purpose::Offer { collection, invites } => {
@@ -340,15 +345,18 @@ impl CallPlanner {
         copy.survey.begin(now.mono_ms);
         copy.surveyed_ms = now.mono_ms;
 
-        let first_day = stock.first_day(now);
+        let first_day = stock.first_wanted_day(copy, now);
         let is_for_report = copy.answered_refresh < self.refresh;
         let mut survey = UsageSurvey { days: vec![from_day.max(first_day)], is_for_report, ..UsageSurvey::default() };
         if is_peer {
-            let versions = stock.shelf.heads(first_day).map(|(id, head)| (id, head.version)).collect();
+            let versions = stock.shelf.ranks(first_day).collect();
             survey.days = spans(first_day, today(now));
             survey.digests = by_span(&survey.days, &versions).map(digest).collect();
-        } else if from_day == 0 {
-            survey.retention_days = stock.retention_days;
+        } else if from_day == 0 && copy.is_surveyed {
+            // The periods in parts that are not fetched yet may keep earlier days.
+            if copy.is_fetched_before(&stock.shelf, today(now)) {
+                survey.retention_days = stock.retention_days;
+            }
             self.stored.begin_full_survey(now);
         }
         Some((Purpose::Survey { refresh: self.refresh, from_day }, UsageQuestion::Survey(survey)))
@@ -364,7 +372,7 @@ impl CallPlanner {
         if !copy.fetch.is_free(now.mono_ms) || self.is_stopping {
             return None;
         }
-        copy.wanted.retain(|id, version| *version > stock.shelf.version(*id));
+        copy.wanted.retain(|id, rank| *rank > stock.shelf.rank(*id));
 
         let is_free = |id: &PartId| !self.fetching.contains_key(id);
         let ids: Vec<PartId> = copy.wanted.keys().rev().copied().filter(is_free).take(PARTS_MAX).collect();
@@ -374,7 +382,12 @@ impl CallPlanner {
 
         copy.fetch.begin(now.mono_ms);
         self.fetching.extend(ids.iter().map(|id| (*id, peer.map(str::to_owned))));
-        let versions = ids.iter().map(|id| PartVersion::new(*id, stock.shelf.version(*id))).collect();
+        let known = |id: &PartId| {
+            let own = stock.shelf.rank(*id);
+            let lacks_details = own.version > 0 && !own.has_details && copy.wanted[id].has_details;
+            PartVersion::new(*id, own.version).with_details(lacks_details)
+        };
+        let versions = ids.iter().map(known).collect();
         Some((Purpose::Fetch(ids), UsageQuestion::Fetch(UsageFetch { versions })))
     }
 }

@@ -30,6 +30,9 @@ pub(super) struct StoredParts {
     changed_ms: u64,
     /// Whether the last survey had no news, and no write has followed it.
     is_settled: bool,
+    /// Whether the next write restores the details of growing parts. Not each write, because a node of an earlier release
+    /// may drop them again at once.
+    restores_details: bool,
 }
 
 impl StoredParts {
@@ -70,6 +73,7 @@ impl StoredParts {
     }
 
     pub(super) fn on_surveyed(&mut self, from_day: u32, found: &[PartVersion]) {
+        self.restores_details |= from_day == 0;
         let versions = self.versions.get_or_insert_default();
         let before = versions.split_off(&PartId { day: from_day, process: 0 });
         versions.extend(found.iter().map(|new| (new.id(), *new)));
@@ -102,21 +106,23 @@ impl StoredParts {
 
         let mut pieces = Vec::new();
         let mut parts = 0;
-        for (id, version) in stock.own.versions(&stock.shelf, stock.first_day(now)).into_iter().rev() {
+        let restores_details = std::mem::take(&mut self.restores_details);
+        for (id, rank) in stock.own.ranks(&stock.shelf, stock.first_day(now)).into_iter().rev() {
             let stored = versions.get(&id).copied().unwrap_or_default();
-            let head = stock.shelf.head(id).filter(|head| head.version >= stored.version);
-            let needs_whole =
-                head.is_some_and(|head| stored.increments > INCREMENTS_MAX || head.is_folded && !stored.is_folded);
-            if !needs_whole && version <= stored.version {
+            let lacks_details = stored.version > 0 && !stored.has_details() && rank.has_details;
+            let head = stock.shelf.head(id).filter(|_| stock.shelf.rank(id) >= stored.rank());
+            let needs_whole = head.is_some_and(|head| {
+                stored.added_increments() > INCREMENTS_MAX
+                    || head.is_folded && !stored.is_folded
+                    || lacks_details && (restores_details || head.has_ended || head.day < today(now))
+            });
+            if needs_whole {
+                pieces.extend(stock.own.whole(&mut stock.shelf, id));
+            } else if rank.version > stored.version {
+                pieces.extend(stock.own.excerpt(&mut stock.shelf, id, stored.version));
+            } else {
                 continue;
             }
-
-            let mut after = stored.version;
-            if needs_whole {
-                pieces.extend(stock.shelf.whole(id));
-                after = stock.shelf.version(id);
-            }
-            pieces.extend(stock.own.excerpt(&mut stock.shelf, id, after));
 
             parts += 1;
             if parts == PARTS_MAX || len_of(&pieces) >= PIECES_LEN {

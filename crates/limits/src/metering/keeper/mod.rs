@@ -6,31 +6,39 @@
 
 mod calls;
 mod database;
+mod reviews;
 mod stock;
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
 use tidegate_proto::call::CallError;
+use uuid::Uuid;
 
 use crate::counter::Counters;
 use crate::database_poll::DatabasePoll;
 use crate::keeper::{KeeperPeer, PeerPresence};
+use crate::meter::cuts::DayCuts;
 use crate::meter::entry::{DAY_S, HOUR_S};
 use crate::meter::{day_of, hour_of};
 use crate::metering::copies::{UsageCopy, by_span, digest};
+use crate::metering::erasures::Erasures;
 use crate::metering::files::UsageFiles;
 use crate::metering::keeper::calls::CallPlanner;
 pub use crate::metering::keeper::calls::{UsageCall, UsageErrand};
-use crate::metering::keeper::stock::Stock;
+use crate::metering::keeper::reviews::{Reviews, TURNS_MAX};
+use crate::metering::keeper::stock::{PERIOD_DAYS_MAX, Stock};
 use crate::metering::message::{
     DAMAGED_VERSION, PIECES_LEN, PartVersion, UsageAnswer, UsageFetch, UsageQuestion, UsageSurvey, len_of,
 };
 use crate::metering::own::OwnParts;
 use crate::metering::part::{PartHead, PartId};
-use crate::metering::report::UsagePeriod;
+use crate::metering::reading::{ListedPart, UsagePeriod};
 use crate::metering::shelf::Shelf;
-use crate::metering::standing::Evidence;
+use crate::metering::standing::{Evidence, UsageStanding};
+use crate::metering::statements::StatementSheet;
+use crate::metering::terms::PlanSource;
 use crate::node_name;
 use crate::rights::Now;
 
@@ -54,6 +62,7 @@ pub struct UsageKeeper {
     counters: Arc<Counters>,
     stock: Stock,
     calls: CallPlanner,
+    reviews: Reviews,
     /// Whether an instance of `metering` was configured since the start.
     is_metered: bool,
     /// Monotonic times in ms of the next collection and the next expiry.
@@ -75,8 +84,9 @@ impl UsageKeeper {
             PartHead { node_id, incarnation, region, closed_s: hour_of(now.cluster_ms / 1_000), ..PartHead::default() };
         Self {
             counters,
-            stock: Stock { shelf: Shelf::load(files), own: OwnParts::new(me), retention_days },
+            stock: Stock { shelf: Shelf::load(files, &me), own: OwnParts::new(me), retention_days },
             calls: CallPlanner::new(has_database),
+            reviews: Reviews::default(),
             is_metered: false,
             tick_ms: now.mono_ms,
             expiry_ms: now.mono_ms + EXPIRY_INTERVAL_MS,
@@ -86,6 +96,12 @@ impl UsageKeeper {
     /// Reports that the configuration has an instance of `metering`.
     pub fn start_metering(&mut self) {
         self.is_metered = true;
+    }
+
+    /// Replaces the plans. Call it only once the counters have the credits and the key of the cluster. `poll` has to follow.
+    pub fn set_plans(&mut self, source: Arc<dyn PlanSource>, now: Now) {
+        self.reviews.observe(&mut self.stock, &self.counters, now);
+        self.reviews.set_source(source, now);
     }
 
     /// Replaces the members.
@@ -111,6 +127,10 @@ impl UsageKeeper {
         if !self.is_active() {
             return Vec::new();
         }
+        self.reviews.observe(&mut self.stock, &self.counters, now);
+        if self.review_ms(now) <= now.mono_ms {
+            self.review(now);
+        }
         if self.tick_ms <= now.mono_ms {
             self.tick_ms = (now.mono_ms + 1).next_multiple_of(TICK_MS);
             self.collect(now);
@@ -122,7 +142,10 @@ impl UsageKeeper {
 
     /// Returns the monotonic time at which `poll` has to be called at the latest.
     pub fn wake_ms(&self, now: Now) -> u64 {
-        if self.is_active() { self.tick_ms.min(self.calls.wake_ms(now.mono_ms)) } else { u64::MAX }
+        if !self.is_active() {
+            return u64::MAX;
+        }
+        self.tick_ms.min(self.calls.wake_ms(now.mono_ms)).min(self.review_ms(now))
     }
 
     /// Answers the question of a peer. `poll` has to follow.
@@ -139,16 +162,26 @@ impl UsageKeeper {
 
     /// Has all copies asked for their news. An hour belongs to the period in which it begins. `poll` has to follow.
     pub fn refresh(&mut self, period: Range<u64>, now: Now) -> UsageRefresh {
-        self.collect(now);
         let UsageRefresh { range, .. } = self.unrefreshed(period, now);
-        UsageRefresh { number: self.calls.refresh(day_of(range.start)), range }
+        self.refresh_exactly(range, now)
+    }
+
+    /// Like `refresh`. A bound is exact if the period of a quota begins at that time of day. Otherwise it is rounded down
+    /// to an hour, so that no hour is billed twice; only an end in an hour that has not ended is rounded up.
+    pub fn refresh_exactly(&mut self, period: Range<u64>, now: Now) -> UsageRefresh {
+        self.collect(now);
+        UsageRefresh { number: self.calls.refresh(day_of(period.start)), range: period }
+    }
+
+    /// Like `refresh`, for all periods that may contain a Unix time in seconds.
+    pub fn refresh_statements(&mut self, at_s: u64, now: Now) -> UsageRefresh {
+        let longest_s = u64::from(PERIOD_DAYS_MAX) * DAY_S;
+        self.refresh_exactly(at_s.saturating_sub(longest_s)..at_s.saturating_add(longest_s), now)
     }
 
     /// Like `refresh`, for the parts that are on the shelf. No copy is asked, so the period is final only on a lone node.
-    pub fn unrefreshed(&self, period: Range<u64>, now: Now) -> UsageRefresh {
-        let first_s = u64::from(self.stock.first_day(now)) * DAY_S;
-        let [start, end] =
-            [period.start, period.end].map(|unix_s| hour_of(unix_s.saturating_add(HOUR_S - 1)).max(first_s));
+    pub fn unrefreshed(&self, period: Range<u64>, _now: Now) -> UsageRefresh {
+        let [start, end] = [period.start, period.end].map(|unix_s| hour_of(unix_s.saturating_add(HOUR_S - 1)));
         UsageRefresh { number: u64::MAX, range: start..end }
     }
 
@@ -162,21 +195,58 @@ impl UsageKeeper {
     /// Returns the period with all that has arrived since `refresh`.
     pub fn period(&self, refresh: &UsageRefresh, now: Now) -> UsagePeriod {
         let shelf = &self.stock.shelf;
-        let days = refresh.days();
-        let closed_s = |peer: &KeeperPeer| {
-            let copy = self.calls.copy_of(peer).filter(|_| peer.presence == PeerPresence::Connected)?;
-            if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
-        };
+        let first_day = self.stock.first_day(now);
+        let kept = refresh.of(self.readable(&refresh.range, now));
+        let days = kept.days();
+        let parts = shelf.heads(*days.start()).take_while(|(id, _)| days.contains(&id.day)).map(|(id, head)| {
+            let details = shelf.details(id).cloned().unwrap_or_default();
+            ListedPart { id, version: head.version, is_folded: head.is_folded, details }
+        });
 
-        let pending = self.pending_stores(refresh);
-        let parts = shelf.heads(*days.start()).take_while(|(id, _)| days.contains(&id.day));
+        let had_usage = shelf.index.first_day.is_some_and(|day| day <= first_day);
         UsagePeriod {
-            standing: self.evidence(closed_s, now).standing(&refresh.range, pending),
-            range: refresh.range.clone(),
-            parts: parts.map(|(id, head)| (id, head.is_folded)).collect(),
+            standing: self.standing(&kept, now),
+            has_expired: had_usage && day_of(refresh.range.start) < first_day,
+            parts: parts.collect(),
+            range: kept.range,
             files: shelf.files.clone(),
             suspects: Arc::clone(&shelf.suspects),
+            erased: shelf.index.erasures.all.clone(),
         }
+    }
+
+    /// Returns the statements with all that has arrived since `refresh_statements`. `poll` has to follow.
+    pub fn statements(&mut self, refresh: &UsageRefresh, at_s: u64, now: Now) -> StatementSheet {
+        self.review(now);
+
+        let mut all = hour_of(at_s)..hour_of(at_s).saturating_add(HOUR_S);
+        let mut periods = BTreeMap::new();
+        for period in self.stock.shelf.index.periods.iter().filter(|period| period.contains(at_s)) {
+            all = all.start.min(period.start_s)..all.end.max(period.end_s);
+            periods.insert(period.clone(), self.standing(&refresh.of(period.start_s..period.end_s), now));
+        }
+        StatementSheet { periods, usage: self.period(&refresh.of(all), now) }
+    }
+
+    /// Returns the end, in Unix seconds, of the last period with statements that this process has closed.
+    pub fn last_closed_period(&self) -> Option<u64> {
+        let ends = self.stock.shelf.index.periods.iter().map(|period| period.end_s);
+        ends.filter(|end_s| *end_s <= self.stock.own.next.closed_s).max()
+    }
+
+    /// Erases the names of customers from all copies. Returns whether the disk has the erasure. `poll` has to follow.
+    pub fn erase(&mut self, customers: &[Uuid], now: Now) -> bool {
+        for customer in customers {
+            self.stock.own.add_note(Erasures::note(*customer), now.cluster_ms / 1_000);
+        }
+        self.collect(now);
+        let _ = self.stock.shelf.erase_some();
+        self.stock.own.is_written() && self.disk_problem().is_none()
+    }
+
+    /// Returns the customers whose names are erased.
+    pub fn erased(&self) -> Vec<Uuid> {
+        self.stock.shelf.index.erasures.all.ids()
     }
 
     pub fn has_node(&self, node_id: &str) -> bool {
@@ -196,6 +266,8 @@ impl UsageKeeper {
 
     /// Makes the last increments. The connections to the peers must still be open. `poll` has to follow.
     pub fn stop(&mut self, now: Now) {
+        self.collect(now);
+        self.review(now);
         self.stock.own.next.has_ended = true;
         self.collect(now);
         for part in self.stock.own.latest_versions() {
@@ -240,7 +312,7 @@ impl UsageKeeper {
         }
 
         let Stock { shelf, own, .. } = &self.stock;
-        let known = own.versions(shelf, 0);
+        let known = own.ranks(shelf, 0);
         let differing = by_span(&survey.days, &known)
             .enumerate()
             .filter(|(at, span)| survey.digests.get(*at) != Some(&digest(span.clone())))
@@ -254,13 +326,35 @@ impl UsageKeeper {
         let Stock { shelf, own, .. } = &mut self.stock;
         let mut answer = UsageAnswer::default();
         for theirs in &fetch.versions {
-            answer.pieces.extend(own.excerpt(shelf, theirs.id(), theirs.version));
+            answer.pieces.extend(match theirs.has_details() {
+                true => own.whole(shelf, theirs.id()),
+                false => own.excerpt(shelf, theirs.id(), theirs.version),
+            });
             answer.served += 1;
             if len_of(&answer.pieces) >= PIECES_LEN {
                 break;
             }
         }
         answer
+    }
+
+    /// Rounds the bounds of a period, and leaves out the days that have expired.
+    fn readable(&self, period: &Range<u64>, now: Now) -> Range<u64> {
+        let cuts = self.stock.shelf.index.cuts | DayCuts::HOURS;
+        let rounded = |unix_s: u64| if cuts.has(unix_s) { unix_s } else { hour_of(unix_s) };
+        let is_running = period.end > hour_of(now.cluster_ms / 1_000) && !cuts.has(period.end);
+        let end_s = if is_running { DayCuts::HOURS.next(period.end) } else { rounded(period.end) };
+
+        let first_s = u64::from(self.stock.first_day(now)) * DAY_S;
+        rounded(period.start).max(first_s)..end_s.max(first_s)
+    }
+
+    fn standing(&self, refresh: &UsageRefresh, now: Now) -> UsageStanding {
+        let closed_s = |peer: &KeeperPeer| {
+            let copy = self.calls.copy_of(peer).filter(|_| peer.presence == PeerPresence::Connected)?;
+            if copy.is_older { Some(u64::MAX) } else { self.closed_by(copy, refresh) }
+        };
+        self.evidence(closed_s, now).standing(&refresh.range, self.pending_stores(refresh))
     }
 
     /// Returns a sentence for each disk, file or database that keeps a period from being final.
@@ -291,9 +385,34 @@ impl UsageKeeper {
         self.is_metered || self.stock.has_parts() || self.calls.is_asked || self.stock.shelf.list_failure.is_some()
     }
 
+    /// Returns the monotonic time in ms at which a review is due.
+    fn review_ms(&self, now: Now) -> u64 {
+        let me = &self.stock.own.next;
+        let is_older = |peer: &&KeeperPeer| {
+            peer.presence == PeerPresence::Connected
+                && (peer.incarnation, &peer.node_id) < (me.incarnation, &me.node_id)
+        };
+        self.reviews.due_ms(|| match self.calls.is_catching_up(&self.stock, now) {
+            true => TURNS_MAX,
+            false => self.calls.members.iter().filter(is_older).count(),
+        })
+    }
+
+    fn review(&mut self, now: Now) {
+        self.reviews.observe(&mut self.stock, &self.counters, now);
+        self.reviews.review(&mut self.stock, &self.counters, now.cluster_ms / 1_000, now);
+        if self.stock.own.has_notes() {
+            self.collect(now);
+        }
+    }
+
     fn collect(&mut self, now: Now) {
+        self.reviews.observe(&mut self.stock, &self.counters, now);
         let Stock { shelf, own, .. } = &mut self.stock;
-        let pieces = own.collect(self.counters.meter(), self.is_metered, now.cluster_ms / 1_000);
+        let pieces = own.collect(self.counters.meter(), &mut shelf.index, self.is_metered, now.cluster_ms / 1_000);
+        if std::mem::take(&mut own.needs_review) {
+            self.reviews.request(now);
+        }
         shelf.files.save();
         own.write(shelf);
         self.calls.on_collected(pieces);
@@ -304,6 +423,8 @@ impl UsageKeeper {
             self.stock.shelf.scan();
         }
         self.stock.shelf.tidy(day_of(now.cluster_ms / 1_000));
+        // A step that fails is repeated, and a failing disk is a problem of its own.
+        let _ = self.stock.shelf.erase_some();
         if self.expiry_ms <= now.mono_ms {
             let first_day = self.stock.first_day(now);
             self.expiry_ms = now.mono_ms + EXPIRY_INTERVAL_MS;
@@ -333,6 +454,11 @@ impl UsageKeeper {
 }
 
 impl UsageRefresh {
+    /// Returns the same request for a part of its period.
+    fn of(&self, range: Range<u64>) -> Self {
+        Self { number: self.number, range }
+    }
+
     fn days(&self) -> std::ops::RangeInclusive<u32> {
         day_of(self.range.start)..=day_of(self.range.end.saturating_sub(1))
     }

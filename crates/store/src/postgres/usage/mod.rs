@@ -4,6 +4,7 @@
 //! increments, and a repeated write does no harm.
 
 mod columns;
+mod views;
 
 use std::io::Cursor;
 use std::pin::pin;
@@ -11,10 +12,12 @@ use std::time::Duration;
 
 use futures_util::TryStreamExt;
 use futures_util::future::{BoxFuture, try_join_all};
+use tidegate_limits::metering::head::{PartDetails, PartHead, PartId};
 use tidegate_limits::metering::message::{
     PIECES_LEN, PartVersion, UsageAnswer, UsagePiece, UsageQuestion, UsageSurvey,
 };
-use tidegate_limits::metering::part::{Increment, PartHead, PartId, PartReader, PartWriter};
+use tidegate_limits::metering::part::{PartReader, PartWriter};
+use tidegate_limits::metering::record::PartIncrement;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 use uuid::Uuid;
@@ -33,49 +36,80 @@ const JUMP_MAX: u64 = 30;
 
 /// The part whose day and process are the first two parameters.
 const PART: &str = "day = DATE '1970-01-01' + $1 AND process = $2";
-const VERSIONS: &str = "SELECT day - DATE '1970-01-01', process, version, is_folded, increments FROM usage_parts";
+const VERSIONS: &str = "SELECT day - DATE '1970-01-01', process, version, is_folded, increments, \
+     head IS NOT DISTINCT FROM detailed_head FROM usage_parts";
 /// The clock of the database has to agree with that of the node.
 const EXPIRE: &str = "DELETE FROM usage_parts WHERE day < least(DATE '1970-01-01' + $1, current_date - $2)";
+/// Replaces a part of a lower rank; or one of the same rank, to fold it or to merge its increments.
 const STORE_WHOLE: &str = "INSERT INTO usage_parts AS old \
-     VALUES (DATE '1970-01-01' + $1, $2, $4, $5, $3, $3, 0, $6) ON CONFLICT (day, process) \
-     DO UPDATE SET head = $5, version = $3, base = $3, increments = 0, is_folded = $6 \
-     WHERE old.version < $3 OR old.version = $3 AND NOT old.is_folded AND ($6 OR old.increments > 0) RETURNING 1";
+     VALUES (DATE '1970-01-01' + $1, $2, $4, $5, $3, $3, 0, $8, CASE WHEN $6 THEN $5 END, $7) ON CONFLICT (day, process) \
+     DO UPDATE SET head = $5, version = $3, base = $3, increments = 0, is_folded = $8, \
+         detailed_head = excluded.detailed_head, cuts = $7 \
+     WHERE (old.version, old.head IS NOT DISTINCT FROM old.detailed_head, false) \
+         < ($3, $6, NOT old.is_folded AND ($8 OR old.increments > 0)) RETURNING 1";
 
-/// The first five parameters of a write.
+const READ_COMMITTED: &str = "ISOLATION LEVEL READ COMMITTED";
+const REPEATABLE_READ: &str = "ISOLATION LEVEL REPEATABLE READ";
+
+/// The first seven parameters of a write.
 struct HeadColumns {
     id: (i32, i64),
     version: i64,
     region: String,
     head: Vec<u8>,
+    has_details: bool,
+    cuts: Vec<u8>,
 }
 
 impl UsageTable for SingleConnectionPool {
     fn ask<'a>(&'a self, question: &'a UsageQuestion) -> BoxFuture<'a, Result<UsageAnswer, StoreError>> {
-        Box::pin(async move { Ok(self.run(|leased| transact(leased, question)).await?) })
+        let isolation = if matches!(question, UsageQuestion::Fetch(_)) { REPEATABLE_READ } else { READ_COMMITTED };
+        let attempt = move |leased: LeasedConnection| async move {
+            let answer = transact(&leased, isolation, answer(&leased.connection.client, question)).await;
+            answer.inspect(|_| leased.release())
+        };
+        Box::pin(async move { Ok(self.run(attempt).await?) })
+    }
+
+    fn mark_final<'a>(&'a self, until_s: u64, parts: &'a [PartVersion]) -> BoxFuture<'a, Result<bool, StoreError>> {
+        let attempt = move |leased: LeasedConnection| async move {
+            let steps = views::mark_final(&leased.connection.client, until_s, parts);
+            let is_marked = transact(&leased, READ_COMMITTED, steps).await;
+            is_marked.inspect(|_| leased.release())
+        };
+        Box::pin(async move { Ok(self.run(attempt).await?) })
+    }
+
+    fn erase<'a>(&'a self, customers: &'a [Uuid]) -> BoxFuture<'a, Result<bool, StoreError>> {
+        let attempt = move |leased: LeasedConnection| async move {
+            let is_done = transact(&leased, READ_COMMITTED, views::erase(&leased.connection.client, customers)).await;
+            is_done.inspect(|_| leased.release())
+        };
+        Box::pin(async move { Ok(self.run(attempt).await?) })
     }
 }
 
-async fn transact(leased: LeasedConnection, question: &UsageQuestion) -> Result<UsageAnswer, PostgresError> {
+async fn transact<T>(
+    leased: &LeasedConnection,
+    isolation: &str,
+    steps: impl Future<Output = Result<T, PostgresError>>,
+) -> Result<T, PostgresError> {
     let client = &leased.connection.client;
-    let is_fetch = matches!(question, UsageQuestion::Fetch(_));
-    let prelude = leased.connector.prelude(if is_fetch {
-        "ISOLATION LEVEL REPEATABLE READ"
-    } else {
-        "ISOLATION LEVEL READ COMMITTED"
-    });
-    within(leased.timeout(), client.batch_execute(&prelude)).await?;
-    let steps = async {
-        let answer = match question {
-            UsageQuestion::Offer(offer) => store(client, &offer.pieces).await?,
-            UsageQuestion::Survey(question) => survey(client, question).await?,
-            UsageQuestion::Fetch(question) => fetch(client, &question.versions).await?,
-        };
+    within(leased.timeout(), client.batch_execute(&leased.connector.prelude(isolation))).await?;
+    let committed = async {
+        let result = steps.await?;
         client.batch_execute("COMMIT").await?;
-        Ok::<_, PostgresError>(answer)
+        Ok::<_, PostgresError>(result)
     };
-    let answer = within(leased.timeout() + TRANSFER_TIME, steps).await?;
-    leased.release();
-    Ok(answer)
+    within(leased.timeout() + TRANSFER_TIME, committed).await
+}
+
+async fn answer(client: &Client, question: &UsageQuestion) -> Result<UsageAnswer, PostgresError> {
+    match question {
+        UsageQuestion::Offer(offer) => store(client, &offer.pieces).await,
+        UsageQuestion::Survey(question) => survey(client, question).await,
+        UsageQuestion::Fetch(question) => fetch(client, &question.versions).await,
+    }
 }
 
 async fn survey(client: &Client, question: &UsageSurvey) -> Result<UsageAnswer, PostgresError> {
@@ -108,17 +142,19 @@ async fn store(client: &Client, pieces: &[UsagePiece]) -> Result<UsageAnswer, Po
 }
 
 async fn store_increment(client: &Client, mut bytes: &[u8]) -> Result<PartId, PostgresError> {
-    let Increment { after, head, entries } = Increment::decode(&mut bytes).map_err(invalid)?;
-    let part = HeadColumns::of(&head);
+    let PartIncrement { after, head, details, lines } = PartIncrement::decode(&mut bytes).map_err(invalid)?;
+    let part = HeadColumns::of(&head, &details);
     let after = after.cast_signed();
-    let mut columns = PieceColumns::default();
-    entries.iter().for_each(|entry| columns.add(entry));
+    let columns = PieceColumns::of(&lines);
     let statement = format!(
-        "WITH part AS (INSERT INTO usage_parts AS old SELECT DATE '1970-01-01' + $1, $2, $4, $5, $3, 0, 1, false \
-             WHERE $6 = 0 OR EXISTS (SELECT FROM usage_parts WHERE {PART}) ON CONFLICT (day, process) \
-             DO UPDATE SET head = $5, version = $3, increments = old.increments + 1 WHERE old.version = $6 RETURNING day) \
+        "WITH part AS (INSERT INTO usage_parts AS old \
+             SELECT DATE '1970-01-01' + $1, $2, $4, $5, $3, 0, 1, false, CASE WHEN $6 THEN $5 END, $7 \
+             WHERE $8 = 0 OR EXISTS (SELECT FROM usage_parts WHERE {PART}) ON CONFLICT (day, process) \
+             DO UPDATE SET head = $5, version = $3, increments = old.increments + 1, cuts = $7, \
+                 detailed_head = CASE WHEN old.head = old.detailed_head THEN excluded.detailed_head END \
+             WHERE old.version = $8 RETURNING day) \
          INSERT INTO usage_pieces SELECT day, $2, $3, 0, {} FROM part",
-        placeholders(7)
+        placeholders(9)
     );
     let parameters = [&part.parameters()[..], &[(&after as _, Type::INT8)], &columns.parameters()].concat();
     client.query_typed(&statement, &parameters).await?;
@@ -128,7 +164,7 @@ async fn store_increment(client: &Client, mut bytes: &[u8]) -> Result<PartId, Po
 async fn store_whole(client: &Client, bytes: &[u8]) -> Result<PartId, PostgresError> {
     let mut reader = PartReader::new(Cursor::new(bytes)).map_err(invalid)?;
     let id = reader.head.id();
-    let part = HeadColumns::of(&reader.head);
+    let part = HeadColumns::of(&reader.head, &reader.details);
     let is_folded = reader.head.is_folded;
     let head = part.parameters();
     if client.query_typed(STORE_WHOLE, &[&head[..], &[(&is_folded as _, Type::BOOL)]].concat()).await?.is_empty() {
@@ -137,17 +173,21 @@ async fn store_whole(client: &Client, bytes: &[u8]) -> Result<PartId, PostgresEr
     client.query_typed(&format!("DELETE FROM usage_pieces WHERE {PART}"), &head[..2]).await?;
     let statement =
         format!("INSERT INTO usage_pieces VALUES (DATE '1970-01-01' + $1, $2, $3, $4, {})", placeholders(5));
-    let mut blocks = reader.blocks(Uuid::nil());
+    let mut blocks = reader.blocks_from(Uuid::nil());
     for place in 0_i32.. {
-        let mut columns = PieceColumns::default();
-        while columns.len() < PIECE_LEN
+        let mut lines = Vec::new();
+        let mut len = 0;
+        while len < PIECE_LEN
             && let Some(block) = blocks.next()
         {
-            block.map_err(invalid)?.iter().for_each(|entry| columns.add(entry));
+            let block = block.map_err(invalid)?;
+            len += block.iter().map(|line| line.hours.len().max(1)).sum::<usize>();
+            lines.extend(block);
         }
-        if columns.len() == 0 {
+        if lines.is_empty() {
             break;
         }
+        let columns = PieceColumns::of(&lines);
         client
             .query_typed(&statement, &[&head[..3], &[(&place as _, Type::INT4)], &columns.parameters()].concat())
             .await?;
@@ -172,19 +212,22 @@ async fn fetch(client: &Client, versions: &[PartVersion]) -> Result<UsageAnswer,
 /// Returns what follows a version of a part; `None` if the database has no greater one.
 async fn read_part(client: &Client, theirs: &PartVersion) -> Result<Option<UsagePiece>, PostgresError> {
     let (day, process) = columns_of(theirs.id());
-    let after = theirs.version.cast_signed();
+    let after = if theirs.has_details() { 0 } else { theirs.version.cast_signed() };
     let statement = format!(
-        "SELECT head, is_folded, base, base = $3 OR EXISTS (SELECT FROM usage_pieces WHERE {PART} AND version = $3) \
-         FROM usage_parts WHERE {PART} AND version > $3"
+        "SELECT head, is_folded, base, base = $3 OR EXISTS (SELECT FROM usage_pieces WHERE {PART} AND version = $3), \
+         head IS NOT DISTINCT FROM detailed_head FROM usage_parts WHERE {PART} AND version > $3"
     );
     let rows =
         client.query_typed(&statement, &[(&day, Type::INT4), (&process, Type::INT8), (&after, Type::INT8)]).await?;
     let Some(part) = rows.first() else { return Ok(None) };
     let head = PartHead { is_folded: part.try_get(1)?, ..PartHead::from_bytes(part.try_get(0)?).map_err(invalid)? };
-    let is_whole = !part.try_get::<_, bool>(3)? || head.version.saturating_sub(theirs.version) > JUMP_MAX;
+    let mut details = PartDetails::from_bytes(part.try_get(0)?).map_err(invalid)?;
+    details.are_complete = part.try_get(4)?;
+    let is_whole =
+        theirs.has_details() || !part.try_get::<_, bool>(3)? || head.version.saturating_sub(theirs.version) > JUMP_MAX;
     let base: i64 = part.try_get(2)?;
     let after: i64 = if is_whole { 0 } else { after };
-    // A `PartWriter` takes the increments before the sorted entries.
+    // A `PartWriter` takes the increments before the sorted lines.
     let statement = format!(
         "SELECT {NAMES}, version = $4 FROM usage_pieces WHERE {PART} AND version > $3 ORDER BY version = $4, version, place"
     );
@@ -192,29 +235,47 @@ async fn read_part(client: &Client, theirs: &PartVersion) -> Result<Option<Usage
         [(&day, Type::INT4), (&process, Type::INT8), (&after, Type::INT8), (&base, Type::INT8)];
     let mut rows = pin!(client.query_typed_raw(&statement, parameters).await?);
     let mut writer = PartWriter::default();
-    let mut entries = Vec::new();
+    let mut lines = Vec::new();
     while let Some(row) = rows.try_next().await? {
         match (PieceColumns::read(&row)?, row.try_get(row.len() - 1)?) {
-            (piece, _) if !is_whole => entries.extend(piece),
-            (piece, true) => piece.into_iter().for_each(|entry| writer.push(entry)),
-            (piece, false) => writer.add_later(piece),
+            (piece, _) if !is_whole => lines.extend(piece),
+            (piece, true) => writer.add_sorted(piece),
+            (piece, false) => writer.add_unsorted(piece),
         }
     }
-    let bytes =
-        if is_whole { writer.finish(head) } else { Increment { after: theirs.version, head, entries }.encode() };
+    let bytes = if is_whole {
+        writer.into_bytes(head, details)
+    } else {
+        PartIncrement { after: theirs.version, head, details, lines }.encode()
+    };
     Ok(Some(UsagePiece { bytes, is_whole }))
 }
 
 impl HeadColumns {
-    fn of(head: &PartHead) -> Self {
+    fn of(head: &PartHead, details: &PartDetails) -> Self {
         let id = columns_of(head.id());
         let version = head.version.cast_signed();
-        Self { id, version, region: head.region.clone(), head: head.to_bytes() }
+        Self {
+            id,
+            version,
+            region: head.region.clone(),
+            head: details.to_bytes(head),
+            has_details: details.are_complete,
+            cuts: details.cuts.clone(),
+        }
     }
 
-    fn parameters(&self) -> [Parameter<'_>; 5] {
-        let Self { id: (day, process), version, region, head } = self;
-        [(day, Type::INT4), (process, Type::INT8), (version, Type::INT8), (region, Type::TEXT), (head, Type::BYTEA)]
+    fn parameters(&self) -> [Parameter<'_>; 7] {
+        let Self { id: (day, process), version, region, head, has_details, cuts } = self;
+        [
+            (day, Type::INT4),
+            (process, Type::INT8),
+            (version, Type::INT8),
+            (region, Type::TEXT),
+            (head, Type::BYTEA),
+            (has_details, Type::BOOL),
+            (cuts, Type::BYTEA),
+        ]
     }
 }
 
@@ -227,13 +288,14 @@ fn version_of(row: &Row) -> Result<PartVersion, PostgresError> {
     let process: i64 = row.try_get(1)?;
     let version: i64 = row.try_get(2)?;
     let increments: i32 = row.try_get(4)?;
-    Ok(PartVersion {
+    let stored = PartVersion {
         day: day.unsigned_abs(),
         process: process.cast_unsigned(),
         version: version.unsigned_abs(),
         is_folded: row.try_get(3)?,
         increments: increments.unsigned_abs(),
-    })
+    };
+    Ok(stored.with_details(row.try_get(5)?))
 }
 
 /// Returns the placeholders of the arrays of a piece, from this number on.

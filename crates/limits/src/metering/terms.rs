@@ -1,0 +1,191 @@
+//! Records the plan and the credits of each customer among the usage, so that statements outlast the configuration.
+//!
+//! A *review* compares the configuration and the credits with the latest notes of the running periods, and writes a note
+//! for each difference. A note has the time at which its node got that state, and the latest one counts. So a node that
+//! is behind overrules nobody, and any node may review. No process writes a note for a period that it has closed.
+
+use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+use foldhash::fast::RandomState;
+use foldhash::quality::FixedState;
+use uuid::Uuid;
+
+use crate::counter::Counters;
+use crate::meter::context::{LimitPeriod, LimitTerms, UsageContext};
+use crate::meter::entry::{DAY_S, TOTAL_MAX, UsageKey, UsageNames};
+use crate::meter::line::UsageLine;
+use crate::metering::erasures::ErasedCustomers;
+
+/// Maximum number of customers in one period, at 50 to 100 bytes each. Further ones have the terms of their requests.
+const CUSTOMERS_MAX: usize = 2_000_000;
+/// The digest of terms that have to be written again.
+const UNKNOWN: u64 = 0;
+
+/// The plans of one configuration.
+pub trait PlanSource: Send + Sync {
+    /// Equal for two sources that exist at the same time only if they have the same configuration.
+    fn identity(&self) -> usize;
+
+    /// Passes on the limits of a day and longer that each consumer has at a Unix time in seconds. Of several with the same
+    /// name and period, the first counts.
+    fn list(&self, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms));
+
+    /// Returns the subject of a customer's counter for the limits with this name.
+    fn subject(&self, counters: &Counters, customer: Uuid, limit_name: &str) -> u64;
+}
+
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub struct PlanCustomer<'a> {
+    pub id: Uuid,
+    pub username: Option<&'a str>,
+    pub custom_id: Option<&'a str>,
+}
+
+/// The latest note of each customer in each period that this process has not closed.
+#[derive(Default)]
+pub(super) struct NotedTerms {
+    periods: BTreeMap<LimitPeriod, HashMap<Uuid, LatestNote, RandomState>>,
+    closed_s: u64,
+}
+
+#[derive(Default)]
+struct LatestNote {
+    as_of_ms: u64,
+    digest: u64,
+    /// Whether the running review has found these terms in the configuration.
+    is_listed: bool,
+}
+
+/// The state that one review records. Times are cluster time.
+pub(super) struct TermsReview<'a> {
+    pub source: &'a dyn PlanSource,
+    pub counters: &'a Counters,
+    pub erased: &'a ErasedCustomers,
+    /// The periods that contain this Unix time in seconds are reviewed.
+    pub at_s: u64,
+    /// Since when the node has this state, in Unix ms.
+    pub as_of_ms: u64,
+    pub now_ms: u64,
+}
+
+impl NotedTerms {
+    pub(super) fn closed_s(&self) -> u64 {
+        self.closed_s
+    }
+
+    pub(super) fn close(&mut self, closed_s: u64) {
+        self.closed_s = closed_s;
+        self.periods.retain(|period, _| period.end_s > closed_s);
+    }
+
+    pub(super) fn periods(&self) -> impl Iterator<Item = &LimitPeriod> {
+        self.periods.keys()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.periods.values().map(HashMap::len).sum()
+    }
+
+    pub(super) fn add(&mut self, note: &UsageLine) {
+        let UsageNames { username, custom_id, .. } = &note.names;
+        let id = note.key.consumer;
+        let customer = PlanCustomer { id, username: username.as_deref(), custom_id: custom_id.as_deref() };
+        for terms in note.limits() {
+            let Some(latest) = self.latest(id, &terms.period) else { continue };
+            let digest = digest(customer, terms);
+            if note.as_of_ms > latest.as_of_ms {
+                *latest = LatestNote { as_of_ms: note.as_of_ms, digest, is_listed: false };
+            } else if note.as_of_ms == latest.as_of_ms && digest != latest.digest {
+                latest.digest = UNKNOWN;
+            }
+        }
+    }
+
+    /// Adds the customer of a request if no configuration lists it, so that reviews find its credits. Returns whether
+    /// it still needs a note.
+    pub(super) fn add_unlisted(&mut self, line: &UsageLine) -> bool {
+        let mut needs_note = false;
+        for terms in line.limits().iter().filter(|terms| terms.is_unlisted) {
+            needs_note |= self.latest(line.key.consumer, &terms.period).is_some_and(|it| it.digest == UNKNOWN);
+        }
+        needs_note
+    }
+
+    /// Passes on a note for each difference.
+    pub(super) fn review(&mut self, review: &TermsReview<'_>, mut write: impl FnMut(UsageLine)) {
+        review.source.list(review.at_s, &mut |customer, terms| {
+            if let Some(latest) = self.latest(customer.id, &terms.period).filter(|latest| !latest.is_listed) {
+                latest.is_listed = true;
+                review.compare(latest, customer, terms, &mut write);
+            }
+        });
+
+        for (period, customers) in &mut self.periods {
+            for (id, latest) in customers {
+                if !std::mem::take(&mut latest.is_listed) && period.contains(review.at_s) {
+                    let customer = PlanCustomer { id: *id, ..PlanCustomer::default() };
+                    review.compare(latest, customer, LimitTerms::new(period.clone(), None, 0).unlisted(), &mut write);
+                }
+            }
+        }
+    }
+
+    /// `None` if the period has closed, or is full.
+    fn latest(&mut self, customer: Uuid, period: &LimitPeriod) -> Option<&mut LatestNote> {
+        if period.end_s > self.closed_s && !self.periods.contains_key(period) {
+            self.periods.insert(period.clone(), HashMap::default());
+        }
+        let customers = self.periods.get_mut(period)?;
+        if customers.len() < CUSTOMERS_MAX {
+            Some(customers.entry(customer).or_default())
+        } else {
+            customers.get_mut(&customer)
+        }
+    }
+}
+
+impl TermsReview<'_> {
+    fn compare(
+        &self,
+        latest: &mut LatestNote,
+        mut customer: PlanCustomer<'_>,
+        mut terms: LimitTerms,
+        write: &mut impl FnMut(UsageLine),
+    ) {
+        // The credits of a window that has expired may be gone.
+        let window = terms.period.window_at(self.at_s);
+        let Some(window) = window.filter(|window| self.now_ms / 1_000 < window.expires_s()) else { return };
+        if self.counters.credits().exist() {
+            let key = Counters::key(self.source.subject(self.counters, customer.id, &terms.period.name), window.period);
+            terms.credited = self.counters.credits().in_window(key, window).on_node(None).min(TOTAL_MAX);
+        }
+        if self.erased.contains(customer.id) {
+            customer = PlanCustomer { id: customer.id, ..PlanCustomer::default() };
+        }
+
+        // A note from the future is that of a wrong clock, and would otherwise overrule all changes until then.
+        let is_overruled = (self.as_of_ms..=self.now_ms).contains(&latest.as_of_ms) && latest.digest != UNKNOWN;
+        let digest = digest(customer, &terms);
+        if digest == latest.digest || is_overruled {
+            return;
+        }
+
+        // A note for each idle customer on each day would outgrow the usage, and requests have their terms with them.
+        let is_first = std::mem::replace(&mut latest.digest, digest) == UNKNOWN && latest.as_of_ms == 0;
+        if is_first && window.period.length_s() == DAY_S && terms.credited == 0 && !terms.is_unlisted {
+            return;
+        }
+
+        latest.as_of_ms = self.as_of_ms.max(latest.as_of_ms + 1);
+        let key = UsageKey { consumer: customer.id, ..UsageKey::default() };
+        let [username, custom_id] = [customer.username, customer.custom_id].map(|name| name.map(str::to_owned));
+        let context = Arc::new(UsageContext::new(None, None, vec![terms]));
+        write(UsageLine::new(key, Some(context), UsageNames { username, custom_id, service: None }, latest.as_of_ms));
+    }
+}
+
+fn digest(customer: PlanCustomer<'_>, terms: &LimitTerms) -> u64 {
+    FixedState::default().hash_one((customer, &terms.plan, terms.included, terms.credited, terms.is_unlisted)) | 1
+}
