@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use tidegate_entity::Doc;
-use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation, format};
+use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_plugin_kit::fields::flag;
@@ -10,7 +10,7 @@ use tidegate_plugin_kit::limiting::checks::PATH;
 use tidegate_plugin_kit::limiting::units::{COST_HEADER_FIELD, COUNT_STATUSES_FIELD, UnitRules};
 
 use crate::traffic::quota::calendar::find_zone;
-use crate::traffic::quota::webhook::{parse_secret, parse_url};
+use crate::traffic::quota::webhook::NOTIFY;
 
 /// Maximum length of the name of a limit in bytes.
 const NAME_LEN_MAX: usize = 64;
@@ -46,23 +46,6 @@ static LIMIT: RecordSchema = RecordSchema::of(&[
     Field::integer("limit").required().checks(&[Check::Between(0, 1_000_000_000_000)]),
     Field::string("period").required().checks(&[Check::OneOf(&["minute", "hour", "day", "week", "month", "year"])]),
     Field::string("mode").required().default(Literal::Str("hard")).checks(&[Check::OneOf(&["hard", "strict", "soft"])]),
-]);
-
-static NOTIFY: RecordSchema = RecordSchema::of(&[
-    Field::string("url")
-        .required()
-        .checks(&[Check::Format(&format::URL), Check::Custom(|url| parse_url(text(url)).map(drop))])
-        .referenceable()
-        .encrypted(),
-    Field::string("secret")
-        .required()
-        .checks(&[Check::Custom(|secret| parse_secret(text(secret)).map(drop))])
-        .referenceable()
-        .encrypted(),
-    Field::set("at", &Field::integer("").checks(&[Check::Between(1, 1_000)]))
-        .required()
-        .default(Literal::Ints(&[80, 100]))
-        .checks(&[Check::LenMin(1), Check::LenMax(16)]),
 ]);
 
 fn text(value: &Value) -> &str {

@@ -5,8 +5,10 @@
 
 mod calendar;
 mod declaration;
+mod messages;
 mod notifying_plans;
 mod open_request;
+mod periods;
 mod plan;
 mod report;
 mod webhook;
@@ -132,13 +134,11 @@ fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, is_checked_later: 
             if !plan.units.needs_response() {
                 report::add_headers(plan, exchange, (limits, uses), now_ms);
             }
-            match (hold, exchange.consumer) {
-                (Some(hold), _) => OpenRequest::hold(plan, exchange, (payer, cost), hold, is_checked_later),
-                (None, Some(consumer)) if plan.receiver.is_some() => {
-                    let used = uses.iter().map(|state| state.used);
-                    plan.notice(exchange.counters, &consumer.entity, limits.iter().zip(used), Some(units), now_ms);
-                }
-                (None, _) => {}
+            if let Some(hold) = hold {
+                OpenRequest::hold(plan, exchange, (payer, cost), hold, is_checked_later);
+            } else if let Some(addressee) = plan.addressee(exchange) {
+                let used = uses.iter().map(|state| state.used);
+                plan.notice(exchange.counters, &addressee, limits.iter().zip(used), Some(units), now_ms);
             }
             Step::Continue
         }
@@ -148,7 +148,12 @@ fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, is_checked_later: 
             }
             Step::Continue
         }
-        QuotaOutcome::Refused { is_provisional } => report::refusal(plan, exchange, (limits, uses), is_provisional),
+        QuotaOutcome::Refused { is_provisional } => {
+            if !is_provisional {
+                plan.notice_refusal(exchange, limits, uses);
+            }
+            report::refusal(plan, exchange, (limits, uses), is_provisional)
+        }
         QuotaOutcome::Waits(wait) => {
             let plan = Arc::clone(plan);
             let began = began.or_else(|| Some(Instant::now()));

@@ -9,6 +9,7 @@ use tidegate_entity::Entity;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::quota::QuotaHold;
 
+use crate::traffic::quota::messages::Addressee;
 use crate::traffic::quota::plan::{PayerLimits, QuotaPlan};
 use crate::traffic::quota::report;
 
@@ -19,6 +20,7 @@ pub(super) struct OpenRequest {
     counters: Arc<Counters>,
     payer: u64,
     consumer: Option<Arc<Entity>>,
+    addressee: Option<Addressee>,
     cost: u64,
     /// The time of the admission, as Unix ms and on the monotonic clock.
     admitted: (u64, Instant),
@@ -44,6 +46,7 @@ impl OpenRequest {
             counters: Arc::clone(exchange.counters),
             payer,
             consumer: exchange.consumer.map(|consumer| Arc::clone(&consumer.entity)),
+            addressee: plan.addressee(exchange),
             cost,
             admitted: (exchange.now_ms, Instant::now()),
             hold: Some(hold),
@@ -68,9 +71,9 @@ impl OpenRequest {
         let limits = plan.limits_at(counters, (payer, self.consumer.as_ref()), now_ms);
         if let Some(hold) = self.hold.take() {
             hold.settle(&limits, units, now_ms);
-            if let Some(consumer) = self.consumer.as_ref().filter(|_| plan.receiver.is_some()) {
+            if let Some(addressee) = &self.addressee {
                 let used = limits.iter().map(|limit| (limit, counters.quota_use(payer, limit, now_ms).used));
-                plan.notice(counters, consumer, used, Some(units), now_ms);
+                plan.notice(counters, addressee, used, Some(units), now_ms);
             }
         }
         (limits, now_ms)

@@ -1,6 +1,5 @@
-//! The config of `quota` in the form that requests need, the counters of a consumer, and the thresholds that they cross.
+//! The config of `quota` in the form that requests need, and the counters of a consumer.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -13,14 +12,14 @@ use tidegate_entity::{Doc, Entity};
 use tidegate_limits::counter::consumption::thresholds::Threshold;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
 use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::{AnyPeriod, Consistency, CounterName, Counters, Period, Window};
+use tidegate_limits::counter::{AnyPeriod, Consistency, CounterName, Period, Window};
 use tidegate_plugin_kit::limiting::header_names::limit_and_remaining;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
-use tidegate_plugin_kit::limiting::subject::{LimitBy, consumer_identifier};
+use tidegate_plugin_kit::limiting::subject::LimitBy;
 use tidegate_plugin_kit::limiting::units::UnitRules;
 use uuid::Uuid;
 
-use crate::traffic::quota::calendar::{BillingCalendar, timestamp};
+use crate::traffic::quota::calendar::BillingCalendar;
 use crate::traffic::quota::declaration::check_name;
 use crate::traffic::quota::webhook::{NotifyConfig, WebhookReceiver};
 use crate::traffic::rate_limiting::response_headers;
@@ -28,7 +27,7 @@ use crate::traffic::rate_limiting_advanced::headers::WindowHeaders;
 
 /// The namespaces of the subjects of quotas and of their shadows, which run beside them. Stored counts and the ids of
 /// messages depend on them.
-const QUOTAS: Uuid = Uuid::from_u128(0x3f0c_8a52_6d17_4be9_91a4_c7e2_05db_7361);
+pub(super) const QUOTAS: Uuid = Uuid::from_u128(0x3f0c_8a52_6d17_4be9_91a4_c7e2_05db_7361);
 const SHADOWS: Uuid = Uuid::from_u128(0xb86e_14f3_a90d_4c25_8e77_52c9_d13a_0f4e);
 
 /// The limits of one payer, in the order of the config.
@@ -58,9 +57,9 @@ struct LimitConfig {
 pub(super) struct QuotaPlan {
     pub id: Uuid,
     scope: Scope,
-    namespace: Uuid,
+    pub namespace: Uuid,
     pub limits: Box<[PlanLimit]>,
-    calendar: BillingCalendar,
+    pub calendar: BillingCalendar,
     pub units: UnitRules,
     pub has_cost_header: bool,
     /// A shadow has no receiver, no path and no headers.
@@ -74,11 +73,11 @@ pub(super) struct QuotaPlan {
 pub(super) struct PlanLimit {
     pub name: Box<str>,
     /// Its period is in UTC, and its subject is the exclusive or of a payer and the subject of that payer's counter.
-    template: QuotaLimit,
-    is_shifted: bool,
+    pub template: QuotaLimit,
+    pub is_shifted: bool,
     pub headers: WindowHeaders,
     /// The percentages of `notify.at`, each with its units.
-    thresholds: Box<[(u16, u64)]>,
+    pub thresholds: Box<[(u16, u64)]>,
 }
 
 impl QuotaPlan {
@@ -145,32 +144,6 @@ impl QuotaPlan {
         declared
     }
 
-    /// Returns the payer of a request, and its limits.
-    #[inline]
-    pub(super) fn limits_of(&self, exchange: &Exchange<'_>) -> (u64, PayerLimits) {
-        let payer = exchange.counters.subject(self.namespace, Uuid::nil(), &LimitBy::Consumer.identifier(exchange));
-        let consumer = exchange.consumer.map(|consumer| &consumer.entity);
-        (payer, self.limits_at(exchange.counters, (payer, consumer), exchange.now_ms))
-    }
-
-    #[inline]
-    pub(super) fn limits_at(
-        &self,
-        counters: &Counters,
-        (payer, consumer): (u64, Option<&Arc<Entity>>),
-        unix_ms: u64,
-    ) -> PayerLimits {
-        let mut limits = PayerLimits::new();
-        for PlanLimit { template, is_shifted, .. } in &self.limits {
-            let period = match is_shifted {
-                true => self.calendar.period(template.period, consumer, counters.cluster_ms(unix_ms) / 1_000),
-                false => template.period,
-            };
-            limits.push(QuotaLimit { subject: payer ^ template.subject, period, ..*template });
-        }
-        limits
-    }
-
     /// Returns the name under which the Admin API shows the counter of the limit at this position.
     pub(super) fn name(&self, exchange: &Exchange<'_>, at: usize) -> CounterName {
         let (limit_by, payer) = LimitBy::Consumer.display_name(exchange);
@@ -182,37 +155,6 @@ impl QuotaPlan {
     pub(super) fn name_counters(&self, exchange: &Exchange<'_>, limits: &[QuotaLimit], uses: &[QuotaUse]) {
         for (at, limit) in limits.iter().enumerate().filter(|(at, _)| uses[*at].needs_name) {
             exchange.counters.set_name(limit.subject, &[limit.any()], || self.name(exchange, at));
-        }
-    }
-
-    /// Passes all thresholds that the counts of a consumer have reached to the outbox.
-    pub(super) fn review(&self, counters: &Counters, consumer: &Arc<Entity>, unix_ms: u64) {
-        let payer = counters.subject(self.namespace, Uuid::nil(), &consumer_identifier(consumer.id()));
-        let limits = self.limits_at(counters, (payer, Some(consumer)), unix_ms);
-        let used = limits.iter().map(|limit| (limit, counters.quota_use(payer, limit, unix_ms).used));
-        self.notice(counters, consumer, used, None, unix_ms);
-    }
-
-    /// Passes thresholds to the outbox. `used` has the limits of a consumer, each with its used units. With `added`, only
-    /// the thresholds that these units of a request have crossed.
-    pub(super) fn notice<'l>(
-        &self,
-        counters: &Counters,
-        consumer: &Entity,
-        used: impl Iterator<Item = (&'l QuotaLimit, u64)>,
-        added: Option<u64>,
-        unix_ms: u64,
-    ) {
-        for (planned, (limit, used)) in self.limits.iter().zip(used) {
-            let before = added.map_or(0, |added| used.saturating_sub(added));
-            for &(percent, _) in planned.thresholds.iter().filter(|(_, units)| before < *units && *units <= used) {
-                let now_s = counters.cluster_ms(unix_ms) / 1_000;
-                let threshold = Threshold::new(limit.subject, Window::at(limit.period, now_s), percent);
-                counters.outbox().add((threshold, added.is_some()), unix_ms, || {
-                    let (id, body) = planned.message(consumer, (limit, used), percent, now_s);
-                    (self.id, id, body)
-                });
-            }
         }
     }
 }
@@ -230,17 +172,6 @@ impl PlanLimit {
             "name": self.name, "period": limit.period.to_string(), "mode": mode, "limit": limit.limit, "used": used,
             "window_start": window.start_s(), "window_end": window.end_s(),
         })
-    }
-
-    /// Returns the id and the body of the message about a threshold.
-    fn message(&self, consumer: &Entity, used: (&QuotaLimit, u64), percent: u16, now_s: u64) -> (String, String) {
-        let mut data = self.describe(used, now_s);
-        let period = used.0.period;
-        let event = format!("{} {} {period} {} {percent}", consumer.id(), self.name, data["window_start"]);
-        (data["threshold"], data["consumer"]) = (percent.into(), describe_consumer(consumer));
-        let time = timestamp(now_s.cast_signed()).to_string();
-        let body = json!({"type": "quota.threshold_crossed", "timestamp": time, "data": data});
-        (format!("msg_{}", Uuid::new_v5(&QUOTAS, event.as_bytes()).simple()), body.to_string())
     }
 }
 

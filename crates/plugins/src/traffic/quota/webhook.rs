@@ -10,10 +10,31 @@ use http::{HeaderName, HeaderValue};
 use serde::Deserialize;
 use tidegate_core::plugin::tools::http_url::HttpUrl;
 use tidegate_core::plugin::tools::outbound::{HttpCall, Outbound};
+use tidegate_entity::declare::{Check, Field, Literal, RecordSchema, format};
 use tidegate_plugin_kit::decode::lenient_base64::STANDARD;
 
 /// Time limit for connecting, and again for the request and its response.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) static NOTIFY: RecordSchema = RecordSchema::of(&[
+    Field::string("url")
+        .required()
+        .checks(&[
+            Check::Format(&format::URL),
+            Check::Custom(|url| parse_url(url.as_str().unwrap_or_default()).map(drop)),
+        ])
+        .referenceable()
+        .encrypted(),
+    Field::string("secret")
+        .required()
+        .checks(&[Check::Custom(|secret| parse_secret(secret.as_str().unwrap_or_default()).map(drop))])
+        .referenceable()
+        .encrypted(),
+    Field::set("at", &Field::integer("").checks(&[Check::Between(1, 1_000)]))
+        .required()
+        .default(Literal::Ints(&[80, 100]))
+        .checks(&[Check::LenMin(1), Check::LenMax(16)]),
+]);
 
 /// The option `notify`.
 #[derive(Deserialize)]

@@ -1,0 +1,40 @@
+//! Finds the counters of a customer: one for each limit of the plan, in the period that is running.
+
+use std::sync::Arc;
+
+use tidegate_core::plugin::Exchange;
+use tidegate_entity::Entity;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::counter::quota::QuotaLimit;
+use tidegate_plugin_kit::limiting::subject::LimitBy;
+use uuid::Uuid;
+
+use crate::traffic::quota::plan::{PayerLimits, PlanLimit, QuotaPlan};
+
+impl QuotaPlan {
+    /// Returns the payer of a request, and its limits.
+    #[inline]
+    pub(super) fn limits_of(&self, exchange: &Exchange<'_>) -> (u64, PayerLimits) {
+        let payer = exchange.counters.subject(self.namespace, Uuid::nil(), &LimitBy::Consumer.identifier(exchange));
+        let consumer = exchange.consumer.map(|consumer| &consumer.entity);
+        (payer, self.limits_at(exchange.counters, (payer, consumer), exchange.now_ms))
+    }
+
+    #[inline]
+    pub(super) fn limits_at(
+        &self,
+        counters: &Counters,
+        (payer, consumer): (u64, Option<&Arc<Entity>>),
+        unix_ms: u64,
+    ) -> PayerLimits {
+        let mut limits = PayerLimits::new();
+        for PlanLimit { template, is_shifted, .. } in &self.limits {
+            let period = match is_shifted {
+                true => self.calendar.period(template.period, consumer, counters.cluster_ms(unix_ms) / 1_000),
+                false => template.period,
+            };
+            limits.push(QuotaLimit { subject: payer ^ template.subject, period, ..*template });
+        }
+        limits
+    }
+}
