@@ -32,6 +32,7 @@ mod traffic_table;
 use std::path::Path;
 use std::process::ExitCode;
 
+use crate::cli::arguments::traffic::UsageCommand;
 use crate::cli::arguments::{GlobalOptions, Invocation, ProgramCommand, VaultCommand, manual};
 use crate::cli::command_line::{EarlyExit, commands};
 use crate::cli::database::block_on;
@@ -115,7 +116,10 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::Limits { command, options } => {
             block_on(limits::run(global, command.map(|command| *command), *options))?
         }
-        ProgramCommand::Usage(options) => block_on(limits::report::run(global, &options))?,
+        ProgramCommand::Usage { command, options } => match command.as_deref() {
+            Some(UsageCommand::Statements(options)) => block_on(limits::statements::run(global, options))?,
+            None => block_on(limits::report::run(global, &options))?,
+        },
         ProgramCommand::Tail(options) => block_on(tail::run(global, &options))?,
         ProgramCommand::Top(options) => block_on(top::run(global, &options))?,
         ProgramCommand::Demo { app: Some(region_and_address), .. } => demo::app::run(&region_and_address)?,

@@ -117,7 +117,7 @@ pub(crate) struct ReportOptions {
     /// The end, which is not included; by default, that of the current month
     #[arg(long, value_name = "TIME")]
     pub to: Option<String>,
-    /// Any of consumer (default), credential, service, region, day, hour
+    /// Any of consumer (default), credential, service, route, region, day, hour
     #[arg(long, value_name = "A,B")]
     pub by: Option<String>,
     /// Only this consumer, by name or id
@@ -126,12 +126,52 @@ pub(crate) struct ReportOptions {
     /// Only this service, by name or id
     #[arg(long, value_name = "NAME")]
     pub service: Option<String>,
+    /// Only this route, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub route: Option<String>,
+    /// With all, the CSV also has the failures and the estimates
+    #[arg(long, value_name = "basic|all", requires = "csv")]
+    pub columns: Option<String>,
+    #[command(flatten)]
+    pub export: UsageExportOptions,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum UsageCommand {
+    /// Print what each customer's plan included, and what was used
+    #[command(after_help = examples!("tidegate usage statements --consumer ann", "tidegate usage statements --at 2027-01-15 --csv --require-final"))]
+    Statements(StatementOptions),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct StatementOptions {
+    /// The periods that contain this date or time; by default, now
+    #[arg(long, value_name = "TIME")]
+    pub at: Option<String>,
+    /// Only this consumer, by name or id
+    #[arg(long, value_name = "NAME")]
+    pub consumer: Option<String>,
+    /// Only the customers who had this plan
+    #[arg(long, value_name = "GROUP")]
+    pub plan: Option<String>,
+    /// Only the limits with this name
+    #[arg(long, value_name = "NAME")]
+    pub limit: Option<String>,
+    #[command(flatten)]
+    pub export: UsageExportOptions,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct UsageExportOptions {
     /// Exit with 1 unless the period is final
     #[arg(long)]
     pub require_final: bool,
     /// Print CSV
     #[arg(long, conflicts_with = "json")]
     pub csv: bool,
+    /// Names in the CSV: guarded (default), raw or spreadsheet
+    #[arg(long, value_name = "FORM", requires = "csv")]
+    pub text: Option<String>,
     /// Print JSON
     #[arg(long)]
     pub json: bool,

@@ -1,7 +1,9 @@
 //! `tidegate limits`: shows how much of its limits a client has used, and corrects that.
 
+mod export;
 mod reclaim;
 pub(super) mod report;
+pub(super) mod statements;
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;

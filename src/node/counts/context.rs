@@ -1,17 +1,20 @@
 //! The parts of the node that the keepers of counts and of usage work with.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidegate_base::clock::unix_ms;
 use tidegate_cluster::core::databases::ReadStatus;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::keeper::{DatabaseReach, KeeperPeer, PolicyPeriods};
+use tidegate_limits::metering::terms::PlanSource;
 use tidegate_limits::rights::Now;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use tokio::time::Instant;
 
+use crate::node::counts::plans::SnapshotPlans;
 use crate::node::database_access::DatabaseAccess;
 
 pub(super) struct KeeperContext {
@@ -23,6 +26,8 @@ pub(super) struct KeeperContext {
     pub access: Option<DatabaseAccess>,
     /// The origin of the monotonic time.
     pub started: Instant,
+    /// Whether the wait for the counts is over. Their key assigns the credits to customers.
+    pub has_counts: AtomicBool,
 }
 
 /// What the plugins of the live configuration count.
@@ -30,6 +35,8 @@ pub(super) struct KeeperContext {
 pub(super) struct ConfiguredLimits {
     pub periods: PolicyPeriods,
     pub is_metered: bool,
+    /// `PlanSource::identity`, so that a keeper learns in which period a plan has changed.
+    plans: usize,
 }
 
 impl KeeperContext {
@@ -44,7 +51,16 @@ impl KeeperContext {
 
     pub(super) fn limits(&self) -> ConfiguredLimits {
         let Some(snapshot) = self.live.load() else { return ConfiguredLimits::default() };
-        ConfiguredLimits { periods: snapshot.limits.periods.clone(), is_metered: snapshot.limits.is_metered }
+        ConfiguredLimits {
+            periods: snapshot.limits.periods.clone(),
+            is_metered: snapshot.limits.is_metered,
+            plans: SnapshotPlans::new(snapshot).identity(),
+        }
+    }
+
+    /// `None` while the node starts.
+    pub(super) fn plans(&self) -> Option<SnapshotPlans> {
+        self.live.load().filter(|_| self.has_counts.load(Ordering::Relaxed)).map(SnapshotPlans::new)
     }
 
     pub(super) fn database_reach(&self) -> DatabaseReach {

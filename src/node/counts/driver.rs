@@ -17,6 +17,7 @@ use tokio::task::{JoinError, JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use crate::node::counts::context::{ConfiguredLimits, KeeperContext};
+use crate::node::counts::plans::SnapshotPlans;
 
 /// Time after which the start, the stop and the removal of a node continue without a keeper whose disk hangs.
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -40,6 +41,9 @@ pub(super) trait Keeper: Send + Sized + 'static {
 
     /// Applies the present members and limits, which may be unchanged, and the requests since the last update.
     fn update(&mut self, surroundings: Surroundings, requests: Self::Requests, now: Now);
+
+    /// Applies the present plans, which may be unchanged.
+    fn apply_plans(&mut self, _plans: SnapshotPlans, _now: Now) {}
 
     /// Applies the node's latest poll of the database, which may be unchanged. Does not block.
     fn apply_poll(&mut self, poll: DatabasePoll, now: Now);
@@ -140,7 +144,17 @@ impl<K: Keeper> KeeperDriver<K> {
     /// Waits until a condition holds, which is checked after each poll.
     pub(super) async fn wait_for(&self, condition: impl Fn(&K) -> bool) {
         let mut polls = self.polls.subscribe();
-        while !self.check(&condition).await && polls.changed().await.is_ok() {}
+        while !self.read(&condition).await && polls.changed().await.is_ok() {}
+    }
+
+    pub(super) async fn next_poll(&self) {
+        let _ = self.polls.subscribe().changed().await;
+    }
+
+    /// `look` must not block.
+    pub(super) async fn read<T>(&self, look: impl FnOnce(&K) -> T) -> T {
+        let keeper = self.keeper.lock().await;
+        look(&keeper)
     }
 
     /// Hands the totals over after the last request. The connections to the peers must still be open.
@@ -152,7 +166,7 @@ impl<K: Keeper> KeeperDriver<K> {
 
         let has_failed = async {
             self.wait_for(K::is_handover_done).await;
-            self.check(K::waits_for_database).await
+            self.read(K::waits_for_database).await
         };
         let error = match timeout(HANDOVER_TIMEOUT, has_failed).await {
             Ok(false) => return,
@@ -251,11 +265,9 @@ impl<K: Keeper> KeeperDriver<K> {
 
         let requests = std::mem::take(&mut *self.requests.locked());
         keeper.update(surroundings, requests, self.context.now());
-    }
-
-    async fn check(&self, condition: impl Fn(&K) -> bool) -> bool {
-        let keeper = self.keeper.lock().await;
-        condition(&keeper)
+        if let Some(plans) = self.context.plans() {
+            keeper.apply_plans(plans, self.context.now());
+        }
     }
 
     fn report(&self, keeper: &K) {

@@ -21,6 +21,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::node::counts::driver::{DISK_TIMEOUT, Keeper, KeeperDriver, NextCalls, Surroundings};
+use crate::node::counts::plans::SnapshotPlans;
 
 /// Maximum time for which a report waits for the other copies. It then names those that it lacks.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -55,6 +56,10 @@ impl Keeper for UsageKeeper {
         for node_id in removed {
             self.remove_node(&node_id, now);
         }
+    }
+
+    fn apply_plans(&mut self, plans: SnapshotPlans, now: Now) {
+        self.set_plans(Arc::new(plans), now);
     }
 
     fn apply_poll(&mut self, poll: DatabasePoll, now: Now) {

@@ -1,4 +1,4 @@
-//! The answer to `GET /usage/report`.
+//! The answers to `GET /usage/report` and `GET /usage/statements`.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -38,9 +38,9 @@ pub struct UsageReport {
 pub struct UsageReportRow {
     /// Null for requests without a consumer, and if rows are not by consumer.
     pub consumer_id: Option<Uuid>,
-    /// As it was at the consumer's last request in the row.
+    /// The present one; for a deleted consumer, that of its last request in the row.
     pub username: Option<String>,
-    /// As it was at the consumer's last request in the row.
+    /// The present one; for a deleted consumer, that of its last request in the row.
     pub custom_id: Option<String>,
     /// With `by=credential`, which includes `consumer`.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,6 +51,12 @@ pub struct UsageReportRow {
     /// With `by=service`: its name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service: Option<Option<String>>,
+    /// With `by=route`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub route_id: Option<Option<Uuid>>,
+    /// With `by=route`: its name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub route: Option<Option<String>>,
     /// With `by=region`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
@@ -75,6 +81,72 @@ pub struct UsageReportRow {
     pub completion_tokens: u64,
     /// The cost of language models, by the configured prices.
     pub cost: f64,
+    /// The requests that were let through, and were not served or ended with an error of the service.
+    pub failed: u64,
+    /// The part of `units` that these requests cost.
+    pub failed_units: u64,
+    /// The part of the tokens that no model has reported.
+    pub estimated_tokens: u64,
+    /// The part of `cost` that these tokens cost.
+    pub estimated_cost: f64,
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[non_exhaustive]
+pub struct StatementList {
+    /// The rows, ordered by consumer id and then by period.
+    pub data: Vec<StatementRow>,
+    /// Path and query of the next page; null on the last page.
+    pub next: Option<String>,
+    /// The argument `offset` for the next page; absent on the last page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "String")]
+    pub offset: Option<String>,
+    /// Whether the rows of all pages are final. False for a time without statements.
+    #[serde(rename = "final")]
+    pub is_final: bool,
+    /// The processes whose last seconds in the periods were lost.
+    pub missing: Vec<MissingProcess>,
+    /// One sentence for each node or store that may have more usage of the periods.
+    pub pending: Vec<String>,
+    /// A sentence if the time has no statements, or if a release without them has recorded a part of the periods.
+    pub notes: Vec<String>,
+    /// The time that all periods contain.
+    pub at: String,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default)]
+#[non_exhaustive]
+pub struct StatementRow {
+    /// For a customer without a consumer, the id of its credential.
+    pub consumer_id: Uuid,
+    /// The present one; for a deleted consumer, its last one in the period.
+    pub username: Option<String>,
+    /// The present one; for a deleted consumer, its last one in the period.
+    pub custom_id: Option<String>,
+    /// The consumer group that had the limit at the end of the period; null if the limit is not that of a group.
+    pub plan: Option<String>,
+    /// The name of the limit.
+    pub limit_name: String,
+    /// The start of the period.
+    pub starts_at: String,
+    /// The end of the period, which is not included.
+    pub ends_at: String,
+    /// The limit at the end of the period, in units.
+    pub included: u64,
+    /// The units that credits and resets have added.
+    pub credited: u64,
+    /// The units that requests have taken from the limit.
+    pub used: u64,
+    /// `used` less `included` and `credited`, and at least 0.
+    pub excess: u64,
+    /// Whether the row never changes again, apart from `username` and `custom_id`.
+    #[serde(rename = "final")]
+    pub is_final: bool,
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

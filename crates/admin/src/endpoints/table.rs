@@ -213,6 +213,9 @@ static TABLE: &[FixedEndpoint] = &[
         usage::report::respond(handles, query).boxed()
     }),
     awaited("/usage/reset", Right::USAGE, of_usage::RESET, |call| usage_of(call, ConsumptionAction::Reset)),
+    report("/usage/statements", Right::USAGE, usage_report::STATEMENTS, |handles, query| {
+        usage::report::statements::respond(handles, query).boxed()
+    }),
 ];
 
 static OF_PLUGINS: LazyLock<Vec<FixedEndpoint>> = LazyLock::new(|| {

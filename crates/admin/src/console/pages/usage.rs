@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::try_join;
+use futures_util::future::{join, try_join};
 use jiff::civil::Date;
 use jiff::tz::Offset;
 use jiff::{Span, ToSpan};
@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use crate::answers::usage_report::{UsageReport, UsageReportRow};
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::console::pages::statements;
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone, chart};
 use crate::console::visit::Visit;
@@ -38,6 +39,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
         [&[("by", "day")][..], &[("by", by), ("sort", "units"), ("size", ROWS_MAX)]].map(|it| view.report(it));
     let (days, largest) = try_join(visit.get::<UsageReport>(&days), visit.get::<UsageReport>(&largest)).await?;
     let total = total(&days);
+    let failed = days.data.iter().map(|row| row.failed).fold(0, u64::saturating_add);
     let state = if days.is_final { "final" } else { "so far" };
     let content = html! {
         (notices(&days))
@@ -48,6 +50,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
                 (parts::stat("Units", units::count(total.units), format!("requests by their cost, {state}")))
                 (parts::stat("Requests", units::count(total.requests), "that were let through"))
                 (parts::stat("Refused", units::count(total.refused), "by a limit or another plugin"))
+                (parts::stat("Failed", units::count(failed), "not served, or errors of the service"))
             }
             (parts::card("Units by day", view.chart(&days)))
             (view.table(&largest.data, total.units))
@@ -78,14 +81,19 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
 pub(crate) async fn csv(visit: &Visit) -> Outcome {
     let view = UsageView::of(visit)?;
     let by = if view.consumer.is_some() { "consumer,service,day" } else { "consumer" };
-    visit.download(&view.report(&[("by", by), ("format", "csv")])).await
+    visit.download(&view.report(&[("by", by), ("format", "csv"), ("text", "spreadsheet"), ("columns", "all")])).await
 }
 
-/// Returns the current month of a consumer, if usage is recorded.
+/// Returns the statements and the current month of a consumer, if usage is recorded.
 pub(super) async fn card(visit: &Visit, consumer: Uuid) -> Markup {
     if !visit.handles().live.load().is_some_and(|snapshot| snapshot.limits.is_metered) {
         return Markup::default();
     }
+    let (statements, month) = join(statements::card(visit, consumer), month_card(visit, consumer)).await;
+    html! { (statements) (month) }
+}
+
+async fn month_card(visit: &Visit, consumer: Uuid) -> Markup {
     let view = UsageView { first: this_month(), consumer: Some(consumer.to_string()) };
     let days = tokio::time::timeout(CARD_WAIT, visit.get::<UsageReport>(&view.report(&[("by", "day")]))).await;
     let content = html! {

@@ -5,6 +5,7 @@
 
 mod calendar;
 mod declaration;
+mod listed_plans;
 mod messages;
 mod notifying_plans;
 mod open_request;
@@ -15,6 +16,7 @@ mod webhook;
 
 use std::sync::Arc;
 
+pub use crate::traffic::quota::listed_plans::ListedPlans;
 pub use crate::traffic::quota::notifying_plans::NotifyingPlans;
 use crate::traffic::quota::open_request::OpenRequest;
 use crate::traffic::quota::plan::QuotaPlan;

@@ -1,4 +1,4 @@
-//! Parses and checks the query string of `GET /usage/report`.
+//! Parses and checks the query strings of reports and of statements.
 
 use std::ops::Range;
 
@@ -9,94 +9,146 @@ use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_limits::meter::entry::{DAY_S, HOUR_S};
-use tidegate_limits::metering::report::ReportQuery;
+use tidegate_limits::metering::report::{ReportQuery, ReportSelection};
 use uuid::Uuid;
 
+use crate::endpoints::usage::report::csv::CsvText;
+use crate::endpoints::usage::report::customers::CustomerFilter;
 use crate::entities::address::EntityAddress;
 use crate::message::query::QueryArguments;
 use crate::message::typed::InvalidArgument;
 
-const NAMES: [&str; 9] = ["from", "to", "by", "consumer", "service", "sort", "format", "size", "offset"];
-const DIMENSIONS: [&str; 6] = ["consumer", "credential", "service", "region", "day", "hour"];
+const REPORT_NAMES: &[&str] =
+    &["from", "to", "by", "consumer", "service", "route", "sort", "format", "text", "columns", "size", "offset"];
+const STATEMENT_NAMES: &[&str] = &["at", "consumer", "plan", "limit", "format", "text", "size", "offset"];
+const DIMENSIONS: [&str; 7] = ["consumer", "credential", "service", "route", "region", "day", "hour"];
 
-#[derive(Debug, PartialEq)]
 pub(super) struct ReportArguments {
-    /// Whole hours, in Unix seconds.
+    /// In Unix seconds.
     pub period: Range<u64>,
-    /// Whether `from` or `to` was within an hour.
-    pub is_rounded: bool,
-    pub query: ReportQuery,
+    pub selection: ReportSelection,
+    pub customer: Option<CustomerFilter>,
     /// Whether only the rows with the most units are wanted.
     pub is_ranked: bool,
-    pub is_csv: bool,
+    /// `None` for JSON.
+    pub csv: Option<CsvText>,
+    pub has_all_columns: bool,
+}
+
+pub(super) struct StatementArguments {
+    pub at_s: u64,
+    pub customer: Option<CustomerFilter>,
+    pub plan: Option<String>,
+    pub limit: Option<String>,
+    /// `None` for JSON.
+    pub csv: Option<CsvText>,
 }
 
 impl ReportArguments {
-    /// Rejects unknown and repeated arguments, because an invoice would otherwise have other usage than was meant.
     pub(super) fn parse(arguments: &QueryArguments, draft: &Draft<'_>, now_s: u64) -> Result<Self, InvalidArgument> {
-        if let Some((name, _)) = arguments.pairs().iter().find(|(name, _)| !NAMES.contains(&name.as_str())) {
-            let message = format!("unknown argument '{}': use {}", shorten(name), NAMES.join(", "));
-            return Err(InvalidArgument { name: "", message });
+        check_names(arguments, REPORT_NAMES)?;
+        let selection = selection(arguments, draft)?;
+        let is_ranked = choice(arguments, "sort", &[("id", false), ("units", true)])?;
+        let csv = csv(arguments)?;
+        if is_ranked {
+            reject(arguments, if csv.is_some() { &["sort"] } else { &["offset"] }, "sort=units has one page of JSON")?;
         }
-        if let Some(name) = NAMES.into_iter().find(|name| *name != "by" && arguments.all(name).count() > 1) {
-            return Err(InvalidArgument::new(name, "give it only once"));
-        }
-        let by = arguments.all("by").chain(arguments.first("by").is_none().then_some("consumer"));
-        let by: Vec<&str> =
-            by.flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty()).collect();
-        if let Some(unknown) = by.iter().find(|name| !DIMENSIONS.contains(name)) {
-            return Err(invalid("by", unknown, &format!("one of {}", DIMENSIONS.join(", "))));
-        }
-        let query = ReportQuery {
-            by_consumer: by.contains(&"consumer") || by.contains(&"credential"),
-            by_credential: by.contains(&"credential"),
-            by_service: by.contains(&"service"),
-            by_region: by.contains(&"region"),
-            step_s: by.contains(&"hour").then_some(HOUR_S).or(by.contains(&"day").then_some(DAY_S)),
-            consumer: entity(arguments, "consumer", Kind::CONSUMERS, draft)?,
-            service: entity(arguments, "service", Kind::SERVICES, draft)?,
-        };
-        let choice = |name, [default, other]: [&str; 2]| match arguments.first(name).unwrap_or(default) {
-            value if value == default || value == other => Ok(value == other),
-            value => Err(invalid(name, value, &format!("{default} or {other}"))),
-        };
-        let is_ranked = choice("sort", ["id", "units"])?;
-        let is_csv = choice("format", ["json", "csv"])?;
-        let unused = [("size", is_csv), ("offset", is_csv || is_ranked), ("sort", is_csv && is_ranked)];
-        if let Some((name, _)) =
-            unused.into_iter().find(|(name, is_unused)| *is_unused && arguments.first(name).is_some())
-        {
-            return Err(InvalidArgument::new(name, "a CSV has all rows, and sort=units has one page: leave it out"));
-        }
-        let (period, is_rounded) = period(arguments, now_s)?;
-        Ok(Self { period, is_rounded, query, is_ranked, is_csv })
+        let has_all_columns = choice(arguments, "columns", &[("basic", false), ("all", true)])?;
+        let customer = customer(arguments, draft);
+        Ok(Self { period: period(arguments, now_s)?, selection, customer, is_ranked, csv, has_all_columns })
     }
 }
 
-/// Returns the period, by default the current month, and whether it was rounded. A time in a past hour is rounded
-/// down, so that no hour is billed in two consecutive periods.
-fn period(arguments: &QueryArguments, now_s: u64) -> Result<(Range<u64>, bool), InvalidArgument> {
-    const ALLOWED: &str = "a date such as 2027-01-31, a time such as 2027-01-31T23:00:00+01:00, or Unix seconds";
-    let [from, to] = ["from", "to"].map(|name| {
-        arguments.first(name).map(|text| parse_time(text).ok_or_else(|| invalid(name, text, ALLOWED))).transpose()
+impl StatementArguments {
+    pub(super) fn parse(arguments: &QueryArguments, draft: &Draft<'_>, now_s: u64) -> Result<Self, InvalidArgument> {
+        check_names(arguments, STATEMENT_NAMES)?;
+        let [plan, limit] = ["plan", "limit"].map(|name| arguments.first(name).map(str::to_owned));
+        let at_s = time(arguments, "at")?.unwrap_or(now_s);
+        Ok(Self { at_s, customer: customer(arguments, draft), plan, limit, csv: csv(arguments)? })
+    }
+}
+
+/// Rejects unknown and repeated arguments, because an invoice would otherwise have other usage than was meant.
+fn check_names(arguments: &QueryArguments, names: &[&'static str]) -> Result<(), InvalidArgument> {
+    if let Some((name, _)) = arguments.pairs().iter().find(|(name, _)| !names.contains(&name.as_str())) {
+        let message = format!("unknown argument '{}': use {}", shorten(name), names.join(", "));
+        return Err(InvalidArgument { name: "", message });
+    }
+    match names.iter().find(|name| **name != "by" && arguments.all(name).count() > 1) {
+        Some(name) => Err(InvalidArgument::new(name, "give it only once")),
+        None => Ok(()),
+    }
+}
+
+fn reject(arguments: &QueryArguments, names: &[&'static str], reason: &str) -> Result<(), InvalidArgument> {
+    match names.iter().find(|name| arguments.first(name).is_some()) {
+        Some(name) => Err(InvalidArgument::new(name, &format!("{reason}: leave it out"))),
+        None => Ok(()),
+    }
+}
+
+/// The first of `choices` is the default.
+fn choice<T: Copy>(
+    arguments: &QueryArguments,
+    name: &'static str,
+    choices: &[(&str, T)],
+) -> Result<T, InvalidArgument> {
+    let value = arguments.first(name).unwrap_or(choices[0].0);
+    let chosen = choices.iter().find(|(word, _)| *word == value).map(|(_, chosen)| *chosen);
+    chosen.ok_or_else(|| invalid(name, value, &Vec::from_iter(choices.iter().map(|(word, _)| *word)).join(" or ")))
+}
+
+fn csv(arguments: &QueryArguments) -> Result<Option<CsvText>, InvalidArgument> {
+    if choice(arguments, "format", &[("json", false), ("csv", true)])? {
+        reject(arguments, &["size", "offset"], "a CSV has all rows")?;
+        choice(arguments, "text", &CsvText::ALL).map(Some)
+    } else {
+        reject(arguments, &["text", "columns"], "it applies only to format=csv").map(|()| None)
+    }
+}
+
+fn selection(arguments: &QueryArguments, draft: &Draft<'_>) -> Result<ReportSelection, InvalidArgument> {
+    let by = arguments.all("by").chain(arguments.first("by").is_none().then_some("consumer"));
+    let by: Vec<&str> = by.flat_map(|list| list.split(',')).map(str::trim).filter(|name| !name.is_empty()).collect();
+    if let Some(unknown) = by.iter().find(|name| !DIMENSIONS.contains(name)) {
+        return Err(invalid("by", unknown, &format!("one of {}", DIMENSIONS.join(", "))));
+    }
+
+    let mut selection = ReportSelection::from(ReportQuery {
+        by_consumer: by.contains(&"consumer") || by.contains(&"credential"),
+        by_credential: by.contains(&"credential"),
+        by_service: by.contains(&"service"),
+        by_region: by.contains(&"region"),
+        step_s: by.contains(&"hour").then_some(HOUR_S).or(by.contains(&"day").then_some(DAY_S)),
+        consumer: None,
+        service: entity(arguments, "service", Kind::SERVICES, draft)?,
     });
+    selection.by_route = by.contains(&"route");
+    selection.route = entity(arguments, "route", Kind::ROUTES, draft)?;
+    Ok(selection)
+}
+
+/// Returns the period, by default the current month.
+fn period(arguments: &QueryArguments, now_s: u64) -> Result<Range<u64>, InvalidArgument> {
     let month = |unix_s: u64, months: i8| {
         let first = Offset::UTC.to_datetime(timestamp(unix_s)).date().first_of_month().saturating_add(months.months());
         Offset::UTC.to_timestamp(first.into()).map_or(unix_s, |start| start.as_second().unsigned_abs())
     };
-    let from = from?;
-    let to = to?;
+    let from = time(arguments, "from")?;
+    let to = time(arguments, "to")?;
     let from = from.unwrap_or_else(|| month(to.map_or(now_s, |to| to.saturating_sub(1)), 0));
-    let to = to.unwrap_or_else(|| month(now_s.max(from), 1));
-    let hour_of = |unix_s: u64| unix_s - unix_s % HOUR_S;
-    let hours = hour_of(from)..if to > hour_of(now_s) { to.next_multiple_of(HOUR_S) } else { hour_of(to) };
-    if to <= from || hours.is_empty() {
-        let from = timestamp(from);
-        let to = timestamp(to);
-        let reason = format!("{to} must be in a later hour than from, {from}: usage is kept by the hour");
-        return Err(InvalidArgument::new("to", &reason));
-    }
-    Ok((hours.clone(), hours != (from..to)))
+    let period = from..to.unwrap_or_else(|| month(now_s.max(from), 1));
+    if period.is_empty() { Err(empty_period(&period)) } else { Ok(period) }
+}
+
+pub(super) fn empty_period(period: &Range<u64>) -> InvalidArgument {
+    let [from, to] = [period.start, period.end].map(timestamp);
+    InvalidArgument::new("to", &format!("{to} must be in a later hour than from, {from}: usage is kept by the hour"))
+}
+
+fn time(arguments: &QueryArguments, name: &'static str) -> Result<Option<u64>, InvalidArgument> {
+    const ALLOWED: &str = "a date such as 2027-01-31, a time such as 2027-01-31T23:00:00+01:00, or Unix seconds";
+    arguments.first(name).map(|text| parse_time(text).ok_or_else(|| invalid(name, text, ALLOWED))).transpose()
 }
 
 /// Returns Unix seconds. A time without an offset is in UTC, and a month stands for its first day.
@@ -128,16 +180,28 @@ fn entity(
     kind: Kind,
     draft: &Draft<'_>,
 ) -> Result<Option<Uuid>, InvalidArgument> {
-    let find = |key: &str| {
-        let found = EntityAddress::parse(kind, key).ok().and_then(|address| address.find(kind, draft));
-        let found = found.or_else(|| kind.lookup.iter().find_map(|field| draft.by_key(kind, field, key)));
-        let allowed = format!("the name of a {name}: use an existing name, or an id, also that of a deleted {name}");
-        found.map(|entity| entity.id()).or(key.parse().ok()).ok_or_else(|| invalid(name, key, &allowed))
-    };
-    arguments.first(name).map(find).transpose()
+    let id = |key| find(kind, key, draft).or(key.parse().ok()).ok_or_else(|| unknown_name(name, key));
+    arguments.first(name).map(id).transpose()
 }
 
-fn invalid(name: &'static str, value: &str, allowed: &str) -> InvalidArgument {
+fn customer(arguments: &QueryArguments, draft: &Draft<'_>) -> Option<CustomerFilter> {
+    let key = arguments.first("consumer")?;
+    let found = find(Kind::CONSUMERS, key, draft);
+    let may_be_custom_id = found == draft.by_key(Kind::CONSUMERS, "custom_id", key).map(|consumer| consumer.id());
+    Some(CustomerFilter { key: key.to_owned(), id: found.or(key.parse().ok()), may_be_custom_id })
+}
+
+fn find(kind: Kind, key: &str, draft: &Draft<'_>) -> Option<Uuid> {
+    let found = EntityAddress::parse(kind, key).ok().and_then(|address| address.find(kind, draft));
+    let found = found.or_else(|| kind.lookup.iter().find_map(|field| draft.by_key(kind, field, key)));
+    found.map(|entity| entity.id())
+}
+
+pub(super) fn unknown_name(name: &'static str, key: &str) -> InvalidArgument {
+    invalid(name, key, &format!("the name of a {name}: use an existing name, or an id, also that of a deleted {name}"))
+}
+
+pub(super) fn invalid(name: &'static str, value: &str, allowed: &str) -> InvalidArgument {
     InvalidArgument { name, message: format!("{name}: '{}' is not {allowed}", shorten(value)) }
 }
 
@@ -147,16 +211,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn periods_are_whole_hours() {
+    fn a_period_is_a_month_unless_it_has_bounds() {
         let now_s = parse_time("2028-02-29T10:30:00Z").unwrap();
         for (query, expected) in [
             ("", Ok("2028-02-01T00:00:00Z 2028-03-01T00:00:00Z")),
             ("to=2028-01", Ok("2027-12-01T00:00:00Z 2028-01-01T00:00:00Z")),
             ("from=2028-01-31&to=2028-02-01T00:00:00+01:00", Ok("2028-01-31T00:00:00Z 2028-01-31T23:00:00Z")),
-            ("from=1800000000&to=2027-01-15T09:30", Ok("2027-01-15T08:00:00Z 2027-01-15T09:00:00Z")),
-            ("from=2028-02-29T10:20:00Z&to=2028-02-29T10:29:00Z", Ok("2028-02-29T10:00:00Z 2028-02-29T11:00:00Z")),
+            ("from=1800000000&to=2027-01-15T09:30", Ok("2027-01-15T08:00:00Z 2027-01-15T09:30:00Z")),
             ("from=2028-02-01&to=2028-02-01", Err("to")),
-            ("from=2028-02-01T10:10&to=2028-02-01T10:50", Err("to")),
             ("from=2027-02-29", Err("from")),
             ("from=20280201", Err("from")),
             ("from=2028", Err("from")),
@@ -165,7 +227,7 @@ mod tests {
             ("to=", Err("to")),
         ] {
             let found = period(&QueryArguments::parse(Some(query)).unwrap(), now_s);
-            let found = found.map(|(hours, _)| format!("{} {}", timestamp(hours.start), timestamp(hours.end)));
+            let found = found.map(|it| format!("{} {}", timestamp(it.start), timestamp(it.end)));
             assert_eq!(found.as_deref().map_err(|error| error.name), expected, "{query}");
         }
     }

@@ -1,228 +1,135 @@
-//! `GET /usage/report`: the usage that `metering` has recorded on all nodes, as pages of JSON or as one CSV.
+//! `GET /usage/report`: the usage that all nodes have recorded, as pages of JSON or as one CSV.
 
 pub(crate) mod arguments;
+mod csv;
+mod customers;
+mod listing;
 mod rows;
+mod standing;
+pub(crate) mod statements;
 
-use std::cmp::Reverse;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::ops::Range;
 
-use bytes::Bytes;
-use futures_util::{StreamExt, stream};
-use http::StatusCode;
-use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName, HeaderValue};
-use tidegate_base::clock::{unix_ms, unix_s};
-use tidegate_base::order::Order;
-use tidegate_base::problem_codes;
+use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_limits::meter::entry::DAY_S;
-use tidegate_limits::metering::report::{ReportQuery, UsageGroup, UsagePeriod};
+use tidegate_limits::metering::report::{ReportPlace, UsagePeriod};
 use tidegate_limits::metering::shelf::HOURLY_DAYS;
-use tidegate_limits::metering::standing::{LostProcess, UsageStanding};
-use tokio::sync::Semaphore;
+use tidegate_limits::metering::standing::UsageStanding;
 
 use crate::answers::usage_report::{MissingProcess, UsageReport};
-use crate::endpoints::usage::report::arguments::{ReportArguments, timestamp};
-use crate::endpoints::usage::report::rows::ReportRow;
+use crate::endpoints::usage::report::arguments::{ReportArguments, empty_period, timestamp, unknown_name};
+use crate::endpoints::usage::report::customers::PresentConsumers;
+use crate::endpoints::usage::report::listing::{RowSource, download, next_link, summing};
+use crate::endpoints::usage::report::rows::ReportRows;
+use crate::endpoints::usage::report::standing::{STOPPING, archive, expiry_sentence, keep_open, lack_of_peers};
 use crate::handles::AdminHandles;
-use crate::message::query::{QueryArguments, encode_offset, link};
+use crate::message::query::{QueryArguments, encode_offset};
 use crate::message::reply::{self, Reply, ReplyResult};
-use crate::message::reply_stream::ReplyStream;
 use crate::message::typed;
 
-/// Number of rows that are summed at a time for a CSV or a ranking: about 9 MB. The allocator keeps several such
-/// batches for some seconds.
-const BATCH_ROWS: usize = 15_000;
-/// The header of a CSV that has the value of `final`.
-const FINAL: HeaderName = HeaderName::from_static("tidegate-usage-final");
-
-/// Bounds the memory and the threads of all reports together.
-static SUMMING: Semaphore = Semaphore::const_new(2);
-
-/// The rows of a report, read from the files.
-#[derive(Clone)]
-struct RowSource {
-    period: Arc<UsagePeriod>,
-    query: ReportQuery,
+struct ReportRequest<'a> {
+    query: &'a QueryArguments,
+    arguments: ReportArguments,
+    size: usize,
+    /// Tells whether the earlier pages were final, because the last one would otherwise vouch for them.
+    offset: Option<(ReportPlace, bool)>,
 }
 
 pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
-    let now_s = handles.cluster.counters().map_or(unix_ms(), |counters| counters.cluster_ms(unix_ms())) / 1_000;
+    let now_s = standing::cluster_s(handles);
     let arguments =
         match handles.ledger.read(|catalog| ReportArguments::parse(query, &Draft::new(catalog, unix_s()), now_s)) {
             Ok(arguments) => arguments,
             Err(invalid) => return Ok(invalid.reply()),
         };
-    let size = query.size()?;
-    let offset = query.offset::<(UsageGroup, bool)>()?;
-    let Some(archive) = handles.live.usage.get().and_then(Weak::upgrade) else { return Ok(unavailable()) };
-    let Some(mut period) = archive.period(arguments.period.clone()).await else { return Ok(unavailable()) };
-    if period.range.is_empty() {
-        let first = timestamp(period.range.start).strftime("%F");
-        return Ok(reply::bad_request(&format!(
-            "usage before {first} has expired: ask for a later period; usage_retention_days sets how long it is kept"
-        )));
-    }
-    if may_lack_peers(handles) {
-        period.standing.is_final = false;
-        period
-            .standing
-            .pending
-            .push("this node has reached none of its seeds: start them, or correct cluster_seeds".into());
-    }
-    if let Some(day_s) = period.folded_day(&arguments.query) {
-        return Ok(reply::bad_request(&format!(
-            "only whole days in UTC are kept after {HOURLY_DAYS} days: before {}, use dates for from and to, and no by=hour",
-            timestamp(day_s + DAY_S).strftime("%F")
-        )));
-    }
-    let source = RowSource { period: Arc::new(period), query: arguments.query };
-    let rounded = arguments.is_rounded.then(|| {
-        let [from, to] = [arguments.period.start, arguments.period.end].map(timestamp);
-        format!("usage is kept by the hour: this report is from {from} to {to}")
-    });
-    let reply = match (arguments.is_csv, arguments.is_ranked) {
-        (true, _) => source.csv().await,
-        (false, true) => source.largest(size).await.map(|rows| typed::ok(source.report(rows))),
-        (false, false) => source.page(query, offset, size).await,
-    };
-    let reply = reply.unwrap_or_else(|error| reply::message(StatusCode::SERVICE_UNAVAILABLE, &error));
-    Ok(reply::with_notices(reply, rounded.as_slice()))
+    let request = ReportRequest { query, arguments, size: query.size()?, offset: query.offset()? };
+    Ok(standing::or_unavailable(request.answer(handles).await))
 }
 
-impl RowSource {
-    /// The offset tells whether the earlier pages were final, because the last one would otherwise vouch for them.
-    async fn page(
-        &self,
-        query: &QueryArguments,
-        offset: Option<(UsageGroup, bool)>,
-        size: usize,
-    ) -> Result<Reply, String> {
-        let (after, was_final) = offset.unzip();
-        let mut rows = self.rows(after, size + 1).await?;
-        let has_more = rows.len() > size;
-        rows.truncate(size);
-        let last = rows.last().map(|last| last.group.clone());
-
-        let mut report = self.report(rows);
-        report.is_final &= was_final != Some(false);
-        if has_more {
-            report.offset = last.map(|last| encode_offset(&(last, report.is_final)));
-            // With the times, because the default period changes at the end of a month.
-            let own = [("from", Some(&*report.from)), ("to", Some(&*report.to)), ("offset", report.offset.as_deref())];
-            let kept = query.pairs().iter().filter(|(name, _)| own.iter().all(|(other, _)| other != name));
-            let arguments = Vec::from_iter(kept.map(|(name, value)| (name.as_str(), Some(value.as_str()))).chain(own));
-            report.next = Some(link("/usage/report", &arguments));
+impl ReportRequest<'_> {
+    async fn answer(self, handles: &AdminHandles) -> Result<Reply, String> {
+        let arguments = &self.arguments;
+        let mut period = archive(handles)?.period(arguments.period.clone()).await.ok_or(STOPPING)?;
+        // `from=0` asks for all that is kept.
+        period.has_expired &= arguments.period.start > 0;
+        if let Some(refusal) = self.refusal(&period) {
+            return Ok(refusal);
         }
+        let expiry = period.has_expired.then(|| expiry_sentence(&period));
+        keep_open(&mut period.standing, expiry);
+        keep_open(&mut period.standing, lack_of_peers(handles));
+        let rounding = rounding_sentence(&arguments.period, &period.range);
+
+        let mut rows = ReportRows {
+            period,
+            selection: arguments.selection.clone(),
+            consumers: PresentConsumers::of(handles),
+            has_all_columns: arguments.has_all_columns,
+        };
+        if let Some(filter) = arguments.customer.clone() {
+            let unknown = unknown_name("consumer", &filter.key);
+            let selected;
+            (selected, rows) = summing(move || Ok((rows.consumers.select(&filter, &rows.period)?, rows))).await?;
+            if selected.is_empty() {
+                return Ok(unknown.reply());
+            }
+            rows.selection.consumers = Some(selected);
+        }
+        Ok(reply::with_notices(self.list(rows).await?, rounding.as_slice()))
+    }
+
+    /// Returns the error for a period whose usage is not kept as it was asked for.
+    fn refusal(&self, period: &UsagePeriod) -> Option<Reply> {
+        let ReportArguments { period: asked, selection, csv, .. } = &self.arguments;
+        if period.range.start >= asked.end || period.has_expired && csv.is_some() {
+            return Some(reply::bad_request(&expiry_sentence(period)));
+        }
+        if period.range.is_empty() {
+            return Some(empty_period(asked).reply());
+        }
+        let first_hourly = timestamp(period.folded_day(&selection.query)? + DAY_S).strftime("%F");
+        Some(reply::bad_request(&format!(
+            "only whole days in UTC are kept after {HOURLY_DAYS} days, and the periods of quotas: before {first_hourly}, \
+             use dates or the bounds of a statement for from and to, and no by=hour"
+        )))
+    }
+
+    async fn list(self, rows: ReportRows) -> Result<Reply, String> {
+        let Self { query, arguments, size, offset } = self;
+        let mut report = empty_report(&rows.period);
+        if let Some(text) = arguments.csv {
+            let [from, to] = [rows.period.range.start, rows.period.range.end].map(|it| timestamp(it).strftime("%F"));
+            let name = format!("usage-{from}-to-{to}");
+            return Ok(reply::with_notices(download(rows, text, &name, report.is_final).await?, &report.warnings()));
+        }
+        if arguments.is_ranked {
+            report.data = summing(move || rows.largest(size)).await?;
+            return Ok(typed::ok(report));
+        }
+
+        let (after, was_final) = offset.unzip();
+        let page = summing(move || rows.page(after, size)).await?;
+        report.data = page.rows;
+        report.is_final &= was_final != Some(false);
+        report.offset = page.more_after.map(|last| encode_offset(&(last, report.is_final)));
+        report.next = report.offset.as_deref().map(|offset| {
+            next_link("/usage/report", query, &[("from", &report.from), ("to", &report.to), ("offset", offset)])
+        });
         Ok(typed::ok(report))
     }
-
-    /// Returns the `size` rows with the most units, and among equal ones those with the most requests.
-    async fn largest(&self, size: usize) -> Result<Vec<ReportRow>, String> {
-        let mut largest = Vec::new();
-        let mut after = None;
-        loop {
-            let rows = self.rows(after, BATCH_ROWS).await?;
-            after = rows.get(BATCH_ROWS - 1).map(|last| last.group.clone());
-            largest.extend(rows);
-            largest.order_by_key(|ReportRow { sum, .. }| Reverse((sum.counts.units, sum.counts.requests)));
-            largest.truncate(size);
-            if after.is_none() {
-                return Ok(largest);
-            }
-        }
-    }
-
-    /// The first rows are read before the response begins, so that most errors get a status.
-    async fn csv(self) -> Result<Reply, String> {
-        let (first, after) = self.csv_lines(None).await?;
-        let report = self.report(Vec::new());
-        let [from, to] = [self.period.range.start, self.period.range.end].map(|it| timestamp(it).strftime("%F"));
-        let mut reply = Reply::new(Bytes::new());
-        let headers = reply.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/csv; charset=utf-8"));
-        headers.insert(FINAL, HeaderValue::from_static(if report.is_final { "true" } else { "false" }));
-        let disposition = HeaderValue::try_from(format!("attachment; filename=\"usage-{from}-to-{to}.csv\""));
-        headers.extend(disposition.map(|value| (CONTENT_DISPOSITION, value)));
-        let start = stream::iter([Ok(ReportRow::csv_head(self.query).into()), Ok(first)]);
-        let rest = stream::try_unfold(after, move |after| {
-            let source = self.clone();
-            async move { if after.is_some() { source.csv_lines(after).await.map(Some) } else { Ok(None) } }
-        });
-        reply.extensions_mut().insert(ReplyStream::finite(start.chain(rest).boxed()));
-        Ok(reply::with_notices(reply, &report.warnings()))
-    }
-
-    /// Also returns the group after which the next batch begins, if there may be one.
-    async fn csv_lines(&self, after: Option<UsageGroup>) -> Result<(Bytes, Option<UsageGroup>), String> {
-        self.with_rows(after, BATCH_ROWS, |rows| {
-            let mut lines = String::new();
-            let after = rows.inspect(|row| row.write_csv(&mut lines)).nth(BATCH_ROWS - 1).map(|last| last.group);
-            (lines.into(), after)
-        })
-        .await
-    }
-
-    async fn rows(&self, after: Option<UsageGroup>, size: usize) -> Result<Vec<ReportRow>, String> {
-        self.with_rows(after, size, |rows| rows.collect()).await
-    }
-
-    async fn with_rows<T: Send + 'static>(
-        &self,
-        after: Option<UsageGroup>,
-        size: usize,
-        convert: fn(&mut dyn Iterator<Item = ReportRow>) -> T,
-    ) -> Result<T, String> {
-        let Self { period, query } = self.clone();
-        let permit = SUMMING.acquire().await;
-        let sum = move || {
-            let _permit = permit;
-            let sums = period.page(&query, after.as_ref(), size)?;
-            Ok(convert(&mut sums.into_iter().map(|(group, sum)| ReportRow { group, sum, query })))
-        };
-        tokio::task::spawn_blocking(sum).await.map_err(|error| error.to_string())?
-    }
-
-    fn report(&self, rows: Vec<ReportRow>) -> UsageReport {
-        let data = rows.iter().map(ReportRow::shown).collect();
-        let UsageStanding { is_final, missing, pending } = self.period.standing.clone();
-        let [from, to] = [self.period.range.start, self.period.range.end].map(|it| timestamp(it).to_string());
-        let missing = missing.into_iter().map(|LostProcess { node_id, region, started_ms, hour_s }| {
-            let [started_at, hour] = [started_ms / 1_000, hour_s].map(|it| timestamp(it).to_string());
-            MissingProcess { node: node_id, region, started_at, hour }
-        });
-        UsageReport { data, next: None, offset: None, is_final, missing: missing.collect(), pending, from, to }
-    }
 }
 
-impl UsageReport {
-    /// Returns a sentence for each reason why usage may be missing.
-    pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings =
-            Vec::from_iter(self.pending.iter().cloned().chain(self.missing.iter().map(MissingProcess::sentence)));
-        warnings.dedup();
-        warnings
-    }
+fn empty_report(period: &UsagePeriod) -> UsageReport {
+    let UsageStanding { is_final, missing, pending } = period.standing.clone();
+    let [from, to] = [period.range.start, period.range.end].map(|it| timestamp(it).to_string());
+    let missing = missing.into_iter().map(MissingProcess::of).collect();
+    UsageReport { is_final, missing, pending, from, to, ..UsageReport::default() }
 }
 
-impl MissingProcess {
-    fn sentence(&self) -> String {
-        let Self { node, region, hour, .. } = self;
-        format!(
-            "the node {node} in {region} has crashed or is cut off since the hour from {hour}: its last requests may be missing"
-        )
-    }
-}
-
-/// Whether the node looks for its first peer. Without a database, it cannot know what the others have recorded.
-fn may_lack_peers(handles: &AdminHandles) -> bool {
-    let is_cut_off =
-        || handles.ledger.problems().list().iter().any(|(code, _)| *code == problem_codes::SEEDS_UNREACHABLE);
-    handles.ledger.store().usage_table().is_none()
-        && handles.cluster.view().nodes.len() == 1
-        && (!handles.is_proxy_open.load(Ordering::Relaxed) || is_cut_off())
-}
-
-fn unavailable() -> Reply {
-    reply::message(StatusCode::SERVICE_UNAVAILABLE, "this node stops, or its disk does not respond: ask another")
+/// A start that is later than was asked for is not rounded, but that of the first day that is kept.
+fn rounding_sentence(asked: &Range<u64>, read: &Range<u64>) -> Option<String> {
+    let [from, to] = [read.start, read.end].map(timestamp);
+    (read.start < asked.start || read.end != asked.end)
+        .then(|| format!("usage is kept by the hour: this report is from {from} to {to}"))
 }

@@ -1,0 +1,213 @@
+//! `GET /usage/statements`: what each customer's plan included in a period, and what was used of it.
+
+use std::collections::BTreeSet;
+
+use tidegate_base::clock::unix_s;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_limits::metering::statements::{Statement, StatementPlace, StatementSheet};
+use uuid::Uuid;
+
+use crate::answers::usage_report::{MissingProcess, StatementList, StatementRow};
+use crate::endpoints::usage::report::arguments::{StatementArguments, invalid, timestamp, unknown_name};
+use crate::endpoints::usage::report::csv::{CsvFields, CsvText};
+use crate::endpoints::usage::report::customers::PresentConsumers;
+use crate::endpoints::usage::report::listing::{RowSource, download, next_link, summing};
+use crate::endpoints::usage::report::standing::{self, STOPPING, archive, expiry_sentence, keep_open, lack_of_peers};
+use crate::handles::AdminHandles;
+use crate::message::query::{QueryArguments, encode_offset};
+use crate::message::reply::{self, Reply, ReplyResult};
+use crate::message::typed;
+
+const EARLIER_RELEASE: &str = "a release without statements has recorded a part of this period: for that part, `used` \
+     has the units that metering has recorded for the customer, whichever limit applied";
+
+struct StatementRequest<'a> {
+    query: &'a QueryArguments,
+    arguments: StatementArguments,
+    size: usize,
+    /// Has the value of `final` of the page before.
+    offset: Option<(StatementPlace, bool)>,
+}
+
+struct StatementRows {
+    sheet: StatementSheet,
+    consumers: PresentConsumers,
+    customers: Option<BTreeSet<Uuid>>,
+    plan: Option<String>,
+}
+
+pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
+    let now_s = standing::cluster_s(handles);
+    let arguments =
+        match handles.ledger.read(|catalog| StatementArguments::parse(query, &Draft::new(catalog, unix_s()), now_s)) {
+            Ok(arguments) => arguments,
+            Err(invalid) => return Ok(invalid.reply()),
+        };
+    let request = StatementRequest { query, arguments, size: query.size()?, offset: query.offset()? };
+    Ok(standing::or_unavailable(request.answer(handles).await))
+}
+
+impl StatementRequest<'_> {
+    async fn answer(self, handles: &AdminHandles) -> Result<Reply, String> {
+        let StatementArguments { at_s, customer, plan, limit, .. } = &self.arguments;
+        let mut sheet = archive(handles)?.statements(*at_s).await.ok_or(STOPPING)?;
+        if let Some(refusal) = self.refusal(&sheet) {
+            return Ok(refusal);
+        }
+        sheet.periods.retain(|period, _| limit.as_ref().is_none_or(|name| *name == period.name));
+        let lack = lack_of_peers(handles);
+        for standing in sheet.periods.values_mut().chain([&mut sheet.usage.standing]) {
+            keep_open(standing, lack.clone());
+        }
+
+        let consumers = PresentConsumers::of(handles);
+        let mut rows = StatementRows { sheet, consumers, customers: None, plan: plan.clone() };
+        if let Some(filter) = customer.clone() {
+            let unknown = unknown_name("consumer", &filter.key);
+            let selected;
+            (selected, rows) = summing(move || Ok((rows.consumers.select(&filter, &rows.sheet.usage)?, rows))).await?;
+            if selected.is_empty() {
+                return Ok(unknown.reply());
+            }
+            rows.customers = Some(selected);
+        }
+        self.list(rows).await
+    }
+
+    /// Returns the error for a limit that no period has, and for a period that has partly expired.
+    fn refusal(&self, StatementSheet { periods, usage, .. }: &StatementSheet) -> Option<Reply> {
+        let limit = self.arguments.limit.as_deref();
+        if self.arguments.at_s < usage.range.start {
+            return Some(reply::bad_request(&expiry_sentence(usage)));
+        }
+        let names = BTreeSet::from_iter(periods.keys().map(|period| period.name.as_str()));
+        if let Some(name) = limit.filter(|name| !names.is_empty() && !names.contains(name)) {
+            let allowed = format!("a limit with statements at that time: use {}", Vec::from_iter(names).join(", "));
+            return Some(invalid("limit", name, &allowed).reply());
+        }
+
+        let mut wanted = periods.keys().filter(|period| limit.is_none_or(|name| name == period.name));
+        let cut = wanted.find(|period| usage.has_expired && period.start_s < usage.range.start)?;
+        let [name, start, expiry] = [&cut.name, &timestamp(cut.start_s).to_string(), &expiry_sentence(usage)];
+        Some(reply::bad_request(&format!("the period of the limit {name} began at {start}, and {expiry}")))
+    }
+
+    async fn list(self, mut rows: StatementRows) -> Result<Reply, String> {
+        let Self { query, arguments, size, offset } = self;
+        let (after, was_final) = offset.unzip();
+        let (is_final, rows) = summing(move || Ok((was_final.map_or_else(|| rows.are_final(), Ok)?, rows))).await?;
+        let mut list = rows.empty_list(arguments.at_s, is_final);
+        if let Some(text) = arguments.csv {
+            let name = format!("statements-{}", timestamp(arguments.at_s).strftime("%F"));
+            return Ok(reply::with_notices(download(rows, text, &name, is_final).await?, &list.warnings()));
+        }
+
+        let page = summing(move || rows.page(after, size)).await?;
+        list.data = page.rows;
+        list.is_final &= list.pending.is_empty() && list.data.iter().all(|row| row.is_final);
+        list.offset = page.more_after.map(|last| encode_offset(&(last, list.is_final)));
+        let link = |offset| next_link("/usage/statements", query, &[("at", &list.at), ("offset", offset)]);
+        list.next = list.offset.as_deref().map(link);
+        let notes = list.notes.clone();
+        Ok(reply::with_notices(typed::ok(list), &notes))
+    }
+}
+
+impl RowSource for StatementRows {
+    type Place = StatementPlace;
+    type Row = StatementRow;
+
+    fn read(
+        &self,
+        after: Option<&StatementPlace>,
+        size: usize,
+        mut visit: impl FnMut(StatementPlace, StatementRow),
+    ) -> Result<Option<StatementPlace>, String> {
+        let (statements, last) = self.sheet.page(self.customers.as_ref(), after, size)?;
+        for statement in statements.into_iter().filter(|statement| self.plan.is_none() || statement.plan == self.plan) {
+            visit((statement.customer, statement.period.clone()), self.row(statement));
+        }
+        Ok(last)
+    }
+
+    fn csv_fields(&self, row: StatementRow, text: CsvText) -> CsvFields {
+        vec![
+            ("consumer_id", row.consumer_id.to_string()),
+            ("username", text.field(row.username)),
+            ("custom_id", text.field(row.custom_id)),
+            ("plan", text.field(row.plan)),
+            ("limit_name", text.field(Some(row.limit_name))),
+            ("starts_at", row.starts_at),
+            ("ends_at", row.ends_at),
+            ("included", row.included.to_string()),
+            ("credited", row.credited.to_string()),
+            ("used", row.used.to_string()),
+            ("excess", row.excess.to_string()),
+            ("final", row.is_final.to_string()),
+        ]
+    }
+}
+
+impl StatementRows {
+    /// Whether all rows are final. Leaves out the running periods if they are those of other customers. Blocks.
+    fn are_final(&mut self) -> Result<bool, String> {
+        let standings = || self.sheet.periods.values();
+        if !standings().any(|it| it.is_final) || standings().any(|it| !it.pending.is_empty()) {
+            return Ok(false);
+        }
+
+        let periods = std::mem::take(&mut self.sheet.periods);
+        self.sheet.periods = periods.clone().into_iter().filter(|(_, standing)| !standing.is_final).collect();
+        let has_open_row = !self.page(None, 1)?.rows.is_empty();
+        self.sheet.periods = periods.into_iter().filter(|(_, standing)| standing.is_final || has_open_row).collect();
+        Ok(!has_open_row)
+    }
+
+    fn empty_list(&self, at_s: u64, is_final: bool) -> StatementList {
+        let StatementSheet { periods, usage, .. } = &self.sheet;
+        let at = timestamp(at_s).to_string();
+        let mut pending = BTreeSet::new();
+        let mut lost = Vec::new();
+        for standing in periods.values().chain(periods.is_empty().then_some(&usage.standing)) {
+            pending.extend(standing.pending.iter().cloned());
+            lost.retain(|process| !standing.missing.contains(process));
+            lost.extend(standing.missing.iter().cloned());
+        }
+
+        let mut notes = Vec::from_iter(self.sheet.has_earlier_release().then(|| EARLIER_RELEASE.to_owned()));
+        if periods.is_empty() {
+            notes.push(format!(
+                "no statements are recorded for {at}: that needs a quota with a limit of a day or longer, and a release \
+                 with statements, while the period runs; /usage/report has what metering has recorded"
+            ));
+        }
+        let missing = lost.into_iter().map(MissingProcess::of).collect();
+        StatementList { is_final, missing, pending: Vec::from_iter(pending), notes, at, ..StatementList::default() }
+    }
+
+    fn row(&self, statement: Statement) -> StatementRow {
+        let excess = statement.excess();
+        let Statement { customer, period, username, custom_id, plan, included, credited, used, .. } = statement;
+        let [username, custom_id] = self.consumers.names(customer, [username, custom_id]);
+        StatementRow {
+            is_final: self.sheet.periods.get(&period).is_some_and(|standing| standing.is_final),
+            consumer_id: customer,
+            username,
+            custom_id,
+            plan,
+            limit_name: period.name,
+            starts_at: timestamp(period.start_s).to_string(),
+            ends_at: timestamp(period.end_s).to_string(),
+            included,
+            credited,
+            used,
+            excess,
+        }
+    }
+}
+
+impl StatementList {
+    fn warnings(&self) -> Vec<String> {
+        [self.notes.clone(), standing::warnings(&self.pending, &self.missing)].concat()
+    }
+}

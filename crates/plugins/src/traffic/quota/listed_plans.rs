@@ -1,0 +1,101 @@
+//! Lists the plan of each consumer, so that a period has statements also for those who have sent no request.
+
+use std::cmp::Reverse;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use tidegate_base::order::Order;
+use tidegate_core::plugin::chain::selection::InstanceSelection;
+use tidegate_core::plugin::directory::groups::ClaimedGroups;
+use tidegate_core::plugin::directory::{Directory, Principal};
+use tidegate_limits::counter::{Counters, Window};
+use tidegate_limits::meter::context::{LimitPeriod, LimitTerms};
+use tidegate_limits::metering::terms::PlanCustomer;
+use tidegate_plugin_kit::limiting::strict::namespace_id;
+use tidegate_plugin_kit::limiting::subject::consumer_identifier;
+use uuid::Uuid;
+
+use crate::traffic::quota::plan::{QUOTAS, QuotaPlan};
+
+/// The different ways in which the routes of one configuration select an instance of `quota`.
+pub struct ListedPlans(Vec<InstanceSelection>);
+
+/// One limit that a consumer has on some route.
+struct ListedLimit<'a> {
+    /// Whether its instance is that of the consumer or of one of its groups.
+    is_personal: bool,
+    included: u64,
+    plan: Option<&'a str>,
+    period: LimitPeriod,
+}
+
+impl ListedPlans {
+    /// `selections` has, for each route, the instances of `quota` that can apply.
+    pub fn of(selections: impl Iterator<Item = InstanceSelection>) -> Self {
+        Self(distinct(selections).collect())
+    }
+
+    /// Passes on the limits of a day and longer at a Unix time in seconds. Routes may have different limits on one
+    /// counter: those of the consumer and its groups come first, and among these the greatest.
+    pub fn list(&self, directory: &Directory, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
+        let mut limits = Vec::new();
+        for consumer in directory.consumers.values() {
+            for selection in &self.0 {
+                add_limits(&mut limits, selection, directory, consumer, unix_s);
+            }
+            limits.order_by_key(|limit| Reverse((limit.is_personal, limit.included, limit.plan)));
+
+            let username = consumer.username.as_deref();
+            let customer = PlanCustomer { id: consumer.id, username, custom_id: consumer.custom_id() };
+            for ListedLimit { period, plan, included, .. } in limits.drain(..) {
+                visit(customer, LimitTerms::new(period, plan, included));
+            }
+        }
+    }
+
+    /// Returns the subject of a customer's counter for the limits with this name.
+    pub fn subject(counters: &Counters, customer: Uuid, limit_name: &str) -> u64 {
+        let payer = counters.subject(QUOTAS, Uuid::nil(), &consumer_identifier(customer));
+        payer ^ namespace_id(Some(limit_name), Uuid::nil()).as_u64_pair().0
+    }
+}
+
+fn add_limits<'a>(
+    limits: &mut Vec<ListedLimit<'a>>,
+    selection: &InstanceSelection,
+    directory: &'a Directory,
+    consumer: &Principal,
+    unix_s: u64,
+) {
+    let Some(quota) = selected(selection, consumer.id) else { return };
+    let applies_to = |scope: Option<Uuid>| selection.select(scope).is_some_and(|instance| instance.id == quota.id);
+    let is_personal = !applies_to(None);
+    let groups = directory.groups.find(consumer.id, true).map_or(&[][..], |list| list.consumer_groups());
+    let group = groups.iter().find(|(_, id)| is_personal && applies_to(Some(ClaimedGroups::scope_of(*id))));
+    let plan = group.map(|(name, _)| &**name);
+
+    for limit in quota.limits.iter().filter(|limit| LimitPeriod::has_statements(limit.template.period)) {
+        let period = match limit.is_shifted {
+            true => quota.calendar.period(limit.template.period, Some(&consumer.entity), unix_s),
+            false => limit.template.period,
+        };
+        let period = LimitPeriod::new(&limit.name, Window::at(period, unix_s));
+        limits.push(ListedLimit { is_personal, included: limit.template.limit, plan, period });
+    }
+}
+
+fn selected(selection: &InstanceSelection, consumer: Uuid) -> Option<Arc<QuotaPlan>> {
+    selection.select(Some(consumer))?.plugin.state()?.downcast().ok()
+}
+
+/// Leaves out the selections that equal an earlier one.
+pub(super) fn distinct(selections: impl Iterator<Item = InstanceSelection>) -> impl Iterator<Item = InstanceSelection> {
+    let mut by_default = HashMap::<_, Vec<InstanceSelection>>::new();
+    for selection in selections {
+        let similar = by_default.entry(selection.select(None).map(|instance| instance.id)).or_default();
+        if !similar.contains(&selection) {
+            similar.push(selection);
+        }
+    }
+    by_default.into_values().flatten()
+}

@@ -1,0 +1,53 @@
+//! `tidegate usage statements`: prints what each customer's plan included in a period, and what was used.
+
+use tidegate_admin::answers::usage_report::{StatementList, StatementRow};
+
+use crate::cli::arguments::GlobalOptions;
+use crate::cli::arguments::traffic::StatementOptions;
+use crate::cli::limits::export::{self, UsageListing, format_standing};
+use crate::cli::terminal::{cell, printable, table};
+
+const COLUMNS: [&str; 10] =
+    ["CONSUMER", "PLAN", "LIMIT", "FROM", "TO", "INCLUDED", "CREDITED", "USED", "EXCESS", "FINAL"];
+/// Number of the first columns, which name a row.
+const TEXT_COLUMNS: usize = 5;
+
+pub(crate) async fn run(global: &GlobalOptions, options: &StatementOptions) -> Result<(), String> {
+    let StatementOptions { at, consumer, plan, limit, export } = options;
+    let named = [("at", at), ("consumer", consumer), ("plan", plan), ("limit", limit)];
+    export::run::<StatementList>(global, export, &named).await
+}
+
+impl UsageListing for StatementList {
+    type Row = StatementRow;
+    const PATH: &'static str = "/usage/statements";
+
+    fn is_final(&self) -> bool {
+        self.is_final
+    }
+
+    fn format(&self, rows: &[StatementRow]) -> String {
+        let table = match rows {
+            [] => "No statements.\n".to_owned(),
+            rows => table(COLUMNS, TEXT_COLUMNS, rows.iter().map(cells)),
+        };
+        let sentences = [&*self.notes, &*self.pending].concat();
+        format!("{table}\n{}", format_standing(self.is_final, &self.missing, &sentences))
+    }
+}
+
+fn cells(row: &StatementRow) -> [String; COLUMNS.len()] {
+    let name = row.username.as_deref().or(row.custom_id.as_deref());
+    [
+        name.map_or_else(|| row.consumer_id.to_string(), printable),
+        cell(&row.plan),
+        printable(&row.limit_name),
+        printable(&row.starts_at),
+        printable(&row.ends_at),
+        row.included.to_string(),
+        row.credited.to_string(),
+        row.used.to_string(),
+        row.excess.to_string(),
+        if row.is_final { "yes" } else { "no" }.to_owned(),
+    ]
+}

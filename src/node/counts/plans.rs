@@ -1,0 +1,35 @@
+//! Gives the keeper of usage the plans of a snapshot, which it records for statements.
+
+use std::sync::Arc;
+
+use tidegate_limits::counter::Counters;
+use tidegate_limits::meter::context::LimitTerms;
+use tidegate_limits::metering::terms::{PlanCustomer, PlanSource};
+use tidegate_plugins::traffic::quota::{ListedPlans, PLUGIN};
+use tidegate_snapshot::compiled::Snapshot;
+use uuid::Uuid;
+
+/// Has the snapshot only if that has quotas.
+pub(super) struct SnapshotPlans(Option<Arc<Snapshot>>);
+
+impl SnapshotPlans {
+    pub(super) fn new(snapshot: Arc<Snapshot>) -> Self {
+        Self(snapshot.plugin_names.contains(PLUGIN.declaration.name).then_some(snapshot))
+    }
+}
+
+impl PlanSource for SnapshotPlans {
+    fn identity(&self) -> usize {
+        self.0.as_ref().map_or(0, |snapshot| Arc::as_ptr(snapshot).addr())
+    }
+
+    fn list(&self, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
+        let Some(snapshot) = &self.0 else { return };
+        let selections = snapshot.plans().filter_map(|plan| plan.chain.selection(PLUGIN.declaration.name));
+        ListedPlans::of(selections).list(&snapshot.directory, unix_s, visit);
+    }
+
+    fn subject(&self, counters: &Counters, customer: Uuid, limit_name: &str) -> u64 {
+        ListedPlans::subject(counters, customer, limit_name)
+    }
+}
