@@ -12,6 +12,7 @@ use crate::laws::cluster::LimitCluster;
 use crate::laws::customers::Customer;
 use crate::laws::moves::REGIONS;
 use crate::laws::oracle::{Admission, Decision, Holder, Law, REPORT_MS};
+use crate::laws::statements::StatementRecord;
 
 /// Number of rows on a page.
 const PAGE_ROWS: usize = 7;
@@ -34,16 +35,22 @@ pub struct Invoices {
     /// The node and the incarnation of each process that has counted, by its number.
     processes: BTreeMap<usize, (String, u64)>,
     /// The processes of which the node of a final report had never heard.
-    strangers: BTreeSet<usize>,
+    pub strangers: BTreeSet<usize>,
     /// The first final report of each period, by its end.
     finals: BTreeMap<u64, Rows>,
     /// Whether the reports that end now have to be complete, and final.
-    expects: (bool, bool),
+    pub expects: (bool, bool),
+    pub statements: StatementRecord,
 }
 
 impl Invoices {
     pub fn metered(start_ms: u64) -> Self {
         Self { is_metered: true, first_s: (start_ms / 1_000 / DAY_S - 1) * DAY_S, ..Self::default() }
+    }
+
+    /// The exceptions that the manual names.
+    pub fn may_final_usage_grow(&self) -> bool {
+        self.has_backups || self.has_late_requests || !self.strangers.is_empty()
     }
 }
 
@@ -128,9 +135,7 @@ impl LimitCluster {
 
         self.invoices.strangers.extend(strangers);
         if let Some(first) = self.invoices.finals.get(&period.range.end) {
-            let is_excepted =
-                self.invoices.has_backups || self.invoices.has_late_requests || !self.invoices.strangers.is_empty();
-            let added = exceeding(&shown, first).filter(|_| !is_excepted);
+            let added = exceeding(&shown, first).filter(|_| !self.invoices.may_final_usage_grow());
             self.oracle.require(added.is_none(), Law::FinalNeverChanges, || format!("node {node} adds {added:?}"));
         } else if standing.is_final {
             FINAL_ROWS.fetch_add(shown.len(), Relaxed);
@@ -139,7 +144,7 @@ impl LimitCluster {
     }
 
     /// Returns the processes of which a node has neither a part nor a member: they have reached none of its copies.
-    fn strangers(&self, node: usize) -> Vec<usize> {
+    pub fn strangers(&self, node: usize) -> Vec<usize> {
         let (volume, view) = (self.volumes[node].lock().unwrap(), self.world.view(node));
         let is_known = |(name, incarnation): &(String, u64)| {
             let id = tidegate_limits::books::CountingProcess::id_of(name, *incarnation);

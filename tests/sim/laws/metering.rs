@@ -5,12 +5,16 @@ use std::io::{self, Cursor};
 use std::sync::{Arc, Mutex};
 
 use tidegate_limits::counter::Counters;
-use tidegate_limits::meter::MeteredRequest;
-use tidegate_limits::meter::entry::{UsageCounts, UsageEntry, UsageKey};
+use tidegate_limits::meter::context::UsageContext;
+use tidegate_limits::meter::entry::{DAY_S, UsageCounts, UsageKey};
+use tidegate_limits::meter::line::UsageLine;
+use tidegate_limits::meter::{MeteredRequest, MeteredStart};
 use tidegate_limits::metering::files::{PartSource, UsageFiles};
+use tidegate_limits::metering::head::PartDetails;
 use tidegate_limits::metering::keeper::{UsageCall, UsageErrand, UsageKeeper, UsageOptions, UsageRefresh};
 use tidegate_limits::metering::message::{PartVersion, UsageAnswer, UsagePiece, UsageQuestion};
-use tidegate_limits::metering::part::{Increment, PartHead, PartId, PartReader, PartWriter};
+use tidegate_limits::metering::part::{PartHead, PartId, PartReader, PartWriter};
+use tidegate_limits::metering::record::PartIncrement;
 use tidegate_limits::rights::Now;
 use tidegate_limits::tally::TallyIdentity;
 use tidegate_proto::call::CallError;
@@ -32,6 +36,8 @@ pub struct Metering {
     pub open: Vec<(u64, u64, Customer, MeteredRequest)>,
     /// The reports that wait for the other copies, each with its time limit.
     pub reports: Vec<(u64, UsageRefresh)>,
+    /// The same for statements, each also with its Unix time in seconds.
+    pub statements: Vec<(u64, u64, UsageRefresh)>,
 }
 
 pub enum UsageJob {
@@ -39,9 +45,9 @@ pub enum UsageJob {
     Answer(UsageErrand, Result<UsageAnswer, CallError>),
 }
 
-/// The tables of the usage: for each part its head, its entries, and the number of increments since it was whole.
+/// The tables of the usage: for each part its head, its details, its lines, and the number of increments since it was whole.
 #[derive(Clone, Default)]
-pub struct UsageRows(BTreeMap<PartId, (PartHead, Vec<UsageEntry>, u32)>);
+pub struct UsageRows(BTreeMap<PartId, (PartHead, PartDetails, Vec<UsageLine>, u32)>);
 
 struct Files(Arc<Mutex<Volume>>);
 
@@ -55,7 +61,7 @@ impl Metering {
             has_database: cluster.world.database.is_some(),
         };
         let keeper = UsageKeeper::new(options, counters, Arc::new(Files(cluster.volumes[node].clone())), now);
-        Self { keeper, open: Vec::new(), reports: Vec::new() }
+        Self { keeper, open: Vec::new(), reports: Vec::new(), statements: Vec::new() }
     }
 }
 
@@ -99,12 +105,13 @@ impl UsageRows {
             UsageQuestion::Offer(offer) => offer.pieces.iter().map(|piece| self.store(piece)).collect(),
             UsageQuestion::Survey(survey) => self.0.keys().copied().filter(|id| id.day >= survey.days[0]).collect(),
             UsageQuestion::Fetch(fetch) => {
-                let pieces =
-                    fetch.versions.iter().filter_map(|theirs| self.0.get(&theirs.id())).map(|(head, entries, _)| {
+                let pieces = fetch.versions.iter().filter_map(|theirs| self.0.get(&theirs.id())).map(
+                    |(head, details, lines, _)| {
                         let mut writer = PartWriter::default();
-                        writer.add_later(entries.clone());
-                        UsagePiece { bytes: writer.finish(head.clone()), is_whole: true }
-                    });
+                        writer.add_unsorted(lines.clone());
+                        UsagePiece { bytes: writer.into_bytes(head.clone(), details.clone()), is_whole: true }
+                    },
+                );
                 return UsageAnswer {
                     pieces: pieces.collect(),
                     served: fetch.versions.len() as u32,
@@ -113,8 +120,9 @@ impl UsageRows {
             }
         };
         let version = |id: PartId| match self.0.get(&id) {
-            Some((head, _, count)) => {
+            Some((head, details, _, count)) => {
                 PartVersion { is_folded: head.is_folded, increments: *count, ..PartVersion::new(id, head.version) }
+                    .with_details(details.are_complete)
             }
             None => PartVersion::new(id, 0),
         };
@@ -125,18 +133,18 @@ impl UsageRows {
         let version = |id: PartId| self.0.get(&id).map_or(0, |(head, ..)| head.version);
         if piece.is_whole {
             let mut reader = PartReader::new(Cursor::new(&piece.bytes)).unwrap();
-            let (id, entries) = (reader.head.id(), reader.blocks(Uuid::nil()).flat_map(Result::unwrap).collect());
+            let (id, lines) = (reader.head.id(), reader.blocks_from(Uuid::nil()).flat_map(Result::unwrap).collect());
             if reader.head.version >= version(id) {
-                self.0.insert(id, (reader.head, entries, 0));
+                self.0.insert(id, (reader.head, reader.details, lines, 0));
             }
             return id;
         }
-        let increment = Increment::decode(&mut &piece.bytes[..]).unwrap();
+        let increment = PartIncrement::decode(&mut &piece.bytes[..]).unwrap();
         let id = increment.head.id();
         if increment.after == version(id) {
-            let (head, entries, count) = self.0.entry(id).or_default();
-            (*head, *count) = (increment.head, *count + INCREMENT_WEIGHT);
-            entries.extend(increment.entries);
+            let (head, details, lines, count) = self.0.entry(id).or_default();
+            (*head, *details, *count) = (increment.head, increment.details, *count + INCREMENT_WEIGHT);
+            lines.extend(increment.lines);
         }
         id
     }
@@ -162,8 +170,11 @@ impl LimitCluster {
         }
         let (now_ms, at_ms, process) =
             (self.now_ms(), self.now(node).cluster_ms, self.processes[node].as_mut().unwrap());
-        let mut request =
-            process.counters.meter().begin(customer.usage_key(), [None; 2], || None, customer.units(), at_ms);
+        let (key, limit) = (customer.usage_key(), process.plan(customer).limit);
+        let variant = limit << 8 | customer as u64;
+        let start = MeteredStart { key, variant, units: customer.units(), now_ms: at_ms, ..MeteredStart::default() };
+        let context = || UsageContext::new(None, None, Vec::from_iter(customer.terms(limit, at_ms / 1_000)));
+        let mut request = process.counters.meter().start(start, || (None, context()));
         if is_admitted {
             process.metering.open.push((now_ms + response_ms, at_ms, customer, request));
             return self.respond(node, now_ms);
@@ -187,17 +198,24 @@ impl LimitCluster {
         }
     }
 
-    /// Begins a report from the day before the start of the run until a Unix time in seconds.
+    /// Begins a report from the day before the start of the run until a Unix time in seconds, and asks for the statements
+    /// of the first day and of now.
     pub fn begin_report(&mut self, node: usize, to_s: u64) {
         let (limit_ms, from_s) = (self.now_ms() + REFRESH_MS, self.invoices.first_s);
         let (process, now) = self.enter(node);
         let refresh = process.metering.keeper.refresh(from_s..to_s, now);
         process.metering.reports.push((limit_ms, refresh));
+        for at_s in [from_s + DAY_S, now.cluster_ms / 1_000] {
+            process.metering.statements.push((limit_ms, at_s, process.metering.keeper.refresh_statements(at_s, now)));
+        }
     }
 
     pub fn poll_usage(&mut self, node: usize, is_near: bool) {
         let (now_ms, is_metered) = (self.now_ms(), self.invoices.is_metered);
         self.respond(node, now_ms);
+        if is_metered {
+            self.poll_statements(node);
+        }
         let (process, now) = self.enter(node);
         let Metering { keeper, reports, .. } = &mut process.metering;
         if is_metered && process.plans.is_some() {

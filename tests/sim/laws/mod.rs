@@ -22,6 +22,7 @@ mod quotas;
 mod rights;
 #[cfg(test)]
 mod sequences;
+mod statements;
 pub mod storage;
 pub mod strict;
 mod traffic;
@@ -98,8 +99,9 @@ fn check(has_database: bool) {
     }
     assert!(broken.is_empty(), "the seeds that break each law: {broken:?}");
     let final_rows = invoices::FINAL_ROWS.load(Ordering::Relaxed);
-    println!("final reports had {final_rows} rows");
-    assert!(final_rows > 0 || count < SEEDS);
+    let compared_rows = statements::COMPARED_ROWS.load(Ordering::Relaxed);
+    println!("final reports had {final_rows} rows, and {compared_rows} final statements were read again");
+    assert!(final_rows.min(compared_rows) > 0 || count < SEEDS);
 }
 
 #[test]

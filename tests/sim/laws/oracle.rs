@@ -30,8 +30,10 @@ pub enum Law {
     ACrashCostsLittle,
     /// All nodes show the same counts, credits and places, and decide by them.
     AnswersAreTrue,
-    /// A report of a final period never gains a request.
+    /// A report of a final period never gains a request, and a final statement never changes.
     FinalNeverChanges,
+    /// A statement has the units of the report, and the plan and the credits at the end of its period.
+    StatementsAreTrue,
     /// What the others presuppose: a stop ends, and nodes without faults find each other.
     NodesStartAndStop,
 }

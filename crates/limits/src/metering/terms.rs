@@ -54,6 +54,7 @@ pub(super) struct NotedTerms {
 struct LatestNote {
     as_of_ms: u64,
     digest: u64,
+    credited: u64,
     /// Whether the running review has found these terms in the configuration.
     is_listed: bool,
 }
@@ -96,7 +97,7 @@ impl NotedTerms {
             let Some(latest) = self.latest(id, &terms.period) else { continue };
             let digest = digest(customer, terms);
             if note.as_of_ms > latest.as_of_ms {
-                *latest = LatestNote { as_of_ms: note.as_of_ms, digest, is_listed: false };
+                *latest = LatestNote { as_of_ms: note.as_of_ms, digest, credited: terms.credited, is_listed: false };
             } else if note.as_of_ms == latest.as_of_ms && digest != latest.digest {
                 latest.digest = UNKNOWN;
             }
@@ -154,12 +155,14 @@ impl TermsReview<'_> {
         mut terms: LimitTerms,
         write: &mut impl FnMut(UsageLine),
     ) {
-        // The credits of a window that has expired may be gone.
-        let window = terms.period.window_at(self.at_s);
-        let Some(window) = window.filter(|window| self.now_ms / 1_000 < window.expires_s()) else { return };
+        let Some(window) = terms.period.window_at(self.at_s) else { return };
         if self.counters.credits().exist() {
             let key = Counters::key(self.source.subject(self.counters, customer.id, &terms.period.name), window.period);
             terms.credited = self.counters.credits().in_window(key, window).on_node(None).min(TOTAL_MAX);
+        }
+        // A node that was suspended reviews a window whose credits may be gone.
+        if window.expires_s() <= self.now_ms / 1_000 {
+            terms.credited = terms.credited.max(latest.credited);
         }
         if self.erased.contains(customer.id) {
             customer = PlanCustomer { id: customer.id, ..PlanCustomer::default() };
@@ -178,6 +181,7 @@ impl TermsReview<'_> {
             return;
         }
 
+        latest.credited = terms.credited;
         latest.as_of_ms = self.as_of_ms.max(latest.as_of_ms + 1);
         let key = UsageKey { consumer: customer.id, ..UsageKey::default() };
         let [username, custom_id] = [customer.username, customer.custom_id].map(|name| name.map(str::to_owned));

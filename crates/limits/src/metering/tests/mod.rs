@@ -1,5 +1,7 @@
 //! Tests of one keeper with its files. `tests/sim/laws` tests keepers together.
 
+mod statements;
+
 use std::collections::BTreeMap;
 use std::io::{self, Cursor};
 use std::ops::Range;
@@ -43,6 +45,18 @@ struct LoneNode {
     counters: Arc<Counters>,
     keeper: UsageKeeper,
     now: Now,
+}
+
+impl Files {
+    fn of_sample(name: &str) -> Arc<Self> {
+        let files = Arc::new(Self::default());
+        let folder = format!("{}/../../tests/releases/{name}", env!("CARGO_MANIFEST_DIR"));
+        for file in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
+            let id = PartId::from_file_name(file.file_name().to_str().unwrap()).unwrap();
+            files.replace(id, &std::fs::read(file.path()).unwrap()).unwrap();
+        }
+        files
+    }
 }
 
 impl UsageFiles for Files {
@@ -319,13 +333,7 @@ fn a_node_whose_files_are_deleted_goes_on_counting() {
 
 #[test]
 fn the_sample_of_the_first_format_opens() {
-    let files = Arc::new(Files::default());
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/usage-1");
-    for file in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
-        let id = PartId::from_file_name(file.file_name().to_str().unwrap()).unwrap();
-        files.replace(id, &std::fs::read(file.path()).unwrap()).unwrap();
-    }
-    let mut node = LoneNode::start(files, START_S);
+    let mut node = LoneNode::start(Files::of_sample("usage-1"), START_S);
     let refresh = node.keeper.refresh(0..START_S, node.now);
     let query = ReportQuery { by_service: true, by_region: true, ..BY_CONSUMER };
     let rows = node.keeper.period(&refresh, node.now).page(&query, None, 1_000).unwrap();
