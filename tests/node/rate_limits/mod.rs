@@ -16,6 +16,7 @@ mod quotas;
 mod repairs;
 mod served;
 mod starting;
+mod statements;
 mod strict;
 mod strict_automatic;
 mod strict_operations;

@@ -1,4 +1,4 @@
-//! The cost of 400 days of generated usage in 35 regions: its size on the disk and in PostgreSQL, and a month's report.
+//! The cost of 400 days of generated usage in 35 regions: its size on the disk and in PostgreSQL, a report, and statements.
 //!
 //!     cargo test --release --test node -- --include-ignored --nocapture year_of_usage::
 //!
@@ -7,11 +7,16 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use serde_json::Value;
 use tidegate_base::random::Random;
-use tidegate_limits::meter::entry::{DAY_S, UsageCounts, UsageEntry, UsageKey, UsageNames};
+use tidegate_limits::counter::{AnyPeriod, Period, Window};
+use tidegate_limits::meter::context::{LimitPeriod, LimitTerms, UsageContext};
+use tidegate_limits::meter::entry::{DAY_S, UsageCounts, UsageKey, UsageNames};
+use tidegate_limits::meter::line::UsageLine;
+use tidegate_limits::metering::head::PartDetails;
 use tidegate_limits::metering::part::{PartHead, PartWriter};
 use uuid::Uuid;
 
@@ -35,7 +40,7 @@ fn generate(prefix: &Path, consumers: usize, today: u32, days: u32) -> (usize, u
             service: Some("api".into()),
         };
         for region in number..=number + usize::from(number % 25 < 5) {
-            regions[region % REGIONS].push(UsageEntry { key, names: names.clone(), hours: Vec::new() });
+            regions[region % REGIONS].push(UsageLine::new(key, None, names.clone(), 0));
         }
     }
     regions.iter_mut().for_each(|entries| entries.sort_by_key(|entry| entry.key));
@@ -44,16 +49,21 @@ fn generate(prefix: &Path, consumers: usize, today: u32, days: u32) -> (usize, u
         (today - days..today).flat_map(|day| regions.iter().enumerate().map(move |it| (day, it)))
     {
         let (mut writer, is_folded) = (PartWriter::default(), day + 35 < today);
+        let month = LimitPeriod::new("monthly", Window::at(Period::Month.into(), u64::from(day) * DAY_S));
+        let terms = LimitTerms::new(month, Some("pro"), 50_000);
+        let context = Arc::new(UsageContext::new(Some(Uuid::max()), Some("search".into()), vec![terms]));
         for mut entry in entries.iter().cloned() {
+            entry.context = Some(context.clone());
+            entry.as_of_ms = u64::from(day) * DAY_S * 1_000 + random.between(0, DAY_S * 999);
             for quarter in 0..4 {
                 let (hour, count) = (6 * quarter + random.below(6) as u8, random.between(1, 500));
                 entry.add(
                     if is_folded { 0 } else { hour },
-                    &UsageCounts { requests: count, units: 2 * count, ..UsageCounts::default() },
+                    &UsageCounts { requests: count, units: 2 * count, ..UsageCounts::default() }.into(),
                 );
                 requests += if day + MONTH_DAYS >= today { count } else { 0 };
             }
-            writer.push(entry);
+            writer.add_sorted([entry]);
         }
         let (name, closed_s) = (format!("r{region}"), u64::from(day + 1) * DAY_S);
         let head = PartHead {
@@ -66,7 +76,9 @@ fn generate(prefix: &Path, consumers: usize, today: u32, days: u32) -> (usize, u
             is_folded,
             ..PartHead::default()
         };
-        let (path, bytes) = (prefix.join("usage").join(head.id().file_name()), writer.finish(head));
+        let mut details = PartDetails::default();
+        details.are_complete = true;
+        let (path, bytes) = (prefix.join("usage").join(head.id().file_name()), writer.into_bytes(head, details));
         std::fs::write(path, &bytes).unwrap();
         len += bytes.len();
     }
@@ -76,12 +88,16 @@ fn generate(prefix: &Path, consumers: usize, today: u32, days: u32) -> (usize, u
 /// Returns the time of a CSV of the last month, and the sum of its requests.
 fn export(node: &Node, today: u32, by: &str) -> (Duration, u64) {
     let [from, to] = [today - MONTH_DAYS, today].map(|day| u64::from(day) * DAY_S);
-    let (url, started) =
-        (format!("http://{}/usage/report?format=csv&from={from}&to={to}&by={by}", node.admin), Instant::now());
+    download(node, &format!("report?format=csv&from={from}&to={to}&by={by}"), 5)
+}
+
+/// Returns the time of a CSV, and the sum of a column, which is counted from the last.
+fn download(node: &Node, target: &str, column: usize) -> (Duration, u64) {
+    let (url, started) = (format!("http://{}/usage/{target}", node.admin), Instant::now());
     let output = Command::new("curl").args(["-sSf", &url]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let (elapsed, text) = (started.elapsed(), String::from_utf8(output.stdout).unwrap());
-    (elapsed, text.lines().skip(1).map(|line| line.rsplit(',').nth(5).unwrap().parse::<u64>().unwrap()).sum())
+    (elapsed, text.lines().skip(1).map(|line| line.rsplit(',').nth(column).unwrap().parse::<u64>().unwrap()).sum())
 }
 
 #[test]
@@ -106,6 +122,27 @@ fn a_month_of_100_000_consumers_streams_in_little_memory() {
         );
         assert_eq!((by_consumer.1, by_day.1), (requests, requests));
         assert!(growth_mb <= 64.0 || !is_optimized);
+    }
+}
+
+#[test]
+#[ignore = "takes minutes"]
+fn the_statements_of_100_000_customers_stream_in_little_memory() {
+    let is_optimized = !cfg!(debug_assertions) || other_program().is_some();
+    let most = if is_optimized { 100_000 } else { 1_000 };
+    let month_of = |unix_s| Window::<AnyPeriod>::at(Period::Month.into(), unix_s).start_s();
+    let to = month_of(UNIX_EPOCH.elapsed().unwrap().as_secs());
+    let from = month_of(to - 1);
+    for customers in [most / 10, most] {
+        let node = Node::new([("database", "embedded")]);
+        generate(node.prefix(), customers, (to / DAY_S) as u32, 31);
+        let node = node.into_ready();
+        let before_mb = node.memory_mb("VmHWM:");
+        let (time, used) = download(&node, &format!("statements?format=csv&at={from}"), 2);
+        let growth_mb = node.memory_mb("VmHWM:") - before_mb;
+        println!("the statements of {customers} customers in {time:.1?}, with {growth_mb:.0} MB more memory");
+        assert_eq!(used, download(&node, &format!("report?format=csv&from={from}&to={to}&by="), 3).1);
+        assert!(used > 0 && (growth_mb <= 64.0 || !is_optimized));
     }
 }
 

@@ -26,7 +26,8 @@ const ADMIN_READS: &[&str] = &[
     "/cluster/traffic",
     "/clustering/data-planes",
     "/debug/match?url=http://a.test/orders/1",
-    "/usage/report?by=credential,service,region,hour",
+    "/usage/report?by=credential,service,route,region,hour",
+    "/usage/statements",
 ];
 /// Paths of the status listener.
 const STATUS_PATHS: &[&str] = &["/status", "/status/ready", "/status/dns", "/metrics", "/cluster", "/cluster/limits"];

@@ -1,0 +1,344 @@
+//! Statements have what the service received and what the plan allowed: in any time zone, long after, and in SQL.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::harness::backend::Backend;
+use crate::harness::clock::{Clock, HOUR};
+use crate::harness::fleet::Fleet;
+use crate::harness::postgres::{Database, Server};
+use crate::harness::process::{Node, START_LIMIT, settings_of};
+use crate::harness::relay::Link;
+use crate::harness::skip;
+use crate::rate_limits::lasting::{RELEASED_PROGRAM, fleet, replace, start_all, stop_all};
+
+const COLUMNS: [&str; 10] =
+    ["username", "plan", "limit_name", "starts_at", "ends_at", "included", "credited", "used", "excess", "final"];
+
+fn write(node: &Node, method: &str, path: &str, body: Value) -> Value {
+    node.admin_ok(method, &format!("{path}?wait=all&timeout_ms=30000"), &body)
+}
+
+fn read(node: &Node, target: &str) -> Value {
+    node.admin_ok("GET", target, &Value::Null)
+}
+
+fn refusal(node: &Node, target: &str) -> String {
+    let response = node.get(node.admin, target).unwrap();
+    assert_eq!(response.status, 400, "{target}: {}", response.text());
+    response.text().to_string()
+}
+
+/// Creates the routes `/1` and `/10`, which cost that many units.
+fn publish(node: &Node, backend: &Backend) {
+    write(node, "POST", "/services", json!({"name": "api", "url": backend.url()}));
+    for cost in [1, 10] {
+        let route =
+            json!({"name": format!("r{cost}"), "paths": [format!("/{cost}")], "tags": [format!("cost:{cost}")]});
+        write(node, "POST", "/services/api/routes", route);
+    }
+    for name in ["key-auth", "metering"] {
+        write(node, "POST", "/plugins", json!({"name": name}));
+    }
+}
+
+fn add_plan(node: &Node, name: &str, limit: u64, time_zone: &str, anchor: &str) {
+    let limits =
+        json!([{"name": "calls", "limit": limit, "period": "month", "mode": "soft"}, {"limit": 999, "period": "hour"}]);
+    let config = json!({"limits": limits, "time_zone": time_zone, "anchor": anchor});
+    write(node, "POST", "/consumer_groups", json!({"name": name}));
+    write(node, "POST", &format!("/consumer_groups/{name}/plugins"), json!({"name": "quota", "config": config}));
+}
+
+fn add_customer(node: &Node, name: &str, plan: &str) {
+    write(node, "POST", "/consumers", json!({"username": name, "tags": ["billing-day:31"]}));
+    write(node, "POST", &format!("/consumers/{name}/key-auth"), json!({"key": name}));
+    write(node, "POST", &format!("/consumers/{name}/consumer_groups"), json!({"group": plan}));
+}
+
+fn credit(node: &Node, name: &str, amount: u64) {
+    node.admin_ok("POST", &format!("/consumers/{name}/usage/credit"), &json!({"unit": "calls", "amount": amount}));
+}
+
+fn call(nodes: &[Node], name: &str, cost: u64, count: usize) {
+    for node in nodes.iter().cycle().take(count) {
+        assert_eq!(node.get(node.proxy, &format!("/{cost}?apikey={name}")).unwrap().status, 200);
+    }
+}
+
+/// Returns the sorted rows of all pages as lines, and `final`.
+fn statements(node: &Node, query: &str) -> (Vec<String>, bool) {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let mut page = read(node, &format!("/usage/statements?size=2&{query}"));
+    let mut lines = Vec::new();
+    loop {
+        lines.extend(page["data"].as_array().unwrap().iter().map(|row| COLUMNS.map(|it| text(&row[it])).join(" ")));
+        let Some(next) = page["next"].as_str() else { break };
+        page = read(node, next);
+    }
+    lines.sort();
+    (lines, page["final"] == true)
+}
+
+fn view(database: &Database, at: &str) -> Vec<String> {
+    let column = |name: &str| match name.ends_with("_at") {
+        true => format!(r#"to_char({name} AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS"Z"')"#),
+        false => format!("{name}::text"),
+    };
+    let columns = COLUMNS.map(column).join(", ");
+    let filter = format!("starts_at <= '{at}' AND '{at}' < ends_at");
+    let rows =
+        database.sql(&format!("SELECT concat_ws(' ', {columns}) FROM usage_statements WHERE {filter} ORDER BY 1"));
+    rows.lines().map(str::to_owned).collect()
+}
+
+/// The clock of nodes only moves forward.
+fn next_year() -> i16 {
+    Timestamp::now().to_zoned(jiff::tz::TimeZone::UTC).year() + 1
+}
+
+fn set_time(clock: &Clock, time: &str) {
+    let unix_s = time.parse::<Timestamp>().unwrap().as_second().unsigned_abs();
+    clock.set_offset(Duration::from_secs(unix_s) - UNIX_EPOCH.elapsed().unwrap());
+}
+
+/// Lets time pass while the nodes are stopped, so that none takes the jump for a wrong clock.
+fn resume_at(fleet: &mut Fleet, time: &str) {
+    stop_all(&mut fleet.nodes);
+    start_at(fleet, time);
+}
+
+fn start_at(fleet: &mut Fleet, time: &str) {
+    set_time(&fleet.clock, time);
+    start_all(&mut fleet.nodes);
+    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+}
+
+/// Serves the first and the last minutes of May and of June, in Berlin and in Kolkata. Returns the statements of June.
+fn serve_june(fleet: &mut Fleet, backend: &Backend, year: i16) -> Vec<String> {
+    fleet.relay.set_all(Link::delayed(1));
+    start_at(fleet, &format!("{year}-05-31T23:40:00+05:30"));
+    let node = &fleet.nodes[0];
+    publish(node, backend);
+    add_plan(node, "free", 10, "Europe/Berlin", "calendar");
+    add_plan(node, "pro", 20, "Europe/Berlin", "calendar");
+    add_plan(node, "india", 5, "Asia/Kolkata", "calendar");
+    add_plan(node, "own-day", 5, "UTC", "consumer");
+    for (name, plan) in [("ann", "free"), ("idle", "free"), ("raj", "india"), ("uma", "own-day")] {
+        add_customer(node, name, plan);
+    }
+    let everyone = |fleet: &Fleet, count| ["ann", "raj", "uma"].map(|name| call(&fleet.nodes, name, 1, count));
+    everyone(fleet, 1);
+
+    resume_at(fleet, &format!("{year}-06-01T00:30:00+02:00"));
+    everyone(fleet, 2);
+    call(&fleet.nodes, "ann", 10, 3);
+    credit(&fleet.nodes[1], "ann", 7);
+
+    resume_at(fleet, &format!("{year}-06-30T23:45:00+05:30"));
+    everyone(fleet, 4);
+
+    resume_at(fleet, &format!("{year}-07-01T00:05:00+05:30"));
+    everyone(fleet, 8);
+    write(&fleet.nodes[0], "POST", "/consumers/ann/consumer_groups", json!({"group": "pro"}));
+    write(&fleet.nodes[0], "DELETE", "/consumers/ann/consumer_groups/free", Value::Null);
+    fleet.until("June is not final in India", |it| statements(&it.nodes[1], &format!("at={year}-06-15&plan=india")).1);
+    assert!(!statements(&fleet.nodes[1], &format!("at={year}-06-15")).1);
+
+    resume_at(fleet, &format!("{year}-07-01T00:05:00+02:00"));
+    everyone(fleet, 1);
+    write(&fleet.nodes[0], "DELETE", "/consumer_groups/pro", Value::Null);
+    write(&fleet.nodes[0], "DELETE", "/consumers/uma", Value::Null);
+    vec![
+        format!("ann pro calls {year}-05-31T22:00:00Z {year}-06-30T22:00:00Z 20 7 44 17 true"),
+        format!("idle free calls {year}-05-31T22:00:00Z {year}-06-30T22:00:00Z 10 0 0 0 true"),
+        format!("raj india calls {year}-05-31T18:30:00Z {year}-06-30T18:30:00Z 5 0 6 1 true"),
+        format!("uma own-day calls {year}-05-31T00:00:00Z {year}-06-30T00:00:00Z 5 0 3 0 true"),
+    ]
+}
+
+/// Expects the statements of June at each node, and the same units in the report for the bounds of each.
+fn expect_june(fleet: &Fleet, year: i16, expected: &[String]) {
+    let query = format!("at={year}-06-15");
+    for node in &fleet.nodes {
+        fleet.until("June is not final", |_| statements(node, &query).1);
+        assert_eq!(statements(node, &query).0, expected);
+        for row in read(node, &format!("/usage/statements?{query}"))["data"].as_array().unwrap() {
+            let [id, from, to] = ["consumer_id", "starts_at", "ends_at"].map(|it| row[it].as_str().unwrap());
+            let report = read(node, &format!("/usage/report?consumer={id}&from={from}&to={to}"));
+            assert_eq!(report["data"][0]["units"].as_u64().unwrap_or(0), row["used"], "{report}");
+        }
+    }
+}
+
+fn expect_folded(fleet: &Fleet, year: i16) {
+    for day in ["05-31", "06-30"] {
+        let hours = format!("/usage/report?by=hour&from={year}-{day}&to={year}-{day}T23:00");
+        fleet.until("the hours stay", |it| {
+            it.nodes.iter().all(|node| node.get(node.admin, &hours).unwrap().status == 400)
+        });
+    }
+}
+
+#[test]
+fn new_nodes_read_a_month_from_postgres_13_months_later() {
+    if !Clock::is_movable() {
+        return;
+    }
+    let (database, backend, year) = (Server::shared().create_database(), Backend::responding_ok(), next_year());
+    let mut fleet = fleet(2, &settings_of(&database));
+    let expected = serve_june(&mut fleet, &backend, year);
+    expect_june(&fleet, year, &expected);
+    let at = format!("{year}-06-15");
+    fleet.until("the view is not final", |_| view(&database, &at).iter().all(|row| row.ends_with("true")));
+    assert_eq!(view(&database, &at), expected);
+
+    stop_all(&mut fleet.nodes);
+    fleet.nodes.iter_mut().for_each(replace);
+    start_at(&mut fleet, &format!("{}-07-31T12:00:00Z", year + 1));
+    expect_folded(&fleet, year);
+    expect_june(&fleet, year, &expected);
+    assert_eq!(view(&database, &at), expected);
+    let by_route = format!(
+        "SELECT route_name, sum(units) FROM usage_by_route WHERE username = 'ann' \
+         AND starts_at >= '{year}-06-01 Europe/Berlin' AND ends_at <= '{year}-07-01 Europe/Berlin' GROUP BY 1 ORDER BY 1"
+    );
+    assert_eq!(database.sql(&by_route).trim(), "r1|14\nr10|30");
+}
+
+#[test]
+fn new_nodes_read_a_month_from_their_peers_13_months_later() {
+    if !Clock::is_movable() {
+        return;
+    }
+    let (mut fleet, backend, year) = (fleet(2, &[]), Backend::responding_ok(), next_year());
+    let expected = serve_june(&mut fleet, &backend, year);
+    resume_at(&mut fleet, &format!("{}-07-31T12:00:00Z", year + 1));
+    expect_folded(&fleet, year);
+    for number in 0..2 {
+        fleet.nodes[number].stop(START_LIMIT);
+        replace(&mut fleet.nodes[number]);
+        start_all(&mut fleet.nodes[number..=number]);
+        expect_june(&fleet, year, &expected);
+    }
+}
+
+#[test]
+fn operators_read_a_customer_by_its_present_custom_id_in_every_form() {
+    let (node, backend) = (Node::started([("database", "embedded")]), Backend::responding_ok());
+    node.clock.reserve(HOUR / 20, HOUR);
+    publish(&node, &backend);
+    let empty = read(&node, "/usage/statements");
+    assert!(empty["final"] == false && empty["notes"].to_string().contains("no statements"), "{empty}");
+    add_plan(&node, "free", 5, "UTC", "calendar");
+    let nodes = std::slice::from_ref(&node);
+    let set_custom_id = || write(&node, "PATCH", "/consumers/ann", json!({"custom_id": "000123"}));
+
+    add_customer(&node, "ann", "free");
+    set_custom_id();
+    call(nodes, "ann", 10, 1);
+    write(&node, "DELETE", "/consumers/ann", Value::Null);
+    add_customer(&node, "ann", "free");
+    call(nodes, "ann", 1, 2);
+    set_custom_id();
+    credit(&node, "ann", 3);
+
+    let printed = |words: &str| String::from_utf8(node.command(words).output().unwrap().stdout).unwrap();
+    let report = printed("usage --consumer 000123 --by consumer,route --csv --columns all");
+    assert!(report.contains(",r10,1,0,10,0,0,0,0,0,0,0\r\n") && report.contains(",r1,2,0,2,"), "{report}");
+    assert_eq!(report.matches(",ann,000123,").count(), 2, "{report}");
+    assert_eq!(read(&node, "/usage/report?route=r10&by=")["data"][0]["units"], 10);
+
+    let csv = printed("usage statements --consumer 000123 --csv --text spreadsheet");
+    assert!(
+        csv.starts_with(&format!("\u{feff}consumer_id,username,custom_id,{}\r\n", COLUMNS[1..].join(","))),
+        "{csv}"
+    );
+    assert!([r#""=""000123""""#, ",5,0,10,5,false", ",5,3,2,0,false"].iter().all(|it| csv.contains(it)), "{csv}");
+    let table = printed("usage statements --consumer ann");
+    assert!(table.contains("EXCESS") && table.matches("free").count() == 1 && table.contains("not final"), "{table}");
+    assert_eq!(node.command("usage statements --require-final").output().unwrap().status.code(), Some(1));
+
+    for (query, way_out) in [
+        ("at=soon", "2027-01-31"),
+        ("at=2020-01-01", "usage_retention_days"),
+        ("from=2027-01-01", "use at, consumer"),
+        ("limit=hour", "use calls"),
+        ("consumer=nobody", "deleted consumer"),
+        ("text=raw", "format=csv"),
+    ] {
+        assert!(refusal(&node, &format!("/usage/statements?{query}")).contains(way_out), "{query}");
+    }
+    let day = (Timestamp::now() - 48 * HOUR).strftime("%F").to_string();
+    assert!(refusal(&node, &format!("/usage/report?from={day}T10:10&to={day}T10:50")).contains("a later hour"));
+    let rounded = read(&node, &format!("/usage/report?from={day}T10:10&to={day}T11:30"));
+    assert_eq!(
+        json!([rounded["from"], rounded["to"]]),
+        json!([format!("{day}T10:00:00Z"), format!("{day}T11:00:00Z")])
+    );
+}
+
+#[test]
+fn a_month_that_has_partly_expired_is_not_exported() {
+    if !Clock::is_movable() {
+        return;
+    }
+    let (backend, year) = (Backend::responding_ok(), next_year());
+    let node = Node::new([("database", "embedded"), ("usage_retention_days", "7")]);
+    set_time(&node.clock, &format!("{year}-01-10T12:00:00Z"));
+    let mut node = node.into_ready();
+    publish(&node, &backend);
+    add_plan(&node, "free", 5, "UTC", "calendar");
+    add_customer(&node, "ann", "free");
+    call(std::slice::from_ref(&node), "ann", 1, 3);
+    node.stop(START_LIMIT);
+    set_time(&node.clock, &format!("{year}-02-01T09:00:00Z"));
+    let node = node.into_ready();
+
+    for words in [format!("usage --from {year}-01 --to {year}-02"), format!("usage statements --at {year}-01-31")] {
+        let output = node.command(&format!("{words} --csv --require-final")).output().unwrap();
+        assert_eq!((output.status.code(), &*output.stdout), (Some(1), &b""[..]), "{words}");
+        assert!(String::from_utf8_lossy(&output.stderr).contains("usage_retention_days"), "{output:?}");
+    }
+    assert_eq!(read(&node, &format!("/usage/report?from={year}-01&to={year}-02"))["final"], false);
+    assert_eq!(read(&node, &format!("/usage/report?from={year}-01-26&to={year}-02"))["final"], true);
+}
+
+#[test]
+#[ignore = "needs the program of the previous release"]
+fn usage_and_credits_of_the_previous_release_count_in_the_running_period() {
+    let Some(released) = std::env::var_os(RELEASED_PROGRAM) else {
+        return skip::without_outside_data("RELEASED_PROGRAM is not set");
+    };
+    let (database, backend) = (Server::shared().create_database(), Backend::responding_ok());
+    for settings in [Vec::new(), settings_of(&database)] {
+        let mut fleet = fleet(2, &settings);
+        fleet.nodes.iter_mut().for_each(|node| node.program = Some(released.clone()));
+        start_all(&mut fleet.nodes);
+        fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+        publish(&fleet.nodes[0], &backend);
+        add_plan(&fleet.nodes[0], "free", 5, "UTC", "calendar");
+        add_customer(&fleet.nodes[0], "ann", "free");
+        call(&fleet.nodes, "ann", 10, 2);
+        credit(&fleet.nodes[0], "ann", 7);
+
+        for (upgraded, units) in [(0, 22), (1, 24)] {
+            fleet.nodes[upgraded].stop(START_LIMIT);
+            fleet.nodes[upgraded].program = None;
+            start_all(&mut fleet.nodes[upgraded..=upgraded]);
+            fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+            call(&fleet.nodes, "ann", 1, 2);
+            for node in &fleet.nodes {
+                assert_eq!(read(node, "/usage/report")["data"][0]["units"], units);
+            }
+            let list = read(&fleet.nodes[upgraded], "/usage/statements");
+            assert_eq!(json!([list["data"][0]["used"], list["data"][0]["credited"]]), json!([units, 7]), "{list}");
+            assert!(list["notes"].to_string().contains("a release without statements"), "{list}");
+        }
+        if !settings.is_empty() {
+            fleet.until("the view differs", |fleet| view(&database, "now") == statements(&fleet.nodes[0], "").0);
+        }
+    }
+}
