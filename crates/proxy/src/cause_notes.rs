@@ -31,6 +31,8 @@ pub(crate) struct CauseNotes {
     answer: Cell<Option<NotedAnswer>>,
     /// Whether only the retry budget has prevented another try.
     is_over_budget: Cell<bool>,
+    /// Whether the request is on a connection that has not failed.
+    pub is_under_way: Cell<bool>,
 }
 
 /// Who has answered, and why.

@@ -1,7 +1,7 @@
 //! Finds the route whose plugins a request would evade, because the service reads its path differently than the router.
 //!
 //! nginx serves `/%2Fadmin` as `/admin`, while the router selects the route of `/`. Paths such as `/projects/a%2Fb/issues`
-//! are also ordinary for some APIs, so a request is refused only if that would skip a plugin.
+//! are also ordinary for some APIs, so a request is refused only if that would skip a plugin or lower its price.
 
 use tidegate_core::plugin::chain::Instance;
 use tidegate_core::router::RouteQuery;
@@ -33,10 +33,19 @@ fn evades(matched: &MatchedRoute<'_>, other: &MatchedRoute<'_>) -> bool {
         checks.any(|check| !matched.plan.chain.applicable(None).any(|own| is_same(own, check)))
     };
     let service = |route: &MatchedRoute<'_>| route.plan.service.as_ref().map(|service| service.id);
+    let cost = |route: &MatchedRoute<'_>| route.plan.entity.cost().unwrap_or(1);
+    let charging = other.plan.chain.charging_digest();
+    let is_dearer = charging.is_some() && cost(other) > cost(matched);
     if other.found.matched_len > matched.found.matched_len {
-        skips(|own, check| own.id == check.id)
+        let has_other_plans = charging.is_some() && charging != matched.plan.chain.charging_digest();
+        is_dearer || has_other_plans || skips(|own, check| own.id == check.id)
     } else {
-        service(matched) == service(other)
-            && skips(|own, check| own.name == check.name && (check.plugin.is_shadow() || !own.plugin.is_shadow()))
+        service(matched) == service(other) && (is_dearer || skips(does_job_of))
     }
+}
+
+fn does_job_of(own: &Instance, check: &Instance) -> bool {
+    own.name == check.name
+        && own.plugin.stack_key() == check.plugin.stack_key()
+        && (check.plugin.is_shadow() || !own.plugin.is_shadow())
 }

@@ -39,7 +39,7 @@ pub(crate) fn instances<'a>(
         }
         // The groups are added in reverse order of name, so that the first name is added last.
         limited.order_by_key(|(group, plugin)| std::cmp::Reverse((names.get(group), plugin.instance.id)));
-        let for_consumer_and_service: HashSet<((&str, bool), Uuid, Uuid)> = plugins
+        let for_consumer_and_service: HashSet<(_, Uuid, Uuid)> = plugins
             .iter()
             .filter(|plugin| plugin.scope.route.is_none())
             .filter_map(|plugin| Some((rank_of(plugin), plugin.scope.service?, plugin.scope.consumer?)))
@@ -65,6 +65,6 @@ pub(crate) fn instances<'a>(
 }
 
 /// Returns what instances have in common of which only one runs.
-fn rank_of(plugin: &RunningPlugin) -> (&str, bool) {
-    (&plugin.instance.name, plugin.instance.plugin.is_shadow())
+fn rank_of(plugin: &RunningPlugin) -> (&str, bool, &str) {
+    (&plugin.instance.name, plugin.instance.plugin.is_shadow(), plugin.instance.plugin.stack_key())
 }

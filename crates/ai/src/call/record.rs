@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use tidegate_core::plugin::exchange::model_calls::OpenModelCall;
+use tidegate_core::plugin::exchange::model_calls::{InvoicedCall, OpenModelCall};
 use tidegate_core::traffic::models::{ModelCall, TokenCounts, quarter_tokens};
 use tidegate_entity::Doc;
 use tokio::time::Instant;
@@ -92,6 +92,7 @@ struct Outcome {
     tokens: Option<TokenCounts>,
     millionths: f64,
     is_estimate: bool,
+    invoiced: InvoicedCall,
     latency: Duration,
 }
 
@@ -200,20 +201,44 @@ impl CallRecord {
     }
 
     fn outcome(&self, state: &CallState, end: CallEnd) -> Outcome {
-        let (CallFacts { target, prices, output_max, .. }, usage, latency) =
-            (&self.facts, &state.usage, self.began.elapsed());
+        let CallFacts { target, output_max, .. } = &self.facts;
+        let usage = &state.usage;
+        let latency = self.began.elapsed();
         if end == CallEnd::NotServed {
-            return Outcome { tokens: None, millionths: 0.0, is_estimate: false, latency };
+            let invoiced = InvoicedCall::default();
+            return Outcome { tokens: None, millionths: 0.0, is_estimate: false, invoiced, latency };
         }
+
         let reported = usage.completion().or((*output_max == 0).then_some(0));
         let measured = reported.filter(|_| end == CallEnd::Complete || state.is_usage_final);
+        let is_estimate = measured.is_none() || usage.prompt().is_none();
+        let at_least = |least: TokenCounts| {
+            let completion = measured.unwrap_or_else(|| {
+                let unseen = if end == CallEnd::Complete { 0 } else { state.unseen(latency) };
+                (state.seen() + unseen).max(least.completion).min(*output_max).max(reported.unwrap_or(0))
+            });
+            let estimate = || target.calibration.tokens(self.facts.prompt).max(least.prompt);
+            self.priced(usage, usage.prompt().unwrap_or_else(estimate), completion)
+        };
+
+        let likely @ (tokens, millionths) = at_least(TokenCounts::default());
+        let (known_tokens, known_millionths) =
+            if is_estimate { self.priced(usage, usage.prompt().unwrap_or(0), reported.unwrap_or(0)) } else { likely };
+        let invoiced = InvoicedCall {
+            tokens,
+            cost: millionths / 1e6,
+            estimated_tokens: tokens.total().saturating_sub(known_tokens.total()),
+            estimated_cost: (millionths - known_millionths).max(0.0) / 1e6,
+        };
+
         let hold = state.hold.as_ref().filter(|_| measured.is_none() && self.is_unmeasurable(state, end));
-        let least = hold.map(|hold| hold.unmeasured).unwrap_or_default();
-        let completion = measured.unwrap_or_else(|| {
-            let unseen = if end == CallEnd::Complete { 0 } else { state.unseen(latency) };
-            (state.seen() + unseen).max(least.completion).min(*output_max).max(reported.unwrap_or(0))
-        });
-        let prompt = usage.prompt().unwrap_or_else(|| target.calibration.tokens(self.facts.prompt).max(least.prompt));
+        let (tokens, millionths) = hold.map_or(likely, |hold| at_least(hold.unmeasured));
+        Outcome { tokens: Some(tokens), millionths, is_estimate, invoiced, latency }
+    }
+
+    /// Returns all tokens of a call with these counts, and their cost in millionths.
+    fn priced(&self, usage: &ReportedUsage, prompt: u64, completion: u64) -> (TokenCounts, f64) {
+        let CallFacts { target, prices, .. } = &self.facts;
         let mut tokens = TokenCounts::default();
         let mut millionths = prices.hour_surcharge(usage.written_for_an_hour());
         for (model, part) in usage.billed(usage.with(prompt, completion)) {
@@ -221,12 +246,7 @@ impl CallRecord {
             millionths += listed.unwrap_or(*prices).millionths(part);
             tokens = combine(tokens, part, u64::saturating_add);
         }
-        Outcome {
-            tokens: Some(tokens),
-            millionths,
-            is_estimate: measured.is_none() || usage.prompt().is_none(),
-            latency,
-        }
+        (tokens, millionths)
     }
 
     /// Whether the bill of a call without a final usage can be far above what has arrived. Leaving before the usage, or
@@ -290,6 +310,10 @@ impl CallState {
 }
 
 impl OpenModelCall for CallRecord {
+    fn invoiced(&self, _: &ModelCall) -> InvoicedCall {
+        self.state.borrow().outcome.map(|outcome| outcome.invoiced).unwrap_or_default()
+    }
+
     fn finish(&self, log_members: Option<&mut Doc>) -> Option<ModelCall> {
         self.end(CallEnd::Abandoned);
         let (state, CallFacts { caller, logging, model, name, .. }) = (self.state.borrow(), &self.facts);

@@ -131,6 +131,27 @@ pub trait Plugin: Send + Sync {
         false
     }
 
+    /// Returns a key. Instances of a plugin with different keys all run, in the order of their keys.
+    fn stack_key(&self) -> &str {
+        ""
+    }
+
+    /// Whether the instance charges the cost of the route.
+    fn charges(&self) -> bool {
+        false
+    }
+
+    /// Returns a normalised path for which `answer_own_path` runs, even if the request selects another instance or none.
+    fn own_path(&self) -> Option<&[u8]> {
+        None
+    }
+
+    /// Runs before `access` of the plugin. `selected`: its instances that apply to the request. Must not wait.
+    fn answer_own_path(&self, exchange: &mut Exchange<'_>, selected: &[&dyn Plugin]) -> Step {
+        let _ = (exchange, selected);
+        Step::Continue
+    }
+
     /// Receives the head of the response before any `header_filter` runs, if `stands_in_for_service` is true.
     fn unfiltered_head(&self, exchange: &mut Exchange<'_>, head: &ResponseHead) {
         let _ = (exchange, head);

@@ -17,6 +17,7 @@ use crate::stored::checked::Checked;
 use crate::syntax::excerpt::shorten;
 use crate::validate::foreign_id;
 use crate::write;
+use crate::write::plan_overlaps::PlanOverlaps;
 
 /// Maximum number of different warnings.
 const WARNINGS_MAX: usize = 100;
@@ -39,13 +40,15 @@ pub(super) fn of_entities(all: &[Checked], plugins: &Plugins) -> Vec<String> {
         all.map(|checked| ((checked.kind().name, checked.id()), checked.entity())).collect::<HashMap<_, _>>()
     });
     let find = |kind: Kind, id| by_id.get(&(kind.declaration().name, id)).copied().cloned();
+    let overlaps = PlanOverlaps::new(all.iter().map(Checked::entity).inspect(|_| pace::yield_point()), &find);
     for checked in all.iter().filter(|checked| write::may_have_warnings(checked.kind())) {
         pace::yield_point();
         let kind = checked.kind();
         let doc = checked.doc();
-        for text in
-            write::warnings(kind, &doc, plugins).into_iter().chain(write::parent_warning(checked.entity(), find))
-        {
+        let mut texts = write::warnings(kind, &doc, plugins);
+        texts.extend(write::parent_warning(checked.entity(), find));
+        texts.extend(overlaps.warnings(checked.entity(), &find));
+        for text in texts {
             let at = found.iter().position(|other| other.kind == kind && other.text == text).unwrap_or(found.len());
             if at == found.len() && at < WARNINGS_MAX {
                 found.push(SharedWarning { kind, text, names: Vec::new(), count: 0 });

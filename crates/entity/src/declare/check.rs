@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use serde_json::Value;
 use uuid::Uuid;
 
-use crate::declare::{Auto, Check, Field, FieldMatch, FieldType};
+use crate::declare::{Auto, Check, Field, FieldMatch, FieldType, Literal};
 use crate::syntax::bounded_regex::pcre::PcrePattern;
 
 /// Largest absolute value, 2^53, up to which a 64-bit float represents every integer. Kong and JavaScript store all
@@ -18,6 +18,8 @@ const EXACT_INTEGER_MAX: f64 = 9_007_199_254_740_992.0;
 pub const REQUIRED: &str = "required field missing";
 /// Error text for a member that the kind does not declare.
 pub const UNKNOWN: &str = "unknown field";
+/// The member of a `DescribedCheck` that lists the words which an integer field takes besides numbers.
+pub const WORDS: &str = "or_one_of";
 
 /// Runs all checks of a field. The error is the text of the first check that fails.
 pub fn all(field: &Field, value: &Value) -> Result<(), String> {
@@ -105,6 +107,18 @@ pub fn matches(matching: &FieldMatch, value: &Value) -> Result<(), String> {
         FieldMatch::Is(ref check) => one(check, value),
         FieldMatch::Each(ref check) => value.as_array().into_iter().flatten().try_for_each(|item| one(check, item)),
     }
+}
+
+/// Returns the `WORDS` of a field. The check that lists them rejects other strings.
+pub fn words(field: &Field) -> &'static [&'static str] {
+    for check in field.checks {
+        if let Check::Described(described) = check
+            && let Some((_, Literal::Strs(words))) = described.members.iter().find(|(name, _)| *name == WORDS)
+        {
+            return words;
+        }
+    }
+    &[]
 }
 
 /// Parses a UUID in the form of 36 characters with hyphens, in upper or lower case. Other forms are not accepted.

@@ -204,6 +204,7 @@ fn coerce(effective: &EffectiveField, value: &mut Value, stored: Option<&Value>,
             text => expected(text.is_some(), "a string"),
         },
         FieldType::Boolean => expected(value.is_boolean(), "a boolean"),
+        FieldType::Integer if value.is_string() && !check::words(&effective.field).is_empty() => Ok(()),
         FieldType::Integer => {
             *value = check::integer(value).ok_or("expected an integer")?.into();
             Ok(())

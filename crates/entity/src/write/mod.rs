@@ -10,6 +10,7 @@ pub mod child_list;
 pub mod foreign;
 pub(crate) mod key_hashing;
 pub mod placeholders;
+pub mod plan_overlaps;
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -60,7 +60,7 @@ pub(crate) struct RefusingLimit {
 pub(crate) struct ReadyCounter<'a> {
     entry: u32,
     counter: &'a Counter,
-    word: u64,
+    pub word: u64,
     period: AnyPeriod,
     consistency: Consistency,
     pub usage: u64,
@@ -314,6 +314,13 @@ impl EstimatedCounters {
             self.announce((ready.entry, ready.counter), ready.period, ready.consistency, false);
         }
         is_counted
+    }
+
+    /// Like `count_ready` for a shared counter, from the key and the `word` that a request has kept.
+    #[inline]
+    pub(crate) fn count_marked(&self, (key, word): (u64, u64), period: AnyPeriod) -> bool {
+        let Some((entry, counter)) = self.table.find(key) else { return false };
+        self.count_ready(ReadyCounter { entry, counter, word, period, consistency: Consistency::Cluster, usage: 0 })
     }
 
     /// Tells the keeper and the tally about a change of a counter. `alerts`: whether the tally has to read it at once.

@@ -10,14 +10,15 @@ pub mod entry;
 pub mod line;
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::BuildHasher;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 
-use foldhash::fast::RandomState;
+use foldhash::fast::{FixedState, RandomState};
 use tidegate_base::lock::Lock;
 
-use crate::meter::context::{LimitPeriod, UsageContext};
+use crate::meter::context::{LimitPeriod, LimitTerms, UsageContext};
 use crate::meter::cuts::{DayCuts, QUARTER_S};
 use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageKey, UsageNames};
 use crate::meter::line::{UsageLine, UsageTotals};
@@ -30,6 +31,10 @@ const SLOTS_MAX: usize = 250_000;
 const GRACE_S: u64 = 1;
 /// Time in seconds after its end for which an hour waits for responses: twice the default timeout of a service.
 pub(crate) const PATIENCE_S: u64 = 120;
+
+/// Time in seconds after the end of its quarter of an hour within which a request with terms must be settled. It leaves
+/// half of `PATIENCE_S` as a margin.
+const PUNCTUAL_S: u64 = 60;
 
 /// Counts usage on the request path.
 #[derive(Default)]
@@ -48,6 +53,8 @@ type Situation = (u64, u64);
 type Description = (Option<String>, Arc<UsageContext>);
 
 struct Slot {
+    key: UsageKey,
+    variant: u64,
     username: Option<String>,
     custom_id: Option<String>,
     description: Arc<Description>,
@@ -115,10 +122,72 @@ impl UsageMeter {
                 let (service, context) = describe();
                 Arc::new((service, if is_full { Arc::default() } else { Arc::new(context) }))
             });
-            Arc::new(Mutex::new(Slot::new(Arc::clone(description))))
+            Arc::new(Mutex::new(Slot::new(start.key, situation.1, Arc::clone(description))))
         });
         slot.locked().open(&start);
         MeteredRequest { slot: Arc::clone(slot), units: Some(start.units) }
+    }
+
+    /// Begins an unsettled request again with further terms, of which `variant` is a hash.
+    pub fn add_terms(
+        &self,
+        request: &mut MeteredRequest,
+        variant: u64,
+        now_ms: u64,
+        terms: impl FnOnce() -> Vec<LimitTerms>,
+    ) {
+        self.restart(request, variant, now_ms, |limits| limits.extend(terms()));
+    }
+
+    /// Whether a request must `renew` its periods, because those of its admission may be final. Times are cluster time.
+    #[inline]
+    pub fn is_late(admitted_ms: u64, now_ms: u64) -> bool {
+        now_ms > ((admitted_ms / 1_000 / QUARTER_S + 1) * QUARTER_S + PUNCTUAL_S) * 1_000
+    }
+
+    /// Begins an unsettled request again. `periods` has those of its admission, each with the present one.
+    pub fn renew(&self, request: &mut MeteredRequest, periods: &[(LimitPeriod, LimitPeriod)], now_ms: u64) {
+        let bounds = Vec::from_iter(periods.iter().map(|(_, present)| (present.start_s, present.end_s)));
+        self.restart(request, FixedState::default().hash_one(bounds), now_ms, |limits| {
+            for terms in limits {
+                if let Some((_, present)) = periods.iter().find(|(admitted, _)| *admitted == terms.period) {
+                    terms.period.clone_from(present);
+                }
+            }
+        });
+    }
+
+    fn restart(
+        &self,
+        request: &mut MeteredRequest,
+        variant: u64,
+        now_ms: u64,
+        edit: impl FnOnce(&mut Vec<LimitTerms>),
+    ) {
+        let Some(units) = request.units else { return };
+        let slot = request.slot.locked();
+        let key = slot.key;
+        let variant = FixedState::default().hash_one((slot.variant, variant));
+        let username = slot.username.clone();
+        let custom_id = slot.custom_id.clone();
+        let description = Arc::clone(&slot.description);
+        drop(slot);
+
+        request.ignore();
+        let start = MeteredStart {
+            key,
+            username: username.as_deref(),
+            custom_id: custom_id.as_deref(),
+            variant,
+            units,
+            now_ms,
+        };
+        *request = self.start(start, || {
+            let (service, context) = &*description;
+            let mut limits = context.limits.clone();
+            edit(&mut limits);
+            (service.clone(), UsageContext::new(context.route(), context.route_name.clone(), limits))
+        });
     }
 
     /// Takes all counts, and closes the hours that are due. `closed_s` is the result of the last call, and `cuts` has the
@@ -156,8 +225,17 @@ impl UsageMeter {
 }
 
 impl Slot {
-    fn new(description: Arc<Description>) -> Self {
-        Self { username: None, custom_id: None, description, totals: UsageTotals::default(), last_ms: 0, open: 0 }
+    fn new(key: UsageKey, variant: u64, description: Arc<Description>) -> Self {
+        Self {
+            key,
+            variant,
+            username: None,
+            custom_id: None,
+            description,
+            totals: UsageTotals::default(),
+            last_ms: 0,
+            open: 0,
+        }
     }
 
     #[inline]
@@ -227,7 +305,9 @@ impl MeteredRequest {
 
 impl Drop for MeteredRequest {
     fn drop(&mut self) {
-        self.admit(None);
+        if self.units.is_some() {
+            self.admit(None);
+        }
     }
 }
 

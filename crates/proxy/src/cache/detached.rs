@@ -13,6 +13,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
 use crate::interim::InterimAllowance;
+use crate::shedding::waiting::BodyMemory;
 use crate::upstream::body_source::{BodySource, ClientFault};
 
 /// Maximum number of such fills on a worker. Further ones end with their clients.
@@ -28,10 +29,12 @@ pub struct DetachedFills(Arc<Semaphore>);
 
 pub struct FillPlace(OwnedSemaphorePermit);
 
-/// Stands for the client of a fill. The request has no body.
+/// Stands for the client of a fill. The request has no body, or one in memory.
 #[derive(Default)]
 pub struct NoClient {
     pub has_fallback: bool,
+    /// The memory of the real client's body.
+    pub(crate) parked: Option<Rc<BodyMemory>>,
     pub allowance: InterimAllowance,
     /// The interim responses that `allowance` has admitted, for the real client.
     pub interim: Option<Rc<RefCell<Vec<ResponseHead>>>>,

@@ -1,4 +1,4 @@
-//! Requests a response for the cache, so that the request outlasts its client.
+//! Requests a response for the cache or for its cost header, so that the request outlasts its client.
 //!
 //! A second record, the *twin*, makes the request. The client's exchange drives the twin and takes its result, so a miss
 //! needs no task. Only if the client leaves, or has got a stale response, does the twin move to a task of its own.
@@ -8,16 +8,20 @@ use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use http::StatusCode;
 use tidegate_core::http1::added::AddedHeaders;
+use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::framing::Framing;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::cache_fill::{CacheFill, EarlierFill};
 use tidegate_core::plugin::exchange::details::ResponseSource;
-use tidegate_core::plugin::{PluginResponse, Step};
+use tidegate_core::plugin::exchange::request_edits::RequestEdits;
+use tidegate_core::plugin::exchange::variables::VariableEdits;
+use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 use tidegate_core::traffic::cause::Responder;
 use tidegate_snapshot::plan::ServiceBackend;
 
@@ -27,7 +31,7 @@ use crate::cause_notes::NotedReason;
 use crate::exchange::buffered_body::{BUFFERED_BODY_BYTES_MAX, BufferedBody};
 use crate::exchange::client::{ClientExchange, ResponseParams};
 use crate::exchange::early_end::EarlyEnd;
-use crate::exchange::forwarding::{buffer_body, forward};
+use crate::exchange::forwarding::{buffer_body, forward, plan};
 use crate::exchange::local_response::{LocalOrigin, LocalResponse};
 use crate::exchange::log_capture::LogCapture;
 use crate::exchange::record::ExchangeRecord;
@@ -36,6 +40,7 @@ use crate::exchange::whole_response::is_sent_as_head;
 use crate::exchange::{handover, replay, response_headers};
 use crate::interim::InterimAllowance;
 use crate::io::deadline::Deadline;
+use crate::shedding::waiting::BodyMemory;
 use crate::upstream::body_source::ClientFault;
 use crate::upstream::tries::UpstreamResponse;
 
@@ -59,6 +64,9 @@ struct AttachedRequest {
     fills: Option<DetachedFills>,
 }
 
+/// A fill that stores nothing, with the body of its request.
+struct CostFill(Bytes);
+
 pub(super) async fn run<C: ClientExchange>(
     client: &mut C,
     record: &mut ExchangeRecord,
@@ -69,9 +77,42 @@ pub(super) async fn run<C: ClientExchange>(
         let outcome = Box::pin(fetch(client, record)).await;
         return conclude(record, fill, outcome);
     }
+    run_twin(client, record, fill).await
+}
 
+/// Sends a request whose service states its price. Leaving before the response would otherwise lower that.
+pub(super) async fn run_for_cost<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -> FetchOutcome {
+    // A gRPC server expects to learn of a cancellation.
+    let is_call = record.facts.is_grpc || plan(record)?.service.as_ref().is_some_and(|service| service.grpc);
+    let needs_client = is_call || record.facts.fields.upgrades_to_websocket || replay::is_followed(record);
+    let has_variables = record.plugins.state().extensions.find::<VariableEdits>().is_some();
+    if needs_client || has_variables || !record.plugins.allows_twin() {
+        return fetch(client, record).await;
+    }
+
+    let body = match buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await? {
+        Some(body)
+            if body.length() <= BUFFERED_BODY_BYTES_MAX as u64 && !matches!(body, BufferedBody::Spooled { .. }) =>
+        {
+            body
+        }
+        long => return send(client, record, long).await,
+    };
+    let mut slices = Slices::new();
+    body.slices(&mut slices);
+    let fill = Box::new(CostFill(slices.concat().into()));
+    drop(slices);
+    client.recycle_body(body);
+    run_twin(client, record, fill).await
+}
+
+async fn run_twin<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    fill: Box<dyn CacheFill>,
+) -> FetchOutcome {
     let fills = record.facts.connection.worker.detached_fills.clone();
-    let mut request = TwinRequest::new(record, fill);
+    let mut request = TwinRequest::new(record, fill, client.park_body());
     if let Some(place) = fills.reserve()
         && let Some(stale) = record.plugins.call(record.request_view(), |exchange| request.fill.serve_stale(exchange))
     {
@@ -113,8 +154,19 @@ async fn fetch<C: ClientExchange>(client: &mut C, record: &mut ExchangeRecord) -
         return Box::pin(replay::follow(client, record)).await;
     }
     let body = buffer_body(client, record, BUFFERED_BODY_BYTES_MAX).await?;
+    send(client, record, body).await
+}
+
+async fn send<C: ClientExchange>(
+    client: &mut C,
+    record: &mut ExchangeRecord,
+    body: Option<BufferedBody>,
+) -> FetchOutcome {
     let mut capture = record.capture_needs().tries.then(Box::<LogCapture>::default);
     let outcome = forward(client, record, None, body.as_ref(), capture.as_deref_mut()).await;
+    if let Some(body) = body {
+        client.recycle_body(body);
+    }
     record.capture.log = capture;
     outcome
 }
@@ -164,12 +216,16 @@ fn clean(record: &ExchangeRecord, head: &mut ResponseHead) {
 }
 
 impl TwinRequest {
-    fn new(record: &mut ExchangeRecord, fill: Box<dyn CacheFill>) -> Self {
+    fn new(record: &mut ExchangeRecord, fill: Box<dyn CacheFill>, parked: Option<Rc<BodyMemory>>) -> Self {
         let mut twin = record.twin();
         twin.plugins.edit_request(|edits| fill.edit_request(edits));
         let interim = Rc::default();
-        let mut client =
-            NoClient { has_fallback: fill.has_fallback(), interim: Some(Rc::clone(&interim)), ..NoClient::default() };
+        let mut client = NoClient {
+            has_fallback: fill.has_fallback(),
+            interim: Some(Rc::clone(&interim)),
+            parked,
+            ..NoClient::default()
+        };
         let fetching = async move {
             let outcome = fetch(&mut client, &mut twin).await;
             (twin, outcome)
@@ -230,6 +286,30 @@ impl Drop for AttachedRequest {
     }
 }
 
+impl CacheFill for CostFill {
+    fn edit_request(&self, edits: &mut RequestEdits) {
+        edits.body = Some(self.0.clone());
+    }
+
+    fn is_shared(&self) -> bool {
+        false
+    }
+
+    fn has_fallback(&self) -> bool {
+        false
+    }
+
+    fn serve_stale(&mut self, _: &mut Exchange<'_>) -> Option<PluginResponse> {
+        None
+    }
+
+    fn lose_client(&mut self) {}
+
+    fn conclude(self: Box<Self>, _: &mut Exchange<'_>, _: Option<&mut ResponseHead>) -> Option<PluginResponse> {
+        None
+    }
+}
+
 impl ClientExchange for NoClient {
     fn framing(&self) -> Framing {
         Framing::None
@@ -237,6 +317,10 @@ impl ClientExchange for NoClient {
 
     async fn read_ahead(&mut self, _: usize) -> Result<bool, ClientFault> {
         Ok(true)
+    }
+
+    fn park_body(&mut self) -> Option<Rc<BodyMemory>> {
+        self.parked.take()
     }
 
     fn received_bytes(&self) -> u64 {

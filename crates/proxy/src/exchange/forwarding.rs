@@ -1,12 +1,14 @@
 //! The last step of a request: receives its body, builds its head for the upstream, and sends it.
 
 use std::borrow::Cow;
+use std::future::poll_fn;
 use std::hint::cold_path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Instant;
 
 use http::{HeaderValue, StatusCode};
+use tidegate_base::clock::unix_ms;
 use tidegate_core::http1::body::Slices;
 use tidegate_core::http1::field_list::FieldLine;
 use tidegate_core::http1::fields::HopByHop;
@@ -103,8 +105,9 @@ pub(super) async fn forward<C: ClientExchange>(
     if let Some(shortage) = facts.connection.open.waiting().refusal(&service.id) {
         return Err(EarlyEnd::Shed(shortage));
     }
-    let visible_edits = record.plugins.request_edits();
-    let request_edits = diverted.map_or(&*visible_edits, |request| &request.edits);
+    let state = record.plugins.state();
+    let mut unreached = state.extensions.settlement.as_ref();
+    let request_edits = diverted.map_or(&state.request_edits, |request| &request.edits);
     let destination = destination(record, service, request_edits, diverted.is_some_and(|it| it.verifies_certificate));
     let destination = &*destination;
     let unsteered = fly_proxy::without_steering(&facts.fields, request_edits, &destination.backend);
@@ -118,7 +121,7 @@ pub(super) async fn forward<C: ClientExchange>(
     let worker = &connection.worker;
     let hop_by_hop = HopByHop::of(head.fields(), &facts.fields);
     let mut added = ForwardedHeaders::new(head.fields(), &record.forwarded_facts(plan, &hop_by_hop));
-    if let Some(edits) = record.plugins.state().extensions.find::<VariableEdits>() {
+    if let Some(edits) = state.extensions.find::<VariableEdits>() {
         added.apply_edits(edits);
     }
     let method = request_edits.method.as_ref().unwrap_or(&head.method);
@@ -149,7 +152,7 @@ pub(super) async fn forward<C: ClientExchange>(
             if worker.options.access_log.format().needs.request_body || record.plugins.reads_response_variables() {
                 match diverted.filter(|request| request.hides_body) {
                     None => capture.capture_body(&slices),
-                    Some(_) => capture.capture_body(record.plugins.state().body.as_deref().as_slice()),
+                    Some(_) => capture.capture_body(state.body.as_deref().as_slice()),
                 }
             }
             (Some(&mut capture.tries), Some(&capture.sent_request))
@@ -215,7 +218,7 @@ pub(super) async fn forward<C: ClientExchange>(
     let listed = record.begin_wait(Some(plan), awaited, client.park_body());
     let _offer = spooled.map(|body| offer_space(worker, service.id, body, &listed));
     let outcome = {
-        let sending = pin!(tries::send_from(
+        let mut sending = pin!(tries::send_from(
             &worker.connector,
             (&origin, diverted.and_then(|request| request.only.as_ref())),
             (&request, http2.as_deref()),
@@ -223,6 +226,14 @@ pub(super) async fn forward<C: ClientExchange>(
             &mut deadline,
             (try_log, &record.cause),
         ));
+        let sending = pin!(poll_fn(|cx| {
+            let polled = sending.as_mut().poll(cx);
+            // After the poll, in which the write to a closed connection fails.
+            if let Some(settlement) = unreached.take_if(|_| record.cause.is_under_way.get()) {
+                settlement.reached(unix_ms());
+            }
+            polled
+        }));
         listed.unless_shed(sending, |_| Err(UpstreamFailure::Overload)).await
     };
     client.return_deadline(deadline);

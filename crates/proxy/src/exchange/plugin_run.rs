@@ -5,12 +5,15 @@
 //! plugin instances in the chain.
 
 use std::cell::{Cell, Ref};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::exchange::phase_state::{PhaseState, PhaseStateCell};
 use crate::exchange::request_view::{RequestDetails, RequestView};
+use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 use bytes::Bytes;
+use tidegate_base::clock::unix_ms;
 use tidegate_core::http1::added::{AddedHeaders, AddedValue};
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::chain::{BodyFilters, ChainRun, Instance, PluginChain, Selected};
@@ -20,6 +23,7 @@ use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::exchange::model_calls::OpenModelCall;
 use tidegate_core::plugin::exchange::request_edits::RequestEdits;
 use tidegate_core::plugin::exchange::response_control::ResponseBuffering;
+use tidegate_core::plugin::exchange::settlement::{SettledHead, Settlement};
 use tidegate_core::plugin::exchange::summary::ExchangeSummary;
 use tidegate_core::plugin::trace::recorder::{ExchangePart, TracedPhase};
 use tidegate_core::plugin::trace::report::TraceReport;
@@ -198,10 +202,13 @@ impl PluginRun {
     }
 
     /// Ends a call to a language model, and passes it to the plugins that count it.
-    pub fn finish_model_call(&self, call: &dyn OpenModelCall, consumer: Option<&Principal>) -> Option<ModelCall> {
+    pub fn finish_model_call(&self, open: &dyn OpenModelCall, consumer: Option<&Principal>) -> Option<ModelCall> {
         let chain = self.scope().chain;
         let state = &mut *self.state.borrow_mut();
-        let call = call.finish(chain.phases().log.then_some(&mut state.log_members))?;
+        let call = open.finish(chain.phases().log.then_some(&mut state.log_members))?;
+        if let Some(settlement) = &state.extensions.settlement {
+            settlement.model_call_ended(&open.invoiced(&call));
+        }
         chain.measure_model_call(&state.run, &call, consumer);
         chain.model_call_ended(&state.run, &call, &state.extensions);
         Some(call)
@@ -256,11 +263,23 @@ impl PluginRun {
                 added.set(name, AddedValue::Owned(value));
             }
         }
-        if !rarely(phases.body_filter) {
-            return BodyFilters::new();
+        let mut filters = BodyFilters::new();
+        if rarely(phases.body_filter) {
+            head.header_map();
+            filters = phase(state, &scope, request, |exchange, run| chain.body_filters(run, exchange, head));
         }
-        head.header_map();
-        phase(state, &scope, request, |exchange, run| chain.body_filters(run, exchange, head))
+        if let Some(settlement) = state.extensions.settlement.as_ref().filter(|it| it.awaits_response()) {
+            let is_call =
+                request.facts.is_grpc || scope.plan.and_then(|it| it.service.as_ref()).is_some_and(|it| it.grpc);
+            settle_head(Rc::clone(settlement), is_call, head, &mut filters);
+        }
+        filters
+    }
+
+    /// Returns what charges the request.
+    #[inline(always)]
+    pub(super) fn settlement(&self) -> Option<Rc<dyn Settlement>> {
+        self.state.filled()?.extensions.settlement.clone()
     }
 
     /// Drops the data that plugins kept for later phases. Other exchanges may wait for that.
@@ -327,13 +346,14 @@ impl PluginRun {
         self.buffering().is_none() && self.scope().chain.filters_without_state(&self.state.borrow().run)
     }
 
-    /// Returns a run with the same instances, edits and consumer, but without the data of plugins.
+    /// Returns a run with the same instances, edits, consumer and settlement, but without the other data of plugins.
     pub(super) fn twin(&self, state: PhaseStateCell) -> Self {
         let own = self.state.borrow();
         let mut copy = state.borrow_mut();
         copy.run.clone_from(&own.run);
         copy.request_edits.clone_from(&own.request_edits);
         copy.response_headers.clone_from(&own.response_headers);
+        copy.extensions.settlement.clone_from(&own.extensions.settlement);
         copy.consumer = own.consumer;
         copy.credential = own.credential;
         drop(copy);
@@ -388,6 +408,15 @@ impl<'a> PhaseScope<'a> {
         let plan = matched.and_then(|matched| snapshot.plan(&matched));
         let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
         Self { snapshot, matched, plan, chain, response_source: None }
+    }
+}
+
+/// Passes the filtered head of a response to a settlement, and adds the filter of that.
+#[inline(never)]
+fn settle_head(settlement: Rc<dyn Settlement>, is_call: bool, head: &mut ResponseHead, filters: &mut BodyFilters) {
+    let call_status = is_call.then(|| GrpcStatus::of(head.header_map())).flatten().map(GrpcStatus::http_status);
+    if let Some(filter) = settlement.responded(SettledHead { is_call, call_status }, unix_ms()) {
+        filters.insert(0, filter);
     }
 }
 

@@ -6,6 +6,7 @@ use std::hint::cold_path;
 use bytes::Bytes;
 use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderValue, SET_COOKIE};
 use http::{StatusCode, Version};
+use tidegate_base::clock::unix_ms;
 use tidegate_core::http1::added::{AddedHeaders, AddedValue};
 use tidegate_core::http1::framing::{Framing, is_bodiless};
 use tidegate_core::http1::parse_decimal;
@@ -208,6 +209,11 @@ pub(super) fn start_local_response<C: ClientExchange>(
     let source = replayed.unwrap_or(local.source());
     let closes_connection = local.closes();
     head.status = local.status;
+    if let Some(settlement) = record.plugins.settlement()
+        && (replayed.is_some() || stands_for_service(&local, record.plugins.plan()))
+    {
+        settlement.reached(unix_ms());
+    }
     let facts = &record.facts;
     let options = &record.facts.connection.worker.options;
     let mut call = LocalCall::of(&record.head).map(|call| call.answered_by(&local));
@@ -320,6 +326,12 @@ pub(super) fn start_local_response<C: ClientExchange>(
     client.send_head(record, &mut head, params);
     worker.buffers.put_head(head);
     StartedResponse::Body(body)
+}
+
+/// Whether a response is that of a function, or the answer of a plugin on a route that has no service.
+fn stands_for_service(local: &LocalResponse, plan: Option<&RoutePlan>) -> bool {
+    matches!(local.origin, LocalOrigin::Function(_))
+        || (local.status.as_u16() < 400 && plan.is_some_and(|plan| plan.service.is_none()))
 }
 
 /// Returns the body of an upstream. If the cache stores it, that goes on after the body is dropped.

@@ -69,6 +69,10 @@ pub(super) async fn run<C: ClientExchange>(
         // Boxed for the same reason.
         return Box::pin(fill::run(client, record, missing)).await;
     }
+    if rarely(record.plugins.settlement().is_some_and(|settlement| settlement.awaits_cost())) {
+        // Boxed for the same reason.
+        return Box::pin(fill::run_for_cost(client, record)).await;
+    }
     if rarely(replay::is_followed(record)) {
         // Boxed for the same reason.
         return Box::pin(replay::follow(client, record)).await;

@@ -84,6 +84,8 @@ pub(super) struct Attempt<'a, 'r, W> {
     pub connect_timeout: Option<&'a Duration>,
     /// Whether a part of the request may have been sent.
     pub has_sent: &'a Cell<bool>,
+    /// See `CauseNotes::is_under_way`.
+    pub is_under_way: &'a Cell<bool>,
     /// Start and end of the last opening of a connection.
     pub connecting: Option<(std::time::Instant, std::time::Instant)>,
 }
@@ -182,6 +184,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                 Err(error) => error,
             };
             cold_path();
+            self.is_under_way.set(false);
             let is_lost =
                 error.progress != TryProgress::ResponseStarted && !error.timeout && error.client_fault.is_none();
             if let Some((spell, pool)) = idle_spell.filter(|_| is_lost).zip(connection.home.upgrade()) {
@@ -201,6 +204,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
     /// Prepares the upload: the head with this try's `Host`, and the body.
     fn begin(&mut self, upload: &mut Upload) {
         self.has_sent.set(true);
+        self.is_under_way.set(true);
         let mut output = WriteBuffer::default();
         self.connector.buffers.equip_output(&mut output);
         (self.request.write_head)(&mut output.bytes, self.selected.host(self.request.host));
@@ -260,6 +264,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
             };
             let wait = self.connector.http2_pool.record_request(&lease, self.usage, reused);
             self.has_sent.set(true);
+            self.is_under_way.set(true);
             let (body, is_streamed) = match (self.spooled, self.request.body) {
                 (Some(spooled), _) => (OutgoingBody::from_file(SpoolReader::new(Rc::clone(spooled))), false),
                 (None, RequestBody::Buffered(slices)) => (OutgoingBody::whole(slices), false),
@@ -274,6 +279,7 @@ impl<W: Fn(&mut Vec<u8>, &HeaderValue)> Attempt<'_, '_, W> {
                 Ok((head, download)) => return Ok((head, Download(Transfer::Http2(download)), now)),
                 Err(error) => error,
             };
+            self.is_under_way.set(false);
             let is_left_out = error.progress == TryProgress::NothingSent;
             if is_left_out && position > 0 {
                 position_max = position / 2;

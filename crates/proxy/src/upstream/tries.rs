@@ -101,6 +101,7 @@ where
             deadline,
             connect_timeout,
             has_sent,
+            is_under_way: &notes.is_under_way,
             connecting: None,
         };
         let outcome = match http2 {

@@ -26,6 +26,8 @@ pub(crate) struct Candidates {
     pub(crate) any_consumer: Option<Arc<Instance>>,
     /// The phases that at least one instance implements. `PluginChain::new` sets them.
     pub(super) phases: Phases,
+    /// In the first entry of a plugin: one of its instances for each `Plugin::own_path`, in the order of the paths.
+    pub(super) own_paths: Box<[Arc<Instance>]>,
 }
 
 /// Instances and the id of the consumer that each is scoped to, in ascending order of this id.
@@ -82,6 +84,17 @@ impl Candidates {
         let consumers = self.consumer_only.iter().flat_map(|all| &all.0);
         let scoped = self.route_and_consumer.0.iter().chain(consumers).map(|(_, instance)| instance);
         scoped.chain(&self.any_consumer)
+    }
+
+    /// Returns the name of the plugin.
+    pub(super) fn name(&self) -> Option<&str> {
+        self.instances().next().map(|instance| &*instance.name)
+    }
+
+    /// Returns the sum of the ids of the instances if they charge, and else 0.
+    pub(super) fn charging(&self) -> u128 {
+        let charging = self.instances().take_while(|instance| instance.plugin.charges());
+        charging.map(|instance| instance.id.as_u128()).fold(0, u128::wrapping_add)
     }
 
     /// Whether both have the same instances, compared by `Arc` pointer.

@@ -36,6 +36,9 @@ impl HeldCounts {
 
     /// Counts the request because a plugin forwards it in place of the proxy. A failure of that call is no refusal.
     pub fn count_forwarded(exchange: &mut Exchange<'_>) {
+        if let Some(settlement) = &exchange.extensions.settlement {
+            settlement.calls_function();
+        }
         Self::settle(exchange, &Step::Continue);
     }
 

@@ -1,7 +1,7 @@
 //! The plugins of one route in execution order, and the instances that one exchange selected from them.
 //!
-//! A chain has one `Candidates` entry per plugin name, highest priority first, and a second one for shadow instances. An
-//! exchange selects at most one instance of each entry: the one with the most specific scope.
+//! A chain has one `Candidates` entry per plugin name, highest priority first, and further ones for stacked and shadow
+//! instances. An exchange selects at most one instance of each entry: the one with the most specific scope.
 //! `scoped_instances` builds the chain for the route and its
 //! service. The consumer is known only while `access` runs, because authentication plugins set it.
 //!
@@ -10,6 +10,7 @@
 
 mod candidates;
 pub mod held_counts;
+mod own_paths;
 mod responders;
 mod roles;
 pub mod scoped_instances;
@@ -50,6 +51,8 @@ pub struct PluginChain {
     roles: Option<Box<ChainRoles>>,
     /// Number of turns in `access` up to the last plugin that may refuse a request.
     checked_turns: usize,
+    /// The sum of the ids of the instances that charge.
+    charging: u128,
 }
 
 /// The instances that one exchange selected from its chain.
@@ -83,10 +86,10 @@ impl ChainRun {
 }
 
 impl PluginChain {
-    /// Returns the key that sorts instances in execution order: by priority, then by name, both descending; a shadow
-    /// comes second.
-    pub(crate) fn sort_key(instance: &Instance) -> (Reverse<i32>, Reverse<&str>, bool) {
-        (Reverse(instance.priority), Reverse(&instance.name), instance.plugin.is_shadow())
+    /// Returns the key that sorts instances in execution order: by priority, then by name, both descending; stacked
+    /// instances and shadows follow.
+    pub(crate) fn sort_key(instance: &Instance) -> (Reverse<i32>, Reverse<&str>, bool, &str) {
+        (Reverse(instance.priority), Reverse(&instance.name), instance.plugin.is_shadow(), instance.plugin.stack_key())
     }
 
     /// Creates a chain from candidates that are already in execution order.
@@ -94,6 +97,8 @@ impl PluginChain {
         for plugin in &mut plugins {
             plugin.phases = plugin.instances().map(|it| it.plugin.phases()).reduce(Phases::union).unwrap_or_default();
         }
+        own_paths::assign(&mut plugins);
+        let charging = plugins.iter().map(Candidates::charging).fold(0, u128::wrapping_add);
         let instances = || plugins.iter().flat_map(Candidates::instances).map(|instance| &instance.plugin);
         let phases = plugins.iter().map(|plugin| plugin.phases).reduce(Phases::union).unwrap_or_default();
         let reads_response_variables = instances().any(|plugin| plugin.reads_response_variables());
@@ -102,7 +107,8 @@ impl PluginChain {
             plugins.get(at).into_iter().flat_map(Candidates::instances).map(|instance| &*instance.plugin)
         });
         let plugins = plugins.into_boxed_slice();
-        let chain = Self { plugins, phases, reads_response_variables, reads_request_map, roles, checked_turns: 0 };
+        let chain =
+            Self { plugins, phases, reads_response_variables, reads_request_map, roles, checked_turns: 0, charging };
         let may_refuse = |(_, plugin): (usize, &Candidates)| plugin.instances().any(|it| it.plugin.may_refuse());
         let last_check = (0..chain.turns()).rfind(|number| chain.turn(*number).is_some_and(may_refuse));
         Self { checked_turns: last_check.map_or(0, |number| number + 1), ..chain }
@@ -112,6 +118,11 @@ impl PluginChain {
     #[inline]
     pub fn is_empty(&self) -> bool {
         self.plugins.is_empty()
+    }
+
+    /// Returns a digest of the instances that charge the cost of a route; `None` if there is none.
+    pub fn charging_digest(&self) -> Option<u128> {
+        (self.charging != 0).then_some(self.charging)
     }
 
     /// Whether an instance reads request bodies of any content type.
@@ -167,6 +178,11 @@ impl PluginChain {
                 HeldCounts::settle(exchange, &Step::Continue);
             }
             let Some((position, plugin)) = self.turn(run.next) else { break };
+            if !plugin.own_paths.is_empty()
+                && let Some(step) = self.answer_own_path(position, exchange, run)
+            {
+                return step;
+            }
             run.next += 1;
             let Some((scope, instance)) = plugin.select_for(exchange) else {
                 continue;

@@ -11,10 +11,17 @@ use crate::plugin::chain::{Instance, PluginChain};
 pub struct InstanceSelection(Candidates);
 
 impl PluginChain {
-    /// `None` if the chain has no instance of the plugin that acts.
+    /// Returns the first of `selections`.
     pub fn selection(&self, name: &str) -> Option<InstanceSelection> {
-        let acts = |it: &Arc<Instance>| *it.name == *name && !it.plugin.is_shadow();
-        self.plugins.iter().find(|plugin| plugin.instances().next().is_some_and(acts)).cloned().map(InstanceSelection)
+        self.selections(name).next()
+    }
+
+    /// Returns a selection for each instance of the plugin that can act on one request: first the ordinary one, then the
+    /// stacked ones.
+    pub fn selections(&self, name: &str) -> impl Iterator<Item = InstanceSelection> {
+        let acts = move |it: &Arc<Instance>| *it.name == *name && !it.plugin.is_shadow();
+        let acting = self.plugins.iter().filter(move |plugin| plugin.instances().next().is_some_and(acts));
+        acting.cloned().map(InstanceSelection)
     }
 }
 

@@ -1,44 +1,52 @@
 //! Data that plugins pass from one phase of an exchange to a later one.
 
 use std::any::Any;
+use std::rc::Rc;
+
+use crate::plugin::exchange::settlement::Settlement;
 
 /// Values of any types, at most one per type, found by their type. Each plugin defines types of its own. An exchange
 /// has few values, so a linear search is sufficient. Nothing is allocated before the first insert.
 #[derive(Default)]
-pub struct Extensions(Vec<Box<dyn Any>>);
+pub struct Extensions {
+    values: Vec<Box<dyn Any>>,
+    /// Not among the values, because the proxy asks for it several times in each exchange.
+    pub settlement: Option<Rc<dyn Settlement>>,
+}
 
 impl Extensions {
     /// Inserts a value and replaces an earlier value of the same type.
     pub fn insert<T: 'static>(&mut self, value: T) {
-        if !self.0.is_empty() {
-            self.0.retain(|other| !other.is::<T>());
+        if !self.values.is_empty() {
+            self.values.retain(|other| !other.is::<T>());
         }
-        self.0.push(Box::new(value));
+        self.values.push(Box::new(value));
     }
 
     /// Removes and returns the value of this type.
     #[inline(always)]
     pub fn remove<T: 'static>(&mut self) -> Option<T> {
-        if self.0.is_empty() { None } else { self.search_and_remove() }
+        if self.values.is_empty() { None } else { self.search_and_remove() }
     }
 
     #[inline(never)]
     fn search_and_remove<T: 'static>(&mut self) -> Option<T> {
-        let at = self.0.iter().position(|value| value.is::<T>())?;
-        self.0.swap_remove(at).downcast().ok().map(|value| *value)
+        let at = self.values.iter().position(|value| value.is::<T>())?;
+        self.values.swap_remove(at).downcast().ok().map(|value| *value)
     }
 
     #[inline]
     pub fn clear(&mut self) {
-        self.0.clear();
+        self.values.clear();
+        self.settlement = None;
     }
 
     pub fn find<T: 'static>(&self) -> Option<&T> {
-        self.0.iter().find_map(|value| value.downcast_ref())
+        self.values.iter().find_map(|value| value.downcast_ref())
     }
 
     pub fn find_mut<T: 'static>(&mut self) -> Option<&mut T> {
-        self.0.iter_mut().find_map(|value| value.downcast_mut())
+        self.values.iter_mut().find_map(|value| value.downcast_mut())
     }
 }
 

@@ -9,5 +9,6 @@ pub mod external_consumers;
 pub mod model_calls;
 pub mod request_edits;
 pub mod response_control;
+pub mod settlement;
 pub mod summary;
 pub mod variables;

@@ -22,11 +22,18 @@ pub(crate) enum HoldTerm {
     Rights(AnyWindow),
 }
 
+/// Maximum length of `HeldAmounts::single`.
+const SINGLE_MAX: usize = 4;
+
 type UnitsByTerm = SmallVec<[(HoldTerm, u64); 2]>;
 
 /// The held units of several counters. They are not in the table of counters, so they outlast an eviction.
 #[derive(Default)]
-pub(crate) struct HeldAmounts(HashMap<u64, UnitsByTerm, FixedState>);
+pub(crate) struct HeldAmounts {
+    /// Counters with one hold, while there are few. Most holds end within microseconds, and a list is faster for them.
+    single: Vec<(u64, (HoldTerm, u64))>,
+    others: HashMap<u64, UnitsByTerm, FixedState>,
+}
 
 /// The held units of one counter.
 #[derive(Clone, Copy)]
@@ -35,22 +42,40 @@ pub(crate) struct HeldOfCounter<'a>(&'a [(HoldTerm, u64)]);
 impl HeldAmounts {
     #[inline]
     pub(crate) fn of(&self, subject: u64, period: AnyPeriod) -> HeldOfCounter<'_> {
-        if self.0.is_empty() {
+        if self.single.is_empty() && self.others.is_empty() {
             return HeldOfCounter::NONE;
         }
-        self.0.get(&key(subject, period)).map_or(HeldOfCounter::NONE, |terms| HeldOfCounter(terms))
+        let key = key(subject, period);
+        if let Some((_, hold)) = self.single.iter().find(|(other, _)| *other == key) {
+            return HeldOfCounter(std::slice::from_ref(hold));
+        }
+        self.others.get(&key).map_or(HeldOfCounter::NONE, |terms| HeldOfCounter(terms))
     }
 
     pub(crate) fn add(&mut self, subject: u64, period: AnyPeriod, term: HoldTerm, units: u64) {
-        let terms = self.0.entry(key(subject, period)).or_default();
+        let key = key(subject, period);
+        let listed = self.single.iter().position(|(other, _)| *other == key);
+        if listed.is_none() && self.single.len() < SINGLE_MAX && !self.others.contains_key(&key) {
+            return self.single.push((key, (term, units)));
+        }
+
+        let terms = self.others.entry(key).or_default();
+        terms.extend(listed.map(|at| self.single.swap_remove(at).1));
         match terms.iter_mut().find(|(other, _)| *other == term) {
             Some((_, held)) => *held = held.saturating_add(units),
             None => terms.push((term, units)),
         }
     }
 
+    /// Undoes a call of `add` with the same arguments.
     pub(crate) fn subtract(&mut self, subject: u64, period: AnyPeriod, term: HoldTerm, units: u64) {
-        let Entry::Occupied(mut entry) = self.0.entry(key(subject, period)) else { return };
+        let key = key(subject, period);
+        if let Some(at) = self.single.iter().position(|single| *single == (key, (term, units))) {
+            self.single.swap_remove(at);
+            return;
+        }
+
+        let Entry::Occupied(mut entry) = self.others.entry(key) else { return };
         let terms = entry.get_mut();
         if let Some((_, held)) = terms.iter_mut().find(|(other, _)| *other == term) {
             *held = held.saturating_sub(units);

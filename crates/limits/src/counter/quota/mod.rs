@@ -3,7 +3,9 @@
 //! The limits have different subjects and modes, so no single counter can decide. The requests of one payer take turns
 //! under the lock of its reservations instead: all limits are checked, and then all are counted.
 //!
-//! Requests wait and are held by `reserved`. Held units that are not strict count in the period in which they are settled.
+//! Requests wait and are held by `reserved`.
+
+mod hold;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +14,9 @@ use crate::counter::Counters;
 use crate::counter::admission::held::{HeldAmounts, HoldTerm};
 use crate::counter::admission::hit::{CounterHit, Gate, HitKind};
 use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::{AnyWindow, Window};
 use crate::counter::limit::{AnyLimit, Limit};
-use crate::counter::period::Consistency;
+use crate::counter::period::{Consistency, Period};
 use crate::counter::reserved::hold::{Hold, HoldClaim};
 use crate::counter::reserved::wait::{WAIT_MAX_MS, WaitingPlace};
 use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
@@ -96,6 +99,9 @@ pub struct QuotaWait {
 #[derive(Debug)]
 pub struct QuotaHold {
     hold: Hold,
+    /// The keys and the words of the counters, as `take_one_unit` has found them.
+    marks: [Option<(u64, u64)>; SIMPLE_LIMITS_MAX],
+    admitted_ms: u64,
 }
 
 impl QuotaLimit {
@@ -125,6 +131,13 @@ impl QuotaLimit {
         }
     }
 
+    /// Returns when units count that `window` has admitted. Periods of a day and longer are invoiced, so they keep
+    /// their requests. A shorter one would often have ended, and then limit nothing.
+    #[inline]
+    fn term(&self, window: AnyWindow) -> HoldTerm {
+        if self.period.length_s() >= Period::Day.length_s() { HoldTerm::Window(window) } else { HoldTerm::UntilSettled }
+    }
+
     /// Returns the state with this count, where credits make the limit `raised`.
     #[inline]
     fn state(&self, raised: u64, counted: u64, held: u64) -> QuotaUse {
@@ -143,38 +156,44 @@ impl Counters {
         unix_ms: u64,
     ) -> QuotaOutcome {
         match self.take_one_unit(request, uses, unix_ms) {
-            Some(()) => QuotaOutcome::Admitted(None),
+            Some(hold) => QuotaOutcome::Admitted(Some(hold)),
             None => self.take_units(request, uses, unix_ms),
         }
     }
 
-    /// Admits and counts the most frequent request, with one search for each counter: one unit, and limits that are not
-    /// strict, hold nothing and have room. `None`: nothing was counted, and `take_units` has to decide.
+    /// Admits the most frequent request, with one search for each counter: one unit, and limits that are not strict, hold
+    /// nothing and have room. `None`: nothing was taken, and `take_units` has to decide.
     #[inline]
-    fn take_one_unit(&self, request: &QuotaRequest<'_>, uses: &mut [QuotaUse], unix_ms: u64) -> Option<()> {
-        let (QuotaRequest { payer, limits, units, is_held, .. }, now_ms) = (*request, self.cluster_ms(unix_ms));
-        if units != 1 || is_held || limits.len() > SIMPLE_LIMITS_MAX {
+    fn take_one_unit(
+        self: &Arc<Self>,
+        request: &QuotaRequest<'_>,
+        uses: &mut [QuotaUse],
+        unix_ms: u64,
+    ) -> Option<Box<QuotaHold>> {
+        let QuotaRequest { payer, limits, units, is_held, .. } = *request;
+        if units != 1 || !is_held || limits.len() > SIMPLE_LIMITS_MAX {
             return None;
         }
-        let shard = self.reservations.of(payer);
-        let mut counters = [None; SIMPLE_LIMITS_MAX];
-        for ((limit, state), counter) in limits.iter().zip(uses).zip(&mut counters) {
-            if limit.is_strict() || !shard.held.of(limit.subject, limit.period).is_empty() {
-                return None;
-            }
+        let now_ms = self.cluster_ms(unix_ms);
+        // Before the lock, so that a panic drops it after the lock.
+        let mut taken = QuotaHold::new(Hold::new(self), unix_ms);
+        let mut shard = self.reservations.of(payer);
+        for ((limit, state), mark) in limits.iter().zip(uses).zip(&mut taken.marks) {
             let raised = self.raised_quota(limit, unix_ms);
-            let ready = self.estimated.ready(&self.quota_hit(limit, raised, now_ms)).filter(|it| it.usage < raised)?;
-            *state = limit.state(raised, ready.usage + 1, 0);
-            *counter = Some(ready);
-        }
-        for (limit, counter) in limits.iter().zip(&counters) {
-            if !counter.is_some_and(|ready| self.estimated.count_ready(ready)) {
-                self.estimated.count(&self.spending_hit(&limit.claim(request), unix_ms));
-            }
+            let hit = self.quota_hit(limit, raised, now_ms);
+            let is_simple = !limit.is_strict() && shard.held.of(limit.subject, limit.period).is_empty();
+            let ready = is_simple.then(|| self.estimated.ready(&hit)).flatten();
+            let Some(ready) = ready.filter(|it| it.usage < raised) else {
+                taken.hold.settle_locked(&mut shard.held, 0, unix_ms);
+                return None;
+            };
+            *state = limit.state(raised, ready.usage, 1);
+            *mark = Some((hit.key, ready.word));
+            taken.hold.add(&mut shard.held, limit.claim(request), limit.term(hit.window));
         }
         drop(shard);
         self.estimated.stats.local().increment(|shard| &shard.admitted);
-        Some(())
+        Some(taken)
     }
 
     #[inline(never)]
@@ -205,7 +224,8 @@ impl Counters {
         for (limit, state) in limits.iter().zip(&mut *uses).filter(|(limit, _)| !limit.is_strict()) {
             state.remaining = state.remaining.saturating_sub(units);
             if is_held {
-                hold.add(held, limit.claim(request), HoldTerm::UntilSettled);
+                let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
+                hold.add(held, limit.claim(request), limit.term(window));
             } else {
                 let raised = self.raised_quota(limit, unix_ms);
                 let hit = self.quota_hit(limit, raised, self.cluster_ms(unix_ms));
@@ -216,7 +236,7 @@ impl Counters {
         }
 
         let hold = if is_held {
-            Some(Box::new(QuotaHold { hold }))
+            Some(QuotaHold::new(hold, unix_ms))
         } else {
             hold.settle_locked(held, units, unix_ms);
             None
@@ -275,6 +295,15 @@ impl Counters {
         let counts = self.estimated.counts(limit.subject, Consistency::Cluster, limit.period, unix_ms);
         let held = shard.held.of(limit.subject, limit.period).beyond(&counts);
         limit.state(self.raised_quota(limit, unix_ms), counts.current, held)
+    }
+
+    /// Returns the units that a limit has counted in its present window, and what credits and resets subtract from them.
+    pub fn quota_totals(&self, payer: u64, limit: &QuotaLimit, unix_ms: u64) -> (u64, u64) {
+        let counts = self.estimated.counts(limit.subject, Consistency::Cluster, limit.period, unix_ms);
+        let credit = self.credits.here(limit.subject, counts.window, counts.at_ms).current;
+        let strict = self.strict.carryover.strict_count(limit.subject, Consistency::Cluster, limit.period, unix_ms);
+        // A short strict window has only its rights.
+        ((counts.current + strict).max(self.quota_use(payer, limit, unix_ms).used), credit)
     }
 
     #[inline]
@@ -362,15 +391,4 @@ fn refusal_is_provisional(request: &QuotaRequest<'_>, uses: &mut [QuotaUse], mut
         room = room.min(left);
     }
     room >= request.units
-}
-
-impl QuotaHold {
-    /// Counts `spent` in all limits, even if that exceeds them. `current` has the limits of the request with the periods
-    /// of the present time; rights are spent in the window from which they came.
-    pub fn settle(mut self, current: &[QuotaLimit], spent: u64, unix_ms: u64) {
-        for limit in current {
-            self.hold.renew_limit(limit.subject, limit.any());
-        }
-        self.hold.settle(|_| spent, unix_ms);
-    }
 }

@@ -17,7 +17,7 @@ use crate::counter::strict::{CounterFamily, ReservationWait, StrictSubject};
 #[derive(Debug)]
 pub(crate) struct Hold {
     pub counters: Arc<Counters>,
-    parts: SmallVec<[(HoldClaim, HoldTerm); 2]>,
+    pub parts: SmallVec<[(HoldClaim, HoldTerm); 2]>,
 }
 
 /// Units of one counter.
@@ -64,16 +64,6 @@ impl Hold {
         Ok(needs_name)
     }
 
-    /// Gives the units of a subject that count when they are settled the limit of the present billing period.
-    pub(crate) fn renew_limit(&mut self, subject: u64, limit: AnyLimit) {
-        for (claim, term) in &mut self.parts {
-            let is_same = claim.subject == subject && claim.limit.period.unshifted() == limit.period.unshifted();
-            if is_same && *term == HoldTerm::UntilSettled {
-                claim.limit = limit;
-            }
-        }
-    }
-
     /// Ends the hold. `spent` returns what counts for the claim at a position; it counts even if it exceeds the limit.
     pub(crate) fn settle(&mut self, spent: impl Fn(usize) -> u64, unix_ms: u64) {
         for (position, (claim, term)) in self.parts.drain(..).enumerate() {
@@ -94,7 +84,9 @@ impl Hold {
 impl Drop for Hold {
     fn drop(&mut self) {
         // Nothing is counted, so the time does not matter.
-        self.settle(|_| 0, 0);
+        if !self.parts.is_empty() {
+            self.settle(|_| 0, 0);
+        }
     }
 }
 
@@ -140,7 +132,14 @@ impl Counters {
         CounterHit { amount: units, kind: HitKind::Spent, ..hit }
     }
 
-    fn settle_claim(&self, held: &mut HeldAmounts, claim: &HoldClaim, term: HoldTerm, spent: u64, unix_ms: u64) {
+    pub(crate) fn settle_claim(
+        &self,
+        held: &mut HeldAmounts,
+        claim: &HoldClaim,
+        term: HoldTerm,
+        spent: u64,
+        unix_ms: u64,
+    ) {
         held.subtract(claim.subject, claim.limit.period, term, claim.units);
 
         let hit = || self.spending_hit(&HoldClaim { units: spent, ..*claim }, unix_ms);

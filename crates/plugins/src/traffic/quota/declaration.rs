@@ -33,6 +33,7 @@ pub(super) static DECLARATION: PluginDeclaration = PluginDeclaration {
         COUNT_STATUSES_FIELD,
         Field::record("notify", &NOTIFY),
         Field::string("usage_path").checks(&[Check::Described(&PATH)]),
+        flag("stack", false),
         flag("shadow", false),
         flag("hide_client_headers", false),
         Field::integer("strict_wait_ms").default(Literal::Int(1_000)).checks(&[Check::Between(0, 10_000)]),
@@ -69,6 +70,7 @@ fn inconsistencies(plugin: &Doc) -> Vec<Violation> {
     let repeated = names.iter().enumerate().find(is_repeated).map(|(_, name)| {
         Violation::Field("config.limits", format!("two limits have the name '{name}': give each a name of its own"))
     });
-    let header = UnitRules::new(config).err().map(|text| Violation::Field("config.cost_header", text));
+    let header = config.get("cost_header").and_then(Value::as_str).and_then(|name| UnitRules::parse_header(name).err());
+    let header = header.map(|text| Violation::Field("config.cost_header", text));
     repeated.into_iter().chain(header).collect()
 }

@@ -3,6 +3,8 @@
 //! `tidegate_limits::counter::quota` decides. A counter belongs to the consumer and the name of its limit, not to an
 //! instance, so it outlasts a change of plan. A request without a consumer counts by its credential or its address.
 
+mod admission;
+pub(super) mod bill;
 mod calendar;
 mod declaration;
 mod messages;
@@ -10,23 +12,23 @@ mod notifying_plans;
 mod open_request;
 mod periods;
 mod plan;
+mod price;
 mod report;
+mod usage_line;
 mod webhook;
 
 use std::sync::Arc;
 
+use crate::traffic::quota::bill::Bill;
 pub use crate::traffic::quota::notifying_plans::NotifyingPlans;
-use crate::traffic::quota::open_request::OpenRequest;
 use crate::traffic::quota::plan::QuotaPlan;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginState, Step};
 use tidegate_limits::counter::consumption::Meter;
-use tidegate_limits::counter::quota::{QuotaLimit, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
+use tidegate_limits::counter::quota::QuotaLimit;
 use tidegate_plugin_kit::limiting::subject::LimitBy;
-use tidegate_plugin_kit::limiting::units::route_units;
-use tidegate_plugin_kit::steps::wait_then;
-use tokio::time::{Instant, sleep, timeout};
+use uuid::Uuid;
 
 /// The definition of `quota`.
 pub static PLUGIN: PluginDefinition =
@@ -53,7 +55,7 @@ impl Plugin for Quota {
     }
 
     fn phases(&self) -> Phases {
-        Phases { header_filter: self.0.units.needs_response(), ..Phases::default() }
+        Phases { header_filter: self.0.units.is_some(), ..Phases::default() }
     }
 
     fn may_refuse(&self) -> bool {
@@ -62,6 +64,24 @@ impl Plugin for Quota {
 
     fn is_shadow(&self) -> bool {
         self.0.is_shadow
+    }
+
+    fn stack_key(&self) -> &str {
+        &self.0.stack_key
+    }
+
+    fn charges(&self) -> bool {
+        !self.0.is_shadow
+    }
+
+    fn own_path(&self) -> Option<&[u8]> {
+        self.0.usage_path.as_deref()
+    }
+
+    fn set_consumer_group(&mut self, id: Uuid) {
+        if let Some(plan) = Arc::get_mut(&mut self.0) {
+            plan.group = Some(id);
+        }
     }
 
     fn state(&self) -> Option<PluginState> {
@@ -79,94 +99,21 @@ impl Plugin for Quota {
         limits.iter().zip(self.0.limits.iter().map(|limit| &*limit.name)).map(meter).collect()
     }
 
-    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
-        decide(&self.0, exchange, false, None)
+    fn answer_own_path(&self, exchange: &mut Exchange<'_>, selected: &[&dyn Plugin]) -> Step {
+        let plans = selected.iter().filter_map(|plugin| plugin.state()?.downcast::<QuotaPlan>().ok());
+        report::usage(&Vec::from_iter(plans.filter(|plan| !plan.is_shadow)), exchange)
     }
 
-    fn access_before_checks(&self, exchange: &mut Exchange<'_>) -> Step {
-        decide(&self.0, exchange, true, None)
+    fn access(&self, exchange: &mut Exchange<'_>) -> Step {
+        admission::decide(&self.0, exchange, None)
+    }
+
+    fn access_refused(&self, exchange: &mut Exchange<'_>) {
+        Bill::refuse(exchange, self.0.has_statements);
     }
 
     fn header_filter(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
-        let units = self.0.units.take_units(exchange, head);
-        OpenRequest::responded(&self.0, exchange, if self.0.units.counts(head.status) { units } else { Some(0) });
-    }
-}
-
-/// Decides one try of a request. `is_checked_later`: whether a later plugin may refuse it. `began`: the time of the first
-/// try, if this is a later one.
-fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, is_checked_later: bool, began: Option<Instant>) -> Step {
-    let (payer, limits) = plan.limits_of(exchange);
-    if plan.usage_path.as_deref() == Some(exchange.path) {
-        return report::usage(plan, exchange, payer, &limits);
-    }
-    let cost = route_units(exchange);
-    let now_ms = exchange.now_ms;
-    // A request whose service names the cost is not free beforehand, or it would pass any limit.
-    let units = cost.max(plan.has_cost_header.into());
-    if units == 0 {
-        report::add_current_headers(plan, exchange, (payer, &limits), now_ms);
-        return Step::Continue;
-    }
-    let request = QuotaRequest {
-        payer,
-        limits: &limits,
-        units,
-        is_held: is_checked_later || plan.units.needs_response(),
-        is_shadow: plan.is_shadow,
-        waited: began.map(|began| began.elapsed()),
-        rights_wait: plan.rights_wait,
-    };
-    let mut few = [QuotaUse::default(); 4];
-    let mut many = Vec::new();
-    let uses = few.get_mut(..limits.len()).unwrap_or_else(|| {
-        many.resize(limits.len(), QuotaUse::default());
-        &mut many
-    });
-    let outcome = exchange.counters.take_quota(&request, uses, now_ms);
-    let limits = &*limits;
-    let uses = &*uses;
-    if uses.iter().any(|state| state.needs_name) {
-        plan.name_counters(exchange, limits, uses);
-    }
-    match outcome {
-        QuotaOutcome::Admitted(hold) => {
-            if !plan.units.needs_response() {
-                report::add_headers(plan, exchange, (limits, uses), now_ms);
-            }
-            if let Some(hold) = hold {
-                OpenRequest::hold(plan, exchange, (payer, cost), hold, is_checked_later);
-            } else if let Some(addressee) = plan.addressee(exchange) {
-                let used = uses.iter().map(|state| state.used);
-                plan.notice(exchange.counters, &addressee, limits.iter().zip(used), Some(units), now_ms);
-            }
-            Step::Continue
-        }
-        QuotaOutcome::Refused { .. } if plan.is_shadow => {
-            if let Some(at) = uses.iter().position(|state| state.refuses) {
-                exchange.counters.shadow().record(plan.id, limits[at].subject, now_ms, || plan.name(exchange, at));
-            }
-            Step::Continue
-        }
-        QuotaOutcome::Refused { is_provisional } => {
-            if !is_provisional {
-                plan.notice_refusal(exchange, limits, uses);
-            }
-            report::refusal(plan, exchange, (limits, uses), is_provisional)
-        }
-        QuotaOutcome::Waits(wait) => {
-            let plan = Arc::clone(plan);
-            let began = began.or_else(|| Some(Instant::now()));
-            wait_then(pause(wait), move |exchange, ()| decide(&plan, exchange, is_checked_later, began))
-        }
-    }
-}
-
-async fn pause(mut wait: Box<QuotaWait>) {
-    let longest = wait.pause;
-    match &mut wait.rights {
-        Some(rights) => _ = timeout(longest, rights.changed()).await,
-        None => sleep(longest).await,
+        Bill::read_head(exchange, head);
     }
 }
 

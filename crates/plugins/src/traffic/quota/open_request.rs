@@ -1,103 +1,119 @@
-//! An admitted request whose units are held, until later plugins have passed it and its response has settled its cost.
+//! A request that an instance of `quota` has admitted. Its units are held until its price is known.
 
 use std::sync::Arc;
-use std::time::Instant;
 
+use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
-use tidegate_core::plugin::chain::held_counts::{HeldCounts, HeldUnits};
 use tidegate_entity::Entity;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::quota::QuotaHold;
+use tidegate_limits::counter::quota::{QuotaHold, QuotaLimit, QuotaUse};
+use tidegate_limits::meter::context::LimitPeriod;
 
 use crate::traffic::quota::messages::Addressee;
-use crate::traffic::quota::plan::{PayerLimits, QuotaPlan};
+use crate::traffic::quota::plan::{LimitSet, PayerLimits, QuotaPlan};
 use crate::traffic::quota::report;
 
-/// The request counts with the cost of its route if the value is dropped early, as when the client leaves: the service
-/// may have done the work.
 pub(super) struct OpenRequest {
-    plan: Arc<QuotaPlan>,
-    counters: Arc<Counters>,
+    pub plan: Arc<QuotaPlan>,
+    /// The limits that an earlier instance counts.
+    pub shared: LimitSet,
     payer: u64,
     consumer: Option<Arc<Entity>>,
     addressee: Option<Addressee>,
-    cost: u64,
-    /// The time of the admission, as Unix ms and on the monotonic clock.
-    admitted: (u64, Instant),
-    /// `None` once the units are counted or given back.
+    /// Unix time in ms.
+    admitted_ms: u64,
+    /// `None` if the route costs nothing.
     hold: Option<Box<QuotaHold>>,
+    is_settled: bool,
 }
 
-/// In `Exchange::extensions`: the requests of the acting instance and of the shadow that wait for the response.
-#[derive(Default)]
-struct AwaitingResponse([Option<Box<OpenRequest>>; 2]);
-
 impl OpenRequest {
-    /// `cost`: the units of the route.
-    pub(super) fn hold(
+    #[inline]
+    pub(super) fn new(
         plan: &Arc<QuotaPlan>,
-        exchange: &mut Exchange<'_>,
-        (payer, cost): (u64, u64),
-        hold: Box<QuotaHold>,
-        is_checked_later: bool,
-    ) {
-        let request = Box::new(Self {
+        exchange: &Exchange<'_>,
+        payer: u64,
+        shared: LimitSet,
+        hold: Option<Box<QuotaHold>>,
+    ) -> Self {
+        Self {
             plan: Arc::clone(plan),
-            counters: Arc::clone(exchange.counters),
+            shared,
             payer,
             consumer: exchange.consumer.map(|consumer| Arc::clone(&consumer.entity)),
             addressee: plan.addressee(exchange),
-            cost,
-            admitted: (exchange.now_ms, Instant::now()),
-            hold: Some(hold),
-        });
-        if is_checked_later { HeldCounts::add_units(exchange, request) } else { request.checked(exchange, false) }
+            admitted_ms: exchange.now_ms,
+            hold,
+            is_settled: false,
+        }
     }
 
-    /// Counts the request of an instance, if it has one, and adds the headers. `units`: `None` for the cost of the route.
-    pub(super) fn responded(plan: &QuotaPlan, exchange: &mut Exchange<'_>, units: Option<u64>) {
-        let awaiting = exchange.extensions.find_mut::<AwaitingResponse>();
-        let Some(mut request) = awaiting.and_then(|it| it.0[usize::from(plan.is_shadow)].take()) else { return };
-        let (limits, now_ms) = request.settle(units.unwrap_or(request.cost));
-        report::add_current_headers(plan, exchange, (request.payer, &limits), now_ms);
+    /// Counts `units`, unless the request is settled: in the periods of the admission, or if `is_late` in the present ones.
+    #[inline]
+    pub(super) fn settle(&mut self, counters: &Counters, units: u64, is_late: bool, now_ms: u64) {
+        if std::mem::replace(&mut self.is_settled, true) {
+            return;
+        }
+        match self.hold.take() {
+            _ if units == 0 => return,
+            Some(hold) if is_late => hold.settle(&self.limits_at(counters, now_ms), units, now_ms),
+            Some(mut hold) => hold.settle_as_admitted(units, now_ms),
+            None => self.spend(counters, units, is_late, now_ms),
+        }
+
+        if let Some(addressee) = &self.addressee {
+            let limits = self.limits_at(counters, now_ms);
+            let used = limits.iter().map(|limit| (limit, counters.quota_use(self.payer, limit, now_ms).used));
+            self.plan.notice(counters, addressee, used, Some(units), now_ms);
+        }
     }
 
-    /// Counts `units` unless the request is settled. Returns the limits and the time.
-    fn settle(&mut self, units: u64) -> (PayerLimits, u64) {
-        let plan = &self.plan;
-        let counters = &self.counters;
-        let payer = self.payer;
-        let now_ms = self.admitted.0 + self.admitted.1.elapsed().as_millis() as u64;
-        let limits = plan.limits_at(counters, (payer, self.consumer.as_ref()), now_ms);
-        if let Some(hold) = self.hold.take() {
-            hold.settle(&limits, units, now_ms);
-            if let Some(addressee) = &self.addressee {
-                let used = limits.iter().map(|limit| (limit, counters.quota_use(payer, limit, now_ms).used));
-                plan.notice(counters, addressee, used, Some(units), now_ms);
+    /// Adds the headers that hold once `units` have taken the place of the route's `cost`.
+    pub(super) fn add_headers(&self, exchange: &mut Exchange<'_>, cost: u64, units: u64, now_ms: u64) {
+        if !self.plan.has_client_headers {
+            return;
+        }
+        let limits = self.limits_at(exchange.counters, now_ms);
+        let mut uses = SmallVec::<[QuotaUse; 4]>::new();
+        for limit in &limits {
+            let mut state = exchange.counters.quota_use(self.payer, limit, now_ms);
+            if !self.is_settled && state.used < limit.limit {
+                state.remaining = (state.remaining + cost).saturating_sub(units);
+            }
+            uses.push(state);
+        }
+        report::add_headers(&self.plan, exchange, (&limits, &uses), now_ms);
+    }
+
+    /// Returns the period of each limit at the admission, and now.
+    pub(super) fn periods(&self, counters: &Counters, now_ms: u64) -> impl Iterator<Item = (LimitPeriod, LimitPeriod)> {
+        let periods_at = |unix_ms| {
+            let now_s = counters.cluster_ms(unix_ms) / 1_000;
+            let limits = self.limits_at(counters, unix_ms).into_iter().enumerate();
+            limits.map(move |(at, limit)| self.plan.statement_period(at, &limit, now_s))
+        };
+        periods_at(self.admitted_ms).zip(periods_at(now_ms))
+    }
+
+    /// Whether the request takes its units from the counter of this limit.
+    pub(super) fn counts_in(&self, counters: &Counters, limit: &QuotaLimit) -> bool {
+        let is_same = |own: &QuotaLimit| own.subject == limit.subject && own.period == limit.period;
+        self.limits_at(counters, self.admitted_ms).iter().any(is_same)
+    }
+
+    /// Counts the units that the service has stated for a route that costs nothing.
+    #[cold]
+    fn spend(&self, counters: &Counters, units: u64, is_late: bool, now_ms: u64) {
+        let limits = self.limits_at(counters, now_ms);
+        for (at, (limit, (admitted, present))) in limits.iter().zip(self.periods(counters, now_ms)).enumerate() {
+            let is_due = is_late || admitted == present || !LimitPeriod::has_statements(limit.period);
+            if is_due && !self.shared.contains(at) {
+                counters.spend_quota(self.payer, limit, units, now_ms);
             }
         }
-        (limits, now_ms)
     }
-}
 
-impl HeldUnits for OpenRequest {
-    fn checked(mut self: Box<Self>, exchange: &mut Exchange<'_>, is_refused: bool) {
-        if is_refused {
-            self.hold = None;
-        }
-        if self.plan.units.needs_response() {
-            let mut awaiting = exchange.extensions.remove::<AwaitingResponse>().unwrap_or_default();
-            let at = usize::from(self.plan.is_shadow);
-            awaiting.0[at] = Some(self);
-            exchange.extensions.insert(awaiting);
-        }
-    }
-}
-
-impl Drop for OpenRequest {
-    fn drop(&mut self) {
-        if self.hold.is_some() {
-            self.settle(self.cost);
-        }
+    fn limits_at(&self, counters: &Counters, unix_ms: u64) -> PayerLimits {
+        self.plan.limits_at(counters, (self.payer, self.consumer.as_ref()), unix_ms)
     }
 }

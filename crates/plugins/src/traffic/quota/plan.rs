@@ -1,7 +1,10 @@
 //! The config of `quota` in the form that requests need, and the counters of a consumer.
 
+use std::hash::BuildHasher;
+use std::sync::Arc;
 use std::time::Duration;
 
+use foldhash::fast::FixedState;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use smallvec::SmallVec;
@@ -13,6 +16,7 @@ use tidegate_limits::counter::consumption::thresholds::Threshold;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
 use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::{AnyPeriod, Consistency, CounterName, Period, Window};
+use tidegate_limits::meter::context::LimitPeriod;
 use tidegate_plugin_kit::limiting::header_names::limit_and_remaining;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
 use tidegate_plugin_kit::limiting::subject::LimitBy;
@@ -33,12 +37,16 @@ const SHADOWS: Uuid = Uuid::from_u128(0xb86e_14f3_a90d_4c25_8e77_52c9_d13a_0f4e)
 /// The limits of one payer, in the order of the config.
 pub(super) type PayerLimits = SmallVec<[QuotaLimit; 4]>;
 
+/// Some of the limits of a plan, by their positions. A plan has at most 16.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(super) struct LimitSet(u16);
+
 #[derive(Deserialize)]
 struct QuotaConfig {
     limits: Vec<LimitConfig>,
     time_zone: String,
     anchor: String,
-    cost_header: Option<String>,
+    stack: Option<bool>,
     notify: Option<NotifyConfig>,
     usage_path: Option<String>,
     shadow: Option<bool>,
@@ -46,7 +54,7 @@ struct QuotaConfig {
     strict_wait_ms: Option<u64>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, Hash)]
 struct LimitConfig {
     name: Option<String>,
     limit: u64,
@@ -60,8 +68,15 @@ pub(super) struct QuotaPlan {
     pub namespace: Uuid,
     pub limits: Box<[PlanLimit]>,
     pub calendar: BillingCalendar,
-    pub units: UnitRules,
-    pub has_cost_header: bool,
+    pub units: Option<Arc<UnitRules>>,
+    /// The consumer group that the instance is scoped to.
+    pub group: Option<Uuid>,
+    /// The sorted names of the limits if the instance is stacked, and else empty.
+    pub stack_key: String,
+    /// Whether it acts, and has a limit of a day or longer.
+    pub has_statements: bool,
+    /// A hash of the names and numbers of the limits.
+    pub fingerprint: u64,
     /// A shadow has no receiver, no path and no headers.
     pub is_shadow: bool,
     pub receiver: Option<WebhookReceiver>,
@@ -91,8 +106,11 @@ impl QuotaPlan {
             namespace: if is_shadow { SHADOWS } else { QUOTAS },
             limits: Box::default(),
             calendar: BillingCalendar::new(&config.time_zone, config.anchor == "consumer")?,
-            units: UnitRules::new(doc)?,
-            has_cost_header: config.cost_header.is_some(),
+            units: UnitRules::new(doc)?.map(Arc::new),
+            group: None,
+            stack_key: String::new(),
+            has_statements: false,
+            fingerprint: FixedState::default().hash_one(&config.limits),
             is_shadow,
             receiver: notify.map(WebhookReceiver::new).transpose()?,
             usage_path: config.usage_path.filter(|_| !is_shadow).map(|text| (*path::normalise(text.as_bytes())).into()),
@@ -101,7 +119,19 @@ impl QuotaPlan {
         };
         let percents = notify.map_or(&[][..], |notify| &notify.at);
         plan.limits = config.limits.iter().map(|limit| plan.limit(limit, percents)).collect::<Result<_, _>>()?;
+        plan.has_statements =
+            !is_shadow && plan.limits.iter().any(|it| LimitPeriod::has_statements(it.template.period));
+        if config.stack == Some(true) {
+            let mut names = Vec::from_iter(plan.limits.iter().map(|limit| &*limit.name));
+            names.sort_unstable();
+            plan.stack_key = names.join(" ");
+        }
         Ok(plan)
+    }
+
+    /// Returns the period in statements of the limit at this position. `now_s` is cluster time.
+    pub(super) fn statement_period(&self, at: usize, limit: &QuotaLimit, now_s: u64) -> LimitPeriod {
+        LimitPeriod::new(&self.limits[at].name, Window::at(limit.period, now_s))
     }
 
     fn limit(&self, config: &LimitConfig, percents: &[u16]) -> Result<PlanLimit, String> {
@@ -141,6 +171,7 @@ impl QuotaPlan {
         let limits = || self.limits.iter().map(declare);
         let mut declared = DeclaredLimits::of(Consistency::Cluster, limits().map(|(_, limit)| limit));
         declared.strict = limits().filter(|(it, _)| *it == Consistency::Strict).map(|(_, limit)| limit).collect();
+        declared.is_metered = self.has_statements;
         declared
     }
 
@@ -156,6 +187,16 @@ impl QuotaPlan {
         for (at, limit) in limits.iter().enumerate().filter(|(at, _)| uses[*at].needs_name) {
             exchange.counters.set_name(limit.subject, &[limit.any()], || self.name(exchange, at));
         }
+    }
+}
+
+impl LimitSet {
+    pub(super) fn of(are_contained: impl DoubleEndedIterator<Item = bool>) -> Self {
+        Self(are_contained.rfold(0, |bits, is_contained| bits << 1 | u16::from(is_contained)))
+    }
+
+    pub(super) fn contains(self, at: usize) -> bool {
+        self.0.unbounded_shr(at as u32) & 1 == 1
     }
 }
 

@@ -1,15 +1,18 @@
 //! What clients learn about their quota: the response headers, a refusal, and the response at `usage_path`.
 
+use std::sync::Arc;
+
 use http::header::{ALLOW, CACHE_CONTROL};
 use http::{HeaderValue, Method, StatusCode};
 use serde_json::json;
-use smallvec::SmallVec;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{Exchange, PluginResponse, Step};
 use tidegate_limits::counter::Window;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
+use tidegate_limits::meter::context::LimitPeriod;
 use tidegate_plugin_kit::steps::refuse;
 
+use crate::traffic::quota::calendar::timestamp;
 use crate::traffic::quota::plan::{QuotaPlan, describe_consumer};
 use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
 
@@ -43,19 +46,6 @@ pub(super) fn add_headers(
     push_headers(plan, exchange, states, (tightest, reset_s));
 }
 
-/// Like `add_headers`, with the states that the limits of a payer have now.
-pub(super) fn add_current_headers(
-    plan: &QuotaPlan,
-    exchange: &mut Exchange<'_>,
-    (payer, limits): (u64, &[QuotaLimit]),
-    now_ms: u64,
-) {
-    if plan.has_client_headers {
-        let uses: SmallVec<[_; 4]> = limits.iter().map(|it| exchange.counters.quota_use(payer, it, now_ms)).collect();
-        add_headers(plan, exchange, (limits, &uses), now_ms);
-    }
-}
-
 /// Refuses a request. Its headers describe the limit that refuses it for the longest time.
 #[cold]
 pub(super) fn refusal(
@@ -66,19 +56,31 @@ pub(super) fn refusal(
 ) -> Step {
     let now_s = exchange.counters.cluster_ms(exchange.now_ms) / 1_000;
     let refusing = (0..limits.len()).filter(|at| uses[*at].refuses).map(|at| (at, reset_s(&limits[at], now_s)));
-    if let Some((at, reset_s)) = refusing.max_by_key(|(_, reset_s)| *reset_s).filter(|_| plan.has_client_headers) {
+    let longest = refusing.max_by_key(|(_, reset_s)| *reset_s);
+    if let Some((at, reset_s)) = longest.filter(|_| plan.has_client_headers) {
         let reset_s = if is_provisional { 1 } else { reset_s };
         push_headers(plan, exchange, states, (at, reset_s));
         exchange.response_headers.push((&RETRY_AFTER, short_value::number(reset_s)));
     }
-    refuse(StatusCode::TOO_MANY_REQUESTS, "API rate limit exceeded")
+
+    let status = StatusCode::TOO_MANY_REQUESTS;
+    match longest.filter(|(at, _)| !is_provisional && LimitPeriod::has_statements(limits[*at].period)) {
+        None => refuse(status, "API rate limit exceeded"),
+        Some(_) if !plan.has_client_headers => refuse(status, "API quota exceeded"),
+        Some((at, reset_s)) => {
+            let end = timestamp((now_s + reset_s).cast_signed());
+            refuse(status, format!("API quota exceeded: the limit '{}' renews at {end}", plan.limits[at].name))
+        }
+    }
 }
 
-/// Responds to a request for `usage_path`.
+/// Responds to a request for a `usage_path`. `plans`: the acting instances that apply to the request.
 #[cold]
-pub(super) fn usage(plan: &QuotaPlan, exchange: &mut Exchange<'_>, payer: u64, limits: &[QuotaLimit]) -> Step {
+pub(super) fn usage(plans: &[Arc<QuotaPlan>], exchange: &mut Exchange<'_>) -> Step {
     if exchange.credential.is_none() {
-        return refuse(StatusCode::UNAUTHORIZED, "Unauthorized");
+        // The plans of groups are on all routes, also on those of services that have no customers.
+        let is_own = plans.iter().any(|plan| plan.usage_path.as_deref() == Some(exchange.path));
+        return if is_own { refuse(StatusCode::UNAUTHORIZED, "Unauthorized") } else { Step::Continue };
     }
     if ![Method::GET, Method::HEAD].contains(exchange.method()) {
         let status = StatusCode::METHOD_NOT_ALLOWED;
@@ -87,19 +89,26 @@ pub(super) fn usage(plan: &QuotaPlan, exchange: &mut Exchange<'_>, payer: u64, l
     }
     let counters = exchange.counters;
     let now_ms = exchange.now_ms;
-    let uses = Vec::from_iter(limits.iter().map(|limit| counters.quota_use(payer, limit, now_ms)));
-    let rows = plan.limits.iter().zip(limits).zip(&uses).map(|((planned, limit), state)| {
-        let mut row = planned.describe((limit, state.used), counters.cluster_ms(now_ms) / 1_000);
-        row["remaining"] = state.remaining.into();
-        row
-    });
+    let mut rows = Vec::new();
+    for plan in plans {
+        let (payer, limits) = plan.limits_of(exchange);
+        let uses = Vec::from_iter(limits.iter().map(|limit| counters.quota_use(payer, limit, now_ms)));
+        for ((planned, limit), state) in plan.limits.iter().zip(&limits).zip(&uses) {
+            let (counted, credit) = counters.quota_totals(payer, limit, now_ms);
+            let mut row = planned.describe((limit, state.used), counters.cluster_ms(now_ms) / 1_000);
+            row["remaining"] = state.remaining.into();
+            row["counted"] = counted.into();
+            row["credit"] = credit.into();
+            rows.push(row);
+        }
+        add_headers(plan, exchange, (&limits, &uses), now_ms);
+    }
+
     let consumer = exchange.consumer.map(|consumer| describe_consumer(&consumer.entity));
-    let mut response =
-        PluginResponse::json(StatusCode::OK, &json!({"consumer": consumer, "limits": Vec::from_iter(rows)}));
+    let mut response = PluginResponse::json(StatusCode::OK, &json!({"consumer": consumer, "limits": rows}));
     if let PluginResponse::Exit { headers, .. } = &mut response {
         headers.push((CACHE_CONTROL, HeaderValue::from_static("no-store")));
     }
-    add_headers(plan, exchange, (limits, &uses), now_ms);
     Step::Respond(response)
 }
 

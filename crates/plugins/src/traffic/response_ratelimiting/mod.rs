@@ -28,6 +28,7 @@ use tidegate_plugin_kit::steps::refuse;
 use uuid::Uuid;
 
 use crate::old_fields::redis_aliases;
+use crate::traffic::quota::bill::Bill;
 use crate::traffic::rate_limiting::declaration::decreasing_limit;
 use crate::traffic::rate_limiting::period_limits;
 use crate::traffic::rate_limiting::response_headers::number_header;
@@ -202,6 +203,9 @@ impl Plugin for ResponseRateLimiting {
             exchange.request_edits.headers.set(&unit.upstream_header, number_header(least));
             remaining.extend(available);
         }
+        if remaining.iter().any(|available| *available <= 0.0) {
+            Bill::await_verdict(exchange);
+        }
         exchange.extensions.insert(RemainingBefore(remaining));
         Step::Continue
     }
@@ -232,6 +236,7 @@ impl Plugin for ResponseRateLimiting {
             head.reason.clear();
             [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING].iter().for_each(|name| _ = head.headers.remove(name));
             exchange.extensions.insert(LimitExceeded);
+            Bill::refuse(exchange, false);
         } else {
             self.count(exchange, &used);
         }

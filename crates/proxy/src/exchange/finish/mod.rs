@@ -11,7 +11,9 @@ mod report;
 use std::sync::Arc;
 use std::time::Instant;
 
+use tidegate_base::clock::unix_ms;
 use tidegate_core::plugin::exchange::model_calls::ModelCalls;
+use tidegate_core::plugin::exchange::settlement::SettledEnd;
 use tidegate_core::plugin::trace::report::TraceReport;
 
 use crate::exchange::finish::access_line::write_access_line;
@@ -19,6 +21,7 @@ use crate::exchange::finish::log_entry::{entry, milliseconds, summary};
 use crate::exchange::finish::report::report;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::steps::route_query;
+use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 
 impl Drop for ExchangeRecord {
@@ -30,6 +33,13 @@ impl Drop for ExchangeRecord {
         let ended_at = Instant::now();
         if let Some(calls) = self.plugins.take() {
             finish_model_calls(self, calls, ended_at);
+        }
+        if let Some(settlement) = self.plugins.settlement() {
+            let call_status = self.grpc_status.map(GrpcStatus::http_status);
+            settlement.ended(
+                SettledEnd { status: self.status(), call_status, body_bytes: self.response_body_bytes() },
+                unix_ms,
+            );
         }
         // `head` is captured whenever a plugin has one of the phases `trace`, `measure` and `log`, and in a rollout.
         if self.capture_needs().head {

@@ -5,7 +5,8 @@
 //! from the route and the service; which consumer-scoped instances apply is decided per request, by `Candidates`.
 //! Instances that are scoped to a consumer, but to no route or service, apply to every route, so all chains share one
 //! table of them per plugin name. Chains have no copy of that table, because memory would then grow with the product of
-//! routes and consumers. Shadow instances are ranked among themselves, as if they had a name of their own.
+//! routes and consumers. Shadow instances are ranked among themselves, as if they had a name of their own, and so are
+//! those with one `Plugin::stack_key`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -44,14 +45,15 @@ pub struct RouteScope {
 impl ScopedInstances {
     pub fn new(instances: impl IntoIterator<Item = (Scope, Arc<Instance>)>) -> Self {
         let mut index = Self::default();
-        let mut consumer_only: BTreeMap<(Box<str>, bool), BTreeMap<Uuid, Arc<Instance>>> = BTreeMap::new();
+        let mut consumer_only: BTreeMap<_, BTreeMap<Uuid, Arc<Instance>>> = BTreeMap::new();
         for (scope, instance) in instances {
             index.is_traced |= instance.plugin.phases().trace;
             let route_scope = RouteScope { route: scope.route, service: scope.service };
             index.referenced.extend(scope.route.into_iter().chain(scope.service).map(|id| (id, ())));
             match scope.consumer {
                 Some(consumer) if route_scope == RouteScope::default() => {
-                    let key = (instance.name.clone(), instance.plugin.is_shadow());
+                    let key =
+                        (instance.name.clone(), instance.plugin.is_shadow(), instance.plugin.stack_key().to_owned());
                     consumer_only.entry(key).or_default().insert(consumer, instance);
                 }
                 consumer => index.scoped.entry(route_scope).or_default().push((consumer, instance)),

@@ -1,0 +1,79 @@
+//! Counts the price of a request that quotas have admitted.
+
+use crate::counter::Counters;
+use crate::counter::admission::held::HoldTerm;
+use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::quota::{QuotaHold, QuotaLimit};
+use crate::counter::reserved::hold::{Hold, HoldClaim};
+
+impl QuotaHold {
+    #[inline]
+    pub(super) fn new(hold: Hold, admitted_ms: u64) -> Box<Self> {
+        Box::new(Self { hold, marks: Default::default(), admitted_ms })
+    }
+
+    /// Counts `spent` in all limits, even if that exceeds them. A strict limit, and one of a day or longer, counts in the
+    /// window that has admitted the request; if that has ended, no counter changes.
+    pub fn settle_as_admitted(&mut self, spent: u64, unix_ms: u64) {
+        let Hold { counters, parts } = &mut self.hold;
+        let Some((first, _)) = parts.first() else { return };
+        let mut shard = counters.reservations.of(first.owner);
+        let is_simple = spent == 1 && unix_ms / 1_000 == self.admitted_ms / 1_000;
+
+        for (at, (claim, term)) in parts.iter().enumerate() {
+            let mark = self.marks.get(at).copied().flatten().filter(|_| is_simple);
+            if mark.is_some_and(|mark| counters.estimated.count_marked(mark, claim.limit.period)) {
+                shard.held.subtract(claim.subject, claim.limit.period, *term, claim.units);
+            } else if let HoldTerm::Window(window) = *term {
+                shard.held.subtract(claim.subject, claim.limit.period, *term, claim.units);
+                // Not `count_in`, which counts nothing while the clock is behind the counter.
+                if spent > 0 && !counters.has_ended(window, unix_ms) {
+                    counters.estimated.count(&counters.spending_hit(&HoldClaim { units: spent, ..*claim }, unix_ms));
+                }
+            } else {
+                counters.settle_claim(&mut shard.held, claim, *term, spent, unix_ms);
+            }
+        }
+        parts.clear();
+    }
+
+    /// Counts `spent` in the present windows of all limits, even if that exceeds them. `current` has the limits of the
+    /// request with the periods of the present time.
+    pub fn settle(mut self, current: &[QuotaLimit], spent: u64, unix_ms: u64) {
+        let Hold { counters, parts } = &self.hold;
+        for (claim, term) in parts {
+            if let HoldTerm::Window(window) | HoldTerm::Rights(window) = *term
+                && counters.has_ended(window, unix_ms)
+                && let Some(limit) = current.iter().find(|limit| limit.subject == claim.subject)
+            {
+                counters.spend_quota(claim.owner, limit, spent, unix_ms);
+            }
+        }
+        self.settle_as_admitted(spent, unix_ms);
+    }
+}
+
+impl Counters {
+    /// Counts units that no request holds in the present window of a limit, even if that exceeds it.
+    pub fn spend_quota(&self, payer: u64, limit: &QuotaLimit, units: u64, unix_ms: u64) {
+        if units == 0 {
+            return;
+        }
+        let _shard = self.reservations.of(payer);
+        let subject = limit.subject;
+        if limit.is_strict() {
+            // Opens the window. Without enough rights, the units become a debt.
+            drop(self.strict.reserve(limit.strict_subject(), limit.any(), 0, unix_ms));
+            let window = Window::at(limit.period, self.cluster_ms(unix_ms) / 1_000);
+            self.strict.release(subject, (limit.any(), window), (0, units), unix_ms);
+        } else {
+            let claim =
+                HoldClaim { owner: payer, subject, consistency: limit.consistency(), limit: limit.any(), units };
+            self.estimated.count(&self.spending_hit(&claim, unix_ms));
+        }
+    }
+
+    fn has_ended(&self, window: AnyWindow, unix_ms: u64) -> bool {
+        window.end_s() <= self.cluster_ms(unix_ms) / 1_000
+    }
+}
