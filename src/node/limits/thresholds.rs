@@ -121,7 +121,7 @@ impl KnownPlans {
         if let Some(snapshot) = live.load().filter(|snapshot| Arc::as_ptr(snapshot) != self.0.as_ptr()) {
             let read = Arc::downgrade(&snapshot);
             let has_quotas = snapshot.plugin_names.contains(name);
-            let find = move || NotifyingPlans::of(snapshot.plans().filter_map(|plan| plan.chain.selection(name)));
+            let find = move || NotifyingPlans::of(snapshot.plans().flat_map(|plan| plan.chain.selections(name)));
             let plans = if has_quotas { spawn_blocking(find).await.ok() } else { None };
             *self = Self(read, Arc::new(plans.unwrap_or_default()));
         }

@@ -254,6 +254,7 @@ impl<'a> EntityApi<'a> {
         debug_assert_eq!(entity.kind(), kind);
         if may_have_warnings(kind) {
             notices.extend(warnings(kind, &entity.doc(), self.plugins).into_iter().chain(link_warning(entity, draft)));
+            notices.extend(tidegate_entity::write::plan_overlaps::of_write(entity, draft));
             notices.dedup();
         }
         let mut shown = self.show_in(entity, draft);

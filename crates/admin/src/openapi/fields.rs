@@ -99,6 +99,10 @@ impl FieldSchemas<'_> {
         {
             schema[name] = value;
         }
+        let words = tidegate_entity::declare::check::words(field);
+        if !words.is_empty() {
+            return json!({ "anyOf": [schema, { "type": "string", "enum": words }] });
+        }
         let is_any_text = matches!(field.field_type, FieldType::String) && schema.get("enum").is_none();
         if field.referenceable && !is_any_text {
             return json!({ "anyOf": [schema, { "type": "string", "pattern": "^\\{vault://" }] });
