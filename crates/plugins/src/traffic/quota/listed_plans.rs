@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use tidegate_base::order::Order;
 use tidegate_core::plugin::chain::selection::InstanceSelection;
-use tidegate_core::plugin::directory::groups::ClaimedGroups;
 use tidegate_core::plugin::directory::{Directory, Principal};
 use tidegate_limits::counter::{Counters, Window};
 use tidegate_limits::meter::context::{LimitPeriod, LimitTerms};
@@ -68,10 +67,9 @@ fn add_limits<'a>(
     unix_s: u64,
 ) {
     let Some(quota) = selected(selection, consumer.id) else { return };
-    let applies_to = |scope: Option<Uuid>| selection.select(scope).is_some_and(|instance| instance.id == quota.id);
-    let is_personal = !applies_to(None);
+    let is_personal = selection.select(None).is_none_or(|general| general.id != quota.id);
     let groups = directory.groups.find(consumer.id, true).map_or(&[][..], |list| list.consumer_groups());
-    let group = groups.iter().find(|(_, id)| is_personal && applies_to(Some(ClaimedGroups::scope_of(*id))));
+    let group = groups.iter().find(|(_, id)| Some(*id) == quota.group);
     let plan = group.map(|(name, _)| &**name);
 
     for limit in quota.limits.iter().filter(|limit| LimitPeriod::has_statements(limit.template.period)) {
