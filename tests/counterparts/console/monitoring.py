@@ -113,7 +113,7 @@ def check_usage_is_shown_and_exported(console: Console) -> None:
     console.inspect()
     with page.expect_download() as download:
         page.get_by_role("link", name="Download CSV").click()
-    assert ",globex," in download.value.path().read_text(encoding="utf-8-sig")
+    assert ',"=""globex""",' in download.value.path().read_text(encoding="utf-8-sig")
     page.get_by_role("link", name="acme").click()
     expect(page.get_by_role("rowheader", name="shop")).to_be_visible()
     console.open("/console/config/consumers/acme")

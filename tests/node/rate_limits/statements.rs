@@ -260,6 +260,8 @@ fn operators_read_a_customer_by_its_present_custom_id_in_every_form() {
     let table = printed("usage statements --consumer ann");
     assert!(table.contains("EXCESS") && table.matches("free").count() == 1 && table.contains("not final"), "{table}");
     assert_eq!(node.command("usage statements --require-final").output().unwrap().status.code(), Some(1));
+    let page = node.get(node.admin, "/console/config/consumers/ann").unwrap();
+    assert!(page.text().contains("Statements") && page.text().contains("Excess"), "{}", page.text());
 
     for (query, way_out) in [
         ("at=soon", "2027-01-31"),

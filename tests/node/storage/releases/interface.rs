@@ -134,6 +134,11 @@ impl Interface {
             post("/services/orders/routes", json!({ "name": "second", "paths": ["/o"] })),
             post("/routes/orders/plugins", json!({ "name": "rate-limiting", "config": limit })),
             post("/plugins", json!({ "name": "prometheus", "config": metrics })),
+            post("/consumers", json!({ "username": "ann" })),
+            post(
+                "/consumers/ann/plugins",
+                json!({ "name": "quota", "config": { "limits": [{ "limit": 9, "period": "year" }] } })
+            ),
         ]);
         let mut written = node.admin_ok("POST", "/batch?wait=all&timeout_ms=9000", &writes);
         remove_members(&mut written, "body");
