@@ -132,8 +132,7 @@ impl Counters {
         let estimated = Arc::new(EstimatedCounters::new(options.capacity));
         let credits = Arc::<Credits>::default();
         let shared = credits.clone();
-        let credit =
-            Box::new(move |subject, window| if shared.exist() { shared.here(subject, window, 0).current } else { 0 });
+        let credit = Box::new(move |subject, window| if shared.exist() { shared.parts(subject, window) } else { None });
         Counters {
             key: [key as u64, (key >> 64) as u64].map(AtomicU64::new),
             strict: StrictCounters::beside(estimated.clone(), credit, strict_capacity(options.capacity)),
@@ -290,6 +289,13 @@ impl Counters {
                 self.estimated.table.names.add(key, &name);
             }
         }
+    }
+
+    /// Removes all other display names, and the refusals of shadow limits that have one. No count changes.
+    pub fn retain_names(&self, is_kept: &dyn Fn(&CounterName) -> bool) {
+        self.estimated.table.names.retain(is_kept);
+        self.strict.retain_names(is_kept);
+        self.shadow.retain(is_kept);
     }
 
     /// Returns the display name of a counter. `None` if this node has admitted too few requests for a name, or already

@@ -36,6 +36,10 @@ impl CounterNames {
         self.lock().remove(&key);
     }
 
+    pub(crate) fn retain(&self, is_kept: &dyn Fn(&CounterName) -> bool) {
+        self.lock().retain(|_, name| is_kept(name));
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.lock().len()
     }

@@ -53,6 +53,12 @@ impl ShadowRefusals {
         }
     }
 
+    pub(crate) fn retain(&self, is_kept: &dyn Fn(&CounterName) -> bool) {
+        for set in self.sets.get().into_iter().flatten() {
+            set.locked().retain(|entry| is_kept(&entry.name));
+        }
+    }
+
     /// Returns all subjects, in no particular order.
     pub fn subjects(&self, unix_ms: u64) -> Vec<ShadowedSubject> {
         let sets = self.sets.get().into_iter().flatten();

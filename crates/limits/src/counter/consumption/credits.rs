@@ -6,6 +6,7 @@
 //! No record is ever changed: a credit is revoked by a second record. So nodes may receive records in any order and
 //! several times, and neither a late copy nor an older export undoes a revocation. Without a store, a node has the union
 //! of all records (`Credits::add`). With a store it has those of the store, also after a restore (`Credits::follow`).
+//! Credits whose windows have ended are kept apart, only to be listed (`EndedCredits`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::BuildHasher;
@@ -25,6 +26,10 @@ use crate::counter::sliding::WindowCounts;
 
 /// Maximum number of credits and resets in current windows. As many revocations can be added.
 pub const CREDITS_MAX: usize = 100_000;
+/// Maximum number of credits and revocations of ended windows. Each takes 1 to 3 kB of memory.
+const ENDED_MAX: usize = 20_000;
+/// The member of a note that marks a credit for which no process got the rights of a strict limit.
+const WITHOUT_RIGHTS: &str = r#""without_rights":true"#;
 /// The bits in which the id of a revocation differs from that of its credit.
 const REVOCATION_BITS: u128 = 0xffff_ffff_ffff;
 
@@ -52,7 +57,7 @@ pub struct CreditRecord {
     pub credit: Credit,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_ms: Option<u64>,
-    /// What the Admin API keeps about the request. It has no effect on a limit.
+    /// What the Admin API keeps about the request, as JSON. Only `without_rights` has an effect on a limit.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
 }
@@ -62,6 +67,8 @@ pub struct CreditRecord {
 pub struct WindowCredit {
     /// Sum of the credits, without resets.
     pub granted: u64,
+    /// The part of `granted` that was given while the limit was not strict.
+    without_rights: u64,
     /// The greatest reset for all nodes.
     reset: u64,
     /// The greatest reset for each single node.
@@ -80,9 +87,27 @@ pub struct Credits {
     changed: Notify,
 }
 
+/// The credits and revocations of ended windows, the oldest first. The same records in any order give the same result.
+#[derive(Default)]
+pub struct EndedCredits {
+    /// Time in seconds for which a record is kept after its `until`.
+    retention_s: u64,
+    /// A revocation follows its credit, so it is never dropped first.
+    records: BTreeMap<(u64, bool, Uuid), Arc<CreditRecord>>,
+}
+
+/// The credits and resets of a window on this node, as a strict limit needs them.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CreditParts {
+    pub with_rights: u64,
+    pub without_rights: u64,
+    pub reset: u64,
+}
+
 #[derive(Default)]
 struct KnownRecords {
     by_id: BTreeMap<Uuid, Arc<CreditRecord>>,
+    ended: EndedCredits,
     /// The ids of the records that apply although the store has not had them yet.
     held: BTreeSet<Uuid>,
     digest: u64,
@@ -137,9 +162,13 @@ impl WindowCredit {
         self.granted.saturating_add(self.reset.max(node_reset.unwrap_or(0)))
     }
 
-    fn add(&mut self, credit: &Credit) {
+    fn add(&mut self, CreditRecord { credit, note, .. }: &CreditRecord) {
         if !credit.is_reset {
             self.granted = self.granted.saturating_add(credit.amount);
+            // Not parsed, because each change visits all records. Within a JSON string, the quotes would be escaped.
+            if note.as_ref().is_some_and(|note| note.contains(WITHOUT_RIGHTS)) {
+                self.without_rights = self.without_rights.saturating_add(credit.amount);
+            }
             return;
         }
         let reset = match &credit.node {
@@ -150,24 +179,66 @@ impl WindowCredit {
     }
 }
 
-impl KnownRecords {
-    fn add(&mut self, records: impl IntoIterator<Item = Arc<CreditRecord>>, now_s: u64) {
-        self.by_id.retain(|_, record| record.credit.until > now_s);
-        for record in records.into_iter().filter(|it| it.credit.until > now_s && it.credit.key().is_some()) {
-            let has_room = self.by_id.len() < 2 * CREDITS_MAX;
-            if self.by_id.get(&record.credit.id).map_or(has_room, |other| record.rank() < other.rank()) {
-                self.by_id.insert(record.credit.id, record);
+impl EndedCredits {
+    pub fn new(retention_days: u32) -> Self {
+        Self { retention_s: u64::from(retention_days) * 86_400, records: BTreeMap::new() }
+    }
+
+    /// Adds the credits and revocations among `records`. Drops those beyond the retention, and the oldest beyond the bound.
+    pub fn add(&mut self, records: impl IntoIterator<Item = Arc<CreditRecord>>, now_s: u64) {
+        for record in records {
+            let Credit { id, until, amount, is_reset, .. } = record.credit;
+            // A record without an amount is a revocation, or has the answer to a reset.
+            let is_of_reset = is_reset || amount == 0 && record.note.is_some();
+            let key = (until, amount == 0, id);
+            if !is_of_reset && self.records.get(&key).is_none_or(|other| record.rank() < other.rank()) {
+                self.records.insert(key, record);
             }
+        }
+
+        while let Some(((until, ..), _)) = self.records.first_key_value()
+            && (until.saturating_add(self.retention_s) <= now_s || self.records.len() > ENDED_MAX)
+        {
+            self.records.pop_first();
         }
     }
 
-    fn in_force(&self) -> impl Iterator<Item = &Credit> {
-        let credits = self.by_id.values().map(|record| &record.credit);
-        credits.filter(|it| (it.amount > 0 || it.is_reset) && !self.by_id.contains_key(&it.revocation_id()))
+    pub fn records(&self) -> impl Iterator<Item = &Arc<CreditRecord>> {
+        self.records.values()
+    }
+}
+
+impl KnownRecords {
+    fn add(&mut self, records: impl IntoIterator<Item = Arc<CreditRecord>>, now_s: u64) {
+        let ended = self.by_id.extract_if(.., |_, record| record.credit.until <= now_s);
+        let mut ended: Vec<_> = ended.map(|(_, record)| record).collect();
+        for record in records.into_iter().filter(|it| it.credit.key().is_some()) {
+            let has_room = self.by_id.len() < 2 * CREDITS_MAX;
+            if record.credit.until <= now_s {
+                ended.push(record);
+            } else if self.by_id.get(&record.credit.id).map_or(has_room, |other| record.rank() < other.rank()) {
+                self.by_id.insert(record.credit.id, record);
+            }
+        }
+        self.ended.add(ended, now_s);
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Arc<CreditRecord>> {
+        self.by_id.values().chain(self.ended.records())
+    }
+
+    fn in_force(&self) -> impl Iterator<Item = &Arc<CreditRecord>> {
+        let applies = |it: &Credit| (it.amount > 0 || it.is_reset) && !self.by_id.contains_key(&it.revocation_id());
+        self.by_id.values().filter(move |record| applies(&record.credit))
     }
 }
 
 impl Credits {
+    /// Keeps the credits of ended windows for this time. To be called before the first record is added.
+    pub fn keep_ended(&self, retention_days: u32) {
+        self.known.locked().ended = EndedCredits::new(retention_days);
+    }
+
     /// Adds the records that are new, and drops expired ones. `node_id` is this node's.
     pub fn add(&self, records: impl IntoIterator<Item = Arc<CreditRecord>>, node_id: &str, now_s: u64) {
         self.change(node_id, |known| known.add(records, now_s));
@@ -186,6 +257,7 @@ impl Credits {
         self.change(node_id, |known| {
             stored.iter().for_each(|record| _ = known.held.remove(&record.credit.id));
             known.by_id.retain(|id, _| known.held.contains(id));
+            known.ended.records.clear();
             known.add(stored, now_s);
         });
     }
@@ -193,14 +265,15 @@ impl Credits {
     fn change(&self, node_id: &str, change: impl FnOnce(&mut KnownRecords)) {
         let mut known = self.known.locked();
         change(&mut known);
-        let hashes = known.by_id.values().map(|record| foldhash::quality::FixedState::default().hash_one(record));
+        let hashes = known.all().map(|record| foldhash::quality::FixedState::default().hash_one(record));
         let digest = hashes.fold(0, u64::wrapping_add);
         if std::mem::replace(&mut known.digest, digest) == digest {
             return;
         }
         let mut totals = HashMap::<_, WindowCredit, FixedState>::default();
-        for credit in known.in_force() {
-            totals.entry((credit.key().unwrap_or(0), credit.window_start)).or_default().add(credit);
+        for record in known.in_force() {
+            let credit = &record.credit;
+            totals.entry((credit.key().unwrap_or(0), credit.window_start)).or_default().add(record);
         }
         totals.values_mut().for_each(|total| total.here = total.on_node(Some(node_id)));
         self.exist.store(!totals.is_empty(), Ordering::Release);
@@ -225,7 +298,8 @@ impl Credits {
         let known = self.known.locked();
         let totals = self.totals.load();
         let mut resets = BTreeMap::<_, Credit>::new();
-        for reset in known.in_force().filter(|credit| credit.node.as_deref().is_some_and(|node| !runs(node))) {
+        let in_force = known.in_force().map(|record| &record.credit);
+        for reset in in_force.filter(|credit| credit.node.as_deref().is_some_and(|node| !runs(node))) {
             let window = (reset.key().unwrap_or(0), reset.window_start);
             if totals.get(&window).is_some_and(|total| !total.node_resets.contains_key(node_id)) {
                 let own = || Credit { id: Uuid::new_v4(), amount: 0, node: Some(node_id.to_owned()), ..reset.clone() };
@@ -236,9 +310,24 @@ impl Credits {
         resets.into_values().collect()
     }
 
-    /// Returns all records, also revoked ones and revocations, in the order of their ids.
+    /// Returns the records of current windows, also revoked ones and revocations, in the order of their ids.
     pub fn records(&self) -> Vec<Arc<CreditRecord>> {
         self.known.locked().by_id.values().cloned().collect()
+    }
+
+    /// Returns `records`, followed by those that are kept of ended windows.
+    pub fn records_with_ended(&self) -> Vec<Arc<CreditRecord>> {
+        self.known.locked().all().cloned().collect()
+    }
+
+    /// Whether a credit was revoked. With a new window, an `Idempotency-Key` may give another credit the same id.
+    pub fn is_revoked(&self, credit: &Credit) -> bool {
+        let known = self.known.locked();
+        let id = credit.revocation_id();
+        if known.ended.records.contains_key(&(credit.until, false, credit.id)) {
+            return known.ended.records.contains_key(&(credit.until, true, id));
+        }
+        known.by_id.contains_key(&id)
     }
 
     pub fn record(&self, id: Uuid) -> Option<Arc<CreditRecord>> {
@@ -259,6 +348,13 @@ impl Credits {
     #[inline]
     pub(crate) fn exist(&self) -> bool {
         self.exist.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn parts(&self, subject: u64, window: AnyWindow) -> Option<CreditParts> {
+        let totals = self.totals.load();
+        let total = totals.get(&(key_of(subject, window.period), window.start_s()))?;
+        let WindowCredit { granted, without_rights, here, .. } = *total;
+        Some(CreditParts { with_rights: granted - without_rights, without_rights, reset: here - granted })
     }
 
     /// Returns the credits of a subject on this node, in the form of counts. `at_ms` is cluster time.

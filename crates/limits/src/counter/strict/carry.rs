@@ -11,6 +11,7 @@ use smallvec::SmallVec;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::consumption::credits::CreditParts;
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::limit::{Charge, Limit};
 use crate::counter::period::{Consistency, Period};
@@ -20,7 +21,18 @@ use crate::counter::sliding::WindowCounts;
 pub(super) const TWIN_MASK: u64 = 0x5851_f42d_4c95_7f2d;
 
 /// Returns the credit of a subject in a window.
-pub(crate) type CreditLookup = Box<dyn Fn(u64, AnyWindow) -> u64 + Send + Sync>;
+pub(crate) type CreditLookup = Box<dyn Fn(u64, AnyWindow) -> Option<CreditParts> + Send + Sync>;
+
+/// What the credits of a window, and the requests under limits that were not strict, change in a strict limit.
+#[derive(Default)]
+pub(super) struct CarriedAmounts {
+    /// The requests that no credit makes up for. They lower the base rights.
+    pub carried: u64,
+    /// The unused credits that were given while the limit was not strict. They raise the base rights.
+    pub raised: u64,
+    /// The other unused credits, which have rights of their own.
+    pub credit: u64,
+}
 
 /// The estimated counters, as strict limits use them.
 #[derive(Default)]
@@ -52,13 +64,17 @@ impl Carryover {
         self.is_on.load(Ordering::Relaxed)
     }
 
-    /// Returns the number of requests in the current `window` that limits have admitted which are not strict, less the
-    /// credits; and the part of the credits that exceeds them.
+    /// Sets the requests that limits have admitted which are not strict against the credits of the current `window`.
     #[inline]
-    pub(super) fn ordinary_count(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> (u64, u64) {
+    pub(super) fn amounts(&self, subject: u64, window: AnyWindow, unix_ms: u64) -> CarriedAmounts {
         let count = self.counts(subject, Consistency::Cluster, window.period, unix_ms).map_or(0, |it| it.current);
-        let credit = self.credit.as_ref().map_or(0, |credit| credit(subject, window));
-        (count.saturating_sub(credit), credit.saturating_sub(count))
+        let Some(parts) = self.credit.as_ref().and_then(|credit| credit(subject, window)) else {
+            return CarriedAmounts { carried: count, ..CarriedAmounts::default() };
+        };
+
+        let total = parts.with_rights + parts.without_rights + parts.reset;
+        let raised = parts.without_rights.saturating_sub(count.saturating_sub(parts.reset));
+        CarriedAmounts { carried: count.saturating_sub(total), raised, credit: total.saturating_sub(count) - raised }
     }
 
     /// Returns the number of requests in the current window that strict limits have admitted.

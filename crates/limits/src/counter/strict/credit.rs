@@ -2,7 +2,8 @@
 //!
 //! They are not divided by the shares, so they are whole even if a share is lost. Peers request them like any others.
 //! The stored credit only raises the count at which all nodes refuse. As far as requests were admitted while the limit
-//! was not strict, it makes up for these instead (`carry`), and has no rights of its own.
+//! was not strict, it makes up for these instead (`carry`), and has no rights of its own. Nor has a credit that was
+//! given before the limit became strict: its unused part raises the limit that the shares divide.
 
 use std::time::Duration;
 

@@ -27,6 +27,8 @@ pub(super) struct WindowLimit {
     pub configured: u64,
     /// Number of requests that were admitted while the limit was not strict.
     pub carried: u64,
+    /// The unused credits of that time, which the shares divide like the limit.
+    pub raised: u64,
     /// The credits that have rights of their own.
     pub credit: u64,
     /// Number of requests that strict limits have admitted on all nodes, as far as it was reported.
@@ -62,12 +64,12 @@ impl WindowLimit {
 
     /// Returns the number of base rights in the window, on all nodes.
     pub fn rights(&self) -> u64 {
-        self.configured.saturating_sub(self.carried)
+        (self.configured + self.raised).saturating_sub(self.carried)
     }
 
     /// Returns the usage by the counts and by this node's rights.
     fn used(&self, rights: &WindowRights<AnyPeriod>) -> u64 {
-        (self.carried + self.counted.max(rights.admitted + rights.given)).saturating_sub(self.credit)
+        (self.carried + self.counted.max(rights.admitted + rights.given)).saturating_sub(self.credit + self.raised)
     }
 }
 
@@ -228,7 +230,7 @@ impl StrictShard {
     /// Returns the usage to report. It does not decrease while the limit and the credit stay the same.
     fn usage(&mut self, limit: &WindowLimit, room: Room) -> u64 {
         let Some((counter, at)) = self.window_mut(limit.key(), limit.window) else {
-            return (limit.carried + limit.counted).saturating_sub(limit.credit);
+            return (limit.carried + limit.counted).saturating_sub(limit.credit + limit.raised);
         };
         if std::mem::replace(&mut counter.credit, limit.credit) < limit.credit {
             counter.refused_in = None;

@@ -398,6 +398,14 @@ impl StrictCounters {
         sum
     }
 
+    pub(crate) fn retain_names(&self, is_kept: &dyn Fn(&CounterName) -> bool) {
+        for shard in &self.shards {
+            let mut shard = shard.locked();
+            let removed = shard.counters.values_mut().filter_map(|it| it.name.take_if(|name| !is_kept(name)));
+            self.names.fetch_sub(removed.count() as u64, Ordering::Relaxed);
+        }
+    }
+
     /// Gives the strict counters of a subject a display name, unless `NAMES_MAX` names exist. Returns `name` unused if
     /// the subject has no strict counter.
     pub(crate) fn set_name<P: Copy + Into<AnyPeriod>, N: FnOnce() -> CounterName>(

@@ -152,7 +152,7 @@ impl StrictCounters {
     pub(crate) fn left(&self, key: u64, window: AnyWindow, base_rights: u64, now_ms: u64) -> u64 {
         let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
         let subject = subject_of(key, window.period);
-        let (_, credit) = self.carryover.ordinary_count(subject, window, unix_ms);
+        let credit = self.carryover.amounts(subject, window, unix_ms).credit;
         let counted = self.carryover.strict_count(subject, Consistency::Cluster, window.period, unix_ms);
         base_rights.saturating_add(credit).saturating_sub(counted)
     }
@@ -160,7 +160,7 @@ impl StrictCounters {
     /// Returns the credits of a counter that have rights of their own.
     pub(crate) fn credit(&self, key: u64, window: AnyWindow, now_ms: u64) -> u64 {
         let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
-        self.carryover.ordinary_count(subject_of(key, window.period), window, unix_ms).1.min(STRICT_LIMIT_MAX)
+        self.carryover.amounts(subject_of(key, window.period), window, unix_ms).credit.min(STRICT_LIMIT_MAX)
     }
 
     pub(super) fn cluster_ms(&self, unix_ms: u64) -> u64 {
@@ -176,13 +176,15 @@ impl StrictCounters {
         unix_ms: u64,
     ) -> WindowLimit {
         let window = Window::at(period, self.cluster_ms(unix_ms) / 1000);
-        let (carried, credit) = self.carryover.ordinary_count(subject.hash, window, unix_ms);
+        let amounts = self.carryover.amounts(subject.hash, window, unix_ms);
+        let configured = limit.min(STRICT_LIMIT_MAX);
         WindowLimit {
             subject,
             window,
-            configured: limit.min(STRICT_LIMIT_MAX),
-            carried,
-            credit: credit.min(STRICT_LIMIT_MAX),
+            configured,
+            carried: amounts.carried,
+            raised: amounts.raised.min(STRICT_LIMIT_MAX - configured),
+            credit: amounts.credit.min(STRICT_LIMIT_MAX),
             counted: self.carryover.strict_count(subject.hash, Consistency::Cluster, period, unix_ms),
         }
     }

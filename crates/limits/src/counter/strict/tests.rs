@@ -7,7 +7,7 @@ use crate::counter::Consistency;
 use crate::counter::CounterOptions;
 use crate::counter::Counters;
 use crate::counter::Verdict;
-use crate::counter::consumption::credits::Credit;
+use crate::counter::consumption::credits::{Credit, CreditRecord};
 
 const NOW_S: u64 = 1_795_519_380;
 const MINUTE: Period = Period::Minute;
@@ -96,6 +96,21 @@ fn the_count_carries_over_whenever_the_guarantee_changes() {
     counters.credits().merge([Credit::new(key(), window(NOW_S).any(), 50)], "me", NOW_S);
     assert_eq!(hits(&counters, 7, NOW_S, 99), 4, "a credit returns only what was not strict");
     assert_eq!(hits(&counters, 7, NOW_S + 60, 99), 7);
+}
+
+#[test]
+fn a_credit_from_before_the_limit_was_strict_is_divided_by_the_shares() {
+    for (share, earlier, expected) in [(Share::WHOLE, 0, 150), (half(), 30, 60), (half(), 120, 15)] {
+        let counters = counters(&[(0, share)], u64::MAX);
+        counters.strict().carry_counts_over();
+        let note = Some(r#"{"without_rights":true}"#.to_owned());
+        let record = CreditRecord { credit: Credit::new(key(), window(NOW_S).any(), 50), created_ms: None, note };
+        counters.credits().add([record.into()], "me", NOW_S);
+        for _ in 0..earlier {
+            counters.hit(5, Consistency::Cluster, &[Limit { period: MINUTE, limit: 100.0 }], NOW_S * 1000);
+        }
+        assert_eq!(hits(&counters, 100, NOW_S, 200), expected);
+    }
 }
 
 #[test]
