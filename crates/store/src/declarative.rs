@@ -77,6 +77,17 @@ impl Store for DeclarativeStore {
         Box::pin(async { Ok(updates) })
     }
 
+    /// Saves the configuration twice, so that it also replaces the previous snapshot.
+    fn remove_leftovers(&self, _erasures: u64) -> BoxFuture<'_, Result<(), StoreError>> {
+        // Locked until the write is submitted, so that it cannot overtake that of a later configuration.
+        let contents = self.contents.locked();
+        let saved = contents.clone();
+        let local = self.local.clone();
+        let write = move || (0..2).try_for_each(|_| local.save_entities(saved.revision, &saved.entities));
+        let written = self.writer.submit(self.local.path().to_owned(), write);
+        Box::pin(async { written.wait(HANG_TIME).await.map_err(|error| StoreError::Unavailable(error.to_string())) })
+    }
+
     fn name(&self) -> &'static str {
         "off"
     }

@@ -146,6 +146,13 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
+    /// Removes what the files of the store still have of replaced and deleted entities. `erasures` is a hash of the
+    /// erasures so far, by which a store can skip the work that it has done before a restart.
+    fn remove_leftovers(&self, erasures: u64) -> BoxFuture<'_, Result<(), StoreError>> {
+        let _ = erasures;
+        Box::pin(async { Ok(()) })
+    }
+
     /// Returns host and port of a remote store, for messages.
     fn server(&self) -> Option<String> {
         None

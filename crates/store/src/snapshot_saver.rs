@@ -1,8 +1,8 @@
 //! Keeps a local snapshot current, at a cost that follows the changes and not the number of entities.
 //!
 //! Changes are appended to a file beside the snapshot. All entities are written at first, when the catalog was replaced,
-//! when the changes have grown large, and when the disk may have the clear text of an API key that was hashed.
-//! All functions block.
+//! when the changes have grown large, and when the disk may have the clear text of an API key that was hashed, or
+//! a name that was erased. All functions block.
 
 use std::collections::HashSet;
 use std::io;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tidegate_base::{appended_file, durable_file, pace};
 use tidegate_entity::Entity;
 use tidegate_entity::catalog::journal::JournalPosition;
+use tidegate_entity::erasure::search::has_erasure;
 use tidegate_entity::rollout::keys::{has_clear_key, outdates_clear_keys};
 use tidegate_entity::syntax::key_hash;
 use tidegate_proto::Revision;
@@ -120,6 +121,10 @@ impl SavedFiles {
         let Some(changes) = changes else { return Ok(false) };
         if changes.is_empty() && revision == self.revision && instances == self.instances {
             return Ok(true);
+        }
+
+        if has_erasure(&changes) {
+            return Ok(false);
         }
 
         let record = local.encode_changes(SnapshotHead { revision, confirmed, instances: &instances }, &changes)?;

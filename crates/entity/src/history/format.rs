@@ -239,7 +239,7 @@ fn storable(name: &str) -> Option<String> {
     (!name.is_empty()).then_some(name)
 }
 
-fn compressed(text: String) -> Option<String> {
+pub(crate) fn compressed(text: String) -> Option<String> {
     if text.len() < COMPRESSED_LEN_MIN {
         return Some(text);
     }
@@ -249,7 +249,7 @@ fn compressed(text: String) -> Option<String> {
     Some(format!("{COMPRESSED}{}", STANDARD_NO_PAD.encode(encoder.finish().ok()?)))
 }
 
-fn expanded(stored: &str) -> Option<Cow<'_, str>> {
+pub(crate) fn expanded(stored: &str) -> Option<Cow<'_, str>> {
     let Some(encoded) = stored.strip_prefix(COMPRESSED) else { return Some(stored.into()) };
     let bytes = STANDARD_NO_PAD.decode(encoded).ok()?;
     let mut text = String::new();

@@ -66,6 +66,11 @@ impl<'t> ChangeLine<'t> {
         let after = state(before.as_ref(), self.after)?;
         Some((kind, before, after))
     }
+
+    /// Returns the text of this line with other states, and with the name that follows from them.
+    pub(crate) fn with_states(&self, kind: Kind, before: Option<&Doc>, after: Option<&Doc>) -> String {
+        text(kind, self.id, &json!([after.or(before).and_then(name_of)]), before, after)
+    }
 }
 
 /// Returns the lines for the edits that belong in the history, parents before their children.
@@ -97,7 +102,6 @@ fn line(draft: &Draft<'_>, edits: &[EntityEdit], edit: &EntityEdit) -> Option<St
     }
     let latest = after.as_ref().or(before.as_ref())?;
     let name = name_of(latest);
-    let blank = blank(*kind, *id);
     let parent = references(*kind, latest).into_iter().find_map(|(_, kind, id)| {
         Some((kind.declaration().name, name_of(&find(draft, edits, kind, id)?.indexed_members())?.to_owned()))
     });
@@ -107,9 +111,14 @@ fn line(draft: &Draft<'_>, edits: &[EntityEdit], edit: &EntityEdit) -> Option<St
         (None, Some(_)) => json!([name, former]),
         (None, None) => json!([name]),
     };
-    let after = after.as_ref().map(|after| difference(before.as_ref().unwrap_or(&blank), after)).unwrap_or_default();
-    let before = before.as_ref().map(|before| difference(&blank, before)).unwrap_or_default();
-    Some(format!("{kind}\t{id}\t{names}\t{before}\t{after}"))
+    Some(text(*kind, *id, &names, before.as_ref(), after.as_ref()))
+}
+
+fn text(kind: Kind, id: Uuid, names: &Value, before: Option<&Doc>, after: Option<&Doc>) -> String {
+    let blank = blank(kind, id);
+    let after = after.map(|after| difference(before.unwrap_or(&blank), after)).unwrap_or_default();
+    let before = before.map(|before| difference(&blank, before)).unwrap_or_default();
+    format!("{kind}\t{id}\t{names}\t{before}\t{after}")
 }
 
 /// Returns an entity, also if the `edits` have deleted it or are not in the draft.

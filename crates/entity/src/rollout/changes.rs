@@ -131,8 +131,8 @@ pub fn apply(draft: &mut Draft<'_>, edits: &[EntityEdit]) -> Result<Vec<EntityEd
             None => draft.delete(edit.kind, edit.id).map(drop),
         };
         written.map_err(|rejection| match rejection {
-            // The message would have the secret.
-            Rejection::UniqueTaken { .. } if edit.kind.is_credential() => {
+            // The message would have the secret, or the name of a customer.
+            Rejection::UniqueTaken { .. } if is_personal(edit.kind) => {
                 format!("another entity has the key of {}", label(edit))
             }
             rejection => format!("{} does not fit the configuration any more: {}", label(edit), rejection.message()),
@@ -182,10 +182,15 @@ pub(super) fn record_id(rollout: Uuid, kind: Kind, id: Uuid) -> Uuid {
 pub fn label(edit: &EntityEdit) -> String {
     let members =
         edit.after.as_ref().or(edit.before.as_ref()).map(|entity| entity.indexed_members()).unwrap_or_default();
-    match name_of(&members) {
+    match name_of(&members).filter(|_| !is_personal(edit.kind)) {
         Some(name) => format!("{} '{}'", edit.kind, shorten(name)),
         None => format!("{} {}", edit.kind, edit.id),
     }
+}
+
+/// Whether messages name such an entity by its id: the reason of an abort is kept where no erasure reaches it.
+fn is_personal(kind: Kind) -> bool {
+    kind == Kind::CONSUMERS || kind.is_credential()
 }
 
 fn is_stageable(kind: Kind) -> bool {
@@ -221,7 +226,7 @@ pub(super) fn encode(rollout: Uuid, edit: &EntityEdit, text: impl Fn(&Entity) ->
     }
 }
 
-pub(super) fn decode(record: &Entity) -> Option<EntityEdit> {
+pub(crate) fn decode(record: &Entity) -> Option<EntityEdit> {
     pace::yield_point();
     let ChangeRecord { kind, entity: id, before, after, .. } = record.read().ok()?;
     let kind = Kind::named(&kind).filter(|kind| is_stageable(*kind))?;

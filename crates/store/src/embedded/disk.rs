@@ -50,6 +50,8 @@ const HAS_OLD_KEYS: &str = "has_old_keys";
 /// An entry of `REVISION` that is 1 if unused pages may have any clear API key, which may be hashed later.
 const HAS_FREED_KEYS: &str = "has_freed_keys";
 
+/// An entry of `REVISION`: the argument of the last `Store::remove_leftovers` that has succeeded.
+const ERASURES: &str = "erasures";
 /// The log of changes in files of the first version.
 const LOG: TableDefinition<(u64, u32), Logged> = TableDefinition::new("log");
 
@@ -107,20 +109,44 @@ impl DatabaseFile {
         loaded.map_err(|error| self.store_error(&error))
     }
 
-    /// Writes the file anew if API keys were hashed, because redb does not erase the pages that it frees.
-    fn remove_old_keys(&mut self) {
-        let Some(Ok(reading)) = self.database.as_ref().map(Database::begin_read) else { return };
-        if !reading.open_table(REVISION).is_ok_and(|table| matches!(read(&table, HAS_OLD_KEYS), Ok(1))) {
-            return;
+    /// Writes the file anew, unless that was done for these erasures.
+    pub fn remove_leftovers(&mut self, erasures: u64) -> Result<(), StoreError> {
+        if self.note(ERASURES)? == erasures {
+            return Ok(());
         }
-        if let Err(error) = file::replace(&self.path, |copy| copy_tables(&reading, copy)) {
+        self.rewrite()?;
+        self.write(|database| {
+            let writing = database.begin_write()?;
+            writing.open_table(REVISION)?.insert(ERASURES, erasures)?;
+            Ok(writing.commit()?)
+        })
+    }
+
+    /// Writes the file anew if API keys were hashed.
+    fn remove_old_keys(&mut self) {
+        if matches!(self.note(HAS_OLD_KEYS), Ok(1))
+            && let Err(error) = self.rewrite()
+        {
             let path = self.path.display();
             tracing::warn!(%error, "cannot rewrite {path}: it may contain API keys from before they were hashed");
         }
+    }
+
+    /// Returns an entry of the table `REVISION`.
+    fn note(&mut self, name: &str) -> Result<u64, StoreError> {
+        self.run(|database| read(&database.begin_read()?.open_table(REVISION)?, name))
+    }
+
+    /// Copies the tables to a new file, because redb does not erase the pages that it frees.
+    fn rewrite(&mut self) -> Result<(), StoreError> {
+        let reading = self.run(|database| Ok(database.begin_read()?))?;
+        let replaced = file::replace(&self.path, |copy| copy_tables(&reading, copy));
         drop(reading);
+
         // Opened at once, which locks the new file. After an error, the next job tries again.
         self.database = None;
         let _ = self.database();
+        replaced.map_err(|error| self.store_error(&redb::Error::Io(error)))
     }
 
     fn database(&mut self) -> Result<&Database, redb::Error> {

@@ -114,6 +114,10 @@ impl Store for EmbeddedStore {
         Box::pin(run_job(self.jobs.clone(), move |file| file.run(|database| disk::since(database, seen))))
     }
 
+    fn remove_leftovers(&self, erasures: u64) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(run_job(self.jobs.clone(), move |file| file.remove_leftovers(erasures)))
+    }
+
     fn name(&self) -> &'static str {
         "embedded"
     }

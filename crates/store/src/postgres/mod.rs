@@ -9,6 +9,7 @@
 mod connect;
 mod counts;
 mod deposits;
+mod erasures;
 mod error;
 mod fingerprints;
 mod key_uses;

@@ -19,7 +19,7 @@ use crate::postgres::error::{PostgresError, is_commit_rejected, with_causes, wit
 use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
 use crate::postgres::rows::entity;
 use crate::postgres::statement::Statement;
-use crate::postgres::{outcome, read};
+use crate::postgres::{erasures, outcome, read};
 use crate::{StoreError, StoreUpdates, Transaction};
 
 /// Maximum number of changes in the log. A reader that lacks more gets the complete contents.
@@ -162,6 +162,7 @@ impl Transaction for PostgresTransaction {
             let next = self.revision.next();
             let number = i64::try_from(next.number).unwrap_or(i64::MAX);
             let limit = STATEMENTS_LIMIT + leased.round_trip() * 2 + Duration::from_millis(changes.len() as u64);
+            let limit = limit + erasures::time_limit(&changes);
             let writing = write(&leased.connection.client, &self.edited_in_sql, &changes, &self.ids, number);
             let (are_new, fingerprint) =
                 within(limit, writing).await.map_err(|error| leased.connector.with_server(error))?;
@@ -267,6 +268,7 @@ async fn write(
         }
     }
     statements.extend(overwrite_key_copies(&outdating, number));
+    statements.extend(erasures::clear_log(changes));
     statements.extend(advance_revision(number));
     if changes.len() > STATEMENT_CHANGES_MAX {
         // Otherwise the commit would check all references, and its time limit does not grow with the changes.
