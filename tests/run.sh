@@ -394,7 +394,7 @@ can_imitate_fly() {
 start_short_day() {
     if can_imitate_fly; then
         start_ring day 0 "${ordinary_day[@]}" "$target/debug/tidegate" --no-limits --busy-host \
-            --seed 625 --moves add_customer:syd,bluegreen,stop_database,start_database
+            --seed 625 --month-left 35 --moves add_customer:syd,bluegreen,stop_database,start_database
     else
         skipped+=("a short ordinary day: it needs /dev/net/tun, and root or user namespaces")
     fi

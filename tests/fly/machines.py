@@ -59,6 +59,13 @@ class Image:
         source = REPOSITORY / "tests/node/storage/disks/faults.c"
         run("cc", "-shared", "-fPIC", "-o", root / DISK_FAULTS / "library.so", source)
 
+        # Machines have the same clock as this process, which a library may have set.
+        self.env["LD_PRELOAD"] = os.environ.get("LD_PRELOAD", "")
+        for library in map(Path, self.env["LD_PRELOAD"].split()):
+            copy = root / library.relative_to("/")
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(library, copy)
+
 
 class Machine:
     def __init__(self, app: "App", region: str, volume: Path | None = None):
@@ -127,7 +134,8 @@ class Machine:
         app.network.silence(self.ipv6, False)
         app.network.resolver.instances[self.ipv6] = Instance(app.config["app"], self.id, self.region)
 
-        faults = ["env", f"LD_PRELOAD=/{DISK_FAULTS}/library.so", f"DISK_FAULTS=/{DISK_FAULTS}/{self.id}"]
+        libraries = f"/{DISK_FAULTS}/library.so {app.image.env['LD_PRELOAD']}"
+        faults = ["env", f"LD_PRELOAD={libraries}", f"DISK_FAULTS=/{DISK_FAULTS}/{self.id}"]
         self.process = start(f"machine-{self}", *self.enter(faults + app.image.entrypoint + app.image.command))
         self.confine()
 

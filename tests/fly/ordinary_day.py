@@ -27,6 +27,7 @@ def parse_options() -> Namespace:
     add("--plan", action="store_true", help="only print the moves of each day")
     add("--customers", type=int, default=100, help="customers in the steady traffic (%(default)s)")
     add("--monthly-limit", type=int, default=100, help="the strict limit per month (%(default)s)")
+    add("--month-left", type=int, help="seconds until the month of the plans ends; by default, the seed decides")
     add("--busy-host", action="store_true", help="give nodes more time, and let strict limits per minute admit less")
     add("--no-limits", action="store_true", help="do not enforce the memory and the CPU quota of fly.toml")
     add("--keep-going", action="store_true", help="go on after a broken law")

@@ -3,14 +3,15 @@
 import time
 from collections.abc import Iterable
 
-from admin import create, delete
+from admin import admin, create, delete
 from clients import HOST
 from host import wait_for
 from launcher import wait_until
 from machines import Machine
 from shop import PRIMARY
 
-from day.configuration import READERS, key_of
+from day.configuration import PLANS, READERS, key_of
+from day.sales import Credit, PlanChange
 from day.situation import HEALTHY, WITHOUT_DATABASE
 from day.traffic import Change, Excuse, Purpose, Request
 from day.world import EVERYWHERE, UNREPORTED_S, World, at_once, member_states, sleep_until
@@ -261,6 +262,28 @@ def revoke_key(world: World, region: str) -> None:
     world.traffic.revoked.append(customer)
 
 
+def give_credit(world: World, region: str) -> None:
+    machine = world.machine_in(region)
+    customer = active_subscriber(world)
+    amount = world.random.randint(1, 9)
+    arguments = {"consumer": customer, "plugin": "quota", "amount": amount}
+    response = admin(machine, "POST", f"/usage/credit{confirmation(world)}", arguments)
+    assert response.status == 200, f"a credit for {customer} at {machine}: {response}"
+    world.sales.credits.append(Credit(customer, amount, response.body["data"][0]["window_start"]))
+
+
+def change_plan(world: World, region: str) -> None:
+    """The customer joins the new group first, so that each request has a plan."""
+    machine = world.machine_in(region)
+    customer = active_subscriber(world)
+    changes = world.sales.plans[customer]
+    (plan,) = set(PLANS) - {changes[-1].plan}
+    began_at = time.time()
+    create(machine, f"/consumer_groups/{plan}/consumers", consumer=customer)
+    delete(machine, f"/consumer_groups/{changes[-1].plan}/consumers/{customer}{confirmation(world)}")
+    changes.append(PlanChange(plan, began_at, time.time()))
+
+
 def add_customer(world: World, region: str) -> None:
     """Adds a customer, who becomes the most active one."""
     machine = world.machine_in(region)
@@ -314,6 +337,11 @@ def let_rights_settle(world: World) -> None:
     """Gives the nodes the time in which they must report the last probes, and divide the rights equally."""
     time.sleep(UNREPORTED_S)
     sleep_until(world.disturbed_at + REBALANCE_S * world.patience)
+
+
+def active_subscriber(world: World) -> str:
+    """Returns one of the two most active customers who have a plan."""
+    return world.random.choice([customer for customer in world.traffic.customers if customer in world.sales.plans][:2])
 
 
 def with_hanging_disk(world: World) -> Machine:

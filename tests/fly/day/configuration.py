@@ -4,14 +4,18 @@ from clients import Service
 from network import ON_THE_HOST
 from shop import PORT
 
-from day import library
+from day import clock, library
 
 MINUTE_LIMIT = 30
 # No customer reaches it.
 SHARED_LIMIT = 100_000
 # Long enough that a busy host causes no refusal.
 STRICT_WAIT_MS = 5000
-SHOP_ROUTES = ["shared", "minute", "month", "writes"]
+SHOP_ROUTES = ["shared", "minute", "month", "writes", "paid"]
+# The units of a request to the route `paid`, and the monthly limits of its plans, which refuse nobody.
+PRICE = 3
+PLANS = {"basic": {"limit": 2, "mode": "soft"}, "pro": {"limit": SHARED_LIMIT, "mode": "hard"}}
+FIRST_PLAN = "basic"
 MEDIA_PORT = 8081
 HUNG_PORT = 8082
 # The customers of the library. They are few, because each has stored responses of their own.
@@ -28,11 +32,12 @@ def key_of(customer: str) -> str:
 def declarative(customers: list[str]) -> dict:
     """Returns all entities but the strict limits."""
     shared = {"name": "rate-limiting", "config": {"minute": SHARED_LIMIT, "month": SHARED_LIMIT, "policy": "cluster"}}
+    paid = route("paid", *map(quota, PLANS)) | {"tags": [f"cost:{PRICE}"]}
     shop = {
         "name": "shop",
         "url": f"http://shop.internal:{PORT}",
         "tags": ["locality:nearest", "fly-replay:follow"],
-        "routes": [route("shared", shared), route("minute"), route("month"), route("writes")],
+        "routes": [route("shared", shared), route("minute"), route("month"), route("writes"), paid],
     }
     # Writes have a route of their own, without the cache.
     documents = [
@@ -53,7 +58,14 @@ def declarative(customers: list[str]) -> dict:
         "services": services,
         "plugins": [{"name": "key-auth"}, {"name": "metering"}],
         "consumers": [{"username": name, "keyauth_credentials": [{"key": key_of(name)}]} for name in names],
+        "consumer_groups": [{"name": plan} for plan in PLANS],
+        "consumer_group_consumers": [{"consumer_group": FIRST_PLAN, "consumer": name} for name in customers],
     }
+
+
+def quota(plan: str) -> dict:
+    config = {"limits": [PLANS[plan] | {"period": "month"}], "time_zone": clock.TIME_ZONE}
+    return {"name": "quota", "consumer_group": plan, "config": config}
 
 
 def strict_limit(period: str, limit: int) -> dict:

@@ -20,7 +20,7 @@ from day.laws.strict import is_whole
 from day.plan import Step
 from day.situation import State
 from day.traffic import Excuse
-from day.world import World
+from day.world import World, sleep_until
 
 # New shares apply to windows that begin this many seconds after they were written; and the time for writing them.
 SHARES_LEAD_S = 20
@@ -41,9 +41,6 @@ def live(options: Namespace, steps: list[Step], logs: Path) -> bool:
 
     has_held = True
     for failure in failures(world, steps):
-        if time.gmtime().tm_mon != time.gmtime(began).tm_mon:
-            say("the rest is SKIPPED, because the monthly counters have started again")
-            break
         say(f"FAILED in seed {options.seed}, {failure}")
         has_held = False
         if not options.keep_going:
@@ -61,6 +58,8 @@ def failures(world: World, steps: list[Step]) -> Iterator[str]:
         say(move)
         world.open()
         actions.revoke_key(world, "fra")
+        actions.give_credit(world, "fra")
+        actions.change_plan(world, "fra")
         world.moved_at = time.time()
         yield from broken_laws(world, move)
 
@@ -68,6 +67,12 @@ def failures(world: World, steps: list[Step]) -> Iterator[str]:
             move = f"move {number} ({step})"
             say(move)
             make(world, step)
+            yield from broken_laws(world, move)
+
+        if not world.sales.final_rows and world.sales.opened_at < world.sales.ending_month.end:
+            move = "the end of the month"
+            say(move)
+            sleep_until(world.sales.ending_month.end)
             yield from broken_laws(world, move)
     except ERRORS:
         yield f"{move}: the move cannot be completed\n{traceback.format_exc()}"

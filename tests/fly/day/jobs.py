@@ -11,13 +11,18 @@ import time
 from argparse import Namespace
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from random import Random
 
 import cgroups
 from host import isolated
 from launcher import Process
 
+from day import clock
+
 # Seconds between the starts of two days, because creating a database takes a whole core.
 STAGGER_S = 4
+# The seconds after the start of a day at which the month may end.
+MONTH_LEFT_S = range(30, 240)
 
 
 class Jobs:
@@ -46,7 +51,7 @@ class Jobs:
         shutil.rmtree(logs, ignore_errors=True)
         logs.mkdir(parents=True)
         arguments = arguments_of(self.options, seed)
-        has_passed = self.run_isolated([*arguments, f"--logs={self.options.logs}"], logs / "day")
+        has_passed = self.run_isolated(seed, [*arguments, f"--logs={self.options.logs}"], logs / "day")
 
         report = f"---- seed {seed}: {'passed' if has_passed else 'FAILED'}\n{(logs / 'day').read_text()}"
         if has_passed:
@@ -56,13 +61,15 @@ class Jobs:
         print(report, flush=True)
         return has_passed
 
-    def run_isolated(self, arguments: list[str], log: Path) -> bool:
+    def run_isolated(self, seed: int, arguments: list[str], log: Path) -> bool:
         with contextlib.ExitStack() as stack:
             folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tidegate-day-")))
             if not self.options.no_limits:
                 stack.enter_context(cgroups.temporary(folder.name))
 
-            process = Process(isolated(folder, arguments), log)
+            clock_folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tidegate-clock-")))
+            library = clock.build_library(clock_folder, self.options.month_left or Random(seed).choice(MONTH_LEFT_S))
+            process = Process(["env", f"LD_PRELOAD={library}", *isolated(folder, arguments)], log)
             while process.poll() is None and not self.interrupted.is_set():
                 time.sleep(1)
             # `unshare` ignores SIGTERM.
@@ -83,6 +90,7 @@ def arguments_of(options: Namespace, seed: int) -> list[str]:
         f"--moves={options.moves}" if options.moves else f"--length={options.length}",
         f"--customers={options.customers}",
         f"--monthly-limit={options.monthly_limit}",
+        *([f"--month-left={options.month_left}"] if options.month_left else []),
         *(["--busy-host"] if options.busy_host else []),
         *(["--no-limits"] if options.no_limits else []),
         *(["--keep-going"] if options.keep_going else []),

@@ -94,5 +94,7 @@ MOVES = [
     Move(actions.purge_everything, ALWAYS, at=running, weight=0.4),
     Move(actions.write_document, ALWAYS, at=running, weight=0.7),
     Move(actions.revoke_key, ALWAYS - WITHOUT_DATABASE, at=running),
+    Move(actions.give_credit, ALWAYS - WITHOUT_DATABASE, at=running),
+    Move(actions.change_plan, ALWAYS - WITHOUT_DATABASE, at=running),
     Move(actions.add_customer, ALWAYS - WITHOUT_DATABASE, at=running, weight=0.7),
 ]

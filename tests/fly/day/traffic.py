@@ -20,7 +20,7 @@ from day.configuration import READERS, key_of
 
 # Seconds between two requests of the steady traffic, which uses these routes in turn.
 INTERVAL_S = 0.4
-ROUTES = ["shared", "minute", "writes", "month", "shared", "writes", "echo"]
+ROUTES = ["shared", "minute", "writes", "paid", "month", "shared", "writes", "echo", "paid"]
 # Each of these requests is followed by one for this cached document. This part of them are writes.
 NEWS = "/news"
 NEWS_WRITES = 0.05

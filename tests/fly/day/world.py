@@ -23,6 +23,7 @@ from shop import ShopMachine
 from day import configuration
 from day.crowd import Crowd
 from day.library import Library
+from day.sales import Sales
 from day.situation import FIRST_REGIONS, Situation
 from day.traffic import Request, Traffic
 
@@ -89,6 +90,7 @@ class World:
         self.traffic = Traffic(options.seed, self.machines, customers, self.strict_limits)
         self.fresh_customers = [f"probe-{number}" for number in range(PROBES_PER_MOVE * (moves + 1))]
         self.used_customer: UsedCustomer | None = None
+        self.sales = Sales(customers + self.fresh_customers)
 
         # During a move, this is the situation to which it leads.
         self.situation = Situation()
@@ -123,6 +125,7 @@ class World:
         for period, limit in self.strict_limits.items():
             create(first, f"/routes/{period}/plugins{EVERYWHERE}", **configuration.strict_limit(period, limit))
         wait_for("the strict limits have their rights", lambda: all(map(self.has_all_rights, self.strict_limits)), 1)
+        self.sales.opened_at = time.time()
         self.traffic.begin()
 
     def machine_in(self, region: str) -> Machine:

@@ -1,6 +1,6 @@
 """The table of laws. After each move, the checks run in this order, and each yields a sentence for each violation."""
 
-from day.laws import cache, numbers, responses, size, status, strict
+from day.laws import cache, numbers, responses, size, statements, status, strict
 
 LAWS = [
     ("It fits", size.nodes_fit_their_machines),
@@ -10,6 +10,7 @@ LAWS = [
     ("The status is true", status.status_is_true),
     ("The numbers agree", strict.limits_admit_their_number),
     ("The numbers agree", numbers.counts_equal_what_was_served),
+    ("The numbers agree", statements.statements_equal_what_was_sold),
     ("Bystanders are served", responses.bystanders_are_served),
     ("Bystanders are served", responses.downloads_and_streams_are_whole),
     ("It fits", size.departed_members_vanish),

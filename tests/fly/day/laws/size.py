@@ -18,6 +18,8 @@ FILES_PER_PROCESS = 2
 ROWS_MAX = {
     "counts": (5100, 0),
     "marks": (100, 10),
+    "usage_erasures": (0, 0),
+    "usage_finality": (1, 0),
     "usage_parts": (0, 2),
     "usage_pieces": (100, 500),
     "writes": (100, 10),
