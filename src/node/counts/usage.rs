@@ -124,8 +124,8 @@ impl UsageArchive for UsageDriver {
 
     fn erased(self: Arc<Self>) -> Awaited<Vec<Uuid>> {
         Box::pin(async move {
-            let found = timeout(DISK_TIMEOUT, self.change(|keeper, _| keeper.erased())).await;
-            found.ok().flatten().unwrap_or_default()
+            let found = timeout(DISK_TIMEOUT, self.read(UsageKeeper::erased)).await;
+            found.unwrap_or_default()
         })
     }
 
