@@ -112,6 +112,7 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         ProgramCommand::Rollout { command } => {
             block_on(async { Ok(changes::rollout::run(global, *command).await) })??;
         }
+        ProgramCommand::Erase(options) => block_on(changes::erase::run(global, &options))?,
         ProgramCommand::Explain(options) => block_on(explain::run(global, &options))?,
         ProgramCommand::Limits { command, options } => {
             block_on(limits::run(global, command.map(|command| *command), *options))?

@@ -6,6 +6,7 @@ mod cluster;
 pub(crate) mod counting_alone;
 mod counts;
 mod database_access;
+mod erasures;
 mod join;
 mod limits;
 mod listener_resources;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
-use tidegate_base::clock::{unix_ms, unix_s};
+use tidegate_base::clock::unix_s;
 use tidegate_lua::custom::admin_calls;
 use tidegate_lua::custom::admin_route::AdminRoute;
 use tokio::sync::Semaphore;
@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use crate::access::identity::Identity;
 use crate::access::right::Right;
 use crate::caller::Caller;
-use crate::endpoints::audit::{self, AuditSubject};
+use crate::endpoints::audit::AuditSubject;
 use crate::endpoints::config::ConfigLoader;
 use crate::endpoints::info::NodeInfo;
 use crate::endpoints::kind_endpoints::{self, EndpointContext};
@@ -214,11 +214,7 @@ impl AdminService for AdminApi {
         let reply = header::confirm(reply, caller.rollout.as_deref());
         self.auth.named.limit_stream(&caller.identity, &reply);
         if let Some(subject) = subject {
-            let queries = &self.handles.queries;
-            let received = (queries.node_id.as_str(), caller.client, unix_ms());
-            if let Some(entry) = audit::entry(received, &head.method, subject, fields, &reply) {
-                queries.audit.add(entry);
-            }
+            subject.record(&self.handles, caller.client, &head.method, fields, &reply);
         }
         let reply = match strict_write_s {
             Some(began_s) => strict::after_write(&self.handles, reply, began_s).await,

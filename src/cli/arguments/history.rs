@@ -91,3 +91,20 @@ pub(crate) struct GoingBackOptions {
 fn entry_id(text: &str) -> Result<Uuid, &'static str> {
     text.parse().map_err(|_| "give the whole id, as 'tidegate history' lists it; 'restore' takes a time with --to")
 }
+
+#[derive(Debug, Args)]
+pub(crate) struct EraseOptions {
+    /// The id of the customer, or a username or custom_id that it has or had
+    pub consumer: String,
+    /// Erase all customers that had the name, if there are several
+    #[arg(long)]
+    pub all: bool,
+    /// Print who would be erased, and change nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub remote: RemoteOptions,
+}

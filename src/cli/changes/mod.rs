@@ -1,6 +1,7 @@
 //! The commands that show changes of the configuration, try them, take them back, and say who may make them.
 
 mod difference;
+pub(super) mod erase;
 pub(super) mod history;
 pub(super) mod rollout;
 pub(super) mod token;

@@ -219,5 +219,5 @@ pub(crate) fn add_handlers(counters: &Arc<Counters>, handlers: &mut Handlers) {
 }
 
 fn all(counters: &Counters) -> Vec<CreditRecord> {
-    counters.credits().records().into_iter().map(Arc::unwrap_or_clone).collect()
+    counters.credits().records_with_ended().into_iter().map(Arc::unwrap_or_clone).collect()
 }

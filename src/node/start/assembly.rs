@@ -46,7 +46,7 @@ use crate::node::tasks::purge_map::PurgeMap;
 use crate::node::tasks::sessions::SessionMap;
 use crate::node::tasks::{cache_purges, resumption, retire, session_tickets, snapshot_writer, sweep, undone_changes};
 use crate::node::telemetry::Telemetry;
-use crate::node::{cluster, limits, lua, peer_plugins, plugin_tools, rollouts};
+use crate::node::{cluster, erasures, limits, lua, peer_plugins, plugin_tools, rollouts};
 use crate::settings::Settings;
 use crate::settings::database::Database;
 
@@ -72,6 +72,7 @@ impl Node {
         }
         let (count_file, loaded) = load_counts(&settings.node.prefix, counting);
         let counters = loaded.counters.clone();
+        counters.credits().keep_ended(settings.node.usage_retention_days);
         let calls = CallTable::default();
         let mut handlers = Handlers::default();
         let probe_sharing = Arc::<ProbeSharing>::default();
@@ -167,6 +168,7 @@ impl Node {
         };
         tidegate_admin::endpoints::calls::add_handlers(&handles, &mut handlers);
         let candidates = rollouts::start(&handles, &settings.node.prefix, &mut handlers, &supervisor);
+        erasures::start(&handles, settings.node.prefix.clone(), &supervisor);
         let console = listener_resources.console_options(&settings)?;
         let admin = Admin::start_with(listener_resources.admin_options(&settings, &node_id)?, console, handles)
             .map_err(|error| error.to_string())?;
@@ -254,7 +256,8 @@ impl Node {
             self.first_configuration = Some(StoreFollower::start(&self.settings, ledger, cluster, poll, supervisor));
         }
         if ledger.store().writable() {
-            supervisor.spawn("expired entities", ledger.clone(), |ledger| Box::pin(sweep::run(ledger)));
+            let state = (ledger.clone(), self.settings.node.usage_retention_days);
+            supervisor.spawn("expired entities", state, |(ledger, days)| Box::pin(sweep::run(ledger, *days)));
             let state = (ledger.clone(), cluster.clone());
             supervisor.spawn("unused origins", state, |(ledger, cluster)| Box::pin(retire::run(ledger, &**cluster)));
         }

@@ -1,6 +1,7 @@
 //! Deletes entities whose `ttl` has expired, old entries of the history, and old rollouts. Expired entities already
-//! have no effect; this only frees their space.
+//! have no effect; this only frees their space. Expired credits stay as long as they are listed.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::history::retention;
 use tidegate_entity::stored::checked::expired;
 use tidegate_entity::{Kind, rollout};
+use tidegate_limits::counter::consumption::credits::EndedCredits;
 use tidegate_store::ledger::{Ledger, WriteError};
 use uuid::Uuid;
 
@@ -19,10 +21,10 @@ const PAUSE: Duration = Duration::from_secs(300);
 const BATCH_MAX: usize = 1_000;
 
 /// Deletes expired entities every `PAUSE`.
-pub async fn run(ledger: &Arc<Ledger>) {
+pub async fn run(ledger: &Arc<Ledger>, usage_retention_days: u32) {
     loop {
         tokio::time::sleep(PAUSE).await;
-        match sweep(ledger, unix_s()).await {
+        match sweep(ledger, usage_retention_days, unix_s()).await {
             Ok(0) => {}
             Ok(deleted) => tracing::info!(deleted, "deleted expired entities"),
             // The store is unavailable or busy. The next run tries again.
@@ -52,9 +54,11 @@ async fn trim_history(ledger: &Ledger, now_s: i64) -> Result<(), WriteError> {
 
 /// Deletes expired entities and returns their number. They are searched in the background, before the transaction
 /// begins.
-async fn sweep(ledger: &Arc<Ledger>, now_s: i64) -> Result<usize, WriteError> {
+async fn sweep(ledger: &Arc<Ledger>, retention_days: u32, now_s: i64) -> Result<usize, WriteError> {
     let searched_ledger = ledger.clone();
-    let found = pace::run_in_background(move || find_expired(&searched_ledger, now_s)).await.unwrap_or_default();
+    let found = pace::run_in_background(move || find_expired(&searched_ledger, retention_days, now_s))
+        .await
+        .unwrap_or_default();
     if found.is_empty() {
         return Ok(0);
     }
@@ -62,13 +66,20 @@ async fn sweep(ledger: &Arc<Ledger>, now_s: i64) -> Result<usize, WriteError> {
 }
 
 /// Returns the kinds and ids of up to `BATCH_MAX` expired entities.
-fn find_expired(ledger: &Ledger, now_s: i64) -> Vec<(Kind, Uuid)> {
-    let kinds = Kind::all().iter().copied().chain([Kind::ADMIN_TOKENS]).filter(|kind| kind.ttl);
-    let entities: Vec<_> = ledger.read(|catalog| kinds.flat_map(|kind| catalog.all(kind)).cloned().collect());
+fn find_expired(ledger: &Ledger, retention_days: u32, now_s: i64) -> Vec<(Kind, Uuid)> {
+    let kinds = Kind::all().iter().copied().chain([Kind::ADMIN_TOKENS, Kind::ERASURES]).filter(|kind| kind.ttl);
+    let mut entities: Vec<_> = ledger.read(|catalog| kinds.flat_map(|kind| catalog.all(kind)).cloned().collect());
+    entities.retain(|entity| expired(entity.kind(), &entity.doc(), now_s));
+
+    let mut ended = EndedCredits::new(retention_days);
+    let credits = entities.iter().filter(|entity| entity.kind() == Kind::LIMIT_CREDITS);
+    ended.add(credits.filter_map(|entity| entity.read().ok().map(Arc::new)), now_s.unsigned_abs());
+    let listed: HashSet<_> = ended.records().map(|record| (Kind::LIMIT_CREDITS, record.credit.id)).collect();
+
     entities
         .iter()
-        .filter(|entity| expired(entity.kind(), &entity.doc(), now_s))
         .map(|entity| (entity.kind(), entity.id()))
+        .filter(|key| !listed.contains(key))
         .take(BATCH_MAX)
         .collect()
 }
@@ -77,8 +88,8 @@ fn find_expired(ledger: &Ledger, now_s: i64) -> Vec<(Kind, Uuid)> {
 mod tests {
     use tidegate_entity::catalog::draft::EntityEdit;
     use tidegate_entity::{Entity, history};
-    use tidegate_store::Store;
     use tidegate_store::embedded::EmbeddedStore;
+    use tidegate_store::{Store, StoreContents};
 
     use super::*;
 
@@ -90,6 +101,23 @@ mod tests {
         Arc::new(Entity::from_text(Kind::KEYAUTH_CREDENTIALS, &text).unwrap())
     }
 
+    #[test]
+    fn credits_stay_as_long_as_the_usage_and_the_oldest_leave_at_the_bound() {
+        let credit = |until: u32| {
+            let doc = serde_json::json!({ "id": Uuid::from_u128(until.into()), "counter": "0".repeat(16), "amount": 5,
+                "window_start": 0, "until": until, "expires_at": until, "is_reset": until == 9 });
+            Arc::new(Entity::from_text(Kind::LIMIT_CREDITS, &doc.to_string()).unwrap())
+        };
+        let folder = tempfile::tempdir().unwrap();
+        let store = EmbeddedStore::open(folder.path(), "node").unwrap();
+        let contents = StoreContents { entities: (1..=20_003).map(credit).collect(), ..StoreContents::default() };
+        let ledger = Ledger::new(Arc::new(store), contents);
+
+        let deleted = |now_s| Vec::from_iter(find_expired(&ledger, 1, now_s).iter().map(|(_, id)| id.as_u128()));
+        assert_eq!(deleted(30_000), [1, 2, 9]);
+        assert_eq!(deleted(86_404), [1, 2, 3, 4, 9]);
+    }
+
     #[tokio::test]
     async fn expired_entities_are_deleted() {
         let folder = tempfile::tempdir().unwrap();
@@ -97,8 +125,8 @@ mod tests {
         let contents = store.load().await.unwrap();
         let ledger = Arc::new(Ledger::new(Arc::new(store), contents));
         ledger.replace_all(vec![key(1, NOW_S - 1), key(2, NOW_S + 60)]).await.unwrap();
-        assert_eq!(sweep(&ledger, NOW_S).await.unwrap(), 1);
-        assert_eq!(sweep(&ledger, NOW_S).await.unwrap(), 0);
+        assert_eq!(sweep(&ledger, 1, NOW_S).await.unwrap(), 1);
+        assert_eq!(sweep(&ledger, 1, NOW_S).await.unwrap(), 0);
         let (left, _) = ledger.entities();
         assert_eq!(left.iter().map(|entity| entity.id().as_u128()).collect::<Vec<_>>(), [2]);
 

@@ -134,12 +134,17 @@ fn describe(effect: ReplacementEffect, entity: &Entity) -> String {
     format!("{} {} {}{name}", effect.name(), entity.kind().name, entity.id())
 }
 
-fn remove_old_files(prefix: &Path) -> io::Result<()> {
+/// Returns the names of the saved files, the oldest first.
+pub fn saved_files(prefix: &Path) -> io::Result<Vec<String>> {
     let names = fs::read_dir(prefix)?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let mut saved: Vec<String> =
         names.filter(|name| name.starts_with(FILE_NAME.0) && NodeFile::named(name).is_some()).collect();
     saved.sort_unstable();
-    saved.iter().rev().skip(FILES_MAX).try_for_each(|name| fs::remove_file(prefix.join(name)))
+    Ok(saved)
+}
+
+fn remove_old_files(prefix: &Path) -> io::Result<()> {
+    saved_files(prefix)?.iter().rev().skip(FILES_MAX).try_for_each(|name| fs::remove_file(prefix.join(name)))
 }
 
 #[cfg(test)]

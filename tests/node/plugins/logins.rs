@@ -13,22 +13,24 @@ use crate::lua::plugin_folder::add_route;
 use crate::scenario::client::{Client, Response};
 
 const TENANT: &str = "72f988bf-86f1-41af-91ab-2d7cd011db47";
-const TOKEN: (&str, &str) = ("Authorization", "Bearer opaque");
+pub const TOKEN: (&str, &str) = ("Authorization", "Bearer opaque");
 
-/// Returns a provider that serves all tenants. Its one answer is both the discovery document and the user info.
 fn provider() -> Backend {
-    Backend::with_handler(|mut stream| {
+    provider_of("ann")
+}
+
+/// Returns a provider that serves all tenants, with its discovery document and the info of one user.
+pub fn provider_of(user: &'static str) -> Backend {
+    Backend::with_handler(move |mut stream| {
         let url = format!("http://{}", stream.local_addr().unwrap());
-        let body = json!({
-            "issuer": format!("{url}/{{tenantid}}/v2.0"), "userinfo_endpoint": url, "sub": "ann", "tid": TENANT,
-        });
-        let body = body.to_string();
-        let response = format!(
-            "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
+        let document = json!({ "issuer": format!("{url}/{{tenantid}}/v2.0"), "userinfo_endpoint": url });
+        let info = json!({ "sub": user, "tid": TENANT });
         let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while read_head(&mut reader).is_some() && stream.write_all(response.as_bytes()).is_ok() {}
+        while let Some(head) = read_head(&mut reader) {
+            let body = if head.text.contains(".well-known") { document.to_string() } else { info.to_string() };
+            let head = format!("HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nContent-Length: {}", body.len());
+            let _ = stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes());
+        }
     })
 }
 
@@ -39,7 +41,7 @@ fn config(provider: &Backend) -> Value {
     })
 }
 
-fn add_app(node: &Node, provider: &Backend) {
+pub fn add_app(node: &Node, provider: &Backend) {
     add_route(node, "app", &provider.url(), &[("openid-connect", config(provider))]);
 }
 
@@ -48,7 +50,7 @@ fn send(node: &Node, method: &str, path: &str, (name, value): (&str, &str)) -> R
     Client::new(node.proxy, false).request(method, path, &headers, b"", WAIT_MAX).unwrap()
 }
 
-fn log_in(node: &Node, credential: (&str, &str)) -> String {
+pub fn log_in(node: &Node, credential: (&str, &str)) -> String {
     let response = send(node, "GET", "/app", credential);
     let cookie = response.header("set-cookie").unwrap_or_else(|| panic!("{}", node.log()));
     cookie.split(';').next().unwrap().to_owned()

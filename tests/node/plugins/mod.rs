@@ -8,7 +8,7 @@ mod cache_separation;
 mod checked_requests;
 mod identity;
 pub mod log_receivers;
-mod logins;
+pub mod logins;
 mod mtls;
 mod plugin_calls;
 mod plugins_cluster;

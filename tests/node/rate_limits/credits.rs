@@ -3,9 +3,11 @@
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
+use crate::harness::clock::{Clock, HOUR};
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
+use crate::rate_limits::lasting::{replace, start_all, stop_all};
 use crate::rate_limits::usage::{WAIT_MAX, admitted, configuration, lines, two_limits, usage, without_store};
 use crate::scenario::client::Client;
 
@@ -88,6 +90,25 @@ fn a_key_credits_once_and_a_revocation_lasts(mut fleet: Fleet) {
     let all = ["ann 20 active", "ann 500 revoked", "bob 3 revoked"];
     fleet.until("the lists differ", |fleet| fleet.nodes.iter().all(|node| listed(node, "/usage/credits") == all));
     assert_eq!(listed(&fleet.nodes[0], "/consumers/ann/usage/credits"), all[..2]);
+    if Clock::is_movable() {
+        ended_credits_are_listed_as_long_as_the_usage(fleet);
+    }
+}
+
+fn ended_credits_are_listed_as_long_as_the_usage(mut fleet: Fleet) {
+    stop_all(&mut fleet.nodes);
+    replace(&mut fleet.nodes[1]);
+    fleet.clock.set_offset(HOUR * 24 * 399);
+    start_all(&mut fleet.nodes);
+    let all = ["ann 20 ended", "ann 500 revoked", "bob 3 revoked"];
+    fleet.until("the lists differ", |fleet| fleet.nodes.iter().all(|node| listed(node, "/usage/credits") == all));
+    assert_eq!(listed(&fleet.nodes[1], "/consumers/ann/usage/credits"), all[..2]);
+    until_ann_has(&fleet, 0);
+
+    stop_all(&mut fleet.nodes);
+    fleet.nodes[0].change_setting("usage_retention_days", "30");
+    start_all(&mut fleet.nodes[..1]);
+    assert_eq!(listed(&fleet.nodes[0], "/usage/credits"), [""; 0]);
 }
 
 #[test]
@@ -191,5 +212,64 @@ fn a_key_outlasts_its_window_and_credits_have_pages() {
         ("GET", "/usage/credits?offset=x", 400),
     ] {
         assert_eq!(node.admin(method, path, &Value::Null).unwrap().status, status, "{path}");
+    }
+}
+
+#[test]
+fn the_audit_log_has_the_client_of_a_correction_and_a_credit_outlasts_its_limit() {
+    let backend = Backend::responding_ok();
+    let by_ip = json!({"name": "rate-limiting", "service": "b", "config": {"year": 4, "limit_by": "ip"}});
+    let plan = json!({"name": "rate-limiting", "instance_name": "plan", "service": "a", "config": {"year": 4}});
+    let node = Node::new(embedded());
+    import(&node, &configuration(&backend, json!([plan, by_ip])).to_string());
+    let node = node.into_ready();
+
+    node.admin_ok("POST", "/usage/reset", &json!({"consumer": "ann"}));
+    node.admin_ok("POST", "/usage/reset", &json!({"ip": "192.0.2.1"}));
+    run(&node, &format!("limits revoke {}", credit(&node, "bob", 5)));
+    let id =
+        |name| node.admin_ok("GET", &format!("/consumers/{name}"), &Value::Null)["id"].as_str().unwrap().to_owned();
+    let [ann, bob] = ["ann", "bob"].map(id);
+    let mut expected = [
+        format!("consumers {bob}"),
+        format!("consumers {ann}"),
+        "null ip 192.0.2.1".to_owned(),
+        format!("consumers {bob}"),
+    ];
+    expected.sort();
+    assert_eq!(lines(&node.admin_ok("GET", "/audit", &Value::Null), &["kind", "id"]), expected);
+
+    node.admin_ok("DELETE", "/plugins/plan", &Value::Null);
+    assert_eq!(listed(&node, "/consumers/bob/usage/credits?period=year"), ["bob 5 revoked"]);
+    assert_eq!(listed(&node, "/consumers/bob/usage/credits?period=day"), [""; 0]);
+}
+
+#[test]
+fn a_credit_on_a_hard_plan_is_whole_after_a_move_to_a_strict_one_on_five_nodes() {
+    let backend = Backend::responding_ok();
+    let database = Server::shared().create_database();
+    let mut fleet = Fleet::new(5, |_| settings_of(&database));
+    fleet.clock.reserve(HOUR / 10, HOUR);
+    let plan = |mode| json!({"limits": [{"period": "month", "limit": 100, "mode": mode}], "strict_wait_ms": 10_000});
+    import(&fleet.nodes[0], &configuration(&backend, json!([{"name": "quota", "config": plan("hard")}])).to_string());
+    fleet = fleet.started();
+    let write = |path: &str, body| fleet.nodes[0].admin_ok("POST", &format!("{path}?wait=all&timeout_ms=30000"), &body);
+    write("/consumer_groups", json!({"name": "strict"}));
+    write("/consumer_groups/strict/plugins", json!({"name": "quota", "config": plan("strict")}));
+
+    for (consumer, further) in [("ann", 0), ("bob", 7)] {
+        write("/usage/credit", json!({"consumer": consumer, "amount": 50}));
+        write("/consumer_groups/strict/consumers", json!({"consumer": consumer}));
+        let remains = |total: usize| {
+            let has_all = |node| usage(node, &format!("consumer={consumer}"), &["remaining"]) == [total.to_string()];
+            fleet.until("rights are missing", |_| fleet.nodes.iter().all(has_all));
+        };
+        remains(150);
+        if further > 0 {
+            write("/usage/credit", json!({"consumer": consumer, "amount": further}));
+            remains(150 + further);
+        }
+        assert_eq!(admitted(&fleet.nodes[4], "/a", consumer, 160), 150 + further);
+        remains(0);
     }
 }

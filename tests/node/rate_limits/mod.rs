@@ -3,6 +3,7 @@
 mod advanced;
 mod clocks;
 mod credits;
+mod erasures;
 mod fullest;
 mod held;
 mod in_progress;

@@ -140,6 +140,20 @@ pub struct CreditedCounter {
     pub window_end: Option<u64>,
 }
 
+/// The answer to `POST /erasures`.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+#[schemars(!default, rename = "Erasure")]
+#[non_exhaustive]
+pub struct ErasureReport {
+    /// The ids of the customers, under which their usage stays.
+    pub erased: Vec<Uuid>,
+    /// Those of them whose consumers still existed.
+    pub deleted: Vec<Uuid>,
+    /// Set if only the usage can have this id, which is not checked.
+    pub warning: Option<String>,
+}
+
 /// Whether a credit has an effect, or why it has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,10 +1,10 @@
 //! The operations that read and correct the usage of limits.
 
-use crate::answers::usage::{ConsumptionList, CreditPage};
+use crate::answers::usage::{ConsumptionList, CreditPage, ErasureReport};
 use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, empty, json};
-use crate::contract::shape::JsonShape::{Integer, List, Named, Object, Text, Uuid};
+use crate::contract::shape::JsonShape::{Boolean, Integer, List, Named, Object, Text, Uuid};
 use crate::contract::shape::{JsonMember, member, optional, shape_of};
-use crate::contract::shared::{ERROR, OFFSET, SIZE, TIMEOUT_MS, WAIT};
+use crate::contract::shared::{ERROR, OFFSET, SIZE, TIMEOUT_MS, WAIT, WRITING};
 
 pub(crate) const SHOW: PathOperations = &[ApiOperation::own(
     "GET",
@@ -58,10 +58,29 @@ pub(crate) const REVOKE: PathOperations = &[ApiOperation::own(
     "Takes a credit back, on all nodes.",
     &[
         empty(204, "The credit is revoked, by this request or an earlier one."),
-        json(404, "No credit has this id.", ERROR),
+        json(404, "No credit of a current window has this id.", ERROR),
     ],
 )
 .query(&[WAIT, TIMEOUT_MS])];
+
+pub(crate) const ERASE: PathOperations = &[ApiOperation::own(
+    "POST",
+    "erase_customer",
+    "Deletes a consumer, and erases its names from the usage, the history and all other copies. The sums stay.",
+    &[
+        json(200, "The erasure is stored, and each node completes it.", shape_of::<ErasureReport>()),
+        json(404, "No customer has or had this name.", ERROR),
+        json(409, "Several customers had the name, or the declarative configuration has the consumer.", ERROR),
+    ],
+)
+.query(WRITING)
+.body(Named(
+    "NewErasure",
+    &Object(&[
+        member("consumer", Text, "The id of the customer, or a username or `custom_id` that it has or had."),
+        optional("all", Boolean, "Erases all customers that had the name, if there are several."),
+    ]),
+))];
 
 /// All arguments. The first is not for paths with a consumer, and the last is only for credits.
 const ARGUMENTS: &[JsonMember] = &[

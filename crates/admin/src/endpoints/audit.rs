@@ -10,17 +10,18 @@
 use std::net::IpAddr;
 
 use http::Method;
+use percent_encoding::percent_decode_str;
 use serde::Deserialize;
-use tidegate_base::clock::unix_s;
+use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::order::Order;
 use tidegate_core::traffic::redaction::{ADDRESSED_BY_SECRET, admin_path};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use uuid::Uuid;
 
-use crate::answers::shared::ClusterRows;
+use crate::answers::shared::{ClusterRows, EntityId};
 use crate::entities::address::EntityAddress;
-use crate::handles::audit_log::AuditEntry;
+use crate::handles::audit_log::{AuditEntry, AuditedClient, NamedCustomer};
 use crate::handles::node_queries::AUDIT;
 use crate::handles::{AdminHandles, node_answers};
 use crate::message::query::QueryArguments;
@@ -38,6 +39,7 @@ pub(crate) struct AuditSubject {
     kind: Option<Kind>,
     /// The name or id of the entity, if the path has one.
     key: Option<String>,
+    named: NamedCustomer,
 }
 
 impl AuditSubject {
@@ -49,15 +51,64 @@ impl AuditSubject {
             let entity = handles.ledger.read(|catalog| address?.find(kind, &Draft::new(catalog, unix_s())));
             key = entity.map(|entity| entity.id().to_string());
         }
-        Self { path: admin_path(path, |kind, id| exists(handles, kind, id)), kind, key }
+        let path = admin_path(path, |kind, id| exists(handles, kind, id));
+        Self { named: named_customer(handles, &path), path, kind, key }
+    }
+
+    /// Adds a request to the log if it has succeeded. An erasure has an entry for each customer.
+    pub(crate) fn record(
+        self,
+        handles: &AdminHandles,
+        client: Option<IpAddr>,
+        method: &Method,
+        fields: Vec<String>,
+        reply: &Reply,
+    ) {
+        // The request may have created the entity.
+        let named = if self.named == NamedCustomer::Unknown { named_customer(handles, &self.path) } else { self.named };
+        let log = &handles.queries.audit;
+        let Some(entry) = entry((&handles.queries.node_id, client, unix_ms()), method, self, fields, reply) else {
+            return;
+        };
+
+        match reply.extensions().get() {
+            None => log.add(entry, named),
+            Some(AuditedClient::Other(client)) => log.add(AuditEntry { id: Some(shortened(client)), ..entry }, named),
+            Some(AuditedClient::Customers(ids)) => {
+                for id in ids {
+                    let kind = Some(Kind::CONSUMERS.to_string());
+                    log.add(AuditEntry { kind, id: Some(id.to_string()), ..entry.clone() }, named);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the consumer that a path names, or else the owner of the credential or plugin that it names.
+fn named_customer(handles: &AdminHandles, path: &str) -> NamedCustomer {
+    let segments: Vec<_> = path.split('/').skip(1).collect();
+    let kinds = Kind::all().iter().filter(|kind| **kind == Kind::CONSUMERS || kind.field("consumer").is_some());
+    let addressed = segments.as_chunks().0.iter().find_map(|[collection, key]| {
+        Some((*kinds.clone().find(|kind| kind.path == Some(*collection))?, percent_decode_str(key).decode_utf8_lossy()))
+    });
+    let Some((kind, key)) = addressed else { return NamedCustomer::Nobody };
+
+    let address = EntityAddress::parse(kind, &key).ok();
+    match handles.ledger.read(|catalog| address?.find(kind, &Draft::new(catalog, unix_s()))) {
+        None => NamedCustomer::Unknown,
+        Some(consumer) if kind == Kind::CONSUMERS => NamedCustomer::Known(consumer.id()),
+        Some(entity) => {
+            let owner = entity.indexed_members().get("consumer").and_then(EntityId::of);
+            owner.map_or(NamedCustomer::Nobody, |owner| NamedCustomer::Known(owner.id))
+        }
     }
 }
 
 /// Returns the entry for a successful request; `None` if the request failed.
-pub(crate) fn entry(
+fn entry(
     (node, client, time_ms): (&str, Option<IpAddr>, u64),
     method: &Method,
-    AuditSubject { path, kind, key }: AuditSubject,
+    AuditSubject { path, kind, key, .. }: AuditSubject,
     fields: Vec<String>,
     reply: &Reply,
 ) -> Option<AuditEntry> {

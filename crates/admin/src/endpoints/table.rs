@@ -135,6 +135,10 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/default/kong", Right::ANY, node::ROOT_OF_WORKSPACE, root),
     direct("/default/workspaces/default", Right::ANY, node::WORKSPACE, |_| reply::ok(&json!({ "name": "default" }))),
     direct("/endpoints", Right::ANY, node::ENDPOINTS, endpoints),
+    awaited("/erasures", Right::ADMIN, of_usage::ERASE, |call| {
+        usage::erasure::respond(call.handles, call.entities.caller, call.request).boxed()
+    })
+    .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
     awaited("/history", Right::ANY, of_history::LIST, |call| {
         async move {
             history::entries(&call.handles.ledger, call.entities, &call.request.query)

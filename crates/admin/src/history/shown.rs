@@ -39,8 +39,9 @@ impl ShownChange {
             };
         };
         let operation = match (&before, &after) {
-            (None, _) => ChangeOperation::Created,
-            (Some(_), Some(_)) => ChangeOperation::Changed,
+            (None, Some(_)) => ChangeOperation::Created,
+            // An erasure has removed both states.
+            (Some(_), Some(_)) | (None, None) => ChangeOperation::Changed,
             (Some(_), None) => ChangeOperation::Deleted,
         };
         let clear = [before, after].map(|doc| doc.map(|doc| presented(kind, doc)));

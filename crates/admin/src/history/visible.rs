@@ -42,7 +42,7 @@ impl<'a> ChangeSieve<'a> {
         let Some(mut states) = states.collect::<Option<Vec<_>>>() else { return false };
         let is_seen = self.ledger.read(|catalog| {
             let view = ScopeView { scope, draft: &Draft::new(catalog, unix_s()), states: Some(&self.owners) };
-            states.iter().all(|state| view.contains(state))
+            !states.is_empty() && states.iter().all(|state| view.contains(state))
         });
         if is_seen && !is_part(kind) {
             self.owners.insert((kind, line.id), states.pop().map(Arc::new));

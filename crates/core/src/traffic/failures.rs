@@ -120,6 +120,16 @@ impl RecentFailures {
         found
     }
 
+    /// Removes the failures of all other consumers.
+    pub fn retain_consumers(&self, is_kept: &dyn Fn(Uuid) -> bool) {
+        for class in [&self.errors, &self.refusals] {
+            class.by_route.locked().retain(|_, entries| {
+                entries.retain(|Entry { ids: [.., consumer], .. }| consumer.is_none_or(is_kept));
+                !entries.is_empty()
+            });
+        }
+    }
+
     fn entries(&self, class: FailureClass) -> &ClassEntries {
         match class {
             FailureClass::Error => &self.errors,

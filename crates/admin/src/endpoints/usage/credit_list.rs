@@ -1,4 +1,4 @@
-//! `GET /usage/credits`: the credits of one client or of all, the newest first.
+//! `GET /usage/credits`: the credits of one client or of all, the newest first, also those of ended windows.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -10,7 +10,7 @@ use tidegate_limits::counter::{AnyWindow, Counters};
 use uuid::Uuid;
 
 use crate::answers::usage::{CreditPage, CreditRow, CreditState};
-use crate::endpoints::usage::credits::{CreditNote, hashing, is_listed};
+use crate::endpoints::usage::credits::{CreditNote, customer_of, hashing, is_listed};
 use crate::endpoints::usage::probe::{self, FoundMeter};
 use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
 use crate::entities::AdminRequest;
@@ -43,8 +43,10 @@ async fn page(
     let found = |record: &CreditRecord| by_key.get(&record.credit.key()?).copied();
     let position = |record: &CreditRecord| (record.created_ms.unwrap_or(0), record.credit.id);
     let counters = handles.cluster.counters().ok_or_else(ConsumptionError::without_configuration)?;
-    let mut records = counters.credits().records();
-    records.retain(|record| is_listed(&record.credit) && (is_all || found(record).is_some()));
+    let mut records = counters.credits().records_with_ended();
+    let customer = customer_of(handles, &arguments, &meters);
+    let is_of_customer = |record: &CreditRecord| customer.is_some_and(|id| was_given_to(record, id, &arguments));
+    records.retain(|record| is_listed(&record.credit) && (is_all || found(record).is_some() || is_of_customer(record)));
     records.retain(|record| after.is_none_or(|after| position(record) < after));
     records.order_by_key(|record| Reverse(position(record)));
     let offset = records.get(size - 1).filter(|_| records.len() > size).map(|last| encode_offset(&position(last)));
@@ -55,6 +57,22 @@ async fn page(
     Ok(CreditPage { data, next, offset })
 }
 
+/// Whether the note of a credit shows that the arguments select it. Its counter may be gone, with the plan or the period.
+fn was_given_to(record: &CreditRecord, customer: Uuid, arguments: &ConsumptionArguments) -> bool {
+    let mut buffer = Uuid::encode_buffer();
+    let id = &*customer.hyphenated().encode_lower(&mut buffer);
+    let has_id = record.note.as_ref().is_some_and(|note| note.contains(id));
+    let Some(note) = has_id.then(|| CreditNote::of(record)).flatten() else { return false };
+
+    let is_met = |(name, value): &(String, String)| match name.as_str() {
+        "period" => note.counter.period.as_ref() == Some(value),
+        "unit" => note.counter.unit.as_ref() == Some(value),
+        "credential" => value == id,
+        name => name == "consumer" || PAGING.contains(&name),
+    };
+    note.customer == Some(customer) && arguments.0.iter().all(is_met)
+}
+
 /// `found`: the counter of the credit, which describes it if the record has no note.
 fn row(record: &CreditRecord, found: Option<&FoundMeter>, counters: &Counters) -> CreditRow {
     let credit = &record.credit;
@@ -63,7 +81,7 @@ fn row(record: &CreditRecord, found: Option<&FoundMeter>, counters: &Counters) -
     let is_sliding = note.counter.period.as_ref().is_some_and(|period| period.ends_with("sliding"));
     let fading_s = |end: u64| if is_sliding { end.saturating_sub(credit.window_start) } else { 0 };
     let end_s = note.counter.window_end.map_or(credit.until, |end| end.saturating_add(fading_s(end)));
-    let state = if counters.credits().record(credit.revocation().id).is_some() {
+    let state = if counters.credits().is_revoked(credit) {
         CreditState::Revoked
     } else if end_s <= counters.cluster_ms(unix_ms()) / 1000 {
         CreditState::Ended

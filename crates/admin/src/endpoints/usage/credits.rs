@@ -31,6 +31,7 @@ use crate::caller::Caller;
 use crate::endpoints::usage::probe::FoundMeter;
 use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
 use crate::handles::AdminHandles;
+use crate::handles::audit_log::AuditedClient;
 use crate::message::reply::{self, Reply};
 
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -58,6 +59,10 @@ pub(super) struct IdempotencyKey {
 pub(super) struct CreditNote {
     #[serde(flatten)]
     pub counter: CreditedCounter,
+    /// The consumer, or else the credential, that the request has named.
+    pub customer: Option<Uuid>,
+    /// Whether no process got rights for the credit, because its limit was not strict.
+    pub without_rights: bool,
     /// Identifies the key of the subject hash. With another key, the client has another counter.
     pub hashing: Option<u32>,
     /// Distinguishes the records of requests that arrive together with one key.
@@ -66,9 +71,10 @@ pub(super) struct CreditNote {
     answer: Option<Value>,
 }
 
-/// Who corrects which counter, for the history.
+/// Who corrects which counter, for the history and the audit log.
 pub(super) struct CreditAuthor {
     pub author: HistoryAuthor,
+    pub customer: Option<Uuid>,
     pub counter: CreditedCounter,
 }
 
@@ -108,7 +114,22 @@ impl CreditedCounter {
 
 impl CreditAuthor {
     pub(super) fn of_record(caller: &Caller, record: &CreditRecord) -> Self {
-        Self { author: caller.author(), counter: CreditNote::of(record).unwrap_or_default().counter }
+        let CreditNote { customer, counter, .. } = CreditNote::of(record).unwrap_or_default();
+        Self { author: caller.author(), customer, counter }
+    }
+
+    /// Adds the revision to a response, and the client for the audit log.
+    fn complete(&self, mut reply: Reply, revision: Option<Revision>) -> Reply {
+        let CreditedCounter { limit_by, identifier, .. } = &self.counter;
+        if let Some(customer) = self.customer {
+            reply.extensions_mut().insert(AuditedClient::Customers(vec![customer]));
+        } else if let Some((limit_by, identifier)) = limit_by.as_ref().zip(identifier.as_ref())
+            // The credits of earlier versions have only the name of their consumer, which no erasure would find here.
+            && !limit_by.contains("consumer")
+        {
+            reply.extensions_mut().insert(AuditedClient::Other(format!("{limit_by} {identifier}")));
+        }
+        revision.into_iter().fold(reply, reply::with_revision)
     }
 
     /// Adds the entry of the history, whose records name their counter in place of the note. A reset of several
@@ -117,6 +138,7 @@ impl CreditAuthor {
         let mut edits = draft.take_edits();
         let Value::Object(mut counter) = json!(self.counter) else { return };
         counter.retain(|name, _| edits.len() == 1 || ["limit_by", "identifier"].contains(&name.as_str()));
+        counter.extend(self.customer.map(|id| ("customer".to_owned(), json!(id))));
         for after in edits.iter_mut().filter_map(|edit| edit.after.as_mut()) {
             let mut doc = after.doc();
             doc.insert("note".to_owned(), Value::Null);
@@ -193,20 +215,20 @@ pub(super) async fn commit(
         }
         (answer, _) => answer.unwrap_or_default(),
     };
-    Ok(revision.into_iter().fold(reply::ok(&answer), reply::with_revision))
+    Ok(author.complete(reply::ok(&answer), revision))
 }
 
 /// `DELETE /usage/credits/{id}`
 pub(crate) async fn revoke(handles: &AdminHandles, caller: &Caller, id: &str) -> Reply {
     let record = if let Ok(id) = id.parse() { find(handles, id).await } else { None };
     let Some(record) = record.filter(|record| is_listed(&record.credit)) else {
-        let text = format!("no credit has the id '{id}': GET /usage/credits lists those of current windows");
+        let text = format!("no credit of a current window has the id '{id}': GET /usage/credits lists all credits");
         return reply::message(StatusCode::NOT_FOUND, &text);
     };
     let mut author = CreditAuthor::of_record(caller, &record);
     author.author.action = Some(format!("revoke {}", record.credit.id));
     match apply(handles, &author, vec![record.credit.revocation().into()]).await {
-        Ok((_, revision)) => revision.into_iter().fold(reply::empty(StatusCode::NO_CONTENT), reply::with_revision),
+        Ok((_, revision)) => author.complete(reply::empty(StatusCode::NO_CONTENT), revision),
         Err(error) => error.reply(),
     }
 }
@@ -268,6 +290,18 @@ pub(crate) fn unstored(handles: &AdminHandles) -> Vec<Arc<Entity>> {
     let mut records = counters.map(|counters| counters.credits().records()).unwrap_or_default();
     handles.ledger.read(|catalog| records.retain(|it| catalog.get(Kind::LIMIT_CREDITS, it.credit.id).is_none()));
     records.iter().filter_map(|record| entity(record, unix_s()).ok()).map(Checked::into_entity).collect()
+}
+
+/// Returns the customer that the arguments name: a consumer, or else a credential that has none.
+pub(super) fn customer_of(
+    handles: &AdminHandles,
+    arguments: &ConsumptionArguments,
+    meters: &[FoundMeter],
+) -> Option<Uuid> {
+    let selection = handles.ledger.read(|catalog| arguments.select(&Draft::new(catalog, unix_s()))).ok()?;
+    let of_credential = meters.iter().find(|found| found.meter.limit_by == ["credential"]);
+    let counted = || of_credential?.meter.identifier.parse().ok();
+    selection.consumer.or(selection.credentials.first().copied()).or_else(counted)
 }
 
 fn entity(record: &CreditRecord, now_s: i64) -> Result<Checked, Rejection> {

@@ -4,6 +4,7 @@
 pub(crate) mod credit_list;
 pub mod credits;
 pub(crate) mod current_limits;
+pub mod erasure;
 mod probe;
 pub(crate) mod reading;
 pub(crate) mod report;
@@ -78,6 +79,7 @@ async fn execute(
         return credits::commit(handles, &author, vec![first], Some(key), None).await;
     }
     let mut meters = probe::search(handles, &arguments).await?;
+    let customer = credits::customer_of(handles, &arguments, &meters);
     if action != ConsumptionAction::Show {
         meters = correctable(meters, &arguments)?;
     }
@@ -119,13 +121,15 @@ async fn execute(
     let id = records.first().filter(|_| is_credit).map(|record| record.credit.id);
     let answer = json!(ConsumptionList { id, ..rows(&after) });
     if let Some(record) = records.first_mut().filter(|_| is_credit || key.is_some()).map(Arc::make_mut) {
-        let note = CreditNote::new(found, window, counters).answering(key, &answer);
+        let mut note = CreditNote::new(found, window, counters).answering(key, &answer);
+        note.customer = customer;
+        note.without_rights = rights.is_none();
         record.created_ms = Some(unix_ms());
         record.note = Some(json!(note).to_string());
     }
     let rights = rights.transpose()?.zip(records.first().cloned());
     let added = rights.map(|(rights, record)| strict_credit::add_once_stored(handles, counters, rights, record));
-    let author = CreditAuthor { author: caller.author(), counter: CreditedCounter::new(found, window) };
+    let author = CreditAuthor { author: caller.author(), customer, counter: CreditedCounter::new(found, window) };
     let reply = credits::commit(handles, &author, records, key, Some(answer)).await?;
     if let Some(added) = added {
         added.await;

@@ -91,6 +91,10 @@ impl LabelTable {
         self.ids.len() > self.len_max
     }
 
+    pub(super) fn all(&self) -> HashMap<Arc<str>, LabelId, RandomState> {
+        self.ids.clone()
+    }
+
     pub(super) fn text(&self, id: LabelId) -> &Arc<str> {
         &self.texts[id.0 as usize]
     }
@@ -103,6 +107,12 @@ pub(super) fn route_labels(route: &Entity, service: Option<&Entity>) -> String {
     let service = service.map(Entity::doc).and_then(|doc| text(&doc, "name").or_else(|| text(&doc, "host")));
     let route = text(&route.doc(), "name").unwrap_or_else(|| route.id().to_string());
     format!("service=\"{}\",route=\"{}\"", escaped(&service.unwrap_or_default()), escaped(&route))
+}
+
+/// Reverses `escaped`.
+pub(super) fn unescaped(label: &str) -> String {
+    let parts = label.split(r"\\").map(|part| part.replace(r"\n", "\n").replace(r#"\""#, "\""));
+    parts.collect::<Vec<_>>().join(r"\")
 }
 
 /// Returns the username as a label value. As in Kong, a consumer without a username has no label.

@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 use crate::plugin::exchange::summary::ExchangeSummary;
 use crate::plugin::tools::exchange_metrics::families::{MetricFamily, families};
-use crate::plugin::tools::exchange_metrics::labels::{LabelId, LabelSets, Labels};
+use crate::plugin::tools::exchange_metrics::labels::{LabelId, LabelSets, Labels, unescaped};
 use crate::plugin::tools::exchange_metrics::models::ModelCounts;
 use crate::plugin::tools::exchange_metrics::selection::MetricSelection;
 use crate::plugin::tools::exchange_metrics::shard::{Counted, Shard, Totals};
@@ -132,6 +132,25 @@ impl ExchangeMetrics {
             kept.iter().for_each(|id| _ = old.remove(id));
             self.remove_series(&old);
             *deleted = kept;
+        }
+    }
+
+    /// Removes the series of all other usernames.
+    pub fn retain_consumers(&self, is_kept: &dyn Fn(&str) -> bool) {
+        self.models.locked().retain_consumers(is_kept);
+
+        let _stable_labels = self.deleted.locked();
+        let all = self.labels.locked().consumers.all();
+        let others = all.into_iter().filter(|(text, id)| *id != LabelId::OVERFLOW && !is_kept(&unescaped(text)));
+        let unused = LabelSets { consumers: others.map(|(_, id)| id).collect(), ..LabelSets::default() };
+
+        let mut shards: Vec<_> = self.shards.iter().map(|shard| shard.locked()).collect();
+        for shard in &mut shards {
+            shard.remove_consumers(&unused);
+        }
+        let mut labels = self.labels.locked();
+        for label in unused.consumers {
+            labels.consumers.remove(label);
         }
     }
 

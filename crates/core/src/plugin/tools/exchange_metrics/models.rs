@@ -35,6 +35,10 @@ impl ModelCounts {
         counts.latency.record(&BUCKETS, call.latency_ms);
     }
 
+    pub(super) fn retain_consumers(&mut self, is_kept: &dyn Fn(&str) -> bool) {
+        self.0.retain(|(.., consumer), _| consumer.as_deref().is_none_or(is_kept));
+    }
+
     /// Returns the labels and the value of each series of `kong_ai_llm_cost_total`.
     pub(super) fn costs(&self) -> Vec<(String, f64)> {
         let priced = self.series().filter(|(_, counts)| counts.totals.cost > 0.0);

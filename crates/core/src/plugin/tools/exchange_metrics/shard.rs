@@ -182,6 +182,12 @@ impl Shard {
         }
     }
 
+    /// Removes the series with these labels of consumers, and the cached consumers that have one.
+    pub(super) fn remove_consumers(&mut self, unused: &LabelSets) {
+        self.known_consumers.retain(|_, known| known.label.is_none_or(|label| !unused.consumers.contains(&label)));
+        self.remove_series(unused);
+    }
+
     /// Removes the series with one of these labels, which no cached entity has.
     pub(super) fn remove_series(&mut self, unused: &LabelSets) {
         let labels: Vec<LabelId> = self.routes.iter().map(|route| route.label).collect();
