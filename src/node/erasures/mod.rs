@@ -17,6 +17,7 @@ use tidegate_base::clock::{unix_s, until_next};
 use tidegate_base::pace;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::journal::JournalPosition;
 use tidegate_entity::erasure::eraser::{self, NameEraser};
 use tidegate_entity::erasure::search;
@@ -95,9 +96,10 @@ impl ErasureTask {
             self.clears_again_at = (digest != self.in_memory).then(|| Instant::now() + SECOND_CLEARING);
             self.in_memory = digest;
         }
-        // A write causes another pass, with another digest.
-        let has_written = self.handles.ledger.store().writable() && self.clear_entities(&customers).await?;
-        if digest != self.in_files && !has_written {
+        if self.clear_entities(&customers).await? {
+            // The new revision causes another pass.
+            self.in_files = 0;
+        } else if digest != self.in_files {
             self.clear_files(customers, digest).await?;
             self.in_files = digest;
         }
@@ -162,9 +164,21 @@ impl ErasureTask {
             return Ok(false);
         };
 
+        if !ledger.store().writable() {
+            // Each node has a history of its own.
+            let ledger = Arc::clone(ledger);
+            let ids = customers.clone();
+            let erase = move |draft: &mut Draft<'_>| {
+                if are_deleted(draft, &ids) {
+                    eraser.apply(draft, &affected);
+                }
+            };
+            let amended = pace::run_async_in_background(async move { ledger.amend(erase).await }).await;
+            return amended.map_err(|panic| panic.to_string())?.map(|_| true).map_err(|error| error.to_string());
+        }
+
         let writing = ledger.write(unix_s(), |draft| {
-            // An import may have created one of the consumers again since the search.
-            if customers.iter().all(|id| draft.get(Kind::CONSUMERS, *id).is_none()) {
+            if are_deleted(draft, customers) {
                 eraser.apply(draft, &affected);
                 eraser::record(draft, *any_customer);
             }
@@ -181,6 +195,11 @@ impl ErasureTask {
         let cleared = in_background(move || replaced_files::clear(&prefix, &customers, &plugins)).await?;
         cleared.map_err(|error| format!("cannot rewrite a replaced configuration: {error}"))
     }
+}
+
+/// An import may have created one of the consumers again since the search.
+fn are_deleted(draft: &Draft<'_>, customers: &BTreeSet<Uuid>) -> bool {
+    customers.iter().all(|id| draft.get(Kind::CONSUMERS, *id).is_none())
 }
 
 async fn in_background<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {

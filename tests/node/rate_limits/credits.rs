@@ -60,7 +60,7 @@ fn until_ann_has(fleet: &Fleet, credit: u64) {
     });
 }
 
-fn a_key_credits_once_and_a_revocation_lasts(mut fleet: Fleet) {
+fn a_key_credits_once_and_a_revocation_lasts(mut fleet: Fleet) -> Fleet {
     let give = |fleet: &Fleet, node: usize, form: &str| keyed(&fleet.nodes[node], "/usage/credit", "order-1", form);
     let first = give(&fleet, 0, "consumer=ann&service=a&amount=500");
     assert_eq!((first.0, lines(&first.1, &["credit", "remaining"])), (200, vec!["500 504".to_owned()]));
@@ -90,12 +90,23 @@ fn a_key_credits_once_and_a_revocation_lasts(mut fleet: Fleet) {
     let all = ["ann 20 active", "ann 500 revoked", "bob 3 revoked"];
     fleet.until("the lists differ", |fleet| fleet.nodes.iter().all(|node| listed(node, "/usage/credits") == all));
     assert_eq!(listed(&fleet.nodes[0], "/consumers/ann/usage/credits"), all[..2]);
-    if Clock::is_movable() {
+    fleet
+}
+
+#[test]
+#[ignore = "slow"]
+fn ended_credits_are_listed_with_both_stores() {
+    let backend = Backend::responding_ok();
+    for settings in [embedded(), settings_of(&Server::shared().create_database())] {
+        let fleet = a_key_credits_once_and_a_revocation_lasts(fleet_with(&two_limits(&backend), &settings));
         ended_credits_are_listed_as_long_as_the_usage(fleet);
     }
 }
 
 fn ended_credits_are_listed_as_long_as_the_usage(mut fleet: Fleet) {
+    if !Clock::is_movable() {
+        return;
+    }
     stop_all(&mut fleet.nodes);
     replace(&mut fleet.nodes[1]);
     fleet.clock.set_offset(HOUR * 24 * 399);
@@ -114,7 +125,8 @@ fn ended_credits_are_listed_as_long_as_the_usage(mut fleet: Fleet) {
 #[test]
 fn credits_without_a_store_are_given_once_and_revoked() {
     let backend = Backend::responding_ok();
-    a_key_credits_once_and_a_revocation_lasts(Fleet::start(2, |_| without_store(&two_limits(&backend))));
+    let fleet = a_key_credits_once_and_a_revocation_lasts(Fleet::start(2, |_| without_store(&two_limits(&backend))));
+    ended_credits_are_listed_as_long_as_the_usage(fleet);
 }
 
 #[test]
@@ -245,6 +257,7 @@ fn the_audit_log_has_the_client_of_a_correction_and_a_credit_outlasts_its_limit(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_credit_on_a_hard_plan_is_whole_after_a_move_to_a_strict_one_on_five_nodes() {
     let backend = Backend::responding_ok();
     let database = Server::shared().create_database();

@@ -274,6 +274,23 @@ impl Ledger {
             });
         }
         let _write_lock = self.write_lock.lock().await;
+        self.replace_declarative(entities).await
+    }
+
+    /// Changes existing entities of a store that is not `writable`. Like `replace_all`, it indexes on the calling thread.
+    pub async fn amend(&self, decide: impl FnOnce(&mut Draft<'_>)) -> Result<Revision, StoreError> {
+        let _write_lock = self.write_lock.lock().await;
+        let entities = self.read(|catalog| {
+            // At the time 0, so that expired entities stay.
+            let mut draft = Draft::new(catalog, 0);
+            decide(&mut draft);
+            catalog.everything().filter_map(|entity| draft.get(entity.kind(), entity.id())).collect()
+        });
+        self.replace_declarative(entities).await
+    }
+
+    /// The caller holds the write lock.
+    async fn replace_declarative(&self, entities: Vec<Arc<Entity>>) -> Result<Revision, StoreError> {
         let position = self.state.position();
         let revision = self.track_reachability(self.store.replace(pace::clone_all(&entities)).await)?;
         let everything = StoreContents { revision, entities, ..StoreContents::default() };

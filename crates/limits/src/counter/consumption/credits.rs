@@ -23,6 +23,7 @@ use uuid::Uuid;
 use crate::counter::calendar::AnyWindow;
 use crate::counter::keys::key_of;
 use crate::counter::sliding::WindowCounts;
+use crate::counter::strict::carry::CreditParts;
 
 /// Maximum number of credits and resets in current windows. As many revocations can be added.
 pub const CREDITS_MAX: usize = 100_000;
@@ -94,14 +95,6 @@ pub struct EndedCredits {
     retention_s: u64,
     /// A revocation follows its credit, so it is never dropped first.
     records: BTreeMap<(u64, bool, Uuid), Arc<CreditRecord>>,
-}
-
-/// The credits and resets of a window on this node, as a strict limit needs them.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct CreditParts {
-    pub with_rights: u64,
-    pub without_rights: u64,
-    pub reset: u64,
 }
 
 #[derive(Default)]

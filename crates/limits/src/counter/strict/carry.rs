@@ -11,7 +11,6 @@ use smallvec::SmallVec;
 
 use crate::counter::any_period::AnyPeriod;
 use crate::counter::calendar::{AnyWindow, Window};
-use crate::counter::consumption::credits::CreditParts;
 use crate::counter::estimated::EstimatedCounters;
 use crate::counter::limit::{Charge, Limit};
 use crate::counter::period::{Consistency, Period};
@@ -22,6 +21,14 @@ pub(super) const TWIN_MASK: u64 = 0x5851_f42d_4c95_7f2d;
 
 /// Returns the credit of a subject in a window.
 pub(crate) type CreditLookup = Box<dyn Fn(u64, AnyWindow) -> Option<CreditParts> + Send + Sync>;
+
+/// The credits and resets of a window on this node, as a strict limit needs them.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct CreditParts {
+    pub with_rights: u64,
+    pub without_rights: u64,
+    pub reset: u64,
+}
 
 /// What the credits of a window, and the requests under limits that were not strict, change in a strict limit.
 #[derive(Default)]

@@ -21,7 +21,7 @@
 pub mod share;
 
 mod account;
-mod carry;
+pub(super) mod carry;
 mod credit;
 mod decision;
 mod division;
