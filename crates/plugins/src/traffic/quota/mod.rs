@@ -7,6 +7,7 @@ mod admission;
 pub(super) mod bill;
 mod calendar;
 mod declaration;
+mod listed_plans;
 mod messages;
 mod notifying_plans;
 mod open_request;
@@ -20,6 +21,7 @@ mod webhook;
 use std::sync::Arc;
 
 use crate::traffic::quota::bill::Bill;
+pub use crate::traffic::quota::listed_plans::ListedPlans;
 pub use crate::traffic::quota::notifying_plans::NotifyingPlans;
 use crate::traffic::quota::plan::QuotaPlan;
 use tidegate_core::http1::response::ResponseHead;
