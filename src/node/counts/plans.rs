@@ -25,7 +25,7 @@ impl PlanSource for SnapshotPlans {
 
     fn list(&self, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
         let Some(snapshot) = &self.0 else { return };
-        let selections = snapshot.plans().filter_map(|plan| plan.chain.selection(PLUGIN.declaration.name));
+        let selections = snapshot.plans().flat_map(|plan| plan.chain.selections(PLUGIN.declaration.name));
         ListedPlans::of(selections).list(&snapshot.directory, unix_s, visit);
     }
 

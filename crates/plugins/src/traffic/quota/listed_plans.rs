@@ -22,6 +22,7 @@ pub struct ListedPlans(Vec<InstanceSelection>);
 
 /// One limit that a consumer has on some route.
 struct ListedLimit<'a> {
+    is_stacked: bool,
     /// Whether its instance is that of the consumer or of one of its groups.
     is_personal: bool,
     included: u64,
@@ -36,14 +37,14 @@ impl ListedPlans {
     }
 
     /// Passes on the limits of a day and longer at a Unix time in seconds. Routes may have different limits on one
-    /// counter: those of the consumer and its groups come first, and among these the greatest.
+    /// counter: those of the consumer and its groups come first, and among these the greatest. Stacked ones come last.
     pub fn list(&self, directory: &Directory, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
         let mut limits = Vec::new();
         for consumer in directory.consumers.values() {
             for selection in &self.0 {
                 add_limits(&mut limits, selection, directory, consumer, unix_s);
             }
-            limits.order_by_key(|limit| Reverse((limit.is_personal, limit.included, limit.plan)));
+            limits.order_by_key(|limit| Reverse((!limit.is_stacked, limit.is_personal, limit.included, limit.plan)));
 
             let username = consumer.username.as_deref();
             let customer = PlanCustomer { id: consumer.id, username, custom_id: consumer.custom_id() };
@@ -80,7 +81,13 @@ fn add_limits<'a>(
             false => limit.template.period,
         };
         let period = LimitPeriod::new(&limit.name, Window::at(period, unix_s));
-        limits.push(ListedLimit { is_personal, included: limit.template.limit, plan, period });
+        limits.push(ListedLimit {
+            is_stacked: !quota.stack_key.is_empty(),
+            is_personal,
+            included: limit.template.limit,
+            plan,
+            period,
+        });
     }
 }
 
