@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use tidegate_core::plugin::exchange::response_control::ResponseOverride;
 use tidegate_core::plugin::{Exchange, Step};
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
@@ -55,7 +53,7 @@ pub(super) fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, began: 
             if !bill.adds_headers() {
                 report::add_headers(plan, exchange, (limits, uses), now_ms);
             }
-            bill.add_quota(exchange, OpenRequest::new(plan, exchange, payer, shared, hold), limits);
+            bill.add_quota(exchange, OpenRequest::new(plan, exchange, payer, shared, hold));
             Step::Continue
         }
         QuotaOutcome::Refused { .. } if plan.is_shadow => {
@@ -66,13 +64,14 @@ pub(super) fn decide(plan: &Arc<QuotaPlan>, exchange: &mut Exchange<'_>, began: 
         }
         // A browser needs only the head, which is free. The body may have data, for which no units are left.
         QuotaOutcome::Refused { .. } if bill.is_preflight() => {
-            exchange.extensions.insert(ResponseOverride::Body(Bytes::new()));
+            bill.withhold_body(exchange);
             Step::Continue
         }
         QuotaOutcome::Refused { is_provisional } => {
             if !is_provisional {
                 plan.notice_refusal(exchange, limits, uses);
             }
+            bill.give_back(exchange);
             report::refusal(plan, exchange, (limits, uses), is_provisional)
         }
         QuotaOutcome::Waits(wait) => {

@@ -8,6 +8,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use http::header::{ACCESS_CONTROL_REQUEST_METHOD, CONTENT_LENGTH, ORIGIN, TRANSFER_ENCODING};
 use http::{HeaderMap, HeaderValue, Method};
 use smallvec::SmallVec;
@@ -15,7 +16,7 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::body_filter::BodyFilter;
 use tidegate_core::plugin::exchange::model_calls::InvoicedCall;
-use tidegate_core::plugin::exchange::response_control::BufferedTrailers;
+use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ResponseOverride};
 use tidegate_core::plugin::exchange::settlement::{SettledEnd, SettledHead, Settlement};
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::quota::QuotaLimit;
@@ -36,6 +37,8 @@ struct BillState {
     counters: Arc<Counters>,
     facts: PriceFacts,
     quotas: SmallVec<[OpenRequest; 1]>,
+    /// Number of response headers that earlier plugins have requested.
+    earlier_headers: usize,
     usage: Option<MeteredRequest>,
     /// The cluster time in ms at which `usage` got the terms of a plan.
     terms_ms: Option<u64>,
@@ -68,6 +71,7 @@ impl Bill {
                 ..PriceFacts::default()
             },
             quotas: SmallVec::new(),
+            earlier_headers: exchange.response_headers.len(),
             usage: None,
             terms_ms: None,
             now_ms: exchange.now_ms,
@@ -144,6 +148,19 @@ impl Bill {
         }
     }
 
+    /// Gives back the units of the earlier instances because a stacked one refuses the request, and corrects their headers.
+    pub(super) fn give_back(&self, exchange: &mut Exchange<'_>) {
+        let state = &mut *self.0.borrow_mut();
+        // The headers since the creation of the bill are those of `quotas`.
+        if !state.quotas.is_empty() {
+            exchange.response_headers.truncate(state.earlier_headers);
+        }
+        for mut quota in state.quotas.drain(..) {
+            quota.settle(&state.counters, 0, false, exchange.now_ms);
+            quota.add_headers(exchange, 0, 0, exchange.now_ms);
+        }
+    }
+
     /// Returns the units of the route.
     pub(super) fn cost(&self) -> u64 {
         self.0.borrow().facts.cost
@@ -151,6 +168,12 @@ impl Bill {
 
     pub(super) fn is_preflight(&self) -> bool {
         self.0.borrow().facts.is_preflight
+    }
+
+    /// Makes a preflight free by dropping the body of its response.
+    pub(super) fn withhold_body(&self, exchange: &mut Exchange<'_>) {
+        self.0.borrow_mut().facts.is_body_withheld = true;
+        exchange.extensions.insert(ResponseOverride::Body(Bytes::new()));
     }
 
     /// Whether `read_head` adds the headers of the quotas.
@@ -166,14 +189,17 @@ impl Bill {
         )
     }
 
-    /// Adds an instance that has admitted the request under these limits.
+    /// Adds an instance that has admitted the request.
     #[inline]
-    pub(super) fn add_quota(&self, exchange: &Exchange<'_>, quota: OpenRequest, limits: &[QuotaLimit]) {
+    pub(super) fn add_quota(&self, exchange: &Exchange<'_>, quota: OpenRequest) {
         let state = &mut *self.0.borrow_mut();
-        if let Some(terms) = PlanTerms::of(exchange, &quota.plan, limits, quota.shared) {
+        if let Some(terms) = PlanTerms::of(exchange, &quota.plan, quota.shared) {
             let now_ms = exchange.counters.cluster_ms(exchange.now_ms);
             match &mut state.usage {
-                Some(usage) => state.counters.meter().add_terms(usage, terms.variant(), now_ms, || terms.list(now_ms)),
+                Some(usage) => state
+                    .counters
+                    .meter()
+                    .add_terms(usage, terms.variant(exchange, now_ms), now_ms, || terms.list(exchange, now_ms)),
                 None => state.usage = Some(usage_line::begin(exchange, Some(&terms), now_ms)),
             }
             state.terms_ms.get_or_insert(now_ms);

@@ -87,10 +87,10 @@ impl OpenRequest {
 
     /// Returns the period of each limit at the admission, and now.
     pub(super) fn periods(&self, counters: &Counters, now_ms: u64) -> impl Iterator<Item = (LimitPeriod, LimitPeriod)> {
-        let periods_at = |unix_ms| {
+        let periods_at = move |unix_ms| {
             let now_s = counters.cluster_ms(unix_ms) / 1_000;
-            let limits = self.limits_at(counters, unix_ms).into_iter().enumerate();
-            limits.map(move |(at, limit)| self.plan.statement_period(at, &limit, now_s))
+            let consumer = self.consumer.as_ref();
+            self.plan.limits.iter().map(move |limit| self.plan.statement_period(limit, counters, consumer, now_s))
         };
         periods_at(self.admitted_ms).zip(periods_at(now_ms))
     }

@@ -15,7 +15,7 @@ use tidegate_entity::{Doc, Entity};
 use tidegate_limits::counter::consumption::thresholds::Threshold;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
 use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::{AnyPeriod, Consistency, CounterName, Period, Window};
+use tidegate_limits::counter::{AnyPeriod, AnyWindow, Consistency, CounterName, Counters, Period, Window};
 use tidegate_limits::meter::context::LimitPeriod;
 use tidegate_plugin_kit::limiting::header_names::limit_and_remaining;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
@@ -75,7 +75,7 @@ pub(super) struct QuotaPlan {
     pub stack_key: String,
     /// Whether it acts, and has a limit of a day or longer.
     pub has_statements: bool,
-    /// A hash of the names and numbers of the limits.
+    /// A hash of the config of the limits.
     pub fingerprint: u64,
     /// A shadow has no receiver, no path and no headers.
     pub is_shadow: bool,
@@ -129,9 +129,31 @@ impl QuotaPlan {
         Ok(plan)
     }
 
-    /// Returns the period in statements of the limit at this position. `now_s` is cluster time.
-    pub(super) fn statement_period(&self, at: usize, limit: &QuotaLimit, now_s: u64) -> LimitPeriod {
-        LimitPeriod::new(&self.limits[at].name, Window::at(limit.period, now_s))
+    /// Returns the window of a limit's counter at `at_s`, in cluster time, and the start of its period in statements.
+    pub(super) fn running_period(
+        &self,
+        limit: &PlanLimit,
+        _: &Counters,
+        consumer: Option<&Arc<Entity>>,
+        at_s: u64,
+    ) -> (AnyWindow, u64) {
+        let period = limit.template.period;
+        let window =
+            Window::at(if limit.is_shifted { self.calendar.period(period, consumer, at_s) } else { period }, at_s);
+        (window, window.start_s())
+    }
+
+    pub(super) fn statement_period(
+        &self,
+        limit: &PlanLimit,
+        counters: &Counters,
+        consumer: Option<&Arc<Entity>>,
+        at_s: u64,
+    ) -> LimitPeriod {
+        let (window, start_s) = self.running_period(limit, counters, consumer, at_s);
+        let mut period = LimitPeriod::new(&limit.name, window);
+        period.start_s = start_s;
+        period
     }
 
     fn limit(&self, config: &LimitConfig, percents: &[u16]) -> Result<PlanLimit, String> {

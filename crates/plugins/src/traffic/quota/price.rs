@@ -18,6 +18,8 @@ pub(super) struct PriceFacts {
     /// The units of the route.
     pub cost: u64,
     pub is_preflight: bool,
+    /// Whether the client does not get the body of the service.
+    pub is_body_withheld: bool,
     /// Whether a plugin may still refuse the response.
     pub is_judged_later: bool,
     pub delivery: Delivery,
@@ -135,6 +137,6 @@ impl PriceFacts {
 
     /// Whether a preflight got data. The page of an error is none.
     fn has_data(&self) -> bool {
-        self.end.is_some_and(|end| end.status < 300 && end.body_bytes > PREFLIGHT_BYTES_MAX)
+        !self.is_body_withheld && self.end.is_some_and(|end| end.status < 300 && end.body_bytes > PREFLIGHT_BYTES_MAX)
     }
 }

@@ -77,7 +77,7 @@ impl Shop {
             assert_eq!(describe(&plugin.access(exchange)), "continue");
             plugin.header_filter(exchange, &mut head);
         });
-        assert!(head.header_map().is_empty());
+        assert_eq!(head.header_map().len(), if plugin.is_shadow() { values.len() } else { 0 });
     }
 
     /// Returns the count of each limit.
@@ -194,7 +194,8 @@ fn the_response_settles_the_cost() {
         }
         assert!(shop.passes(&*plugin, 2), "its client leaves before the response");
         shop.serve(&*plugin, 0, 200, &["30"]);
-        assert_eq!((shop.counted(&*plugin), shop.passes(&*plugin, 0)), (vec![41], is_shadow));
+        assert_eq!((shop.counted(&*plugin), shop.passes(&*plugin, 1)), (vec![41], is_shadow));
+        assert!(shop.passes(&*plugin, 0));
         assert_eq!(shop.counters.shadow().subjects(NOW_S * 1_000).len(), usize::from(is_shadow));
     }
 }

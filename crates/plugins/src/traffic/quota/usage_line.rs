@@ -8,7 +8,6 @@ use serde_json::Value;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{ClaimedGroups, GroupList};
 use tidegate_entity::Entity;
-use tidegate_limits::counter::quota::QuotaLimit;
 use tidegate_limits::meter::context::{LimitPeriod, LimitTerms, UsageContext};
 use tidegate_limits::meter::entry::UsageKey;
 use tidegate_limits::meter::{MeteredRequest, MeteredStart};
@@ -20,7 +19,6 @@ use crate::traffic::quota::plan::{LimitSet, QuotaPlan};
 /// What an instance of `quota` allows the customer of a request.
 pub(super) struct PlanTerms<'a> {
     plan: &'a QuotaPlan,
-    limits: &'a [QuotaLimit],
     /// The limits that an earlier instance counts.
     shared: LimitSet,
     group_name: Option<&'a str>,
@@ -48,12 +46,12 @@ pub(super) fn begin(exchange: &Exchange<'_>, terms: Option<&PlanTerms<'_>>, now_
     let service = exchange.details.service();
     let address = |entity: Option<&Arc<Entity>>| entity.map_or(0, |entity| Arc::as_ptr(entity).addr());
     let ids = exchange.route_id.unwrap_or_default().as_u128() ^ key.service.as_u128().rotate_left(1);
-    let of_terms = terms.map_or(0, PlanTerms::variant);
+    let of_terms = terms.map_or(0, |terms| terms.variant(exchange, now_ms));
     let variant = FixedState::default().hash_one((ids, address(route), address(service), of_terms));
 
     let start = MeteredStart { key, username, custom_id, variant, units: 0, now_ms };
     exchange.counters.meter().start(start, || {
-        let limits = terms.map(|terms| terms.list(now_ms)).unwrap_or_default();
+        let limits = terms.map(|terms| terms.list(exchange, now_ms)).unwrap_or_default();
         (service.and_then(name_of), UsageContext::new(exchange.route_id, route.and_then(name_of), limits))
     })
 }
@@ -61,42 +59,40 @@ pub(super) fn begin(exchange: &Exchange<'_>, terms: Option<&PlanTerms<'_>>, now_
 impl<'a> PlanTerms<'a> {
     /// `None` if the request is in no statement of this instance.
     #[inline]
-    pub(super) fn of(
-        exchange: &'a Exchange<'_>,
-        plan: &'a QuotaPlan,
-        limits: &'a [QuotaLimit],
-        shared: LimitSet,
-    ) -> Option<Self> {
+    pub(super) fn of(exchange: &'a Exchange<'_>, plan: &'a QuotaPlan, shared: LimitSet) -> Option<Self> {
         if !plan.has_statements || !has_customer(exchange) {
             return None;
         }
         let consumer = exchange.consumer.map(|consumer| consumer.id);
         let Some(group) = plan.group else {
             let is_entity = |id| exchange.details.external_consumers().is_none_or(|all| all.find(id).is_none());
-            return Some(Self { plan, limits, shared, group_name: None, is_listed: consumer.is_some_and(is_entity) });
+            return Some(Self { plan, shared, group_name: None, is_listed: consumer.is_some_and(is_entity) });
         };
         let as_member = consumer.and_then(|id| group_name(exchange.directory.groups.all_groups.get(&id)?, group));
         let as_claimed = || group_name(exchange.extensions.find::<ClaimedGroups>()?.names(), group);
-        Some(Self { plan, limits, shared, group_name: as_member.or_else(as_claimed), is_listed: as_member.is_some() })
+        Some(Self { plan, shared, group_name: as_member.or_else(as_claimed), is_listed: as_member.is_some() })
     }
 
     /// Returns a hash of what `list` returns within one quarter of an hour.
-    pub(super) fn variant(&self) -> u64 {
+    pub(super) fn variant(&self, exchange: &Exchange<'_>, now_ms: u64) -> u64 {
         let mut hasher = FixedState::default().build_hasher();
         (self.plan.fingerprint, self.shared, self.is_listed, self.group_name).hash(&mut hasher);
-        for limit in self.limits {
-            limit.period.hash(&mut hasher);
+        for limit in self.plan.limits.iter().filter(|limit| limit.is_shifted) {
+            let consumer = exchange.consumer.map(|consumer| &consumer.entity);
+            let (window, start_s) = self.plan.running_period(limit, exchange.counters, consumer, now_ms / 1_000);
+            (window.period, start_s).hash(&mut hasher);
         }
         hasher.finish()
     }
 
     /// `now_ms` is cluster time.
-    pub(super) fn list(&self, now_ms: u64) -> Vec<LimitTerms> {
+    pub(super) fn list(&self, exchange: &Exchange<'_>, now_ms: u64) -> Vec<LimitTerms> {
         let mut list = Vec::new();
-        for (at, limit) in self.limits.iter().enumerate() {
-            if LimitPeriod::has_statements(limit.period) && !self.shared.contains(at) {
-                let period = self.plan.statement_period(at, limit, now_ms / 1_000);
-                let terms = LimitTerms::new(period, self.group_name, limit.limit);
+        let consumer = exchange.consumer.map(|consumer| &consumer.entity);
+        for (at, limit) in self.plan.limits.iter().enumerate() {
+            if LimitPeriod::has_statements(limit.template.period) && !self.shared.contains(at) {
+                let period = self.plan.statement_period(limit, exchange.counters, consumer, now_ms / 1_000);
+                let terms = LimitTerms::new(period, self.group_name, limit.template.limit);
                 list.push(if self.is_listed { terms } else { terms.unlisted() });
             }
         }
