@@ -12,6 +12,7 @@ pub mod limits_cluster;
 mod limits_policy;
 mod metering;
 mod million;
+mod prices;
 mod quotas;
 mod repairs;
 mod served;
