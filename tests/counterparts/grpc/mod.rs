@@ -1,6 +1,7 @@
 //! gRPC through the gateway, with grpcio and grpc-go as clients and servers.
 
 mod gateway;
+mod prices;
 mod refusals;
 
 use std::process::{Command, Stdio};

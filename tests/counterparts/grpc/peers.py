@@ -5,6 +5,7 @@ calls ADDRESS [AUTHORITY]  prints what a client observes in each case
 load ADDRESS               calls until the end of its input; prints the numbers of calls by server or error
 call ADDRESS METHOD TEXT [NAME VALUE]...  prints the result of one unary call
 outcomes ADDRESS CASE...   prints the status and the message of a call for each value of the header x-case
+prices ADDRESS METHOD:STATUS...  prints the status and the names of the trailers of each call
 secure ADDRESS AUTHORITY   prints the result of one unary call by TLS
 """
 
@@ -68,6 +69,12 @@ class Service:
     async def fail(self, request, context):
         await context.abort(grpc.StatusCode[request.decode()], "no \u00e4 100%", (("x-own", "why"),))
 
+    async def priced(self, request, context):
+        await context.send_initial_metadata([])
+        context.set_trailing_metadata([("x-cost", "50"), ("x-own", "kept")])
+        context.set_code(grpc.StatusCode[request.decode()])
+        return b"done"
+
     async def remaining(self, request, context):
         return str(context.time_remaining()).encode()
 
@@ -105,7 +112,7 @@ class Service:
 
     def handler(self):
         kinds = {
-            grpc.unary_unary_rpc_method_handler: "echo metadata name fail remaining set_health await_end silent",
+            grpc.unary_unary_rpc_method_handler: "echo metadata name fail priced remaining set_health await_end silent",
             grpc.stream_unary_rpc_method_handler: "sum",
             grpc.unary_stream_rpc_method_handler: "count fail_late hang",
             grpc.stream_stream_rpc_method_handler: "chat",
@@ -258,11 +265,21 @@ async def outcomes(address: str, *names: str) -> None:
         print(json.dumps({name: [code, await started[name].details()] for name, code in codes.items()}))
 
 
+async def prices(address: str, *cases: str) -> None:
+    async with open_channel(address) as channel:
+        results = []
+        for case in cases:
+            method, status = case.split(":")
+            started = Cases(channel).unary(method, status.encode())
+            results.append([(await started.code()).name, [name for name, _ in await started.trailing_metadata()]])
+        print(json.dumps(results))
+
+
 async def secure(address: str, authority: str) -> None:
     async with open_channel(address, authority) as channel:
         print(json.dumps((await Cases(channel).unary("echo", b"secure")).decode()))
 
 
 if __name__ == "__main__":
-    commands = {command.__name__: command for command in [serve, calls, load, call, outcomes, secure]}
+    commands = {command.__name__: command for command in [serve, calls, load, call, outcomes, prices, secure]}
     asyncio.run(commands[sys.argv[1]](*sys.argv[2:]))

@@ -6,10 +6,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
 
+use crate::chains::bills::Tariff;
 use crate::chains::choices::Mostly;
 use crate::chains::crowd::Crowd;
 use crate::chains::plugins::{COMPANIES, HOST, Row, TABLE};
-use crate::chains::promises::{Instance, Promise};
+use crate::chains::promises::{Input, Instance, Promise};
 use crate::chains::requests::{self, Protocol, Request};
 use crate::chains::service::{Ports, Style};
 
@@ -30,6 +31,8 @@ pub struct Chain {
     pub style: Style,
     pub requests: Vec<Request>,
     pub crowd: Option<Crowd>,
+    #[serde(default)]
+    pub tariff_seed: u64,
 }
 
 /// A selection of the plugins of a chain, which has a host and a service of its own.
@@ -40,6 +43,8 @@ pub enum Route {
     Uncached,
     /// The guard at this position, and the earlier plugins that supply the input by which it decides.
     Alone(usize),
+    /// The plugins of a `Tariff`, and those of the chain that neither charge nor decide who pays.
+    Billed,
 }
 
 impl Chain {
@@ -60,7 +65,11 @@ impl Chain {
         let requests = requests::series(random, protocol, &facets).take(count).collect();
         let style = Style::generate(random);
         let crowd = random.chance(CROWD_SHARE).then(|| Crowd::generate(random, &plugins));
-        Self { seed, protocol, plugins, style, requests, crowd }
+        Self { seed, protocol, plugins, style, requests, crowd, tariff_seed: random.next_u64() }
+    }
+
+    pub fn tariff(&self) -> Tariff {
+        Tariff::generate(&mut Random(self.tariff_seed), self.seed)
     }
 
     /// Returns all promises, each with the position of its plugin.
@@ -90,6 +99,7 @@ impl Chain {
     pub fn host(&self, route: Route) -> String {
         match route {
             Route::Whole => format!("whole.{}.test", self.seed),
+            Route::Billed => format!("billed.{}.test", self.seed),
             Route::Uncached => format!("uncached.{}.test", self.seed),
             Route::Alone(at) => format!("alone-{at}.{}.test", self.seed),
         }
@@ -102,16 +112,23 @@ impl Chain {
     /// Returns the services of all routes, for a declarative configuration.
     pub fn services(&self) -> impl Iterator<Item = Value> {
         let ports = Ports::PLACEHOLDERS;
-        let routes = [Route::Whole].into_iter().chain(self.cache().map(|_| Route::Uncached));
+        let routes = [Route::Whole, Route::Billed].into_iter().chain(self.cache().map(|_| Route::Uncached));
         let services = routes.chain(self.guards().into_iter().map(Route::Alone)).map(move |route| {
             let plugins = self.plugins.iter().enumerate().filter(|(at, _)| self.has(route, *at));
-            let (names, plugins): (Vec<_>, Vec<_>) =
+            let (names, mut plugins): (Vec<_>, Vec<_>) =
                 plugins.map(|(_, (name, instance))| (*name, json!({"name": name, "config": instance.config}))).unzip();
             let is_grpc = self.protocol.transcoder().is_some_and(|name| names.contains(&name));
             let (protocol, port) = if is_grpc { ("grpc", ports.grpc) } else { ("http", ports.http) };
             let host = self.host(route);
             let mut service = json!({"name": host, "protocol": protocol, "host": HOST, "port": port, "retries": 0});
             service["routes"] = json!([{"hosts": [host]}]);
+            if route == Route::Billed {
+                let tariff = self.tariff();
+                let [of_service, of_route] = tariff.plugins();
+                plugins.extend(of_service);
+                service["routes"][0]["plugins"] = of_route.into();
+                service["routes"][0]["tags"] = json!([format!("cost:{}", tariff.cost)]);
+            }
             service["plugins"] = Value::Array(plugins);
             service
         });
@@ -127,6 +144,10 @@ impl Chain {
         };
         match route {
             Route::Whole => true,
+            Route::Billed => {
+                !["quota", "metering", "oidc"].contains(&self.plugins[at].0)
+                    && !promises(at).contains(&Promise::Supplies(Input::Consumer))
+            }
             Route::Uncached => self.cache() != Some(at),
             Route::Alone(guard) => at == guard || (at < guard && promises(guard).iter().any(is_supplied)),
         }

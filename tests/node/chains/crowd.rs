@@ -75,7 +75,7 @@ impl Crowd {
             match response.status {
                 429 => refused.push(route.cost),
                 status if status != route.status => return Err("a request has a wrong status"),
-                200 => served += route.cost,
+                200 if !self.is_free(route) => served += route.cost,
                 _ => given_back += route.cost,
             }
         }
@@ -95,6 +95,11 @@ impl Crowd {
             }
         }
         if send(&[0])[0].status == 429 { Ok(()) } else { Err("a later request exceeds the limit") }
+    }
+
+    /// A quota charges nothing for the answer of a plugin, which rate limits count.
+    fn is_free(&self, route: &CrowdRoute) -> bool {
+        self.plugin == "quota" && route.plugins.contains_key("request-termination")
     }
 }
 

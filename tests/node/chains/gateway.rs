@@ -5,8 +5,9 @@ use std::fmt;
 use std::io;
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::chains::bills::{CUSTOMERS, customer};
 use crate::chains::chain::{Chain, Route};
 use crate::chains::plugins::consumers;
 use crate::chains::requests::Request;
@@ -55,6 +56,8 @@ impl Gateway {
     /// Replaces the configuration by the routes of these chains.
     pub fn configure(&mut self, chains: &[Chain]) {
         let mut config = consumers();
+        let customers = (0..CUSTOMERS).map(|number| json!({"username": customer(number)}));
+        config["consumers"].as_array_mut().unwrap().extend(customers);
         config["services"] = Value::from_iter(chains.iter().flat_map(Chain::services));
         self.services.ports.bind(&mut config["services"]);
         let (headers, body) = ([("Content-Type".to_owned(), "application/json".to_owned())], config.to_string());

@@ -1,5 +1,5 @@
 //! Plugins together: random chains of two to five plugins get odd requests on a real node, and must obey the [`laws`].
-//! Some also get a [`crowd`] of concurrent requests.
+//! Some also get a [`crowd`] of concurrent requests. All must get the right [`bills`].
 //!
 //! A seed determines one chain with its requests. To run one chain, or another range of seeds:
 //!
@@ -8,6 +8,7 @@
 //!
 //! The chain of a seed changes with the table of plugins. So a failure prints its case as a line for `cases.jsonl`.
 
+mod bills;
 mod chain;
 mod choices;
 mod codings;
@@ -24,22 +25,26 @@ mod tally;
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
+use std::ops::RangeInclusive;
 use std::sync::Mutex;
 
 use serde_json::Value;
 
+use crate::chains::bills::Charges;
 use crate::chains::chain::{Chain, Route};
 use crate::chains::gateway::{Gateway, send_at_once};
 use crate::chains::laws::{Case, LAWS};
 use crate::chains::plugins::{ABSENT, TABLE};
+use crate::chains::promises::Promise;
 use crate::chains::service::{Outcome, Style};
 use crate::chains::tally::Tally;
 use crate::harness::process::Node;
+use crate::scenario::client::Response;
 
 /// Number of chains by default. It suffices for each law on each protocol, and for each plugin.
 const CHAINS: u64 = 800;
 /// Number of chains in one configuration of a node.
-const BATCH: usize = 100;
+const BATCH: usize = bills::CUSTOMERS as usize;
 /// Number of nodes that run chains at the same time.
 const NODES: usize = 2;
 
@@ -94,11 +99,15 @@ fn check(chains: impl Iterator<Item = Chain> + Send) {
     let run_batches = || {
         let Some(first) = next_batch() else { return };
         let mut gateway = Gateway::start();
+        let mut charges = Charges::new();
         for batch in std::iter::once(first).chain(std::iter::from_fn(&next_batch)) {
             gateway.configure(&batch);
+            // First, so that the worker has ended these exchanges when the charges are read.
+            let billed = Vec::from_iter(batch.iter().map(|chain| run_billed(chain, &mut gateway)));
             for chain in &batch {
                 run(chain, &mut gateway, &tally);
             }
+            charges = check_bills(&batch, &billed, &charges, &gateway.node, &tally);
             gateway.services.record(Style::default(), Outcome::Success, || run_crowds(&batch, &gateway.node, &tally));
         }
 
@@ -124,6 +133,56 @@ fn run(chain: &Chain, gateway: &mut Gateway, tally: &Mutex<Tally>) {
         let verdicts = LAWS.map(|(name, law)| (name, law(&case, gateway)));
         tally.lock().unwrap().add(&case, number, verdicts);
     }
+}
+
+/// The prices that the requests of a chain may have, and a description of the exchanges.
+type BilledRequests = (Vec<RangeInclusive<u64>>, String);
+
+fn run_billed(chain: &Chain, gateway: &mut Gateway) -> BilledRequests {
+    let tariff = chain.tariff();
+    let calls_function = chain.promises().any(|(_, promise)| promise == Promise::CallsService);
+    let mut prices = Vec::new();
+    let mut record = format!("{chain}\n  {tariff:?}\n");
+    for request in &chain.requests {
+        let exchange = gateway.send(chain, Route::Billed, request);
+        let is_hit = exchange.response.as_ref().is_ok_and(|response| response.header("x-cache-status") == Some("Hit"));
+        let is_unusable = exchange.response.as_ref().is_ok_and(is_bad_gateway);
+        let price = match request.outcome {
+            _ if is_hit => tariff.price(Outcome::Success, false),
+            _ if !exchange.reached_service() => 0..=0,
+            // The platform has failed, not the function.
+            Outcome::Failure | Outcome::CutOff if calls_function => 0..=0,
+            // The gateway cannot use the response, and may not have read its cost.
+            _ if is_unusable => 0..=*tariff.price(Outcome::Success, false).end(),
+            outcome => tariff.price(outcome, chain.protocol.transcoder().is_some() && !calls_function),
+        };
+        writeln!(record, "  request for {price:?} units: {request}{exchange}").unwrap();
+        prices.push(price);
+    }
+    (prices, record)
+}
+
+/// A client of gRPC-Web gets `UNAVAILABLE` in place of status 502. The service sends neither.
+fn is_bad_gateway(response: &Response) -> bool {
+    response.status == 502 || response.header("grpc-status") == Some("14")
+}
+
+/// Judges what the customers of these chains were charged since `before`. Returns the present charges.
+fn check_bills(
+    chains: &[Chain],
+    billed: &[BilledRequests],
+    before: &Charges,
+    node: &Node,
+    tally: &Mutex<Tally>,
+) -> Charges {
+    let customer = |chain: &Chain| chain.tariff().customer;
+    let charges = bills::charges(node, chains.iter().map(|chain| (customer(chain), chain.host(Route::Billed))));
+    for (chain, (prices, record)) in chains.iter().zip(billed) {
+        let [before, after] = [before, &charges].map(|all| all.get(&customer(chain)).copied().unwrap_or_default());
+        let describe = || format!("{record}  quota, report and statement went from {before:?} to {after:?}\n");
+        tally.lock().unwrap().add_bill(chain, prices, bills::check(before, after, prices), describe);
+    }
+    charges
 }
 
 /// Checks the crowds of these chains. They run at the same time, because each mostly waits.

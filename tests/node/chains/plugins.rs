@@ -312,7 +312,7 @@ fn quota(random: &mut Random, _: Ports) -> Instance {
     });
     Instance::new(config)
         .promise_if(is_closed && !is_shadow, Admits(0))
-        .promise_if(has_header, HidesFromClient(Header, SECRET_HEADER))
+        .promise_if(has_header && !is_shadow, HidesFromClient(Header, SECRET_HEADER))
 }
 
 fn response_ratelimiting(_: &mut Random, _: Ports) -> Instance {

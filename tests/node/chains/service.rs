@@ -30,6 +30,8 @@ pub const SECRET_HEADER: &str = "the-secret-header";
 pub const SECRET_TRAILER: &str = "the-secret-trailer";
 /// Value of the member `password_hash` in all responses.
 pub const SECRET_MEMBER: &str = "the-secret-member";
+/// Value of `X-Units`: a header of all responses, or a trailer of those that have some.
+pub const STATED_UNITS: u64 = 7;
 /// The token that the identity provider reports as active.
 pub const ACTIVE_TOKEN: &str = "the-active-token";
 /// A masked WebSocket frame with the text `hi`. The service returns it and closes the tunnel.
@@ -242,7 +244,7 @@ fn head(status: u16, style: Style) -> String {
     let coding = if style.declares_coding { ", Accept-Encoding" } else { "" };
     format!(
         "HTTP/1.1 {status} Status\r\n{fillers}Content-Type: {}\r\nX-Secret: {SECRET_HEADER}\r\nX-Kong-Limit: units=1\r\n\
-         Cache-Control: max-age=3600\r\nVary: Accept-Language{coding}\r\nx-secret: {SECRET_HEADER}\r\n",
+         X-Units: {STATED_UNITS}\r\nCache-Control: max-age=3600\r\nVary: Accept-Language{coding}\r\nx-secret: {SECRET_HEADER}\r\n",
         style.content_type
     )
 }
@@ -318,7 +320,9 @@ async fn answer_call(
     let head = head.header("vary", "Accept-Language");
     let (messages, status) = match outcome {
         Outcome::Empty => {
-            return Ok(respond.send_response(head.header("grpc-status", "3").body(())?, true).map(drop)?);
+            return Ok(respond
+                .send_response(head.header("grpc-status", "3").header("x-units", STATED_UNITS).body(())?, true)
+                .map(drop)?);
         }
         Outcome::Failure => (0, "3"),
         Outcome::CutOff => (1, "13"),
@@ -330,5 +334,7 @@ async fn answer_call(
     }
     let trailers = [("grpc-status", status), ("x-secret", SECRET_TRAILER)];
     let trailers = trailers.map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
-    Ok(stream.send_trailers(HeaderMap::from_iter(trailers))?)
+    let mut trailers = HeaderMap::from_iter(trailers);
+    trailers.insert("x-units", STATED_UNITS.into());
+    Ok(stream.send_trailers(trailers)?)
 }

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
+use std::ops::RangeInclusive;
 
+use crate::chains::bills;
 use crate::chains::chain::{Chain, Route};
 use crate::chains::crowd::{self, Crowd};
 use crate::chains::laws::{Case, LAWS, Violation};
@@ -61,6 +63,21 @@ impl Tally {
         }
     }
 
+    /// Adds the verdict on the bill of a chain whose requests have these prices.
+    pub fn add_bill(
+        &mut self,
+        chain: &Chain,
+        prices: &[RangeInclusive<u64>],
+        verdict: Result<(), &str>,
+        describe: impl FnOnce() -> String,
+    ) {
+        let charged = prices.iter().filter(|price| !price.contains(&0)).count();
+        *self.applications.entry((bills::LAW, chain.protocol)).or_default() += charged;
+        if let Err(summary) = verdict {
+            self.add_finding(format!("{}: {summary} ({:?})", bills::LAW, chain.protocol), chain, describe);
+        }
+    }
+
     fn add_finding(&mut self, kind: String, chain: &Chain, describe: impl FnOnce() -> String) {
         let first = Finding { count: 0, rank: (usize::MAX, 0), example: String::new() };
         let finding = self.findings.entry(kind).or_insert(first);
@@ -87,7 +104,8 @@ impl Tally {
     /// Asserts that there were refusals, hits and removals on each protocol, that there were crowds, and that
     /// no plugin always failed.
     pub fn assert_not_vacuous(&self) {
-        for key in LAWS.iter().flat_map(|(law, _)| Protocol::ALL.map(|protocol| (*law, protocol))) {
+        let laws = LAWS.iter().map(|(law, _)| *law).chain([bills::LAW]);
+        for key in laws.flat_map(|law| Protocol::ALL.map(|protocol| (law, protocol))) {
             assert!(self.applications.get(&key) >= Some(&APPLICATIONS_MIN), "too few cases for {key:?}");
         }
         assert!(self.crowds.values().sum::<usize>() >= APPLICATIONS_MIN, "too few crowds");
