@@ -1,10 +1,11 @@
 //! Publishes the plugins of this node, and warns about writes of a plugin that some members cannot run, because of
-//! their version or their setting `plugins`. The same for hashed API keys.
+//! their version or their setting `plugins`. The same for hashed API keys, and for newer options of plans.
 
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use serde_json::Value;
 use tidegate_cluster::core::plugin_lists::{self, PeerPluginLists, lacking_hashes};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_entity::kind::plugin_declaration::{ConfigReview, EntityReview, Plugins};
@@ -13,13 +14,16 @@ use tidegate_entity::{Doc, Kind};
 use tidegate_lua::custom::registry;
 use tidegate_plugins::installed;
 
+/// A published entry that is no plugin: the node knows `stack`, and classes in `count_statuses`.
+const PLAN_OPTIONS: &str = "quota.stack";
+
 /// Compares written plugins with those of the peers.
 struct PeerPlugins(AssertUnwindSafe<Arc<dyn Cluster>>);
 
 /// Publishes the plugins that this node runs. Returns `plugins` with the warnings about peers.
 pub fn share(plugins: Plugins, cluster: &Arc<dyn Cluster>) -> Plugins {
     let names = plugins.iter().map(|plugin| plugin.name).filter(|name| installed::can_run(name));
-    let names: Vec<&str> = names.chain([plugin_lists::HASHED_KEYS]).collect();
+    let names: Vec<&str> = names.chain([plugin_lists::HASHED_KEYS, PLAN_OPTIONS]).collect();
     let custom: Vec<&str> = registry::all().iter().map(|plugin| plugin.declaration.name).collect();
     cluster.publish(plugin_lists::KEY, plugin_lists::published_form(&names, &custom));
     let review = Arc::new(PeerPlugins(AssertUnwindSafe(cluster.clone())));
@@ -34,14 +38,22 @@ impl EntityReview for PeerPlugins {
 }
 
 impl ConfigReview for PeerPlugins {
-    fn warnings(&self, plugin: &str, _: &Doc) -> Vec<String> {
+    fn warnings(&self, plugin: &str, config: &Doc) -> Vec<String> {
         // The write has another warning then.
         if !installed::can_run(plugin) {
             return Vec::new();
         }
         let view = self.0.view();
         let published = self.0.published(plugin_lists::KEY);
-        let lacking = plugin_lists::some_nodes(&PeerPluginLists::new(&view, &published).lacking(plugin));
+        let lists = PeerPluginLists::new(&view, &published);
+        let lacking = plugin_lists::some_nodes(&lists.lacking(plugin));
+        if let Some(effect) = effect_without_plan_options(plugin, config).filter(|_| lacking.is_none())
+            && let Some(nodes) = plugin_lists::some_nodes(&lists.lacking(PLAN_OPTIONS))
+        {
+            return vec![format!(
+                "the earlier version on {nodes} {effect}: undo this write until all nodes are upgraded"
+            )];
+        }
         Vec::from_iter(lacking.map(|nodes| {
             if registry::named(plugin).is_some() {
                 return format!(
@@ -60,6 +72,18 @@ impl ConfigReview for PeerPlugins {
 impl fmt::Debug for PeerPlugins {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("PeerPlugins")
+    }
+}
+
+/// Returns what a node without `PLAN_OPTIONS` does with a config that needs them.
+fn effect_without_plan_options(plugin: &str, config: &Doc) -> Option<&'static str> {
+    let mut statuses = config.get("count_statuses").and_then(Value::as_array).into_iter().flatten();
+    match plugin {
+        "quota" | "metering" if statuses.any(Value::is_string) => {
+            Some("cannot run an instance with a class in count_statuses")
+        }
+        "quota" if config.get("stack") == Some(&Value::Bool(true)) => Some("ignores stack, and runs only one quota"),
+        _ => None,
     }
 }
 
