@@ -1,198 +1,50 @@
-//! Warnings about instances of `quota` and `metering` that can apply to the same request, and disagree.
-//!
-//! Any consumer may join any group later, so memberships are not read. Two groups are taken for alternatives.
+//! Finds the instances that `kinds::plugin::plan_overlaps` compares, in a draft or in a file.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use serde_json::Value;
 use uuid::Uuid;
 
 use crate::catalog::draft::Draft;
-use crate::declare::rules::value_at;
+use crate::doc::Doc;
 use crate::kind::Kind;
+use crate::kinds::plugin::plan_overlaps::{ChargingInstance, ChargingInstances, PLUGINS};
 use crate::stored::Entity;
-use crate::validate::foreign_id;
 
-const QUOTA: &str = "quota";
-const METERING: &str = "metering";
-const PRICE_OPTIONS: [&str; 2] = ["cost_header", "count_statuses"];
-/// Maximum number of plugins that a write searches, and of instances with which one is compared. They keep the time of
-/// a write constant.
+/// Maximum number of plugins that a write searches, and of instances with which one is compared. They bound the time of
+/// a write.
 const SEARCHED_MAX: usize = 20_000;
 const COMPARED_MAX: usize = 500;
-/// Maximum number of warnings about one instance; each is a header.
-const WARNINGS_MAX: usize = 4;
 
 /// Returns the entity with a kind and an id.
 type Find<'a> = &'a dyn Fn(Kind, Uuid) -> Option<Arc<Entity>>;
 
 /// The instances of a configuration.
-pub(crate) struct PlanOverlaps(Vec<ChargingInstance>);
-
-/// An enabled instance that is no shadow.
-struct ChargingInstance {
-    id: Uuid,
-    plugin: &'static str,
-    route: Option<Uuid>,
-    /// Its own, or that of its route.
-    service: Option<Uuid>,
-    consumer: Option<Uuid>,
-    group: Option<Uuid>,
-    /// Greater for the instance that runs.
-    precedence: (usize, [bool; 4]),
-    is_stacked: bool,
-    limit_names: BTreeSet<String>,
-    /// The values of `PRICE_OPTIONS` in lower case; empty if unset.
-    options: [BTreeSet<String>; 2],
-}
+pub(crate) struct PlanOverlaps(ChargingInstances);
 
 /// Returns the warnings about a written entity.
 pub fn of_write(entity: &Entity, draft: &Draft<'_>) -> Vec<String> {
     let find = &|kind, id| draft.peek(kind, id).cloned();
-    let Some(own) = ChargingInstance::read(entity, find) else { return Vec::new() };
-    let others = PlanOverlaps::new(draft.peek_all(Kind::PLUGINS).take(SEARCHED_MAX), find);
-    others.compare(&own, true, find)
+    let Some(own) = read(entity, find) else { return Vec::new() };
+    let PlanOverlaps(others) = PlanOverlaps::new(draft.peek_all(entity.kind()).take(SEARCHED_MAX), find);
+    others.compare(&own, true, &members(find))
 }
 
 impl PlanOverlaps {
     pub(crate) fn new<'a>(entities: impl Iterator<Item = &'a Arc<Entity>>, find: Find<'_>) -> Self {
-        Self(entities.filter_map(|entity| ChargingInstance::read(entity, find)).take(COMPARED_MAX).collect())
+        Self(ChargingInstances(entities.filter_map(|entity| read(entity, find)).take(COMPARED_MAX).collect()))
     }
 
     /// Returns the warnings about the instances that an entity takes precedence over.
     pub(crate) fn warnings(&self, entity: &Entity, find: Find<'_>) -> Vec<String> {
-        ChargingInstance::read(entity, find).map(|own| self.compare(&own, false, find)).unwrap_or_default()
-    }
-
-    /// `is_mutual`: whether the instances that take precedence over `own` count too.
-    fn compare(&self, own: &ChargingInstance, is_mutual: bool, find: Find<'_>) -> Vec<String> {
-        let overlapping = self.0.iter().filter(|other| other.id != own.id && other.overlaps(own));
-        let warnings = overlapping.flat_map(|other| {
-            let name = |it: &ChargingInstance| match it.id == own.id {
-                true => format!("this {}", it.plugin),
-                false => it.describe(find),
-            };
-            match own.order() > other.order() {
-                true => self.conflicts(own, other, &name),
-                false if is_mutual => self.conflicts(other, own, &name),
-                false => Vec::new(),
-            }
-        });
-        warnings.take(WARNINGS_MAX).collect()
-    }
-
-    /// Describes what `second` loses where `first` applies too.
-    fn conflicts(
-        &self,
-        first: &ChargingInstance,
-        second: &ChargingInstance,
-        name: &dyn Fn(&ChargingInstance) -> String,
-    ) -> Vec<String> {
-        let mut found = Vec::new();
-        let replaces = first.replaces(second);
-        if replaces && let Some(limit) = second.limit_names.difference(&first.limit_names).next() {
-            found.push(format!(
-                "{} replaces {}, whose limit '{limit}' then does not apply: set config.stack=true to apply both",
-                name(first),
-                name(second)
-            ));
-        }
-
-        for (at, option) in PRICE_OPTIONS.iter().enumerate() {
-            let winning = &first.options[at];
-            let losing = &second.options[at];
-            if losing.is_empty() || winning == losing {
-                continue;
-            }
-            let supplies =
-                |it: &ChargingInstance| it.plugin == METERING && it.options[at] == *losing && it.covers(first);
-            if replaces && winning.is_empty() && first.plugin == QUOTA && !self.0.iter().any(supplies) {
-                found.push(format!(
-                    "{} replaces {}, and lacks its {option}: repeat the option, or set it on metering",
-                    name(first),
-                    name(second)
-                ));
-            } else if !replaces && !winning.is_empty() {
-                found.push(format!(
-                    "{} and {} differ in {option}, but a request has one price: set the option on only one",
-                    name(first),
-                    name(second)
-                ));
-            }
-        }
-        found
+        read(entity, find).map(|own| self.0.compare(&own, false, &members(find))).unwrap_or_default()
     }
 }
 
-impl ChargingInstance {
-    fn read(entity: &Entity, find: Find<'_>) -> Option<Self> {
-        if entity.kind() != Kind::PLUGINS || !(entity.contains(QUOTA) || entity.contains(METERING)) {
-            return None;
-        }
-        let doc = entity.doc();
-        let plugin = [QUOTA, METERING].into_iter().find(|name| value_at(&doc, "name") == name)?;
-        let config = value_at(&doc, "config");
-        if value_at(&doc, "enabled") == false || config["shadow"] == true {
-            return None;
-        }
-
-        let scope = ["consumer", "consumer_group", "route", "service"].map(|field| foreign_id(doc.get(field)?));
-        let [consumer, group, route, service] = scope;
-        let of_route = || foreign_id(find(Kind::ROUTES, route?)?.indexed_members().get("service")?);
-        let limits = config["limits"].as_array().into_iter().flatten();
-        let names = limits.filter_map(|limit| limit["name"].as_str().or(limit["period"].as_str()));
-        Some(Self {
-            id: entity.id(),
-            plugin,
-            route,
-            service: service.or_else(of_route),
-            consumer,
-            group,
-            precedence: (scope.iter().flatten().count(), scope.map(|id| id.is_some())),
-            is_stacked: config["stack"] == true,
-            limit_names: names.map(str::to_owned).collect(),
-            options: PRICE_OPTIONS.map(|option| values(&config[option])),
-        })
-    }
-
-    fn scope(&self) -> [Option<Uuid>; 4] {
-        [self.consumer, self.group, self.route, self.service]
-    }
-
-    fn overlaps(&self, other: &Self) -> bool {
-        self.scope().into_iter().zip(other.scope()).all(|(own, other)| own.is_none() || other.is_none() || own == other)
-    }
-
-    /// Whether the scope contains that of `other`.
-    fn covers(&self, other: &Self) -> bool {
-        self.scope().into_iter().zip(other.scope()).all(|(own, other)| own.is_none() || own == other)
-    }
-
-    fn order(&self) -> impl Ord + use<> {
-        (self.plugin == QUOTA, !self.is_stacked, self.precedence)
-    }
-
-    /// Whether only one of both runs.
-    fn replaces(&self, other: &Self) -> bool {
-        self.plugin == other.plugin
-            && self.is_stacked == other.is_stacked
-            && (!self.is_stacked || self.limit_names == other.limit_names)
-    }
-
-    fn describe(&self, find: Find<'_>) -> String {
-        let kinds = ["consumers", "consumer_groups", "routes", "services"];
-        let Some((kind, id)) = kinds.into_iter().zip(self.scope()).find_map(|(kind, id)| Some((kind, id?))) else {
-            return format!("the global {}", self.plugin);
-        };
-        let members =
-            Kind::named(kind).and_then(|kind| find(kind, id)).map(|it| it.indexed_members()).unwrap_or_default();
-        let name = members.get("name").and_then(Value::as_str).map_or_else(|| id.to_string(), str::to_owned);
-        format!("the {} of /{kind}/{name}", self.plugin)
-    }
+fn read(entity: &Entity, find: Find<'_>) -> Option<ChargingInstance> {
+    let may_charge = entity.kind().plugin_fields().is_some() && PLUGINS.iter().any(|name| entity.contains(name));
+    may_charge.then(|| ChargingInstance::read(entity.id(), &entity.doc(), &members(find)))?
 }
 
-fn values(option: &Value) -> BTreeSet<String> {
-    let values = option.as_array().map_or(std::slice::from_ref(option), Vec::as_slice);
-    values.iter().filter(|value| !value.is_null()).map(|value| value.to_string().to_ascii_lowercase()).collect()
+fn members(find: Find<'_>) -> impl Fn(&str, Uuid) -> Option<Doc> {
+    move |kind, id| Some(find(Kind::named(kind)?, id)?.indexed_members())
 }

@@ -1,5 +1,6 @@
 //! The instances of one plugin that may run on a route, and the choice between them by the consumer.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -84,6 +85,17 @@ impl Candidates {
         let consumers = self.consumer_only.iter().flat_map(|all| &all.0);
         let scoped = self.route_and_consumer.0.iter().chain(consumers).map(|(_, instance)| instance);
         scoped.chain(&self.any_consumer)
+    }
+
+    /// Sets `own_paths` in the entries of a chain.
+    pub(super) fn assign_own_paths(plugins: &mut [Self]) {
+        for entries in plugins.chunk_by_mut(|a, b| a.name() == b.name()) {
+            let mut by_path = BTreeMap::new();
+            for instance in entries.iter().flat_map(Candidates::instances) {
+                by_path.extend(instance.plugin.own_path().map(|path| (path, instance)));
+            }
+            entries[0].own_paths = by_path.into_values().map(Arc::clone).collect();
+        }
     }
 
     /// Returns the name of the plugin.

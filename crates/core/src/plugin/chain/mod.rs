@@ -97,7 +97,7 @@ impl PluginChain {
         for plugin in &mut plugins {
             plugin.phases = plugin.instances().map(|it| it.plugin.phases()).reduce(Phases::union).unwrap_or_default();
         }
-        own_paths::assign(&mut plugins);
+        Candidates::assign_own_paths(&mut plugins);
         let charging = plugins.iter().map(Candidates::charging).fold(0, u128::wrapping_add);
         let instances = || plugins.iter().flat_map(Candidates::instances).map(|instance| &instance.plugin);
         let phases = plugins.iter().map(|plugin| plugin.phases).reduce(Phases::union).unwrap_or_default();

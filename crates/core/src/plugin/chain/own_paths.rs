@@ -1,22 +1,7 @@
 //! The paths at which a plugin answers for all its instances on a route, also to consumers who have none.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use crate::plugin::chain::candidates::Candidates;
 use crate::plugin::chain::{ChainRun, PluginChain, Selected};
 use crate::plugin::{Exchange, Step};
-
-/// Sets `Candidates::own_paths`.
-pub(super) fn assign(plugins: &mut [Candidates]) {
-    for entries in plugins.chunk_by_mut(|a, b| a.name() == b.name()) {
-        let mut by_path = BTreeMap::new();
-        for instance in entries.iter().flat_map(Candidates::instances) {
-            by_path.extend(instance.plugin.own_path().map(|path| (path, instance)));
-        }
-        entries[0].own_paths = by_path.into_values().map(Arc::clone).collect();
-    }
-}
 
 impl PluginChain {
     /// Ends `access` if the plugin at a position answers the path of the request.

@@ -1,6 +1,8 @@
 //! The kind `plugins`: each entity is one configured instance of a plugin. The plugin's own declaration
 //! (`PluginDeclaration`) describes the fields of `config`.
 
+pub(crate) mod plan_overlaps;
+
 use crate::declare::fields::{CREATED_AT, ID, PROTOCOL, TAGS, UPDATED_AT};
 use crate::declare::format;
 use crate::declare::violations::Violations;
