@@ -141,6 +141,7 @@ type BilledRequests = (Vec<RangeInclusive<u64>>, String);
 fn run_billed(chain: &Chain, gateway: &mut Gateway) -> BilledRequests {
     let tariff = chain.tariff();
     let calls_function = chain.promises().any(|(_, promise)| promise == Promise::CallsService);
+    let is_call = chain.protocol.transcoder().is_some() && !calls_function;
     let mut prices = Vec::new();
     let mut record = format!("{chain}\n  {tariff:?}\n");
     for request in &chain.requests {
@@ -150,16 +151,24 @@ fn run_billed(chain: &Chain, gateway: &mut Gateway) -> BilledRequests {
         let price = match request.outcome {
             _ if is_hit => tariff.price(Outcome::Success, false),
             _ if !exchange.reached_service() => 0..=0,
-            // The platform has failed, not the function.
             Outcome::Failure | Outcome::CutOff if calls_function => 0..=0,
+            _ if calls_function && exchange.response.as_ref().is_ok_and(is_failed_call) => 0..=0,
             // The gateway cannot use the response, and may not have read its cost.
-            _ if is_unusable => 0..=*tariff.price(Outcome::Success, false).end(),
-            outcome => tariff.price(outcome, chain.protocol.transcoder().is_some() && !calls_function),
+            // The response to HEAD ends before the trailers.
+            _ if is_unusable || (is_call && request.method == "HEAD") => {
+                0..=*tariff.price(Outcome::Success, false).end()
+            }
+            outcome => tariff.price(outcome, is_call),
         };
         writeln!(record, "  request for {price:?} units: {request}{exchange}").unwrap();
         prices.push(price);
     }
     (prices, record)
+}
+
+/// Whether a response is the error of a plugin whose call of a function has failed.
+fn is_failed_call(response: &Response) -> bool {
+    response.status == 500 || response.header("grpc-status") == Some("13")
 }
 
 /// A client of gRPC-Web gets `UNAVAILABLE` in place of status 502. The service sends neither.
