@@ -12,6 +12,7 @@ pub mod limits_cluster;
 mod limits_policy;
 mod metering;
 mod million;
+mod periods;
 mod quotas;
 mod repairs;
 mod served;

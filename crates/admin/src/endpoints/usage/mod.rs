@@ -9,6 +9,7 @@ pub(crate) mod reading;
 pub(crate) mod report;
 pub(crate) mod selection;
 mod strict_credit;
+mod token_users;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ mod open_request;
 mod periods;
 mod plan;
 mod report;
-mod webhook;
+pub mod webhook;
 
 use std::sync::Arc;
 

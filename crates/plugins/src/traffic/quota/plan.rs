@@ -94,7 +94,7 @@ impl QuotaPlan {
             units: UnitRules::new(doc)?,
             has_cost_header: config.cost_header.is_some(),
             is_shadow,
-            receiver: notify.map(WebhookReceiver::new).transpose()?,
+            receiver: notify.map(WebhookReceiver::new),
             usage_path: config.usage_path.filter(|_| !is_shadow).map(|text| (*path::normalise(text.as_bytes())).into()),
             has_client_headers: config.hide_client_headers != Some(true) && !is_shadow,
             rights_wait: wait_of(config.strict_wait_ms),

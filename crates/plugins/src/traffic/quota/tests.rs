@@ -236,6 +236,7 @@ fn each_threshold_of_a_window_has_one_message_with_one_id() {
     let again = send(&Shop::new(json!({"username": "ann"})), 7).remove(0);
     let data = json!({
         "name": "calls", "period": "month", "mode": "soft", "limit": 10, "used": 7, "threshold": 50,
+        "credit": 0, "refused": false,
         "window_start": unix_s("2025-11-01T00:00Z"), "window_end": shop.now_s,
         "consumer": {"id": "00000000-0000-4000-8000-000000000007", "username": "ann", "custom_id": null},
     });
