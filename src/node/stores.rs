@@ -128,7 +128,13 @@ pub fn initial_entities(
         }
         (None, None) => return Ok(None),
     };
-    let read = || read_declarative(&text, plugins).map(|loaded| EntityBatch::pack(&loaded.entities()));
+    let read = || {
+        let mut loaded = read_declarative(&text, plugins)?;
+        if let Some(warning) = loaded.fix_billing_dates() {
+            tracing::warn!("{warning}");
+        }
+        Ok::<_, String>(EntityBatch::pack(&loaded.entities()))
+    };
     // Parse on a separate thread, so that the allocator returns the memory that only parsing needed when the thread
     // ends.
     let reading = std::thread::scope(|scope| {

@@ -85,6 +85,12 @@ pub const fn credits<Credit: Message>() -> Call<(), Vec<Credit>> {
     Call { topic, request: Format::NOTHING, response: Format::ENDED_ROWS }
 }
 
+/// Returns the present and earlier billing dates of the consumers of a peer without a store.
+pub const fn billing_anchors<Anchors: Message>() -> Call<(), Anchors> {
+    let topic = finite("billing_anchors", 64 * MIB, 10_000, Priority::Normal);
+    Call { topic, request: Format::NOTHING, response: Format::BINCODE }
+}
+
 /// Returns the JSON text of the credit with this id, if the peer has it.
 pub const CREDIT: Call<Uuid, Option<String>> =
     Call { topic: finite("credit", MIB, 2_000, Priority::Urgent), request: Format::BINCODE, response: Format::BINCODE };

@@ -26,6 +26,7 @@ use tidegate_snapshot::live::{LiveSnapshot, PreviewRequest};
 use tidegate_store::ledger::Ledger;
 use tokio::sync::{mpsc, watch};
 
+use crate::node::limits::anchors::NodeAnchors;
 use crate::node::rollouts::candidate::Candidates;
 
 /// Maximum number of problems per build that are logged individually.
@@ -48,6 +49,7 @@ pub struct Publisher {
     lua: Option<Arc<LuaNode>>,
     /// Adds the second snapshot of a rollout.
     candidates: Option<Arc<Candidates>>,
+    anchors: Option<Arc<NodeAnchors>>,
     previews: mpsc::Receiver<PreviewRequest>,
     /// Problems of the previous build, which are not logged again.
     logged: HashSet<String>,
@@ -68,7 +70,7 @@ struct FinishedBuild {
 impl FinishedBuild {
     fn build(
         ledger: &Ledger,
-        (lua, candidates): (Option<&LuaNode>, Option<&Candidates>),
+        (lua, candidates, anchors): (Option<&LuaNode>, Option<&Candidates>, Option<&NodeAnchors>),
         mut builder: SnapshotBuilder,
         position: Option<JournalPosition>,
     ) -> Self {
@@ -80,6 +82,9 @@ impl FinishedBuild {
         let (mut snapshot, problems) = builder.update(entities, revision);
         if let Some(candidates) = candidates {
             snapshot = candidates.add(plan, &builder, snapshot);
+        }
+        if let Some(anchors) = anchors {
+            anchors.follow(ledger);
         }
         if let Some(lua) = lua {
             lua.follow_entities();
@@ -115,6 +120,7 @@ impl Publisher {
             region,
             lua: None,
             candidates: None,
+            anchors: None,
             previews,
             logged,
             published,
@@ -127,6 +133,10 @@ impl Publisher {
 
     pub(in crate::node) fn with_candidates(self, candidates: Candidates) -> Self {
         Self { candidates: Some(Arc::new(candidates)), ..self }
+    }
+
+    pub(in crate::node) fn with_anchors(self, anchors: NodeAnchors) -> Self {
+        Self { anchors: Some(Arc::new(anchors)), ..self }
     }
 
     /// Returns a channel with the revision of the current snapshot; `None` before the first.
@@ -177,7 +187,7 @@ impl Publisher {
 
     fn publish_blocking(&mut self) {
         let (ledger, builder, position) = self.take_builder();
-        let followers = (self.lua.as_deref(), self.candidates.as_deref());
+        let followers = (self.lua.as_deref(), self.candidates.as_deref(), self.anchors.as_deref());
         match catch_unwind(AssertUnwindSafe(|| FinishedBuild::build(&ledger, followers, builder, position))) {
             Ok(built) => self.publish_built(built),
             Err(_) => tracing::error!("cannot build the configuration: the build panicked"),
@@ -188,7 +198,11 @@ impl Publisher {
         let (ledger, builder, position) = self.take_builder();
         let lua = self.lua.clone();
         let candidates = self.candidates.clone();
-        let build = move || FinishedBuild::build(&ledger, (lua.as_deref(), candidates.as_deref()), builder, position);
+        let anchors = self.anchors.clone();
+        let build = move || {
+            let followers = (lua.as_deref(), candidates.as_deref(), anchors.as_deref());
+            FinishedBuild::build(&ledger, followers, builder, position)
+        };
         match pace::run_in_background(build).await {
             Ok(built) => self.publish_built(built),
             Err(error) => tracing::error!(%error, "cannot build the configuration, keeping the previous one"),

@@ -63,7 +63,7 @@ async fn sweep(ledger: &Arc<Ledger>, now_s: i64) -> Result<usize, WriteError> {
 
 /// Returns the kinds and ids of up to `BATCH_MAX` expired entities.
 fn find_expired(ledger: &Ledger, now_s: i64) -> Vec<(Kind, Uuid)> {
-    let kinds = Kind::all().iter().copied().chain([Kind::ADMIN_TOKENS]).filter(|kind| kind.ttl);
+    let kinds = Kind::all().iter().copied().chain([Kind::ADMIN_TOKENS, Kind::BILLING_ANCHORS]).filter(|kind| kind.ttl);
     let entities: Vec<_> = ledger.read(|catalog| kinds.flat_map(|kind| catalog.all(kind)).cloned().collect());
     entities
         .iter()

@@ -12,7 +12,7 @@ use tidegate_base::node_files::NodeFile;
 use tidegate_base::pace;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::write_watch::HANG_TIME;
-use tidegate_entity::{Entity, declarative};
+use tidegate_entity::{Entity, Kind, declarative};
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
 use tidegate_store::StoreContents;
@@ -75,7 +75,7 @@ async fn report(prefix: PathBuf, replacement: Arc<Replacement>) {
 
 fn save_and_log(prefix: &Path, Replacement { before, after }: &Replacement) {
     let mut undone = differences(&before.entities, &after.entities);
-    undone.retain(|(_, entity)| !entity.kind().is_history());
+    undone.retain(|(_, entity)| !entity.kind().is_history() && entity.kind() != Kind::BILLING_ANCHORS);
     if undone.is_empty() {
         return;
     }
@@ -145,7 +145,6 @@ fn remove_old_files(prefix: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use tidegate_entity::Kind;
     use uuid::Uuid;
 
     use super::*;

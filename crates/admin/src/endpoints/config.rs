@@ -154,7 +154,8 @@ impl ConfigLoader {
             Submission::Text(text) => Outline::of_file(&text),
         };
         match outline.and_then(|outline| outline.check(&handles.plugins, now_s)) {
-            Ok((loaded, mut warnings)) => {
+            Ok((mut loaded, mut warnings)) => {
+                warnings.extend(loaded.fix_billing_dates());
                 warnings.iter().for_each(|warning| tracing::warn!("declarative configuration: {warning}"));
                 warnings.extend(loaded.warnings(&handles.plugins));
                 if query.is_on("dry_run") {
@@ -184,8 +185,9 @@ impl ConfigLoader {
     /// Replaces the configuration by the node's own file, after a load in progress. The error is a report for the terminal.
     pub(crate) async fn load_file(&self, handles: &AdminHandles, file: &[u8]) -> Result<Revision, String> {
         let _load_lock = self.load_lock.lock().await;
-        let loaded = declarative::load(file, &handles.plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
-        for warning in loaded.warnings(&handles.plugins) {
+        let mut loaded =
+            declarative::load(file, &handles.plugins, unix_s()).map_err(|invalid| invalid.report_on(file))?;
+        for warning in loaded.fix_billing_dates().into_iter().chain(loaded.warnings(&handles.plugins)) {
             tracing::warn!("{warning}");
         }
 

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
+use tidegate_limits::counter::consumption::anchors::AnchorSightings;
 use tidegate_limits::counter::consumption::credits::CreditRecord;
 use tidegate_limits::counter::strict::InheritedShare;
 use tidegate_limits::rights::reclaim::{Holdings, HoldingsQuery};
@@ -60,6 +61,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::IN_PROGRESS),
         check(topics::credits::<CreditRecord>()),
         check(topics::CREDIT),
+        check(topics::billing_anchors::<AnchorSightings>()),
         check(USAGE),
         check(topics::ACME),
         check(topics::LUA_EVENTS),

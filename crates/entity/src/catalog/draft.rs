@@ -13,6 +13,7 @@ use tidegate_base::lock::Lock;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
+use crate::catalog::billing_dates::{changes_anchor, is_anchored_plan, with_replaced};
 use crate::catalog::lookup::Lookup;
 use crate::catalog::{Catalog, foreign_keys, index_keys, index_text, key_text, together_text};
 use crate::declare::violations::Violations;
@@ -231,7 +232,9 @@ impl<'a> Draft<'a> {
     /// Returns the changes of this and the earlier transactions, one per entity, in an order in which no reference is
     /// ever dangling: first the deletions, referring kinds before the kinds that they refer to; then the new states in
     /// the opposite order.
-    pub fn into_changes(self) -> Vec<Change> {
+    pub fn into_changes(mut self) -> Vec<Change> {
+        self.keep_periods(Vec::from_iter(self.written.all(Kind::CONSUMERS).cloned()).iter());
+
         let is_deleted = |(kind, id): &(Kind, Uuid)| self.written.get(*kind, *id).is_none();
         let mut deleted: Vec<_> = self.hidden.iter().filter(|key| is_deleted(key)).copied().collect();
         deleted.sort_unstable_by_key(|(kind, id)| (std::cmp::Reverse(rank(*kind)), *id));
@@ -245,6 +248,31 @@ impl<'a> Draft<'a> {
                 entity: Some(entity),
             }))
             .collect()
+    }
+
+    /// Whether the periods of a quota depend on the consumer. This is no lookup.
+    pub(crate) fn has_anchored_plan(&self) -> bool {
+        self.catalog.all(Kind::PLUGINS).any(is_anchored_plan)
+    }
+
+    /// Records the anchors that the consumers among these new states replace. The records are no edits: neither the
+    /// history nor the rights of a token apply to them.
+    pub(crate) fn keep_periods<'e>(&mut self, states: impl Iterator<Item = &'e Arc<Entity>>) {
+        let catalog = self.catalog;
+        let replaced =
+            |after: &Arc<Entity>| catalog.get(after.kind(), after.id()).filter(|it| changes_anchor(it, after));
+        let mut consumers = states.filter_map(replaced).peekable();
+        if consumers.peek().is_none() || !self.has_anchored_plan() {
+            return;
+        }
+        for consumer in consumers {
+            let earlier = self.peek(Kind::BILLING_ANCHORS, consumer.id()).map(Arc::as_ref);
+            if let Some(record) = with_replaced(earlier, consumer, self.now_s) {
+                self.remove(record.kind(), record.id());
+                self.replaced.remove(&(record.kind(), record.id()));
+                self.written.put(Arc::new(record));
+            }
+        }
     }
 
     /// Every method that reads `catalog` calls this. `lookup` gets the name of the kind.

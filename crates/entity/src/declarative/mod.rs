@@ -35,7 +35,7 @@ use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::catalog::draft::Draft;
-use crate::catalog::{Catalog, in_id_order};
+use crate::catalog::{Catalog, billing_dates, in_id_order};
 use crate::declarative::config_entity::ConfigEntity;
 use crate::declarative::errors::EntityError;
 use crate::declarative::split::SplitDocument;
@@ -70,10 +70,20 @@ impl LoadedConfig {
     /// of entities.
     pub fn import(self, draft: &mut Draft<'_>) -> Result<usize, Rejection> {
         let count = self.checked.len();
+        let has_anchored_plan = draft.has_anchored_plan();
         for checked in self.checked {
-            draft.put(checked)?;
+            let keeps_date = has_anchored_plan && checked.kind() == Kind::CONSUMERS;
+            let created_s = keeps_date.then(|| draft.get(Kind::CONSUMERS, checked.id())?.created_s()).flatten();
+            let redated = created_s.and_then(|created_s| billing_dates::redated(&checked, created_s));
+            draft.put(redated.unwrap_or(checked))?;
         }
         Ok(count)
+    }
+
+    /// Makes billing periods independent of the time of the load, for a node without a store. Returns a warning about
+    /// the consumers whose periods the document leaves open.
+    pub fn fix_billing_dates(&mut self) -> Option<String> {
+        billing_dates::mark_undated(&mut self.checked)
     }
 
     /// Returns the warnings that the Admin API would give for these entities. Each appears once and names its entities.

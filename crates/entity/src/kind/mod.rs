@@ -1,5 +1,6 @@
 //! The list of all kinds of entities, and `Kind`, a handle to the declaration of one kind.
 
+mod anchor_kind;
 mod history_kinds;
 pub mod plugin_declaration;
 mod rollout_kinds;
@@ -67,6 +68,7 @@ static RECORD_KINDS: &[Kind] = &[
     Kind::ROLLOUTS,
     Kind::ROLLOUT_CHANGES,
     Kind::ROLLOUT_EVENTS,
+    Kind::BILLING_ANCHORS,
 ];
 
 /// The kinds whose entities give access. Going back in the history does not bring them back unless it is asked to.
@@ -126,6 +128,7 @@ impl Kind {
     pub const ROLLOUTS: Kind = Kind(&rollout_kinds::ROLLOUTS);
     pub(crate) const ROLLOUT_CHANGES: Kind = Kind(&rollout_kinds::CHANGES);
     pub const ROLLOUT_EVENTS: Kind = Kind(&rollout_kinds::EVENTS);
+    pub const BILLING_ANCHORS: Kind = Kind(&anchor_kind::BILLING_ANCHORS);
 
     /// Returns all kinds of the configuration. A kind comes after the kinds that it refers to.
     pub fn all() -> &'static [Kind] {

@@ -187,7 +187,7 @@ pub(crate) const BILLING_DAY: SettingTag = SettingTag {
     prefix: "billing-day:",
     kinds: &["consumers"],
     effects: &[("15", "The day on which the months of a quota with `anchor=consumer` begin, from 1 to 31")],
-    guide: "docs/limits/quotas.md#periods",
+    guide: "docs/limits/periods.md#billing-days",
     warning: "the tag billing-day must occur once, with a day from 1 to 31 such as billing-day:15",
 };
 

@@ -84,6 +84,7 @@ pub fn store(draft: &mut Draft<'_>, rollout: Uuid, mut edits: Vec<EntityEdit>) -
         return Err(format!("a rollout cannot change {kind}: send the request without the header Tidegate-Rollout"));
     }
     draft.reset();
+    draft.keep_periods(edits.iter().filter_map(|edit| edit.after.as_ref()));
     for mut edit in edits {
         let id = record_id(rollout, edit.kind, edit.id);
         if let Some(earlier) = draft.get(Kind::ROLLOUT_CHANGES, id).and_then(|record| decode(&record)) {

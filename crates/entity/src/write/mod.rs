@@ -38,6 +38,7 @@ use crate::write::as_sent::SentValues;
 use crate::write::key_hashing::KeyHashing;
 
 const TTL: &str = "ttl";
+const CREATED_AT: &str = "created_at";
 const UPDATED_AT: &str = "updated_at";
 /// Maximum `ttl` in seconds; the same as Kong's.
 const TTL_MAX_S: i64 = 100_000_000;
@@ -243,6 +244,9 @@ fn validate_input(
         return Err(Rejection::Schema(violations));
     }
     set_id(&mut input, intent);
+    if let Some(created_s) = draft.and_then(|draft| kept_creation(kind, &input, intent, draft)) {
+        input.insert(CREATED_AT.to_owned(), created_s.into());
+    }
 
     let schema = EffectiveSchema::of(kind, &input, stored, plugin).map_err(Rejection::Schema)?;
     let sent = (kind.cross_entity_check.is_some() || kind.hash_secrets.is_some()).then(|| input.clone());
@@ -287,6 +291,15 @@ fn validate_input(
     // Peers validate the stored document again, and must not reject it.
     debug_assert_eq!(entity.as_ref().map_or(Ok(()), |entity| recheck(entity, plugins)), Ok(()));
     entity.map(|entity| Checked::new(entity).with_clear_key(clear_key)).ok_or(Rejection::InvalidPrimaryKey)
+}
+
+/// Returns the `created_at` that a PUT without one keeps, because billing periods follow it.
+fn kept_creation(kind: Kind, input: &Doc, intent: &Intent<'_>, draft: &Draft<'_>) -> Option<i64> {
+    let Intent::Replace { id: Some(id) } = intent else { return None };
+    if kind != Kind::CONSUMERS || input.get(CREATED_AT).is_some_and(|time| !time.is_null()) {
+        return None;
+    }
+    draft.get(kind, *id)?.created_s().filter(|_| draft.has_anchored_plan())
 }
 
 /// Removes the option `hash_key` from the input of an API key. `None` for other kinds.

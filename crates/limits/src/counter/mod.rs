@@ -94,6 +94,7 @@ use crate::counter::admission::owners::Reservations;
 use crate::counter::atomic::Counter;
 use crate::counter::consumption::CountQuery;
 use crate::counter::consumption::NodeCounts;
+use crate::counter::consumption::anchors::EarlierAnchors;
 use crate::counter::consumption::credits::Credits;
 use crate::counter::consumption::thresholds::Outbox;
 use crate::counter::estimated::{EstimatedCounters, RefusingLimits};
@@ -124,6 +125,7 @@ pub struct Counters {
     reservations: Reservations,
     meter: UsageMeter,
     outbox: Outbox,
+    anchors: EarlierAnchors,
 }
 
 impl Counters {
@@ -138,6 +140,7 @@ impl Counters {
             key: [key as u64, (key >> 64) as u64].map(AtomicU64::new),
             strict: StrictCounters::beside(estimated.clone(), credit, strict_capacity(options.capacity)),
             outbox: Outbox::new(estimated.clone()),
+            anchors: EarlierAnchors::default(),
             estimated,
             shadow: ShadowRefusals::default(),
             in_progress: Arc::default(),
@@ -426,6 +429,17 @@ impl Counters {
     /// Returns the messages about thresholds of quotas that wait for their delivery.
     pub fn outbox(&self) -> &Outbox {
         &self.outbox
+    }
+
+    /// Returns the limit, with its credits, of the last request in a counter. It shows a plan that only a token has named.
+    pub fn last_limit(&self, key: u64, consistency: Consistency, now_ms: u64) -> Option<u64> {
+        let key = if consistency == Consistency::Strict { StrictCounters::twin_of(key) } else { key };
+        Some(self.read_any(self.find(key)?, now_ms)?.limit)
+    }
+
+    /// Returns the billing dates that consumers had before their present ones.
+    pub fn anchors(&self) -> &EarlierAnchors {
+        &self.anchors
     }
 
     /// Returns the counts of this node, without credits, in the order of the query.

@@ -1,5 +1,6 @@
 //! Shows and corrects how much of its limits a client has consumed: where a plugin counts it, and the counts of each node.
 
+pub mod anchors;
 pub mod credits;
 pub mod thresholds;
 

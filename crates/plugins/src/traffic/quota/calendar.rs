@@ -11,10 +11,12 @@ use foldhash::fast::FixedState;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use tidegate_entity::Entity;
+use tidegate_entity::catalog::billing_dates::UNDATED_S;
 use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_limits::counter::consumption::anchors::{BillingAnchor, EarlierAnchors, RunningPeriod};
 use tidegate_limits::counter::{AnyPeriod, Period, Window};
 
-/// Number of periods that a thread keeps, each in the one slot that its hash selects: about 200 KB.
+/// Number of periods that a thread keeps, each in the one slot that its hash selects: about 300 KB.
 const SLOTS: usize = 4_096;
 
 thread_local! {
@@ -35,9 +37,10 @@ struct FoundPeriod {
     key: PeriodKey,
     /// Keeps other entities from the address in `key`.
     _consumer: Option<Weak<Entity>>,
-    /// The window in Unix seconds.
-    bounds: (u64, u64),
-    period: AnyPeriod,
+    /// `EarlierAnchors::version`.
+    version: u64,
+    running: RunningPeriod,
+    end_s: u64,
 }
 
 /// Returns the zone with a name, and the name as the database spells it.
@@ -59,24 +62,30 @@ impl BillingCalendar {
         (self.zone.is_some() && period != Period::Minute) || self.anchors(period)
     }
 
-    /// Returns the period whose window at `now_s` is that of a consumer.
+    /// Returns the period of a consumer at `now_s`.
     #[inline(never)]
-    pub(super) fn period(&self, period: AnyPeriod, consumer: Option<&Arc<Entity>>, now_s: u64) -> AnyPeriod {
+    pub(super) fn running(
+        &self,
+        period: AnyPeriod,
+        (consumer, earlier): (Option<&Arc<Entity>>, &EarlierAnchors),
+        now_s: u64,
+    ) -> RunningPeriod {
+        let version = earlier.version();
         let consumer = consumer.filter(|_| self.anchors(period));
         let zone = self.zone.as_ref().map_or(0, |(name, _)| name.as_ptr().addr());
         let key = (zone, consumer.map_or(0, |consumer| Arc::as_ptr(consumer).addr()), period);
         FOUND.with_borrow_mut(|slots| {
             slots.resize_with(SLOTS, || None);
             let slot = &mut slots[FixedState::default().hash_one(key) as usize % SLOTS];
-            if let Some(found) = slot.as_ref().filter(|it| it.key == key && (it.bounds.0..it.bounds.1).contains(&now_s))
+            if let Some(found) = slot.as_ref().filter(|it| it.key == key && it.version == version)
+                && (found.running.start_s..found.end_s).contains(&now_s)
             {
-                return found.period;
+                return found.running;
             }
-            let period = self.find(period, consumer.map(Arc::as_ref), now_s);
-            let window = Window::at(period, now_s);
-            let bounds = (window.start_s(), window.end_s());
-            *slot = Some(FoundPeriod { key, _consumer: consumer.map(Arc::downgrade), bounds, period });
-            period
+            let running = self.find(period, (consumer.map(Arc::as_ref), earlier), now_s);
+            let end_s = running.window.end_s();
+            *slot = Some(FoundPeriod { key, _consumer: consumer.map(Arc::downgrade), version, running, end_s });
+            running
         })
     }
 
@@ -84,13 +93,30 @@ impl BillingCalendar {
         self.is_anchored && (period == Period::Month || period == Period::Year)
     }
 
-    fn find(&self, mut period: AnyPeriod, consumer: Option<&Entity>, now_s: u64) -> AnyPeriod {
+    fn find(
+        &self,
+        period: AnyPeriod,
+        (consumer, earlier): (Option<&Entity>, &EarlierAnchors),
+        now_s: u64,
+    ) -> RunningPeriod {
+        let window_at = |anchor, at_s| Window::at(self.shifted(period, anchor, at_s), at_s);
+        let Some(consumer) = consumer else {
+            let window = window_at(None, now_s);
+            return RunningPeriod { start_s: window.start_s(), window };
+        };
+        let present = BillingAnchor { created_s: consumer.created_s(), day: consumer.billing_day() };
+        earlier.running((consumer.id(), present), now_s, |anchor, at_s| window_at(Some(anchor), at_s))
+    }
+
+    /// Returns the period whose window at `now_s` is that of the zone and the anchor.
+    fn shifted(&self, mut period: AnyPeriod, anchor: Option<BillingAnchor>, now_s: u64) -> AnyPeriod {
         let utc = TimeZone::UTC;
         let zone = self.zone.as_ref().map_or(&utc, |(_, zone)| zone);
-        if let Some(consumer) = consumer {
-            let created = zone.to_datetime(timestamp(consumer.created_s().unwrap_or(0)));
-            let (month, day) = consumer.created_s().map_or((1, 1), |_| (created.month(), created.day()));
-            period = period.beginning_on(month.unsigned_abs(), consumer.billing_day().unwrap_or(day.unsigned_abs()));
+        if let Some(anchor) = anchor {
+            let created =
+                anchor.created_s.filter(|time| *time != UNDATED_S).map(|time| zone.to_datetime(timestamp(time)));
+            let (month, day) = created.map_or((1, 1), |created| (created.month(), created.day()));
+            period = period.beginning_on(month.unsigned_abs(), anchor.day.unwrap_or(day.unsigned_abs()));
         }
         if period == Period::Hour {
             let offset_s = zone.to_offset(timestamp(now_s.cast_signed())).seconds().rem_euclid(3_600);

@@ -6,6 +6,7 @@ use tidegate_core::plugin::Exchange;
 use tidegate_entity::Entity;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::quota::QuotaLimit;
+use tidegate_limits::meter::context::LimitPeriod;
 use tidegate_plugin_kit::limiting::subject::LimitBy;
 use uuid::Uuid;
 
@@ -30,11 +31,29 @@ impl QuotaPlan {
         let mut limits = PayerLimits::new();
         for PlanLimit { template, is_shifted, .. } in &self.limits {
             let period = match is_shifted {
-                true => self.calendar.period(template.period, consumer, counters.cluster_ms(unix_ms) / 1_000),
+                true => {
+                    let now_s = counters.cluster_ms(unix_ms) / 1_000;
+                    self.calendar.running(template.period, (consumer, counters.anchors()), now_s).window.period
+                }
                 false => template.period,
             };
             limits.push(QuotaLimit { subject: payer ^ template.subject, period, ..*template });
         }
         limits
+    }
+
+    /// Returns the period of a limit at `at_s`, in cluster time. After a change of the billing day it begins at the end of
+    /// the period before, which is later than the window of its counter.
+    pub(super) fn period_of(
+        &self,
+        limit: &PlanLimit,
+        counters: &Counters,
+        consumer: Option<&Arc<Entity>>,
+        at_s: u64,
+    ) -> LimitPeriod {
+        let running = self.calendar.running(limit.template.period, (consumer, counters.anchors()), at_s);
+        let mut period = LimitPeriod::new(&limit.name, running.window);
+        period.start_s = running.start_s;
+        period
     }
 }
