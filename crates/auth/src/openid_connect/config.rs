@@ -9,6 +9,7 @@ use serde_json::Value;
 use tidegate_entity::Doc;
 
 use crate::openid_connect::schema::fields::FIELDS;
+use crate::openid_connect::users::bare_issuer;
 
 /// Options that `openid-connect` has no field for. The translation of a config of `oidc` sets them.
 const INTERNAL_OPTIONS: &[&str] = &[
@@ -122,8 +123,7 @@ impl EngineConfig {
 
     /// Returns the configured identifier of the provider: `issuer` without the path of the discovery document.
     pub(crate) fn issuer(&self) -> &str {
-        let issuer = self.value("issuer").as_str().unwrap_or_default();
-        issuer.split_once("/.well-known/").map_or(issuer, |(issuer, _)| issuer).trim_end_matches('/')
+        bare_issuer(self.value("issuer").as_str().unwrap_or_default())
     }
 }
 

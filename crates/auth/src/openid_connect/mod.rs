@@ -27,6 +27,7 @@ mod schema;
 mod second_tokens;
 mod token_rules;
 mod tokens;
+pub mod users;
 mod verifier;
 
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition};

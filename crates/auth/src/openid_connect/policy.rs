@@ -13,6 +13,7 @@ use crate::openid_connect::claims::{VerifiedClaims, claim_header};
 use crate::openid_connect::config::{AuthMethod, EngineConfig};
 use crate::openid_connect::failure::{AuthFailure, AuthResult, ensure};
 use crate::openid_connect::tokens::UnverifiedToken;
+use crate::openid_connect::users::credential_id;
 use crate::openid_connect::verifier::Evidence;
 
 /// A path of member names.
@@ -128,11 +129,10 @@ impl ClaimPolicy {
             .or_else(|| claims.name(&["client_id"]));
         // All clients without a name share one credential, so that none escapes its limits.
         let name = name.as_deref().or(caller);
-        let namespace = Uuid::new_v5(&Uuid::NAMESPACE_URL, issuer.as_bytes());
         let identifier = claims.name(&self.identifier_claim);
         let owned = |names: Vec<&str>| names.into_iter().map(str::to_owned).collect();
         ClaimedIdentity {
-            credential: CredentialRef { id: Uuid::new_v5(&namespace, name.unwrap_or_default().as_bytes()) },
+            credential: CredentialRef { id: credential_id(issuer, name.unwrap_or_default()) },
             identifier: identifier.as_deref().or(name).and_then(|text| claim_header("x-credential-identifier", text)),
             consumer_names: self
                 .consumer_claims

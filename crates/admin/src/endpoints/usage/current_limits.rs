@@ -24,6 +24,7 @@ use uuid::Uuid;
 use crate::endpoints::usage::probe::{FoundMeter, MeterSearch};
 use crate::endpoints::usage::reading::is_shadow;
 use crate::endpoints::usage::selection::{ConsumptionSelection, credential_kinds, period};
+use crate::endpoints::usage::token_users::TokenUsers;
 use crate::handles::AdminHandles;
 
 /// Maximum number of visits of plugin instances on behalf of consumers in one search; they take about 0.1 s.
@@ -85,6 +86,7 @@ pub(crate) fn find(handles: &AdminHandles, rows: &[CounterRow]) -> HashMap<u64, 
             snapshot: snapshot.clone(),
             counters,
             selection: ConsumptionSelection::default(),
+            users: handles.ledger.read(TokenUsers::of),
             now_ms: unix_ms(),
         },
         plans: snapshot.plans().map(|plan| (plan, plan.chain.applicable(None).any(authenticates))).collect(),
@@ -183,7 +185,22 @@ impl LimitSearch<'_> {
         if consumer.is_some() {
             self.ask(consumer, credential.map(|it| it.id()), [name.route, name.service]);
         }
+        if self.found(row).is_empty() {
+            self.ask_claimed(consumer, bare.parse().ok());
+        }
         consumer.is_some()
+    }
+
+    /// Records the limits of a client whose plan comes from its tokens.
+    fn ask_claimed(&mut self, consumer: Option<Uuid>, credential: Option<Uuid>) {
+        if self.probe.users.claims_groups() && consumer.or(credential).is_some() {
+            self.steps += self.plans.len();
+            self.probe.selection.consumer = consumer;
+            self.probe.selection.credentials = Vec::from_iter(credential);
+            for found in self.probe.meters().unwrap_or_default() {
+                self.record(&found);
+            }
+        }
     }
 
     /// Asks for all consumers and credentials, until all counters are found. Returns `false` if that takes too long.

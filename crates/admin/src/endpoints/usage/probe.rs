@@ -22,6 +22,7 @@ use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
 use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError, ConsumptionSelection};
+use crate::endpoints::usage::token_users::{TokenUsers, distance_from_last_limit, is_in_use, was_credited_under};
 use crate::handles::AdminHandles;
 use crate::message::reply;
 
@@ -41,6 +42,7 @@ pub(super) struct MeterSearch {
     pub snapshot: Arc<Snapshot>,
     pub counters: Arc<Counters>,
     pub selection: ConsumptionSelection,
+    pub users: TokenUsers,
     pub now_ms: u64,
 }
 
@@ -53,14 +55,94 @@ pub(super) async fn search(
     let (Some(snapshot), Some(counters)) = (handles.live.load(), handles.cluster.counters().cloned()) else {
         return Err(ConsumptionError::without_configuration());
     };
-    let search = MeterSearch { snapshot, counters, selection, now_ms: unix_ms() };
-    tokio::task::spawn_blocking(move || search.meters()).await.map_err(|error| reply::unexpected(&error))?
+    let users = handles.ledger.read(TokenUsers::of);
+    let mut search = MeterSearch { snapshot, counters, selection, users, now_ms: unix_ms() };
+    let find = move || match search.selection.user.take() {
+        Some(key) => search.meters_of_user(&key),
+        None => search.meters(),
+    };
+    tokio::task::spawn_blocking(find).await.map_err(|error| reply::unexpected(&error))?
 }
 
 impl MeterSearch {
+    /// Returns the counters of a user without a consumer. One of them must be in use, so that a misspelt name is an error.
+    fn meters_of_user(&mut self, key: &str) -> Result<Vec<FoundMeter>, ConsumptionError> {
+        let mut users = Vec::new();
+        for id in self.users.credentials(key) {
+            self.selection.credentials = vec![id];
+            let meters = self.meters()?;
+            if meters.iter().any(|found| found.meter.limit_by.contains(&"credential") && self.is_in_use(found)) {
+                users.push(meters);
+            }
+        }
+        if users.len() > 1 {
+            let text = format!("consumer: several issuers have a user '{key}': use its id from the report of usage");
+            return Err(ConsumptionError::Invalid(text));
+        }
+        users.pop().ok_or_else(|| ConsumptionError::unknown("consumer", key))
+    }
+
     /// Returns the selected counters. The time that this takes grows with the number of routes.
     pub(super) fn meters(&self) -> Result<Vec<FoundMeter>, ConsumptionError> {
-        let ConsumptionSelection { consumer, credentials, route, service, plugin, period, unit, .. } = &self.selection;
+        let ConsumptionSelection { consumer, credentials, .. } = &self.selection;
+        let mut found = self.meters_of(|plan| plan.chain.applicable(*consumer).collect())?;
+        if consumer.is_some() || !credentials.is_empty() {
+            let claimable = self.meters_of(|plan| self.users.claimable(&plan.chain))?;
+            self.add_claimed(&mut found, claimable);
+        }
+        found.order_by(|a, b| (&a.plugin_name, a.plugin_id).cmp(&(&b.plugin_name, b.plugin_id)));
+        Ok(found)
+    }
+
+    /// Adds the limits that the client's tokens have claimed, as far as the counters show that. A client that has used
+    /// none and has no other limit of their plugin gets all.
+    fn add_claimed(&self, found: &mut Vec<FoundMeter>, mut claimable: Vec<FoundMeter>) {
+        // The counter of a whole group does not show who has used it.
+        claimable.retain(|it| it.meter.limit_by != ["consumer-group"] || self.selection.plugin.is_some());
+        claimable.retain(|it| found.iter().all(|listed| listed.plugin_id != it.plugin_id));
+
+        let counter = |it: &FoundMeter| (it.meter.subject, it.meter.period);
+        let distance = |it: &FoundMeter| self.distance(it);
+        let nearest =
+            |all: &[FoundMeter], it| all.iter().filter(|other| counter(other) == counter(it)).map(distance).min();
+        let mut fitting = HashSet::new();
+        let mut unfit = HashSet::new();
+        for it in claimable.iter().filter(|it| self.is_in_use(it)) {
+            if nearest(&claimable, it) < Some(distance(it)) {
+                unfit.insert(it.plugin_id);
+            } else if nearest(found, it).is_none_or(|listed| distance(it) < listed) {
+                fitting.insert(it.plugin_id);
+            }
+        }
+        // After a change of plan, each may fit some of the counters.
+        if !fitting.is_subset(&unfit) {
+            fitting.retain(|id| !unfit.contains(id));
+        }
+
+        let (claimed, mut others): (Vec<_>, Vec<_>) =
+            claimable.into_iter().partition(|it| fitting.contains(&it.plugin_id));
+        found.retain(|listed| claimed.iter().all(|it| counter(it) != counter(listed)));
+        found.extend(claimed);
+        others.retain(|it| found.iter().all(|known| known.plugin_name != it.plugin_name));
+        found.extend(others);
+    }
+
+    /// Returns a rank that is least for the limit of the counter's last request. A small plan with its credits can
+    /// equal a larger one without them; the plan of the credit then decides.
+    fn distance(&self, found: &FoundMeter) -> (u64, bool) {
+        let Some(distance) = distance_from_last_limit(&self.counters, &found.meter, self.now_ms) else {
+            return (u64::MAX, true);
+        };
+        (distance, !was_credited_under(&self.counters, &found.meter, found.plugin_id, self.now_ms))
+    }
+
+    fn is_in_use(&self, found: &FoundMeter) -> bool {
+        is_in_use(&self.counters, &found.meter, self.now_ms)
+    }
+
+    /// Returns the selected counters of some `instances` of each route.
+    fn meters_of(&self, instances: impl Fn(&RoutePlan) -> Vec<&Instance>) -> Result<Vec<FoundMeter>, ConsumptionError> {
+        let ConsumptionSelection { credentials, route, service, plugin, period, unit, .. } = &self.selection;
         let mut request = RequestHead::default();
         request.headers = self.selection.headers.clone();
         let credentials = if credentials.is_empty() { vec![None] } else { credentials.iter().map(Some).collect() };
@@ -72,7 +154,7 @@ impl MeterSearch {
             if route.is_some_and(|id| id != plan.route_id) || (service.is_some() && *service != service_of(plan)) {
                 continue;
             }
-            for instance in plan.chain.applicable(*consumer) {
+            for instance in instances(plan) {
                 if !finished.insert(instance.id)
                     || plugin.as_ref().is_some_and(|key| **key != *instance.name && *key != instance.id.to_string())
                 {
@@ -96,7 +178,6 @@ impl MeterSearch {
                 return Err(ConsumptionError::Invalid(text));
             }
         }
-        found.order_by(|a, b| (&a.plugin_name, a.plugin_id).cmp(&(&b.plugin_name, b.plugin_id)));
         Ok(found)
     }
 

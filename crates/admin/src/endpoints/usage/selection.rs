@@ -37,6 +37,8 @@ pub(super) struct ConsumptionArguments(pub Vec<(String, String)>);
 #[derive(Default)]
 pub(super) struct ConsumptionSelection {
     pub consumer: Option<Uuid>,
+    /// The argument `consumer` if no entity has that id or name: it may be a user of `openid-connect`.
+    pub user: Option<String>,
     /// The credential that was named, or else all credentials of the consumer.
     pub credentials: Vec<Uuid>,
     pub ip: Option<IpAddr>,
@@ -58,6 +60,10 @@ impl ConsumptionError {
             Self::Missing(text) => reply::message(StatusCode::NOT_FOUND, &text),
             Self::Failed(reply) => *reply,
         }
+    }
+
+    pub(super) fn unknown(argument: &str, key: &str) -> Self {
+        Self::Missing(format!("{argument}: none has the id or name '{key}'"))
     }
 
     pub(super) fn without_configuration() -> Self {
@@ -118,17 +124,20 @@ impl ConsumptionArguments {
         }
         let find = |kind: Kind, key: &str| Some(EntityAddress::parse(kind, key).ok()?.find(kind, draft)?.id());
         let entity = |kind: Kind, name: &str| {
-            let missing = |key: &str| ConsumptionError::Missing(format!("{name}: none has the id or name '{key}'"));
-            self.first(name).map(|key| find(kind, key).ok_or_else(|| missing(key))).transpose()
+            self.first(name).map(|key| find(kind, key).ok_or_else(|| ConsumptionError::unknown(name, key))).transpose()
         };
         let invalid_ip = |text: &str| ConsumptionError::Invalid(format!("ip: '{text}' is not an IP address"));
-        let (consumer, credentials) = self.identity(entity(Kind::CONSUMERS, "consumer")?, draft)?;
+        let is_user = |key: &&str| find(Kind::CONSUMERS, key).is_none() && self.first("credential").is_none();
+        let user = self.first("consumer").filter(is_user);
+        let consumer = if user.is_some() { None } else { entity(Kind::CONSUMERS, "consumer")? };
+        let (consumer, credentials) = self.identity(consumer, draft)?;
         let plugin = match self.first("plugin") {
             Some(name) if bundled::definition(name).is_some() => Some(name.to_owned()),
             _ => entity(Kind::PLUGINS, "plugin")?.map(|id| id.to_string()),
         };
         Ok(ConsumptionSelection {
             consumer,
+            user: user.map(str::to_owned),
             credentials,
             ip: self.first("ip").map(|text| text.parse().map_err(|_| invalid_ip(text))).transpose()?,
             headers: self.all("header").map(header).collect::<Result<_, _>>()?,

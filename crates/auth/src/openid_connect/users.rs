@@ -1,0 +1,22 @@
+//! Derives the id of a user's credential, for requests and for the Admin API.
+
+use serde_json::Value;
+use uuid::Uuid;
+
+/// Returns the ids that the user with this name may have under a config of `openid-connect`: one for each issuer that the
+/// config names, with and without a slash at its end.
+pub fn possible_ids(config: &Value, name: &str) -> Vec<Uuid> {
+    let allowed = config["issuers_allowed"].as_array().into_iter().flatten();
+    let issuers = allowed.chain([&config["issuer"]]).filter_map(Value::as_str).map(bare_issuer);
+    issuers.flat_map(|issuer| [credential_id(issuer, name), credential_id(&format!("{issuer}/"), name)]).collect()
+}
+
+/// Stored counts and usage depend on the result.
+pub(crate) fn credential_id(issuer: &str, name: &str) -> Uuid {
+    Uuid::new_v5(&Uuid::new_v5(&Uuid::NAMESPACE_URL, issuer.as_bytes()), name.as_bytes())
+}
+
+/// Returns an issuer without the path of its discovery document, and without a slash at its end.
+pub(crate) fn bare_issuer(issuer: &str) -> &str {
+    issuer.split_once("/.well-known/").map_or(issuer, |(issuer, _)| issuer).trim_end_matches('/')
+}
