@@ -16,6 +16,7 @@ use tidegate_entity::history::retention::HistoryLimits;
 use tidegate_entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
 use tidegate_entity::secrets::Secrets;
 use tidegate_plugins::installed;
+use tidegate_plugins::traffic::quota::webhook::NotifyReview;
 
 use crate::settings::log_target;
 use crate::settings::reader::{SettingsReader, size};
@@ -87,6 +88,7 @@ impl NodeSettings {
     pub fn declarations(&self) -> Plugins {
         let plugins = installed::declarations().with_policy(self.unsupported_plugins).with_review(self.lua.clone());
         let plugins = plugins.with_review(Arc::new(TraceReview(self.traces)));
+        let plugins = plugins.with_review(Arc::new(NotifyReview(self.secrets.clone())));
         let routes = if self.accepts_pcre { Kind::ROUTES } else { self.router_flavor.route_kind() };
         plugins.with_kind(routes).with_entity_review(self.stream_ports.clone())
     }

@@ -92,6 +92,15 @@ pub static NODE_FILES: &[NodeFile] = &[
         problem: DiskProblem::PREFIX,
     },
     NodeFile {
+        name: "billing-anchors.json",
+        contents: "With `database = off`: the present and earlier billing days of consumers. Other stores have them \
+                   as entities",
+        has_secrets: false,
+        loss: "Unless a peer has the earlier one, a changed billing day applies at once, with a new count",
+        backups: &[Backup::PrefixCopy],
+        problem: DiskProblem::PREFIX,
+    },
+    NodeFile {
         name: "cluster_id",
         contents: "The id of the cluster",
         has_secrets: false,
@@ -218,6 +227,14 @@ pub static NODE_FILES: &[NodeFile] = &[
         has_secrets: true,
         loss: "The next start needs the database or a peer",
         backups: &[Backup::Export, Backup::PrefixCopy, Backup::PostgresDump],
+        problem: DiskProblem::PREFIX,
+    },
+    NodeFile {
+        name: "quota-messages.json",
+        contents: "The messages about quotas that are not delivered yet, with the names of their customers",
+        has_secrets: false,
+        loss: "Messages about windows that have ended are lost, unless a peer has them",
+        backups: &[Backup::PrefixCopy],
         problem: DiskProblem::PREFIX,
     },
     NodeFile {

@@ -55,8 +55,8 @@ declare! {
         way_out: REPAIR_DISK,
     }
     DAMAGED_FILE = "damaged_file" {
-        meaning: "The node could not read all of `counts`, `sessions`, `key-uses`, `credits.json` or \
-                  `acme.json`, and has kept the file as `NAME.damaged`",
+        meaning: "The node could not read all of `counts`, `sessions`, `key-uses`, `credits.json`, `acme.json`, \
+                  `billing-anchors.json` or `quota-messages.json`, and has kept the file as `NAME.damaged`",
         way_out: "Check what is missing, and delete the copy. If `counts` was only unreadable, you can stop the node \
                   and rename the copy back, which discards the counts since its start that no peer has",
     }
@@ -99,6 +99,11 @@ declare! {
     QUOTA_MESSAGES = "quota_messages" {
         meaning: "The receiver of messages about quotas fails. The sentence names the plugin and the reason",
         way_out: "Repair the receiver, or correct its address in the plugin's config",
+    }
+    QUOTA_RECEIVER = "quota_receiver" {
+        meaning: "The node sends no messages of a `quota`: a reference in `notify` has no valid value, or the receiver \
+                  has responded with status 410 or a long `Retry-After`. The limits still apply",
+        way_out: "Set the variable and restart the node, or repair the receiver and write the plugin again",
     }
     REFUSED = "refused" {
         meaning: "The handshake with a seed or a member fails: the secret, the certificates, `database` or the \

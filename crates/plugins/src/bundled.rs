@@ -15,7 +15,7 @@ use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildContext, PluginDefinition, Scope};
 use tidegate_entity::declare::rules::value_at;
-use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use tidegate_entity::kinds::plugin::PluginInstance;
 use tidegate_entity::{Doc, Entity, Reference};
 use tidegate_limits::counter::strict::ConfiguredLimit;
@@ -169,4 +169,12 @@ pub fn declarations() -> Plugins {
         .with_review(Arc::new(ProtoReview))
         .with_review(Arc::new(AcmeReview))
         .with_review(Arc::new(OpenidReview))
+        .with_entity_review(Arc::new(rate_limiting_advanced::tiers::TierReview))
+}
+
+/// Returns the config with which a plugin runs although its references have no valid values, for this `reason`. `None`
+/// if its requests need them.
+pub fn config_without_secrets(declaration: &PluginDeclaration, config: &Doc, reason: &str) -> Option<Doc> {
+    let is_quota = std::ptr::eq(declaration, quota::PLUGIN.declaration);
+    is_quota.then(|| quota::webhook::with_unusable_receiver(config, reason))?
 }

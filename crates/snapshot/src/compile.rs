@@ -28,7 +28,7 @@ use tidegate_lua::custom::configs::InstanceConfig;
 use tidegate_lua::custom::registry::CustomPlugin;
 use tidegate_lua::custom::{self, registry};
 use tidegate_plugins::broken;
-use tidegate_plugins::bundled::definition;
+use tidegate_plugins::bundled::{config_without_secrets, definition};
 use uuid::Uuid;
 
 use crate::compile_cache::CompileOutput;
@@ -303,7 +303,12 @@ fn build(
     let previous = previous.and_then(CompiledPlugin::running).map(|running| &running.instance);
     let previous = previous.filter(|instance| *instance.name == *plugin.name);
     let previous = previous.and_then(|instance| instance.plugin.state());
-    let resolved = secrets::resolved_config(entity, plugin, declaration, &tools.secrets).map_err(failed)?;
+    let resolved = match secrets::resolved_config(entity, plugin, declaration, &tools.secrets) {
+        Ok(resolved) => resolved,
+        Err(reason) => {
+            Some(config_without_secrets(declaration, &plugin.config, &reason).ok_or_else(|| failed(reason))?)
+        }
+    };
     let config = resolved.as_ref().unwrap_or(&plugin.config);
     let build = BuildContext { id: plugin.id, config, scope, tools, previous_state: previous };
     let built = match code {

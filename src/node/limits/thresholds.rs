@@ -62,6 +62,11 @@ impl ThresholdMessages {
             let pause = || sleep((began.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX));
             publications.mark_unchanged();
             let plans = known.current(&self.live).await;
+            let sentence = plans
+                .problem(unix_s())
+                .map(|(plugin, reason)| format!("the plugin {plugin} sends no messages about quotas: {reason}"));
+            self.problems.update(problem_codes::QUOTA_RECEIVER, sentence);
+
             let Some(directory) = self.live.load().filter(|_| !plans.is_empty()).map(|it| Arc::clone(&it.directory))
             else {
                 pause().await;
@@ -92,10 +97,16 @@ impl ThresholdMessages {
             attempts_max,
         };
         loop {
-            for crossing in outbox.poll(poll(ATTEMPTS_MAX - attempts.len())) {
-                match known.current(&self.live).await.send(&*self.outbound, &crossing, unix_s()) {
-                    Some(attempt) => attempts.push(attempt.map(move |result| (crossing, result))),
-                    None => outbox.withdraw(&crossing),
+            // Before the first snapshot, the messages of the last process would seem to have no receiver.
+            if !outbox.is_empty() && self.live.load().is_some() {
+                let plans = known.current(&self.live).await;
+                let now_s = unix_s();
+                let is_ready = |plugin| plans.is_ready(plugin, now_s);
+                for crossing in outbox.poll_ready(poll(ATTEMPTS_MAX - attempts.len()), is_ready) {
+                    match plans.send(&*self.outbound, &crossing, now_s) {
+                        Some(attempt) => attempts.push(attempt.map(move |result| (crossing, result))),
+                        None => outbox.withdraw(&crossing),
+                    }
                 }
             }
             let sentence = outbox.lasting_failure().map(|(plugin, reason)| {

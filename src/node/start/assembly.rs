@@ -26,7 +26,9 @@ use crate::node::acme::task::AcmeTask;
 use crate::node::catch_up::StartGate;
 use crate::node::counting_alone::CountingAlone;
 use crate::node::counts::{LastingCounts, load_counts};
+use crate::node::limits::anchors::NodeAnchors;
 use crate::node::limits::credits::CreditMap;
+use crate::node::limits::outbox_file::OutboxFile;
 use crate::node::limits::places::PlaceExchange;
 use crate::node::listener_resources::ListenerResources;
 use crate::node::maps::SharedMaps;
@@ -120,7 +122,9 @@ impl Node {
         let sessions = SessionMap::open(&settings, &cluster, &mut handlers, &supervisor);
         let key_uses = KeyUseMap::open(&prefix, &ledger, &cluster, &mut handlers, &supervisor);
         let acme_map = (!ledger.store().writable()).then(|| AcmeMap::open(&prefix, &live, &cluster, &mut handlers));
-        let mut maps = SharedMaps(vec![sessions.clone(), key_uses]);
+        let anchors = NodeAnchors::open(&prefix, &counters, &ledger, &cluster, &mut handlers);
+        let mut maps = SharedMaps(vec![sessions.clone(), key_uses, OutboxFile::open(&prefix, &counters)]);
+        maps.0.extend(anchors.map.clone().map(|map| map as Arc<dyn SharedMap>));
         maps.0.extend(CreditMap::open(&prefix, &counters, &ledger, &cluster, &supervisor));
         maps.0.extend(acme_map.clone().map(|map| map as Arc<dyn SharedMap>));
         maps.0.extend(PurgeMap::open(&response_cache, &live, &cluster, &mut handlers, &supervisor));
@@ -178,7 +182,7 @@ impl Node {
         let flavor = settings.node.router_flavor;
         let region = settings.node.region.as_str().into();
         let publisher = Publisher::new(ledger.clone(), live.clone(), tools, unsupported, flavor, region);
-        let publisher = publisher.with_lua(lua).with_candidates(candidates);
+        let publisher = publisher.with_lua(lua).with_candidates(candidates).with_anchors(anchors);
         let mut node = Self {
             listener_resources,
             node_id,

@@ -1,6 +1,8 @@
 //! The plugin `standard-webhooks` accepts the same messages as the reference library of the standard, and that library
 //! accepts those of `quota`.
 
+mod quota_messages;
+
 use std::io::{BufReader, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};

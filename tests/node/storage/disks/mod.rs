@@ -26,6 +26,7 @@ const TABLE: &[Row] = &[
         &["counts", "credits.json", "declarative.snapshot", "key-uses", "openid-connect/*.json", "sessions", "usage/*"],
         scenes::traffic,
     ),
+    (&["billing-anchors.json", "quota-messages.json"], scenes::plan_with_messages),
     (&["sessions.incomplete"], scenes::unsaved_logout),
     (&["tidegate.redb"], scenes::change_of_entities),
     (&["leases", "rollouts.json", "strict.json"], scenes::strict_limit_and_rollout),

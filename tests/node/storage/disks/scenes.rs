@@ -13,6 +13,7 @@ use crate::harness::fleet::{Fleet, SECRET};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_address, free_addresses, settings_of};
 use crate::lua::plugin_folder::add_route;
+use crate::rate_limits::usage::{admitted, configuration};
 use crate::rollouts;
 use crate::scenario::client::{Client, Response};
 use crate::storage::disks::faulty_disk::{Fault, FaultyDisk, wait, wait_for_file};
@@ -59,6 +60,25 @@ pub fn traffic(disk: &mut FaultyDisk<'_>) {
         let usage = node.admin_ok("GET", &format!("/usage?consumer={consumer}"), &Value::Null);
         assert_eq!(usage["data"][0]["credit"], 3, "{usage}");
     }
+}
+
+pub fn plan_with_messages(disk: &mut FaultyDisk<'_>) {
+    let backend = Backend::with_handler(drop);
+    let visit = |node: &Node, consumer: &str, day: u8| {
+        let notify = json!({"url": backend.url(), "secret": "whsec_a2V5"});
+        let plan = json!({"limits": [{"limit": 0, "period": "month"}], "anchor": "consumer", "notify": notify});
+        let mut file = configuration(&backend, json!([{"name": "quota", "config": plan}]));
+        file["consumers"][0]["tags"] = json!([format!("billing-day:{day}")]);
+        node.admin_ok("POST", "/config", &file);
+        assert_eq!(admitted(node, "/a", consumer, 1), 0);
+    };
+    let mut node = started(disk.attach(without_database()));
+    visit(&node, "ann", 5);
+    disk.wait_for_files(&mut node);
+
+    disk.fail(&node);
+    visit(&node, "bob", 6);
+    disk.expect_problems_until_repair(&mut node);
 }
 
 pub fn unsaved_logout(disk: &mut FaultyDisk<'_>) {

@@ -5,10 +5,15 @@
 //! drop the message. The node whose request has crossed the threshold sends at once. The others wait, and wait again
 //! whenever the mark grows, so they send only if the sender has gone. Nodes that cross a threshold together, or cannot
 //! reach each other, may each send the message.
+//!
+//! A threshold has one message for each of the *terms* under which it is crossed: the limit and the credits. Nodes of build
+//! cc4bbc6f have one mark and one id for all terms. The first terms use these, which a second counter records.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
+use serde::{Deserialize, Serialize};
 use tidegate_base::lock::Lock;
 use tokio::sync::Notify;
 use uuid::Uuid;
@@ -33,6 +38,10 @@ const REPORT_MS: u64 = 5_000;
 pub const CHECK_MS: u64 = 1_000;
 /// Maximum number of messages on a node. Further ones are found again while their window lasts.
 const PENDING_MAX: usize = 10_000;
+/// Time in seconds after the end of its window for which a message waits for a receiver that takes no attempts.
+const WAITING_MAX_S: u64 = 3 * 86_400;
+/// The least number that stands for terms; all are less than twice this. The sum of 1,000 fits the 32 bits of a past window.
+const TERMS_CODE_MIN: u64 = 1 << 21;
 
 /// One threshold of one counter in one window.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +69,21 @@ pub struct Outbox {
     /// By the subject of the mark.
     pending: Mutex<BTreeMap<u64, Pending>>,
     added: Notify,
+    /// Grows when the result of `saved` changes.
+    version: AtomicU64,
+    changed: Notify,
+}
+
+/// A message in the file of a node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SavedMessage {
+    mark: u64,
+    /// `AnyPeriod::code`, and the number of the window.
+    period: u32,
+    window: u32,
+    plugin: Uuid,
+    id: String,
+    body: String,
 }
 
 /// What a poll needs of its driver.
@@ -109,6 +133,13 @@ impl Threshold {
         limit.saturating_mul(percent.into()).div_ceil(100).max(1)
     }
 
+    /// Returns another threshold of the same window, with a mark of its own for each value of `terms`.
+    #[must_use]
+    pub fn under(self, terms: &[u64]) -> Self {
+        let mix = |mark: u64, term: &u64| xxh3_64([mark, *term].map(u64::to_le_bytes).as_flattened());
+        Self { mark: terms.iter().fold(self.mark, mix), ..self }
+    }
+
     /// Returns the periods in which the mark is counted now: that of the window while it lasts, and from shortly before
     /// its end a sliding hour. That is stored even for a window of a minute, and outlasts the window.
     fn periods(self, now_s: u64) -> impl Iterator<Item = AnyPeriod> {
@@ -134,7 +165,27 @@ impl Threshold {
 
 impl Outbox {
     pub(crate) fn new(counters: Arc<EstimatedCounters>) -> Self {
-        Self { counters, pending: Mutex::default(), added: Notify::new() }
+        Self {
+            counters,
+            pending: Mutex::default(),
+            added: Notify::new(),
+            version: AtomicU64::new(0),
+            changed: Notify::new(),
+        }
+    }
+
+    /// Whether these are the first terms under which a threshold is crossed. Records them if there were none.
+    ///
+    /// Each node that finds none adds the code of its terms to a counter. If nodes add different codes at the same time,
+    /// the sum is a multiple of neither, and both terms get a message of their own.
+    pub fn claim_first(&self, threshold: Threshold, terms: [u64; 2], unix_ms: u64) -> bool {
+        let code = TERMS_CODE_MIN + threshold.under(&terms).mark % TERMS_CODE_MIN;
+        let claims = threshold.under(&[u64::MAX]);
+        let sum = claims.read(&self.counters, unix_ms);
+        if sum == 0 {
+            claims.add(&self.counters, code, unix_ms);
+        }
+        sum.is_multiple_of(code)
     }
 
     /// Keeps a message, unless it is here already, delivered or given up. `is_own`: whether a request to this node has
@@ -145,9 +196,12 @@ impl Outbox {
         unix_ms: u64,
         message: impl FnOnce() -> (Uuid, String, String),
     ) {
-        if threshold.read(&self.counters, unix_ms) >= ATTEMPTS_MAX {
-            return;
+        if threshold.read(&self.counters, unix_ms) < ATTEMPTS_MAX {
+            self.keep((threshold, is_own), message);
         }
+    }
+
+    fn keep(&self, (threshold, is_own): (Threshold, bool), message: impl FnOnce() -> (Uuid, String, String)) {
         let mut pending = self.pending.locked();
         if pending.len() < PENDING_MAX && !pending.contains_key(&threshold.mark) {
             let (plugin, id, body) = message();
@@ -156,7 +210,48 @@ impl Outbox {
             pending
                 .insert(threshold.mark, Pending { crossing, turn, mark: 0, check_ms: 0, attempts: 0, failure: None });
             self.added.notify_one();
+            self.note_change();
         }
+    }
+
+    /// Returns the messages for the next process, whose counts do not show the thresholds of windows that have ended.
+    pub fn saved(&self) -> Vec<SavedMessage> {
+        let crossings = Vec::from_iter(self.pending.locked().values().map(|it| Arc::clone(&it.crossing)));
+        let save = |crossing: &Arc<Crossing>| SavedMessage {
+            mark: crossing.threshold.mark,
+            period: crossing.threshold.window.period.code(),
+            window: crossing.threshold.window.number,
+            plugin: crossing.plugin,
+            id: crossing.id.clone(),
+            body: crossing.body.clone(),
+        };
+        crossings.iter().map(save).collect()
+    }
+
+    /// Adds the messages of an earlier process.
+    pub fn restore(&self, messages: Vec<SavedMessage>) {
+        for SavedMessage { mark, period, window, plugin, id, body } in messages {
+            if let Some(period) = AnyPeriod::from_code(period) {
+                let threshold = Threshold { mark, window: AnyWindow { period, number: window } };
+                self.keep((threshold, false), || (plugin, id, body));
+            }
+        }
+    }
+
+    /// Drops the messages about a customer, because they have its names.
+    pub fn erase(&self, customer: Uuid) {
+        let id = customer.to_string();
+        self.retain(|it| !it.crossing.body.contains(&id));
+    }
+
+    /// Returns a number that changes with the result of `saved`.
+    pub fn version(&self) -> u64 {
+        self.version.load(Ordering::Acquire)
+    }
+
+    /// Returns after the next change of `version`, or at once if there was one since the last call. For one task only.
+    pub async fn changed(&self) {
+        self.changed.notified().await;
     }
 
     /// Returns after the next new message, or at once if there was one since the last call. For one task only.
@@ -170,14 +265,27 @@ impl Outbox {
 
     /// Drops the messages that are done, and returns those to send now. Each has to be passed to `finish` or `withdraw`.
     pub fn poll(&self, poll: OutboxPoll) -> Vec<Arc<Crossing>> {
-        let (OutboxPoll { mono_ms, unix_ms, .. }, mut due) = (poll, Vec::new());
-        self.pending.locked().retain(|_, it| {
-            let is_due = |turn| due.len() < poll.attempts_max && matches!(turn, Turn::At(at_ms) if at_ms <= mono_ms);
+        self.poll_ready(poll, |_| true)
+    }
+
+    /// As `poll`. The messages of a plugin wait while `is_ready` returns false for it.
+    pub fn poll_ready(&self, poll: OutboxPoll, is_ready: impl Fn(Uuid) -> bool) -> Vec<Arc<Crossing>> {
+        let OutboxPoll { mono_ms, unix_ms, .. } = poll;
+        let mut due = Vec::new();
+        self.retain(|it| {
+            let is_ready = is_ready(it.crossing.plugin);
+            let may_begin = is_ready && due.len() < poll.attempts_max;
+            let is_due = |turn| may_begin && matches!(turn, Turn::At(at_ms) if at_ms <= mono_ms);
             if it.turn == Turn::Sending || (mono_ms < it.check_ms && !is_due(it.turn)) {
                 return true;
             }
             it.follow_mark(&self.counters, poll);
             if it.attempts >= ATTEMPTS_MAX {
+                return false;
+            }
+            let Crossing { threshold, plugin, id, .. } = &*it.crossing;
+            if !is_ready && unix_ms / 1_000 > threshold.window.end_s() + WAITING_MAX_S {
+                tracing::error!(%plugin, id, "a message about a quota is given up three days after its window");
                 return false;
             }
             if is_due(it.turn) {
@@ -210,11 +318,13 @@ impl Outbox {
         }
         threshold.add(&self.counters, ATTEMPTS_MAX, poll.unix_ms);
         pending.remove(&threshold.mark);
+        self.note_change();
     }
 
     /// Drops a message that has no receiver any more.
     pub fn withdraw(&self, crossing: &Crossing) {
         self.pending.locked().remove(&crossing.threshold.mark);
+        self.note_change();
     }
 
     /// Returns the plugin and the last reason of a message that has failed for long.
@@ -222,6 +332,20 @@ impl Outbox {
         let pending = self.pending.locked();
         let mut lasting = pending.values().filter(|it| it.attempts >= LASTING_ATTEMPTS);
         lasting.find_map(|it| Some((it.crossing.plugin, it.failure.clone()?)))
+    }
+
+    fn retain(&self, mut keeps: impl FnMut(&mut Pending) -> bool) {
+        let mut pending = self.pending.locked();
+        let len = pending.len();
+        pending.retain(|_, it| keeps(it));
+        if pending.len() < len {
+            self.note_change();
+        }
+    }
+
+    fn note_change(&self) {
+        self.version.fetch_add(1, Ordering::Release);
+        self.changed.notify_one();
     }
 }
 
@@ -249,4 +373,42 @@ impl Pending {
 fn pause_ms(attempts: u64) -> u64 {
     let growth = PAUSE_GROWTH.powi(attempts.clamp(1, ATTEMPTS_MAX) as i32 - 1);
     (PAUSE_MIN_MS * growth).min(PAUSE_MAX_MS) as u64
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    #[test]
+    fn the_first_terms_have_the_mark_of_earlier_releases_unless_two_claim_it_at_once() {
+        for period in [Period::Minute, Period::Month] {
+            let outbox = Outbox::new(Arc::new(EstimatedCounters::new(1_024)));
+            let threshold = Threshold::new(7, AnyWindow::at(period.into(), NOW_MS / 1_000), 100);
+            let are_first = || [[100, 0], [1_000, 0], [100, 50]].map(|it| outbox.claim_first(threshold, it, NOW_MS));
+            let claim_at_peer = |terms: [u64; 2]| {
+                let code = TERMS_CODE_MIN + threshold.under(&terms).mark % TERMS_CODE_MIN;
+                threshold.under(&[u64::MAX]).add(&outbox.counters, code, NOW_MS);
+            };
+            assert_eq!(are_first(), [true, false, false]);
+            claim_at_peer([100, 0]);
+            assert_eq!(are_first(), [true, false, false]);
+            claim_at_peer([1_000, 0]);
+            assert_eq!(are_first(), [false; 3]);
+        }
+    }
+
+    #[test]
+    fn saved_messages_are_read_and_those_of_an_erased_customer_are_dropped() {
+        let outbox = Outbox::new(Arc::new(EstimatedCounters::new(1_024)));
+        let sample = include_str!("../../../../../tests/releases/quota-messages-1.json");
+        outbox.restore(serde_json::from_str(sample).unwrap());
+        outbox.erase(Uuid::from_u128(8));
+        assert_eq!(serde_json::to_string(&outbox.saved()).unwrap(), sample.trim());
+        let version = outbox.version();
+        outbox.erase(Uuid::from_u128(7));
+        assert!(outbox.is_empty() && outbox.version() != version);
+    }
 }

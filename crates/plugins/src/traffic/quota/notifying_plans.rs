@@ -68,6 +68,17 @@ impl NotifyingPlans {
         }
     }
 
+    /// Whether the messages of a plugin need not wait for its receiver.
+    pub fn is_ready(&self, plugin: Uuid, now_s: i64) -> bool {
+        let receiver = self.by_id.get(&plugin).and_then(|plan| plan.receiver.as_ref());
+        receiver.is_none_or(|receiver| receiver.is_ready(now_s))
+    }
+
+    /// Returns a plugin whose messages wait for long, and the reason.
+    pub fn problem(&self, now_s: i64) -> Option<(Uuid, &str)> {
+        self.by_id.iter().filter_map(|(id, plan)| Some((*id, plan.receiver.as_ref()?.problem(now_s)?))).min()
+    }
+
     /// Makes one attempt to deliver a message; `None` if its plugin has no receiver any more.
     pub fn send(
         &self,
@@ -75,6 +86,6 @@ impl NotifyingPlans {
         crossing: &Crossing,
         now_s: i64,
     ) -> Option<impl Future<Output = Result<(), String>> + Send + use<>> {
-        Some(self.by_id.get(&crossing.plugin)?.receiver.as_ref()?.send(outbound, (&crossing.id, &crossing.body), now_s))
+        self.by_id.get(&crossing.plugin)?.receiver.as_ref()?.send(outbound, (&crossing.id, &crossing.body), now_s)
     }
 }

@@ -14,6 +14,7 @@ mod config;
 mod declaration;
 pub(crate) mod headers;
 mod throttling;
+pub(crate) mod tiers;
 
 use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
