@@ -15,7 +15,7 @@ use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
 use tidegate_cluster::core::calls::Handlers;
 use tidegate_cluster::core::view::Cluster;
-use tidegate_entity::catalog::billing_dates::{is_anchored_plan, replaced_anchors};
+use tidegate_entity::catalog::billing_dates::{has_anchored_plan, replaced_anchors};
 use tidegate_entity::{Entity, Kind};
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::consumption::anchors::{AnchorLog, AnchorSightings, BillingAnchor};
@@ -100,8 +100,7 @@ impl AnchorMap {
     fn follow(&self, ledger: &Ledger) {
         let anchor = |it: &Arc<Entity>| (it.id(), BillingAnchor { created_s: it.created_s(), day: it.billing_day() });
         let consumers = ledger.read(|catalog| {
-            let is_needed = catalog.all(Kind::PLUGINS).any(is_anchored_plan);
-            is_needed.then(|| Vec::from_iter(catalog.all(Kind::CONSUMERS).map(anchor)))
+            has_anchored_plan(catalog).then(|| Vec::from_iter(catalog.all(Kind::CONSUMERS).map(anchor)))
         });
         if let Some(consumers) = consumers {
             self.change(|log| log.load(consumers.into_iter(), self.counters.cluster_ms(unix_ms()) / 1_000));

@@ -4,15 +4,17 @@
 //! one. A transaction that changes an anchor adds the old one to the entity of `billing_anchors` with the consumer's id,
 //! whose member `replaced` is a list of `ReplacedAnchorRow` as JSON text, the oldest first.
 
-use std::sync::Arc;
-
 use serde_json::{Value, json};
 use tidegate_base::pace;
 
+use crate::catalog::Catalog;
 use crate::kind::Kind;
 use crate::stored::Entity;
 use crate::stored::checked::{Checked, EXPIRES_AT};
 
+/// The kind that has anchors, and the kind of the records about them.
+pub(crate) const ANCHORED: Kind = Kind::CONSUMERS;
+pub(crate) const RECORDS: Kind = Kind::BILLING_ANCHORS;
 /// The `created_at` of a consumer whose date is unknown. It stands for 1 January in every time zone.
 pub const UNDATED_S: i64 = 1;
 /// Time in seconds for which a change has an effect: the running year and the shorter one after it.
@@ -25,8 +27,12 @@ const QUARTER_S: u64 = 900;
 /// The Unix time in seconds at which an anchor was replaced, its `created_at`, and the day in its tag.
 pub type ReplacedAnchorRow = (u64, Option<i64>, Option<u8>);
 
-/// Whether an entity is a plugin whose periods depend on the consumer.
-pub fn is_anchored_plan(entity: &Arc<Entity>) -> bool {
+/// Whether the periods of any plugin depend on the consumer.
+pub fn has_anchored_plan(catalog: &Catalog) -> bool {
+    catalog.all(Kind::PLUGINS).any(|plugin| is_anchored_plan(plugin))
+}
+
+fn is_anchored_plan(entity: &Entity) -> bool {
     entity.kind() == Kind::PLUGINS && entity.contains(r#""anchor":"consumer""#)
 }
 
@@ -38,7 +44,7 @@ pub fn replaced_anchors(record: &Entity) -> Vec<ReplacedAnchorRow> {
 }
 
 pub(crate) fn changes_anchor(before: &Entity, after: &Entity) -> bool {
-    before.kind() == Kind::CONSUMERS
+    before.kind() == ANCHORED
         && (before.created_s() != after.created_s() || before.billing_day() != after.billing_day())
 }
 
@@ -53,7 +59,7 @@ pub(crate) fn with_replaced(record: Option<&Entity>, consumer: &Entity, now_s: i
     let kept = &rows[rows.len().saturating_sub(REPLACED_MAX)..];
 
     let doc = json!({"id": consumer.id(), "replaced": json!(kept).to_string(), EXPIRES_AT: now_s + KEPT_S});
-    Entity::from_doc(Kind::BILLING_ANCHORS, doc.as_object()?)
+    Entity::from_doc(RECORDS, doc.as_object()?)
 }
 
 /// Returns a consumer of a declarative document with another `created_at`; `None` if the document states one. A
@@ -64,7 +70,7 @@ pub(crate) fn redated(consumer: &Checked, created_s: i64) -> Option<Checked> {
         return None;
     }
     doc.insert("created_at".to_owned(), created_s.into());
-    Entity::from_doc(Kind::CONSUMERS, &doc).map(Checked::new)
+    Entity::from_doc(ANCHORED, &doc).map(Checked::new)
 }
 
 /// Gives the consumers without `created_at` one that is the same in each load. Returns a warning if it decides a period.
@@ -73,7 +79,7 @@ pub(crate) fn mark_undated(all: &mut [Checked]) -> Option<String> {
     let has_years = plans.map(|plan| plan.contains(r#""period":"year""#)).max()?;
 
     let mut count = 0;
-    for consumer in all.iter_mut().filter(|checked| checked.kind() == Kind::CONSUMERS) {
+    for consumer in all.iter_mut().filter(|checked| checked.kind() == ANCHORED) {
         pace::yield_point();
         if let Some(undated) = redated(consumer, UNDATED_S) {
             count += usize::from(has_years || undated.entity().billing_day().is_none());

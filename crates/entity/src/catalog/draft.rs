@@ -13,7 +13,7 @@ use tidegate_base::lock::Lock;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
-use crate::catalog::billing_dates::{changes_anchor, is_anchored_plan, with_replaced};
+use crate::catalog::billing_dates::{ANCHORED, RECORDS, changes_anchor, has_anchored_plan, with_replaced};
 use crate::catalog::lookup::Lookup;
 use crate::catalog::{Catalog, foreign_keys, index_keys, index_text, key_text, together_text};
 use crate::declare::violations::Violations;
@@ -233,7 +233,7 @@ impl<'a> Draft<'a> {
     /// ever dangling: first the deletions, referring kinds before the kinds that they refer to; then the new states in
     /// the opposite order.
     pub fn into_changes(mut self) -> Vec<Change> {
-        self.keep_periods(Vec::from_iter(self.written.all(Kind::CONSUMERS).cloned()).iter());
+        self.keep_periods(Vec::from_iter(self.written.all(ANCHORED).cloned()).iter());
 
         let is_deleted = |(kind, id): &(Kind, Uuid)| self.written.get(*kind, *id).is_none();
         let mut deleted: Vec<_> = self.hidden.iter().filter(|key| is_deleted(key)).copied().collect();
@@ -252,7 +252,7 @@ impl<'a> Draft<'a> {
 
     /// Whether the periods of a quota depend on the consumer. This is no lookup.
     pub(crate) fn has_anchored_plan(&self) -> bool {
-        self.catalog.all(Kind::PLUGINS).any(is_anchored_plan)
+        has_anchored_plan(self.catalog)
     }
 
     /// Records the anchors that the consumers among these new states replace. The records are no edits: neither the
@@ -266,7 +266,7 @@ impl<'a> Draft<'a> {
             return;
         }
         for consumer in consumers {
-            let earlier = self.peek(Kind::BILLING_ANCHORS, consumer.id()).map(Arc::as_ref);
+            let earlier = self.peek(RECORDS, consumer.id()).map(Arc::as_ref);
             if let Some(record) = with_replaced(earlier, consumer, self.now_s) {
                 self.remove(record.kind(), record.id());
                 self.replaced.remove(&(record.kind(), record.id()));

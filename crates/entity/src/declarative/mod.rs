@@ -72,8 +72,8 @@ impl LoadedConfig {
         let count = self.checked.len();
         let has_anchored_plan = draft.has_anchored_plan();
         for checked in self.checked {
-            let keeps_date = has_anchored_plan && checked.kind() == Kind::CONSUMERS;
-            let created_s = keeps_date.then(|| draft.get(Kind::CONSUMERS, checked.id())?.created_s()).flatten();
+            let keeps_date = has_anchored_plan && checked.kind() == billing_dates::ANCHORED;
+            let created_s = keeps_date.then(|| draft.get(checked.kind(), checked.id())?.created_s()).flatten();
             let redated = created_s.and_then(|created_s| billing_dates::redated(&checked, created_s));
             draft.put(redated.unwrap_or(checked))?;
         }

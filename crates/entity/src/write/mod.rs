@@ -18,6 +18,7 @@ use serde_json::Value;
 use tidegate_base::clock::unix_ms;
 use uuid::Uuid;
 
+use crate::catalog::billing_dates::ANCHORED;
 use crate::catalog::draft::Draft;
 use crate::declare::check;
 use crate::declare::violations::Violations;
@@ -296,7 +297,7 @@ fn validate_input(
 /// Returns the `created_at` that a PUT without one keeps, because billing periods follow it.
 fn kept_creation(kind: Kind, input: &Doc, intent: &Intent<'_>, draft: &Draft<'_>) -> Option<i64> {
     let Intent::Replace { id: Some(id) } = intent else { return None };
-    if kind != Kind::CONSUMERS || input.get(CREATED_AT).is_some_and(|time| !time.is_null()) {
+    if kind != ANCHORED || input.get(CREATED_AT).is_some_and(|time| !time.is_null()) {
         return None;
     }
     draft.get(kind, *id)?.created_s().filter(|_| draft.has_anchored_plan())

@@ -87,7 +87,7 @@ impl MeterSearch {
         let ConsumptionSelection { consumer, credentials, .. } = &self.selection;
         let mut found = self.meters_of(|plan| plan.chain.applicable(*consumer).collect())?;
         if consumer.is_some() || !credentials.is_empty() {
-            let claimable = self.meters_of(|plan| self.users.claimable(&plan.chain))?;
+            let claimable = self.meters_of(|plan| self.users.claimable(plan))?;
             self.add_claimed(&mut found, claimable);
         }
         found.order_by(|a, b| (&a.plugin_name, a.plugin_id).cmp(&(&b.plugin_name, b.plugin_id)));

@@ -6,12 +6,13 @@ use std::collections::{BTreeSet, HashSet};
 
 use serde_json::Value;
 use tidegate_auth::openid_connect::{PLUGIN, users};
-use tidegate_core::plugin::chain::{Instance, PluginChain};
+use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::directory::groups::ClaimedGroups;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::Catalog;
 use tidegate_limits::counter::consumption::{CountQuery, Meter};
 use tidegate_limits::counter::{AnyWindow, Counters};
+use tidegate_snapshot::plan::RoutePlan;
 use uuid::Uuid;
 
 use crate::answers::usage::CreditedCounter;
@@ -51,8 +52,9 @@ impl TokenUsers {
         !self.claiming.is_empty()
     }
 
-    /// Returns the instances that run in a chain if a token names their group.
-    pub(super) fn claimable<'c>(&self, chain: &'c PluginChain) -> Vec<&'c Instance> {
+    /// Returns the instances that run on a route if a token names their group.
+    pub(super) fn claimable<'c>(&self, plan: &'c RoutePlan) -> Vec<&'c Instance> {
+        let chain = &plan.chain;
         if !self.claims_groups() || !chain.applicable(None).any(|instance| self.claiming.contains(&instance.id)) {
             return Vec::new();
         }
