@@ -46,7 +46,7 @@ impl PlanSource for Limits {
         BuildHasherDefault::<DefaultHasher>::default().hash_one(self.0) as usize
     }
 
-    fn list(&self, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
+    fn list(&self, _: &Counters, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
         for (customer, limit) in Customer::ALL.into_iter().zip(self.0) {
             if let Some(terms) = customer.terms(limit, unix_s) {
                 visit(PlanCustomer { id: customer.usage_key().consumer, ..PlanCustomer::default() }, terms);

@@ -6,8 +6,7 @@ use prost::Message;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::counter::{AnyPeriod, AnyWindow};
-use crate::meter::entry::{DAY_S, TOTAL_MAX};
+use crate::meter::entry::TOTAL_MAX;
 
 /// The end of the year 9999, in Unix seconds.
 const END_MAX_S: u64 = 253_402_300_800;
@@ -43,7 +42,7 @@ pub struct LimitPeriod {
     pub name: String,
     /// `AnyPeriod::code` of the counters.
     #[prost(uint32, tag = "4")]
-    code: u32,
+    pub(crate) code: u32,
 }
 
 /// What one limit allows a customer in one period.
@@ -91,22 +90,8 @@ impl UsageContext {
 }
 
 impl LimitPeriod {
-    pub fn new(name: &str, window: AnyWindow) -> Self {
-        Self { start_s: window.start_s(), end_s: window.end_s(), name: name.to_owned(), code: window.period.code() }
-    }
-
-    /// Whether limits with this period have statements: a day and longer.
-    pub fn has_statements(period: AnyPeriod) -> bool {
-        period.length_s() >= DAY_S
-    }
-
     pub(crate) fn contains(&self, unix_s: u64) -> bool {
         (self.start_s..self.end_s).contains(&unix_s)
-    }
-
-    /// Returns the window that the counters of this period have at a Unix time in seconds.
-    pub(crate) fn window_at(&self, unix_s: u64) -> Option<AnyWindow> {
-        Some(AnyWindow::at(AnyPeriod::from_code(self.code)?, unix_s))
     }
 
     pub(crate) fn is_valid(&self) -> bool {

@@ -22,6 +22,7 @@ pub mod keeper;
 pub mod message;
 mod own;
 pub mod part;
+mod periods;
 mod reading;
 pub mod record;
 pub mod report;

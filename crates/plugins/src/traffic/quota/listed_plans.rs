@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tidegate_base::order::Order;
 use tidegate_core::plugin::chain::selection::InstanceSelection;
 use tidegate_core::plugin::directory::{Directory, Principal};
-use tidegate_limits::counter::{Counters, Window};
+use tidegate_limits::counter::Counters;
 use tidegate_limits::meter::context::{LimitPeriod, LimitTerms};
 use tidegate_limits::metering::terms::PlanCustomer;
 use tidegate_plugin_kit::limiting::strict::namespace_id;
@@ -37,11 +37,17 @@ impl ListedPlans {
 
     /// Passes on the limits of a day and longer at a Unix time in seconds. Routes may have different limits on one
     /// counter: those of the consumer and its groups come first, and among these the greatest. Stacked ones come last.
-    pub fn list(&self, directory: &Directory, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
+    pub fn list(
+        &self,
+        directory: &Directory,
+        counters: &Counters,
+        unix_s: u64,
+        visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms),
+    ) {
         let mut limits = Vec::new();
         for consumer in directory.consumers.values() {
             for selection in &self.0 {
-                add_limits(&mut limits, selection, directory, consumer, unix_s);
+                add_limits(&mut limits, selection, directory, counters, consumer, unix_s);
             }
             limits.order_by_key(|limit| Reverse((!limit.is_stacked, limit.is_personal, limit.included, limit.plan)));
 
@@ -64,6 +70,7 @@ fn add_limits<'a>(
     limits: &mut Vec<ListedLimit<'a>>,
     selection: &InstanceSelection,
     directory: &'a Directory,
+    counters: &Counters,
     consumer: &Principal,
     unix_s: u64,
 ) {
@@ -74,11 +81,7 @@ fn add_limits<'a>(
     let plan = group.map(|(name, _)| &**name);
 
     for limit in quota.limits.iter().filter(|limit| LimitPeriod::has_statements(limit.template.period)) {
-        let period = match limit.is_shifted {
-            true => quota.calendar.period(limit.template.period, Some(&consumer.entity), unix_s),
-            false => limit.template.period,
-        };
-        let period = LimitPeriod::new(&limit.name, Window::at(period, unix_s));
+        let period = quota.period_of(limit, counters, Some(&consumer.entity), unix_s);
         limits.push(ListedLimit {
             is_stacked: !quota.stack_key.is_empty(),
             is_personal,

@@ -16,7 +16,7 @@ mod plan;
 mod price;
 mod report;
 mod usage_line;
-mod webhook;
+pub mod webhook;
 
 use std::sync::Arc;
 

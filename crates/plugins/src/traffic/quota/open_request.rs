@@ -90,7 +90,7 @@ impl OpenRequest {
         let periods_at = move |unix_ms| {
             let now_s = counters.cluster_ms(unix_ms) / 1_000;
             let consumer = self.consumer.as_ref();
-            self.plan.limits.iter().map(move |limit| self.plan.statement_period(limit, counters, consumer, now_s))
+            self.plan.limits.iter().map(move |limit| self.plan.period_of(limit, counters, consumer, now_s))
         };
         periods_at(self.admitted_ms).zip(periods_at(now_ms))
     }

@@ -15,8 +15,7 @@ use tidegate_entity::{Doc, Entity};
 use tidegate_limits::counter::consumption::thresholds::Threshold;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
 use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::{AnyPeriod, AnyWindow, Consistency, CounterName, Counters, Period, Window};
-use tidegate_limits::meter::context::LimitPeriod;
+use tidegate_limits::counter::{AnyPeriod, Consistency, CounterName, Period, Window};
 use tidegate_plugin_kit::limiting::header_names::limit_and_remaining;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
 use tidegate_plugin_kit::limiting::subject::LimitBy;
@@ -112,7 +111,7 @@ impl QuotaPlan {
             has_statements: false,
             fingerprint: FixedState::default().hash_one(&config.limits),
             is_shadow,
-            receiver: notify.map(WebhookReceiver::new).transpose()?,
+            receiver: notify.map(WebhookReceiver::new),
             usage_path: config.usage_path.filter(|_| !is_shadow).map(|text| (*path::normalise(text.as_bytes())).into()),
             has_client_headers: config.hide_client_headers != Some(true) && !is_shadow,
             rights_wait: wait_of(config.strict_wait_ms),
@@ -127,33 +126,6 @@ impl QuotaPlan {
             plan.stack_key = names.join(" ");
         }
         Ok(plan)
-    }
-
-    /// Returns the window of a limit's counter at `at_s`, in cluster time, and the start of its period in statements.
-    pub(super) fn running_period(
-        &self,
-        limit: &PlanLimit,
-        _: &Counters,
-        consumer: Option<&Arc<Entity>>,
-        at_s: u64,
-    ) -> (AnyWindow, u64) {
-        let period = limit.template.period;
-        let window =
-            Window::at(if limit.is_shifted { self.calendar.period(period, consumer, at_s) } else { period }, at_s);
-        (window, window.start_s())
-    }
-
-    pub(super) fn statement_period(
-        &self,
-        limit: &PlanLimit,
-        counters: &Counters,
-        consumer: Option<&Arc<Entity>>,
-        at_s: u64,
-    ) -> LimitPeriod {
-        let (window, start_s) = self.running_period(limit, counters, consumer, at_s);
-        let mut period = LimitPeriod::new(&limit.name, window);
-        period.start_s = start_s;
-        period
     }
 
     fn limit(&self, config: &LimitConfig, percents: &[u16]) -> Result<PlanLimit, String> {

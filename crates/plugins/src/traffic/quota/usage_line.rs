@@ -79,8 +79,12 @@ impl<'a> PlanTerms<'a> {
         (self.plan.fingerprint, self.shared, self.is_listed, self.group_name).hash(&mut hasher);
         for limit in self.plan.limits.iter().filter(|limit| limit.is_shifted) {
             let consumer = exchange.consumer.map(|consumer| &consumer.entity);
-            let (window, start_s) = self.plan.running_period(limit, exchange.counters, consumer, now_ms / 1_000);
-            (window.period, start_s).hash(&mut hasher);
+            let running = self.plan.calendar.running(
+                limit.template.period,
+                (consumer, exchange.counters.anchors()),
+                now_ms / 1_000,
+            );
+            (running.window.period, running.start_s).hash(&mut hasher);
         }
         hasher.finish()
     }
@@ -91,7 +95,7 @@ impl<'a> PlanTerms<'a> {
         let consumer = exchange.consumer.map(|consumer| &consumer.entity);
         for (at, limit) in self.plan.limits.iter().enumerate() {
             if LimitPeriod::has_statements(limit.template.period) && !self.shared.contains(at) {
-                let period = self.plan.statement_period(limit, exchange.counters, consumer, now_ms / 1_000);
+                let period = self.plan.period_of(limit, exchange.counters, consumer, now_ms / 1_000);
                 let terms = LimitTerms::new(period, self.group_name, limit.template.limit);
                 list.push(if self.is_listed { terms } else { terms.unlisted() });
             }
