@@ -23,10 +23,10 @@ impl PlanSource for SnapshotPlans {
         self.0.as_ref().map_or(0, |snapshot| Arc::as_ptr(snapshot).addr())
     }
 
-    fn list(&self, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
+    fn list(&self, counters: &Counters, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
         let Some(snapshot) = &self.0 else { return };
         let selections = snapshot.plans().flat_map(|plan| plan.chain.selections(PLUGIN.declaration.name));
-        ListedPlans::of(selections).list(&snapshot.directory, unix_s, visit);
+        ListedPlans::of(selections).list(&snapshot.directory, counters, unix_s, visit);
     }
 
     fn subject(&self, counters: &Counters, customer: Uuid, limit_name: &str) -> u64 {

@@ -67,7 +67,11 @@ async fn sweep(ledger: &Arc<Ledger>, retention_days: u32, now_s: i64) -> Result<
 
 /// Returns the kinds and ids of up to `BATCH_MAX` expired entities.
 fn find_expired(ledger: &Ledger, retention_days: u32, now_s: i64) -> Vec<(Kind, Uuid)> {
-    let kinds = Kind::all().iter().copied().chain([Kind::ADMIN_TOKENS, Kind::ERASURES]).filter(|kind| kind.ttl);
+    let kinds = Kind::all()
+        .iter()
+        .copied()
+        .chain([Kind::ADMIN_TOKENS, Kind::BILLING_ANCHORS, Kind::ERASURES])
+        .filter(|kind| kind.ttl);
     let mut entities: Vec<_> = ledger.read(|catalog| kinds.flat_map(|kind| catalog.all(kind)).cloned().collect());
     entities.retain(|entity| expired(entity.kind(), &entity.doc(), now_s));
 

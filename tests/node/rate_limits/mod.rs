@@ -13,6 +13,8 @@ pub mod limits_cluster;
 mod limits_policy;
 mod metering;
 mod million;
+mod periods;
+mod prices;
 mod quotas;
 mod repairs;
 mod served;

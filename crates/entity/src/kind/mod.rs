@@ -1,5 +1,6 @@
 //! The list of all kinds of entities, and `Kind`, a handle to the declaration of one kind.
 
+mod anchor_kind;
 mod erasure_kind;
 mod history_kinds;
 pub mod plugin_declaration;
@@ -68,6 +69,7 @@ static RECORD_KINDS: &[Kind] = &[
     Kind::ROLLOUTS,
     Kind::ROLLOUT_CHANGES,
     Kind::ROLLOUT_EVENTS,
+    Kind::BILLING_ANCHORS,
     Kind::ERASURES,
 ];
 
@@ -128,6 +130,7 @@ impl Kind {
     pub const ROLLOUTS: Kind = Kind(&rollout_kinds::ROLLOUTS);
     pub(crate) const ROLLOUT_CHANGES: Kind = Kind(&rollout_kinds::CHANGES);
     pub const ROLLOUT_EVENTS: Kind = Kind(&rollout_kinds::EVENTS);
+    pub const BILLING_ANCHORS: Kind = Kind(&anchor_kind::BILLING_ANCHORS);
     pub const ERASURES: Kind = Kind(&erasure_kind::ERASURES);
 
     /// Returns all kinds of the configuration. A kind comes after the kinds that it refers to.

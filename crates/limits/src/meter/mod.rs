@@ -252,15 +252,8 @@ impl Slot {
     fn take(&mut self, key: UsageKey, start_s: u64) -> UsageLine {
         let (service, mut context) = Description::clone(&self.description);
         let quarter = (start_s % HOUR_S / QUARTER_S) as u32;
-        if quarter > 0 || context.limits.iter().any(|terms| terms.period.end_s <= start_s) {
-            let context = Arc::make_mut(&mut context);
-            context.quarter = quarter;
-            // The statement of a period that has closed may be final.
-            for period in context.limits.iter_mut().map(|terms| &mut terms.period).filter(|it| it.end_s <= start_s) {
-                if let Some(window) = period.window_at(start_s) {
-                    *period = LimitPeriod::new(&period.name, window);
-                }
-            }
+        if quarter > 0 {
+            Arc::make_mut(&mut context).quarter = quarter;
         }
 
         let as_of_ms = if context.limits.is_empty() { 0 } else { self.last_ms };

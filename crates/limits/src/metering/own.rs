@@ -9,6 +9,7 @@ use crate::meter::{UsageMeter, day_of, hour_of};
 use crate::metering::head::{PartDetails, PartHead, PartId, PartRank};
 use crate::metering::index::ShelfIndex;
 use crate::metering::message::{PartVersion, UsagePiece};
+use crate::metering::periods::leave_closed;
 use crate::metering::record::PartIncrement;
 use crate::metering::shelf::{EncodedIncrement, Shelf, follow};
 
@@ -86,7 +87,8 @@ impl OwnParts {
         }
         let mut collected = meter.collect(self.next.closed_s, index.cuts, now_s);
         let counted_s = if collected.days.is_empty() { self.counted_s } else { now_s };
-        for line in collected.days.values().flatten() {
+        for line in collected.days.values_mut().flatten() {
+            leave_closed(line, self.next.closed_s);
             self.needs_review |= index.terms.add_unlisted(line);
         }
         self.next.closed_s = collected.closed_s;

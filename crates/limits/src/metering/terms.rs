@@ -30,7 +30,7 @@ pub trait PlanSource: Send + Sync {
 
     /// Passes on the limits of a day and longer that each consumer has at a Unix time in seconds. Of several with the same
     /// name and period, the first counts.
-    fn list(&self, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms));
+    fn list(&self, counters: &Counters, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms));
 
     /// Returns the subject of a customer's counter for the limits with this name.
     fn subject(&self, counters: &Counters, customer: Uuid, limit_name: &str) -> u64;
@@ -116,7 +116,7 @@ impl NotedTerms {
 
     /// Passes on a note for each difference.
     pub(super) fn review(&mut self, review: &TermsReview<'_>, mut write: impl FnMut(UsageLine)) {
-        review.source.list(review.at_s, &mut |customer, terms| {
+        review.source.list(review.counters, review.at_s, &mut |customer, terms| {
             if let Some(latest) = self.latest(customer.id, &terms.period).filter(|latest| !latest.is_listed) {
                 latest.is_listed = true;
                 review.compare(latest, customer, terms, &mut write);

@@ -24,8 +24,8 @@ pub(super) const TURNS_MAX: usize = 3;
 #[derive(Default)]
 pub(super) struct Reviews {
     source: Option<Arc<dyn PlanSource>>,
-    /// Changes with the credits, and with the key that assigns them to customers.
-    credits: (u64, u64),
+    /// Changes with the credits, the key that assigns them to customers, and the earlier billing dates.
+    of_counters: [u64; 3],
     /// Cluster times in Unix ms of the last change, and of the last call of `observe`.
     as_of_ms: u64,
     observed_ms: u64,
@@ -47,8 +47,9 @@ impl Reviews {
 
     /// Notices new credits and periods. Before a period can close, records the changes that came before its end.
     pub(super) fn observe(&mut self, stock: &mut Stock, counters: &Counters, now: Now) {
-        let credits = (counters.credits().digest(), counters.subject(Uuid::nil(), Uuid::nil(), b""));
-        if std::mem::replace(&mut self.credits, credits) != credits {
+        let key = counters.subject(Uuid::nil(), Uuid::nil(), b"");
+        let of_counters = [counters.credits().digest(), key, counters.anchors().version()];
+        if std::mem::replace(&mut self.of_counters, of_counters) != of_counters {
             self.on_change(now);
         }
 

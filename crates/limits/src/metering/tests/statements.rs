@@ -18,7 +18,7 @@ impl PlanSource for MonthlyPlan {
         self.0 as usize
     }
 
-    fn list(&self, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
+    fn list(&self, _: &Counters, unix_s: u64, visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms)) {
         if self.0 > 0 {
             visit(PlanCustomer { id: ANN, username: Some("ann"), custom_id: None }, terms(self.0, unix_s));
         }

@@ -14,6 +14,7 @@ use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::consumption::thresholds::Crossing;
 use uuid::Uuid;
 
+use crate::traffic::quota::listed_plans::distinct;
 use crate::traffic::quota::plan::QuotaPlan;
 
 /// The plans of one configuration.
@@ -27,19 +28,12 @@ pub struct NotifyingPlans {
 impl NotifyingPlans {
     /// Finds the plans that have `notify`. `selections` has, for each route, the instances of `quota` that can apply.
     pub fn of(selections: impl Iterator<Item = InstanceSelection>) -> Self {
-        let mut by_default = HashMap::<_, Vec<InstanceSelection>>::new();
-        for selection in selections {
-            let similar = by_default.entry(selection.select(None).map(|instance| instance.id)).or_default();
-            if !similar.contains(&selection) {
-                similar.push(selection);
-            }
-        }
         let notifying = |instance: &Instance| {
             let plan = instance.plugin.state()?.downcast::<QuotaPlan>().ok()?;
             plan.receiver.is_some().then_some((instance.id, plan))
         };
         let mut plans = Self::default();
-        for selection in by_default.into_values().flatten() {
+        for selection in distinct(selections) {
             let own: HashMap<_, _> = selection.instances().filter_map(notifying).collect();
             if !own.is_empty() {
                 plans.by_id.extend(own);
@@ -68,6 +62,17 @@ impl NotifyingPlans {
         }
     }
 
+    /// Whether the messages of a plugin need not wait for its receiver.
+    pub fn is_ready(&self, plugin: Uuid, now_s: i64) -> bool {
+        let receiver = self.by_id.get(&plugin).and_then(|plan| plan.receiver.as_ref());
+        receiver.is_none_or(|receiver| receiver.is_ready(now_s))
+    }
+
+    /// Returns a plugin whose messages wait for long, and the reason.
+    pub fn problem(&self, now_s: i64) -> Option<(Uuid, &str)> {
+        self.by_id.iter().filter_map(|(id, plan)| Some((*id, plan.receiver.as_ref()?.problem(now_s)?))).min()
+    }
+
     /// Makes one attempt to deliver a message; `None` if its plugin has no receiver any more.
     pub fn send(
         &self,
@@ -75,6 +80,6 @@ impl NotifyingPlans {
         crossing: &Crossing,
         now_s: i64,
     ) -> Option<impl Future<Output = Result<(), String>> + Send + use<>> {
-        Some(self.by_id.get(&crossing.plugin)?.receiver.as_ref()?.send(outbound, (&crossing.id, &crossing.body), now_s))
+        self.by_id.get(&crossing.plugin)?.receiver.as_ref()?.send(outbound, (&crossing.id, &crossing.body), now_s)
     }
 }

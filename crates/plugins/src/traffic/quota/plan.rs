@@ -16,7 +16,6 @@ use tidegate_limits::counter::consumption::thresholds::Threshold;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
 use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::{AnyPeriod, Consistency, CounterName, Period, Window};
-use tidegate_limits::meter::context::LimitPeriod;
 use tidegate_plugin_kit::limiting::header_names::limit_and_remaining;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
 use tidegate_plugin_kit::limiting::subject::LimitBy;
@@ -75,7 +74,7 @@ pub(super) struct QuotaPlan {
     pub stack_key: String,
     /// Whether it acts, and has a limit of a day or longer.
     pub has_statements: bool,
-    /// A hash of the names and numbers of the limits.
+    /// A hash of the config of the limits.
     pub fingerprint: u64,
     /// A shadow has no receiver, no path and no headers.
     pub is_shadow: bool,
@@ -112,7 +111,7 @@ impl QuotaPlan {
             has_statements: false,
             fingerprint: FixedState::default().hash_one(&config.limits),
             is_shadow,
-            receiver: notify.map(WebhookReceiver::new).transpose()?,
+            receiver: notify.map(WebhookReceiver::new),
             usage_path: config.usage_path.filter(|_| !is_shadow).map(|text| (*path::normalise(text.as_bytes())).into()),
             has_client_headers: config.hide_client_headers != Some(true) && !is_shadow,
             rights_wait: wait_of(config.strict_wait_ms),
@@ -127,11 +126,6 @@ impl QuotaPlan {
             plan.stack_key = names.join(" ");
         }
         Ok(plan)
-    }
-
-    /// Returns the period in statements of the limit at this position. `now_s` is cluster time.
-    pub(super) fn statement_period(&self, at: usize, limit: &QuotaLimit, now_s: u64) -> LimitPeriod {
-        LimitPeriod::new(&self.limits[at].name, Window::at(limit.period, now_s))
     }
 
     fn limit(&self, config: &LimitConfig, percents: &[u16]) -> Result<PlanLimit, String> {

@@ -13,7 +13,8 @@ use tidegate_limits::meter::context::LimitPeriod;
 use tidegate_plugin_kit::steps::refuse;
 
 use crate::traffic::quota::calendar::timestamp;
-use crate::traffic::quota::plan::{QuotaPlan, describe_consumer};
+use crate::traffic::quota::messages::Addressee;
+use crate::traffic::quota::plan::QuotaPlan;
 use crate::traffic::rate_limiting::response_headers::RETRY_AFTER;
 
 /// The limits of a payer, and their states in the same order.
@@ -89,13 +90,16 @@ pub(super) fn usage(plans: &[Arc<QuotaPlan>], exchange: &mut Exchange<'_>) -> St
     }
     let counters = exchange.counters;
     let now_ms = exchange.now_ms;
+    let now_s = counters.cluster_ms(now_ms) / 1_000;
+    let entity = exchange.consumer.map(|consumer| &consumer.entity);
     let mut rows = Vec::new();
     for plan in plans {
         let (payer, limits) = plan.limits_of(exchange);
         let uses = Vec::from_iter(limits.iter().map(|limit| counters.quota_use(payer, limit, now_ms)));
         for ((planned, limit), state) in plan.limits.iter().zip(&limits).zip(&uses) {
             let (counted, credit) = counters.quota_totals(payer, limit, now_ms);
-            let mut row = planned.describe((limit, state.used), counters.cluster_ms(now_ms) / 1_000);
+            let mut row = planned.describe((limit, state.used), now_s);
+            row["window_start"] = plan.period_of(planned, counters, entity, now_s).start_s.into();
             row["remaining"] = state.remaining.into();
             row["counted"] = counted.into();
             row["credit"] = credit.into();
@@ -104,7 +108,7 @@ pub(super) fn usage(plans: &[Arc<QuotaPlan>], exchange: &mut Exchange<'_>) -> St
         add_headers(plan, exchange, (&limits, &uses), now_ms);
     }
 
-    let consumer = exchange.consumer.map(|consumer| describe_consumer(&consumer.entity));
+    let consumer = Addressee::of(exchange).map(|customer| customer.describe());
     let mut response = PluginResponse::json(StatusCode::OK, &json!({"consumer": consumer, "limits": rows}));
     if let PluginResponse::Exit { headers, .. } = &mut response {
         headers.push((CACHE_CONTROL, HeaderValue::from_static("no-store")));
