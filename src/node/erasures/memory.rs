@@ -13,6 +13,11 @@ use uuid::Uuid;
 pub(super) fn clear(handles: &AdminHandles, customers: &BTreeSet<Uuid>) {
     handles.queries.audit.erase_names(customers);
     handles.traffic.failures().retain_consumers(&|id| !customers.contains(&id));
+    if let Some(counters) = handles.cluster.counters() {
+        for customer in customers {
+            counters.outbox().erase(*customer);
+        }
+    }
 
     // The catalog is locked first, so that no lock of the request path waits for a write.
     handles.ledger.read(|catalog| {

@@ -10,7 +10,7 @@ use crate::harness::backend::Backend;
 use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, settings_of};
+use crate::harness::process::{Node, free_address, settings_of};
 use crate::plugins::logins;
 use crate::rate_limits::credits::{embedded, import, keyed, run};
 use crate::rate_limits::erasures::search::{await_places, places};
@@ -25,10 +25,13 @@ const MARK: &str = "zelda";
 fn shop(backend: &Backend, names: &[&str]) -> Value {
     let compound =
         json!({"limit": [1], "shadow": true, "window_size": [3600], "compound_identifier": ["ip", "consumer"]});
+    // Nothing listens there, so the messages stay in their file.
+    let notify =
+        json!({"url": format!("http://{}", free_address()), "secret": "whsec_b25seSBhbiBleGFtcGxlIG9mIGEgc2VjcmV0"});
     let plugins = json!([
         {"name": "metering"},
         {"name": "prometheus", "config": {"per_consumer": true, "status_code_metrics": true}},
-        {"name": "quota", "config": {"limits": [{"period": "month", "limit": 20}]}},
+        {"name": "quota", "config": {"limits": [{"period": "month", "limit": 20}], "notify": notify}},
         {"name": "rate-limiting", "config": {"year": 1000}},
         {"name": "rate-limiting-advanced", "config": compound},
     ]);
@@ -132,7 +135,7 @@ fn names_vanish_from_a_cluster(database: Option<&Database>, stored: &[&str]) {
 
 #[test]
 fn names_vanish_with_the_embedded_store() {
-    names_vanish_from_a_cluster(None, &["tidegate.redb"]);
+    names_vanish_from_a_cluster(None, &["tidegate.redb", "quota-messages.json"]);
 }
 
 #[test]
@@ -230,6 +233,7 @@ fn a_user_of_openid_connect_without_a_consumer_is_erased_by_its_sub() {
     write(&node, "POST", "/plugins", json!({"name": "metering"}));
     write(&node, "POST", "/plugins", json!({"name": "quota", "config": {"limits": [{"period": "month", "limit": 9}]}}));
     logins::log_in(&node, logins::TOKEN);
+    credit(&node, MARK, "order-1");
     await_places(slice::from_ref(&node), None, MARK, &["/report", "/statements"]);
 
     assert_eq!(erase(&node, json!({"consumer": MARK})).0, 200);
