@@ -294,13 +294,6 @@ impl Counters {
         }
     }
 
-    /// Removes all other display names, and the refusals of shadow limits that have one. No count changes.
-    pub fn retain_names(&self, is_kept: &dyn Fn(&CounterName) -> bool) {
-        self.estimated.table.names.retain(is_kept);
-        self.strict.retain_names(is_kept);
-        self.shadow.retain(is_kept);
-    }
-
     /// Returns the display name of a counter. `None` if this node has admitted too few requests for a name, or already
     /// keeps the maximum number of names. The names of strict counters are in `StrictReading`.
     pub fn name_of(&self, key: u64) -> Option<CounterName> {

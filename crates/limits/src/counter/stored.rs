@@ -14,6 +14,7 @@ use crate::counter::table::recall::{StoredCount, StoredLookup, StoredRanking};
 use crate::counter::view::AnyReading;
 use crate::counter::view::ChangeMarks;
 use crate::counter::view::CounterHandle;
+use crate::counter::view::CounterName;
 
 impl Counters {
     /// Returns the key of the subject hash.
@@ -108,5 +109,12 @@ impl Counters {
         if current > 0 {
             add(current, now_ms);
         }
+    }
+
+    /// Removes all other display names, and the refusals of shadow limits that have one. No count changes.
+    pub fn retain_names(&self, is_kept: &dyn Fn(&CounterName) -> bool) {
+        self.estimated.table.names.retain(is_kept);
+        self.strict.retain_names(is_kept);
+        self.shadow.retain(is_kept);
     }
 }
