@@ -16,6 +16,7 @@ use tidegate_limits::counter::consumption::thresholds::Threshold;
 use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaUse};
 use tidegate_limits::counter::strict::CounterFamily;
 use tidegate_limits::counter::{AnyPeriod, Consistency, CounterName, Period, Window};
+use tidegate_limits::meter::context::LimitPeriod;
 use tidegate_plugin_kit::limiting::header_names::limit_and_remaining;
 use tidegate_plugin_kit::limiting::strict::{namespace_id, wait_of};
 use tidegate_plugin_kit::limiting::subject::LimitBy;
