@@ -93,6 +93,7 @@ pub(crate) const RECLAIM: PathOperations = &[ApiOperation::own(
     &[
         json(200, "The nodes have all rights of the current windows again.", shape_of::<ReclaimReport>()),
         json(409, "A node with a share is not connected, or there are no automatic weights.", MESSAGE),
+        json(503, "The store has failed.", MESSAGE),
     ],
 )];
 

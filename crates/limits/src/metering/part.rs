@@ -116,8 +116,9 @@ impl<R: Read + Seek> PartReader<R> {
 
     /// Returns the blocks with notes that apply after a Unix time in seconds.
     pub(super) fn blocks_with_notes(&mut self, now_s: u64) -> impl Iterator<Item = io::Result<Vec<UsageLine>>> {
-        let numbers = 0..self.blocks.len();
-        numbers.filter_map(move |number| (self.blocks[number].notes_until_s > now_s).then(|| self.block(number, "")))
+        let numbers =
+            Vec::from_iter((0..self.blocks.len()).filter(|number| self.blocks[*number].notes_until_s > now_s));
+        numbers.into_iter().map(|number| self.block(number, ""))
     }
 
     /// Returns all blocks; those without this text are empty, because they are not decoded.
