@@ -168,7 +168,8 @@ fn responses_are_well_framed(case: &Case<'_>, _: &mut Gateway) -> Result<bool, V
     require(lengths <= lengths_max, || format!("status {status} has {lengths} headers for its length"))?;
     require(status != 101 || response.body == FRAME, || "the tunnel changes bytes".to_owned())?;
     let content = content(response);
-    require(content.is_some(), || "the body does not have the stated coding".to_owned())?;
+    // A range of a compressed body cannot be decoded alone.
+    require(content.is_some() || status == 206, || "the body does not have the stated coding".to_owned())?;
     let is_web = response.header("content-type").is_some_and(|name| name.starts_with("application/grpc-web"));
     if is_web && status == 200 && request.method == "POST" {
         require(are_grpc_frames(&content.unwrap()), || "the body has no whole gRPC frames".to_owned())?;

@@ -13,6 +13,7 @@ use std::time::Instant;
 
 use tidegate_base::clock::unix_ms;
 use tidegate_core::plugin::exchange::model_calls::ModelCalls;
+use tidegate_core::plugin::exchange::response_control::BufferedTrailers;
 use tidegate_core::plugin::exchange::settlement::SettledEnd;
 use tidegate_core::plugin::trace::report::TraceReport;
 
@@ -35,7 +36,9 @@ impl Drop for ExchangeRecord {
             finish_model_calls(self, calls, ended_at);
         }
         if let Some(settlement) = self.plugins.settlement() {
-            let call_status = self.grpc_status.map(GrpcStatus::http_status);
+            // A plugin may have replaced the body, and its trailers with it.
+            let buffered = || GrpcStatus::of(&self.plugins.state().extensions.find::<BufferedTrailers>()?.0);
+            let call_status = self.grpc_status.or_else(buffered).map(GrpcStatus::http_status);
             settlement.ended(
                 SettledEnd { status: self.status(), call_status, body_bytes: self.response_body_bytes() },
                 unix_ms,
