@@ -124,3 +124,14 @@ fn users_of_an_identity_provider_are_billed_by_their_subject() {
     statements.retain(|row| row["username"] == "uma");
     assert_eq!(columns(&statements, &["plan", "included", "used"]), json!([["pro", 2, 2]]));
 }
+
+#[test]
+fn a_strict_limit_admits_a_request_that_needs_more_than_the_rest_of_its_lease() {
+    let shop = Shop::open();
+    // The lease is 1 % of the limit: less than a dear request needs, but more than half of that.
+    let limits = json!([{"name": "calls", "limit": 3_000, "period": "month", "mode": "strict"}]);
+    shop.plugin("/consumer_groups/pro", "quota", json!({"limits": limits, "strict_wait_ms": 10_000}));
+    shop.calls(1, "/", 200);
+    shop.calls(1, "/geo/export", 200);
+    shop.expect(json!({"units": 41}));
+}

@@ -161,6 +161,10 @@ impl StrictShard {
             Err(None)
         };
         self.renew_lease(limit.key(), limit.window);
+        // More than half of the lease may be left, and still be too little.
+        if has_rights && !is_recorded && !self.is_recording(limit.key()) {
+            self.request_record(limit.key(), limit.window.period);
+        }
         self.list_changed(limit.key(), limit.window.period, outcome);
         result
     }
