@@ -33,7 +33,8 @@ impl LimitCluster {
         let (is_reset, amount) = (amount.is_none(), amount.unwrap_or(self.usage(node, customer).total[0]));
         let (id, key) = (self.world.network.random.next_u64(), Counters::key(subject.hash, window.period));
         let credit = Credit { id: Uuid::from_u128(id.into()), is_reset, ..Credit::new(key, window, amount) };
-        if self.store_credit(node, &credit) {
+        let note = rights.is_none().then(|| r#"{"without_rights":true}"#.to_owned());
+        if self.store_credit(node, &credit, note) {
             self.oracle.corrections.push(Correction { customer, window, credit, is_revoked: false });
             self.configure(node);
             rights.into_iter().for_each(|rights| drop(self.enter(node).0.counters.strict().add_credit(rights)));
@@ -46,7 +47,7 @@ impl LimitCluster {
         let Some(record) = self.process(node).counters.credits().record(self.oracle.corrections[last].credit.id) else {
             return;
         };
-        self.oracle.corrections[last].is_revoked |= self.store_credit(node, &record.credit.revocation());
+        self.oracle.corrections[last].is_revoked |= self.store_credit(node, &record.credit.revocation(), None);
     }
 
     pub fn configure_credits(&mut self, node: usize) {
@@ -56,8 +57,8 @@ impl LimitCluster {
         self.process(node).counters.credits().follow(credits.collect(), name, now_s);
     }
 
-    fn store_credit(&mut self, node: usize, credit: &Credit) -> bool {
-        let text = serde_json::to_string(credit).unwrap();
+    fn store_credit(&mut self, node: usize, credit: &Credit, note: Option<String>) -> bool {
+        let text = serde_json::to_string(&CreditRecord { credit: credit.clone(), created_ms: None, note }).unwrap();
         self.world.commit(node, &[((CREDITS.to_owned(), credit.id.into_bytes()), Some(text))])
     }
 }

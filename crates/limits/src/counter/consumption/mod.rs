@@ -12,7 +12,6 @@ use crate::counter::keys::penalties_of;
 use crate::counter::limit::Limit;
 use crate::counter::period::Consistency;
 use crate::counter::strict::{CounterFamily, StrictCounters, StrictSubject};
-use crate::counter::view::CounterName;
 use crate::places::InProgress;
 
 /// One counter in which a plugin counts the requests of a client, with its limit.
