@@ -331,3 +331,32 @@ fn a_strict_quota_from_a_billing_day_keeps_its_rights_through_a_deployment() {
         assert_eq!(Vec::from_iter(run.admitted.values().copied()), [STRICT_LIMIT; 3], "SEED={}", run.seed);
     }
 }
+
+#[test]
+fn the_last_right_of_a_strict_quota_reaches_a_region_that_has_asked_for_it_in_vain() {
+    for mut run in calm_runs() {
+        let burst = |region| Burst { payer: 1, region: Some(region), count: 1, units: 1, spent: Some(1) };
+        (1..STRICT_LIMIT).for_each(|_| run.send(burst(0)));
+        run.send(Burst { spent: Some(0), ..burst(0) });
+
+        let node = run.cluster.serving(0).unwrap();
+        let ((payer, limits, _), unix_ms) = (run.plan(node, 1), run.cluster.unix_ms(node));
+        let request = QuotaRequest {
+            payer,
+            limits: &limits,
+            units: 1,
+            is_held: true,
+            is_shadow: false,
+            waited: None,
+            rights_wait: Duration::ZERO,
+        };
+        let held = run.cluster.enter(node).0.counters.take_quota(&request, &mut [QuotaUse::default(); 3], unix_ms);
+        assert!(matches!(held, QuotaOutcome::Admitted(_)), "SEED={}: {held:?}", run.seed);
+        run.send(burst(1));
+        drop(held);
+
+        run.cluster.enter(node);
+        run.send(burst(1));
+        assert_eq!(run.admitted.values().next(), Some(&STRICT_LIMIT), "SEED={}", run.seed);
+    }
+}

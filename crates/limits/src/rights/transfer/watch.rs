@@ -11,6 +11,8 @@ impl RightsTransfers {
     /// Handles requests that have timed out, and offers spare rights to peers that lack some.
     pub(super) fn check_watched(&mut self, id: AccountId, now: Now, outputs: &mut Vec<RightsOutput>) {
         let need = self.own_need(id, now);
+        // A reservation that waits at a peer gets even the last right.
+        let last = self.surplus_of_reservations(id, false).unwrap_or(0).min(1);
         let rights = self.counters.strict().rights(id.0, id.1);
         let (Some(account), Some(rights)) = (self.accounts.get_mut(&id), rights) else {
             self.watched.remove(&id);
@@ -30,7 +32,7 @@ impl RightsTransfers {
             account.urged.remove(&peer);
             account.skipped.insert(peer, now.mono_ms + SKIP_MS);
         }
-        let spare = available(rights.spare(), need);
+        let spare = available(rights.spare(), need).max(last);
         let is_due = now.mono_ms >= account.offer_after_ms + OFFER_MS;
         let gets_offer = |denied_under: u64| is_due && (spare > 0 || rights.limit < denied_under);
         let receivers: Vec<String> =
