@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 use crate::openid_connect::config::EngineConfig;
 use crate::openid_connect::failure::{AuthFailure, AuthResult, ensure, shown_issuer};
+use crate::openid_connect::users::ANY_TENANT;
 
 /// The domains of Entra ID and Azure AD B2C. Their documents name a tenant by its id, and often on another of these hosts.
 const MICROSOFT_DOMAINS: &[&str] = &[
@@ -27,8 +28,6 @@ const MICROSOFT_DOMAINS: &[&str] = &[
     "sts.chinacloudapi.cn",
     "sts.windows.net",
 ];
-/// Stands for the id of any tenant in the issuer of Entra's documents for several tenants.
-const ANY_TENANT: &str = "{tenantid}";
 /// The names in the paths of those documents.
 const SHARED_NAMES: [&str; 2] = ["common", "organizations"];
 const NO_TENANT_LISTED: &str = "the provider serves every tenant of Entra ID, and none passes until it is listed: add the \
