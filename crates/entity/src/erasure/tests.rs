@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use uuid::Uuid;
 
 use crate::catalog::Catalog;
+use crate::catalog::billing_dates::replaced_anchors;
 use crate::catalog::draft::Draft;
 use crate::erasure::eraser::NameEraser;
 use crate::erasure::search;
@@ -102,4 +103,17 @@ fn credits_of_an_earlier_release_are_found_by_name_unless_another_consumer_has_i
 
     eraser.spare_others(&Catalog::of([consumer(Uuid::max())], Default::default()));
     assert!(eraser.change(&credit).is_none());
+}
+
+#[test]
+fn the_samples_of_the_records_about_customers_open() {
+    let samples: Value =
+        serde_json::from_str(include_str!("../../../../tests/releases/customer-records-1.json")).unwrap();
+    let [erasure, anchors] = [(Kind::ERASURES, "erasures"), (Kind::BILLING_ANCHORS, "billing_anchors")]
+        .map(|(kind, name)| Entity::from_text(kind, &samples[name].to_string()).unwrap());
+    assert_eq!(search::erased_by(&erasure), Some(ERASED));
+    assert_eq!(
+        replaced_anchors(&anchors),
+        [(1_798_735_200, Some(1_790_000_000), Some(5)), (1_798_821_600, None, None)]
+    );
 }

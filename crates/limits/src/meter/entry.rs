@@ -3,8 +3,6 @@
 use prost::Message;
 use uuid::Uuid;
 
-pub use crate::compat::entries::UsageEntry;
-
 pub const HOUR_S: u64 = 3_600;
 pub const DAY_S: u64 = 24 * HOUR_S;
 /// Parts of the currency's unit in which cost is counted, so that sums are exact.
@@ -46,6 +44,16 @@ pub struct UsageCounts {
     /// Multiplied by `COST_SCALE`.
     #[prost(uint64, tag = "6")]
     pub cost: u64,
+}
+
+/// The counts of a `UsageLine`.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UsageEntry {
+    pub key: UsageKey,
+    pub names: UsageNames,
+    /// By hour of the day in UTC, ascending.
+    pub hours: Vec<(u8, UsageCounts)>,
 }
 
 impl UsageNames {

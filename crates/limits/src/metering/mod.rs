@@ -13,6 +13,7 @@
 //! Parts also have *notes*, which spread, close and expire like the usage: the `terms` of plans, from which `statements` are
 //! made, and `erasures`.
 
+mod compat;
 mod copies;
 mod erasures;
 pub mod files;

@@ -12,9 +12,9 @@ use memchr::memmem;
 use tidegate_base::record;
 use uuid::Uuid;
 
-pub use crate::compat::entries::Increment;
 use crate::meter::context::LimitPeriod;
 use crate::meter::cuts::DayCuts;
+use crate::meter::entry::UsageEntry;
 use crate::meter::line::{LineKey, UsageLine};
 use crate::metering::erasures::ErasedCustomers;
 use crate::metering::head::{PartDetails, damage};
@@ -73,6 +73,15 @@ pub(super) struct WholePart {
     pub head: PartHead,
     pub details: PartDetails,
     pub bytes: Vec<u8>,
+}
+
+/// The counts of a `PartIncrement`.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Increment {
+    pub after: u64,
+    pub head: PartHead,
+    pub entries: Vec<UsageEntry>,
 }
 
 impl<R: Read + Seek> PartReader<R> {

@@ -134,9 +134,9 @@ impl Interface {
             post("/services/orders/routes", json!({ "name": "second", "paths": ["/o"] })),
             post("/routes/orders/plugins", json!({ "name": "rate-limiting", "config": limit })),
             post("/plugins", json!({ "name": "prometheus", "config": metrics })),
-            post("/consumers", json!({ "username": "ann" })),
+            post("/consumers", json!({ "username": "payer" })),
             post(
-                "/consumers/ann/plugins",
+                "/consumers/payer/plugins",
                 json!({ "name": "quota", "config": { "limits": [{ "limit": 9, "period": "year" }] } })
             ),
         ]);
@@ -149,6 +149,8 @@ impl Interface {
         let mut weights = node.admin_ok("POST", "/strict_weights?dry_run=1", &weights);
         weights["weights"].take();
         self.add_members("admin POST /strict_weights", &weights);
+        let erased = node.admin_ok("POST", "/erasures?dry_run=1", &json!({ "consumer": "payer" }));
+        self.add_members("admin POST /erasures", &erased);
         let token = json!({ "name": "ci", "role": "write", "scope": { "tags": ["a"] } });
         self.add_members("admin POST /admin_tokens", &node.admin_ok("POST", "/admin_tokens", &token));
         self.add_members("admin GET /admin_tokens", &node.admin_ok("GET", "/admin_tokens", &Value::Null));

@@ -5,6 +5,7 @@ use crate::counter::{Period, Window};
 use crate::meter::MeteredStart;
 use crate::meter::context::{LimitPeriod, LimitTerms, UsageContext};
 use crate::metering::part::PartReader;
+use crate::metering::report::ReportSelection;
 use crate::metering::terms::{PlanCustomer, PlanSource};
 
 const ANN: Uuid = Uuid::from_u128(1);
@@ -133,4 +134,20 @@ fn an_erasure_outlasts_a_restart_and_reaches_a_peer_that_was_away() {
 #[test]
 fn the_sample_of_the_first_format_has_no_statements() {
     assert_eq!(LoneNode::start(Files::of_sample("usage-1"), START_S).statements(START_S - 3 * DAY_S), []);
+}
+
+#[test]
+fn the_sample_with_notes_opens() {
+    let mut node = LoneNode::start(Files::of_sample("usage-2"), START_S + HOUR_S);
+    let refresh = node.keeper.refresh_statements(START_S - DAY_S, node.now);
+    let sheet = node.keeper.statements(&refresh, START_S - DAY_S, node.now);
+    let (rows, _) = sheet.page(None, None, 9).unwrap();
+    let shown = rows.iter().map(|it| (it.username.as_deref(), it.plan.as_deref(), it.included, it.credited, it.used));
+    assert_eq!(Vec::from_iter(shown), [(Some("ann"), Some("pro"), 30, 7, 40), (None, Some("pro"), 30, 0, 40)]);
+    assert_eq!((rows[0].period.end_s, node.keeper.erased()), (START_S - 11 * HOUR_S / 2, vec![rows[1].customer]));
+
+    let by_route =
+        sheet.usage.rows(&ReportSelection { by_route: true, ..ReportSelection::default() }, None, 9).unwrap();
+    let failed = by_route.values().map(|sum| (sum.route_name.as_deref().unwrap(), sum.doubts.failed));
+    assert_eq!(BTreeMap::from_iter(failed), [("down", 1), ("export", 0)].into());
 }

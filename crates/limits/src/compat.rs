@@ -2,8 +2,6 @@
 //!
 //! Most of them are the forms for a `Period` of the calendar of functions that take any period.
 
-pub(crate) mod entries;
-
 pub mod lock {
     pub use tidegate_base::lock::Lock;
 }

@@ -1,4 +1,4 @@
-//! Usage without contexts and doubts.
+//! The released functions for usage without contexts and doubts.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek};
@@ -7,30 +7,13 @@ use uuid::Uuid;
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::meter::context::UsageContext;
-use crate::meter::entry::{UsageCounts, UsageKey, UsageNames};
+use crate::meter::entry::{UsageCounts, UsageEntry, UsageKey};
 use crate::meter::line::UsageLine;
 use crate::meter::{MeteredRequest, MeteredStart, UsageMeter};
 use crate::metering::head::{PartDetails, PartHead};
-use crate::metering::part::{PartReader, PartWriter};
+use crate::metering::part::{Increment, PartReader, PartWriter};
 use crate::metering::record::PartIncrement;
 use crate::metering::report::{ReportPlace, ReportQuery, UsageGroup, UsagePeriod, UsageSum};
-
-/// The counts of a `UsageLine`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct UsageEntry {
-    pub key: UsageKey,
-    pub names: UsageNames,
-    /// By hour of the day in UTC, ascending.
-    pub hours: Vec<(u8, UsageCounts)>,
-}
-
-/// The counts of a `PartIncrement`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Increment {
-    pub after: u64,
-    pub head: PartHead,
-    pub entries: Vec<UsageEntry>,
-}
 
 impl UsageEntry {
     pub fn add(&mut self, hour: u8, counts: &UsageCounts) {
