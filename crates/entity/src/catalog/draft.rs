@@ -122,6 +122,11 @@ impl<'a> Draft<'a> {
         self.replaced.iter().map(edit).filter(|edit| edit.before != edit.after).collect()
     }
 
+    /// Returns an entity as it was before the transaction. Like `peek`, this is no lookup.
+    pub(crate) fn peek_before(&self, kind: Kind, id: Uuid) -> Option<&Arc<Entity>> {
+        self.catalog.get(kind, id)
+    }
+
     /// Returns the revision of the catalog, and the time of the transaction in Unix seconds.
     pub(crate) fn beginning(&self) -> (Revision, i64) {
         (self.catalog.revision(), self.now_s)

@@ -26,7 +26,10 @@ pub fn of_write(entity: &Entity, draft: &Draft<'_>) -> Vec<String> {
     let find = &|kind, id| draft.peek(kind, id).cloned();
     let Some(own) = read(entity, find) else { return Vec::new() };
     let PlanOverlaps(others) = PlanOverlaps::new(draft.peek_all(entity.kind()).take(SEARCHED_MAX), find);
-    others.compare(&own, true, &members(find))
+    let before = draft.peek_before(entity.kind(), entity.id()).and_then(|before| read(before, find));
+    let mut warnings = others.compare(&own, true, &members(find));
+    warnings.extend(before.and_then(|before| own.moved_periods(&before)));
+    warnings
 }
 
 impl PlanOverlaps {

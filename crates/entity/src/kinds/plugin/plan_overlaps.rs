@@ -16,6 +16,7 @@ pub(crate) const PLUGINS: [&str; 2] = [QUOTA, METERING];
 const QUOTA: &str = "quota";
 const METERING: &str = "metering";
 const PRICE_OPTIONS: [&str; 2] = ["cost_header", "count_statuses"];
+const PERIOD_OPTIONS: [&str; 2] = ["time_zone", "anchor"];
 /// Maximum number of warnings about one instance; each is a header.
 const WARNINGS_MAX: usize = 4;
 
@@ -39,6 +40,8 @@ pub(crate) struct ChargingInstance {
     limit_names: BTreeSet<String>,
     /// The values of `PRICE_OPTIONS` in lower case; empty if unset.
     options: [BTreeSet<String>; 2],
+    /// The same for `PERIOD_OPTIONS`.
+    calendar: [BTreeSet<String>; 2],
 }
 
 impl ChargingInstances {
@@ -128,7 +131,16 @@ impl ChargingInstance {
             is_stacked: config["stack"] == true,
             limit_names: names.map(str::to_owned).collect(),
             options: PRICE_OPTIONS.map(|option| values(&config[option])),
+            calendar: PERIOD_OPTIONS.map(|option| values(&config[option])),
         })
+    }
+
+    /// Returns the warning about a write that moves the periods of an instance.
+    pub(crate) fn moved_periods(&self, before: &Self) -> Option<String> {
+        let changed = self.calendar.iter().zip(&before.calendar).position(|(own, earlier)| own != earlier)?;
+        (self.plugin == before.plugin).then(|| format!(
+            "another {} starts new counts and second statements, without the credits: to continue the running periods, \
+             write the earlier value again", PERIOD_OPTIONS[changed]))
     }
 
     fn scope(&self) -> [Option<Uuid>; 4] {
