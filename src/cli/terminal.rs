@@ -35,6 +35,18 @@ pub(crate) fn pretty(document: &Value) -> String {
     format!("{document:#}\n")
 }
 
+/// Asks on stderr, and fails unless stdin has a line that says yes.
+pub(crate) fn confirm(question: &str) -> Result<(), String> {
+    print_error(&format!("{question} [y/N] "));
+    let mut answer = String::new();
+    let is_yes = std::io::stdin().read_line(&mut answer).is_ok()
+        && ["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str());
+    if !answer.ends_with('\n') {
+        print_error("\n");
+    }
+    if is_yes { Ok(()) } else { Err("nothing was changed: answer y, or pass --yes".to_owned()) }
+}
+
 /// Returns a table with aligned columns. The first `text_columns` are aligned to the left, the others to the right.
 /// A column without a header is left out.
 pub(crate) fn table<const N: usize>(

@@ -99,6 +99,9 @@ pub(crate) struct EraseOptions {
     /// Erase all customers that had the name, if there are several
     #[arg(long)]
     pub all: bool,
+    /// Do not ask
+    #[arg(short, long)]
+    pub yes: bool,
     /// Print who would be erased, and change nothing
     #[arg(long)]
     pub dry_run: bool,

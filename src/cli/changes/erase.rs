@@ -9,13 +9,19 @@ use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::history::EraseOptions;
 use crate::cli::client::RESPONSE_BYTES_MAX;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{print, print_error, printable};
+use crate::cli::terminal::{confirm, print, print_error, printable};
 
 /// The node searches all usage and the whole history for the name.
 const TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(global: &GlobalOptions, options: &EraseOptions) -> Result<(), String> {
     let admin = SelectedNode::new(global, &options.remote)?.admin()?.clone().with_limits(TIMEOUT, RESPONSE_BYTES_MAX);
+    if !options.dry_run && !options.yes {
+        confirm(&format!(
+            "Delete {} with its credentials, and erase its names for good?",
+            printable(&options.consumer)
+        ))?;
+    }
     let body = json!({ "consumer": options.consumer, "all": options.all });
     let path = format!("/erasures?dry_run={}", options.dry_run);
     let response = admin.post(&path, "application/json", body.to_string()).await?;

@@ -11,7 +11,7 @@ use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::changes::difference;
 use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{pretty, print, print_error, printable, table, utc_time};
+use crate::cli::terminal::{confirm, pretty, print, print_error, printable, table, utc_time};
 
 /// Time limit for a request, and maximum size of its response in bytes. A restore may write 100,000 entities.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -109,18 +109,6 @@ async fn post(
     let arguments = arguments.filter_map(|(name, value)| Some((name, value?)));
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(arguments).finish();
     admin.post(&format!("{path}?{query}"), "application/json", "{}".to_owned()).await
-}
-
-/// Asks on stderr, and fails unless stdin has a line that says yes.
-fn confirm(question: &str) -> Result<(), String> {
-    print_error(&format!("{question} [y/N] "));
-    let mut answer = String::new();
-    let is_yes = std::io::stdin().read_line(&mut answer).is_ok()
-        && ["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str());
-    if !answer.ends_with('\n') {
-        print_error("\n");
-    }
-    if is_yes { Ok(()) } else { Err("nothing was changed: answer y, or pass --yes".to_owned()) }
 }
 
 fn format_entry(entry: &ShownEntry) -> String {

@@ -183,7 +183,7 @@ fn a_replaced_configuration_loses_the_customer_and_can_still_be_imported() {
     let nodes = slice::from_ref(&node);
     await_places(nodes, None, MARK, &["replaced-"]);
 
-    run(&node, "erase zelda");
+    run(&node, "erase zelda --yes");
     await_places(nodes, Some(&database), MARK, &[]);
     let file = places(nodes, None, "undone").into_iter().find(|place| place.contains("replaced-")).unwrap();
     run(&node, &format!("config db_import {}", file.trim_start_matches("0: ")));
@@ -196,6 +196,7 @@ fn nothing_is_erased_by_mistake() {
     let create = || write(&node, "POST", "/consumers", json!({"username": MARK}))["id"].as_str().unwrap().to_owned();
     let former = create();
     let expected = format!("Would delete the consumer {former}\nWould erase the names of {former}\n");
+    assert_eq!(node.command("erase zelda").output().unwrap().status.code(), Some(1), "nobody has confirmed it");
     assert_eq!(run(&node, "erase zelda --dry-run"), expected);
     write(&node, "PATCH", "/consumers/zelda", json!({"username": "renamed"}));
     let present = create();
@@ -220,7 +221,7 @@ fn nothing_is_erased_by_mistake() {
 
     write(&node, "DELETE", "/consumers/zelda", Value::Null);
     create();
-    assert_eq!(run(&node, "erase zelda --all").matches("Erased").count(), 2);
+    assert_eq!(run(&node, "erase zelda --all --yes").matches("Erased").count(), 2);
     await_places(slice::from_ref(&node), None, MARK, &[]);
 }
 
