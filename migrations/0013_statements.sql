@@ -156,7 +156,8 @@ DECLARE
         ) AS amounts
         LEFT JOIN entities AS present ON present.kind = 'consumers' AND present.id = total.consumer_id
         WHERE chosen.terms IS NOT NULL
-            AND (total.noted[3] = 1 OR total.requested IS NOT NULL OR amounts.used > 0 OR amounts.credited > 0)
+            AND (total.noted[3] = 1 AND total.ends_at - total.starts_at > interval '25 hours'
+                OR total.requested IS NOT NULL OR amounts.used > 0 OR amounts.credited > 0)
     $view$;
     nil text := '00000000-0000-0000-0000-000000000000';
 BEGIN

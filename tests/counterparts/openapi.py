@@ -360,7 +360,13 @@ def check_traffic(api: Api, proxy: str) -> None:
         api.call(f"list_credits{suffix}", *keys, params={"size": 1})
         api.call("revoke_credit", given["id"])
         api.call(f"reset_usage{suffix}", *keys, body=client)
-    api.call("get_usage_report", params={"by": "credential,service,region,hour"})
+    api.call("get_usage_report", params={"by": "credential,service,route,region,hour"})
+    api.call("create_consumer", body={"username": "leaving"})
+    plan = {"name": "quota", "config": {"limits": [{"limit": 9, "period": "year"}]}}
+    api.call("create_plugin_of_consumer", "leaving", body=plan)
+    assert api.call("get_usage_statements", params={"consumer": "leaving"})["data"]
+    api.call("erase_customer", body={"consumer": "leaving"})
+    api.call("erase_customer", body={"consumer": "nobody"}, status=404)
     for url in ["/shop?a=b", "/s", "https://a.test/none"]:
         api.call("explain_request", params={"url": url, "header": ["A: 1", "B: 2"]})
     for health in ["unhealthy", "healthy"]:

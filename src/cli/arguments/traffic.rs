@@ -148,6 +148,9 @@ pub(crate) struct StatementOptions {
     /// The periods that contain this date or time; by default, now
     #[arg(long, value_name = "TIME")]
     pub at: Option<String>,
+    /// Instead, the periods that end after this time and not after --at
+    #[arg(long, value_name = "TIME")]
+    pub ended_after: Option<String>,
     /// Only this consumer, by name or id
     #[arg(long, value_name = "NAME")]
     pub consumer: Option<String>,

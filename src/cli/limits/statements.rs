@@ -13,8 +13,8 @@ const COLUMNS: [&str; 10] =
 const TEXT_COLUMNS: usize = 5;
 
 pub(crate) async fn run(global: &GlobalOptions, options: &StatementOptions) -> Result<(), String> {
-    let StatementOptions { at, consumer, plan, limit, export } = options;
-    let named = [("at", at), ("consumer", consumer), ("plan", plan), ("limit", limit)];
+    let StatementOptions { at, ended_after, consumer, plan, limit, export } = options;
+    let named = [("at", at), ("ended_after", ended_after), ("consumer", consumer), ("plan", plan), ("limit", limit)];
     export::run::<StatementList>(global, export, &named).await
 }
 

@@ -1,7 +1,7 @@
 //! Connects the keeper of usage (`tidegate_limits::metering`) with its driver, its calls and the Admin API.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -106,11 +106,12 @@ impl UsageArchive for UsageDriver {
         Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
     }
 
-    fn statements(self: Arc<Self>, at_s: u64) -> Awaited<Option<StatementSheet>> {
+    fn statements(self: Arc<Self>, times: RangeInclusive<u64>) -> Awaited<Option<StatementSheet>> {
+        let first_s = *times.start();
         let refreshed = async move {
-            let refresh = self.change(move |keeper, now| keeper.refresh_statements(at_s, now)).await?;
+            let refresh = self.change(move |keeper, now| keeper.refresh_statements(first_s, now)).await?;
             let _ = timeout(REFRESH_TIMEOUT, self.wait_for(|keeper| keeper.is_refreshed(&refresh))).await;
-            self.change(move |keeper, now| keeper.statements(&refresh, at_s, now)).await
+            self.change(move |keeper, now| keeper.statements(&refresh, times, now)).await
         };
         Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
     }

@@ -165,6 +165,9 @@ fn expect_june(fleet: &Fleet, year: i16, expected: &[String]) {
     for node in &fleet.nodes {
         fleet.until("June is not final", |_| statements(node, &query).1);
         assert_eq!(statements(node, &query).0, expected);
+        let ended = format!("ended_after={year}-05-31T22:00&at={year}-06-30T22:00");
+        assert_eq!(statements(node, &ended), (expected.to_vec(), true));
+        assert_eq!(statements(node, &format!("{query}&plan=pro")).0, expected[..1]);
         for row in read(node, &format!("/usage/statements?{query}"))["data"].as_array().unwrap() {
             let [id, from, to] = ["consumer_id", "starts_at", "ends_at"].map(|it| row[it].as_str().unwrap());
             let report = read(node, &format!("/usage/report?consumer={id}&from={from}&to={to}"));
@@ -267,12 +270,18 @@ fn operators_read_a_customer_by_its_present_custom_id_in_every_form() {
         ("at=soon", "2027-01-31"),
         ("at=2020-01-01", "usage_retention_days"),
         ("from=2027-01-01", "use at, consumer"),
+        ("plan=fre", "consumer group"),
+        ("ended_after=9000-01-01", "must be before"),
         ("limit=hour", "use calls"),
         ("consumer=nobody", "deleted consumer"),
         ("text=raw", "format=csv"),
     ] {
         assert!(refusal(&node, &format!("/usage/statements?{query}")).contains(way_out), "{query}");
     }
+    let plan = format!("/plugins/{}", read(&node, "/consumer_groups/free/plugins")["data"][0]["id"].as_str().unwrap());
+    let moved = node.admin("PATCH", &plan, &json!({"config": {"time_zone": "Europe/Berlin"}})).unwrap();
+    assert!(moved.header("warning").unwrap().contains("another time_zone"));
+
     let day = (Timestamp::now() - 48 * HOUR).strftime("%F").to_string();
     assert!(refusal(&node, &format!("/usage/report?from={day}T10:10&to={day}T10:50")).contains("a later hour"));
     let rounded = read(&node, &format!("/usage/report?from={day}T10:10&to={day}T11:30"));

@@ -90,7 +90,9 @@ impl LimitCluster {
         let waiting = &mut process.metering.statements;
         let ready =
             Vec::from_iter(waiting.extract_if(.., |(limit_ms, _, it)| *limit_ms <= now_ms || keeper.is_refreshed(it)));
-        for sheet in Vec::from_iter(ready.iter().map(|(_, at_s, refresh)| keeper.statements(refresh, *at_s, now))) {
+        for sheet in
+            Vec::from_iter(ready.iter().map(|(_, at_s, refresh)| keeper.statements(refresh, *at_s..=*at_s, now)))
+        {
             self.check_sheet(node, sheet);
         }
         if (now.cluster_ms + LAST_MS) % (DAY_S * 1_000) < LAST_MS {

@@ -113,7 +113,7 @@ pub struct StatementList {
     pub pending: Vec<String>,
     /// A sentence if the time has no statements, or if a release without them has recorded a part of the periods.
     pub notes: Vec<String>,
-    /// The time that all periods contain.
+    /// The argument `at`, or its default.
     pub at: String,
 }
 

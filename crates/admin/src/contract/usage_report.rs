@@ -60,6 +60,7 @@ const RESPONSES: &[ApiResponse] = &[
 
 const STATEMENT_ARGUMENTS: &[JsonMember] = &[
     optional("at", Text, "Selects the periods that contain this date, time or Unix second; by default, now."),
+    optional("ended_after", Text, "Selects the periods that end after this time and not after `at` instead."),
     CONSUMER,
     optional("plan", Text, "Selects the rows with this `plan`."),
     optional("limit", Text, "Selects the rows with this `limit_name`."),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -23,8 +23,8 @@ pub trait UsageArchive: Send + Sync {
     /// stops, or its disk hangs.
     fn period(self: Arc<Self>, period: Range<u64>) -> Awaited<Option<UsagePeriod>>;
 
-    /// Like `period`, for the statements of the periods that contain a Unix time in seconds.
-    fn statements(self: Arc<Self>, _at_s: u64) -> Awaited<Option<StatementSheet>> {
+    /// Like `period`, for the statements of the periods that contain any of these Unix times in seconds.
+    fn statements(self: Arc<Self>, _times: RangeInclusive<u64>) -> Awaited<Option<StatementSheet>> {
         Box::pin(async { None })
     }
 

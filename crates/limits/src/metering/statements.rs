@@ -8,13 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 use crate::meter::context::{LimitPeriod, LimitTerms};
-use crate::meter::entry::add_to;
+use crate::meter::entry::{HOUR_S, add_to};
 use crate::meter::line::UsageLine;
 use crate::meter::{day_of, hour_of};
 use crate::metering::reading::{ListedPart, OpenPage, UsagePeriod};
 use crate::metering::standing::UsageStanding;
 
-/// The periods that contain one time, and their parts.
+/// Length in seconds of the day on which the clocks go back.
+const LONGEST_DAY_S: u64 = 25 * HOUR_S;
+
+/// Some periods, and their parts.
 #[non_exhaustive]
 pub struct StatementSheet {
     /// Only the periods that stay in this map get rows.
@@ -181,10 +184,11 @@ impl OpenStatement {
         }
     }
 
-    /// `None` for a limit that the customer has lost without using it.
+    /// `None` for a limit that the customer has lost without using it, and for a day without use.
     fn finish(self, customer: Uuid, period: &LimitPeriod) -> Option<Statement> {
         let Self { names: (_, username, custom_id), noted: (_, credited, is_listed), used, .. } = self;
-        if !is_listed && used == 0 && credited == 0 && self.requested.is_none() {
+        let is_subscribed = is_listed && period.end_s - period.start_s > LONGEST_DAY_S;
+        if !is_subscribed && used == 0 && credited == 0 && self.requested.is_none() {
             return None;
         }
 

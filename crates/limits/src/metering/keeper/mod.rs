@@ -10,7 +10,7 @@ mod reviews;
 mod stock;
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
 
 use tidegate_proto::call::CallError;
@@ -173,7 +173,7 @@ impl UsageKeeper {
         UsageRefresh { number: self.calls.refresh(day_of(period.start)), range: period }
     }
 
-    /// Like `refresh`, for all periods that may contain a Unix time in seconds.
+    /// Like `refresh`, for all periods that end after a Unix time in seconds.
     pub fn refresh_statements(&mut self, at_s: u64, now: Now) -> UsageRefresh {
         let longest_s = u64::from(PERIOD_DAYS_MAX) * DAY_S;
         self.refresh_exactly(at_s.saturating_sub(longest_s)..at_s.saturating_add(longest_s), now)
@@ -215,13 +215,17 @@ impl UsageKeeper {
         }
     }
 
-    /// Returns the statements with all that has arrived since `refresh_statements`. `poll` has to follow.
-    pub fn statements(&mut self, refresh: &UsageRefresh, at_s: u64, now: Now) -> StatementSheet {
+    /// Returns the periods that contain any of these times, with all that has arrived since `refresh_statements`.
+    /// `poll` has to follow.
+    pub fn statements(&mut self, refresh: &UsageRefresh, times: RangeInclusive<u64>, now: Now) -> StatementSheet {
         self.review(now);
 
-        let mut all = hour_of(at_s)..hour_of(at_s).saturating_add(HOUR_S);
+        let (first_s, last_s) = times.into_inner();
+        let mut all = hour_of(first_s)..hour_of(last_s).saturating_add(HOUR_S);
         let mut periods = BTreeMap::new();
-        for period in self.stock.shelf.index.periods.iter().filter(|period| period.contains(at_s)) {
+        for period in
+            self.stock.shelf.index.periods.iter().filter(|period| period.start_s <= last_s && first_s < period.end_s)
+        {
             all = all.start.min(period.start_s)..all.end.max(period.end_s);
             periods.insert(period.clone(), self.standing(&refresh.of(period.start_s..period.end_s), now));
         }
@@ -459,7 +463,7 @@ impl UsageRefresh {
         Self { number: self.number, range }
     }
 
-    fn days(&self) -> std::ops::RangeInclusive<u32> {
+    fn days(&self) -> RangeInclusive<u32> {
         day_of(self.range.start)..=day_of(self.range.end.saturating_sub(1))
     }
 }

@@ -49,7 +49,7 @@ impl LoneNode {
     /// Returns the included and the used units of each row, and whether it is final.
     fn statements(&mut self, at_s: u64) -> Vec<(u64, u64, bool)> {
         let refresh = self.keeper.refresh_statements(at_s, self.now);
-        let sheet = self.keeper.statements(&refresh, at_s, self.now);
+        let sheet = self.keeper.statements(&refresh, at_s..=at_s, self.now);
         let (rows, _) = sheet.page(None, None, 9).unwrap();
         rows.iter().map(|row| (row.included, row.used, sheet.periods[&row.period].is_final)).collect()
     }
@@ -140,7 +140,7 @@ fn the_sample_of_the_first_format_has_no_statements() {
 fn the_sample_with_notes_opens() {
     let mut node = LoneNode::start(Files::of_sample("usage-2"), START_S + HOUR_S);
     let refresh = node.keeper.refresh_statements(START_S - DAY_S, node.now);
-    let sheet = node.keeper.statements(&refresh, START_S - DAY_S, node.now);
+    let sheet = node.keeper.statements(&refresh, START_S - DAY_S..=START_S - DAY_S, node.now);
     let (rows, _) = sheet.page(None, None, 9).unwrap();
     let shown = rows.iter().map(|it| (it.username.as_deref(), it.plan.as_deref(), it.included, it.credited, it.used));
     assert_eq!(Vec::from_iter(shown), [(Some("ann"), Some("pro"), 30, 7, 40), (None, Some("pro"), 30, 0, 40)]);

@@ -20,7 +20,8 @@ use crate::message::typed::InvalidArgument;
 
 const REPORT_NAMES: &[&str] =
     &["from", "to", "by", "consumer", "service", "route", "sort", "format", "text", "columns", "size", "offset"];
-const STATEMENT_NAMES: &[&str] = &["at", "consumer", "plan", "limit", "format", "text", "size", "offset"];
+const STATEMENT_NAMES: &[&str] =
+    &["at", "consumer", "plan", "limit", "ended_after", "format", "text", "size", "offset"];
 const DIMENSIONS: [&str; 7] = ["consumer", "credential", "service", "route", "region", "day", "hour"];
 
 pub(super) struct ReportArguments {
@@ -37,8 +38,12 @@ pub(super) struct ReportArguments {
 
 pub(super) struct StatementArguments {
     pub at_s: u64,
+    /// Selects the periods that have ended between it and `at_s`.
+    pub ended_after_s: Option<u64>,
     pub customer: Option<CustomerFilter>,
     pub plan: Option<String>,
+    /// Whether `plan` names no present consumer group.
+    pub is_plan_unknown: bool,
     pub limit: Option<String>,
     /// `None` for JSON.
     pub csv: Option<CsvText>,
@@ -60,11 +65,23 @@ impl ReportArguments {
 }
 
 impl StatementArguments {
+    /// Returns the earliest time that the periods contain.
+    pub(super) fn first_s(&self) -> u64 {
+        self.ended_after_s.unwrap_or(self.at_s)
+    }
+
     pub(super) fn parse(arguments: &QueryArguments, draft: &Draft<'_>, now_s: u64) -> Result<Self, InvalidArgument> {
         check_names(arguments, STATEMENT_NAMES)?;
         let [plan, limit] = ["plan", "limit"].map(|name| arguments.first(name).map(str::to_owned));
         let at_s = time(arguments, "at")?.unwrap_or(now_s);
-        Ok(Self { at_s, customer: customer(arguments, draft), plan, limit, csv: csv(arguments)? })
+        let ended_after_s = time(arguments, "ended_after")?;
+        if let Some(late) = ended_after_s.filter(|after_s| *after_s >= at_s).map(timestamp) {
+            return Err(InvalidArgument::new("ended_after", &format!("{late} must be before at, {}", timestamp(at_s))));
+        }
+        let is_plan_unknown =
+            plan.as_ref().is_some_and(|name| draft.by_key(Kind::CONSUMER_GROUPS, "name", name).is_none());
+        let customer = customer(arguments, draft);
+        Ok(Self { at_s, ended_after_s, customer, plan, is_plan_unknown, limit, csv: csv(arguments)? })
     }
 }
 

@@ -49,8 +49,9 @@ pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments) -> R
 
 impl StatementRequest<'_> {
     async fn answer(self, handles: &AdminHandles) -> Result<Reply, String> {
-        let StatementArguments { at_s, customer, plan, limit, .. } = &self.arguments;
-        let mut sheet = archive(handles)?.statements(*at_s).await.ok_or(STOPPING)?;
+        let StatementArguments { at_s, ended_after_s, customer, plan, is_plan_unknown, limit, .. } = &self.arguments;
+        let mut sheet = archive(handles)?.statements(self.arguments.first_s()..=*at_s).await.ok_or(STOPPING)?;
+        sheet.periods.retain(|period, _| ended_after_s.is_none() || period.end_s <= *at_s);
         if let Some(refusal) = self.refusal(&sheet) {
             return Ok(refusal);
         }
@@ -62,6 +63,13 @@ impl StatementRequest<'_> {
 
         let consumers = PresentConsumers::of(handles);
         let mut rows = StatementRows { sheet, consumers, customers: None, plan: plan.clone() };
+        if let Some(name) = plan.as_ref().filter(|_| *is_plan_unknown) {
+            let first;
+            (first, rows) = summing(move || Ok((rows.page(None, 1)?, rows))).await?;
+            if first.rows.is_empty() {
+                return Ok(invalid("plan", name, "the name of a consumer group, now or in these statements").reply());
+            }
+        }
         if let Some(filter) = customer.clone() {
             let unknown = unknown_name("consumer", &filter.key);
             let selected;
@@ -77,7 +85,7 @@ impl StatementRequest<'_> {
     /// Returns the error for a limit that no period has, and for a period that has partly expired.
     fn refusal(&self, StatementSheet { periods, usage, .. }: &StatementSheet) -> Option<Reply> {
         let limit = self.arguments.limit.as_deref();
-        if self.arguments.at_s < usage.range.start {
+        if self.arguments.first_s() < usage.range.start {
             return Some(reply::bad_request(&expiry_sentence(usage)));
         }
         let names = BTreeSet::from_iter(periods.keys().map(|period| period.name.as_str()));
@@ -96,7 +104,7 @@ impl StatementRequest<'_> {
         let Self { query, arguments, size, offset } = self;
         let (after, was_final) = offset.unzip();
         let (is_final, rows) = summing(move || Ok((was_final.map_or_else(|| rows.are_final(), Ok)?, rows))).await?;
-        let mut list = rows.empty_list(arguments.at_s, is_final);
+        let mut list = rows.empty_list(&arguments, is_final);
         if let Some(text) = arguments.csv {
             let name = format!("statements-{}", timestamp(arguments.at_s).strftime("%F"));
             return Ok(reply::with_notices(download(rows, text, &name, is_final).await?, &list.warnings()));
@@ -163,9 +171,9 @@ impl StatementRows {
         Ok(!has_open_row)
     }
 
-    fn empty_list(&self, at_s: u64, is_final: bool) -> StatementList {
+    fn empty_list(&self, arguments: &StatementArguments, is_final: bool) -> StatementList {
         let StatementSheet { periods, usage, .. } = &self.sheet;
-        let at = timestamp(at_s).to_string();
+        let at = timestamp(arguments.at_s).to_string();
         let mut pending = BTreeSet::new();
         let mut lost = Vec::new();
         for standing in periods.values().chain(periods.is_empty().then_some(&usage.standing)) {
@@ -175,7 +183,9 @@ impl StatementRows {
         }
 
         let mut notes = Vec::from_iter(self.sheet.has_earlier_release().then(|| EARLIER_RELEASE.to_owned()));
-        if periods.is_empty() {
+        if let Some(after) = arguments.ended_after_s.filter(|_| periods.is_empty()).map(timestamp) {
+            notes.push(format!("no period with statements has ended between {after} and {at}"));
+        } else if periods.is_empty() {
             notes.push(format!(
                 "no statements are recorded for {at}: that needs a quota with a limit of a day or longer, and a release \
                  with statements, while the period runs; /usage/report has what metering has recorded"
