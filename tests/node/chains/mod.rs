@@ -148,6 +148,7 @@ fn run_billed(chain: &Chain, gateway: &mut Gateway) -> BilledRequests {
         let exchange = gateway.send(chain, Route::Billed, request);
         let is_hit = exchange.response.as_ref().is_ok_and(|response| response.header("x-cache-status") == Some("Hit"));
         let is_unusable = exchange.response.as_ref().is_ok_and(is_bad_gateway);
+        let is_internal = exchange.response.as_ref().is_ok_and(|response| response.header("grpc-status") == Some("13"));
         let price = match request.outcome {
             _ if is_hit => tariff.price(Outcome::Success, false),
             _ if !exchange.reached_service() => 0..=0,
@@ -158,6 +159,8 @@ fn run_billed(chain: &Chain, gateway: &mut Gateway) -> BilledRequests {
             _ if is_unusable || (is_call && request.method == "HEAD") => {
                 0..=*tariff.price(Outcome::Success, false).end()
             }
+            // A plugin has made the message unreadable, so the client gets `INTERNAL`.
+            Outcome::Success if is_internal => tariff.price(Outcome::Failure, is_call),
             outcome => tariff.price(outcome, is_call),
         };
         writeln!(record, "  request for {price:?} units: {request}{exchange}").unwrap();
