@@ -31,7 +31,7 @@ pub(crate) struct CauseNotes {
     answer: Cell<Option<NotedAnswer>>,
     /// Whether only the retry budget has prevented another try.
     is_over_budget: Cell<bool>,
-    /// Whether the request is on a connection that has not failed.
+    /// Whether a try has begun to send the request to the upstream, and has not failed. The request can then be charged.
     pub is_under_way: Cell<bool>,
 }
 

@@ -25,7 +25,7 @@ const REPLACED_MAX: usize = 256;
 const QUARTER_S: u64 = 900;
 
 /// The Unix time in seconds at which an anchor was replaced, its `created_at`, and the day in its tag.
-pub type ReplacedAnchorRow = (u64, Option<i64>, Option<u8>);
+pub(crate) type ReplacedAnchorRow = (u64, Option<i64>, Option<u8>);
 
 /// Whether the periods of any plugin depend on the consumer.
 pub fn has_anchored_plan(catalog: &Catalog) -> bool {

@@ -1,4 +1,5 @@
-//! Finds the instances that `kinds::plugin::plan_overlaps` compares, in a draft or in a file.
+//! Collects the instances of `quota` and `metering` from a transaction or a declarative file, to warn of those that
+//! disagree. `kinds::plugin::plan_overlaps` has the rules.
 
 use std::sync::Arc;
 

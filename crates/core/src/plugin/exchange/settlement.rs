@@ -21,7 +21,7 @@ pub trait Settlement: Any {
     /// Whether `responded` has any effect.
     fn awaits_response(&self) -> bool;
 
-    /// The head of the response has passed the plugins. Returns a filter that precedes theirs.
+    /// Called after all plugins have filtered the response head. A returned body filter runs before those of the plugins.
     fn responded(self: Rc<Self>, response: SettledHead, now_ms: u64) -> Option<Box<dyn BodyFilter>>;
 
     fn model_call_ended(&self, call: &InvoicedCall);

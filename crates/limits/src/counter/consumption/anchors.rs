@@ -28,7 +28,7 @@ pub struct BillingAnchor {
 }
 
 /// By consumer: anchors with the Unix time in seconds at which each was replaced, the oldest first.
-pub type ReplacedAnchors = BTreeMap<Uuid, Vec<(u64, BillingAnchor)>>;
+pub(crate) type ReplacedAnchors = BTreeMap<Uuid, Vec<(u64, BillingAnchor)>>;
 /// By consumer: anchors with the Unix time in seconds at which a node first loaded each, the oldest first.
 pub type AnchorSightings = BTreeMap<Uuid, Vec<(u64, BillingAnchor)>>;
 

@@ -3,7 +3,7 @@
 //! The limits have different subjects and modes, so no single counter can decide. The requests of one payer take turns
 //! under the lock of its reservations instead: all limits are checked, and then all are counted.
 //!
-//! Requests wait and are held by `reserved`.
+//! The module `reserved` lets requests wait for room, and holds their units until these are counted.
 
 mod hold;
 

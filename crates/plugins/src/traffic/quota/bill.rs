@@ -128,7 +128,8 @@ impl Bill {
         state.charge(PriceStage::End);
     }
 
-    /// Reads the status and the cost of a response, and adds the headers of the quotas. Only the first call reads.
+    /// Reads the status and the cost of a response, and adds the headers of the quotas. Each instance calls it;
+    /// calls after the first only remove the cost headers.
     pub(crate) fn read_head(exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         let Some(bill) = Self::find(exchange) else { return };
         let BillState { facts, quotas, clock: Some((began_ms, began)), .. } = &mut *bill.0.borrow_mut() else { return };

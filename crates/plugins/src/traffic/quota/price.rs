@@ -115,7 +115,7 @@ impl PriceFacts {
         }
     }
 
-    /// Returns the cost headers of the acting instances, which clients do not get.
+    /// Returns the headers to remove from the response: the `cost_header` of each instance that is not a shadow.
     pub(super) fn hidden_headers(&self) -> impl Iterator<Item = &HeaderName> {
         self.options.iter().filter(|options| !options.is_shadow).filter_map(|options| options.rules.header())
     }

@@ -41,7 +41,7 @@ pub(super) fn begin(exchange: &Exchange<'_>, terms: Option<&PlanTerms<'_>>, now_
     };
     let key = UsageKey { consumer, credential, service: exchange.service_id.unwrap_or_default() };
 
-    // An entity that is written gets another address.
+    // A changed entity is a new allocation, so its pointer reveals a new name without hashing that name.
     let route = exchange.details.route();
     let service = exchange.details.service();
     let address = |entity: Option<&Arc<Entity>>| entity.map_or(0, |entity| Arc::as_ptr(entity).addr());

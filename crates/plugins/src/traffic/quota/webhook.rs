@@ -75,7 +75,7 @@ pub(super) struct WebhookReceiver {
 pub struct NotifyReview(pub Arc<Secrets>);
 
 /// Returns the config with which an instance runs if its references cannot be resolved, all of which are in `notify`.
-pub fn with_unusable_receiver(config: &Doc, reason: &str) -> Option<Doc> {
+pub(crate) fn with_unusable_receiver(config: &Doc, reason: &str) -> Option<Doc> {
     let mut config = config.clone();
     config.get_mut("notify")?.as_object_mut()?.insert("failure".to_owned(), reason.into());
     Some(config)

@@ -11,7 +11,7 @@ use tokio_postgres::Row;
 use tokio_postgres::types::{FromSqlOwned, Json, ToSql, Type};
 use uuid::Uuid;
 
-/// The columns in the order of the table, of `parameters` and of `read`.
+/// The columns of `usage_pieces` that store lines, in the order of the table. `parameters` and `read` rely on that order.
 pub(super) const NAMES: &str = "consumers, credentials, services, usernames, custom_ids, service_names, hours, \
      requests, refused, units, prompt_tokens, completion_tokens, costs, \
      contexts, context_numbers, as_of_ms, failed, failed_units, estimated_tokens, estimated_costs";
