@@ -325,7 +325,9 @@ impl Counter {
                 Ok(_) => {
                     if hit.limit > old.limit && old.limit != 0 {
                         // The published cap was computed from the lower limit. The cluster's task will publish another.
-                        update(&self.mode, |word| if mode_in(word, tag) == AdmissionMode::Forecast { word } else { 0 });
+                        // After a step of the clock, the cap may be that of another window.
+                        let has_cap = |word| mode_in(word, TaggedCount::unpack(word).tag) != AdmissionMode::Forecast;
+                        update(&self.mode, |word| if has_cap(word) { 0 } else { word });
                     }
                     return;
                 }

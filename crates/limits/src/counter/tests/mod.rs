@@ -486,6 +486,17 @@ fn a_clock_set_back_far_starts_a_new_window() {
 }
 
 #[test]
+fn a_raised_limit_ends_a_cap_while_the_clock_is_set_back() {
+    let [low, high] = [12.0, 40.0].map(|max| [limit(Period::Minute, max)]);
+    let (counters, handle) = opened(Consistency::Cluster, &low);
+    let capped = PeerCounts { window: minute(NOW_MS), mode: AdmissionMode::Capped(0), ..NO_USAGE };
+    assert!(counters.publish(handle, &capped, NOW_MS));
+
+    assert!(counters.hit(1, Consistency::Local, &high, NOW_MS - 120_000).admitted);
+    assert!(counters.hit(1, Consistency::Cluster, &high, NOW_MS).admitted);
+}
+
+#[test]
 fn changed_counters_are_queued_once_and_call_the_wakeup_callback() {
     let limits = [limit(Period::Minute, 3.0)];
     let counters = small(100);
