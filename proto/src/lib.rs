@@ -21,6 +21,7 @@ mod snapshot;
 mod stamp;
 #[cfg(test)]
 mod tests;
+pub mod trial;
 mod vector;
 mod versions;
 

@@ -153,6 +153,13 @@ impl CauseNotes {
         self.answer.get_mut().is_some()
     }
 
+    pub(crate) fn read_answer<T>(&self, read: impl FnOnce(Option<&NotedAnswer>) -> T) -> T {
+        let answer = self.answer.take();
+        let result = read(answer.as_ref());
+        self.answer.set(answer);
+        result
+    }
+
     pub(crate) fn take_answer(&self) -> Option<NotedAnswer> {
         self.answer.take()
     }

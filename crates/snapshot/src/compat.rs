@@ -1,15 +1,49 @@
 //! Items of earlier releases that the program no longer uses.
 
+use std::time::Instant;
+
+use tidegate_core::router::RouteQuery;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_proto::Revision;
+use tidegate_proto::rollout::GuardFigures;
+use tidegate_proto::trial::TrialCohort;
+use uuid::Uuid;
 
 use crate::build::SnapshotBuilder;
 use crate::compiled::{BuildError, EntityList, Snapshot};
+use crate::trial::Trial;
+use crate::trial::changes::RequestDepth;
+use crate::trial_exchanges::WatchedEnd;
 
 #[doc(hidden)]
 impl SnapshotBuilder {
     /// Like `update` with all entities.
     pub fn build(&mut self, entities: EntityList, revision: Revision) -> (Snapshot, Vec<BuildError>) {
         self.update(EntitiesInForce::All(entities), revision)
+    }
+}
+
+#[doc(hidden)]
+impl Snapshot {
+    /// Begins and ends an exchange in the trial.
+    pub fn count_in_trial(&self, query: Option<&RouteQuery<'_>>, status: u16) {
+        let now = Instant::now();
+        let end = WatchedEnd { status, is_whole: true, depth: RequestDepth::Route, consumer: None, units: 0 };
+        if let Some(exchange) = self.begin_in_trial(query, now) {
+            self.end_in_trial(exchange, &end, now);
+        }
+    }
+}
+
+#[doc(hidden)]
+impl Trial {
+    /// Like `TrialCounts::take`, by route.
+    pub fn take_counts(&self) -> Vec<(Option<Uuid>, GuardFigures)> {
+        let cohorts = self.counts.take(Instant::now()).cohorts.into_iter();
+        let routes = cohorts.filter_map(|(cohort, pair)| match cohort {
+            TrialCohort::Route(route) => Some((route, pair.figures())),
+            TrialCohort::All | TrialCohort::Change(_) => None,
+        });
+        routes.collect()
     }
 }

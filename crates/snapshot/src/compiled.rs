@@ -174,16 +174,6 @@ impl Snapshot {
         }
     }
 
-    /// Counts a finished request for the guard. `query`: `None` if the request has ended before routing.
-    pub fn count_in_trial(&self, query: Option<&RouteQuery<'_>>, status: u16) {
-        let (trial, old, is_new) = match &self.role {
-            Some(TrialRole::Old { trial, .. }) => (trial, self, false),
-            Some(TrialRole::New { trial, old }) => (trial, &**old, true),
-            None => return,
-        };
-        trial.count(query.and_then(|query| old.find(query)).map(|found| found.plan.route_id), is_new, status);
-    }
-
     pub(super) fn candidate(&self) -> Option<&Arc<Self>> {
         match &self.role {
             Some(TrialRole::Old { new, .. }) => Some(new),

@@ -15,6 +15,7 @@ use crate::call::messages::{
 };
 use crate::call::{Call, Extent, Priority, Topic};
 use crate::rollout::{RolloutQuery, RolloutReport};
+use crate::trial::TrialEvidence;
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -143,6 +144,13 @@ pub const MISSED_PURGES: Call<PurgeProgress, Vec<PurgeRecord>> = Call {
 /// Returns the part of the peer in a rollout. May also announce an abort, or ask for a hold.
 pub const ROLLOUT: Call<RolloutQuery, RolloutReport> =
     Call { topic: finite("rollout", 64 * KIB, 1_000, Priority::Urgent), request: Format::JSON, response: Format::JSON };
+
+/// Returns what the peer has seen in the stages of the rollout with this id.
+pub const ROLLOUT_EVIDENCE: Call<Uuid, TrialEvidence> = Call {
+    topic: finite("rollout_evidence", 8 * MIB, 1_500, Priority::Normal),
+    request: Format::JSON,
+    response: Format::JSON,
+};
 
 /// Shares the hours in which API keys were last used.
 pub const KEY_USES: Call<KeyUseQuery, Vec<KeyUse>> = Call {

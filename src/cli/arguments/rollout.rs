@@ -13,7 +13,7 @@ pub(crate) enum RolloutCommand {
     /// Create an empty rollout, which calls with the header Tidegate-Rollout fill
     #[command(after_help = examples!("tidegate rollout create new-orders"))]
     Create(NamedRollout),
-    /// Print the state, the guard's figures and the changes
+    /// Print the state, the guard's figures, and the changes with their evidence
     #[command(after_help = examples!("tidegate rollout show new-orders"))]
     Show(NamedRollout),
     /// Serve the changes in stages, and commit them after the last one
@@ -27,6 +27,9 @@ pub(crate) enum RolloutCommand {
         /// A stage: regions or all, the share of clients (100%) and the duration (60s)
         #[arg(long = "stage", value_name = "REGIONS[:N%][:TIME]", required = true, value_parser = stage)]
         stages: Vec<Value>,
+        /// Commit this without evidence: untried, opening, a kind, KIND/NAME or KIND/ID
+        #[arg(long, value_name = "CHANGES")]
+        accept: Vec<String>,
         /// Wait for the end; exit with 0 after the commit and with 2 after an abort
         #[arg(long)]
         watch: bool,

@@ -2,6 +2,7 @@
 
 mod difference;
 pub(super) mod erase;
+mod evidence;
 pub(super) mod history;
 pub(super) mod rollout;
 pub(super) mod token;

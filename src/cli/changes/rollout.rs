@@ -5,12 +5,13 @@ use std::time::Duration;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use tidegate_admin::answers::rollouts::{RolloutList, RolloutSummary, RolloutView};
-use tidegate_proto::rollout::{GuardFigures, RolloutStage, RolloutState};
+use tidegate_proto::rollout::{RolloutStage, RolloutState};
 use tokio::time::{Instant, sleep};
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::rollout::{NamedRollout, RolloutCommand, RolloutOptions};
 use crate::cli::changes::difference;
+use crate::cli::changes::evidence::{charged, figures, of_changes};
 use crate::cli::client::{NodeClient, NodeResponse, RESPONSE_BYTES_MAX};
 use crate::cli::failure::CommandFailure;
 use crate::cli::selected_node::SelectedNode;
@@ -47,7 +48,13 @@ pub(crate) async fn run(global: &GlobalOptions, command: RolloutCommand) -> Resu
         RolloutCommand::Show(NamedRollout { name, options }) => {
             client(&options)?.get(&path(&name, ""), &[]).await?.json_or(options.json, format_rollout)?
         }
-        RolloutCommand::Start { rollout: NamedRollout { name, options }, stages, watch: is_watched, timeout } => {
+        RolloutCommand::Start {
+            rollout: NamedRollout { name, options },
+            stages,
+            accept,
+            watch: is_watched,
+            timeout,
+        } => {
             let admin = client(&options)?;
             let draft: RolloutView = admin.get(&path(&name, ""), &[("changes", "false")]).await?.read()?;
             if draft.summary.change_count == 0 {
@@ -55,7 +62,13 @@ pub(crate) async fn run(global: &GlobalOptions, command: RolloutCommand) -> Resu
                 return Err(format!("the rollout {name} has no changes: {way_out}").into());
             }
 
-            let started = act(&admin, &name, "/start", json!({ "stages": stages })).await?;
+            // Older nodes refuse `accept`.
+            let body = if accept.is_empty() {
+                json!({ "stages": stages })
+            } else {
+                json!({ "stages": stages, "accept": accept })
+            };
+            let started = act(&admin, &name, "/start", body).await?;
             if is_watched {
                 return watch(&admin, &name, options.json, started, timeout.map(Duration::from_secs)).await;
             }
@@ -64,9 +77,9 @@ pub(crate) async fn run(global: &GlobalOptions, command: RolloutCommand) -> Resu
         RolloutCommand::Commit(NamedRollout { name, options }) => {
             act(&client(&options)?, &name, "/commit", json!({})).await?.json_or(options.json, headline)?
         }
-        RolloutCommand::Abort(NamedRollout { name, options }) => {
-            act(&client(&options)?, &name, "/abort", json!({})).await?.json_or(options.json, headline)?
-        }
+        RolloutCommand::Abort(NamedRollout { name, options }) => act(&client(&options)?, &name, "/abort", json!({}))
+            .await?
+            .json_or(options.json, |it| headline(it) + &charged(it))?,
         RolloutCommand::Delete(NamedRollout { name, options }) => {
             let deleted = client(&options)?.delete(&path(&name, "")).await?;
             if !deleted.status.is_success() {
@@ -134,7 +147,7 @@ async fn watch(
         }
     }
 
-    print(&latest.json_or(is_json, |ended: &RolloutView| headline(ended) + &figures(&ended.guard))?);
+    print(&latest.json_or(is_json, |ended: &RolloutView| headline(ended) + &figures(ended) + &charged(ended))?);
     if rollout.summary.state == RolloutState::Committed {
         Ok(())
     } else {
@@ -168,7 +181,8 @@ fn format_rollout(rollout: &RolloutView) -> String {
         let mark = if current == Some(number) { " (now)" } else { "" };
         text += &format!("Stage {number}: {}{mark}\n", describe(stage));
     }
-    format!("{text}{}\n{}", figures(&rollout.guard), difference::of_changes(&rollout.changes))
+    text += &[figures(rollout), of_changes(rollout), charged(rollout)].concat();
+    format!("{text}\n{}", difference::of_changes(&rollout.changes))
 }
 
 fn headline(rollout: &RolloutView) -> String {
@@ -195,23 +209,4 @@ fn progress(rollout: &RolloutView) -> String {
 fn describe(stage: &RolloutStage) -> String {
     let regions = if stage.regions.is_empty() { "all regions".to_owned() } else { listed(&stage.regions) };
     format!("{}% of the clients in {regions} for {} s", stage.percent, stage.seconds)
-}
-
-/// Returns the figures of the guard; nothing before the first request with the changes.
-fn figures(guard: &GuardFigures) -> String {
-    if guard.new.requests == 0 {
-        return String::new();
-    }
-
-    let rows = [("without the changes", guard.old), ("with the changes", guard.new)].map(|(label, counts)| {
-        [
-            label.to_owned(),
-            counts.requests.to_string(),
-            counts.server_errors.to_string(),
-            counts.denied.to_string(),
-            counts.not_found.to_string(),
-            counts.limited.to_string(),
-        ]
-    });
-    format!("\n{}", table(["CONFIGURATION", "REQUESTS", "5XX", "401/403", "404", "429"], 1, rows))
 }

@@ -10,7 +10,7 @@ use tidegate_entity::Change;
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_entity::catalog::draft::Draft;
-use tidegate_entity::rollout::{changes, concerned};
+use tidegate_entity::rollout::{changes, plan};
 use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::build::candidate::CandidateBuilder;
 use tidegate_snapshot::compiled::Snapshot;
@@ -35,7 +35,7 @@ pub(in crate::node) struct CandidatePlan {
 }
 
 impl Candidates {
-    pub(super) fn new(runner: Arc<RolloutRunner>) -> Self {
+    pub(in crate::node) fn new(runner: Arc<RolloutRunner>) -> Self {
         Self { runner, builder: Mutex::default() }
     }
 
@@ -54,7 +54,7 @@ impl Candidates {
         let mut kept = self.builder.locked();
         let earlier = kept.take();
         let Some(CandidatePlan { stage, changes, ordinary }) = plan else {
-            self.runner.publish(None);
+            self.runner.publish(None, None);
             return old;
         };
         // If the changes end the process, its successor finds that in the file.
@@ -69,20 +69,27 @@ impl Candidates {
             errors.first().map_or(Ok(new), |error| Err(format!("{} {}: {}", error.kind, error.id, error.reason)))
         };
         let built = catch_unwind(AssertUnwindSafe(build)).unwrap_or_else(|_| Err("their build panicked".to_owned()));
-        match (self.runner.publish(Some((stage, built.as_ref().err().cloned()))), built) {
+        match (
+            self.runner
+                .publish(Some((stage, built.as_ref().err().cloned())), built.as_ref().ok().map(|new| [&old, new])),
+            built,
+        ) {
             (Some(trial), Ok(new)) => old.with_trial(new, trial, stage.percent),
             _ => old,
         }
     }
 
-    /// Returns the changes of a stage, and tells the runner which routes they concern.
+    /// Returns the changes of a stage, and passes their plan to the runner.
     fn checked_changes(&self, catalog: &Catalog, stage: ServedStage) -> Result<Vec<Change>, String> {
         let mut draft = Draft::new(catalog, unix_s());
         if changes::digest(&draft, stage.rollout) != stage.changes {
             return Err("it has other changes than the rollout was started with".to_owned());
         }
         let edits = changes::edits(&draft, stage.rollout)?;
-        self.runner.set_concerned(concerned::routes(&draft, &edits));
+        self.runner.prepare(stage.rollout, || {
+            let labels = edits.iter().map(|edit| (plan::change_id(edit.kind, edit.id), plan::label(&draft, edit)));
+            (edits.iter().filter_map(plan::tried).collect(), labels.collect())
+        });
         changes::apply(&mut draft, &edits)?;
         Ok(changes::states(edits))
     }

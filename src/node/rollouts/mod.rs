@@ -1,7 +1,7 @@
 //! Runs the part of this node in rollouts. The guard has a task of its own, so that it never waits for a store or a peer.
 
 pub(super) mod candidate;
-mod runner;
+pub(super) mod runner;
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -11,13 +11,12 @@ use tidegate_admin::AdminHandles;
 use tidegate_admin::rollouts::ending;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
-use tidegate_proto::call::topics::ROLLOUT;
+use tidegate_proto::call::topics::{ROLLOUT, ROLLOUT_EVIDENCE};
 use tidegate_snapshot::trial::RolloutMember;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-use crate::node::rollouts::candidate::Candidates;
 use crate::node::rollouts::runner::RolloutRunner;
 
 /// Interval at which the guard gets the latest requests.
@@ -25,22 +24,23 @@ const GUARD_INTERVAL: Duration = Duration::from_millis(50);
 /// Interval at which duties are looked for while a rollout runs.
 const DUTY_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Starts the tasks, and returns what the publisher needs.
+/// Starts the tasks.
 pub(super) fn start(
     handles: &AdminHandles,
     prefix: &Path,
     handlers: &mut Handlers,
     supervisor: &Supervisor,
-) -> Candidates {
+) -> Arc<RolloutRunner> {
     let runner = Arc::new(RolloutRunner::open(handles.clone(), prefix.join("rollouts.json")));
     let member: Weak<RolloutRunner> = Arc::downgrade(&runner);
     let _ = handles.live.rollouts.set(member);
     handlers.on_read(ROLLOUT, &runner, |runner, query| runner.answer(query));
+    handlers.on_read(ROLLOUT_EVIDENCE, &runner, |runner, rollout| runner.evidence(rollout));
     supervisor.spawn("rollout guard", runner.clone(), |runner| Box::pin(guard(runner)));
     supervisor.spawn("rollout duties", runner.clone(), |runner| Box::pin(perform_duties(runner)));
     let state = (runner.clone(), supervisor.stopping());
     supervisor.spawn_graceful("rollout file", state, |(runner, stopping)| Box::pin(keep_file(runner, stopping)));
-    Candidates::new(runner)
+    runner
 }
 
 async fn guard(runner: &RolloutRunner) {

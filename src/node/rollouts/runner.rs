@@ -2,12 +2,14 @@
 //!
 //! The state is locked while the catalog is read, never the other way round.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
+use serde::{Deserialize, Serialize};
 use tidegate_admin::AdminHandles;
+use tidegate_admin::rollouts::evidence;
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::durable_file;
 use tidegate_base::file_writer::FileWriter;
@@ -19,6 +21,9 @@ use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::rollout::{StoredRollout, changes};
 use tidegate_proto::rollout::{RolloutMemory, RolloutQuery, RolloutReport};
+use tidegate_proto::trial::TrialEvidence;
+use tidegate_snapshot::compiled::Snapshot;
+use tidegate_snapshot::trial::changes::TrialChanges;
 use tidegate_snapshot::trial::{RolloutMember, Trial};
 use tokio::sync::watch;
 use uuid::Uuid;
@@ -35,12 +40,33 @@ pub(in crate::node) struct RolloutRunner {
     path: PathBuf,
     writer: FileWriter,
     /// The latest content that `writer` has got. Locked while `save` waits for the disk.
-    saved: Mutex<RolloutMemory>,
+    saved: Mutex<RolloutFile>,
     started: Instant,
+}
+
+/// The content of `rollouts.json`.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+struct RolloutFile {
+    #[serde(flatten)]
+    memory: RolloutMemory,
+    /// What the process had seen of a running rollout when it stopped.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    evidence: Option<(Uuid, TrialEvidence)>,
+}
+
+/// The changes of the rollout that the node serves, or is about to.
+#[derive(Default)]
+struct PreparedChanges {
+    rollout: Uuid,
+    tried: TrialChanges,
+    labels: BTreeMap<Uuid, String>,
 }
 
 struct RunnerState {
     node: RolloutNode,
+    prepared: PreparedChanges,
+    /// Set when the proxy has stopped.
+    last_evidence: Option<(Uuid, TrialEvidence)>,
     /// The digests of the rollouts and events that `node` has.
     digests: [u128; 2],
     trial: Option<Arc<Trial>>,
@@ -52,20 +78,29 @@ struct RunnerState {
 
 impl RolloutRunner {
     pub(super) fn open(handles: AdminHandles, path: PathBuf) -> Self {
-        let memory: RolloutMemory = match std::fs::read(&path).map(|bytes| serde_json::from_slice(&bytes)) {
-            Ok(Ok(memory)) => memory,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => RolloutMemory::default(),
+        let file: RolloutFile = match std::fs::read(&path).map(|bytes| serde_json::from_slice(&bytes)) {
+            Ok(Ok(file)) => file,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => RolloutFile::default(),
             Err(_) | Ok(Err(_)) => {
                 tracing::error!(file = %path.display(), "cannot read the aborts of rollouts: only stored ones apply");
-                RolloutMemory::default()
+                RolloutFile::default()
             }
         };
         let me = &handles.queries;
         let time = RolloutTime { now_ms: 0, unix_ms: unix_ms() };
-        let node = RolloutNode::new(me.node_id.clone(), me.region.clone(), memory.clone(), time);
-        let state = RunnerState { node, digests: [0; 2], trial: None, trial_ended_s: 0, announced: memory.clone() };
+        let mut node = RolloutNode::new(me.node_id.clone(), me.region.clone(), file.memory.clone(), time);
+        node.resume(file.evidence.clone());
+        let state = RunnerState {
+            node,
+            prepared: PreparedChanges::default(),
+            last_evidence: None,
+            digests: [0; 2],
+            trial: None,
+            trial_ended_s: 0,
+            announced: file.memory.clone(),
+        };
         let state = Mutex::new(state);
-        let saved = Mutex::new(memory);
+        let saved = Mutex::new(file);
         Self {
             handles,
             changed: watch::Sender::new(()),
@@ -82,39 +117,66 @@ impl RolloutRunner {
         self.follow(catalog).node.wanted()
     }
 
-    pub(super) fn set_concerned(&self, routes: BTreeSet<Uuid>) {
-        self.state.locked().node.set_concerned(routes);
+    /// Sets the changes of a rollout and their labels, unless they are set.
+    pub(super) fn prepare(&self, rollout: Uuid, changes: impl FnOnce() -> (TrialChanges, BTreeMap<Uuid, String>)) {
+        if self.state.locked().prepared.rollout != rollout {
+            let (tried, labels) = changes();
+            self.state.locked().prepared = PreparedChanges { rollout, tried, labels };
+        }
     }
 
-    /// Records the next snapshot, as `RolloutNode::publish` does. Returns its trial if it has the changes.
-    pub(super) fn publish(&self, built: Option<(ServedStage, Option<String>)>) -> Option<Arc<Trial>> {
+    /// Records the next snapshot, as `RolloutNode::record_snapshot` does. Returns its trial if it has the changes.
+    /// `snapshots`: the old and the new one.
+    pub(super) fn publish(
+        &self,
+        built: Option<(ServedStage, Option<String>)>,
+        snapshots: Option<[&Snapshot; 2]>,
+    ) -> Option<Arc<Trial>> {
         let mut state = self.state.locked();
         let now_s = unix_s().unsigned_abs();
         let served = built.as_ref().filter(|(_, obstacle)| obstacle.is_none()).map(|(stage, _)| stage.rollout);
         if state.trial.as_ref().map(|trial| trial.rollout) != served {
             self.end_trial(&mut state);
-            state.trial = served.map(|rollout| Arc::new(Trial::new(rollout)));
+            state.trial = served.map(|rollout| {
+                let mut trial = Trial::new(rollout);
+                trial.changes = state.prepared.tried.clone();
+                Arc::new(trial)
+            });
             self.changed.send_replace(());
         }
         let window_s = EARLIER_S.min(now_s.saturating_sub(state.trial_ended_s + 1));
-        state.node.publish(built, || self.handles.traffic.history.outcomes(now_s, window_s), self.time());
+        let RunnerState { node, prepared, .. } = &mut *state;
+        let before = |[old, new]: [&Snapshot; 2]| {
+            old.before_trial(new, &prepared.tried, &self.handles.traffic.history.tallies(now_s, window_s))
+        };
+        node.record_snapshot(built, || snapshots.map(before).unwrap_or_default(), self.time());
         self.settle(&mut state);
         state.trial.clone()
     }
 
     /// Passes the latest requests to the guard. Returns whether a trial is in progress.
     pub(super) fn judge(&self) -> bool {
-        let snapshot = self.handles.live.load();
-        snapshot.iter().for_each(|snapshot| snapshot.share_manual_health());
-        let name_of = |id: Uuid| {
-            let plan = snapshot.as_ref().and_then(|snapshot| snapshot.plans().find(|plan| plan.route_id == id));
-            plan.and_then(|plan| plan.route_name.as_ref()).map_or_else(|| id.to_string(), |name| format!("'{name}'"))
-        };
-        self.change(|state, time| {
-            let Some(requests) = state.trial.as_ref().map(|trial| trial.take_counts()) else { return false };
-            state.node.observe(&requests, name_of, time);
-            true
+        if let Some(snapshot) = self.handles.live.load() {
+            snapshot.share_manual_health();
+        }
+        self.change(|state, _| {
+            self.record_requests(state);
+            state.trial.is_some()
         })
+    }
+
+    /// After the last request of the process: keeps the evidence of a running rollout for its successor, and stores it
+    /// for the peers.
+    pub(in crate::node) async fn hand_over(&self) {
+        let last = self.change(|state, _| {
+            self.record_requests(state);
+            state.last_evidence = state.node.last_evidence().filter(|(rollout, _)| state.node.is_running(*rollout));
+            state.last_evidence.clone()
+        });
+        if let Some((rollout, last)) = last {
+            self.changed.send_replace(());
+            evidence::store_before_stop(&self.handles, rollout, last).await;
+        }
     }
 
     /// Returns the duties that are due; `None` if there can be none before the next change.
@@ -129,21 +191,33 @@ impl RolloutRunner {
 
     /// Whether `save` has nothing to do. Does not wait for the disk.
     pub(super) fn is_saved(&self) -> bool {
-        self.saved.try_lock().is_ok_and(|saved| *saved == *self.state.locked().node.memory())
+        self.saved.try_lock().is_ok_and(|saved| *saved == self.file())
     }
 
     /// Writes the file if it is outdated, and waits for the disk unless it hangs. A failed write is repeated.
     pub(super) fn save(&self) {
         let mut saved = self.saved.locked();
-        let memory = self.state.locked().node.memory().clone();
-        if memory == *saved {
+        let file = self.file();
+        if file == *saved {
             return;
         }
 
-        saved.clone_from(&memory);
+        saved.clone_from(&file);
         let path = self.path.clone();
-        let write = move || durable_file::replace(&path, &serde_json::to_vec(&memory)?);
+        let write = move || durable_file::replace(&path, &serde_json::to_vec(&file)?);
         let _ = self.writer.submit(self.path.clone(), write).wait_blocking(HANG_TIME);
+    }
+
+    fn file(&self) -> RolloutFile {
+        let state = self.state.locked();
+        RolloutFile { memory: state.node.memory().clone(), evidence: state.last_evidence.clone() }
+    }
+
+    fn record_requests(&self, state: &mut RunnerState) {
+        let Some(trial) = &state.trial else { return };
+        let name_of =
+            |id| state.prepared.labels.get(&id).cloned().unwrap_or_else(|| evidence::route_name(&self.handles, id));
+        state.node.record_requests(&trial.counts.take(Instant::now()), name_of, self.time());
     }
 
     fn time(&self) -> RolloutTime {
@@ -187,6 +261,7 @@ impl RolloutRunner {
     }
 
     fn end_trial(&self, state: &mut RunnerState) {
+        self.record_requests(state);
         let Some(trial) = state.trial.take() else { return };
         state.trial_ended_s = unix_s().unsigned_abs();
         // After a commit, its clients keep the changes until the next snapshot is in use.
@@ -202,5 +277,13 @@ impl RolloutMember for RolloutRunner {
     fn answer(&self, query: RolloutQuery) -> RolloutReport {
         let digest = self.handles.ledger.read(|catalog| changes::digest(&Draft::new(catalog, unix_s()), query.rollout));
         self.change(|state, time| state.node.answer(query, digest, time))
+    }
+
+    fn evidence(&self, rollout: Uuid) -> TrialEvidence {
+        let last = self.change(|state, _| {
+            self.record_requests(state);
+            state.node.last_evidence()
+        });
+        last.filter(|(id, _)| *id == rollout).map(|(_, evidence)| evidence).unwrap_or_default()
     }
 }

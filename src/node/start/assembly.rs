@@ -37,6 +37,7 @@ use crate::node::members::LastingMembers;
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
+use crate::node::rollouts::candidate::Candidates;
 use crate::node::seed_watch::SeedWatch;
 use crate::node::start::running::Node;
 use crate::node::stores::{self, OpenedStore};
@@ -171,7 +172,7 @@ impl Node {
             log_level: Arc::new(telemetry.level.clone()),
         };
         tidegate_admin::endpoints::calls::add_handlers(&handles, &mut handlers);
-        let candidates = rollouts::start(&handles, &settings.node.prefix, &mut handlers, &supervisor);
+        let rollouts = rollouts::start(&handles, &settings.node.prefix, &mut handlers, &supervisor);
         erasures::start(&handles, settings.node.prefix.clone(), &supervisor);
         let console = listener_resources.console_options(&settings)?;
         let admin = Admin::start_with(listener_resources.admin_options(&settings, &node_id)?, console, handles)
@@ -184,7 +185,8 @@ impl Node {
         let flavor = settings.node.router_flavor;
         let region = settings.node.region.as_str().into();
         let publisher = Publisher::new(ledger.clone(), live.clone(), tools, unsupported, flavor, region);
-        let publisher = publisher.with_lua(lua).with_candidates(candidates).with_anchors(anchors);
+        let publisher =
+            publisher.with_lua(lua).with_candidates(Candidates::new(rollouts.clone())).with_anchors(anchors);
         let mut node = Self {
             listener_resources,
             node_id,
@@ -196,6 +198,7 @@ impl Node {
             members,
             places,
             maps,
+            rollouts,
             acme,
             traffic,
             admin,

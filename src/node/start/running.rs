@@ -31,6 +31,7 @@ use crate::node::members::LastingMembers;
 use crate::node::process::build_id;
 use crate::node::process::signals::Signals;
 use crate::node::reload::ReloadTargets;
+use crate::node::rollouts::runner::RolloutRunner;
 use crate::node::strict::StrictLimits;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::telemetry::Telemetry;
@@ -59,6 +60,7 @@ pub(super) struct Node {
     pub members: Option<Arc<LastingMembers>>,
     pub places: PlaceExchange,
     pub maps: SharedMaps,
+    pub rollouts: Arc<RolloutRunner>,
     pub acme: Arc<AcmeTask>,
     pub traffic: Arc<Traffic>,
     pub admin: Admin,
@@ -204,7 +206,7 @@ impl Node {
                 Duration::ZERO
             }
         };
-        let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, self.maps.hand_over());
+        let handed_over = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.maps.hand_over(), self.rollouts.hand_over()));
         let _ = tokio::join!(self.strict.stop(began + patience), self.counts.save_last(), handed_over);
         let stored = OptionFuture::from(self.members.as_ref().map(|members| members.store_departure(disk_timeout())));
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.cluster.leave(), stored)).await;

@@ -1,17 +1,23 @@
 //! Rollouts on running nodes: the header, the stages, the guard, and decK.
 
 mod deck;
+mod evidence;
 mod guard;
+mod harms;
 mod header;
 mod samples;
 mod stages;
+mod stops;
 
-use std::time::Duration;
+use std::io::{BufReader, Write};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::Backend;
+use crate::harness::backend::{Backend, read_head};
 use crate::harness::process::Node;
+use crate::harness::time_limits::in_time;
 use crate::scenario::client::{Client, Response};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -40,6 +46,62 @@ pub fn start(node: &Node, name: &str, stages: Value) {
 
 fn show(node: &Node, name: &str) -> Value {
     node.admin_ok("GET", &format!("/rollouts/{name}"), &Value::Null)
+}
+
+/// Creates a rollout, and starts it in one stage that may end at once. Returns the warnings.
+fn try_out(node: &Node, name: &str, writes: &[(&str, Value)], accept: &[&str]) -> String {
+    fill(node, name, writes);
+    let body = json!({"stages": [{"seconds": 0}], "accept": accept});
+    let started = node.admin("POST", &format!("/rollouts/{name}/start?wait=all"), &body).unwrap();
+    assert_eq!(started.status, 200, "{}", started.text());
+    started.header("warning").unwrap_or_default().to_owned()
+}
+
+/// Sends requests for each path in turn, and returns their statuses; 0 for one without a whole response.
+fn send(node: &Node, paths: &[&str], rounds: usize) -> Vec<u16> {
+    let mut client = Client::new(node.proxy, false);
+    let mut status = |path| client.request("GET", path, &[], b"", TIMEOUT).map_or(0, |response| response.status);
+    paths.repeat(rounds).into_iter().map(&mut status).collect()
+}
+
+/// Keeps `traffic` going until the state and the reason of a rollout contain `text`, as in `aborted: on the node`.
+#[track_caller]
+fn until(node: &Node, name: &str, text: &str, mut traffic: impl FnMut()) -> Value {
+    let begun = Instant::now();
+    loop {
+        let shown = show(node, name);
+        let line = format!("{}: {}", shown["state"].as_str().unwrap(), shown["reason"].as_str().unwrap_or_default());
+        if line.contains(text) {
+            return shown;
+        }
+        assert!(shown["state"] == "running" && in_time(begun.elapsed(), TIMEOUT), "no '{text}' in {line}\n{shown}");
+        traffic();
+        std::thread::sleep(Duration::from_millis(20));
+    }
+}
+
+fn abort(node: &Node, name: &str) -> Value {
+    node.admin_ok("POST", &format!("/rollouts/{name}/abort"), &Value::Null)
+}
+
+/// Starts a service that sends `response` after `delay`, on connections that stay open.
+fn answering(delay: Duration, response: impl Fn(&str) -> String + Send + Sync + 'static) -> Backend {
+    Backend::with_handler(move |mut stream| {
+        let mut reader = BufReader::new(stream.try_clone().unwrap());
+        while let Some(head) = read_head(&mut reader) {
+            std::thread::sleep(delay);
+            let _ = stream.write_all(response(&head.text).as_bytes());
+        }
+    })
+}
+
+fn with_status(status: u16) -> String {
+    format!("HTTP/1.1 {status} X\r\nContent-Type: text/plain\r\nContent-Length: 2\r\n\r\nok")
+}
+
+/// Returns the write that sends the requests for `/orders` to another address.
+fn moving_orders(to: SocketAddr) -> (&'static str, Value) {
+    ("PATCH /services/orders", json!({"port": to.port()}))
 }
 
 /// Creates the services and routes `shop` and `orders`, with the paths `/shop` and `/orders`.

@@ -25,7 +25,7 @@ pub(crate) const COLLECTION: PathOperations = &[
 
 pub(crate) const SINGLE: PathOperations = &[
     ApiOperation::own("GET", "get_rollout", "Shows a rollout.", &[json(200, "The rollout.", ROLLOUT), UNKNOWN])
-        .query(&[optional("changes", Boolean, "With `false`, the list of changes is empty.")]),
+        .query(&[optional("changes", Boolean, "With `false`, `changes` and `evidence` are empty.")]),
     ApiOperation::own(
         "DELETE",
         "delete_rollout",
@@ -44,18 +44,25 @@ pub(crate) const START: PathOperations = &[ApiOperation::own(
 .query(WAITING)
 .body(Named(
     "RolloutStart",
-    &Object(&[member(
-        "stages",
-        List(&Named(
-            "RolloutStageInput",
-            &Object(&[
-                optional("regions", List(&Text), "The regions whose nodes serve the changes; all by default."),
-                optional("percent", Integer, "The share of their clients, from 1 to 100; 100 by default."),
-                optional("seconds", Integer, "The minimum duration; 60 by default."),
-            ]),
-        )),
-        "From 1 to 20 stages.",
-    )]),
+    &Object(&[
+        member(
+            "stages",
+            List(&Named(
+                "RolloutStageInput",
+                &Object(&[
+                    optional("regions", List(&Text), "The regions whose nodes serve the changes; all by default."),
+                    optional("percent", Integer, "The share of their clients, from 1 to 100; 100 by default."),
+                    optional("seconds", Integer, "The minimum duration; 60 by default."),
+                ]),
+            )),
+            "From 1 to 20 stages.",
+        ),
+        optional(
+            "accept",
+            List(&Text),
+            "What may be committed without evidence: `untried`, `opening`, a kind, `KIND/NAME` or `KIND/ID`.",
+        ),
+    ]),
 ))];
 
 pub(crate) const COMMIT: PathOperations =

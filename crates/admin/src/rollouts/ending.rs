@@ -20,6 +20,7 @@ use crate::access::edits;
 use crate::caller::Caller;
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
+use crate::rollouts::evidence::GatheredEvidence;
 use crate::rollouts::survey::{about, survey};
 
 /// Why a transaction about a rollout has changed nothing.
@@ -110,14 +111,22 @@ pub(super) fn by_id(draft: &Draft<'_>, id: Uuid) -> RolloutResult<StoredRollout>
     StoredRollout::by_id(draft, id).ok_or_else(deleted)
 }
 
+fn stored(handles: &AdminHandles, id: Uuid) -> RolloutResult<StoredRollout> {
+    handles.ledger.read(|catalog| by_id(&Draft::new(catalog, unix_s()), id))
+}
+
 /// Sends the abort in `query` to all nodes, and then stores it.
 pub(super) async fn announce(handles: &AdminHandles, query: RolloutQuery) -> RolloutResult<Revision> {
     let id = query.rollout;
     let mut abort = query.abort.clone();
     let figures = survey(handles, query).await.figures();
     abort.iter_mut().filter(|abort| abort.figures == GuardFigures::default()).for_each(|abort| abort.figures = figures);
+    let evidence = GatheredEvidence::of(handles, &stored(handles, id)?).await;
     transact(handles, &|draft| {
         let mut rollout = by_id(draft, id)?;
+        if !rollout.course.state().has_ended() {
+            evidence.record(draft, &rollout);
+        }
         if let Some(abort) = abort.clone().filter(|abort| rollout.course.lacks(abort)) {
             rollout.record(draft, RolloutEvent::Aborted(abort));
         }
@@ -134,6 +143,7 @@ pub(super) async fn commit(
     caller: Option<&Caller>,
     patience: Duration,
 ) -> RolloutResult<Revision> {
+    let evidence = GatheredEvidence::of(handles, &stored(handles, id)?).await;
     let begun = Instant::now();
     loop {
         let hold = Uuid::new_v4();
@@ -149,8 +159,11 @@ pub(super) async fn commit(
                 (Err(refusal), holds.ending().is_none() && begun.elapsed() < patience)
             }
             None => {
-                let decide =
-                    |draft: &mut Draft<'_>| write_commit(handles, draft, (id, digest), caller, (&holds, asked));
+                let decide = |draft: &mut Draft<'_>| {
+                    write_commit(handles, draft, (id, digest), caller, (&holds, asked))?;
+                    evidence.record(draft, &rollout);
+                    Ok(())
+                };
                 (transact(handles, &decide).await, false)
             }
         };
@@ -211,9 +224,9 @@ async fn review(handles: &AdminHandles, id: Uuid) -> RolloutResult<()> {
         handles.ledger.catch_up().await.map_err(|error| RolloutFailure::Write(WriteError::Store(error)))?;
     }
     let survey = survey(handles, about(id)).await;
-    let StoredRollout { name, course, .. } =
-        handles.ledger.read(|catalog| by_id(&Draft::new(catalog, unix_s()), id))?;
-    match survey.progress(&course, unix_ms()) {
+    let rollout = stored(handles, id)?;
+    let name = &rollout.name;
+    match GatheredEvidence::of(handles, &rollout).await.progress(handles, &survey, &rollout.course) {
         StageProgress::Lasts | StageProgress::Waits(_) => {}
         StageProgress::Advance(stage) => {
             transact(handles, &|draft| {

@@ -1,9 +1,12 @@
 //! `/rollouts` and the header `Tidegate-Rollout`. `tidegate_entity::rollout` has the stored form, and
 //! `tidegate_cluster::core::rollout` the decisions.
 
+mod accept;
 pub mod ending;
+pub mod evidence;
 pub(crate) mod header;
 pub(crate) mod operations;
 pub(crate) mod show;
+mod shown_evidence;
 mod stages;
 mod survey;

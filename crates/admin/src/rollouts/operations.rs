@@ -8,6 +8,7 @@ use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::node::HOLD_MS;
 use tidegate_entity::Doc;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::rollout::notes::RolloutNote;
 use tidegate_entity::rollout::{self, OPEN_MAX, StoredRollout, changes};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutEvent, RolloutQuery, RolloutStart, RolloutState};
@@ -20,7 +21,7 @@ use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
 use crate::rollouts::ending::{self, RolloutFailure, RolloutResult, by_id, transact};
 use crate::rollouts::survey::{about, own_report, survey};
-use crate::rollouts::{show, stages};
+use crate::rollouts::{accept, show, stages};
 
 const NAME_LEN_MAX: usize = 64;
 /// Time for which a call waits for writes that are on their way to peers, and for a competing call.
@@ -143,6 +144,7 @@ impl RolloutCall<'_> {
         let handles = self.handles;
         let id = self.rollout(&[RolloutState::Draft])?.id;
         let stages = stages::parse(body).map_err(|text| reply::bad_request(&text))?;
+        let accepted = accept::parse(body).map_err(|text| reply::bad_request(&text))?;
         let refused = |why: &str| RolloutFailure::conflict(&format!("cannot start the rollout '{}': {why}", self.name));
         let begun = Instant::now();
         let (nodes, agreed) = loop {
@@ -181,6 +183,9 @@ impl RolloutCall<'_> {
                 return Err(reply::bad_request(&text).into());
             }
             draft.reset();
+            let staged = changes::edits(draft, id).map_err(RolloutFailure::Conflict)?;
+            let plan = accept::plan(draft, &staged, &accepted).map_err(|text| reply::bad_request(&text))?;
+            RolloutNote::Planned { changes: plan }.record(draft, id);
             let start =
                 RolloutStart { at_ms: unix_ms(), actor: self.caller.actor(), stages: stages.clone(), changes, nodes };
             rollout.record(draft, RolloutEvent::Started(start));

@@ -9,7 +9,9 @@ use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::history::lines::{self, ChangeLine};
 use tidegate_entity::rollout::{StoredRollout, changes};
-use tidegate_proto::rollout::{RolloutEvent, RolloutReport, RolloutState};
+use tidegate_proto::call::CallError;
+use tidegate_proto::rollout::{GuardFigures, RolloutEvent, RolloutReport, RolloutState};
+use tidegate_proto::trial::TallyPair;
 
 use crate::access::right::Right;
 use crate::answers::history::ShownChange;
@@ -19,6 +21,8 @@ use crate::entities::address::EntityAddress;
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
 use crate::message::typed;
+use crate::rollouts::evidence::GatheredEvidence;
+use crate::rollouts::shown_evidence;
 use crate::rollouts::survey::{about, own_report, survey};
 
 /// A node that still had contact this many ms after an abort has received it.
@@ -46,7 +50,7 @@ pub(super) fn is_seen(caller: &Caller, rollout: &StoredRollout) -> bool {
 }
 
 /// Returns the part of this node in a rollout.
-pub(crate) fn own_part(handles: &AdminHandles, rollout: &StoredRollout) -> Option<RolloutReport> {
+fn own_part(handles: &AdminHandles, rollout: &StoredRollout) -> Option<RolloutReport> {
     own_report(handles, about(rollout.id))
 }
 
@@ -71,18 +75,29 @@ pub(crate) async fn single(
     let course = &rollout.course;
     let at_end = course.commit.map(|(_, figures)| figures).filter(|_| course.state() == RolloutState::Committed);
     let shown = |catalog: &Catalog| shown_changes(handles, caller, &rollout, catalog);
+    let changes = if with_changes { handles.ledger.read(shown) } else { Vec::new() };
+    let gathered = GatheredEvidence::of(handles, &rollout).await;
+    let charged =
+        |catalog: &Catalog| shown_evidence::charged(&gathered.sum.charges, caller, &Draft::new(catalog, unix_s()));
     let mut view = RolloutView {
         summary: summary(handles, caller, &rollout),
         waiting: false,
         guard: at_end.or(course.abort.as_ref().map(|abort| abort.figures)).unwrap_or_default(),
         nodes: Vec::new(),
         missing: Vec::new(),
-        changes: if with_changes { handles.ledger.read(shown) } else { Vec::new() },
+        evidence: gathered.judge(handles, |stage| shown_evidence::of_changes(&stage, &changes)),
+        changes,
+        outcomes: Vec::new(),
+        charged: handles.ledger.read(charged),
     };
-    if let Some(survey) = answers {
-        add_survey(&mut view, (handles, caller), &rollout, &survey);
-    }
+
     let mut notices = Vec::new();
+    if let Some(survey) = answers {
+        add_survey(&mut view, (handles, caller), &rollout, (&survey, &gathered));
+        notices.extend(shown_evidence::warnings(&view.evidence));
+        notices.extend(older_guard(&rollout, &survey, &gathered));
+    }
+    view.outcomes = shown_evidence::outcomes(&or_figures(Some(&gathered.sum.all), view.guard));
     if course.state() == RolloutState::Aborted && course.start.is_some() {
         notices = add_unaware_nodes(&mut view, (handles, caller), &rollout).await;
     }
@@ -114,6 +129,22 @@ async fn add_unaware_nodes(
         ));
     }
     notices
+}
+
+/// Returns the warning about a node of the stages whose version lacks the evidence for each change.
+fn older_guard(rollout: &StoredRollout, survey: &RolloutSurvey, gathered: &GatheredEvidence) -> Option<String> {
+    let stages = &rollout.course.start.as_ref()?.stages;
+    let mut older = survey.members().filter(|it| gathered.failures.get(&it.node_id) == Some(&CallError::Unknown));
+    let region = &older.find(|member| stages.iter().any(|stage| stage.includes(&member.region)))?.region;
+    Some(format!(
+        "a node in {region} has an older guard, which may end a stage without judging each change: upgrade it"
+    ))
+}
+
+/// Returns the requests of the evidence, or else the figures, which are all that an older version has.
+fn or_figures(evidence: Option<&TallyPair>, figures: GuardFigures) -> TallyPair {
+    let of_figures = || TallyPair { old: figures.old.into(), new: figures.new.into(), ..TallyPair::default() };
+    evidence.filter(|all| all.new.begun > 0).cloned().unwrap_or_else(of_figures)
 }
 
 fn with_own_abort(handles: &AdminHandles, mut rollout: StoredRollout) -> StoredRollout {
@@ -166,13 +197,22 @@ fn add_survey(
     view: &mut RolloutView,
     (handles, caller): (&AdminHandles, &Caller),
     rollout: &StoredRollout,
-    survey: &RolloutSurvey,
+    (survey, gathered): (&RolloutSurvey, &GatheredEvidence),
 ) {
-    if let StageProgress::Waits(lack) = survey.progress(&rollout.course, unix_ms()) {
+    let lack = match gathered.progress(handles, survey, &rollout.course) {
+        StageProgress::Waits(lack) => Some(lack),
+        StageProgress::Lasts => None,
+        StageProgress::Advance(_) | StageProgress::Commit => {
+            let text = "it has passed, but the database is unavailable: the rollout goes on when that returns";
+            (!handles.ledger.reachable()).then(|| text.to_owned())
+        }
+    };
+    if let Some(lack) = lack {
         view.waiting = true;
         view.summary.reason = Some(visible(handles, caller, format!("the stage waits: {lack}")));
     }
-    view.guard = survey.figures();
+    let stopped = gathered.nodes.iter().filter(|(node, _)| !matches!(survey.answers.get(*node), Some(Ok(_))));
+    view.guard = stopped.map(|(_, evidence)| evidence.all.figures()).fold(survey.figures(), GuardFigures::plus);
     if !caller.identity.has(Right::CLUSTER, false) {
         return;
     }
@@ -184,7 +224,9 @@ fn add_survey(
         let percent = report.stage.and_then(|index| view.summary.stages.get(index)).map_or(0, |stage| stage.percent);
         let node = member.node_id.clone();
         let region = member.region.clone();
-        view.nodes.push(RolloutNodeView { node, region, percent, guard: report.figures });
+        let all = or_figures(gathered.nodes.get(&node).map(|evidence| &evidence.all), report.figures);
+        let [old, new] = [&all.old, &all.new].map(shown_evidence::requests);
+        view.nodes.push(RolloutNodeView { node, region, percent, guard: report.figures, old, new });
     }
 }
 

@@ -19,7 +19,7 @@ const EXAMPLE: &str = r#"{"stages": [{"regions": ["fra"], "percent": 10, "second
 
 /// The error is the message for the client. The values of a form are texts.
 pub(super) fn parse(body: &Doc) -> Result<Vec<RolloutStage>, String> {
-    if let Some(name) = body.keys().find(|name| *name != "stages") {
+    if let Some(name) = body.keys().find(|name| !["stages", "accept"].contains(&name.as_str())) {
         return Err(format!("unknown member '{name}': send a body such as {EXAMPLE}"));
     }
     let stages = body.get("stages").and_then(Value::as_array).filter(|list| (1..=STAGES_MAX).contains(&list.len()));

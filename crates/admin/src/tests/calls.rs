@@ -70,6 +70,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::PURGE),
         check(topics::MISSED_PURGES),
         check(topics::ROLLOUT),
+        check(topics::ROLLOUT_EVIDENCE),
         check(topics::KEY_USES),
         check(REQUESTS),
         check(FAILURES),

@@ -22,7 +22,7 @@ pub fn bucket(microseconds: u64) -> usize {
 }
 
 /// Returns the smallest duration of a bucket in microseconds.
-fn start(bucket: u8) -> u64 {
+pub(super) fn start(bucket: u8) -> u64 {
     let power = u64::from(bucket) / 4;
     let quarter = u64::from(bucket) % 4;
     if power == 0 { quarter } else { (4 + quarter) << (power - 1) }

@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use tidegate_base::clock::unix_s;
 use tidegate_base::lock::Lock;
 use tidegate_proto::rollout::OutcomeCounts;
+use tidegate_proto::trial::{ExchangeTally, TallyPair, TrialOutcome};
 use uuid::Uuid;
 
 use crate::traffic::connection_waits::ConnectionWaits;
@@ -138,14 +139,26 @@ impl TrafficHistory {
         routes.into_values().collect()
     }
 
-    /// Returns the same traffic as `routes`, with the statuses that the guard of a rollout compares.
-    pub fn outcomes(&self, now_s: u64, window_s: u64) -> Vec<(Option<Uuid>, OutcomeCounts)> {
-        let mut routes = BTreeMap::<Option<Uuid>, OutcomeCounts>::new();
+    /// Returns the same traffic as `routes`, as the guard of a rollout compares it.
+    pub fn tallies(&self, now_s: u64, window_s: u64) -> BTreeMap<Option<Uuid>, ExchangeTally> {
+        let mut routes = BTreeMap::<Option<Uuid>, ExchangeTally>::new();
         self.read(now_s, window_s, None, |_, cell| {
             let sum = routes.entry(Some(cell.route).filter(|id| !id.is_nil())).or_default();
-            cell.statuses.iter().for_each(|(status, count)| sum.count(*status, u64::from(*count)));
+            for (status, count) in &cell.statuses {
+                sum.count(TrialOutcome::of(*status), u64::from(*count));
+            }
+            for (bucket, count) in &cell.durations {
+                sum.count_duration(durations::start(*bucket + 1) / 1_000, u64::from(*count));
+            }
         });
-        routes.into_iter().collect()
+        routes
+    }
+
+    /// Like `tallies`, with four statuses. The program no longer uses it.
+    #[doc(hidden)]
+    pub fn outcomes(&self, now_s: u64, window_s: u64) -> Vec<(Option<Uuid>, OutcomeCounts)> {
+        let counts = |old| TallyPair { old, ..TallyPair::default() }.figures().old;
+        self.tallies(now_s, window_s).into_iter().map(|(route, tally)| (route, counts(tally))).collect()
     }
 
     /// Returns the course of the same traffic as `routes`, in steps of `step_s` seconds.

@@ -1,4 +1,4 @@
-//! Which routes the changes of a rollout concern. Only their requests show that the changes work.
+//! Which routes the changes of a rollout concern. An item of earlier releases: the program uses `plan`.
 
 use std::collections::BTreeSet;
 

@@ -5,8 +5,12 @@
 //! `tidegate_cluster::core::rollout` decides when the events happen.
 
 pub mod changes;
+#[doc(hidden)]
 pub mod concerned;
 pub mod keys;
+pub mod notes;
+pub mod openings;
+pub mod plan;
 mod records;
 
 use serde::{Deserialize, Serialize};
@@ -18,7 +22,7 @@ use crate::catalog::draft::{Draft, EntityEdit};
 use crate::declare::rules::value_at;
 use crate::kind::Kind;
 use crate::kind::plugin_declaration::Plugins;
-use crate::rollout::records::{PARENT, RolloutReference, part_id, remove, write};
+use crate::rollout::records::{EventRecord, PARENT, RolloutReference, part_id, remove, write};
 use crate::stored::Entity;
 use crate::validate::recheck::recheck;
 
@@ -40,15 +44,6 @@ pub struct StoredRollout {
     pub created_ms: u64,
     #[serde(skip)]
     pub course: RolloutCourse,
-}
-
-/// An entity of the kind `rollout_events`.
-#[derive(Serialize, Deserialize)]
-struct EventRecord {
-    id: Uuid,
-    rollout: RolloutReference,
-    /// The JSON text of a `RolloutEvent`.
-    event: String,
 }
 
 impl StoredRollout {
@@ -122,9 +117,10 @@ impl StoredRollout {
 
     fn of(entity: &Entity, draft: &Draft<'_>) -> Option<Self> {
         let records = draft.children(Kind::ROLLOUT_EVENTS, PARENT, entity.id());
-        // Events of newer versions are skipped.
+        // Events of newer versions are skipped, and so are the notes, which are long.
         let events = records
             .iter()
+            .filter(|it| !notes::is_note(it))
             .filter_map(|it| serde_json::from_str::<RolloutEvent>(&it.read::<EventRecord>().ok()?.event).ok());
         Some(Self { course: events.collect(), ..entity.read().ok()? })
     }

@@ -37,6 +37,7 @@ mod whole_response;
 use std::hint::cold_path;
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::time::Instant;
 
 use tidegate_core::http1::fields::RequestFields;
 use tidegate_core::http1::request::RequestHead;
@@ -102,6 +103,7 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
         StartedResponse::Body(body) => client.send_body(body, &mut slot).await,
         StartedResponse::Tunnel(body) => {
             cold_path();
+            finish::trial::end(record, Instant::now());
             client.tunnel(body, &mut slot).await
         }
         StartedResponse::Aborted => client.abort(),

@@ -40,6 +40,9 @@ pub(super) async fn run<C: ClientExchange>(
 ) -> Result<UpstreamResponse, EarlyEnd> {
     admit(&record.head, record.facts.fields.host_count).map_err(|reason| refuse_invalid(record, reason))?;
     check_body_length(record)?;
+    if rarely(record.plugins.snapshot().is_observed) {
+        begin_in_trial(record);
+    }
     if rarely(record.plugins.snapshot().unmatched.phases().rewrite) {
         record.plugins.begin(ExchangePart::Phase(TracedPhase::Rewrite));
         rewrite(client, record).await?;
@@ -186,6 +189,17 @@ pub(super) fn route_query(record: &ExchangeRecord) -> RouteQuery<'_> {
         sni: connection.tls_session.as_ref().map(|session| &*session.server_name),
         port: connection.listener.port,
         origin: Some(record),
+    }
+}
+
+/// Shows the exchange to the guard of a rollout, until `finish::trial` ends that.
+#[inline(never)]
+fn begin_in_trial(record: &ExchangeRecord) {
+    let snapshot = record.plugins.snapshot();
+    if snapshot.is_in_trial()
+        && let Some(watched) = snapshot.begin_in_trial(Some(&route_query(record)), record.facts.started)
+    {
+        record.plugins.keep(watched);
     }
 }
 

@@ -1,32 +1,27 @@
-//! The guard of one node: compares the shares of failures under the old and the new configuration.
+//! The guard of one node: looks for harm in all requests, in those of each route, and in those of each change.
 //!
-//! It compares all requests, and those of each route, so a broken route shows however small its part of the traffic is.
-//! A request belongs to the route that the old configuration has for it. So a deleted route keeps its requests.
-//! It compares all since the beginning, and the latest ones, so hours without failures do not hide a late rise.
-//!
-//! The old requests are those of the same time if there are any, else those before the beginning. If they are too few to
-//! decide about many failures, the guard asks for more: the node then serves all clients with the old configuration.
+//! So a broken route or consumer shows however small its part of the traffic is.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use tidegate_proto::rollout::{GuardFigures, OutcomeCounts};
+use tidegate_base::order::Order;
+use tidegate_proto::rollout::GuardFigures;
+use tidegate_proto::trial::{Concern, ExchangeTally, TallyPair, TrialBatch, TrialCharges, TrialCohort, TrialEvidence};
 use uuid::Uuid;
 
-use crate::core::rollout::evidence::{FailureSample, evidence, suspicion};
+use crate::core::rollout::harm::HarmFigures;
+pub use crate::core::rollout::watch::GuardVerdict;
+use crate::core::rollout::watch::{CohortWatch, DOUBT_MS};
 
 /// Maximum probability that a guard ever finds a rise among independent requests that have none.
 const FALSE_ALARM: f64 = 0.001;
-/// Minimum number of failures for a rise. Real failures come in bursts, such as the retries of one client.
-const FAILURES_MIN: u64 = 30;
-/// Number of failures, and the suspicion, from which a stage waits for a decision.
-const DOUBT_FAILURES: u64 = 5;
-const DOUBT_SUSPICION: f64 = 5.0;
-/// Time in ms after its last failure for which a doubt lasts. A route that gets no more requests decides nothing.
-const DOUBT_MS: u64 = 60_000;
-/// Number of simultaneous old requests from which earlier ones are ignored.
-const SIMULTANEOUS_MIN: u64 = 10;
-/// Number of new requests after which the comparison of the latest ones begins again, unless it has a finding.
-const WINDOW_REQUESTS: u64 = 100;
+/// Number of tests in one comparison: the failures and the ages.
+const TESTS: f64 = 12.0;
+/// Maximum number of routes in the evidence of a node. The guard watches the others too.
+const REPORTED_ROUTES_MAX: usize = 200;
+/// The number of requests that one failure is worth when these routes are chosen.
+const FAILURE_WEIGHT: u64 = 10;
 
 /// What precedes the name of a route in the description of a finding. Stored aborts contain it, so it cannot change.
 const BEFORE_ROUTE: &str = "of the route ";
@@ -34,14 +29,17 @@ const BEFORE_ROUTE: &str = "of the route ";
 /// Requests by the route that the old configuration has for them.
 pub type ByRoute<T> = Vec<(Option<Uuid>, T)>;
 
+#[derive(Default)]
 pub struct RolloutGuard {
-    cells: BTreeMap<Cohort, CohortCounts>,
+    watches: BTreeMap<TrialCohort, CohortWatch>,
     /// Number of comparisons that have begun. They share `FALSE_ALARM`.
     comparisons: u64,
-    findings: BTreeMap<Cohort, GuardFinding>,
+    findings: BTreeMap<TrialCohort, GuardFinding>,
+    charges: TrialCharges,
+    stage: usize,
 }
 
-/// Requests that are compared together.
+/// The routes of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Cohort {
     All,
@@ -50,127 +48,135 @@ pub enum Cohort {
     Route(Uuid),
 }
 
-/// A share of failures that is higher under the new configuration.
+/// A harm that the changes do, or may do.
 #[derive(Clone, Copy, Debug)]
 pub struct GuardFinding {
     pub verdict: GuardVerdict,
     pub cohort: Cohort,
-    /// Index in `OutcomeCounts::STATUSES`.
-    status: usize,
-    figures: GuardFigures,
-    /// Time of the cohort's last failure.
+    requests: TrialCohort,
+    figures: HarmFigures,
+    /// The time from which `DOUBT_MS` counts.
     at_ms: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum GuardVerdict {
-    /// More requests will decide.
-    Doubt,
-    /// Only more requests under the old configuration can decide.
-    NeedsOld,
-    Rise,
-}
-
-#[derive(Default)]
-struct CohortCounts {
-    before: OutcomeCounts,
-    total: GuardFigures,
-    latest: GuardFigures,
-    failed_at_ms: u64,
 }
 
 impl RolloutGuard {
     /// `before`: the requests of the last minutes.
-    pub fn new(before: ByRoute<OutcomeCounts>) -> Self {
-        let mut cells = BTreeMap::<Cohort, CohortCounts>::new();
-        for (route, counts) in before {
-            for cohort in Cohort::of(route) {
-                let cell = cells.entry(cohort).or_default();
-                cell.before = cell.before.plus(counts);
-            }
+    pub fn after(before: TrialBatch) -> Self {
+        let mut guard = Self::default();
+        for (cohort, pair) in before.cohorts {
+            guard.watches.entry(cohort).or_default().before = pair.old;
         }
-        Self { cells, comparisons: 0, findings: BTreeMap::new() }
+        guard
     }
 
-    /// Adds the requests that have ended since the last call.
-    pub fn observe(&mut self, requests: &[(Option<Uuid>, GuardFigures)], now_ms: u64) {
-        for (route, figures) in requests {
-            for cohort in Cohort::of(*route) {
-                let cell = self.cells.entry(cohort).or_default();
-                let begins = |span: &GuardFigures| u64::from(span.new.requests == 0 && figures.new.requests > 0);
-                self.comparisons += begins(&cell.total) + begins(&cell.latest);
-                (cell.total, cell.latest) = (cell.total.plus(*figures), cell.latest.plus(*figures));
-                if figures.new.failures() != [0; 4] {
-                    cell.failed_at_ms = now_ms;
-                }
+    /// Continues with what the previous process of the node has seen.
+    pub(super) fn resume(evidence: TrialEvidence, now_ms: u64) -> Self {
+        let changes = evidence.changes.into_iter().map(|(id, pair)| (TrialCohort::Change(id), pair));
+        let routes = evidence.routes.into_iter().map(|(id, pair)| (TrialCohort::of_route(id), pair));
+        let mut guard = Self { charges: evidence.charges, stage: evidence.stage.unwrap_or(0), ..Self::default() };
+        for (cohort, mut pair) in changes.chain(routes).chain([(TrialCohort::All, evidence.all)]) {
+            let watch = guard.watches.entry(cohort).or_default();
+            watch.before = std::mem::take(&mut pair.old);
+            guard.comparisons += u64::from(watch.add(&pair, false, now_ms));
+        }
+        guard
+    }
+
+    /// Each stage needs evidence of its own.
+    pub(super) fn enter_stage(&mut self, stage: usize) {
+        if std::mem::replace(&mut self.stage, stage) != stage {
+            for (_, watch) in self.watches.iter_mut().filter(|(cohort, _)| **cohort != TrialCohort::All) {
+                watch.total.new = ExchangeTally::default();
             }
         }
-        let changed = requests.iter().map(|(route, _)| Cohort::of(*route)[1]);
-        changed.chain((!requests.is_empty()).then_some(Cohort::All)).for_each(|cohort| self.judge(cohort));
+    }
+
+    /// Adds what has happened since the last call. Once the end of the stage `is_due`, the guard also asks for the old
+    /// requests that are needed to rule out a harm.
+    pub fn add(&mut self, batch: &TrialBatch, is_due: bool, now_ms: u64) {
+        let is_paused = self.finding().is_some_and(|finding| finding.verdict > GuardVerdict::Doubt);
+        self.charges.merge(&batch.charges);
+        for (cohort, requests) in &batch.cohorts {
+            self.comparisons += u64::from(self.watches.entry(*cohort).or_default().add(requests, is_paused, now_ms));
+        }
+        for cohort in batch.cohorts.keys() {
+            self.judge(*cohort, is_due, now_ms);
+        }
         self.findings.retain(|_, it| it.verdict == GuardVerdict::Rise || now_ms < it.at_ms + DOUBT_MS);
     }
 
-    /// Returns the gravest finding. A rise stays.
+    /// Returns the gravest finding, if possible one about a route. A rise stays.
     pub fn finding(&self) -> Option<GuardFinding> {
         self.findings.values().max_by_key(|finding| finding.verdict).copied()
     }
 
     /// Returns all new requests, and the old ones with which they are compared.
     pub fn figures(&self) -> GuardFigures {
-        self.cells.get(&Cohort::All).map(CohortCounts::compared_total).unwrap_or_default()
+        self.pair(TrialCohort::All).figures()
     }
 
-    fn judge(&mut self, cohort: Cohort) {
-        let has_risen = self.findings.get(&cohort).is_some_and(|finding| finding.verdict == GuardVerdict::Rise);
-        let Some(cell) = self.cells.get_mut(&cohort).filter(|_| !has_risen) else { return };
-        // Comparison number n gets 1 / (n (n + 1)) of the probability, for four statuses and three choices of old requests.
-        let number = self.comparisons.max(1) as f64;
-        let threshold = (12.0 * number * (number + 1.0) / FALSE_ALARM).ln();
-        let total = cell.compared_total();
-        let latest =
-            if is_simultaneous(cell.latest) { cell.latest } else { GuardFigures { old: total.old, ..cell.latest } };
-        let of_latest = gravest(cohort, latest, |old, new| {
-            // A late rise may be an outage that the old configuration has too.
-            let most = if is_simultaneous(cell.latest) { GuardVerdict::Rise } else { GuardVerdict::NeedsOld };
-            verdict(old, new, threshold).min(Some(most))
-        });
-        let of_total = gravest(cohort, total, |old, new| {
-            // The service may have been broken before the beginning, and mended since.
-            let mostly_fails = !is_simultaneous(cell.total) && new.failures >= FAILURES_MIN && new.share() > 0.5;
-            verdict(old, new, threshold).max(mostly_fails.then_some(GuardVerdict::NeedsOld))
-        });
-        if of_latest.is_none() && cell.latest.new.requests >= WINDOW_REQUESTS {
-            cell.latest = GuardFigures::default();
+    /// Returns the evidence without a doubt.
+    pub fn evidence(&self) -> TrialEvidence {
+        let mut evidence = TrialEvidence::default();
+        evidence.stage = Some(self.stage);
+        evidence.all = self.pair(TrialCohort::All);
+        evidence.charges = self.charges.clone();
+        for cohort in self.watches.keys() {
+            if let TrialCohort::Change(id) = cohort {
+                evidence.changes.insert(*id, self.pair(*cohort));
+            }
         }
-        match of_latest.into_iter().chain(of_total).max_by_key(|finding| finding.verdict) {
-            Some(finding) => self.findings.insert(cohort, GuardFinding { at_ms: cell.failed_at_ms, ..finding }),
-            None => self.findings.remove(&cohort),
+
+        let mut routes = Vec::from_iter(self.concerned_routes());
+        routes.order_by_key(|(_, new)| Reverse(new.begun + FAILURE_WEIGHT * new.failed()));
+        for (route, _) in routes.into_iter().take(REPORTED_ROUTES_MAX) {
+            evidence.routes.insert(route.unwrap_or_default(), self.pair(TrialCohort::Route(route)));
+        }
+        evidence
+    }
+
+    /// Returns the routes that a change concerns, with their new requests in this stage.
+    pub(super) fn concerned_routes(&self) -> impl Iterator<Item = (Option<Uuid>, &ExchangeTally)> {
+        self.watches.iter().filter_map(|(cohort, watch)| match cohort {
+            TrialCohort::Route(route) => (watch.total.concern > Concern::None).then_some((*route, &watch.total.new)),
+            TrialCohort::All | TrialCohort::Change(_) => None,
+        })
+    }
+
+    fn pair(&self, cohort: TrialCohort) -> TallyPair {
+        let pair = |watch: &CohortWatch| TallyPair { old: watch.baseline(cohort), ..watch.total.clone() };
+        self.watches.get(&cohort).map(pair).unwrap_or_default()
+    }
+
+    fn judge(&mut self, cohort: TrialCohort, is_due: bool, now_ms: u64) {
+        let has_risen = self.findings.get(&cohort).is_some_and(|finding| finding.verdict == GuardVerdict::Rise);
+        let Some(watch) = self.watches.get_mut(&cohort).filter(|_| !has_risen) else { return };
+        // Comparison number n gets 1 / (n (n + 1)) of the probability.
+        let number = self.comparisons.max(1) as f64;
+        let threshold = (TESTS * number * (number + 1.0) / FALSE_ALARM).ln();
+
+        let mut found = watch.judge(cohort, threshold, now_ms).map(|found| (found, watch.failed_at_ms));
+        let serves_changes = found.is_none_or(|((verdict, _), _)| verdict == GuardVerdict::Doubt);
+        if is_due
+            && serves_changes
+            && watch.total.concern > Concern::None
+            && let Some(figures) = watch.lack_of_baseline(cohort)
+        {
+            found = Some(((GuardVerdict::NeedsOld, figures), now_ms));
+        }
+
+        let Some(((verdict, figures), at_ms)) = found else {
+            self.findings.remove(&cohort);
+            return;
         };
+        self.findings.insert(cohort, GuardFinding { verdict, cohort: cohort.into(), requests: cohort, figures, at_ms });
     }
 }
 
 impl GuardFinding {
-    /// Returns the doubt about the sum over several nodes, each of which may have too few requests for one.
-    pub(super) fn of_sum(figures: GuardFigures) -> Option<Self> {
-        gravest(Cohort::All, figures, |old, new| verdict(old, new, f64::INFINITY))
-    }
-
-    /// Returns the figures in words. `name_of` returns the name of a route.
+    /// Returns the figures in words. `name_of` returns the name of a route, or the label of a change.
     pub fn describe(&self, name_of: impl FnOnce(Uuid) -> String) -> String {
-        let requests = match self.cohort {
-            Cohort::All => "requests".to_owned(),
-            Cohort::Unrouted => "requests that had no route".to_owned(),
-            Cohort::Route(id) => format!("requests {BEFORE_ROUTE}{}", name_of(id)),
-        };
-        let [old, new] = samples(self.figures, self.status);
-        format!(
-            "{} of {} {requests} got {} with the changes, and {} of {} without them",
-            new.failures,
-            new.requests,
-            OutcomeCounts::STATUSES[self.status],
-            old.failures,
-            old.requests
-        )
+        self.figures.describe(&requests_of(self.requests, name_of))
     }
 
     /// Returns the route that a result of [`Self::describe`] within `text` names, and `text` without that name. Peers
@@ -182,51 +188,21 @@ impl GuardFinding {
     }
 }
 
-impl Cohort {
-    fn of(route: Option<Uuid>) -> [Self; 2] {
-        [Self::All, route.map_or(Self::Unrouted, Self::Route)]
+impl From<TrialCohort> for Cohort {
+    fn from(cohort: TrialCohort) -> Self {
+        match cohort {
+            TrialCohort::All | TrialCohort::Change(_) => Self::All,
+            TrialCohort::Route(route) => route.map_or(Self::Unrouted, Self::Route),
+        }
     }
 }
 
-impl CohortCounts {
-    fn compared_total(&self) -> GuardFigures {
-        let old = if is_simultaneous(self.total) { self.total.old } else { self.total.old.plus(self.before) };
-        GuardFigures { old, ..self.total }
+/// Returns the words for the requests of a cohort.
+pub(super) fn requests_of(cohort: TrialCohort, name_of: impl FnOnce(Uuid) -> String) -> String {
+    match cohort {
+        TrialCohort::All => "requests".to_owned(),
+        TrialCohort::Change(id) => format!("requests for {}", name_of(id)),
+        TrialCohort::Route(None) => "requests that had no route".to_owned(),
+        TrialCohort::Route(Some(id)) => format!("requests {BEFORE_ROUTE}{}", name_of(id)),
     }
-}
-
-fn is_simultaneous(figures: GuardFigures) -> bool {
-    figures.old.requests >= SIMULTANEOUS_MIN
-}
-
-/// Returns the gravest verdict about any status.
-fn gravest(
-    cohort: Cohort,
-    figures: GuardFigures,
-    verdict: impl Fn(FailureSample, FailureSample) -> Option<GuardVerdict>,
-) -> Option<GuardFinding> {
-    // Requests that had no route were refused already, so only a server error is worse.
-    let statuses = if cohort == Cohort::Unrouted { 1 } else { OutcomeCounts::STATUSES.len() };
-    let finding = |status| {
-        let [old, new] = samples(figures, status);
-        Some(GuardFinding { verdict: verdict(old, new)?, cohort, status, figures, at_ms: 0 })
-    };
-    (0..statuses).filter_map(finding).max_by_key(|finding| finding.verdict)
-}
-
-fn verdict(old: FailureSample, new: FailureSample, threshold: f64) -> Option<GuardVerdict> {
-    let suspicion = if new.failures >= DOUBT_FAILURES { suspicion(old, new) } else { 0.0 };
-    if new.failures < FAILURES_MIN || suspicion < threshold {
-        (suspicion >= DOUBT_SUSPICION).then_some(GuardVerdict::Doubt)
-    } else if evidence(old, new) >= threshold {
-        Some(GuardVerdict::Rise)
-    } else if old.requests < new.requests {
-        Some(GuardVerdict::NeedsOld)
-    } else {
-        Some(GuardVerdict::Doubt)
-    }
-}
-
-fn samples(figures: GuardFigures, status: usize) -> [FailureSample; 2] {
-    [figures.old, figures.new].map(|it| FailureSample { failures: it.failures()[status], requests: it.requests })
 }

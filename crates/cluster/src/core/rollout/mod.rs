@@ -1,6 +1,8 @@
 //! All that decides about a running rollout. No socket, file or clock.
 //!
-//! - `guard` compares the requests under both configurations on one node, by the test in `evidence`.
+//! - `harm` names what the changes must not do to requests, and `evidence` has the tests for it.
+//! - `guard` looks for harm on one node, with a `watch` over each cohort of requests.
+//! - `judgement` decides from the requests of all nodes whether harm is ruled out for each change.
 //! - `node` is the state machine of one node: what it serves, what it answers, and what it has to do.
 //! - `survey` decides from the answers of all nodes whether a rollout may start, advance or commit.
 //!
@@ -12,7 +14,11 @@
 //! A hold expires, because a caller that dies must not turn the guards off. So an abort can still cross a commit whose
 //! writer was cut off. The abort then wins, and the commit is taken back.
 
+mod compat;
 mod evidence;
 pub mod guard;
+mod harm;
+pub mod judgement;
 pub mod node;
 pub mod survey;
+mod watch;

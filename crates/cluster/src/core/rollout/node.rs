@@ -5,12 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_proto::rollout::{
-    GuardFigures, OutcomeCounts, RolloutAbort, RolloutCourse, RolloutMemory, RolloutQuery, RolloutReport, RolloutState,
-};
+use tidegate_proto::rollout::{RolloutAbort, RolloutCourse, RolloutMemory, RolloutQuery, RolloutReport, RolloutState};
+use tidegate_proto::trial::{TrialBatch, TrialEvidence};
 use uuid::Uuid;
 
-use crate::core::rollout::guard::{ByRoute, GuardVerdict, RolloutGuard};
+use crate::core::rollout::guard::{GuardVerdict, RolloutGuard};
 use crate::core::view::{ClusterView, Member, MemberState};
 
 /// Duration in ms of a *hold*: a node's promise to one caller that it neither aborts the rollout nor lets another caller
@@ -65,8 +64,10 @@ pub struct RolloutNode {
     /// The stage of the current snapshot.
     served: Option<ServedStage>,
     trial: Option<GuardedRollout>,
-    /// The routes whose requests count for a stage; empty for all requests.
-    concerned: BTreeSet<Uuid>,
+    /// The evidence of a trial that has no guard: the last one that has ended, or that of the previous process.
+    kept: Option<(Uuid, TrialEvidence)>,
+    /// Only for `compat`.
+    pub(super) concerned: BTreeSet<Uuid>,
     /// Why the wanted rollout cannot be served, and since when.
     obstacle: Option<(Uuid, String, u64)>,
     /// Id and end of the hold on each rollout.
@@ -81,8 +82,6 @@ pub struct RolloutNode {
 struct GuardedRollout {
     rollout: Uuid,
     guard: RolloutGuard,
-    /// Index of the last served stage, and the number of its new requests.
-    stage: (usize, u64),
     /// The guard's finding in words.
     finding: Option<(GuardVerdict, String)>,
 }
@@ -99,6 +98,7 @@ impl RolloutNode {
             courses: BTreeMap::new(),
             served: None,
             trial: None,
+            kept: None,
             concerned: BTreeSet::new(),
             obstacle: None,
             holds: BTreeMap::new(),
@@ -109,6 +109,23 @@ impl RolloutNode {
             new.abort(rollout, format!("{} died while it served the changes", new.name()), false, time);
         }
         new
+    }
+
+    /// Sets the `last_evidence` of the previous process, with which a guard of the same rollout continues.
+    pub fn resume(&mut self, kept: Option<(Uuid, TrialEvidence)>) {
+        self.kept = kept;
+    }
+
+    /// Returns what this node has seen of the latest rollout that it has served.
+    pub fn last_evidence(&self) -> Option<(Uuid, TrialEvidence)> {
+        let Some(trial) = &self.trial else { return self.kept.clone() };
+        let mut evidence = trial.guard.evidence();
+        evidence.doubt = trial.finding.as_ref().map(|(_, finding)| format!("on {}, {finding}", self.name()));
+        Some((trial.rollout, evidence))
+    }
+
+    pub fn is_running(&self, rollout: Uuid) -> bool {
+        is_running(self.courses.get(&rollout))
     }
 
     pub fn memory(&self) -> &RolloutMemory {
@@ -143,51 +160,44 @@ impl RolloutNode {
 
     /// Records a new snapshot: the stage that was wanted, and the obstacle if the snapshot lacks its changes. `before`
     /// returns the requests of the last minutes.
-    pub fn publish(
+    pub fn record_snapshot(
         &mut self,
         built: Option<(ServedStage, Option<String>)>,
-        before: impl FnOnce() -> ByRoute<OutcomeCounts>,
+        before: impl FnOnce() -> TrialBatch,
         time: RolloutTime,
     ) {
         let earlier = self.obstacle.take();
         self.served = None;
         match built {
-            None => drop(self.trial.take_if(|trial| !is_running(self.courses.get(&trial.rollout)))),
+            None if self.trial.as_ref().is_some_and(|trial| !self.is_running(trial.rollout)) => {
+                self.kept = self.last_evidence();
+                self.trial = None;
+            }
+            None => {}
             Some((ServedStage { rollout, .. }, Some(obstacle))) => {
                 let since_ms = earlier.filter(|it| it.0 == rollout).map_or(time.now_ms, |it| it.2);
                 self.obstacle = Some((rollout, obstacle, since_ms));
             }
             Some((served @ ServedStage { rollout, stage, .. }, None)) => {
                 self.trial.take_if(|trial| trial.rollout != rollout);
-                let new =
-                    || GuardedRollout { rollout, guard: RolloutGuard::new(before()), stage: (stage, 0), finding: None };
-                let trial = self.trial.get_or_insert_with(new);
-                if trial.stage.0 != stage {
-                    trial.stage = (stage, 0);
-                }
+                let trial = self.trial.get_or_insert_with(|| {
+                    let guard = match self.kept.take().filter(|(id, _)| *id == rollout) {
+                        Some((_, evidence)) => RolloutGuard::resume(evidence, time.now_ms),
+                        None => RolloutGuard::after(before()),
+                    };
+                    GuardedRollout { rollout, guard, finding: None }
+                });
+                trial.guard.enter_stage(stage);
                 self.served = Some(served);
             }
         }
     }
 
-    /// Sets the routes that the changes concern, if they name any. Requests of other routes then end no stage.
-    pub fn set_concerned(&mut self, routes: BTreeSet<Uuid>) {
-        self.concerned = routes;
-    }
-
-    /// Passes requests to the guard, and aborts after a rise. `name_of` returns the name of a route.
-    pub fn observe(
-        &mut self,
-        requests: &[(Option<Uuid>, GuardFigures)],
-        name_of: impl FnOnce(Uuid) -> String,
-        time: RolloutTime,
-    ) {
+    /// Passes requests to the guard, and aborts after a rise. `name_of` returns the name of a route or change.
+    pub fn record_requests(&mut self, requests: &TrialBatch, name_of: impl FnOnce(Uuid) -> String, time: RolloutTime) {
         let Some(trial) = &mut self.trial else { return };
-        trial.guard.observe(requests, time.now_ms);
-        let counts =
-            |route: Option<Uuid>| self.concerned.is_empty() || route.is_some_and(|id| self.concerned.contains(&id));
-        trial.stage.1 +=
-            requests.iter().filter(|(route, _)| counts(*route)).map(|(_, it)| it.new.requests).sum::<u64>();
+        let is_due = self.courses.get(&trial.rollout).is_some_and(|course| is_stage_over(course, time));
+        trial.guard.add(requests, is_due, time.now_ms);
         trial.finding = trial.guard.finding().map(|finding| (finding.verdict, finding.describe(name_of)));
         if let (rollout, Some((GuardVerdict::Rise, finding))) = (trial.rollout, trial.finding.clone())
             && self.may_abort(rollout, time)
@@ -231,7 +241,8 @@ impl RolloutNode {
         RolloutReport {
             changes,
             stage,
-            stage_requests: in_stage.map_or(0, |trial| trial.stage.1),
+            stage_requests: in_stage
+                .map_or(0, |trial| trial.guard.concerned_routes().map(|(_, new)| new.ended()).sum()),
             figures: trial.map(|trial| trial.guard.figures()).unwrap_or_default(),
             doubt: in_stage.and_then(|trial| Some(trial.finding.as_ref()?.1.clone())),
             abort,
@@ -282,13 +293,14 @@ impl RolloutNode {
         running.map(|(id, course)| (*id, course)).min_by_key(|(_, course)| course.start.as_ref().map(|it| it.at_ms))
     }
 
-    /// Whether this node has to end the stage of a rollout: it is the first of the stage, and the time is over.
+    /// Whether this node has to end the stage of a rollout, whose time is over: it is the first of the stage, or of all
+    /// if those of the stage have stopped.
     fn leads(&self, rollout: Uuid, view: &ClusterView, time: RolloutTime) -> bool {
-        let running = self.running().filter(|(id, _)| *id == rollout);
-        let Some((_, at_ms, stage)) = running.and_then(|(_, course)| course.stage()) else { return false };
-        let candidates = view.nodes.iter().filter(|it| it.state == MemberState::Alive && stage.includes(&it.region));
-        candidates.min_by_key(|member| (member.draining, &member.node_id)).is_some_and(|it| it.node_id == self.node)
-            && time.unix_ms >= at_ms.saturating_add(u64::from(stage.seconds) * 1_000)
+        let due = self.running().filter(|(id, course)| *id == rollout && is_stage_over(course, time));
+        let Some((.., stage)) = due.and_then(|(_, course)| course.stage()) else { return false };
+        let alive = view.nodes.iter().filter(|member| member.state == MemberState::Alive);
+        let first = alive.min_by_key(|member| (!stage.includes(&member.region), member.draining, &member.node_id));
+        first.is_some_and(|member| member.node_id == self.node)
     }
 
     /// Returns the running rollout if it cannot go on, with the reason.
@@ -351,4 +363,10 @@ impl RolloutNode {
 
 fn is_running(course: Option<&RolloutCourse>) -> bool {
     course.is_some_and(|course| course.state() == RolloutState::Running)
+}
+
+fn is_stage_over(course: &RolloutCourse, time: RolloutTime) -> bool {
+    course
+        .stage()
+        .is_some_and(|(_, at_ms, stage)| time.unix_ms >= at_ms.saturating_add(u64::from(stage.seconds) * 1_000))
 }

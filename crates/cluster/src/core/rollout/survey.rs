@@ -6,12 +6,8 @@ use tidegate_proto::call::CallError;
 use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutCourse, RolloutReport, RolloutStage};
 use uuid::Uuid;
 
-use crate::core::rollout::guard::GuardFinding;
+use crate::core::rollout::judgement::doubt;
 use crate::core::view::{ClusterView, Member, MemberState, Reachability};
-
-/// Number of requests that the nodes of a stage have to serve with the changes. If all of them fail, a guard has more
-/// than the failures that it needs.
-const STAGE_REQUESTS_MIN: u64 = 50;
 
 /// The answers to one `RolloutQuery`.
 pub struct RolloutSurvey {
@@ -86,8 +82,13 @@ impl RolloutSurvey {
         ))
     }
 
-    /// Returns how far the stage of a running rollout is.
-    pub fn progress(&self, course: &RolloutCourse, unix_ms: u64) -> StageProgress {
+    /// Returns how far the stage of a running rollout is. `lack_of_evidence` gets whether it is the last one.
+    pub fn progress_by(
+        &self,
+        course: &RolloutCourse,
+        unix_ms: u64,
+        lack_of_evidence: impl FnOnce(bool) -> Option<String>,
+    ) -> StageProgress {
         let Some((start, (index, at_ms, stage))) = course.start.as_ref().zip(course.stage()) else {
             return StageProgress::Lasts;
         };
@@ -96,7 +97,7 @@ impl RolloutSurvey {
         let expected = start.nodes.saturating_sub(self.view.nodes.len() - self.members().count());
         let lack = (self.ending())
             .or_else(|| self.absent_node(&start.stages))
-            .or_else(|| self.lack_of_stage(index, stage))
+            .or_else(|| self.lack_of_stage(index, stage, || lack_of_evidence(is_last)))
             .or_else(|| is_last.then(|| self.absent_voter().or_else(|| self.lack_of_majority(expected))).flatten());
         match lack {
             Some(lack) => StageProgress::Waits(lack),
@@ -127,22 +128,19 @@ impl RolloutSurvey {
             .or_else(|| committed().map(|(member, _)| format!("{} has its commit already", name(member))))
     }
 
-    fn lack_of_stage(&self, index: usize, stage: &RolloutStage) -> Option<String> {
+    fn lack_of_stage(
+        &self,
+        index: usize,
+        stage: &RolloutStage,
+        lack_of_evidence: impl FnOnce() -> Option<String>,
+    ) -> Option<String> {
         let reports = || self.reports().filter(|(member, _)| stage.includes(&member.region));
         if let Some((member, _)) = reports().find(|(_, report)| report.stage != Some(index)) {
             return Some(format!("{} does not serve the stage yet", name(member)));
         }
-        let sum = reports().fold(GuardFigures::default(), |sum, (_, report)| sum.plus(report.figures));
-        let of_node =
-            reports().find_map(|(member, report)| Some(format!("on {}, {}", name(member), report.doubt.as_ref()?)));
-        if let Some(doubt) = of_node.or_else(|| Some(GuardFinding::of_sum(sum)?.describe(|id| id.to_string()))) {
-            return Some(format!("not enough requests to rule out a rise: {doubt}"));
-        }
-        let requests = reports().map(|(_, report)| report.stage_requests).fold(0, u64::saturating_add);
-        (requests < STAGE_REQUESTS_MIN).then(|| {
-            format!(
-                "not enough requests: {requests} of {STAGE_REQUESTS_MIN} have reached the changes; send more, or commit"
-            )
+        lack_of_evidence().or_else(|| {
+            reports()
+                .find_map(|(member, report)| Some(doubt(&format!("on {}, {}", name(member), report.doubt.as_ref()?))))
         })
     }
 

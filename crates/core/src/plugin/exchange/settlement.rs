@@ -28,6 +28,9 @@ pub trait Settlement: Any {
 
     /// The exchange with the client has ended. Most requests are charged by then, and need no time.
     fn ended(&self, end: SettledEnd, clock: fn() -> u64);
+
+    /// Returns the units that the request is charged, as far as they are known.
+    fn units(&self) -> u64;
 }
 
 #[derive(Clone, Copy, Debug)]

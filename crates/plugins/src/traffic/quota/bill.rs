@@ -300,6 +300,11 @@ impl Settlement for Bill {
             state.now_ms = clock();
         }
     }
+
+    fn units(&self) -> u64 {
+        let state = self.0.borrow();
+        state.charged.unwrap_or_else(|| state.facts.counts(false).units)
+    }
 }
 
 impl Drop for BillState {

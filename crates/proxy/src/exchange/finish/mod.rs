@@ -7,6 +7,7 @@ mod access_values;
 pub mod log_entry;
 mod plugin_variables;
 mod report;
+pub(super) mod trial;
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,7 +22,6 @@ use crate::exchange::finish::access_line::write_access_line;
 use crate::exchange::finish::log_entry::{entry, milliseconds, summary};
 use crate::exchange::finish::report::report;
 use crate::exchange::record::ExchangeRecord;
-use crate::exchange::steps::route_query;
 use crate::grpc::GrpcStatus;
 use crate::hint::rarely;
 
@@ -105,15 +105,9 @@ fn record_traffic(record: &mut ExchangeRecord, ended_at: Instant) {
     }
 }
 
-/// Reports the trace of the exchange, and its status to the guard of a rollout.
+/// Reports the trace of the exchange, and its end to the guard of a rollout.
 fn report_observation(record: &ExchangeRecord, ended_at: Instant) {
-    let snapshot = record.plugins.snapshot();
-    let status = record.outcome();
-    if snapshot.is_in_trial() {
-        // Routing fails with these statuses.
-        let was_routed = record.plugins.matched().is_some() || matches!(status, 404 | 500);
-        snapshot.count_in_trial(was_routed.then(|| route_query(record)).as_ref(), status);
-    }
+    trial::end(record, ended_at);
     if record.plugins.is_traced() {
         report_trace(record, ended_at);
     }

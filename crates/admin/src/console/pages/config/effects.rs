@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_entity::rollout::openings::AUTHENTICATION;
 use tidegate_entity::validate::foreign_id;
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::console::pages::config::kinds::KindView;
-use crate::console::pages::config::plugin_groups::AUTHENTICATION;
 use crate::console::pages::config::stored::StoredEntities;
 use crate::console::parts::{self, Tone, units};
 

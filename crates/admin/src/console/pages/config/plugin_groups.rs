@@ -1,8 +1,6 @@
 //! The purposes by which the console groups the bundled plugins.
 
-/// The plugins that refuse a request without a credential.
-pub(super) const AUTHENTICATION: &[&str] =
-    &["key-auth", "basic-auth", "jwt", "openid-connect", "oidc", "oauth2", "hmac-auth", "ldap-auth", "mtls-auth"];
+use tidegate_entity::rollout::openings::AUTHENTICATION;
 
 /// Headings with their plugins, the most common first.
 pub(super) const PLUGIN_GROUPS: &[(&str, &[&str])] = &[

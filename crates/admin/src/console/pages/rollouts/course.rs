@@ -2,9 +2,9 @@
 
 use maud::{Markup, html};
 use tidegate_base::clock::unix_s;
-use tidegate_proto::rollout::{GuardFigures, OutcomeCounts, RolloutState};
+use tidegate_proto::rollout::RolloutState;
 
-use crate::answers::rollouts::RolloutView;
+use crate::answers::rollouts::{ComparedRequests, RolloutView};
 use crate::console::pages::cluster;
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone};
@@ -52,21 +52,17 @@ pub(super) fn stages(rollout: &RolloutView) -> Markup {
 }
 
 pub(super) fn guard(rollout: &RolloutView) -> Markup {
-    let old = &rollout.guard.old;
-    let new = &rollout.guard.new;
     let rows = html! {
-        tr {
-            th scope="row" { "Requests" }
-            @for counts in [old, new] { td.num { (units::count(counts.requests)) } }
-        }
-        @for (status, name) in OutcomeCounts::STATUSES.into_iter().enumerate() {
+        @if let Some((all, outcomes)) = rollout.outcomes.split_first() {
             tr {
-                th.nowrap scope="row" { (name) }
-                @for counts in [old, new] {
-                    @let text = format!("{} ({})", units::count(counts.failures()[status]), units::percent(share(counts, status)));
-                    td.num {
-                        @if has_risen(old, counts, status) { (parts::badge(Tone::Warn, &text)) } @else { (text) }
-                    }
+                th scope="row" { "Requests" }
+                @for count in [all.old, all.new] { td.num { (units::count(count)) } }
+            }
+            @for outcome in outcomes {
+                tr {
+                    th.nowrap scope="row" { (parts::text(&outcome.outcome)) }
+                    td.num { (share(outcome.old, all.old)) }
+                    td.num { (new_share([outcome.old, outcome.new], [all.old, all.new])) }
                 }
             }
         }
@@ -74,8 +70,8 @@ pub(super) fn guard(rollout: &RolloutView) -> Markup {
     html! {
         section #guard .card {
             h2 { "Guard" }
-            @if new.requests > 0 {
-                (parts::table("Requests that the guard compares", &["Status", ">Without changes", ">With them"], rows))
+            @if !rollout.outcomes.is_empty() {
+                (parts::table("Requests that the guard compares", &["Outcome", ">Without changes", ">With them"], rows))
             } @else if rollout.summary.state == RolloutState::Running {
                 p.muted { "No request has been served with the changes yet." }
             } @else {
@@ -93,25 +89,37 @@ fn in_region(rollout: &RolloutView, region: &str) -> (Tone, String) {
         (Some(RolloutState::Committed), _) => (Tone::Good, "all clients".to_owned()),
         (Some(RolloutState::Aborted), Some(_)) => (Tone::Bad, "taken back".to_owned()),
         (Some(RolloutState::Running), Some(stage)) => {
-            let guards = rollout.nodes.iter().filter(|node| node.region == region).map(|node| node.guard);
-            let GuardFigures { old, new } = guards.fold(GuardFigures::default(), GuardFigures::plus);
-            let failed = units::count(new.failures().into_iter().fold(0, u64::saturating_add));
-            let tone = if (0..OutcomeCounts::STATUSES.len()).any(|status| has_risen(&old, &new, status)) {
-                Tone::Warn
-            } else {
-                Tone::Good
+            let sums = |count: fn(ComparedRequests) -> u64| {
+                let nodes = rollout.nodes.iter().filter(|node| node.region == region);
+                nodes.fold([0, 0], |[old, new], node| {
+                    [count(node.old).saturating_add(old), count(node.new).saturating_add(new)]
+                })
             };
-            (tone, format!("{} % of clients · {failed} of {} failed", stage.percent, units::count(new.requests)))
+            let requests = sums(|it| it.requests);
+            let slow = sums(|it| it.slow);
+            let failed = sums(|it| it.failed);
+            let (tone, [_, count], word) = match [failed, slow].map(|counts| has_risen(counts, requests)) {
+                [true, _] => (Tone::Warn, failed, "failed"),
+                [false, true] => (Tone::Warn, slow, "slow"),
+                [false, false] => (Tone::Good, failed, "failed"),
+            };
+            let [count, requests] = [count, requests[1]].map(units::count);
+            (tone, format!("{} % of clients · {count} of {requests} {word}", stage.percent))
         }
         _ => (Tone::Neutral, "unchanged".to_owned()),
     }
 }
 
-/// `status` is an index of `OutcomeCounts::STATUSES`.
-fn share(counts: &OutcomeCounts, status: usize) -> f64 {
-    part(counts.failures()[status], counts.requests)
+pub(super) fn share(count: u64, requests: u64) -> String {
+    format!("{} ({})", units::count(count), units::percent(part(count, requests)))
 }
 
-fn has_risen(old: &OutcomeCounts, new: &OutcomeCounts, status: usize) -> bool {
-    share(new, status) > share(old, status) + NOTABLE_RISE
+/// Returns the share with the changes, which is pointed out if it has risen. Both pairs begin with the old number.
+pub(super) fn new_share(counts: [u64; 2], requests: [u64; 2]) -> Markup {
+    let text = share(counts[1], requests[1]);
+    html! { @if has_risen(counts, requests) { (parts::badge(Tone::Warn, &text)) } @else { (text) } }
+}
+
+fn has_risen([old, new]: [u64; 2], [old_requests, new_requests]: [u64; 2]) -> bool {
+    part(new, new_requests) > part(old, old_requests) + NOTABLE_RISE
 }

@@ -1,6 +1,7 @@
 //! The page Rollouts: the list, and one rollout with its changes, its `course`, and the forms that `start` and end it.
 
 mod course;
+mod evidence;
 mod start;
 
 use http::Method;
@@ -76,7 +77,10 @@ pub(crate) async fn respond(visit: &Visit, name: &str) -> Outcome {
                 div #reason { (parts::notice(tone, parts::text(&parts::sentence(reason)))) }
             }
             (parts::missing_nodes(&rollout.missing))
+            (evidence::cautions(&rollout))
             @if !summary.stages.is_empty() {
+                (evidence::of_changes(&rollout))
+                (evidence::charged(&rollout))
                 (map)
                 div #figures .columns { (course::stages(&rollout)) (course::guard(&rollout)) }
             } @else if summary.state == RolloutState::Draft && summary.change_count > 0 && visit.may_configure() {

@@ -7,6 +7,11 @@ use crate::console::visit::Visit;
 
 /// The fields of a stage, each with its label.
 const FIELDS: [(&str, &str); 3] = [("regions", "Regions"), ("percent", "Percent"), ("seconds", "Seconds")];
+/// The words of `accept`, each with its label.
+const ACCEPTED: [(&str, &str); 2] = [
+    ("untried", "Commit changes that too few requests have tried"),
+    ("opening", "Commit changes that may open access"),
+];
 /// Number of stages in the form. Commands can have more.
 const STAGES: usize = 3;
 /// The entry that stands for every region.
@@ -24,7 +29,7 @@ pub(super) fn form(visit: &Visit, action: &str) -> Markup {
             h2 { "Start" }
             p.hint {
                 "Each stage serves the changes to a percentage of the clients, chosen by address. Separate regions by commas, or enter "
-                code { (ALL) } ". A stage without regions is left out. After the last stage, the rollout commits."
+                code { (ALL) } ". A stage without regions is left out. The rollout commits when each stage has shown that each change works."
             }
             @for (number, texts) in (1_usize..).zip(suggested) {
                 div.stage role="group" aria-label={ "Stage " (number) } {
@@ -37,6 +42,9 @@ pub(super) fn form(visit: &Visit, action: &str) -> Markup {
                         }
                     }
                 }
+            }
+            @for (word, label) in ACCEPTED {
+                label.check { input type="checkbox" name=(word) checked[is_posted && visit.field(word).is_some()]; (label) }
             }
             div.row { button.primary name="action" value="start" { "Start" } }
         }
@@ -52,5 +60,6 @@ pub(super) fn body(visit: &Visit) -> Value {
         // An empty share is an error, because the default would be all clients.
         Some(json!({ "regions": regions, "percent": percent.unwrap_or_default(), "seconds": seconds }))
     };
-    json!({ "stages": Vec::from_iter((1..=STAGES).filter_map(stage)) })
+    let accepted = ACCEPTED.into_iter().map(|(word, _)| word).filter(|word| visit.field(word).is_some());
+    json!({ "stages": Vec::from_iter((1..=STAGES).filter_map(stage)), "accept": Vec::from_iter(accepted) })
 }

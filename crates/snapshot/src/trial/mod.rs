@@ -1,44 +1,50 @@
 //! What the workers and the rest of a node share while it serves a rollout: which clients get the changes, and the
-//! statuses of the requests under both configurations.
+//! requests under both configurations.
+
+pub mod changes;
+pub mod counts;
 
 use std::net::IpAddr;
-use std::sync::Mutex;
+use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicUsize};
 
-use foldhash::fast::RandomState;
-use hashbrown::HashMap;
-use tidegate_base::lock::Lock;
 use tidegate_base::random::mix;
-use tidegate_proto::rollout::{GuardFigures, RolloutQuery, RolloutReport};
+use tidegate_proto::rollout::{RolloutQuery, RolloutReport};
+use tidegate_proto::trial::TrialEvidence;
 use uuid::Uuid;
 
-/// Number of tables of counts. Each thread uses one, so that workers rarely wait for each other.
-const SHARDS: usize = 16;
+use crate::trial::changes::TrialChanges;
+use crate::trial::counts::TrialCounts;
 
 /// One rollout on this node.
 pub struct Trial {
     pub rollout: Uuid,
     /// Whether any client gets the changes.
     is_open: AtomicBool,
-    shards: [TrialShard; SHARDS],
+    pub changes: TrialChanges,
+    pub counts: TrialCounts,
 }
-
-/// The requests since the last `take_counts`, by their route in the old configuration.
-#[derive(Default)]
-#[repr(align(128))]
-struct TrialShard(Mutex<HashMap<Option<Uuid>, GuardFigures, RandomState>>);
 
 /// The part of this node in rollouts, for the Admin API.
 pub trait RolloutMember: Send + Sync {
     /// Answers like a peer.
     fn answer(&self, query: RolloutQuery) -> RolloutReport;
+
+    /// Returns what this node has seen of a rollout.
+    fn evidence(&self, _rollout: Uuid) -> TrialEvidence {
+        TrialEvidence::default()
+    }
 }
 
 impl Trial {
     /// Creates a trial in which no client gets the changes yet.
     pub fn new(rollout: Uuid) -> Self {
-        Self { rollout, is_open: AtomicBool::new(false), shards: Default::default() }
+        Self {
+            rollout,
+            is_open: AtomicBool::new(false),
+            changes: TrialChanges::default(),
+            counts: TrialCounts::default(),
+        }
     }
 
     /// Sets whether any client gets the changes. Applies to the next request, without a new snapshot.
@@ -50,11 +56,6 @@ impl Trial {
         self.is_open.load(Relaxed)
     }
 
-    /// Returns the requests that have ended since the last call. A route may occur several times.
-    pub fn take_counts(&self) -> Vec<(Option<Uuid>, GuardFigures)> {
-        self.shards.iter().flat_map(|shard| std::mem::take(&mut *shard.0.locked())).collect()
-    }
-
     /// Whether a client gets the changes. All nodes select the same clients, and a greater share includes a smaller one.
     pub(crate) fn selects(&self, client: IpAddr, percent: u8) -> bool {
         let address = match client.to_canonical() {
@@ -63,15 +64,6 @@ impl Trial {
         };
         let (high, low) = Uuid::from_u128(address ^ self.rollout.as_u128()).as_u64_pair();
         self.is_open() && mix(mix(high) ^ low) % 100 < u64::from(percent)
-    }
-
-    pub(crate) fn count(&self, old_route: Option<Uuid>, is_new: bool, status: u16) {
-        static THREADS: AtomicUsize = AtomicUsize::new(0);
-        thread_local!(static SHARD: usize = THREADS.fetch_add(1, Relaxed) % SHARDS);
-        let mut counts = self.shards[SHARD.with(|shard| *shard)].0.locked();
-        let figures = counts.entry(old_route).or_default();
-        let outcomes = if is_new { &mut figures.new } else { &mut figures.old };
-        outcomes.count(status, 1);
     }
 }
 

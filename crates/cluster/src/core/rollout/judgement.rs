@@ -1,0 +1,175 @@
+//! Decides from the requests of all nodes whether a stage has shown that each change works.
+//!
+//! The guard aborts when a harm is proven. A stage passes only when each harm is ruled out, and waits in between.
+
+use tidegate_proto::trial::{PlannedChange, TallyPair, TrialCohort, TrialEvidence};
+use uuid::Uuid;
+
+use crate::core::rollout::guard::requests_of;
+use crate::core::rollout::harm::{Comparison, Harm};
+use crate::core::rollout::watch::TRIED_MIN;
+
+/// The mean time in ms between its requests up to which a stage waits for a route that needs no evidence of its own.
+const BUSY_INTERVAL_MS: u64 = 2_000;
+
+/// The stage that is judged.
+pub struct JudgedStage<'a> {
+    pub plan: &'a [PlannedChange],
+    /// The sum over its nodes.
+    pub evidence: &'a TrialEvidence,
+    pub lasted_ms: u64,
+    /// Returns the name of a route.
+    pub name_of: &'a dyn Fn(Uuid) -> String,
+}
+
+/// What is known about a change. The order is that in which a stage names them as its reason to wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum ChangeVerdict {
+    /// It may let clients in that were kept out.
+    Opening,
+    /// Its requests do not rule out a harm.
+    Doubtful,
+    /// It has too few good requests.
+    Untried,
+    /// No request of any stage meets it.
+    Untriable,
+    /// The operator has accepted what is not known about it.
+    Accepted,
+    Passed,
+}
+
+impl ChangeVerdict {
+    pub const ALL: [Self; 6] =
+        [Self::Opening, Self::Doubtful, Self::Untried, Self::Untriable, Self::Accepted, Self::Passed];
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Opening => "opening",
+            Self::Doubtful => "doubtful",
+            Self::Untried => "untried",
+            Self::Untriable => "untriable",
+            Self::Accepted => "accepted",
+            Self::Passed => "passed",
+        }
+    }
+}
+
+impl JudgedStage<'_> {
+    /// Returns why the stage cannot end. A change that no stage can try holds only the last one.
+    pub fn lack(&self, is_last: bool) -> Option<String> {
+        let verdicts = self.plan.iter().map(|change| self.verdict(change));
+        let holding = verdicts.filter(|(verdict, _)| is_last || *verdict != ChangeVerdict::Untriable);
+        let lacks = Vec::from_iter(holding.filter_map(|(verdict, lack)| Some((verdict, lack?))));
+        let Some((verdict, lack)) = lacks.iter().min_by_key(|(verdict, _)| *verdict) else {
+            return self.lack_of_routes().or_else(|| self.evidence.doubt.as_deref().map(doubt));
+        };
+
+        let others = match lacks.len() - 1 {
+            0 => String::new(),
+            1 => ", and 1 more change waits".to_owned(),
+            count => format!(", and {count} more changes wait"),
+        };
+        let needs_requests = matches!(verdict, ChangeVerdict::Doubtful | ChangeVerdict::Untried);
+        Some(format!(
+            "{lack}{others}; {}",
+            if needs_requests { "send more, or commit" } else { "commit or abort by hand" }
+        ))
+    }
+
+    /// Returns the verdict about a change, and unless it may be committed the reason.
+    pub fn verdict(&self, change: &PlannedChange) -> (ChangeVerdict, Option<String>) {
+        let label = &change.label;
+        let opening = self.opening(change);
+        if let Some(how) = opening.as_ref().filter(|_| !change.accepts_opening) {
+            return (ChangeVerdict::Opening, Some(format!("the change of {label} may open access: {how}")));
+        }
+        if !change.is_triable && !change.accepts_untried && opening.is_none() {
+            return (ChangeVerdict::Untriable, Some(format!("no stage can try the change of {label}")));
+        }
+
+        let none = TallyPair::default();
+        let pair = self.evidence.changes.get(&change.id).unwrap_or(&none);
+        let cohort = TrialCohort::Change(change.id);
+        let tried = pair.new.tried;
+        let needs_requests = change.is_triable && !change.accepts_untried;
+        let harm = match needs_requests {
+            true if tried >= TRIED_MIN => compare(pair).possible_harm(cohort, change.accepts_opening),
+            true => suggested_harm(cohort, pair),
+            false => self.awaited_harm(cohort, pair, change.accepts_opening),
+        };
+        if let Some(harm) = harm {
+            let figures = compare(pair).figures(harm).describe(&requests_of(cohort, |_| label.clone()));
+            return (ChangeVerdict::Doubtful, Some(doubt(&figures)));
+        }
+        if needs_requests && tried < TRIED_MIN {
+            let lack = format!("not enough requests: {tried} of {TRIED_MIN} have succeeded with the change of {label}");
+            return (ChangeVerdict::Untried, Some(lack));
+        }
+
+        let is_proven = tried >= TRIED_MIN && compare(pair).possible_harm(cohort, false).is_none();
+        (if is_proven && opening.is_none() { ChangeVerdict::Passed } else { ChangeVerdict::Accepted }, None)
+    }
+
+    fn opening(&self, change: &PlannedChange) -> Option<String> {
+        change
+            .opening
+            .clone()
+            .or_else(|| seen_opening(self.evidence.changes.get(&change.id)?, || "requests".to_owned()))
+    }
+
+    /// A change may concern many routes, and harm only one of them.
+    fn lack_of_routes(&self) -> Option<String> {
+        // A route does not show which change has opened it.
+        let may_open = self.plan.iter().all(|change| change.accepts_opening)
+            || self.plan.iter().any(|change| change.accepts_opening && self.opening(change).is_some());
+        self.evidence.routes.iter().find_map(|(id, pair)| {
+            let cohort = TrialCohort::of_route(*id);
+            let requests = || requests_of(cohort, self.name_of);
+            if !may_open && let Some(how) = seen_opening(pair, requests) {
+                return Some(format!("the changes may open access: {how}; commit or abort by hand"));
+            }
+            let harm = self.awaited_harm(cohort, pair, may_open)?;
+            Some(doubt(&compare(pair).figures(harm).describe(&requests())))
+        })
+    }
+
+    /// Returns the harm for which a stage waits although the cohort needs no requests: any that a busy one can soon rule
+    /// out, and one that the few requests of a quiet one suggest.
+    fn awaited_harm(&self, cohort: TrialCohort, pair: &TallyPair, may_open: bool) -> Option<Harm> {
+        if pair.new.begun.saturating_mul(BUSY_INTERVAL_MS) > self.lasted_ms {
+            compare(pair).possible_harm(cohort, may_open)
+        } else {
+            suggested_harm(cohort, pair)
+        }
+    }
+}
+
+pub(super) fn doubt(figures: &str) -> String {
+    format!("not enough requests to rule out a rise: {figures}")
+}
+
+fn compare(pair: &TallyPair) -> Comparison<'_> {
+    Comparison { old: &pair.old, new: &pair.new }
+}
+
+/// Without any old request, refusals and long durations may be usual.
+fn suggested_harm(cohort: TrialCohort, pair: &TallyPair) -> Option<Harm> {
+    let is_suggested = |harm: &Harm| compare(pair).suggests(*harm);
+    match pair.old.ended() {
+        0 => Some(Harm::Breaking).filter(is_suggested),
+        _ => Harm::aborting(cohort, &pair.new).find(is_suggested),
+    }
+}
+
+/// Returns how the requests show that access is opened.
+fn seen_opening(pair: &TallyPair, requests: impl Fn() -> String) -> Option<String> {
+    let unguarded = pair.new.unguarded;
+    if unguarded > 0 {
+        return Some(format!("{unguarded} of {} {} have lost a login or a restriction", pair.new.begun, requests()));
+    }
+    // Clients that get another error in place of 401 are not let in.
+    let [failed, fails] = compare(pair).samples(Harm::Failing).map(|sample| sample.share());
+    let is_opened = fails < failed && compare(pair).shows(Harm::Opening);
+    is_opened.then(|| compare(pair).figures(Harm::Opening).describe(&requests()))
+}

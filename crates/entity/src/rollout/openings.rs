@@ -1,0 +1,149 @@
+//! Finds the changes that may let somebody in. No stage can rule that out: the stranger may come after it.
+
+use std::collections::{HashMap, HashSet};
+
+use serde_json::Value;
+use uuid::Uuid;
+
+use crate::catalog::draft::{Draft, EntityEdit};
+use crate::declare::rules::value_at;
+use crate::kind::Kind;
+use crate::stored::Entity;
+use crate::validate::foreign_id;
+
+/// The plugins that refuse a request without a credential.
+pub const AUTHENTICATION: &[&str] =
+    &["key-auth", "basic-auth", "jwt", "openid-connect", "oidc", "oauth2", "hmac-auth", "ldap-auth", "mtls-auth"];
+/// The other plugins whose purpose is to keep clients out.
+const RESTRICTIONS: &[&str] =
+    &["acl", "ip-restriction", "bot-detection", "standard-webhooks", "ai-prompt-guard", "request-termination"];
+
+/// The fields of these plugins that determine where they run.
+const PLACE: &[&str] = &["name", "route", "service", "consumer", "consumer_group", "protocols"];
+/// The members of their configs that admit nobody: they say where a credential is, what the service gets of it, or how
+/// a refusal looks.
+const HARMLESS: &[&str] = &[
+    "key_names",
+    "key_in_header",
+    "key_in_query",
+    "key_in_body",
+    "header_names",
+    "cookie_names",
+    "uri_param_names",
+    "auth_header_name",
+    "hide_credentials",
+    "hide_groups_header",
+    "realm",
+    "status",
+    "status_code",
+    "message",
+    "body",
+    "content_type",
+    "timeout",
+    "keepalive",
+];
+
+/// Judges the changes of one rollout.
+pub(super) struct AccessReview<'a> {
+    /// The configuration without the changes.
+    draft: &'a Draft<'a>,
+    edits: HashMap<(Kind, Uuid), &'a EntityEdit>,
+    /// The name, route and service of its enabled plugins that restrict access for all consumers.
+    restrictions: HashSet<(String, Option<Uuid>, Option<Uuid>)>,
+}
+
+/// Whether the plugin with this name restricts access.
+pub fn restricts_access(plugin: &str) -> bool {
+    AUTHENTICATION.contains(&plugin) || RESTRICTIONS.contains(&plugin)
+}
+
+impl<'a> AccessReview<'a> {
+    pub(super) fn new(draft: &'a Draft<'a>, edits: &'a [EntityEdit]) -> Self {
+        let plugins = draft.peek_all(Kind::PLUGINS).filter_map(|plugin| restriction(plugin));
+        let restrictions = plugins.filter(|doc| doc["consumer"].is_null()).map(|doc| {
+            (
+                doc["name"].as_str().unwrap_or_default().to_owned(),
+                foreign_id(&doc["route"]),
+                foreign_id(&doc["service"]),
+            )
+        });
+        let edits = edits.iter().map(|edit| ((edit.kind, edit.id), edit)).collect();
+        Self { draft, edits, restrictions: restrictions.collect() }
+    }
+
+    /// Returns how a change may open access, as the end of a sentence.
+    pub(super) fn opening(&self, edit: &EntityEdit) -> Option<String> {
+        match edit.kind {
+            kind if kind == Kind::PLUGINS => self.of_plugin(edit),
+            kind if kind == Kind::ROUTES => self.of_route(edit),
+            kind if kind == Kind::ACLS && !self.loses_owner(edit) => Some("it changes the groups of a consumer".into()),
+            kind if kind.is_credential() && edit.after.is_some() => Some("it writes a credential".into()),
+            _ => None,
+        }
+    }
+
+    fn of_plugin(&self, edit: &EntityEdit) -> Option<String> {
+        let [before, after] = [&edit.before, &edit.after].map(|state| restriction(state.as_ref()?));
+        match (before, after) {
+            (None, None) => None,
+            (None, Some(after)) => {
+                self.replaces_wider(&after).then(|| "it replaces a plugin with a wider scope".into())
+            }
+            (Some(_), None) => (!self.loses_owner(edit)).then(|| "it ends a login or a restriction".into()),
+            (Some(before), Some(after)) => {
+                if let Some(field) = PLACE.iter().find(|field| before[**field] != after[**field]) {
+                    return Some(format!("it changes {field}, and so where the plugin runs"));
+                }
+                let mut members = [&before, &after].into_iter().filter_map(|doc| doc["config"].as_object()).flatten();
+                let differs = |name: &str| before["config"][name] != after["config"][name];
+                let (name, _) = members.find(|(name, _)| differs(name) && !HARMLESS.contains(&name.as_str()))?;
+                Some(format!("it changes config.{name}"))
+            }
+        }
+    }
+
+    fn of_route(&self, edit: &EntityEdit) -> Option<String> {
+        let left = service_of(edit.before.as_ref()?)?;
+        if service_of(edit.after.as_ref()?) == Some(left) {
+            return None;
+        }
+        let lost = self.restrictions.iter().filter(|(.., service)| *service == Some(left)).map(|(name, ..)| name);
+        Some(format!("it takes the route away from the {} of its service", lost.min()?))
+    }
+
+    /// Whether a plugin that begins to apply takes the place of another one, which may be stricter.
+    fn replaces_wider(&self, plugin: &Value) -> bool {
+        let route = foreign_id(&plugin["route"]);
+        let of_route = || match self.edits.get(&(Kind::ROUTES, route?)) {
+            Some(edit) => service_of(edit.after.as_ref()?),
+            None => service_of(&*self.draft.get(Kind::ROUTES, route?)?),
+        };
+        let service = foreign_id(&plugin["service"]).or_else(of_route);
+        // The plugin of a consumer takes precedence over those of routes and services.
+        let is_personal = !plugin["consumer"].is_null() || !plugin["consumer_group"].is_null();
+        let covers =
+            |other: Option<Uuid>, own: Option<Uuid>| other.is_none() || other == own || (is_personal && own.is_none());
+        let mut others = self.restrictions.iter().filter(|(name, ..)| plugin["name"] == *name);
+        others.any(|(_, other_route, other_service)| covers(*other_route, route) && covers(*other_service, service))
+    }
+
+    /// Whether an entity is deleted together with the one that it belongs to.
+    fn loses_owner(&self, edit: &EntityEdit) -> bool {
+        let Some(members) = edit.before.as_ref().filter(|_| edit.after.is_none()).map(|it| it.indexed_members()) else {
+            return false;
+        };
+        let owners = [("route", Kind::ROUTES), ("service", Kind::SERVICES), ("consumer", Kind::CONSUMERS)];
+        let edit_of = |(field, kind)| self.edits.get(&(kind, foreign_id(value_at(&members, field))?));
+        owners.into_iter().filter_map(edit_of).any(|owner| owner.after.is_none())
+    }
+}
+
+/// Returns the document of a plugin if it is enabled and restricts access.
+fn restriction(plugin: &Entity) -> Option<Value> {
+    let restricts = value_at(&plugin.indexed_members(), "name").as_str().is_some_and(restricts_access);
+    restricts.then(|| Value::Object(plugin.doc())).filter(|doc| doc["enabled"] != false)
+}
+
+fn service_of(route: &Entity) -> Option<Uuid> {
+    foreign_id(value_at(&route.indexed_members(), "service"))
+}

@@ -1,0 +1,111 @@
+//! Decides for each change of a rollout which requests can try it. A kind that is not listed here has no such requests.
+
+use serde_json::Value;
+use tidegate_proto::trial::{Concern, PlannedChange};
+use uuid::Uuid;
+
+use crate::catalog::draft::{Draft, EntityEdit};
+use crate::declare::rules::value_at;
+use crate::history::lines::name_of;
+use crate::kind::Kind;
+use crate::kinds::streams::STREAM_PROTOCOLS;
+use crate::rollout::changes;
+use crate::rollout::openings::AccessReview;
+use crate::syntax::excerpt::shorten;
+use crate::validate::foreign_id;
+
+/// A change, and the entity whose requests it concerns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TriedChange {
+    /// The `PlannedChange::id`.
+    pub id: Uuid,
+    /// A route, service, upstream, plugin or consumer.
+    pub subject: (Kind, Uuid),
+    /// The changed target of that upstream.
+    pub target: Option<Uuid>,
+    pub concern: Concern,
+}
+
+/// Returns the plan of each edit, in their order, with nothing accepted. `draft` lacks the edits.
+pub fn of(draft: &Draft<'_>, edits: &[EntityEdit]) -> Vec<PlannedChange> {
+    let review = AccessReview::new(draft, edits);
+    let plan = |edit: &EntityEdit| {
+        let mut planned = PlannedChange::default();
+        planned.id = change_id(edit.kind, edit.id);
+        planned.label = label(draft, edit);
+        planned.is_triable = tried(edit).is_some();
+        planned.opening = review.opening(edit);
+        planned
+    };
+    edits.iter().map(plan).collect()
+}
+
+/// Returns the `PlannedChange::id`. Entities of different kinds may have the same id.
+pub fn change_id(kind: Kind, entity: Uuid) -> Uuid {
+    Uuid::new_v5(&entity, kind.name.as_bytes())
+}
+
+/// Returns the `PlannedChange::label`.
+pub fn label(draft: &Draft<'_>, edit: &EntityEdit) -> String {
+    changes::label(edit) + &place(draft, edit).unwrap_or_default()
+}
+
+/// Returns the name by which an operator may refer to a change.
+pub fn name(edit: &EntityEdit) -> Option<String> {
+    name_of(&edit.after.as_ref().or(edit.before.as_ref())?.indexed_members()).map(str::to_owned)
+}
+
+/// Returns `None` if no stage can try the change.
+pub fn tried(edit: &EntityEdit) -> Option<TriedChange> {
+    let states = Vec::from_iter(edit.before.iter().chain(&edit.after).map(|entity| Value::Object(entity.doc())));
+    let latest = states.last()?;
+    if states.iter().any(is_for_streams) || states.iter().all(|doc| doc["enabled"] == false) {
+        return None;
+    }
+
+    let subject = match edit.kind {
+        kind if [Kind::ROUTES, Kind::SERVICES, Kind::UPSTREAMS, Kind::PLUGINS].contains(&kind) => (kind, edit.id),
+        kind if kind == Kind::CONSUMERS && edit.after.is_some() => (kind, edit.id),
+        kind if kind == Kind::TARGETS => (Kind::UPSTREAMS, foreign_id(&latest["upstream"])?),
+        kind if [Kind::ACLS, Kind::CONSUMER_GROUP_CONSUMERS].contains(&kind) => {
+            (Kind::CONSUMERS, foreign_id(&latest["consumer"])?)
+        }
+        _ => return None,
+    };
+    let is_global = |doc: &Value| ["route", "service", "consumer"].iter().all(|parent| doc[parent].is_null());
+    Some(TriedChange {
+        id: change_id(edit.kind, edit.id),
+        subject,
+        target: (edit.kind == Kind::TARGETS).then_some(edit.id),
+        concern: if edit.kind == Kind::PLUGINS && states.iter().any(is_global) {
+            Concern::Global
+        } else {
+            Concern::Direct
+        },
+    })
+}
+
+/// Whether a service, route or plugin has only protocols of streams, which keep the old configuration until the commit.
+fn is_for_streams(doc: &Value) -> bool {
+    let is_stream = |protocol: &Value| protocol.as_str().is_some_and(|name| STREAM_PROTOCOLS.contains(&name));
+    is_stream(&doc["protocol"]) || doc["protocols"].as_array().is_some_and(|all| all.iter().all(is_stream))
+}
+
+/// Returns the words that tell a plugin from others of its name. A consumer has only its id, as in `changes::label`.
+fn place(draft: &Draft<'_>, edit: &EntityEdit) -> Option<String> {
+    let members = edit.after.as_ref().or(edit.before.as_ref()).filter(|_| edit.kind == Kind::PLUGINS)?.doc();
+    let parents = [
+        ("consumer", Kind::CONSUMERS),
+        ("consumer_group", Kind::CONSUMER_GROUPS),
+        ("route", Kind::ROUTES),
+        ("service", Kind::SERVICES),
+    ];
+    let (kind, id) =
+        parents.into_iter().find_map(|(field, kind)| Some((kind, foreign_id(value_at(&members, field))?)))?;
+    let parent = draft.get(kind, id).filter(|_| kind != Kind::CONSUMERS).map(|parent| parent.indexed_members());
+    Some(match parent.as_ref().and_then(name_of) {
+        Some(name) => format!(" of {kind} '{}'", shorten(name)),
+        None => format!(" of {kind} {id}"),
+    })
+}

@@ -1,0 +1,145 @@
+//! Finds the changes of a rollout that concern a request, and those that have acted on it.
+//!
+//! What concerns a request depends on its routes in both configurations, and not on the one that serves it. So the guard
+//! compares like with like.
+
+use std::net::SocketAddr;
+
+use foldhash::fast::RandomState;
+use hashbrown::HashMap;
+use tidegate_core::plugin::chain::Instance;
+use tidegate_entity::Kind;
+use tidegate_entity::rollout::openings::restricts_access;
+use tidegate_entity::rollout::plan::TriedChange;
+use tidegate_proto::trial::{Concern, TrialCohort};
+use uuid::Uuid;
+
+use crate::plan::{RoutePlan, ServiceBackend};
+use crate::trial::counts::{CohortPart, CohortParts};
+use crate::upstream_group::UpstreamGroup;
+
+/// The changes that requests can try, by their subjects.
+#[derive(Clone, Default)]
+pub struct TrialChanges(HashMap<(Kind, Uuid), Vec<TriedChange>, RandomState>);
+
+/// A request as both configurations see it.
+#[derive(Clone, Copy)]
+pub(crate) struct TriedRequest<'a> {
+    pub old: Option<&'a RoutePlan>,
+    pub new: Option<&'a RoutePlan>,
+    pub consumer: Option<Uuid>,
+    pub depth: RequestDepth,
+}
+
+/// How far a request has got.
+#[derive(Clone, Copy)]
+pub enum RequestDepth {
+    Route,
+    /// The plugin with this priority has answered.
+    Plugin(i32),
+    /// The server at this address has answered.
+    Service(SocketAddr),
+}
+
+impl FromIterator<TriedChange> for TrialChanges {
+    fn from_iter<I: IntoIterator<Item = TriedChange>>(changes: I) -> Self {
+        let mut all = Self::default();
+        for change in changes {
+            all.0.entry(change.subject).or_default().push(change);
+        }
+        all
+    }
+}
+
+impl TrialChanges {
+    /// Returns all cohorts of a request.
+    pub(crate) fn cohorts(&self, request: TriedRequest<'_>) -> CohortParts {
+        let mut parts = CohortParts::new();
+        let mut add = |subject, is_tried: bool| {
+            for change in self.0.get(&subject).into_iter().flatten() {
+                let is_tried = is_tried && change.target.is_none_or(|target| request.tries_target(target));
+                parts.push(CohortPart { cohort: TrialCohort::Change(change.id), concern: change.concern, is_tried });
+            }
+        };
+        let is_forwarded = matches!(request.depth, RequestDepth::Service(_));
+        for plan in request.old.into_iter().chain(request.new) {
+            add((Kind::ROUTES, plan.route_id), !matches!(request.depth, RequestDepth::Route));
+            if let Some(service) = &plan.service {
+                add((Kind::SERVICES, service.id), is_forwarded);
+            }
+            if let Some(upstream) = upstream_of(plan) {
+                add((Kind::UPSTREAMS, upstream.id), is_forwarded);
+            }
+            for instance in plan.chain.applicable(request.consumer) {
+                add((Kind::PLUGINS, instance.id), request.reaches(instance));
+            }
+        }
+        if let Some(consumer) = request.consumer {
+            add((Kind::CONSUMERS, consumer), true);
+        }
+        parts.sort_unstable_by_key(|part| (part.cohort, part.is_tried));
+        parts.dedup_by_key(|part| part.cohort);
+
+        let concern = parts.iter().map(|part| part.concern).max().unwrap_or_default();
+        let route = TrialCohort::Route(request.old.map(|plan| plan.route_id));
+        parts.push(CohortPart { cohort: route, concern, is_tried: false });
+        parts.push(CohortPart { cohort: TrialCohort::All, concern: Concern::None, is_tried: false });
+        parts
+    }
+
+    /// Whether the old configuration has a check for the request that the new one lacks, or that sees another consumer.
+    pub(crate) fn rechecks(&self, request: TriedRequest<'_>) -> bool {
+        let has_new_consumer = request.consumer.is_some_and(|id| self.0.contains_key(&(Kind::CONSUMERS, id)));
+        let is_kept = |old: &Instance| {
+            !self.0.contains_key(&(Kind::PLUGINS, old.id)) && request.instances(request.new).any(|new| new.id == old.id)
+        };
+        let mut checks =
+            request.instances(request.old).filter(|it| it.plugin.may_refuse() || restricts_access(&it.name));
+        checks.any(|old| has_new_consumer || !is_kept(old))
+    }
+}
+
+impl<'a> TriedRequest<'a> {
+    /// Whether the request has passed the plugins of a route that lacks a restriction of its old one.
+    pub(crate) fn is_unguarded(self) -> bool {
+        let is_lost = |old: &Instance| self.instances(self.new).all(|new| new.name != old.name);
+        self.instances(self.old).any(|old| restricts_access(&old.name) && self.reaches(old) && is_lost(old))
+    }
+
+    fn instances(self, plan: Option<&'a RoutePlan>) -> impl Iterator<Item = &'a Instance> {
+        plan.into_iter().flat_map(move |plan| plan.chain.applicable(self.consumer))
+    }
+
+    fn reaches(self, instance: &Instance) -> bool {
+        match self.depth {
+            RequestDepth::Route => false,
+            RequestDepth::Plugin(priority) => instance.priority >= priority || instance.plugin.phases().skips_access,
+            RequestDepth::Service(_) => true,
+        }
+    }
+
+    /// Whether the target has answered. One that takes no requests any more is tried by the others, unless this node did
+    /// not use it either.
+    fn tries_target(self, target: Uuid) -> bool {
+        let RequestDepth::Service(answering) = self.depth else { return false };
+        let has_address = |plan: Option<&RoutePlan>, test: &dyn Fn(SocketAddr, u32) -> bool| {
+            plan.and_then(upstream_of).map(|upstream| upstream.pool.current()).is_some_and(|pool| {
+                let mut addresses = pool.addresses.iter().filter(|address| test(address.socket, address.level));
+                addresses.any(|address| pool.targets.get(address.target as usize).is_some_and(|it| it.id == target))
+            })
+        };
+        let mut targets = self.new.and_then(upstream_of).into_iter().flat_map(|upstream| upstream.targets.iter());
+        if targets.any(|it| it.id == target && it.weight > 0) {
+            has_address(self.new, &|address, _| address == answering)
+        } else {
+            !has_address(self.old, &|_, level| level > 0)
+        }
+    }
+}
+
+fn upstream_of(plan: &RoutePlan) -> Option<&UpstreamGroup> {
+    match &plan.service.as_ref()?.backend {
+        ServiceBackend::Group(group) => Some(group),
+        ServiceBackend::Host { .. } => None,
+    }
+}

@@ -1,0 +1,130 @@
+//! Counts the exchanges of a trial, and the ages of those that have not ended: a service that hangs ends none.
+
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Mutex, MutexGuard};
+use std::time::Instant;
+
+use slab::Slab;
+use smallvec::SmallVec;
+use tidegate_base::lock::Lock;
+use tidegate_proto::trial::{AGES_MS, Concern, TrialBatch, TrialCharge, TrialCohort, TrialOutcome};
+use uuid::Uuid;
+
+/// Number of tables of counts. Each thread uses one, so that workers rarely wait for each other.
+const SHARDS: usize = 16;
+
+#[derive(Default)]
+pub struct TrialCounts([CountShard; SHARDS]);
+
+/// An exchange that has begun. The same thread has to end it.
+pub struct TrialTicket(usize);
+
+/// The part of an exchange in one cohort.
+#[derive(Clone, Copy)]
+pub struct CohortPart {
+    pub cohort: TrialCohort,
+    pub concern: Concern,
+    /// Whether the change of the cohort has acted on the exchange.
+    pub is_tried: bool,
+}
+
+pub type CohortParts = SmallVec<[CohortPart; 4]>;
+
+/// What the guard learns of an exchange at its end.
+pub struct CountedEnd {
+    pub outcome: TrialOutcome,
+    /// The cohorts, which now include those of its consumer.
+    pub parts: CohortParts,
+    /// See `ExchangeTally::rechecked` and `ExchangeTally::unguarded`.
+    pub is_rechecked: bool,
+    pub is_unguarded: bool,
+    /// The consumer, and the units that it was charged with the changes.
+    pub charge: Option<(Uuid, u64)>,
+}
+
+#[derive(Default)]
+#[repr(align(128))]
+struct CountShard(Mutex<ShardCounts>);
+
+#[derive(Default)]
+struct ShardCounts {
+    batch: TrialBatch,
+    running: Slab<RunningExchange>,
+}
+
+struct RunningExchange {
+    parts: CohortParts,
+    is_new: bool,
+    started: Instant,
+    /// The age up to which it is counted.
+    age_ms: u64,
+}
+
+impl TrialCounts {
+    pub fn begin(&self, parts: CohortParts, is_new: bool, started: Instant) -> TrialTicket {
+        let mut shard = self.own_shard();
+        for part in &parts {
+            shard.batch.tally(part.cohort, part.concern, is_new).begun += 1;
+        }
+        TrialTicket(shard.running.insert(RunningExchange { parts, is_new, started, age_ms: 0 }))
+    }
+
+    pub fn end(&self, ticket: TrialTicket, end: &CountedEnd, now: Instant) {
+        let ShardCounts { batch, running } = &mut *self.own_shard();
+        let Some(mut exchange) = running.try_remove(ticket.0) else { return };
+        exchange.age(batch, now);
+        let RunningExchange { parts, is_new, age_ms, .. } = exchange;
+        for part in &parts {
+            batch.tally(part.cohort, part.concern, is_new).count_end(end.outcome, age_ms);
+        }
+
+        for part in &end.parts {
+            let tally = batch.tally(part.cohort, part.concern, is_new);
+            if parts.iter().all(|begun| begun.cohort != part.cohort) {
+                tally.count(end.outcome, 1);
+                tally.count_duration(age_ms, 1);
+            }
+            tally.tried += u64::from(part.is_tried && end.outcome == TrialOutcome::Good);
+            tally.rechecked += u64::from(end.is_rechecked);
+            tally.unguarded += u64::from(end.is_unguarded);
+        }
+        if let Some((consumer, units)) = end.charge {
+            batch.charges.add(consumer, TrialCharge { requests: 1, units });
+        }
+    }
+
+    /// Returns what has happened since the last call.
+    pub fn take(&self, now: Instant) -> TrialBatch {
+        let mut sum = TrialBatch::default();
+        for shard in &self.0 {
+            let mut counts = shard.0.locked();
+            let mut batch = std::mem::take(&mut counts.batch);
+            for (_, exchange) in &mut counts.running {
+                exchange.age(&mut batch, now);
+            }
+            drop(counts);
+            sum.add(&batch);
+        }
+        sum
+    }
+
+    fn own_shard(&self) -> MutexGuard<'_, ShardCounts> {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        thread_local!(static SHARD: usize = THREADS.fetch_add(1, Relaxed) % SHARDS);
+        self.0[SHARD.with(|shard| *shard)].0.locked()
+    }
+}
+
+impl RunningExchange {
+    fn age(&mut self, batch: &mut TrialBatch, now: Instant) {
+        let age_ms = now.saturating_duration_since(self.started).as_millis() as u64;
+        if AGES_MS.iter().find(|next_ms| **next_ms > self.age_ms).is_none_or(|next_ms| age_ms < *next_ms) {
+            return;
+        }
+        for part in &self.parts {
+            batch.tally(part.cohort, part.concern, self.is_new).count_aging(self.age_ms, age_ms);
+        }
+        self.age_ms = age_ms;
+    }
+}

@@ -1,0 +1,116 @@
+//! Reports exchanges to the trial of a snapshot, with their routes in both configurations.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use tidegate_core::router::{RouteMatch, RouteQuery};
+use tidegate_proto::trial::{Concern, ExchangeTally, TrialBatch, TrialOutcome};
+use uuid::Uuid;
+
+use crate::compiled::{Snapshot, TrialRole};
+use crate::plan::RoutePlan;
+use crate::trial::Trial;
+use crate::trial::changes::{RequestDepth, TrialChanges, TriedRequest};
+use crate::trial::counts::{CountedEnd, TrialTicket};
+
+/// An exchange that the guard watches.
+pub struct WatchedExchange {
+    ticket: TrialTicket,
+    /// In the old and the new configuration.
+    routes: [Option<RouteMatch>; 2],
+}
+
+/// How such an exchange has ended.
+pub struct WatchedEnd {
+    pub status: u16,
+    /// Whether the response has not broken off. A client that leaves during its body is no failure.
+    pub is_whole: bool,
+    pub depth: RequestDepth,
+    pub consumer: Option<Uuid>,
+    /// The units that it was charged.
+    pub units: u64,
+}
+
+struct TrialSides<'a> {
+    trial: &'a Trial,
+    old: &'a Snapshot,
+    new: &'a Snapshot,
+    /// Whether `new` serves the exchange.
+    is_new: bool,
+}
+
+impl Snapshot {
+    /// Returns `None` if the snapshot is in no trial. `query`: `None` for a request that cannot be routed.
+    pub fn begin_in_trial(&self, query: Option<&RouteQuery<'_>>, started: Instant) -> Option<WatchedExchange> {
+        let sides = self.sides()?;
+        let routes = [sides.old, sides.new].map(|snapshot| Some(snapshot.find(query?)?.found));
+        let parts = sides.trial.changes.cohorts(sides.request(&routes));
+        Some(WatchedExchange { ticket: sides.trial.counts.begin(parts, sides.is_new, started), routes })
+    }
+
+    pub fn end_in_trial(&self, exchange: WatchedExchange, end: &WatchedEnd, now: Instant) {
+        let Some(sides @ TrialSides { trial, is_new, .. }) = self.sides() else { return };
+        let request = TriedRequest { consumer: end.consumer, depth: end.depth, ..sides.request(&exchange.routes) };
+        let parts = trial.changes.cohorts(request);
+        let is_changed = is_new && parts.iter().any(|part| part.concern > Concern::None);
+        let counted = CountedEnd {
+            outcome: match TrialOutcome::of(end.status) {
+                TrialOutcome::Good if !end.is_whole => TrialOutcome::Incomplete,
+                outcome => outcome,
+            },
+            parts,
+            is_rechecked: is_changed && trial.changes.rechecks(request),
+            is_unguarded: is_changed && request.is_unguarded(),
+            charge: (is_changed && end.units > 0).then(|| (end.consumer.unwrap_or_default(), end.units)),
+        };
+        trial.counts.end(exchange.ticket, &counted, now);
+    }
+
+    /// Sorts the earlier requests of this snapshot's routes into the cohorts of a trial of `new`.
+    pub fn before_trial(
+        &self,
+        new: &Self,
+        changes: &TrialChanges,
+        by_route: &BTreeMap<Option<Uuid>, ExchangeTally>,
+    ) -> TrialBatch {
+        let mut batch = TrialBatch::default();
+        // The requests that a plugin refuses before routing are missing from their routes.
+        if self.unmatched.phases().rewrite {
+            return batch;
+        }
+
+        let [old, new] = [self, new].map(|snapshot| -> BTreeMap<_, &RoutePlan> {
+            snapshot
+                .plans()
+                .map(|plan| (Some(plan.route_id), plan))
+                .filter(|(id, _)| by_route.contains_key(id))
+                .collect()
+        });
+        for (route, tally) in by_route.iter().filter(|(route, _)| route.is_none() || old.contains_key(route)) {
+            let [old, new] = [&old, &new].map(|plans| plans.get(route).copied());
+            for part in changes.cohorts(TriedRequest { old, new, consumer: None, depth: RequestDepth::Route }) {
+                batch.tally(part.cohort, part.concern, false).add(tally);
+            }
+        }
+        batch
+    }
+
+    fn sides(&self) -> Option<TrialSides<'_>> {
+        Some(match self.role.as_ref()? {
+            TrialRole::Old { trial, new, .. } => TrialSides { trial, old: self, new, is_new: false },
+            TrialRole::New { trial, old } => TrialSides { trial, old, new: self, is_new: true },
+        })
+    }
+}
+
+impl<'a> TrialSides<'a> {
+    /// Returns a request at its beginning.
+    fn request(&self, [old, new]: &[Option<RouteMatch>; 2]) -> TriedRequest<'a> {
+        TriedRequest {
+            old: old.as_ref().and_then(|found| self.old.plan(found)),
+            new: new.as_ref().and_then(|found| self.new.plan(found)),
+            consumer: None,
+            depth: RequestDepth::Route,
+        }
+    }
+}

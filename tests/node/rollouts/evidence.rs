@@ -1,0 +1,181 @@
+//! Each change needs requests of its own. One that has none, or may open access, waits and is named.
+
+use std::io::{BufReader, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::harness::backend::{Backend, read_head};
+use crate::harness::process::{Node, free_address};
+use crate::rollouts::{
+    TIMEOUT, abort, answering, assert_error, fill, moving_orders, publish, send, show, start, try_out, until,
+    with_status,
+};
+use crate::scenario::client::Client;
+
+fn shop() -> (Node, Backend) {
+    let backend = answering(Duration::ZERO, |_| with_status(200));
+    let node = Node::started([("region", "fra"), ("trusted_ips", "127.0.0.0/8")]);
+    publish(&node, &backend);
+    (node, backend)
+}
+
+fn verdicts(shown: &Value) -> Vec<String> {
+    let line = |it: &Value| format!("{}: {}", it["label"].as_str().unwrap(), it["verdict"].as_str().unwrap());
+    shown["evidence"].as_array().unwrap().iter().map(line).collect()
+}
+
+#[test]
+fn the_requests_of_one_change_are_no_evidence_for_another() {
+    let (node, backend) = shop();
+    let closed = free_address();
+    node.admin_ok("POST", "/upstreams", &json!({"name": "pool"}));
+    node.admin_ok("POST", "/upstreams/pool/targets", &json!({"target": backend.address, "tags": ["region:fra"]}));
+    node.admin_ok("PATCH", "/services/shop", &json!({"host": "pool"}));
+    let writes = [
+        ("PATCH /services/shop", json!({"retries": 3})),
+        moving_orders(closed),
+        ("POST /services/orders/routes", json!({"name": "new", "paths": ["/new"]})),
+        ("POST /upstreams/pool/targets", json!({"target": closed, "tags": ["region:syd"]})),
+    ];
+    try_out(&node, "next", &writes, &[]);
+    assert_eq!(send(&node, &["/shop"], 200), [200; 200]);
+    assert_eq!(send(&node, &["/orders"], 3), [502; 3]);
+
+    let shown = until(&node, "next", "3 of 3 requests for services 'orders' got 5xx", || {});
+    let target = format!("targets '{closed}': untried");
+    assert_eq!(
+        verdicts(&shown),
+        ["services 'orders': doubtful", "routes 'new': untried", &target, "services 'shop': passed"]
+    );
+    assert_eq!(verdicts(&abort(&node, "next")), verdicts(&shown));
+
+    // Accepting covers a lack of requests, and no failures.
+    try_out(&node, "accepted", &writes, &["routes/new", "targets", "services/orders"]);
+    send(&node, &["/orders"], 3);
+    send(&node, &["/shop"], 200);
+    until(&node, "accepted", "3 of 3 requests for services 'orders' got 5xx", || {});
+    abort(&node, "accepted");
+
+    let second = Backend::responding_ok();
+    let target = ("POST /upstreams/pool/targets", json!({"target": second.address, "tags": ["region:fra"]}));
+    try_out(&node, "good", &[writes[2].clone(), target], &["routes/new"]);
+    until(&node, "good", "committed", || drop(send(&node, &["/shop"], 10)));
+    assert!(second.request_count() >= 50);
+}
+
+#[test]
+fn a_cache_neither_tries_a_service_nor_spreads_its_responses() {
+    let (node, _backend) = shop();
+    let config = json!({"strategy": "memory", "content_type": ["text/plain", "text/plain; charset=UTF-8"]});
+    node.admin_ok("POST", "/plugins", &json!({"name": "proxy-cache", "config": config}));
+    send(&node, &["/orders"], 2);
+    assert_eq!(node.get(node.proxy, "/orders").unwrap().header("x-cache-status"), Some("Hit"));
+
+    try_out(&node, "timeout", &[("PATCH /services/orders", json!({"read_timeout": 1}))], &[]);
+    assert_eq!(send(&node, &["/orders"], 60), [200; 60]);
+    until(&node, "timeout", "0 of 50 have succeeded with the change of services 'orders'", || {});
+    abort(&node, "timeout");
+
+    send(&node, &["/orders"], 2);
+    try_out(&node, "closed", &[moving_orders(free_address())], &[]);
+    until(&node, "closed", "aborted", || drop(send(&node, &["/orders"], 10)));
+
+    let other = answering(Duration::ZERO, |_| with_status(200).replace("ok", "v2"));
+    fill(&node, "share", &[moving_orders(other.address)]);
+    start(&node, "share", json!([{"percent": 10}]));
+    let mut connection = Client::new(node.proxy, false);
+    let mut gets_new = |client: u8, path: &str| {
+        let headers = [("X-Real-IP".to_owned(), format!("192.0.2.{client}"))];
+        connection.request("GET", path, &headers, b"", TIMEOUT).unwrap().text() == "v2"
+    };
+    let chosen = Vec::from_iter((0..200).filter(|client| gets_new(*client, &format!("/orders/{client}"))));
+    assert!(gets_new(chosen[0], "/orders/shared"));
+    assert_eq!(Vec::from_iter((0..200).filter(|client| gets_new(*client, "/orders/shared"))), chosen);
+}
+
+#[test]
+fn a_change_that_no_stage_can_try_is_named_at_the_start() {
+    let (node, _backend) = shop();
+    let key = rcgen::generate_simple_self_signed(["other.test".to_owned()]).unwrap();
+    let certificate = json!({"cert": key.cert.pem(), "key": key.signing_key.serialize_pem(), "snis": ["shop.test"]});
+    let writes = [("POST /certificates", certificate), ("PATCH /services/shop", json!({"retries": 3}))];
+
+    let warning = try_out(&node, "held", &writes, &[]);
+    assert!(warning.contains("no stage can try the change of snis 'shop.test'"), "{warning}");
+    until(&node, "held", "no stage can try the change of certificates", || drop(send(&node, &["/shop"], 20)));
+    abort(&node, "held");
+
+    fill(&node, "typo", &writes);
+    let refused = node.admin("POST", "/rollouts/typo/start", &json!({"stages": [{}], "accept": ["snis/shop"]}));
+    assert_error(&refused.unwrap(), 400, "'snis/shop' names no change");
+
+    try_out(&node, "accepted", &writes, &["certificates", "snis/shop.test"]);
+    until(&node, "accepted", "committed", || drop(send(&node, &["/shop"], 20)));
+}
+
+#[test]
+fn a_change_that_may_open_access_waits_although_all_clients_have_keys() {
+    let (node, _backend) = shop();
+    node.admin_ok("POST", "/services/orders/plugins", &json!({"name": "key-auth", "instance_name": "login"}));
+    node.admin_ok("POST", "/consumers", &json!({"username": "ann"}));
+    node.admin_ok("POST", "/consumers/ann/key-auth", &json!({"key": "ann"}));
+    let traffic = || drop(send(&node, &["/orders/1?apikey=ann"], 20));
+
+    let deletion = ("DELETE /plugins/login", Value::Null);
+    let for_all = json!({"name": "key-auth", "config": {"anonymous": "ann"}});
+    for (name, write, how) in [
+        ("deleted", deletion.clone(), "it ends a login"),
+        ("disabled", ("PATCH /plugins/login", json!({"enabled": false})), "it ends a login"),
+        ("anonymous", ("PATCH /plugins/login", for_all.clone()), "it changes config.anonymous"),
+        ("protocols", ("PATCH /plugins/login", json!({"protocols": ["https"]})), "it changes protocols"),
+        ("replaced", ("POST /routes/orders/plugins", for_all), "it replaces a plugin"),
+        ("moved", ("PATCH /routes/orders", json!({"service": {"name": "shop"}})), "it takes the route away"),
+        ("key", ("POST /consumers/ann/key-auth", json!({})), "it writes a credential"),
+    ] {
+        let warning = try_out(&node, name, &[write], &["untried"]);
+        assert!(warning.contains(&format!("may open access: {how}")), "{name}: {warning}");
+        assert!(show(&node, name)["reason"].to_string().contains(how));
+        abort(&node, name);
+    }
+
+    try_out(&node, "shadow", &[("POST /services/shop/routes", json!({"paths": ["/orders/1"]}))], &[]);
+    until(&node, "shadow", "have lost a login", traffic);
+    abort(&node, "shadow");
+
+    let hiding = ("PATCH /plugins/login", json!({"config": {"hide_credentials": true}}));
+    for (name, write, accept) in [("hiding", hiding, &[][..]), ("meant", deletion, &["opening"])] {
+        assert_eq!(try_out(&node, name, &[write], accept), "");
+        until(&node, name, "committed", traffic);
+    }
+}
+
+#[test]
+fn code_that_stops_refusing_strangers_waits() {
+    let (node, _backend) = shop();
+    let check = "if not kong.request.get_query_arg('key') then return kong.response.exit(401) end";
+    let plugin = json!({"name": "pre-function", "instance_name": "check", "config": {"access": [check]}});
+    node.admin_ok("POST", "/routes/orders/plugins", &plugin);
+
+    try_out(&node, "next", &[("PATCH /plugins/check", json!({"config": {"access": ["local _ = 1"]}}))], &[]);
+    until(&node, "next", "may open access: 0 of", || drop(send(&node, &["/orders?key=1", "/orders"], 10)));
+}
+
+#[test]
+fn websockets_count_when_they_open() {
+    let (node, _backend) = shop();
+    let upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n";
+    let sockets = answering(Duration::ZERO, move |_| format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}"));
+    fill(&node, "next", &[moving_orders(sockets.address)]);
+    start(&node, "next", json!([{}]));
+
+    let open = |_| {
+        let mut client = BufReader::new(TcpStream::connect(node.proxy).unwrap());
+        client.get_mut().write_all(format!("GET /orders HTTP/1.1\r\nHost: shop\r\n{upgrade}").as_bytes()).unwrap();
+        assert!(read_head(&mut client).unwrap().text.starts_with("HTTP/1.1 101"));
+        client
+    };
+    let _clients = Vec::from_iter((0..60).map(open));
+    assert_eq!(show(&node, "next")["evidence"][0]["tried"], 60);
+}
