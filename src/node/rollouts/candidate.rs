@@ -10,7 +10,7 @@ use tidegate_entity::Change;
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_entity::catalog::draft::Draft;
-use tidegate_entity::rollout::{changes, plan};
+use tidegate_entity::rollout::changes;
 use tidegate_snapshot::build::SnapshotBuilder;
 use tidegate_snapshot::build::candidate::CandidateBuilder;
 use tidegate_snapshot::compiled::Snapshot;
@@ -86,10 +86,7 @@ impl Candidates {
             return Err("it has other changes than the rollout was started with".to_owned());
         }
         let edits = changes::edits(&draft, stage.rollout)?;
-        self.runner.prepare(stage.rollout, || {
-            let labels = edits.iter().map(|edit| (plan::change_id(edit.kind, edit.id), plan::label(&draft, edit)));
-            (edits.iter().filter_map(plan::tried).collect(), labels.collect())
-        });
+        self.runner.prepare(&draft, stage.rollout, &edits);
         changes::apply(&mut draft, &edits)?;
         Ok(changes::states(edits))
     }

@@ -18,8 +18,9 @@ use tidegate_base::write_watch::HANG_TIME;
 use tidegate_cluster::core::rollout::node::{RolloutDuty, RolloutNode, RolloutTime, ServedStage};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::Catalog;
-use tidegate_entity::catalog::draft::Draft;
-use tidegate_entity::rollout::{StoredRollout, changes};
+use tidegate_entity::catalog::draft::{Draft, EntityEdit};
+use tidegate_entity::rollout::notes::RolloutNotes;
+use tidegate_entity::rollout::{StoredRollout, changes, plan};
 use tidegate_proto::rollout::{RolloutMemory, RolloutQuery, RolloutReport};
 use tidegate_proto::trial::TrialEvidence;
 use tidegate_snapshot::compiled::Snapshot;
@@ -89,7 +90,9 @@ impl RolloutRunner {
         let me = &handles.queries;
         let time = RolloutTime { now_ms: 0, unix_ms: unix_ms() };
         let mut node = RolloutNode::new(me.node_id.clone(), me.region.clone(), file.memory.clone(), time);
-        node.resume(file.evidence.clone());
+        if let Some((rollout, evidence)) = file.evidence.clone() {
+            node.resume(rollout, evidence);
+        }
         let state = RunnerState {
             node,
             prepared: PreparedChanges::default(),
@@ -117,11 +120,20 @@ impl RolloutRunner {
         self.follow(catalog).node.wanted()
     }
 
-    /// Sets the changes of a rollout and their labels, unless they are set.
-    pub(super) fn prepare(&self, rollout: Uuid, changes: impl FnOnce() -> (TrialChanges, BTreeMap<Uuid, String>)) {
-        if self.state.locked().prepared.rollout != rollout {
-            let (tried, labels) = changes();
-            self.state.locked().prepared = PreparedChanges { rollout, tried, labels };
+    /// Sets the changes of a rollout, unless they are set. `draft` lacks them.
+    pub(super) fn prepare(&self, draft: &Draft<'_>, rollout: Uuid, edits: &[EntityEdit]) {
+        if self.state.locked().prepared.rollout == rollout {
+            return;
+        }
+        let tried = edits.iter().filter_map(plan::tried).collect();
+        let labels = edits.iter().map(|edit| (plan::change_id(edit.kind, edit.id), plan::label(draft, edit))).collect();
+        // A Machine without a volume has lost its file.
+        let stored = RolloutNotes::of(draft, rollout).stopped.remove(&self.handles.queries.node_id);
+
+        let mut state = self.state.locked();
+        state.prepared = PreparedChanges { rollout, tried, labels };
+        if let Some(evidence) = stored {
+            state.node.resume(rollout, evidence);
         }
     }
 

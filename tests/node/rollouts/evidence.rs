@@ -145,8 +145,9 @@ fn a_change_that_may_open_access_waits_although_all_clients_have_keys() {
     abort(&node, "shadow");
 
     let hiding = ("PATCH /plugins/login", json!({"config": {"hide_credentials": true}}));
-    for (name, write, accept) in [("hiding", hiding, &[][..]), ("meant", deletion, &["opening"])] {
-        assert_eq!(try_out(&node, name, &[write], accept), "");
+    let meant = vec![deletion, ("PATCH /services/orders", json!({"retries": 2}))];
+    for (name, writes, accept) in [("hiding", vec![hiding], &[][..]), ("meant", meant, &["plugins/key-auth"])] {
+        assert_eq!(try_out(&node, name, &writes, accept), "");
         until(&node, name, "committed", traffic);
     }
 }

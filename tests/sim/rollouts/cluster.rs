@@ -11,9 +11,11 @@ use tidegate_proto::call::CallError;
 use tidegate_proto::rollout::{
     GuardFigures, RolloutAbort, RolloutCourse, RolloutEvent, RolloutMemory, RolloutQuery, RolloutReport, RolloutState,
 };
+use tidegate_proto::trial::{Concern, TrialBatch, TrialCohort, TrialEvidence, TrialOutcome};
 use uuid::Uuid;
 
 use crate::node::EntityKey;
+use crate::rollouts::stage::{CHANGE, lack_of};
 use crate::world::World;
 
 pub const TICK_MS: u64 = 50;
@@ -165,21 +167,21 @@ impl RolloutCluster {
         }
         self.follow(index);
         let machine = &mut self.processes[index].as_mut().unwrap().node;
-        let (mut figures, random) = (GuardFigures::default(), &mut self.world.network.random);
+        let (mut batch, random) = (TrialBatch::default(), &mut self.world.network.random);
         for _ in 0..random.between(1, 4) {
             let status = if random.chance(0.02) { 503 } else { 200 };
             match machine.served().filter(|it| machine.serves_changes() && random.between(0, 99) < it.percent.into()) {
                 Some(served) => {
                     let is_bad = self.faults_ms.get(&served.rollout).is_some_and(|from_ms| time.now_ms >= *from_ms);
-                    figures.new.count(if is_bad { 502 } else { status }, 1);
+                    count(&mut batch, true, if is_bad { 502 } else { status });
                     *self.served.entry((index, served.rollout, served.stage)).or_default() += 1;
                     assert!(!self.memories[index].aborts.contains_key(&served.rollout), "an aborted rollout is served");
                 }
-                None => figures.old.count(status, 1),
+                None => count(&mut batch, false, status),
             }
         }
         if machine.served().is_some() {
-            machine.observe(&[(None, figures)], |id| id.to_string(), time);
+            machine.record_requests(&batch, |id| id.to_string(), time);
         }
         if !machine.is_busy() {
             return;
@@ -210,7 +212,7 @@ impl RolloutCluster {
             let (courses, process) = (self.courses(index), self.processes[index].as_mut().unwrap());
             process.vector = vector;
             process.node.follow(courses);
-            process.node.publish(process.node.wanted().map(|wanted| (wanted, None)), Vec::new, time);
+            process.node.record_snapshot(process.node.wanted().map(|wanted| (wanted, None)), TrialBatch::default, time);
         }
     }
 
@@ -248,6 +250,21 @@ impl RolloutCluster {
         }
     }
 
+    /// Judges the evidence of the nodes that have answered.
+    fn lack_of_evidence(&self, survey: &RolloutSurvey, rollout: Uuid, course: &RolloutCourse) -> Option<String> {
+        let mut sum = TrialEvidence::default();
+        sum.stage = course.stage().map(|(index, ..)| index);
+        for (_, process) in
+            self.world.nodes.iter().zip(&self.processes).filter(|(it, _)| survey.answers[&it.name].is_ok())
+        {
+            let last = process.as_ref().and_then(|process| process.node.last_evidence());
+            if let Some((_, evidence)) = last.filter(|(id, _)| *id == rollout) {
+                sum.add(&evidence);
+            }
+        }
+        lack_of(&sum, 0)
+    }
+
     fn conclude(&mut self, Exchange { from: (index, _), purpose, query, mut answers, .. }: Exchange, age_ms: u64) {
         let answer = |(peer, node): (usize, &crate::node::Node)| {
             (node.name.clone(), answers.remove(&peer).ok_or(CallError::Lost))
@@ -262,13 +279,15 @@ impl RolloutCluster {
             (Purpose::Announce, Some(abort)) => {
                 self.store(index, rollout, RolloutEvent::Aborted(abort.clone()), |course| course.lacks(&abort));
             }
-            (Purpose::Review, _) => match survey.progress(&course, at_ms) {
-                StageProgress::Advance(stage) => {
-                    self.store(index, rollout, RolloutEvent::Advanced { at_ms, stage }, is_running);
+            (Purpose::Review, _) => {
+                match survey.progress_by(&course, at_ms, |_| self.lack_of_evidence(&survey, rollout, &course)) {
+                    StageProgress::Advance(stage) => {
+                        self.store(index, rollout, RolloutEvent::Advanced { at_ms, stage }, is_running);
+                    }
+                    StageProgress::Commit => self.begin_commit(index, rollout),
+                    StageProgress::Lasts | StageProgress::Waits(_) => {}
                 }
-                StageProgress::Commit => self.begin_commit(index, rollout),
-                StageProgress::Lasts | StageProgress::Waits(_) => {}
-            },
+            }
             (Purpose::Commit, _) => {
                 let may_commit = survey.commit_refusal(&course, Uuid::nil()).is_none() && age_ms < COMMIT_WITHIN_MS;
                 let event = RolloutEvent::Committed { at_ms, figures: survey.figures() };
@@ -283,4 +302,10 @@ impl RolloutCluster {
             (Purpose::Announce | Purpose::Release, _) => {}
         }
     }
+}
+
+fn count(batch: &mut TrialBatch, is_new: bool, status: u16) {
+    let tally = batch.tally(TrialCohort::Change(CHANGE), Concern::Direct, is_new);
+    tally.count(TrialOutcome::of(status), 1);
+    tally.tried += u64::from(status == 200);
 }

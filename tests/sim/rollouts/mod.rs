@@ -14,6 +14,7 @@
 
 mod cluster;
 mod guard;
+mod stage;
 
 use tidegate_proto::rollout::{RolloutCourse, RolloutEvent, RolloutStage, RolloutStart, RolloutState};
 use uuid::Uuid;

@@ -20,11 +20,10 @@ const SLOW: usize = 1;
 
 /// Returns the evidence for the changes that the caller sees.
 pub(super) fn of_changes(stage: &JudgedStage<'_>, changes: &[ShownChange]) -> Vec<ChangeEvidence> {
-    let plan = BTreeMap::from_iter(stage.plan.iter().map(|change| (change.id, change)));
+    let plan = BTreeMap::from_iter(stage.plan.iter().zip(stage.verdicts()).map(|judged| (judged.0.id, judged)));
     let show = |ShownChange { entity, .. }: &ShownChange| {
-        let change = plan.get(&change_id(Kind::named(&entity.kind)?, entity.id))?;
+        let (change, (verdict, reason)) = plan.get(&change_id(Kind::named(&entity.kind)?, entity.id))?.clone();
         let pair = stage.evidence.changes.get(&change.id).cloned().unwrap_or_default();
-        let (verdict, reason) = stage.verdict(change);
         Some(ChangeEvidence {
             kind: entity.kind.clone(),
             id: entity.id,

@@ -22,7 +22,7 @@ impl RolloutGuard {
 
     /// Like `add`.
     pub fn observe(&mut self, requests: &[(Option<Uuid>, GuardFigures)], now_ms: u64) {
-        self.add(&batch(requests, &BTreeSet::new()), false, now_ms);
+        self.add(&batch(requests, &BTreeSet::new()), None, now_ms);
     }
 }
 

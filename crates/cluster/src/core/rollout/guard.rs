@@ -91,16 +91,16 @@ impl RolloutGuard {
         }
     }
 
-    /// Adds what has happened since the last call. Once the end of the stage `is_due`, the guard also asks for the old
-    /// requests that are needed to rule out a harm.
-    pub fn add(&mut self, batch: &TrialBatch, is_due: bool, now_ms: u64) {
+    /// Adds what has happened since the last call. `lasted_ms` is the time of the stage, once its minimum is over. The
+    /// guard then also asks for the old requests that are needed to rule out a harm.
+    pub fn add(&mut self, batch: &TrialBatch, lasted_ms: Option<u64>, now_ms: u64) {
         let is_paused = self.finding().is_some_and(|finding| finding.verdict > GuardVerdict::Doubt);
         self.charges.merge(&batch.charges);
         for (cohort, requests) in &batch.cohorts {
             self.comparisons += u64::from(self.watches.entry(*cohort).or_default().add(requests, is_paused, now_ms));
         }
         for cohort in batch.cohorts.keys() {
-            self.judge(*cohort, is_due, now_ms);
+            self.judge(*cohort, lasted_ms, now_ms);
         }
         self.findings.retain(|_, it| it.verdict == GuardVerdict::Rise || now_ms < it.at_ms + DOUBT_MS);
     }
@@ -108,6 +108,12 @@ impl RolloutGuard {
     /// Returns the gravest finding, if possible one about a route. A rise stays.
     pub fn finding(&self) -> Option<GuardFinding> {
         self.findings.values().max_by_key(|finding| finding.verdict).copied()
+    }
+
+    /// Like `finding`, without those that only ask for old requests: the other nodes may have enough of them.
+    pub fn doubt(&self) -> Option<GuardFinding> {
+        let doubts = self.findings.values().filter(|it| self.watches.get(&it.requests).is_some_and(|it| it.has_doubt));
+        doubts.max_by_key(|finding| finding.verdict).copied()
     }
 
     /// Returns all new requests, and the old ones with which they are compared.
@@ -148,7 +154,7 @@ impl RolloutGuard {
         self.watches.get(&cohort).map(pair).unwrap_or_default()
     }
 
-    fn judge(&mut self, cohort: TrialCohort, is_due: bool, now_ms: u64) {
+    fn judge(&mut self, cohort: TrialCohort, lasted_ms: Option<u64>, now_ms: u64) {
         let has_risen = self.findings.get(&cohort).is_some_and(|finding| finding.verdict == GuardVerdict::Rise);
         let Some(watch) = self.watches.get_mut(&cohort).filter(|_| !has_risen) else { return };
         // Comparison number n gets 1 / (n (n + 1)) of the probability.
@@ -157,11 +163,7 @@ impl RolloutGuard {
 
         let mut found = watch.judge(cohort, threshold, now_ms).map(|found| (found, watch.failed_at_ms));
         let serves_changes = found.is_none_or(|((verdict, _), _)| verdict == GuardVerdict::Doubt);
-        if is_due
-            && serves_changes
-            && watch.total.concern > Concern::None
-            && let Some(figures) = watch.lack_of_baseline(cohort)
-        {
+        if let Some(figures) = lasted_ms.filter(|_| serves_changes).and_then(|ms| watch.lack_of_baseline(cohort, ms)) {
             found = Some(((GuardVerdict::NeedsOld, figures), now_ms));
         }
 

@@ -7,10 +7,7 @@ use uuid::Uuid;
 
 use crate::core::rollout::guard::requests_of;
 use crate::core::rollout::harm::{Comparison, Harm};
-use crate::core::rollout::watch::TRIED_MIN;
-
-/// The mean time in ms between its requests up to which a stage waits for a route that needs no evidence of its own.
-const BUSY_INTERVAL_MS: u64 = 2_000;
+use crate::core::rollout::watch::{TRIED_MIN, is_busy};
 
 /// The stage that is judged.
 pub struct JudgedStage<'a> {
@@ -58,8 +55,7 @@ impl ChangeVerdict {
 impl JudgedStage<'_> {
     /// Returns why the stage cannot end. A change that no stage can try holds only the last one.
     pub fn lack(&self, is_last: bool) -> Option<String> {
-        let verdicts = self.plan.iter().map(|change| self.verdict(change));
-        let holding = verdicts.filter(|(verdict, _)| is_last || *verdict != ChangeVerdict::Untriable);
+        let holding = self.verdicts().filter(|(verdict, _)| is_last || *verdict != ChangeVerdict::Untriable);
         let lacks = Vec::from_iter(holding.filter_map(|(verdict, lack)| Some((verdict, lack?))));
         let Some((verdict, lack)) = lacks.iter().min_by_key(|(verdict, _)| *verdict) else {
             return self.lack_of_routes().or_else(|| self.evidence.doubt.as_deref().map(doubt));
@@ -77,10 +73,16 @@ impl JudgedStage<'_> {
         ))
     }
 
-    /// Returns the verdict about a change, and unless it may be committed the reason.
-    pub fn verdict(&self, change: &PlannedChange) -> (ChangeVerdict, Option<String>) {
+    /// Returns the verdict about each change of the plan, and unless it may be committed the reason.
+    pub fn verdicts(&self) -> impl Iterator<Item = (ChangeVerdict, Option<String>)> {
+        let is_explained = self.is_opening_explained();
+        self.plan.iter().map(move |change| self.verdict(change, is_explained))
+    }
+
+    fn verdict(&self, change: &PlannedChange, is_opening_explained: bool) -> (ChangeVerdict, Option<String>) {
         let label = &change.label;
-        let opening = self.opening(change);
+        let may_open = change.accepts_opening || is_opening_explained;
+        let opening = change.opening.clone().or_else(|| self.seen_opening(change).filter(|_| !is_opening_explained));
         if let Some(how) = opening.as_ref().filter(|_| !change.accepts_opening) {
             return (ChangeVerdict::Opening, Some(format!("the change of {label} may open access: {how}")));
         }
@@ -94,9 +96,9 @@ impl JudgedStage<'_> {
         let tried = pair.new.tried;
         let needs_requests = change.is_triable && !change.accepts_untried;
         let harm = match needs_requests {
-            true if tried >= TRIED_MIN => compare(pair).possible_harm(cohort, change.accepts_opening),
+            true if tried >= TRIED_MIN => compare(pair).possible_harm(cohort, may_open),
             true => suggested_harm(cohort, pair),
-            false => self.awaited_harm(cohort, pair, change.accepts_opening),
+            false => self.awaited_harm(cohort, pair, may_open),
         };
         if let Some(harm) = harm {
             let figures = compare(pair).figures(harm).describe(&requests_of(cohort, |_| label.clone()));
@@ -111,18 +113,24 @@ impl JudgedStage<'_> {
         (if is_proven && opening.is_none() { ChangeVerdict::Passed } else { ChangeVerdict::Accepted }, None)
     }
 
-    fn opening(&self, change: &PlannedChange) -> Option<String> {
-        change
-            .opening
-            .clone()
-            .or_else(|| seen_opening(self.evidence.changes.get(&change.id)?, || "requests".to_owned()))
+    fn seen_opening(&self, change: &PlannedChange) -> Option<String> {
+        seen_opening(self.evidence.changes.get(&change.id)?, || "requests".to_owned())
+    }
+
+    /// Whether changes that are known or accepted to open access account for what the requests show. The other changes of
+    /// the same requests are then not suspected of it.
+    fn is_opening_explained(&self) -> bool {
+        let expected = self.plan.iter().filter(|change| change.opening.is_some() || change.accepts_opening);
+        let causes = expected.filter(|change| self.seen_opening(change).is_some());
+        let explained =
+            causes.filter_map(|change| self.evidence.changes.get(&change.id)).map(|pair| pair.new.unguarded);
+        let seen = self.evidence.routes.values().map(|pair| pair.new.unguarded).fold(0, u64::saturating_add);
+        explained.reduce(u64::saturating_add).is_some_and(|explained| explained >= seen)
     }
 
     /// A change may concern many routes, and harm only one of them.
     fn lack_of_routes(&self) -> Option<String> {
-        // A route does not show which change has opened it.
-        let may_open = self.plan.iter().all(|change| change.accepts_opening)
-            || self.plan.iter().any(|change| change.accepts_opening && self.opening(change).is_some());
+        let may_open = self.plan.iter().all(|change| change.accepts_opening) || self.is_opening_explained();
         self.evidence.routes.iter().find_map(|(id, pair)| {
             let cohort = TrialCohort::of_route(*id);
             let requests = || requests_of(cohort, self.name_of);
@@ -137,7 +145,7 @@ impl JudgedStage<'_> {
     /// Returns the harm for which a stage waits although the cohort needs no requests: any that a busy one can soon rule
     /// out, and one that the few requests of a quiet one suggest.
     fn awaited_harm(&self, cohort: TrialCohort, pair: &TallyPair, may_open: bool) -> Option<Harm> {
-        if pair.new.begun.saturating_mul(BUSY_INTERVAL_MS) > self.lasted_ms {
+        if is_busy(&pair.new, self.lasted_ms) {
             compare(pair).possible_harm(cohort, may_open)
         } else {
             suggested_harm(cohort, pair)

@@ -82,7 +82,7 @@ pub struct RolloutNode {
 struct GuardedRollout {
     rollout: Uuid,
     guard: RolloutGuard,
-    /// The guard's finding in words.
+    /// The guard's doubt in words.
     finding: Option<(GuardVerdict, String)>,
 }
 
@@ -111,9 +111,10 @@ impl RolloutNode {
         new
     }
 
-    /// Sets the `last_evidence` of the previous process, with which a guard of the same rollout continues.
-    pub fn resume(&mut self, kept: Option<(Uuid, TrialEvidence)>) {
-        self.kept = kept;
+    /// Sets the `last_evidence` of an earlier process, with which the guard continues. The first one for a rollout stays.
+    pub fn resume(&mut self, rollout: Uuid, evidence: TrialEvidence) {
+        self.kept.take_if(|(id, _)| *id != rollout);
+        self.kept.get_or_insert((rollout, evidence));
     }
 
     /// Returns what this node has seen of the latest rollout that it has served.
@@ -196,9 +197,9 @@ impl RolloutNode {
     /// Passes requests to the guard, and aborts after a rise. `name_of` returns the name of a route or change.
     pub fn record_requests(&mut self, requests: &TrialBatch, name_of: impl FnOnce(Uuid) -> String, time: RolloutTime) {
         let Some(trial) = &mut self.trial else { return };
-        let is_due = self.courses.get(&trial.rollout).is_some_and(|course| is_stage_over(course, time));
-        trial.guard.add(requests, is_due, time.now_ms);
-        trial.finding = trial.guard.finding().map(|finding| (finding.verdict, finding.describe(name_of)));
+        let lasted_ms = self.courses.get(&trial.rollout).and_then(|course| overdue_stage_ms(course, time));
+        trial.guard.add(requests, lasted_ms, time.now_ms);
+        trial.finding = trial.guard.doubt().map(|finding| (finding.verdict, finding.describe(name_of)));
         if let (rollout, Some((GuardVerdict::Rise, finding))) = (trial.rollout, trial.finding.clone())
             && self.may_abort(rollout, time)
         {
@@ -213,9 +214,10 @@ impl RolloutNode {
 
     /// Whether the clients of the published stage get the changes now.
     pub fn serves_changes(&self) -> bool {
-        let finding = self.trial.as_ref().and_then(|trial| trial.finding.as_ref());
+        let finding = self.trial.as_ref().and_then(|trial| trial.guard.finding());
         let is_aborted = |served: ServedStage| self.memory.aborts.contains_key(&served.rollout);
-        self.served.is_some_and(|served| !is_aborted(served)) && finding.is_none_or(|it| it.0 == GuardVerdict::Doubt)
+        self.served.is_some_and(|served| !is_aborted(served))
+            && finding.is_none_or(|it| it.verdict == GuardVerdict::Doubt)
     }
 
     /// Answers a peer, or this node itself. `changes`: the digest of the changes that this node has.
@@ -296,7 +298,7 @@ impl RolloutNode {
     /// Whether this node has to end the stage of a rollout, whose time is over: it is the first of the stage, or of all
     /// if those of the stage have stopped.
     fn leads(&self, rollout: Uuid, view: &ClusterView, time: RolloutTime) -> bool {
-        let due = self.running().filter(|(id, course)| *id == rollout && is_stage_over(course, time));
+        let due = self.running().filter(|(id, course)| *id == rollout && overdue_stage_ms(course, time).is_some());
         let Some((.., stage)) = due.and_then(|(_, course)| course.stage()) else { return false };
         let alive = view.nodes.iter().filter(|member| member.state == MemberState::Alive);
         let first = alive.min_by_key(|member| (!stage.includes(&member.region), member.draining, &member.node_id));
@@ -365,8 +367,8 @@ fn is_running(course: Option<&RolloutCourse>) -> bool {
     course.is_some_and(|course| course.state() == RolloutState::Running)
 }
 
-fn is_stage_over(course: &RolloutCourse, time: RolloutTime) -> bool {
-    course
-        .stage()
-        .is_some_and(|(_, at_ms, stage)| time.unix_ms >= at_ms.saturating_add(u64::from(stage.seconds) * 1_000))
+/// Returns how long the stage has lasted, if its minimum is over.
+fn overdue_stage_ms(course: &RolloutCourse, time: RolloutTime) -> Option<u64> {
+    let (_, at_ms, stage) = course.stage()?;
+    time.unix_ms.checked_sub(at_ms).filter(|lasted_ms| *lasted_ms >= u64::from(stage.seconds) * 1_000)
 }

@@ -12,6 +12,8 @@ use crate::core::rollout::harm::{Comparison, Harm, HarmFigures, Symptom};
 pub(super) const TRIED_MIN: u64 = 50;
 /// Time in ms after its last failure for which a doubt lasts. A route that gets no more requests decides nothing.
 pub(super) const DOUBT_MS: u64 = 60_000;
+/// The mean time in ms between its requests up to which a stage waits for a route that needs no evidence of its own.
+const BUSY_INTERVAL_MS: u64 = 2_000;
 /// Minimum number of failures for a rise. Real failures come in bursts, such as the retries of one client.
 const FAILURES_MIN: u64 = 30;
 /// Minimum number of failures for a doubt.
@@ -45,7 +47,7 @@ pub(super) struct CohortWatch {
     recent: ExchangeTally,
     recent_from_ms: u64,
     control: ExchangeTally,
-    has_doubt: bool,
+    pub has_doubt: bool,
     /// Whether a rise was found that has to show again.
     has_risen: bool,
     /// Whether the node serves the old configuration until the stage can rule out a harm.
@@ -101,6 +103,7 @@ impl CohortWatch {
         now_ms: u64,
     ) -> Option<(GuardVerdict, HarmFigures)> {
         if Harm::aborting(cohort, &self.latest).all(|harm| harm.sample(&self.latest).failures < DOUBT_FAILURES) {
+            self.has_doubt = false;
             self.renew_window(now_ms);
             return None;
         }
@@ -124,7 +127,7 @@ impl CohortWatch {
             // No change is known to concern these requests, so a short outage is the likelier cause.
             Some((GuardVerdict::Rise, figures)) if self.total.concern == Concern::None && !self.has_risen => {
                 self.has_risen = true;
-                self.has_doubt = false;
+                self.control = ExchangeTally::default();
                 self.latest = ExchangeTally::default();
                 Some((GuardVerdict::Doubt, figures))
             }
@@ -138,9 +141,13 @@ impl CohortWatch {
 
     /// Returns the figures of a harm that only more old requests can rule out. The node then gathers as many as there are
     /// new ones, and does so again when those have doubled.
-    pub(super) fn lack_of_baseline(&mut self, cohort: TrialCohort) -> Option<HarmFigures> {
+    pub(super) fn lack_of_baseline(&mut self, cohort: TrialCohort, lasted_ms: u64) -> Option<HarmFigures> {
         let new = &self.total.new;
         let wanted = if std::mem::take(&mut self.gathers_baseline) { new.ended() } else { new.ended() / 2 };
+        let is_awaited = matches!(cohort, TrialCohort::Change(_)) || is_busy(new, lasted_ms);
+        if !is_awaited || self.total.concern == Concern::None {
+            return None;
+        }
         if new.ended() < TRIED_MIN || self.total.old.ended() >= wanted.min(BASELINE_MAX) {
             return None;
         }
@@ -214,4 +221,9 @@ impl CohortWatch {
             self.recent_from_ms = now_ms;
         }
     }
+}
+
+/// Whether a cohort gets enough requests to rule out a harm soon. `new` are those of a stage that has `lasted_ms`.
+pub(super) fn is_busy(new: &ExchangeTally, lasted_ms: u64) -> bool {
+    new.begun.saturating_mul(BUSY_INTERVAL_MS) > lasted_ms
 }
