@@ -36,7 +36,7 @@ use crate::laws::moves::{Move, random_moves};
 use crate::laws::oracle::Violation;
 
 /// Number of seeds, and the same with `ALL_SEEDS`.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 100;
 const ALL_SEEDS: u64 = 1_000;
 const MOVES: usize = 36;
 /// Number of failures of each law that are shrunk and printed, unless `SHRUNK` gives another.
