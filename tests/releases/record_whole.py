@@ -156,12 +156,15 @@ class Conversation:
         found, answer = call(getattr(self.node, port), method, path, body, headers)
         assert found == status, (line, found, answer)
         request = {"port": port, "method": method, "path": path, "headers": headers or {}, "body": body}
+        if path.startswith("/history?"):
+            # This entry is not in the sample: the node writes it soon after a start that follows a crash.
+            answer["data"] = [entry for entry in answer["data"] if entry["action"] != "abort running"]
         kept = {name: answer[name] for name in members}
         self.steps.append(request | {"status": status, "answer": kept, "needs_prefix": needs_prefix})
         return answer
 
-    def read(self, path, *members):
-        return self.ask("admin", f"GET {path}", 200, members=members)
+    def read(self, path, *members, needs_prefix=False):
+        return self.ask("admin", f"GET {path}", 200, members=members, needs_prefix=needs_prefix)
 
 
 def ask_about_usage(talk, has_crashed):
@@ -193,14 +196,15 @@ def ask_about_changes(talk, tokens):
 
 def ask_about_rollouts(talk, has_crashed):
     talk.read("/rollouts/running", "id", "changes", "stages")
-    # A crash aborts the running rollout, soon after the next start.
+    # A crash aborts the running rollout, soon after the next start. So does a new node on a restored database.
     still_open = ["draft"] if has_crashed else ["running", "draft"]
     for name in ("committed", "aborted", *still_open):
-        assert talk.read(f"/rollouts/{name}", "id", "state", "changes", "stages")["state"] == name
+        shown = talk.read(f"/rollouts/{name}", "id", "state", "changes", "stages", needs_prefix=name == "running")
+        assert shown["state"] == name
     talk.ask("admin", "POST /rollouts/aborted/commit", 409)
     for name in still_open:
-        talk.ask("admin", f"POST /rollouts/{name}/commit", 200)
-        talk.read(f"/routes/{name}", "id", "paths")
+        talk.ask("admin", f"POST /rollouts/{name}/commit", 200, needs_prefix=name == "running")
+        talk.read(f"/routes/{name}", "id", "paths", needs_prefix=name == "running")
 
 
 def record(node, work, folder, save_database, *, crashes):

@@ -38,6 +38,8 @@ const COMPRESSED: char = '~';
 const AUTHOR_CHARS_MAX: usize = 200;
 /// Number of the bits of an id that order the entries of one millisecond.
 const COUNTER_BITS: u32 = 12;
+/// Number of earlier entries in which the same abort is searched. Bounds the work of a list.
+const CONCURRENT_ENTRIES_MAX: usize = 1_000;
 
 /// Who makes a change.
 #[derive(Clone, Debug, Default)]
@@ -77,6 +79,24 @@ pub struct HistoryEntry {
     /// Whether the changes were too large, so that at most the first chunk is stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_incomplete: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rollout: Option<RecordedRollout>,
+}
+
+/// The rollout whose end an entry records. The entry is kept for longer than the rollout.
+#[derive(Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct RecordedRollout {
+    pub id: Uuid,
+    pub name: String,
+    /// Who has created the rollout.
+    pub author: String,
+    /// Its fact `TEAM`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<serde_json::Value>,
+    /// Why it was aborted; `None` for a commit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -108,6 +128,13 @@ impl HistoryAuthor {
     }
 }
 
+impl HistoryEntry {
+    /// Returns the rollout if the entry records only its abort, and no changes.
+    pub fn empty_abort(&self) -> Option<&RecordedRollout> {
+        self.rollout.as_ref().filter(|_| self.count == 0)
+    }
+}
+
 impl StoredHistory {
     pub fn of(draft: &Draft<'_>) -> Self {
         let parts = draft.peek_all(Kind::HISTORY_PARTS).map(|part| (part.id(), part.clone())).collect();
@@ -127,6 +154,13 @@ impl StoredHistory {
     pub fn newest_first(&self, end: Option<Uuid>) -> impl Iterator<Item = HistoryEntry> {
         let count = self.entries.partition_point(|entity| end.is_none_or(|end| entity.id() < end));
         self.entries[..count].iter().rev().filter_map(|entity| entity.read().ok())
+    }
+
+    /// Whether an earlier entry records the same abort. With the embedded store, several nodes can store it at once.
+    pub fn repeats_abort(&self, entry: &HistoryEntry) -> bool {
+        let Some(rollout) = entry.empty_abort() else { return false };
+        let mut earlier = self.newest_first(Some(entry.id)).take(CONCURRENT_ENTRIES_MAX);
+        earlier.any(|other| other.empty_abort().is_some_and(|other| other.id == rollout.id))
     }
 
     /// Returns the text of each chunk of an entry; `None` for one that is missing or damaged.
@@ -166,15 +200,16 @@ impl EntryWriter {
         }
     }
 
-    /// Returns the entry and its parts; nothing if there are no lines.
+    /// Returns the entry and its parts; nothing if there are no lines, unless a rollout was aborted.
     pub(super) fn finish(
         mut self,
         author: &HistoryAuthor,
+        rollout: Option<RecordedRollout>,
         previous: Option<Uuid>,
         revision: Revision,
         at_ms: u64,
     ) -> Vec<Entity> {
-        if self.count == 0 {
+        if self.count == 0 && rollout.as_ref().is_none_or(|rollout| rollout.reason.is_none()) {
             return Vec::new();
         }
         self.close_chunk();
@@ -195,6 +230,7 @@ impl EntryWriter {
             changes,
             parts: entities.iter().map(Entity::id).collect(),
             is_incomplete: self.room.is_none(),
+            rollout,
         };
         entities.extend(entity(Kind::HISTORY_ENTRIES, &json!(entry)));
         entities

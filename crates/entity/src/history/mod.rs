@@ -23,7 +23,7 @@ use uuid::Uuid;
 
 use crate::catalog::Catalog;
 use crate::catalog::draft::{Draft, EntityEdit};
-use crate::history::format::{EntryWriter, HistoryAuthor, HistoryEntry, next_id};
+use crate::history::format::{EntryWriter, HistoryAuthor, HistoryEntry, RecordedRollout, next_id};
 use crate::history::retention::HistoryLimits;
 use crate::history::states::{TIMESTAMPS, is_same};
 use crate::kind::Kind;
@@ -40,6 +40,16 @@ pub fn record(draft: &mut Draft<'_>, actor: &str, edits: Vec<EntityEdit>) {
 /// As `record`, with more facts about the author.
 pub fn record_as(draft: &mut Draft<'_>, author: &HistoryAuthor, edits: Vec<EntityEdit>) {
     record_within(draft, author, edits, unix_ms(), HistoryLimits::of_process());
+}
+
+/// As `record_as`, for the end of a rollout. An abort gets an entry also without edits.
+pub(crate) fn record_rollout(
+    draft: &mut Draft<'_>,
+    author: &HistoryAuthor,
+    edits: Vec<EntityEdit>,
+    rollout: RecordedRollout,
+) {
+    add_entry(draft, author, Some(rollout), edits, unix_ms(), HistoryLimits::of_process());
 }
 
 /// As `record_as`, without the entities of which only timestamps change. An import writes those of all its entities.
@@ -91,6 +101,17 @@ pub fn placed(draft: &Draft<'_>, change: &Change) -> Change {
 fn record_within(
     draft: &mut Draft<'_>,
     author: &HistoryAuthor,
+    edits: Vec<EntityEdit>,
+    at_ms: u64,
+    limits: HistoryLimits,
+) {
+    add_entry(draft, author, None, edits, at_ms, limits);
+}
+
+fn add_entry(
+    draft: &mut Draft<'_>,
+    author: &HistoryAuthor,
+    rollout: Option<RecordedRollout>,
     mut edits: Vec<EntityEdit>,
     at_ms: u64,
     limits: HistoryLimits,
@@ -98,7 +119,7 @@ fn record_within(
     let mut writer = EntryWriter::new(limits.entry_bytes_max());
     lines::of_edits(draft, &mut edits).for_each(|line| writer.push(&line));
     let (previous, revision) = place(draft);
-    let entities = writer.finish(author, previous, revision, at_ms);
+    let entities = writer.finish(author, rollout, previous, revision, at_ms);
     if entities.is_empty() {
         return;
     }

@@ -6,23 +6,26 @@
 
 pub mod changes;
 pub mod concerned;
+pub mod facts;
 pub mod keys;
 mod records;
 
 use serde::{Deserialize, Serialize};
 use tidegate_base::order::Order;
-use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutCourse, RolloutEvent};
+use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutCourse, RolloutEvent, RolloutState};
 use uuid::Uuid;
 
 use crate::catalog::draft::{Draft, EntityEdit};
 use crate::declare::rules::value_at;
+use crate::history;
+use crate::history::format::{HistoryAuthor, RecordedRollout};
 use crate::kind::Kind;
 use crate::kind::plugin_declaration::Plugins;
-use crate::rollout::records::{PARENT, RolloutReference, part_id, remove, write};
+use crate::rollout::records::{EventRecord, PARENT, RolloutReference, part_id, remove, write};
 use crate::stored::Entity;
 use crate::validate::recheck::recheck;
 
-/// Maximum number of rollouts that have not ended.
+/// Maximum number of rollouts of one team that have not ended.
 pub const OPEN_MAX: usize = 16;
 /// Maximum number of those that have ended, and the time in ms for which they stay.
 const ENDED_MAX: usize = 16;
@@ -40,15 +43,6 @@ pub struct StoredRollout {
     pub created_ms: u64,
     #[serde(skip)]
     pub course: RolloutCourse,
-}
-
-/// An entity of the kind `rollout_events`.
-#[derive(Serialize, Deserialize)]
-struct EventRecord {
-    id: Uuid,
-    rollout: RolloutReference,
-    /// The JSON text of a `RolloutEvent`.
-    event: String,
 }
 
 impl StoredRollout {
@@ -95,6 +89,35 @@ impl StoredRollout {
         }
     }
 
+    /// Stores an abort unless it has no effect. The abort that ends the rollout also gets an entry in the history.
+    pub fn abort(&mut self, draft: &mut Draft<'_>, abort: RolloutAbort, author: HistoryAuthor) {
+        if !self.course.lacks(&abort) {
+            return;
+        }
+
+        let was_open = !self.course.state().has_ended();
+        self.record(draft, RolloutEvent::Aborted(abort));
+        if was_open {
+            self.add_to_history(draft, author, Vec::new());
+        }
+    }
+
+    /// Adds the entry for the end of the rollout: its commit with these edits, or its abort.
+    pub fn add_to_history(&self, draft: &mut Draft<'_>, author: HistoryAuthor, edits: Vec<EntityEdit>) {
+        let abort = self.course.abort.as_ref().filter(|_| self.course.state() == RolloutState::Aborted);
+        let verb = if abort.is_some() { "abort" } else { "rollout" };
+        let author = HistoryAuthor { action: Some(format!("{verb} {}", self.name)), ..author };
+        let rollout = RecordedRollout {
+            id: self.id,
+            name: self.name.clone(),
+            author: self.actor.clone(),
+            team: facts::read(draft, self.id, facts::TEAM),
+            // PostgreSQL stores no null characters.
+            reason: abort.map(|abort| abort.reason.replace('\0', "")),
+        };
+        history::record_rollout(draft, &author, edits, rollout);
+    }
+
     /// Makes the changes in a draft without edits, as `changes::apply` does. They may come from a peer, so they are
     /// validated again.
     pub fn apply(&self, draft: &mut Draft<'_>, plugins: &Plugins) -> Result<Vec<EntityEdit>, String> {
@@ -122,7 +145,7 @@ impl StoredRollout {
 
     fn of(entity: &Entity, draft: &Draft<'_>) -> Option<Self> {
         let records = draft.children(Kind::ROLLOUT_EVENTS, PARENT, entity.id());
-        // Events of newer versions are skipped.
+        // Facts, and events of newer versions, are skipped.
         let events = records
             .iter()
             .filter_map(|it| serde_json::from_str::<RolloutEvent>(&it.read::<EventRecord>().ok()?.event).ok());
@@ -155,7 +178,7 @@ pub fn abort_concerned(draft: &mut Draft<'_>, actor: &str, edits: &[EntityEdit],
     });
     for (mut rollout, reason) in concerned.collect::<Vec<_>>() {
         let abort = RolloutAbort { at_ms, reason, overrides_commit: true, figures: GuardFigures::default() };
-        rollout.record(draft, RolloutEvent::Aborted(abort));
+        rollout.abort(draft, abort, HistoryAuthor::named(actor));
     }
 }
 

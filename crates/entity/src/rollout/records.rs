@@ -17,6 +17,15 @@ pub(super) struct RolloutReference {
     pub id: Uuid,
 }
 
+/// An entity of the kind `rollout_events`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct EventRecord {
+    pub id: Uuid,
+    pub rollout: RolloutReference,
+    /// The JSON text of a `RolloutEvent`, or of one of the `facts`.
+    pub event: String,
+}
+
 /// Returns the id of a change or an event. It is the same on all nodes, so that concurrent writes leave one entity.
 pub(super) fn part_id(rollout: Uuid, key: &str) -> Uuid {
     Uuid::new_v5(&rollout, key.as_bytes())

@@ -97,6 +97,10 @@ fn check_step(node: &Node, step: &Value) {
     assert_eq!(step["status"], response.status, "{step}: {}\n{}", response.text(), node.log());
 
     let mut answer = response.json().unwrap_or_default();
+    if let Some(entries) = answer.get_mut("data").and_then(Value::as_array_mut) {
+        // This entry is not from the sample: the node writes it soon after a start that follows a crash or a restore.
+        entries.retain(|entry| entry["action"] != "abort running");
+    }
     remove_new_members(&mut answer, &step["answer"]);
     for (name, recorded) in step["answer"].as_object().unwrap() {
         assert!(answer[name] == *recorded, "{path}: {name} is\n{}\nand was\n{recorded}", answer[name]);
