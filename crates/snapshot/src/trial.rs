@@ -11,6 +11,7 @@ use hashbrown::HashMap;
 use tidegate_base::lock::Lock;
 use tidegate_base::random::mix;
 use tidegate_proto::rollout::{GuardFigures, RolloutQuery, RolloutReport};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 /// Number of tables of counts. Each thread uses one, so that workers rarely wait for each other.
@@ -19,6 +20,8 @@ const SHARDS: usize = 16;
 /// One rollout on this node.
 pub struct Trial {
     pub rollout: Uuid,
+    /// Becomes true after an abort, which ends the long exchanges that have met the changes.
+    pub is_recalled: watch::Sender<bool>,
     /// Whether any client gets the changes.
     is_open: AtomicBool,
     shards: [TrialShard; SHARDS],
@@ -38,7 +41,12 @@ pub trait RolloutMember: Send + Sync {
 impl Trial {
     /// Creates a trial in which no client gets the changes yet.
     pub fn new(rollout: Uuid) -> Self {
-        Self { rollout, is_open: AtomicBool::new(false), shards: Default::default() }
+        Self {
+            rollout,
+            is_recalled: watch::Sender::new(false),
+            is_open: AtomicBool::new(false),
+            shards: Default::default(),
+        }
     }
 
     /// Sets whether any client gets the changes. Applies to the next request, without a new snapshot.
