@@ -8,5 +8,6 @@ mod date;
 mod http1;
 mod http2;
 pub mod proxy_header;
+mod recall;
 pub mod tls_socket;
 mod tunnel;

@@ -30,8 +30,14 @@ pub struct TunnelEnd {
     pub is_download_complete: bool,
 }
 
-/// Runs the tunnel to its end. `idle_timeout`: the tunnel ends after this time without a byte in either direction.
-pub async fn run<C, U>(client: TunnelSide<'_, C>, upstream: TunnelSide<'_, U>, idle_timeout: Duration) -> TunnelEnd
+/// Runs the tunnel to its end, or until `stop` is ready. `idle_timeout`: the tunnel ends after this time without a byte in
+/// either direction.
+pub async fn run<C, U>(
+    client: TunnelSide<'_, C>,
+    upstream: TunnelSide<'_, U>,
+    idle_timeout: Duration,
+    stop: impl Future<Output = ()>,
+) -> TunnelEnd
 where
     C: AsyncRead + AsyncWrite,
     U: AsyncRead + AsyncWrite,
@@ -51,6 +57,7 @@ where
     let failure = tokio::select! {
         copied = async { tokio::try_join!(up, down) } => copied.err(),
         () = progress.wait_until_idle(idle_timeout) => None,
+        () = stop => None,
     };
     // Many TLS peers close without `close_notify`. The other side then gets none either.
     let is_closed = failure.is_some_and(|error| error.kind() == io::ErrorKind::UnexpectedEof);
@@ -124,7 +131,7 @@ mod tests {
         let (client, mut browser) = tokio::io::duplex(64);
         let (upstream, mut server) = tokio::io::duplex(64);
         let joined = tokio::join!(
-            run(side(client), side(upstream), Duration::from_secs(5)),
+            run(side(client), side(upstream), Duration::from_secs(5), std::future::pending()),
             async {
                 browser.write_all(b"ping").await.unwrap();
                 browser.shutdown().await.unwrap();
@@ -148,7 +155,7 @@ mod tests {
         let (client, _browser) = tokio::io::duplex(64);
         let (upstream, _server) = tokio::io::duplex(64);
         let start = Instant::now();
-        let end = run(side(client), side(upstream), Duration::from_millis(20)).await;
+        let end = run(side(client), side(upstream), Duration::from_millis(20), std::future::pending()).await;
         assert_eq!(end, TunnelEnd { bytes_to_client: 0, is_upload_complete: false, is_download_complete: false });
         assert!(start.elapsed() >= Duration::from_millis(20));
     }

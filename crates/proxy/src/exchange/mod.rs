@@ -31,7 +31,7 @@ mod respond;
 pub mod response_body;
 mod response_headers;
 mod spooling;
-mod steps;
+pub mod steps;
 mod whole_response;
 
 use std::hint::cold_path;

@@ -174,7 +174,7 @@ impl RequestOrigin for ExchangeRecord {
 
 /// Returns the request as the router takes it.
 #[inline(always)]
-pub(super) fn route_query(record: &ExchangeRecord) -> RouteQuery<'_> {
+pub fn route_query(record: &ExchangeRecord) -> RouteQuery<'_> {
     // The router asks `origin` for the headers.
     static NO_HEADERS: LazyLock<HeaderMap> = LazyLock::new(HeaderMap::new);
     let connection = &record.facts.connection;

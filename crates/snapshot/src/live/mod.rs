@@ -1,5 +1,6 @@
 //! The snapshot that requests currently use. One task publishes snapshots, and workers read them.
 
+mod recall;
 pub mod service_version;
 mod serving;
 

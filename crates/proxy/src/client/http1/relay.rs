@@ -14,6 +14,7 @@ use tokio::io::AsyncWrite;
 use crate::client::client_stream::Transport;
 use crate::client::http1::codec::Http1Client;
 use crate::client::http1::outcome::AfterResponse;
+use crate::client::recall::BodyRecall;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::hint::rarely;
@@ -55,7 +56,12 @@ where
     let deadline = std::mem::take(&mut client.deadline);
     let mut transfer =
         BodyTransfer { body, record, deadline, is_first_write: true, has_last_chunk: false, state: State::Running };
-    let sent = poll_fn(|cx| transfer.poll(cx, client)).await;
+    let mut recall = BodyRecall::default();
+    let sent = poll_fn(|cx| match transfer.poll(cx, client) {
+        Poll::Ready(sent) => Poll::Ready(sent),
+        Poll::Pending => recall.poll(cx, transfer.record, &transfer.body).map(|()| Err(ClientGone)),
+    })
+    .await;
     client.deadline = transfer.deadline;
     transfer.record.end_body(&transfer.body);
     if rarely(sent.is_err() || transfer.state == State::Failed) {
@@ -66,7 +72,7 @@ where
     }
 }
 
-/// The client has closed the connection or does not read.
+/// The client has closed the connection or does not read, or the exchange is recalled.
 struct ClientGone;
 
 impl BodyTransfer<'_> {

@@ -17,6 +17,7 @@ use crate::client::date::write_date;
 use crate::client::http1::codec::{Http1Client, READ_BYTES_MIN};
 use crate::client::http1::outcome::AfterResponse;
 use crate::client::http1::relay;
+use crate::client::recall;
 use crate::client::tunnel::{self, TunnelSide};
 use crate::exchange::buffered_body::BufferedBody;
 use crate::exchange::client::{ClientExchange, ResponseParams};
@@ -148,7 +149,7 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
         reset_on_close(upstream.tcp(), true);
         let client = TunnelSide { stream: &mut self.stream, prefix: self.input.filled() };
         let service = TunnelSide { stream: &mut upstream, prefix: upstream_prefix.filled() };
-        let end = Box::pin(tunnel::run(client, service, idle_timeout)).await;
+        let end = Box::pin(tunnel::run(client, service, idle_timeout, recall::of_tunnel(record.as_ref()))).await;
         self.stream.transport().reset_on_close(!end.is_download_complete);
         reset_on_close(upstream.tcp(), !end.is_upload_complete);
         if let Some(record) = record {

@@ -16,6 +16,7 @@ use crate::client::http2::activity::BusyGuard;
 use crate::client::http2::connection::Http2Connection;
 use crate::client::http2::memory::UnsentData;
 use crate::client::http2::request_body::Http2RequestBody;
+use crate::client::recall::BodyRecall;
 use crate::exchange::record::ExchangeRecord;
 use crate::exchange::response_body::ResponseBody;
 use crate::io::deadline::Deadline;
@@ -35,6 +36,7 @@ pub(super) struct ResponseTransfer {
     connection: Rc<Http2Connection>,
     /// Set while the body waits for the upstream.
     busy: Option<BusyGuard>,
+    recall: BodyRecall,
 }
 
 /// Why a transfer ended.
@@ -42,7 +44,7 @@ enum TransferEnd {
     Complete,
     /// The client has reset the stream or closed the connection.
     ClientGone,
-    /// The upstream failed, so the response is incomplete.
+    /// The upstream failed or the exchange is recalled, so the response is incomplete.
     Incomplete,
 }
 
@@ -54,7 +56,15 @@ impl ResponseTransfer {
         source: Http2RequestBody,
         connection: Rc<Http2Connection>,
     ) -> Self {
-        Self { body, record, source, deadline: Deadline::default(), connection, busy: None }
+        Self {
+            body,
+            record,
+            source,
+            deadline: Deadline::default(),
+            connection,
+            busy: None,
+            recall: BodyRecall::default(),
+        }
     }
 
     /// Whether the response has no body, so that its head ends the stream.
@@ -84,6 +94,9 @@ impl ResponseTransfer {
         let polled = self.poll_transfer(cx, stream);
         if polled.is_ready() {
             return polled;
+        }
+        if self.recall.poll(cx, &self.record, &self.body).is_ready() {
+            return Poll::Ready(TransferEnd::Incomplete);
         }
         self.body.keep_moving(cx, &mut self.source);
         stream.poll_reset(cx).map(|_| TransferEnd::ClientGone)
