@@ -1,6 +1,8 @@
 //! Runs the part of this node in rollouts. The guard has a task of its own, so that it never waits for a store or a peer.
 
 pub(super) mod candidate;
+mod recalls;
+mod restores;
 mod runner;
 
 use std::path::Path;

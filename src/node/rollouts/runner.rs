@@ -23,6 +23,9 @@ use tidegate_snapshot::trial::{RolloutMember, Trial};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use crate::node::rollouts::recalls::Recalls;
+use crate::node::rollouts::restores::RestoreWatch;
+
 /// Number of seconds before a trial whose requests the guard compares with.
 const EARLIER_S: u64 = 300;
 
@@ -48,6 +51,8 @@ struct RunnerState {
     trial_ended_s: u64,
     /// The memory of `node` when `changed` was last notified.
     announced: RolloutMemory,
+    recalls: Recalls,
+    restores: RestoreWatch,
 }
 
 impl RolloutRunner {
@@ -63,7 +68,15 @@ impl RolloutRunner {
         let me = &handles.queries;
         let time = RolloutTime { now_ms: 0, unix_ms: unix_ms() };
         let node = RolloutNode::new(me.node_id.clone(), me.region.clone(), memory.clone(), time);
-        let state = RunnerState { node, digests: [0; 2], trial: None, trial_ended_s: 0, announced: memory.clone() };
+        let state = RunnerState {
+            node,
+            digests: [0; 2],
+            trial: None,
+            trial_ended_s: 0,
+            announced: memory.clone(),
+            recalls: Recalls::default(),
+            restores: RestoreWatch::new(time.unix_ms),
+        };
         let state = Mutex::new(state);
         let saved = Mutex::new(memory);
         Self {
@@ -162,9 +175,15 @@ impl RolloutRunner {
         let mut state = self.state.locked();
         let digests = [Kind::ROLLOUTS, Kind::ROLLOUT_EVENTS].map(|it| catalog.digest(it));
         if std::mem::replace(&mut state.digests, digests) != digests {
-            let all = StoredRollout::all(&Draft::new(catalog, unix_s()));
+            let draft = Draft::new(catalog, unix_s());
+            let all = StoredRollout::all(&draft);
+            state.recalls.follow(&all);
+            state.restores.follow(&all, &draft);
             state.node.follow(all.into_iter().map(|rollout| (rollout.id, rollout.course)).collect());
             self.changed.send_replace(());
+        }
+        for abort in state.restores.aborts(catalog.revision().epoch, &self.handles.ledger) {
+            state.node.answer(abort, Uuid::nil(), self.time());
         }
         state
     }
@@ -177,6 +196,7 @@ impl RolloutRunner {
                 self.end_trial(state);
             }
         }
+        state.recalls.settle(state.trial.as_ref(), state.node.memory());
         if *state.node.memory() != state.announced {
             let earlier = std::mem::replace(&mut state.announced, state.node.memory().clone());
             for (rollout, abort) in state.announced.aborts.iter().filter(|(id, _)| !earlier.aborts.contains_key(id)) {
