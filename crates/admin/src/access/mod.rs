@@ -12,4 +12,5 @@ pub(crate) mod reach;
 pub(crate) mod right;
 pub(crate) mod scope;
 pub(crate) mod secrets;
+pub(crate) mod team;
 pub(crate) mod token;

@@ -79,6 +79,10 @@ pub struct ShownEntry {
     pub complete: bool,
     /// Some or all of the changes.
     pub changes: Vec<ShownChange>,
+    /// For the commit or abort of a rollout: who has created the rollout.
+    pub drafted_by: Option<String>,
+    /// Why a rollout was aborted; null for a token with a scope or the role `consumers`.
+    pub reason: Option<String>,
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

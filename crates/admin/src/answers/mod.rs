@@ -14,6 +14,7 @@ pub mod explanation;
 pub mod history;
 pub(crate) mod models;
 mod proto_schemas;
+pub mod rollout_notice;
 pub mod rollouts;
 pub mod shared;
 pub(crate) mod timeline;

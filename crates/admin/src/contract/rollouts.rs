@@ -30,9 +30,9 @@ pub(crate) const SINGLE: PathOperations = &[
         "DELETE",
         "delete_rollout",
         "Deletes a rollout that is not running.",
-        &[empty(204, "The rollout is deleted."), UNKNOWN, json(409, "The rollout is running.", ERROR)],
+        &[empty(204, "The rollout is deleted."), UNKNOWN, json(409, "The rollout is running, or is not empty.", ERROR)],
     )
-    .query(WAITING),
+    .query(&[WAIT, TIMEOUT_MS, optional("if_empty", Boolean, "With `true`, a rollout that has changes stays.")]),
 ];
 
 pub(crate) const START: PathOperations = &[ApiOperation::own(

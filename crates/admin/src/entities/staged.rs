@@ -10,7 +10,7 @@ use tidegate_entity::rollout::{StoredRollout, changes};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::RolloutState;
 
-use crate::access::right::Right;
+use crate::access::team::RolloutOwner;
 use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
 use crate::entities::writer::ParentInPath;
@@ -32,7 +32,7 @@ impl DeletionTarget {
 
         let mut open = StoredRollout::all(draft).into_iter().filter(|rollout| !rollout.course.state().has_ended());
         let rollout = open.find(|rollout| self.is_staged(rollout, draft, now_s))?;
-        let is_seen = caller.identity.has(Right::CLUSTER, false) || rollout.actor == caller.identity.name();
+        let is_seen = RolloutOwner::of(&rollout, draft).admits(&caller.identity);
         let name = if is_seen { format!("'{}'", rollout.name) } else { "of another token".to_owned() };
         let way_out = match rollout.course.state() == RolloutState::Running {
             true => "abort the rollout to revoke it",

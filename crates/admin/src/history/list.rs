@@ -15,6 +15,8 @@ use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
+use crate::access::right::Right;
+use crate::access::team::RolloutOwner;
 use crate::access::token::Role;
 use crate::answers::history::{EntryPage, HistoryPage, ShownChange, ShownEntry};
 use crate::caller::Caller;
@@ -124,7 +126,8 @@ impl HistoryFilter {
 
     fn admits(&self, entry: &HistoryEntry) -> bool {
         let is_author = self.actor.is_none() || [&entry.actor, &entry.consumer, &entry.client].contains(&&self.actor);
-        is_author && entry.at_ms >= self.since_ms
+        let has_drafted = entry.rollout.as_ref().is_some_and(|rollout| Some(&rollout.author) == self.actor.as_ref());
+        (is_author || has_drafted) && entry.at_ms >= self.since_ms
     }
 
     /// Whether a change is of the kind, and of the entity or of one that belongs to it. `text` is its line.
@@ -154,11 +157,20 @@ impl ChangeReader {
         Self { history, ledger, caller, plugins: entities.plugins.clone(), filter, bytes: Cell::new(0) }
     }
 
-    /// Returns an entry with the number of the changes that the caller sees; `None` if there are none.
+    /// Returns an entry with the number of the changes that the caller sees; `None` if it sees nothing of the entry.
     fn seen(&self, mut entry: HistoryEntry) -> Option<HistoryEntry> {
         if self.caller.identity.role() == Role::Admin {
             return Some(entry);
         }
+        if let Some(rollout) = entry.rollout.as_mut().filter(|_| !self.caller.identity.has(Right::CLUSTER, false)) {
+            // The reason may name the routes of others.
+            rollout.reason = None;
+        }
+        if let Some(rollout) = entry.empty_abort() {
+            let is_seen = RolloutOwner::in_history(rollout).admits(&self.caller.identity);
+            return is_seen.then_some(entry);
+        }
+
         entry.count = ChangeSieve::new(&self.caller, &self.ledger).count(&self.history, &entry);
         (entry.count > 0).then_some(entry)
     }
@@ -170,7 +182,7 @@ impl ChangeReader {
         for entry in self
             .history
             .newest_first(end)
-            .filter(|entry| self.filter.admits(entry))
+            .filter(|entry| self.filter.admits(entry) && !self.history.repeats_abort(entry))
             .filter_map(|entry| self.seen(entry))
         {
             let is_full = found.len() == size || self.bytes.get() > RESPONSE_BYTES;

@@ -21,7 +21,9 @@ impl ShownEntry {
         let HistoryEntry { id, revision, at_ms, actor, client, consumer, action, count, is_incomplete, .. } = entry;
         let at = at_ms / 1_000;
         let complete = !is_incomplete;
-        Self { id, revision, at, actor, client, consumer, action, count, complete, changes }
+        let drafted_by = entry.rollout.as_ref().map(|rollout| rollout.author.clone());
+        let reason = entry.rollout.and_then(|rollout| rollout.reason);
+        Self { id, revision, at, actor, client, consumer, action, count, complete, changes, drafted_by, reason }
     }
 }
 

@@ -7,7 +7,7 @@ use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::node::{COMMIT_WITHIN_MS, RolloutDuty};
 use tidegate_cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
 use tidegate_entity::catalog::draft::Draft;
-use tidegate_entity::history::{self, format::HistoryAuthor};
+use tidegate_entity::history::format::HistoryAuthor;
 use tidegate_entity::rollout::{self, StoredRollout, changes};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutEvent, RolloutQuery, RolloutState};
@@ -70,7 +70,7 @@ impl From<Reply> for RolloutFailure {
 pub async fn perform(handles: &AdminHandles, id: Uuid, duty: RolloutDuty) {
     let done = match duty {
         RolloutDuty::Announce(abort) => {
-            announce(handles, RolloutQuery { abort: Some(abort), ..about(id) }).await.map(drop)
+            announce(handles, RolloutQuery { abort: Some(abort), ..about(id) }, None).await.map(drop)
         }
         RolloutDuty::Review => review(handles, id).await,
         RolloutDuty::TakeBack => take_back(handles, id).await.map(drop),
@@ -84,7 +84,7 @@ pub async fn perform(handles: &AdminHandles, id: Uuid, duty: RolloutDuty) {
             let abort =
                 RolloutAbort { at_ms: unix_ms(), reason, overrides_commit: false, figures: GuardFigures::default() };
             // This node has the abort then, and the duty to store it.
-            let _ = announce(handles, RolloutQuery { abort: Some(abort), ..about(id) }).await;
+            let _ = announce(handles, RolloutQuery { abort: Some(abort), ..about(id) }, None).await;
         }
         Err(RolloutFailure::Refused(reply)) => {
             tracing::debug!(rollout = %id, answer = ?reply.body(), "a rollout waits")
@@ -110,16 +110,20 @@ pub(super) fn by_id(draft: &Draft<'_>, id: Uuid) -> RolloutResult<StoredRollout>
     StoredRollout::by_id(draft, id).ok_or_else(deleted)
 }
 
-/// Sends the abort in `query` to all nodes, and then stores it.
-pub(super) async fn announce(handles: &AdminHandles, query: RolloutQuery) -> RolloutResult<Revision> {
+/// Sends the abort in `query` to all nodes, and then stores it. Without `caller`, a node has aborted.
+pub(super) async fn announce(
+    handles: &AdminHandles,
+    query: RolloutQuery,
+    caller: Option<&Caller>,
+) -> RolloutResult<Revision> {
     let id = query.rollout;
     let mut abort = query.abort.clone();
     let figures = survey(handles, query).await.figures();
     abort.iter_mut().filter(|abort| abort.figures == GuardFigures::default()).for_each(|abort| abort.figures = figures);
     transact(handles, &|draft| {
         let mut rollout = by_id(draft, id)?;
-        if let Some(abort) = abort.clone().filter(|abort| rollout.course.lacks(abort)) {
-            rollout.record(draft, RolloutEvent::Aborted(abort));
+        if let Some(abort) = abort.clone() {
+            rollout.abort(draft, abort, caller.map(Caller::author).unwrap_or_default());
         }
         Ok(())
     })
@@ -191,11 +195,11 @@ fn write_commit(
         // Entities outside a scope may have changed since the start.
         None => edits::check_again(&author(&rollout, None).actor, &edits, draft).map_err(RolloutFailure::Conflict)?,
     }
-    let author = HistoryAuthor { action: Some(format!("rollout {}", rollout.name)), ..author(&rollout, caller) };
+    let author = author(&rollout, caller);
     rollout.record(draft, RolloutEvent::Committed { at_ms: unix_ms(), figures: holds.figures() });
     rollout::abort_concerned(draft, &author.actor, &edits, unix_ms());
     rollout::keys::follow(draft, &edits);
-    history::record_as(draft, &author, edits);
+    rollout.add_to_history(draft, author, edits);
     Ok(())
 }
 
@@ -240,9 +244,10 @@ async fn take_back(handles: &AdminHandles, id: Uuid) -> RolloutResult<Revision> 
     tracing::warn!(rollout = %id, "an abort has crossed the commit of a rollout: taking the commit back");
     transact(handles, &|draft| {
         let mut rollout = by_id(draft, id)?;
-        let author = HistoryAuthor { action: Some(format!("abort {}", rollout.name)), ..author(&rollout, None) };
-        let edits = rollout.take_back(draft);
-        history::record_as(draft, &author, edits);
+        if rollout.course.needs_taking_back() {
+            let edits = rollout.take_back(draft);
+            rollout.add_to_history(draft, author(&rollout, None), edits);
+        }
         Ok(())
     })
     .await

@@ -5,21 +5,26 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use tidegate_base::clock::unix_s;
 use tidegate_base::pace;
+use tidegate_cluster::core::view::Member;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::rollout::changes;
 use tidegate_entity::syntax::misspelling;
+use tidegate_proto::call::CallError;
 use tidegate_snapshot::compiled::Snapshot;
 use tidegate_store::StoreContents;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::oneshot;
+use uuid::Uuid;
 
+use crate::access::right::Right;
 use crate::caller::{Caller, OpenRollout};
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
 use crate::rollouts::ending::RolloutFailure;
 use crate::rollouts::show;
+use crate::rollouts::survey::{about, survey};
 
 /// A response has it too, so that a client can tell that the node has honoured it.
 const ROLLOUT: HeaderName = HeaderName::from_static("tidegate-rollout");
@@ -56,13 +61,39 @@ pub(crate) fn open(
     if values.any(|other| other != value) {
         return Err(reply::bad_request("the header Tidegate-Rollout names several rollouts: send it once"));
     }
-    let rollout = show::find(handles, caller, &String::from_utf8_lossy(value.as_bytes()))?;
+    open_named(handles, caller, &String::from_utf8_lossy(value.as_bytes()), is_read).map(Some)
+}
+
+/// Returns the caller as it would be with the header for this rollout, in a request that only reads.
+pub(crate) fn reading(handles: &AdminHandles, caller: &Caller, name: &str) -> Result<Caller, Reply> {
+    Ok(Caller { rollout: Some(open_named(handles, caller, name, true)?), ..caller.clone() })
+}
+
+/// Returns a warning about each member that ignores the header. Its version may have the same number as this one.
+pub(super) async fn warnings_about_old_nodes(handles: &AdminHandles, caller: &Caller) -> Vec<String> {
+    let survey = survey(handles, about(Uuid::nil())).await;
+    let old =
+        survey.members().filter(|member| matches!(survey.answers.get(&member.node_id), Some(Err(CallError::Unknown))));
+    let sees_nodes = caller.identity.has(Right::CLUSTER, false);
+    let warning = |member: &Member| {
+        let node = if sees_nodes { format!("the node {}", member.node_id) } else { "a node".to_owned() };
+        format!(
+            "{node} in {} is too old for the header Tidegate-Rollout, so a write through it reaches all clients at once: \
+             upgrade it, or write only to other nodes",
+            member.region
+        )
+    };
+    old.map(warning).collect()
+}
+
+fn open_named(handles: &AdminHandles, caller: &Caller, name: &str, is_read: bool) -> Result<Arc<OpenRollout>, Reply> {
+    let rollout = show::find(handles, caller, name)?;
     if rollout.course.state().has_ended() {
         return Err(RolloutFailure::of_state(&rollout).reply());
     }
     let read = || handles.ledger.read(|catalog| changes::edits(&Draft::new(catalog, unix_s()), rollout.id));
     let edits = if is_read { read().map_err(|text| reply::message(StatusCode::CONFLICT, &text))? } else { Vec::new() };
-    Ok(Some(Arc::new(OpenRollout { id: rollout.id, name: rollout.name, states: changes::states(edits) })))
+    Ok(Arc::new(OpenRollout { id: rollout.id, name: rollout.name, states: changes::states(edits) }))
 }
 
 /// Whether a header is almost that of rollouts. Its write would reach all regions at once.

@@ -3,7 +3,9 @@
 
 pub mod ending;
 pub(crate) mod header;
+pub(crate) mod notice;
 pub(crate) mod operations;
+mod room;
 pub(crate) mod show;
 mod stages;
 mod survey;

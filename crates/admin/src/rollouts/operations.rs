@@ -8,19 +8,23 @@ use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::node::HOLD_MS;
 use tidegate_entity::Doc;
 use tidegate_entity::catalog::draft::Draft;
-use tidegate_entity::rollout::{self, OPEN_MAX, StoredRollout, changes};
+use tidegate_entity::history::format::HistoryAuthor;
+use tidegate_entity::rollout::facts::{self, StartingDatabase};
+use tidegate_entity::rollout::{self, StoredRollout, changes};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutEvent, RolloutQuery, RolloutStart, RolloutState};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use crate::access::team::{RolloutOwner, RolloutTeam};
+use crate::access::token::Role;
 use crate::caller::Caller;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::reply::{self, Reply};
 use crate::rollouts::ending::{self, RolloutFailure, RolloutResult, by_id, transact};
 use crate::rollouts::survey::{about, own_report, survey};
-use crate::rollouts::{show, stages};
+use crate::rollouts::{header, room, show, stages};
 
 const NAME_LEN_MAX: usize = 64;
 /// Time for which a call waits for writes that are on their way to peers, and for a competing call.
@@ -58,7 +62,7 @@ pub(crate) async fn respond(
         RolloutPath::Collection if is_read => Ok(show::list(handles, caller)),
         RolloutPath::Collection => create(handles, caller, &request.body.into_doc()).await,
         RolloutPath::Single if is_read => show::single(handles, caller, name, with_changes).await.map_err(Into::into),
-        RolloutPath::Single => call.delete().await,
+        RolloutPath::Single => call.delete(request.query.is_on("if_empty")).await,
         RolloutPath::Start => call.start(&request.body.into_doc()).await,
         RolloutPath::Commit => call.commit().await,
         RolloutPath::Abort => call.abort().await,
@@ -86,18 +90,33 @@ async fn create(handles: &AdminHandles, caller: &Caller, body: &Doc) -> RolloutR
                 "the rollout '{name}' exists, in the state {state}: use another name, or delete it"
             )));
         }
-        if all.iter().filter(|other| !other.course.state().has_ended()).count() >= OPEN_MAX {
-            return Err(RolloutFailure::conflict(&format!(
-                "{OPEN_MAX} rollouts have not ended, which is the maximum: delete one that 'tidegate rollout list' shows"
-            )));
+
+        let identity = &caller.identity;
+        let open = all.iter().filter(|other| !other.course.state().has_ended());
+        let own = open.clone().filter(|other| RolloutOwner::of(other, draft).shares_bound_with(identity));
+        if let Some(lack) = room::lack(own.count(), open.count(), identity.role() == Role::Admin) {
+            return Err(RolloutFailure::conflict(&lack));
         }
-        StoredRollout::create(draft, name, caller.actor(), unix_ms());
+
+        let rollout = StoredRollout::create(draft, name, caller.actor(), unix_ms());
+        if let Some(team) = RolloutTeam::of(identity) {
+            facts::store(draft, rollout.id, facts::TEAM, &team);
+        }
         Ok(())
     })
     .await?;
     let mut reply = RolloutCall { handles, caller, name }.answer(Some(revision)).await?;
     *reply.status_mut() = StatusCode::CREATED;
-    Ok(reply)
+    Ok(reply::with_notices(reply, &header::warnings_about_old_nodes(handles, caller).await))
+}
+
+/// Stores what the nodes need to recognise a backup in which the rollout is running.
+fn record_database(handles: &AdminHandles, draft: &mut Draft<'_>, id: Uuid) {
+    let store = handles.ledger.store();
+    if store.address().is_some() {
+        let database = StartingDatabase::of(draft, store.instance());
+        facts::store(draft, id, facts::DATABASE, &database);
+    }
 }
 
 /// A name is valid in a header and in a path as it is.
@@ -120,17 +139,30 @@ impl RolloutCall<'_> {
         Ok(revision.into_iter().fold(reply, reply::with_revision))
     }
 
-    async fn delete(&self) -> RolloutResult<Reply> {
+    /// `if_empty`: whether a rollout stays if it has changes, also on their way to this node.
+    async fn delete(&self, if_empty: bool) -> RolloutResult<Reply> {
         let known = self.rollout(&[RolloutState::Draft, RolloutState::Committed, RolloutState::Aborted])?;
+        let not_empty = || RolloutFailure::conflict(&format!("the rollout '{}' has changes, so it stays", self.name));
+        // The digest of no changes is nil.
+        if if_empty && survey(self.handles, about(known.id)).await.other_changes(Uuid::nil()).is_some() {
+            return Err(not_empty());
+        }
+
         let revision = transact(self.handles, &|draft| {
             self.caller.check_edits(&[], draft)?;
-            let rollout = by_id(draft, known.id)?;
+            let mut rollout = by_id(draft, known.id)?;
             let has_started = rollout.course.state() == RolloutState::Running && known.course.abort.is_none();
             if has_started || rollout.course.needs_taking_back() {
                 return Err(RolloutFailure::conflict(&format!(
                     "the rollout '{}' is in use: try again later",
                     self.name
                 )));
+            }
+            if if_empty && changes::count(draft, rollout.id) > 0 {
+                return Err(not_empty());
+            }
+            if let Some(unstored) = known.course.abort.clone().filter(|_| !rollout.course.state().has_ended()) {
+                rollout.abort(draft, unstored, HistoryAuthor::default());
             }
             rollout.delete(draft);
             Ok(())
@@ -167,7 +199,7 @@ impl RolloutCall<'_> {
             }
             let is_running = |it: &StoredRollout| it.course.state() == RolloutState::Running && !ended.contains(&it.id);
             if let Some(other) = StoredRollout::all(draft).into_iter().find(is_running) {
-                return Err(refused(&match show::is_seen(self.caller, &other) {
+                return Err(refused(&match RolloutOwner::of(&other, draft).admits(&self.caller.identity) {
                     true => format!("the rollout '{}' is running: wait for its end, or abort it", other.name),
                     false => "the rollout of another token is running: wait for its end".to_owned(),
                 }));
@@ -184,6 +216,7 @@ impl RolloutCall<'_> {
             let start =
                 RolloutStart { at_ms: unix_ms(), actor: self.caller.actor(), stages: stages.clone(), changes, nodes };
             rollout.record(draft, RolloutEvent::Started(start));
+            record_database(handles, draft, id);
             Ok(())
         })
         .await?;
@@ -218,7 +251,9 @@ impl RolloutCall<'_> {
         let reason = format!("aborted by {}", self.caller.actor());
         let abort =
             Some(RolloutAbort { at_ms: unix_ms(), reason, overrides_commit: true, figures: GuardFigures::default() });
-        match ending::announce(self.handles, RolloutQuery { abort, release: hold, ..about(id) }).await {
+        match ending::announce(self.handles, RolloutQuery { abort, release: hold, ..about(id) }, Some(self.caller))
+            .await
+        {
             Err(RolloutFailure::Write(_)) => {
                 let notice = "the store is unavailable: the nodes have the abort, and store it later";
                 Ok(reply::with_notices(self.answer(None).await?, &[notice]))

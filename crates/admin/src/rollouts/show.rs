@@ -12,6 +12,7 @@ use tidegate_entity::rollout::{StoredRollout, changes};
 use tidegate_proto::rollout::{RolloutEvent, RolloutReport, RolloutState};
 
 use crate::access::right::Right;
+use crate::access::team::RolloutOwner;
 use crate::answers::history::ShownChange;
 use crate::answers::rollouts::{RolloutList, RolloutNodeView, RolloutSummary, RolloutView};
 use crate::caller::Caller;
@@ -33,16 +34,18 @@ pub(crate) fn all(handles: &AdminHandles) -> Vec<StoredRollout> {
 /// Returns a rollout, with the abort that this node has even if the store lacks it.
 pub(super) fn find(handles: &AdminHandles, caller: &Caller, name: &str) -> Result<StoredRollout, Reply> {
     let found = handles.ledger.read(|catalog| StoredRollout::named(&Draft::new(catalog, unix_s()), name));
-    found.filter(|rollout| is_seen(caller, rollout)).map(|rollout| with_own_abort(handles, rollout)).ok_or_else(|| {
-        let text = format!("there is no rollout '{name}': create it with 'tidegate rollout create' or POST /rollouts");
-        reply::message(StatusCode::NOT_FOUND, &text)
-    })
+    found
+        .filter(|rollout| is_seen(handles, caller, rollout))
+        .map(|rollout| with_own_abort(handles, rollout))
+        .ok_or_else(|| {
+            let text =
+                format!("there is no rollout '{name}': create it with 'tidegate rollout create' or POST /rollouts");
+            reply::message(StatusCode::NOT_FOUND, &text)
+        })
 }
 
-/// A token with a scope or the role `consumers` sees only the rollouts that were created under its name. So whoever sees
-/// a rollout and may write also may fill, start and end it.
-pub(super) fn is_seen(caller: &Caller, rollout: &StoredRollout) -> bool {
-    caller.identity.has(Right::CLUSTER, false) || rollout.actor == caller.identity.name()
+fn is_seen(handles: &AdminHandles, caller: &Caller, rollout: &StoredRollout) -> bool {
+    handles.ledger.read(|catalog| RolloutOwner::of(rollout, &Draft::new(catalog, unix_s()))).admits(&caller.identity)
 }
 
 /// Returns the part of this node in a rollout.
@@ -51,7 +54,8 @@ pub(crate) fn own_part(handles: &AdminHandles, rollout: &StoredRollout) -> Optio
 }
 
 pub(crate) fn list(handles: &AdminHandles, caller: &Caller) -> Reply {
-    let data = all(handles).iter().filter(|it| is_seen(caller, it)).map(|it| summary(handles, caller, it)).collect();
+    let data =
+        all(handles).iter().filter(|it| is_seen(handles, caller, it)).map(|it| summary(handles, caller, it)).collect();
     typed::ok(RolloutList { data, next: None })
 }
 

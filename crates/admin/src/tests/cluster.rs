@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use futures_util::stream::{self, BoxStream, StreamExt};
 use serde_json::{Value, json};
 use tidegate_cluster::core::view::{Cluster, ClusterStats, ClusterView, LimitStats, Member, MemberState, Reachability};
 use tidegate_core::balancer::manual_health::ManualHealth;
@@ -35,6 +36,8 @@ pub(crate) struct FakeCluster {
     pub waited: Mutex<Vec<(VersionVector, Duration)>>,
     /// Arguments of all calls of `send_health_change`.
     pub health_changes: Mutex<Vec<(Uuid, ManualHealth)>>,
+    /// The peer that answers each call without a report, as it does if it lacks the topic.
+    pub older_peer: Mutex<&'static str>,
 }
 
 pub(super) fn member(node_id: &str, state: MemberState) -> Member {
@@ -81,6 +84,10 @@ impl Cluster for FakeCluster {
 
     fn send_health_change(&self, upstream: Uuid, change: ManualHealth) {
         self.health_changes.lock().unwrap().push((upstream, change));
+    }
+
+    fn query_peer(&self, peer: &str, _: &str, _: Vec<u8>) -> Option<BoxStream<'static, Vec<u8>>> {
+        (peer == *self.older_peer.lock().unwrap()).then(|| stream::empty().boxed())
     }
 
     fn leave(&self) -> BoxFuture<'_, ()> {
@@ -141,6 +148,17 @@ async fn both_listeners_show_the_cluster_members() {
     let request = request("GET /cluster").header("kong-admin-token", "secret").body(Bytes::new()).unwrap();
     node.send(request).await.check(200, expected);
     assert_eq!(node.call_status("POST /cluster", "").await.status, 405);
+}
+
+#[tokio::test]
+async fn a_new_rollout_warns_only_of_the_member_that_lacks_rollouts_whatever_its_version() {
+    let node = AdminTestNode::new();
+    add_three_peers(&node);
+    *node.cluster.older_peer.lock().unwrap() = "node-2";
+    let created = node.call("POST /rollouts", json!({ "name": "next" })).await;
+    let warning = created.header("warning").unwrap();
+    assert!(warning.contains("the node node-2 in syd is too old for the header"), "{warning}");
+    assert_eq!(warning.matches("too old").count(), 1);
 }
 
 /// Returns a counter of a consumer.

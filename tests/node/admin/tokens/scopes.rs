@@ -270,7 +270,7 @@ fn a_token_runs_the_rollouts_of_its_scope_and_sees_no_others() {
     assert_eq!(client.read("/rollouts")["data"].as_array().unwrap().len(), 2);
 
     // Of an entry with changes of both teams, the token sees its own, and cannot revert them.
-    let planting = client.read("/history")["data"][1].take();
+    let planting = client.read("/history?kind=routes")["data"][1].take();
     assert_eq!(planting["count"], 2);
     client.is_refused(
         &format!("POST /history/{}/revert", planting["id"].as_str().unwrap()),
