@@ -22,7 +22,7 @@ use tokio::time::timeout;
 
 use crate::cli::admin_url::AdminUrl;
 use crate::cli::client_tls::{self, ClientTls};
-use crate::cli::terminal::{pretty, shortened, without_controls};
+use crate::cli::terminal::{pretty, print_error, shortened, without_controls};
 
 /// Default time limit for a whole request.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -128,6 +128,7 @@ impl NodeClient {
         mut receive: impl FnMut(&str) -> bool,
     ) -> Result<(), String> {
         let response = self.open(path, arguments).await?;
+        print_warnings(&warnings(response.headers()));
         let mut body = response.into_body();
         let mut pending = Vec::new();
 
@@ -239,6 +240,12 @@ impl NodeClient {
 }
 
 impl NodeResponse {
+    /// Prints the warnings of the node to stderr.
+    pub(crate) fn warned(self) -> Self {
+        print_warnings(&self.warnings);
+        self
+    }
+
     /// Returns the answer in a successful response.
     pub(crate) fn read<T: DeserializeOwned>(&self) -> Result<T, String> {
         if !self.status.is_success() {
@@ -317,11 +324,21 @@ async fn send_on(
 
 async fn complete(request: String, response: Response<Incoming>, bytes_max: usize) -> Result<NodeResponse, String> {
     let status = response.status();
-    let line = response.headers().get(WARNING).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let warnings =
-        line.split("299 tidegate \"").skip(1).map(|text| text.trim_end_matches([',', ' ', '"']).to_owned()).collect();
+    let warnings = warnings(response.headers());
     let body = Limited::new(response.into_body(), bytes_max).collect().await.map_err(text)?.to_bytes();
     Ok(NodeResponse { request, status, warnings, body: String::from_utf8_lossy(&body).into_owned() })
+}
+
+fn warnings(headers: &HeaderMap) -> Vec<String> {
+    let lines = headers.get_all(WARNING).iter().filter_map(|value| value.to_str().ok());
+    let texts = lines.flat_map(|line| line.split("299 tidegate \"").skip(1));
+    texts.map(|text| text.trim_end_matches([',', ' ', '"']).to_owned()).collect()
+}
+
+fn print_warnings(warnings: &[String]) {
+    for warning in warnings {
+        print_error(&format!("Warning: {warning}\n"));
+    }
 }
 
 fn target(path: &str, arguments: &[(&str, &str)]) -> String {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use http::StatusCode;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Value, json};
 use tidegate_admin::answers::rollouts::{RolloutList, RolloutSummary, RolloutView};
@@ -40,7 +41,7 @@ pub(crate) async fn run(global: &GlobalOptions, command: RolloutCommand) -> Resu
         }
         RolloutCommand::Create(NamedRollout { name, options }) => {
             let created = client(&options)?.post("/rollouts", JSON, json!({ "name": name }).to_string()).await?;
-            created.json_or(options.json, |_: &RolloutView| {
+            created.warned().json_or(options.json, |_: &RolloutView| {
                 format!("Created the rollout {name}. Fill it by calls with the header 'Tidegate-Rollout: {name}'.\n")
             })?
         }
@@ -49,10 +50,9 @@ pub(crate) async fn run(global: &GlobalOptions, command: RolloutCommand) -> Resu
         }
         RolloutCommand::Start { rollout: NamedRollout { name, options }, stages, watch: is_watched, timeout } => {
             let admin = client(&options)?;
-            let draft: RolloutView = admin.get(&path(&name, ""), &[("changes", "false")]).await?.read()?;
-            if draft.summary.change_count == 0 {
-                let way_out = format!("fill it by calls with the header 'Tidegate-Rollout: {name}'");
-                return Err(format!("the rollout {name} has no changes: {way_out}").into());
+            if let Some(text) = delete_if_empty(&admin, &name, options.json).await? {
+                print(&text);
+                return Ok(());
             }
 
             let started = act(&admin, &name, "/start", json!({ "stages": stages })).await?;
@@ -83,12 +83,29 @@ fn path(name: &str, action: &str) -> String {
     format!("/rollouts/{}{action}", utf8_percent_encode(name, ENCODED))
 }
 
+/// Deletes a draft that has no changes, as a CI job leaves it if its file is unchanged. Returns the output in that case.
+async fn delete_if_empty(admin: &NodeClient, name: &str, is_json: bool) -> Result<Option<String>, String> {
+    let shown = admin.get(&path(name, ""), &[("changes", "false")]).await?;
+    let draft = shown.read::<RolloutView>()?.summary;
+    if draft.change_count > 0 || draft.state != RolloutState::Draft {
+        return Ok(None);
+    }
+
+    let deleted = admin.delete(&path(name, "?if_empty=true")).await?;
+    let text = format!(
+        "The rollout {name} is deleted, because no call with the header 'Tidegate-Rollout: {name}' has changed anything.\n"
+    );
+    match deleted.status {
+        StatusCode::NO_CONTENT => shown.json_or(is_json, |_: &RolloutView| text).map(Some),
+        // Changes were on their way to this node.
+        StatusCode::CONFLICT => Ok(None),
+        _ => Err(deleted.failure()),
+    }
+}
+
 /// Starts or ends a rollout, and prints the warnings of the node.
 async fn act(admin: &NodeClient, name: &str, action: &str, body: Value) -> Result<NodeResponse, String> {
-    let response = admin.post(&path(name, action), JSON, body.to_string()).await?;
-    for warning in &response.warnings {
-        print_error(&format!("Warning: {warning}\n"));
-    }
+    let response = admin.post(&path(name, action), JSON, body.to_string()).await?.warned();
     if response.status.is_success() { Ok(response) } else { Err(response.failure()) }
 }
 
