@@ -155,6 +155,9 @@ fn format_members(cluster: &ClusterReport, width: Option<usize>) -> String {
     let mut summary = format!("{count}, {agreed}, revision {}\n", cluster.revision);
     summary += &degraded(&cluster.limits);
     summary += &other_databases(cluster);
+    if let Some(rollout) = &cluster.rollout {
+        summary += &format!("note: {}\n", printable(&rollout.message));
+    }
     for problem in &cluster.problems {
         summary += &format!("problem: {}\n", printable(&problem.message));
     }

@@ -16,9 +16,37 @@ pub(crate) async fn run(global: &GlobalOptions, options: &ExplainOptions) -> Res
     for (name, value) in [("client_ip", &options.client_ip), ("consumer", &options.consumer)] {
         arguments.extend(value.as_deref().map(|value| (name, value)));
     }
-    let response = SelectedNode::new(global, &options.remote)?.admin()?.get("/debug/match", &arguments).await?;
-    print(&response.json_or(options.json, format_explanation)?);
+    let node = SelectedNode::new(global, &options.remote)?;
+    let live = node.admin()?.get("/debug/match", &arguments).await?;
+    let explanation: Explanation = live.read()?;
+
+    let mut staged = None;
+    if let Some(name) = explanation.rollout.as_ref().and_then(|rollout| rollout.name.as_deref()) {
+        arguments.push(("rollout", name));
+        // The rollout may have ended meanwhile.
+        staged = Some(node.admin()?.get("/debug/match", &arguments).await?).filter(|it| it.status.is_success());
+    }
+
+    print(&match staged {
+        Some(staged) if options.json => live.json_with("with_rollout", staged.json()?)?,
+        Some(staged) => format_both(&explanation, Some(&staged.read()?)),
+        None => live.json_or(options.json, |live| format_both(live, None))?,
+    });
     Ok(())
+}
+
+/// `staged`: the explanation for the clients of the running rollout.
+fn format_both(live: &Explanation, staged: Option<&Explanation>) -> String {
+    let text = format_explanation(live);
+    let Some(rollout) = &live.rollout else { return text };
+    let of_stage = match staged.map(format_explanation) {
+        Some(staged) if staged == text => {
+            "Its clients get the same route, plugins and targets, whose settings may differ.\n".to_owned()
+        }
+        Some(staged) => format!("Its clients get:\n\n{staged}"),
+        None => String::new(),
+    };
+    format!("{text}\nNote: {}\n{of_stage}", printable(&rollout.message))
 }
 
 fn format_explanation(explanation: &Explanation) -> String {

@@ -32,6 +32,7 @@ use crate::message::query::{self, QueryArguments};
 use crate::message::reply::{self, Reply};
 use crate::paths::{self, AdminEndpoint, PathKey};
 use crate::rollouts::header::{self, RolloutUse};
+use crate::rollouts::notice;
 use crate::server::service::{self, AdminHeaderOptions, AdminService};
 use crate::server::token::TokenAuth;
 
@@ -212,6 +213,7 @@ impl AdminService for AdminApi {
         };
         drop(permit);
         let reply = header::confirm(reply, caller.rollout.as_deref());
+        let reply = notice::add_warning(reply, &self.handles, &caller.identity, &path);
         self.auth.named.limit_stream(&caller.identity, &reply);
         if let Some(subject) = subject {
             subject.record(&self.handles, caller.client, &head.method, fields, &reply);

@@ -8,6 +8,7 @@ use tidegate_proto::Revision;
 
 use crate::answers::counters::LimitMode;
 use crate::answers::proto_schemas::RevisionSchema;
+use crate::answers::rollout_notice::RolloutNotice;
 use crate::answers::word::{Vocabulary, Word};
 
 /// The answer to `GET /cluster`.
@@ -32,6 +33,8 @@ pub struct ClusterReport {
     pub limits: LimitMode,
     /// What is wrong, as this node sees it.
     pub problems: Vec<NodeProblem>,
+    /// The running rollout, whose clients get another configuration.
+    pub rollout: Option<RolloutNotice>,
 }
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::answers::rollout_notice::RolloutNotice;
 use crate::answers::shared::NamedEntity;
 
 #[derive(Default, Serialize, Deserialize, JsonSchema)]
@@ -31,6 +32,8 @@ pub struct Explanation {
     pub cache: Option<String>,
     /// Where the request is sent.
     pub upstream: Option<ExplainedUpstream>,
+    /// The running rollout. The argument `rollout` shows what its clients get.
+    pub rollout: Option<RolloutNotice>,
     #[serde(skip)]
     pub(crate) is_forwarded: bool,
 }

@@ -17,6 +17,7 @@ use crate::access::token::TokenSecret;
 use crate::api::AdminApi;
 use crate::caller::Caller;
 use crate::console::page::{Page, PageDocument};
+use crate::console::pages::running_rollout;
 use crate::console::session::{Access, SESSION_COOKIE, SESSION_S, Session, SessionKeys};
 use crate::console::shared_reads::SharedReads;
 use crate::console::visit::Visit;
@@ -178,7 +179,7 @@ impl Console {
         let wants_events = !visit.is_post && response::lists(&head.headers, ACCEPT, live::EVENT_STREAM);
         let places = if visit.is_anonymous() { &self.status_streams } else { &self.streams };
         let identity = visit.caller.identity.clone();
-        let reply = match routes::respond(&visit).await {
+        let reply = match routes::respond(&visit).await.map(|page| running_rollout::add_to(page, &visit)) {
             Ok(Page::Document(page)) if page.is_live && wants_events => {
                 stream(live::updates(visit, page.content), places)
             }

@@ -159,6 +159,7 @@ pub(crate) const EXPLAIN: PathOperations = &[ApiOperation::own(
     optional("client_ip", Text, "The address of the client; `127.0.0.1` by default."),
     optional("sni", Text, "The TLS server name; the host of an `https` URL by default."),
     optional("consumer", Text, "The id or username of the consumer."),
+    optional("rollout", Text, "The name of a rollout whose changes apply, as with the header `Tidegate-Rollout`."),
 ])];
 
 pub(crate) const PURGE_CACHE: PathOperations = &[ApiOperation::kong(

@@ -20,6 +20,7 @@ use tidegate_lua::custom::registry;
 use tidegate_plugins::bundled;
 use uuid::Uuid;
 
+use crate::access::identity::Identity;
 use crate::answers::cluster::{ClusterReport, NodeProblem, RemovalRefusal, ShownMember};
 use crate::answers::conflicts::{ConflictReport, DeletedEntity, ShownConflict, ShownReference};
 use crate::answers::counters::LimitMode;
@@ -30,6 +31,7 @@ use crate::handles::AdminHandles;
 use crate::message::query::{encode_offset, link};
 use crate::message::reply::{self, Reply};
 use crate::message::typed;
+use crate::rollouts::notice;
 use crate::secret_fields;
 use crate::server::cross_site;
 
@@ -53,6 +55,8 @@ pub(crate) fn show(handles: &AdminHandles) -> Reply {
             .into_iter()
             .map(|(code, message)| NodeProblem { code: code.to_owned(), message })
             .collect(),
+        // Whoever may read the members also sees all rollouts.
+        rollout: notice::running(handles, &Identity::Anonymous),
         cluster_id: view.cluster_id.clone(),
         me: view.me.clone(),
     })

@@ -12,6 +12,7 @@ use crate::console::pages::request_rows::SERVED_BY;
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::message::query::link;
+use crate::rollouts::header;
 
 /// Optional arguments of `GET /debug/match` that have one line, each with its label and its default.
 const OPTIONS: [(&str, &str, &str); 3] = [
@@ -23,14 +24,25 @@ const OPTIONS: [(&str, &str, &str); 3] = [
 /// `/console/explain`
 pub(crate) async fn page(visit: &Visit) -> Outcome {
     let explained = match visit.argument("url") {
-        Some(url) => Some(visit.get::<Explanation>(&api_path(visit, url)).await),
+        Some(url) => Some(visit.get::<Explanation>(&api_path(visit, url, None)).await),
         None => None,
     };
     let refusal = explained.as_ref().and_then(|explained| explained.as_ref().err());
+    let rollout = explained.as_ref().and_then(|explained| explained.as_ref().ok()?.rollout.as_ref()?.name.as_deref());
+    let staged = with_rollout(visit, rollout).await;
     let content = html! {
         (form(visit, refusal))
         @match &explained {
-            Some(Ok(explanation)) => { (other_route_notice(visit, explanation)) (chain(StoredEntities(visit), explanation)) }
+            Some(Ok(explanation)) => {
+                (other_route_notice(visit, explanation))
+                @let live = chain(StoredEntities(visit), explanation);
+                @if let Some(staged) = staged {
+                    div.columns {
+                        section #without-rollout .stack { h2 { "Without the rollout" } (live) }
+                        section #with-rollout .stack { h2 { "For the clients of the rollout" } (staged) }
+                    }
+                } @else { (live) }
+            }
             Some(Err(_)) => {}
             None => { (parts::empty("Enter a URL", html! { "You will see its route, plugins and targets." })) }
         }
@@ -43,9 +55,17 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
     })
 }
 
-fn api_path(visit: &Visit, url: &str) -> String {
+/// Returns the steps for a client that gets the changes of a rollout; `None` if the rollout has ended meanwhile.
+async fn with_rollout(visit: &Visit, name: Option<&str>) -> Option<Markup> {
+    let mut staged = visit.clone();
+    staged.caller = header::reading(visit.handles(), &visit.caller, name?).ok()?;
+    let explanation = visit.get::<Explanation>(&api_path(visit, visit.argument("url")?, name)).await.ok()?;
+    Some(chain(StoredEntities(&staged), &explanation))
+}
+
+fn api_path(visit: &Visit, url: &str, rollout: Option<&str>) -> String {
     let url = if url.starts_with('/') || url.contains("://") { url.to_owned() } else { format!("http://{url}") };
-    let mut arguments = vec![("url", Some(url.as_str())), ("method", visit.argument("method"))];
+    let mut arguments = vec![("url", Some(url.as_str())), ("method", visit.argument("method")), ("rollout", rollout)];
     arguments.extend(OPTIONS.map(|(name, ..)| (name, visit.argument(name))));
     let headers = visit.argument("header").unwrap_or_default().lines().filter(|line| !line.trim().is_empty());
     arguments.extend(headers.map(|line| ("header", Some(line))));
@@ -195,7 +215,7 @@ fn targets(stored: StoredEntities<'_>, upstream: &ExplainedUpstream) -> Markup {
                 @for (number, target) in (1_usize..).zip(&targets) {
                     tr {
                         td { (number) }
-                        td { (parts::text(target.target.as_deref().unwrap_or_default())) }
+                        td.nowrap { (parts::name(target.target.as_deref().unwrap_or_default())) }
                         td { (target.address) }
                         td { (parts::text(target.region.as_deref().unwrap_or_default())) }
                         td.num { (target.weight.unwrap_or_default()) }

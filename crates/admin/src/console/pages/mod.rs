@@ -11,6 +11,7 @@ mod paging;
 mod request_rows;
 pub(super) mod requests;
 pub(super) mod rollouts;
+pub(super) mod running_rollout;
 mod statements;
 pub(super) mod tokens;
 pub(super) mod traffic;

@@ -37,7 +37,7 @@ use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::typed::{self, InvalidArgument};
-use crate::rollouts::header;
+use crate::rollouts::{header, notice};
 
 /// Maximum number of other routes in the response.
 const CANDIDATES_MAX: usize = 20;
@@ -50,6 +50,11 @@ pub(crate) async fn explain(handles: &AdminHandles, caller: &Caller, arguments: 
         Ok(request) => request,
         Err(invalid) => return invalid.reply(),
     };
+    let caller = &match arguments.first("rollout").map(|name| header::reading(handles, caller, name)) {
+        Some(Ok(reading)) => reading,
+        Some(Err(refusal)) => return refusal,
+        None => caller.clone(),
+    };
     let configuration = match caller.rollout.clone() {
         Some(rollout) => header::preview(handles, rollout).await,
         None => handles.live.load().map(|snapshot| (snapshot, Arc::clone(&handles.ledger))),
@@ -59,7 +64,10 @@ pub(crate) async fn explain(handles: &AdminHandles, caller: &Caller, arguments: 
     };
     let looks_up_keys = caller.sees_secrets(Kind::KEYAUTH_CREDENTIALS);
     match pace::run_in_background(move || explanation(&snapshot, &ledger, &request, looks_up_keys)).await {
-        Ok(explained) => explained.map_or_else(InvalidArgument::reply, typed::ok),
+        Ok(Ok(explained)) => {
+            typed::ok(Explanation { rollout: notice::running(handles, &caller.identity), ..explained })
+        }
+        Ok(Err(invalid)) => invalid.reply(),
         Err(panic) => reply::unexpected(&panic),
     }
 }
@@ -100,6 +108,7 @@ fn explanation(
         cache: plan.and_then(|plan| cache(&plugins, plan, request)),
         plugins: plugins.iter().map(|instance| plugin(instance, ledger)).collect(),
         upstream,
+        rollout: None,
     })
 }
 

@@ -19,6 +19,7 @@ use crate::answers::timeline::TimelineReport;
 use crate::answers::word::Word;
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::cluster::map::RegionSummary;
+use crate::console::pages::running_rollout;
 use crate::console::parts::units::{self, UNKNOWN, or_unknown, part};
 use crate::console::parts::{self, Tone, segment, sentence};
 use crate::console::visit::Visit;
@@ -34,6 +35,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     let content = html! {
         div #cluster .stack data-live {
             @for (tone, sentence) in problems(&cluster, &nodes) { (parts::notice(tone, parts::text(&sentence))) }
+            @if let Some(rollout) = &cluster.rollout { (running_rollout::banner(visit, rollout)) }
             (stats(&cluster, regions.len(), traffic))
             section #map .card.flush aria-label="Map" { (map::render(&regions, "Marks grow with the traffic. Lines are round trips from this node.")) }
             section #nodes .card {
@@ -113,7 +115,11 @@ fn problems(cluster: &ClusterReport, nodes: &[&ShownMember]) -> Vec<(Tone, Strin
 fn stats(cluster: &ClusterReport, regions: usize, traffic: Option<&TimelineReport>) -> Markup {
     let members = cluster.nodes.iter().filter(|node| node.state != MemberState::Left).count();
     let alive = cluster.nodes.iter().filter(|node| is_alive(node)).count();
-    let agreement = if cluster.converged { "In sync" } else { "Spreading" };
+    let agreement = match cluster.converged {
+        false => "Spreading",
+        true if cluster.rollout.is_some() => "In a rollout",
+        true => "In sync",
+    };
     let rate = or_unknown(traffic.map(|all| part(all.total.requests, all.recorded_s)), units::rate);
     let errors = or_unknown(traffic.map(|all| part(all.total.server_errors, all.total.requests)), units::percent);
     let p50 = or_unknown(traffic.and_then(|all| all.p50_ms), units::millis);

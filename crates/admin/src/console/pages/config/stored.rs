@@ -147,7 +147,7 @@ impl StoredEntities<'_> {
     }
 
     fn read<T>(self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
-        self.0.handles().ledger.read(|catalog| read(&Draft::new(catalog, unix_s())))
+        self.api().read(read)
     }
 
     fn api(&self) -> EntityApi<'_> {
