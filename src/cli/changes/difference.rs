@@ -27,6 +27,9 @@ pub(super) fn summary(entry: &ShownEntry) -> String {
     let words: Vec<_> = words.filter(|word| Uuid::try_parse(word).is_err()).map(without_controls).collect();
     let action = if words.is_empty() { String::new() } else { format!("{}: ", words.join(" ")) };
 
+    if entry.count == 0 && entry.changes.is_empty() {
+        return action + &shortened(&printable(entry.reason.as_deref().unwrap_or("no changes")), VALUE_CHARS_MAX);
+    }
     let first = entry.changes.first().map_or_else(|| "- -/-".to_owned(), in_one_line);
     format!("{action}{first} {}", more(entry.count, 1, ""))
 }

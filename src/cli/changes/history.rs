@@ -48,7 +48,7 @@ async fn list(admin: &NodeClient, options: &HistoryOptions) -> Result<(), String
     let size = Some(size.to_string());
     let named = [("entity", entity), ("kind", kind), ("actor", actor), ("since", since), ("size", &size)];
     let arguments = Vec::from_iter(named.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?))));
-    let response = admin.get("/history", &arguments).await?;
+    let response = admin.get("/history", &arguments).await?.warned();
     if *json {
         print(&pretty(&response.json()?));
         return Ok(());
@@ -108,14 +108,15 @@ async fn post(
     let arguments = arguments.into_iter().chain([("credentials", options.credentials.then_some("true"))]);
     let arguments = arguments.filter_map(|(name, value)| Some((name, value?)));
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(arguments).finish();
-    admin.post(&format!("{path}?{query}"), "application/json", "{}".to_owned()).await
+    admin.post(&format!("{path}?{query}"), "application/json", "{}".to_owned()).await.map(NodeResponse::warned)
 }
 
 fn format_entry(entry: &ShownEntry) -> String {
     let mut text =
         format!("entry     {}\ntime      {}\nrevision  {}\n", entry.id, time(entry), printable(&entry.revision));
-    let ShownEntry { actor, consumer, client, action, .. } = entry;
-    for (label, value) in [("actor", actor), ("consumer", consumer), ("client", client), ("action", action)] {
+    let ShownEntry { actor, consumer, client, action, drafted_by, reason, .. } = entry;
+    let who = [("actor", actor), ("consumer", consumer), ("client", client), ("draft by", drafted_by)];
+    for (label, value) in who.into_iter().chain([("action", action), ("reason", reason)]) {
         if let Some(value) = value {
             text += &format!("{label:<9} {}\n", printable(value));
         }
@@ -171,5 +172,7 @@ fn author(entry: &ShownEntry) -> String {
     let names = [&entry.actor, &entry.consumer, &entry.client].into_iter().flatten();
     let mut names: Vec<_> = names.map(|name| printable(name)).collect();
     names.dedup();
+    let drafted_by = entry.drafted_by.as_ref().filter(|_| entry.drafted_by != entry.actor);
+    names.extend(drafted_by.map(|name| format!("(draft by {})", printable(name))));
     names.join(" ")
 }

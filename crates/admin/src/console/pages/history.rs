@@ -76,9 +76,11 @@ pub(crate) async fn show(visit: &Visit, id: &str) -> Outcome {
             @for (name, value) in [("Actor", &entry.actor), ("Consumer", &entry.consumer), ("Client", &entry.client)] {
                 @if let Some(value) = value { div { dt { (name) } dd { (parts::name(value)) } } }
             }
+            @if let Some(name) = &entry.drafted_by { div { dt { "Drafted by" } dd { (parts::name(name)) } } }
             div { dt { "Entities" } dd { (units::count(entry.count as u64)) } }
             @if let Some(action) = &entry.action { div { dt { "Action" } dd { (parts::text(action)) } } }
         } }
+        @if let Some(reason) = &entry.reason { (parts::notice(Tone::Warn, parts::text(&parts::sentence(reason)))) }
         @for change in &entry.changes { (change_card(visit, change, "Before", "After")) }
         @if let Some(offset) = &page.offset {
             nav.paging aria-label="Pages" { a href=(link(&path, &[("offset", Some(offset))])) rel="next" { "Next" } }
@@ -89,7 +91,9 @@ pub(crate) async fn show(visit: &Visit, id: &str) -> Outcome {
             @if visit.may_read(Right::WHOLE) {
                 (visit.post_form(&format!("{path}/restore"), html! { button { "Restore to this point" } }))
             }
-            @if entry.complete { (visit.post_form(&format!("{path}/revert"), html! { button.primary { "Revert" } })) }
+            @if entry.complete && entry.count > 0 {
+                (visit.post_form(&format!("{path}/revert"), html! { button.primary { "Revert" } }))
+            }
         }
     };
     let page = Page::new(Section::History, format!("Revision {}", entry.revision), content).parent("History", PATH);
@@ -217,6 +221,9 @@ fn row(entry: &ShownEntry) -> Markup {
                 @for other in [&entry.consumer, &entry.client].into_iter().filter(|it| **it != entry.actor).flatten() {
                     span.below { (parts::name(other)) }
                 }
+                @if let Some(name) = entry.drafted_by.as_ref().filter(|_| entry.drafted_by != entry.actor) {
+                    span.below { "drafted by " (parts::name(name)) }
+                }
             }
             td {
                 @if let Some(action) = &entry.action { div { span.tag { (parts::name(&without_ids(action))) } } }
@@ -232,6 +239,7 @@ fn row(entry: &ShownEntry) -> Markup {
                         }
                     }
                 }
+                @if let Some(reason) = &entry.reason { div.muted { (parts::text(reason)) } }
                 @if hidden > 0 { div.muted { "and " (units::count(hidden as u64)) " more" } }
             }
             td.num { (entry.revision) }
