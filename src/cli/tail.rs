@@ -9,6 +9,7 @@ use tidegate_admin::answers::shared::ClusterRows;
 use tidegate_admin::answers::word::Vocabulary;
 use tidegate_core::traffic::cause::RequestCause;
 use tidegate_core::traffic::requests::{FeedEvent, ReportedRequest, ShownRequest};
+use tidegate_core::traffic::with_rollout::WithRollout;
 use tidegate_proto::call::messages::NodeEvent;
 
 use crate::cli::arguments::GlobalOptions;
@@ -49,7 +50,7 @@ pub(crate) async fn run(global: &GlobalOptions, options: &TailOptions) -> Result
         try_print(&(text + "\n")).is_ok()
     };
     if lists_failures {
-        let list = node.admin()?.get("/cluster/failures", &filters).await?.read()?;
+        let list = node.admin()?.get("/cluster/failures", &filters).await?.warned().read()?;
         return print_failures(&list, options.request_id.as_deref(), print);
     }
     let show = |line: &str| {
@@ -98,12 +99,13 @@ async fn is_unknown(admin: &NodeClient, filter: &str, value: &str) -> Result<boo
 
 /// Returns a request, or the number of requests that were left out. `with_date`: whether it may be of another day.
 fn format_event(event: &Value, width: Option<usize>, with_date: bool) -> String {
-    match NodeEvent::<FeedEvent>::deserialize(event) {
-        Ok(NodeEvent { event: FeedEvent::Request(reported), region, .. }) => {
-            let details = reported.cause.as_ref().map(cause_details).unwrap_or_default();
+    match NodeEvent::<WithRollout<FeedEvent>>::deserialize(event) {
+        Ok(NodeEvent { event: WithRollout { item: FeedEvent::Request(reported), rollout }, region, .. }) => {
+            let mut details = reported.cause.as_ref().map(cause_details).unwrap_or_default();
+            details.extend(rollout.map(|name| format!("with the changes of the rollout {}", printable(&name))));
             with_details(request_line(&reported, &region, width, with_date), &details, width)
         }
-        Ok(NodeEvent { event: FeedEvent::LeftOut { left_out }, node, .. }) => {
+        Ok(NodeEvent { event: WithRollout { item: FeedEvent::LeftOut { left_out }, .. }, node, .. }) => {
             format!("… {left_out} requests of {} were left out", printable(&node))
         }
         // A newer node may have other events.

@@ -4,13 +4,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tidegate_core::traffic::cause::Responder;
 use tidegate_core::traffic::requests::ReportedRequest;
+use tidegate_core::traffic::with_rollout::WithRollout;
 use tidegate_proto::call::messages::NodeEvent;
 
 use crate::answers::shared::{ClusterRows, NamedEntity};
 use crate::answers::word::Vocabulary;
 
 /// The answer to `GET /cluster/failures`.
-pub(crate) type FailureList = ClusterRows<NodeEvent<ReportedRequest>>;
+pub(crate) type FailureList = ClusterRows<NodeEvent<WithRollout<ReportedRequest>>>;
 
 /// The answer to `GET /cluster/traffic`.
 #[derive(Default, Serialize, Deserialize, JsonSchema)]

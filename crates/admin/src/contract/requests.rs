@@ -92,6 +92,11 @@ const TAIL_REQUEST: JsonShape = Named(
         optional("plugin_id", Nullable(&Uuid), "The id of its entity."),
         optional("reason", Nullable(&Text), "The reason as in the error log, or the message of the plugin."),
         optional("tries", List(&TRY), "The last ten tries to reach a target, in their order."),
+        optional(
+            "rollout",
+            Text,
+            "The name, or else the id, of the rollout with whose changes the request was served.",
+        ),
         TAIL_NODE,
         TAIL_REGION,
     ]),

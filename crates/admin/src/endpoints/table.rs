@@ -71,8 +71,13 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/cluster/conflicts", Right::CLUSTER, of_cluster::CONFLICTS, |call| {
         cluster::conflicts(call.handles).boxed()
     }),
-    report("/cluster/failures", Right::CLUSTER, requests::FAILURES, |handles, query| {
-        overview::failures::list(handles, query).boxed()
+    awaited("/cluster/failures", Right::CLUSTER, requests::FAILURES, |call| {
+        async move {
+            overview::failures::list(call.handles, call.entities.caller, &call.request.query)
+                .await
+                .unwrap_or_else(reply::rejected)
+        }
+        .boxed()
     }),
     direct("/cluster/leave", Right::CLUSTER, of_cluster::LEAVE, |call| {
         cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
@@ -98,7 +103,9 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/cluster/strict/reclaim", Right::CLUSTER, of_cluster::RECLAIM, |call| {
         strict::reclaim(call.handles).boxed()
     }),
-    direct("/cluster/tail", Right::CLUSTER, requests::TAIL, |call| tail::follow(call.handles, &call.request.query)),
+    direct("/cluster/tail", Right::CLUSTER, requests::TAIL, |call| {
+        tail::follow(call.handles, call.entities.caller, &call.request.query)
+    }),
     report("/cluster/traffic", Right::CLUSTER, of_cluster::TRAFFIC, |handles, query| {
         traffic::show(handles, query).boxed()
     }),

@@ -15,18 +15,20 @@ use http::{Response, StatusCode};
 use serde_json::json;
 use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
 
+use crate::caller::Caller;
 use crate::handles::AdminHandles;
 use crate::handles::node_queries::REQUESTS;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::reply_stream::ReplyStream;
 use crate::message::typed::InvalidArgument;
+use crate::rollouts::notice;
 
 /// Interval of the comments.
 const COMMENT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Responds with an endless stream of events.
-pub(crate) fn follow(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+pub(crate) fn follow(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> Reply {
     let filter = match filter(query) {
         Ok(filter) => filter,
         Err(invalid) => return invalid.reply(),
@@ -42,7 +44,12 @@ pub(crate) fn follow(handles: &AdminHandles, query: &QueryArguments) -> Reply {
     let events = stream::select_all(handles.cluster.peer_ids().into_iter().map(of_peer).chain([own]));
     let wanted =
         events.filter(move |event| std::future::ready(region.as_ref().is_none_or(|region| event.region == *region)));
-    let requests = wanted.map(|event| Bytes::from(format!("data: {}\n\n", json!(event))));
+    let handles = handles.clone();
+    let identity = caller.identity.clone();
+    let requests = wanted.map(move |mut event| {
+        notice::name_rollout(&mut event.event.rollout, &handles, &identity);
+        Bytes::from(format!("data: {}\n\n", json!(event)))
+    });
     let comments = stream::unfold((), |()| async {
         tokio::time::sleep(COMMENT_INTERVAL).await;
         Some((Bytes::from_static(b":\n\n"), ()))

@@ -13,14 +13,15 @@ use tidegate_core::traffic::failures::FailureQuery;
 use tidegate_core::traffic::history::RouteTraffic;
 use tidegate_core::traffic::models::ModelUse;
 use tidegate_core::traffic::requests::{FeedEvent, ReportedRequest, RequestFilter};
+use tidegate_core::traffic::with_rollout::WithRollout;
 use tidegate_proto::call::messages::{NodeEvent, NodeTraffic, TrafficQuery};
 use tidegate_proto::call::{Call, CallError, topics};
 
 use crate::handles::audit_log::{AuditEntry, AuditLog};
 
 pub(crate) const TRAFFIC: Call<TrafficQuery, NodeTraffic<Vec<RouteTraffic>>> = topics::traffic();
-pub(crate) const REQUESTS: Call<RequestFilter, NodeEvent<FeedEvent>> = topics::requests();
-pub(crate) const FAILURES: Call<FailureQuery, Vec<ReportedRequest>> = topics::failures();
+pub(crate) const REQUESTS: Call<RequestFilter, NodeEvent<WithRollout<FeedEvent>>> = topics::requests();
+pub(crate) const FAILURES: Call<FailureQuery, Vec<WithRollout<ReportedRequest>>> = topics::failures();
 pub(crate) const AUDIT: Call<(), Vec<AuditEntry>> = topics::audit();
 pub(crate) const MODELS: Call<u64, Vec<ModelUse>> = topics::models();
 
@@ -37,7 +38,7 @@ impl NodeQueries {
     pub(crate) fn add_handlers(&self, handlers: &mut Handlers) {
         handlers.on_read(TRAFFIC, self, Self::routes);
         handlers.on_read(AUDIT, self, |node, ()| node.audit.all());
-        handlers.on_read(FAILURES, self, |node, query| node.traffic.failures().find(&query));
+        handlers.on_read(FAILURES, self, |node, query| node.traffic.failures().find_with_rollouts(&query));
         handlers.on_read(MODELS, self, Self::models);
         let node = self.clone();
         handlers.on_stream(REQUESTS, move |filter| {
@@ -56,8 +57,11 @@ impl NodeQueries {
     }
 
     /// Returns requests as they end; `None` if too many watch them.
-    pub(crate) fn requests(&self, filter: RequestFilter) -> Option<BoxStream<'static, NodeEvent<FeedEvent>>> {
-        let mut events = Some(self.traffic.feed.follow(filter)).filter(|events| !events.is_closed())?;
+    pub(crate) fn requests(
+        &self,
+        filter: RequestFilter,
+    ) -> Option<BoxStream<'static, NodeEvent<WithRollout<FeedEvent>>>> {
+        let mut events = Some(self.traffic.feed.follow_with_rollouts(filter)).filter(|events| !events.is_closed())?;
         let node = self.node_id.clone();
         let region = self.region.clone();
         let with_node = move |event| NodeEvent { event, node: node.clone(), region: region.clone() };

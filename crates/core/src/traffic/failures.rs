@@ -19,6 +19,7 @@ use uuid::Uuid;
 
 use crate::traffic::cause::RequestCause;
 use crate::traffic::requests::{FinishedRequest, NamedId, ReportedRequest, RequestFilter};
+use crate::traffic::with_rollout::WithRollout;
 
 /// Maximum number of entries of one class for one route.
 const ROUTE_ENTRIES_MAX: usize = 20;
@@ -68,6 +69,7 @@ struct Entry {
     /// Ids of the route, the service and the consumer.
     ids: [Option<Uuid>; 3],
     duration: Duration,
+    rollout: Option<Uuid>,
     report: Box<ReportedRequest>,
 }
 
@@ -88,6 +90,17 @@ impl RecentFailures {
 
     /// Keeps a failure that `admits` has accepted.
     pub fn keep(&self, class: FailureClass, request: &FinishedRequest<'_>, cause: RequestCause) {
+        self.keep_with_rollout(class, request, None, cause);
+    }
+
+    /// As `keep`. `rollout`: the one with whose changes the request was served.
+    pub fn keep_with_rollout(
+        &self,
+        class: FailureClass,
+        request: &FinishedRequest<'_>,
+        rollout: Option<Uuid>,
+        cause: RequestCause,
+    ) {
         let mut shown = request.shown();
         let texts = [&mut shown.method, &mut shown.host, &mut shown.uri].into_iter().chain(&mut shown.consumer);
         texts.for_each(|text| *text = shorten(text).into_owned());
@@ -95,7 +108,7 @@ impl RecentFailures {
         let report = Box::new(ReportedRequest { request: shown, cause: Some(cause) });
         let mut by_route = self.entries(class).by_route.locked();
         let entries = by_route.entry(ids[0]).or_default();
-        entries.push_back(Entry { ids, duration: request.duration, report });
+        entries.push_back(Entry { ids, duration: request.duration, rollout, report });
         if entries.len() > ROUTE_ENTRIES_MAX {
             evict(entries);
         } else if by_route.values().map(VecDeque::len).sum::<usize>() > ENTRIES_MAX {
@@ -108,14 +121,19 @@ impl RecentFailures {
 
     /// Returns the failures that a query selects, the newest first.
     pub fn find(&self, query: &FailureQuery) -> Vec<ReportedRequest> {
+        self.find_with_rollouts(query).into_iter().map(|found| found.item).collect()
+    }
+
+    /// As `find`, with the rollout of each failure.
+    pub fn find_with_rollouts(&self, query: &FailureQuery) -> Vec<WithRollout<ReportedRequest>> {
         let mut found = Vec::new();
         for class in [&self.errors, &self.refusals] {
             let by_route = class.by_route.locked();
             let selected =
                 by_route.values().flat_map(|entries| entries.iter().rev()).filter(|it| it.is_selected(query));
-            found.extend(selected.map(|entry| ReportedRequest::clone(&entry.report)));
+            found.extend(selected.map(|entry| WithRollout::new(ReportedRequest::clone(&entry.report), entry.rollout)));
         }
-        found.order_by_key(|report| Reverse(report.request.time_ms));
+        found.order_by_key(|report| Reverse(report.item.request.time_ms));
         found.truncate(query.size);
         found
     }

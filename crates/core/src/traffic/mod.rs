@@ -12,6 +12,7 @@ pub mod redaction;
 pub mod requests;
 pub mod shed;
 pub mod streams;
+pub mod with_rollout;
 
 use std::sync::atomic::AtomicU64;
 

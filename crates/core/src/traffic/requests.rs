@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use uuid::Uuid;
 
 use crate::traffic::cause::RequestCause;
+use crate::traffic::with_rollout::WithRollout;
 
 /// Maximum number of requests per second that a watcher gets from this node.
 const EVENTS_PER_S: u32 = 200;
@@ -138,6 +139,7 @@ struct Watcher {
 /// The channel to a watcher.
 #[derive(Debug)]
 enum Outlet {
+    Complete(mpsc::Sender<WithRollout<FeedEvent>>),
     WithCauses(mpsc::Sender<FeedEvent>),
     WithoutCauses(mpsc::Sender<RequestEvent>),
 }
@@ -161,6 +163,13 @@ impl RequestFeed {
     }
 
     /// Starts to watch. Ends when the receiver is dropped.
+    pub fn follow_with_rollouts(&self, filter: RequestFilter) -> mpsc::Receiver<WithRollout<FeedEvent>> {
+        let (events, receiver) = mpsc::channel(WAITING_MAX);
+        self.add_watcher(filter, Outlet::Complete(events));
+        receiver
+    }
+
+    /// As `follow_with_rollouts`, without the rollouts.
     pub fn follow(&self, filter: RequestFilter) -> mpsc::Receiver<FeedEvent> {
         let (events, receiver) = mpsc::channel(WAITING_MAX);
         self.add_watcher(filter, Outlet::WithCauses(events));
@@ -195,12 +204,22 @@ impl RequestFeed {
 
     /// Passes a request to the watchers that want it. `cause` is called for each watcher that gets it.
     pub fn report(&self, request: &FinishedRequest<'_>, cause: &dyn Fn() -> Option<RequestCause>) {
+        self.report_with_rollout(request, None, cause);
+    }
+
+    /// As `report`. `rollout`: the one with whose changes the request was served.
+    pub fn report_with_rollout(
+        &self,
+        request: &FinishedRequest<'_>,
+        rollout: Option<Uuid>,
+        cause: &dyn Fn() -> Option<RequestCause>,
+    ) {
         let watchers = self.watchers.load();
         if watchers.iter().all(|watcher| watcher.events.is_closed()) {
             self.forget_watchers();
         }
         for watcher in watchers.iter().filter(|watcher| watcher.filter.selects(request)) {
-            watcher.offer(request, cause);
+            watcher.offer(request, rollout, cause);
         }
     }
 
@@ -247,7 +266,7 @@ impl RequestFilter {
 
 impl Watcher {
     /// Sends a request, unless the watcher has got too many in this second.
-    fn offer(&self, request: &FinishedRequest<'_>, cause: &dyn Fn() -> Option<RequestCause>) {
+    fn offer(&self, request: &FinishedRequest<'_>, rollout: Option<Uuid>, cause: &dyn Fn() -> Option<RequestCause>) {
         let mut pace = self.pace.locked();
         let sampled = pace.sampled + self.filter.sample.unwrap_or(1.0).clamp(0.0, 1.0);
         pace.sampled = sampled.fract();
@@ -264,11 +283,11 @@ impl Watcher {
             return;
         }
         pace.shown += 1;
-        if pace.left_out > 0 && self.events.send(FeedEvent::LeftOut { left_out: pace.left_out }) {
+        if pace.left_out > 0 && self.events.send(FeedEvent::LeftOut { left_out: pace.left_out }, None) {
             pace.left_out = 0;
         }
         let report = ReportedRequest { request: request.shown(), cause: cause() };
-        if !self.events.send(FeedEvent::Request(Box::new(report))) {
+        if !self.events.send(FeedEvent::Request(Box::new(report)), rollout) {
             pace.left_out += 1;
         }
     }
@@ -277,14 +296,16 @@ impl Watcher {
 impl Outlet {
     fn is_closed(&self) -> bool {
         match self {
+            Self::Complete(events) => events.is_closed(),
             Self::WithCauses(events) => events.is_closed(),
             Self::WithoutCauses(events) => events.is_closed(),
         }
     }
 
     /// Returns whether the channel had room for the event.
-    fn send(&self, event: FeedEvent) -> bool {
+    fn send(&self, event: FeedEvent, rollout: Option<Uuid>) -> bool {
         match self {
+            Self::Complete(events) => events.try_send(WithRollout::new(event, rollout)).is_ok(),
             Self::WithCauses(events) => events.try_send(event).is_ok(),
             Self::WithoutCauses(events) => {
                 let event = match event {

@@ -18,6 +18,7 @@ pub(super) const COLUMNS: [&str; 8] =
 /// Returns the row of a request. `list`: the page to which its route, consumer and region link as filters.
 pub(super) fn row(
     ReportedRequest { request, cause }: &ReportedRequest,
+    rollout: Option<&str>,
     node: &str,
     region: &str,
     list: &str,
@@ -54,6 +55,7 @@ pub(super) fn row(
                 details {
                     summary {
                         span.mono { strong { (parts::name(&request.method)) } " " (parts::name(&request.uri)) }
+                        @if let Some(rollout) = rollout { " " span.tag { (parts::name(&format!("rollout {rollout}"))) } }
                         @if let Some(reason) = reason { span.reason { (parts::text(reason)) } }
                     }
                     dl.facts {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use maud::{Markup, html};
 use tidegate_core::traffic::requests::FeedEvent;
+use tidegate_core::traffic::with_rollout::WithRollout;
 use tidegate_proto::call::messages::NodeEvent;
 
 use crate::answers::traffic::FailureList;
@@ -126,7 +127,11 @@ pub(super) fn failure_table(list: &FailureList) -> Markup {
     if list.data.is_empty() {
         return parts::empty("No failures", html! { "The running nodes have kept no such request." });
     }
-    let rows = html! { @for it in &list.data { (request_rows::row(&it.event, &it.node, &it.region, FAILURES_PATH)) } };
+    let rows = html! {
+        @for it in &list.data {
+            (request_rows::row(&it.event.item, it.event.rollout.as_deref(), &it.node, &it.region, FAILURES_PATH))
+        }
+    };
     parts::table("Failures, newest first", &COLUMNS, rows)
 }
 
@@ -162,12 +167,12 @@ fn filtered(visit: &Visit, path: &str, added: Option<(&str, &str)>) -> String {
     link(path, &filters.chain(added.map(|(name, value)| (name, Some(value)))).collect::<Vec<_>>())
 }
 
-fn row(event: &serde_json::Result<NodeEvent<FeedEvent>>) -> Markup {
+fn row(event: &serde_json::Result<NodeEvent<WithRollout<FeedEvent>>>) -> Markup {
     let note = match event {
-        Ok(NodeEvent { node, region, event: FeedEvent::Request(request) }) => {
-            return request_rows::row(request, node, region, PATH);
+        Ok(NodeEvent { node, region, event: WithRollout { item: FeedEvent::Request(request), rollout } }) => {
+            return request_rows::row(request, rollout.as_deref(), node, region, PATH);
         }
-        Ok(NodeEvent { node, event: FeedEvent::LeftOut { left_out }, .. }) => html! {
+        Ok(NodeEvent { node, event: WithRollout { item: FeedEvent::LeftOut { left_out }, .. }, .. }) => html! {
             (parts::name(node)) " left out " (units::counted(*left_out, "request")) ". Set a filter to see fewer."
         },
         Err(error) => {

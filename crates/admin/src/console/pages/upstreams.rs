@@ -102,8 +102,8 @@ fn nothing_found(visit: &Visit, is_search: bool) -> Markup {
 fn last_errors(failures: &FailureList) -> Markup {
     let mut seen = BTreeSet::new();
     let errors = failures.data.iter().filter_map(|failure| {
-        let request = &failure.event.request;
-        let cause = failure.event.cause.as_ref()?;
+        let request = &failure.event.item.request;
+        let cause = failure.event.item.cause.as_ref()?;
         let service = request.service.as_deref().filter(|_| cause.answered_by != Responder::Plugin)?;
         seen.insert(service).then_some((service, request, cause))
     });

@@ -50,11 +50,12 @@ pub(super) fn report(record: &ExchangeRecord, duration: Duration, repeats: u32, 
         upstream: record.cause.last_address(),
         request_id: facts.id.as_str(),
     };
+    let rollout = record.plugins.snapshot().tried_rollout();
     if let Some((class, _)) = kept {
-        traffic.failures().keep(class, &request, cause(record, &answer));
+        traffic.failures().keep_with_rollout(class, &request, rollout, cause(record, &answer));
     }
     if traffic.feed.is_watched() {
-        traffic.feed.report(&request, &|| Some(cause(record, &answer)));
+        traffic.feed.report_with_rollout(&request, rollout, &|| Some(cause(record, &answer)));
     }
 }
 
