@@ -4,7 +4,7 @@ from clients import Service
 from network import ON_THE_HOST
 from shop import PORT
 
-from day import clock, library
+from day import clock, library, orders
 
 MINUTE_LIMIT = 30
 # No customer reaches it.
@@ -22,6 +22,8 @@ HUNG_PORT = 8082
 READERS = ["reader-0", "reader-1"]
 # The customer of downloads, event streams and the hung service.
 CROWD = "crowd"
+# The customer of the service that rollouts change.
+BUYER = "buyer"
 CACHE = {"name": "proxy-cache", "config": {"strategy": "memory", "cache_control": True}}
 
 
@@ -51,8 +53,9 @@ def declarative(customers: list[str]) -> dict:
         {"name": "files", "url": f"http://{ON_THE_HOST}:{MEDIA_PORT}", "routes": [route("files", CACHE)]},
         {"name": "events", "url": f"http://{ON_THE_HOST}:{MEDIA_PORT}", "routes": [route("events")]},
         {"name": "hung", "url": f"http://{ON_THE_HOST}:{HUNG_PORT}", "routes": [route("hung")]},
+        {"name": "orders", "url": f"http://{ON_THE_HOST}:{orders.GOOD_PORTS[0]}", "routes": [route("orders")]},
     ]
-    names = [*customers, *READERS, CROWD]
+    names = [*customers, *READERS, CROWD, BUYER]
     return {
         "_format_version": "3.0",
         "services": services,

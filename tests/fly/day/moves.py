@@ -1,9 +1,9 @@
-"""The table of moves: when each can happen, and what it changes. A move has the name of its function in `actions`."""
+"""The table of moves: when each can happen, and what it changes. A move has the name of its function."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from day import actions
+from day import actions, rollouts
 from day.situation import WITH_DEAD_NODES, WITHOUT_DATABASE, Situation, State
 
 
@@ -84,6 +84,11 @@ MOVES = [
     Move(actions.hang_disk, CALM, State.DISK_HANGING, running),
     Move(actions.repair_disk, {State.DISK_HANGING}, State.CALM, is_abrupt=True),
     Move(actions.migrate, {State.DISK_HANGING}, State.CALM, is_abrupt=True),
+    # Rollouts. Their stages need all nodes.
+    Move(rollouts.roll_out_good, CALM, at=running),
+    Move(rollouts.roll_out_closed_port, CALM, at=running, weight=0.6),
+    Move(rollouts.roll_out_hanging, CALM, at=running, weight=0.6),
+    Move(rollouts.roll_out_refusing, CALM, at=running, weight=0.6),
     # Services and customers.
     Move(actions.stop_target, ALWAYS, at=replicas, weight=0.5),
     Move(actions.hang_target, ALWAYS, at=replicas, weight=0.5),

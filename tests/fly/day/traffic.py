@@ -123,13 +123,14 @@ class Traffic:
         purpose: Purpose = Purpose.PROBE,
         document: str = "",
         is_write: bool = False,
+        timeout_s: float = 30,
     ) -> Request:
         request = Request(next(self.numbers), machine, customer, route, purpose, set(self.excuses), time.time())
         request.document = document
         headers = {"apikey": key_of(customer), "Request-Number": str(request.number)}
         method = "POST" if is_write or route == "writes" else "GET"
         row = request.number if route == "writes" else None
-        connection = http.client.HTTPConnection(machine.ipv4, 8000, timeout=30)
+        connection = http.client.HTTPConnection(machine.ipv4, 8000, timeout=timeout_s)
         try:
             (request.status, request.body), fields = exchange(connection, method, f"/{route}{document}", headers, row)
             request.cache_status = fields["X-Cache-Status"]

@@ -23,6 +23,7 @@ from shop import ShopMachine
 from day import configuration
 from day.crowd import Crowd
 from day.library import Library
+from day.orders import Orders
 from day.sales import Sales
 from day.situation import FIRST_REGIONS, Situation
 from day.traffic import Request, Traffic
@@ -79,6 +80,7 @@ class World:
         self.shop = {region: ShopMachine(self.network, number, region) for number, region in enumerate(FIRST_REGIONS)}
         self.library = Library(self.network, "iad")
         self.crowd = Crowd()
+        self.orders = Orders()
         self.database = Database(folder, self.network, 1, "fra")
         self.app = App(folder, self.network, options.program, cgroup=cgroup)
         self.app.secrets = secrets(self.database.url)

@@ -1,6 +1,6 @@
 """The table of laws. After each move, the checks run in this order, and each yields a sentence for each violation."""
 
-from day.laws import cache, numbers, responses, size, statements, status, strict
+from day.laws import cache, numbers, responses, rollouts, size, statements, status, strict
 
 LAWS = [
     ("It fits", size.nodes_fit_their_machines),
@@ -8,6 +8,8 @@ LAWS = [
     ("Purged stays purged", cache.purged_stays_purged),
     # Waits until the nodes have reacted to the move, which the later checks rely on.
     ("The status is true", status.status_is_true),
+    ("The status is true", rollouts.ends_are_reported),
+    ("Only good rollouts spread", rollouts.only_good_rollouts_spread),
     ("The numbers agree", strict.limits_admit_their_number),
     ("The numbers agree", numbers.counts_equal_what_was_served),
     ("The numbers agree", statements.statements_equal_what_was_sold),
