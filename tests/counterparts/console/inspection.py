@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from configuration import press, shown_as_text
 from harness import HOSTILE_NAMES, Console
 from playwright.sync_api import Page, expect
+from rollouts import wait_for_the_mistake_of_the_demo
 
 
 @contextlib.contextmanager
@@ -46,6 +47,7 @@ def send_until_shown(console: Console, page: Page, path: str) -> None:
 
 
 def check_live_requests_are_filtered_paused_and_explained(console: Console) -> None:
+    wait_for_the_mistake_of_the_demo(console)
     page, rows = console.page, console.page.locator("#requests > tr")
     with watched_route(console):
         console.open("/console/requests")

@@ -14,6 +14,7 @@ import forms
 import history
 import inspection
 import monitoring
+import on_call
 import rollouts
 import round_trip
 import tokens
@@ -21,7 +22,7 @@ from harness import Console, chromium
 from playwright.sync_api import Error
 
 # `failure` kills a node, so it comes last.
-MODULES = [access, monitoring, inspection, configuration, forms, rollouts, history, tokens, failure]
+MODULES = [access, monitoring, inspection, configuration, forms, rollouts, on_call, history, tokens, failure]
 
 
 def main() -> int:

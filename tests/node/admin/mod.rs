@@ -6,5 +6,5 @@ mod explain;
 mod forms;
 mod memory;
 mod observe;
-mod tokens;
+pub mod tokens;
 mod unsupported_plugins;

@@ -3,6 +3,7 @@
 mod deck;
 mod guard;
 mod header;
+mod on_call;
 mod samples;
 mod stages;
 

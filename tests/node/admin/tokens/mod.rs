@@ -1,6 +1,6 @@
 //! Named tokens: their life on all nodes, their roles, and their scopes.
 
-mod gateway;
+pub mod gateway;
 mod roles;
 mod routes;
 mod scopes;
