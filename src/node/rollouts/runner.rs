@@ -29,6 +29,9 @@ use tidegate_snapshot::trial::{RolloutMember, Trial};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use crate::node::rollouts::recalls::Recalls;
+use crate::node::rollouts::restores::RestoreWatch;
+
 /// Number of seconds before a trial whose requests the guard compares with.
 const EARLIER_S: u64 = 300;
 
@@ -75,6 +78,8 @@ struct RunnerState {
     trial_ended_s: u64,
     /// The memory of `node` when `changed` was last notified.
     announced: RolloutMemory,
+    recalls: Recalls,
+    restores: RestoreWatch,
 }
 
 impl RolloutRunner {
@@ -101,6 +106,8 @@ impl RolloutRunner {
             trial: None,
             trial_ended_s: 0,
             announced: file.memory.clone(),
+            recalls: Recalls::default(),
+            restores: RestoreWatch::new(time.unix_ms),
         };
         let state = Mutex::new(state);
         let saved = Mutex::new(file);
@@ -248,9 +255,15 @@ impl RolloutRunner {
         let mut state = self.state.locked();
         let digests = [Kind::ROLLOUTS, Kind::ROLLOUT_EVENTS].map(|it| catalog.digest(it));
         if std::mem::replace(&mut state.digests, digests) != digests {
-            let all = StoredRollout::all(&Draft::new(catalog, unix_s()));
+            let draft = Draft::new(catalog, unix_s());
+            let all = StoredRollout::all(&draft);
+            state.recalls.follow(&all);
+            state.restores.follow(&all, &draft);
             state.node.follow(all.into_iter().map(|rollout| (rollout.id, rollout.course)).collect());
             self.changed.send_replace(());
+        }
+        for abort in state.restores.aborts(catalog.revision().epoch, &self.handles.ledger) {
+            state.node.answer(abort, Uuid::nil(), self.time());
         }
         state
     }
@@ -263,6 +276,7 @@ impl RolloutRunner {
                 self.end_trial(state);
             }
         }
+        state.recalls.settle(state.trial.as_ref(), state.node.memory());
         if *state.node.memory() != state.announced {
             let earlier = std::mem::replace(&mut state.announced, state.node.memory().clone());
             for (rollout, abort) in state.announced.aborts.iter().filter(|(id, _)| !earlier.aborts.contains_key(id)) {

@@ -5,6 +5,7 @@ mod evidence;
 mod guard;
 mod harms;
 mod header;
+mod on_call;
 mod samples;
 mod stages;
 mod stops;

@@ -11,6 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use tidegate_base::random::mix;
 use tidegate_proto::rollout::{RolloutQuery, RolloutReport};
 use tidegate_proto::trial::TrialEvidence;
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::trial::changes::TrialChanges;
@@ -19,6 +20,8 @@ use crate::trial::counts::TrialCounts;
 /// One rollout on this node.
 pub struct Trial {
     pub rollout: Uuid,
+    /// Becomes true after an abort, which ends the long exchanges that have met the changes.
+    pub is_recalled: watch::Sender<bool>,
     /// Whether any client gets the changes.
     is_open: AtomicBool,
     pub changes: TrialChanges,
@@ -41,6 +44,7 @@ impl Trial {
     pub fn new(rollout: Uuid) -> Self {
         Self {
             rollout,
+            is_recalled: watch::Sender::new(false),
             is_open: AtomicBool::new(false),
             changes: TrialChanges::default(),
             counts: TrialCounts::default(),
