@@ -1,10 +1,12 @@
 //! Reports exchanges to the trial of a snapshot, with their routes in both configurations.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use tidegate_core::router::{RouteMatch, RouteQuery};
 use tidegate_proto::trial::{Concern, ExchangeTally, TrialBatch, TrialOutcome};
+use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::compiled::{Snapshot, TrialRole};
@@ -64,6 +66,32 @@ impl Snapshot {
             charge: (is_changed && end.units > 0).then(|| (end.consumer.unwrap_or_default(), end.units)),
         };
         trial.counts.end(exchange.ticket, &counted, now);
+    }
+
+    /// Returns the id of the rollout if this is the snapshot with its changes.
+    pub fn tried_rollout(&self) -> Option<Uuid> {
+        self.sides().filter(|sides| sides.is_new).map(|sides| sides.trial.rollout)
+    }
+
+    /// Returns a channel that becomes true with the abort of the rollout, if the request may have met a change.
+    pub fn recall_of(
+        &self,
+        query: &RouteQuery<'_>,
+        consumer: Option<Uuid>,
+        credential: Option<Uuid>,
+    ) -> Option<watch::Receiver<bool>> {
+        let TrialSides { trial, old, .. } = self.sides().filter(|sides| sides.is_new)?;
+        let plans = [old, self].map(|snapshot| Some(snapshot.find(query)?.plan));
+        let [old, new] = plans.map(|plan| plan.map(Arc::as_ref));
+        let parts = trial.changes.cohorts(TriedRequest { old, new, consumer, depth: RequestDepth::Route });
+
+        // Both snapshots share a plan unless something that it uses differs, such as a certificate.
+        let has_own_plan = plans[0].map(Arc::as_ptr) != plans[1].map(Arc::as_ptr);
+        let untriable = &trial.changes.untriable;
+        let has_met_change = parts.iter().any(|part| part.concern > Concern::None)
+            || credential.is_some_and(|id| untriable.contains(&id))
+            || (has_own_plan && !untriable.is_empty());
+        has_met_change.then(|| trial.is_recalled.subscribe())
     }
 
     /// Sorts the earlier requests of this snapshot's routes into the cohorts of a trial of `new`.

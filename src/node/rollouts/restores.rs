@@ -7,7 +7,7 @@
 use tidegate_base::clock::unix_ms;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::rollout::StoredRollout;
-use tidegate_entity::rollout::facts::{self, StartingDatabase};
+use tidegate_entity::rollout::notes::{self, StartingDatabase};
 use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutQuery, RolloutState};
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
@@ -30,7 +30,7 @@ impl RestoreWatch {
     pub(super) fn follow(&mut self, rollouts: &[StoredRollout], draft: &Draft<'_>) {
         let watched = |rollout: &StoredRollout| {
             let start = rollout.course.start.as_ref().filter(|_| rollout.course.state() == RolloutState::Running)?;
-            let database: StartingDatabase = facts::read(draft, rollout.id, facts::DATABASE)?;
+            let database: StartingDatabase = notes::read(draft, rollout.id, notes::DATABASE)?;
             // The instance of a later start may be one that this process has yet to read.
             let instance = database.instance.filter(|_| start.at_ms < self.opened_ms);
             Some((rollout.id, StartingDatabase { instance, ..database }))

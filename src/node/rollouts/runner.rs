@@ -132,7 +132,7 @@ impl RolloutRunner {
         if self.state.locked().prepared.rollout == rollout {
             return;
         }
-        let tried = edits.iter().filter_map(plan::tried).collect();
+        let tried = TrialChanges::of(edits);
         let labels = edits.iter().map(|edit| (plan::change_id(edit.kind, edit.id), plan::label(draft, edit))).collect();
         // A Machine without a volume has lost its file.
         let stored = RolloutNotes::of(draft, rollout).stopped.remove(&self.handles.queries.node_id);

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::history::format::RecordedRollout;
-use tidegate_entity::rollout::{StoredRollout, facts};
+use tidegate_entity::rollout::{StoredRollout, notes};
 
 use crate::access::area::has_host;
 use crate::access::identity::Identity;
@@ -31,7 +31,7 @@ impl RolloutTeam {
 
 impl<'a> RolloutOwner<'a> {
     pub(crate) fn of(rollout: &'a StoredRollout, draft: &Draft<'_>) -> Self {
-        Self { name: &rollout.actor, team: facts::read(draft, rollout.id, facts::TEAM) }
+        Self { name: &rollout.actor, team: notes::read(draft, rollout.id, notes::TEAM) }
     }
 
     pub(crate) fn in_history(rollout: &'a RecordedRollout) -> Self {
@@ -85,7 +85,7 @@ mod tests {
 
     use tidegate_entity::catalog::Catalog;
     use tidegate_entity::history::format::StoredHistory;
-    use tidegate_entity::rollout::facts::StartingDatabase;
+    use tidegate_entity::rollout::notes::StartingDatabase;
     use tidegate_entity::{Doc, Entity, Kind};
     use tidegate_proto::Revision;
 
@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn facts_and_aborts_in_their_first_format_are_read() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/rollouts-1/facts.json");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/releases/rollouts-1/notes.json");
         let rows: Vec<(String, Doc)> = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
         let entities = rows.iter().filter_map(|(kind, doc)| Entity::from_doc(Kind::named_or_record(kind)?, doc));
         let catalog = Catalog::of(entities.map(Arc::new), Revision::default());
@@ -105,6 +105,6 @@ mod tests {
             assert_eq!((owner.name, owner.team.unwrap().scope.paths), ("ci", vec!["/shop".to_owned()]));
         }
         let database = StartingDatabase { epoch: 2, instance: Some(18_000_000_000_000_000_007) };
-        assert_eq!(facts::read(&draft, rollout.id, facts::DATABASE), Some(database));
+        assert_eq!(notes::read(&draft, rollout.id, notes::DATABASE), Some(database));
     }
 }

@@ -8,9 +8,8 @@ use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::node::HOLD_MS;
 use tidegate_entity::Doc;
 use tidegate_entity::catalog::draft::Draft;
-use tidegate_entity::rollout::notes::RolloutNote;
 use tidegate_entity::history::format::HistoryAuthor;
-use tidegate_entity::rollout::facts::{self, StartingDatabase};
+use tidegate_entity::rollout::notes::{self, RolloutNote, StartingDatabase};
 use tidegate_entity::rollout::{self, StoredRollout, changes};
 use tidegate_proto::Revision;
 use tidegate_proto::rollout::{GuardFigures, RolloutAbort, RolloutEvent, RolloutQuery, RolloutStart, RolloutState};
@@ -101,7 +100,7 @@ async fn create(handles: &AdminHandles, caller: &Caller, body: &Doc) -> RolloutR
 
         let rollout = StoredRollout::create(draft, name, caller.actor(), unix_ms());
         if let Some(team) = RolloutTeam::of(identity) {
-            facts::store(draft, rollout.id, facts::TEAM, &team);
+            notes::store(draft, rollout.id, notes::TEAM, &team);
         }
         Ok(())
     })
@@ -116,7 +115,7 @@ fn record_database(handles: &AdminHandles, draft: &mut Draft<'_>, id: Uuid) {
     let store = handles.ledger.store();
     if store.address().is_some() {
         let database = StartingDatabase::of(draft, store.instance());
-        facts::store(draft, id, facts::DATABASE, &database);
+        notes::store(draft, id, notes::DATABASE, &database);
     }
 }
 

@@ -7,7 +7,6 @@
 pub mod changes;
 #[doc(hidden)]
 pub mod concerned;
-pub mod facts;
 pub mod keys;
 pub mod notes;
 pub mod openings;
@@ -115,7 +114,7 @@ impl StoredRollout {
             id: self.id,
             name: self.name.clone(),
             author: self.actor.clone(),
-            team: facts::read(draft, self.id, facts::TEAM),
+            team: notes::read(draft, self.id, notes::TEAM),
             // PostgreSQL stores no null characters.
             reason: abort.map(|abort| abort.reason.replace('\0', "")),
         };

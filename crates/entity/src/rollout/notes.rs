@@ -1,8 +1,9 @@
-//! The plan and the evidence of a rollout. They are stored like its events, but its state does not depend on them.
+//! What is known about a rollout beside its state. Notes are stored among its events, where older versions skip them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tidegate_proto::trial::{PlannedChange, TrialEvidence};
 use uuid::{Uuid, Version};
@@ -12,6 +13,20 @@ use crate::kind::Kind;
 use crate::rollout::records::{EventRecord, PARENT, RolloutReference, part_id, remove, write};
 use crate::stored::Entity;
 
+/// The slot with the role and the scope of the token that has created a rollout. The token may end before its rollout.
+pub const TEAM: &str = "team";
+/// The slot with the `StartingDatabase`.
+pub const DATABASE: &str = "database";
+
+/// The PostgreSQL database in which a rollout was started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartingDatabase {
+    pub epoch: u64,
+    /// A number that no copy of the database has. A restart of the server changes it, too.
+    pub instance: Option<u64>,
+}
+
+/// The notes about the stages.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(tag = "event", rename_all = "snake_case")]
 #[non_exhaustive]
@@ -24,7 +39,7 @@ pub enum RolloutNote {
     Judged { evidence: TrialEvidence },
 }
 
-/// The sum of the notes of one rollout.
+/// The sum of these notes of one rollout.
 #[derive(Default)]
 #[non_exhaustive]
 pub struct RolloutNotes {
@@ -35,6 +50,12 @@ pub struct RolloutNotes {
     pub judged: Option<TrialEvidence>,
 }
 
+impl StartingDatabase {
+    pub fn of(draft: &Draft<'_>, instance: Option<u64>) -> Self {
+        Self { epoch: draft.beginning().0.epoch, instance }
+    }
+}
+
 impl RolloutNote {
     pub fn record(&self, draft: &mut Draft<'_>, rollout: Uuid) {
         let slot = match self {
@@ -43,21 +64,20 @@ impl RolloutNote {
             Self::Judged { .. } => "judged".to_owned(),
         };
         if let Self::Judged { .. } = self {
-            for (record, _) in read(draft, rollout).iter().filter(|(_, note)| matches!(note, Self::Stopped { .. })) {
+            for (record, _) in
+                about_stages(draft, rollout).iter().filter(|(_, note)| matches!(note, Self::Stopped { .. }))
+            {
                 remove(draft, Kind::ROLLOUT_EVENTS, record.id());
             }
         }
-
-        let id = uuid::Builder::from_custom_bytes(part_id(rollout, &slot).into_bytes()).into_uuid();
-        let event = serde_json::to_string(self).unwrap_or_default();
-        write(draft, Kind::ROLLOUT_EVENTS, &EventRecord { id, rollout: RolloutReference { id: rollout }, event });
+        store(draft, rollout, &slot, self);
     }
 }
 
 impl RolloutNotes {
     pub fn of(draft: &Draft<'_>, rollout: Uuid) -> Self {
         let mut notes = Self::default();
-        for (_, note) in read(draft, rollout) {
+        for (_, note) in about_stages(draft, rollout) {
             match note {
                 RolloutNote::Planned { changes } => notes.plan = Some(changes),
                 RolloutNote::Stopped { node, evidence } => drop(notes.stopped.insert(node, evidence)),
@@ -68,12 +88,27 @@ impl RolloutNotes {
     }
 }
 
+pub fn store(draft: &mut Draft<'_>, rollout: Uuid, slot: &str, note: &impl Serialize) {
+    let event = serde_json::to_string(note).unwrap_or_default();
+    let record = EventRecord { id: note_id(rollout, slot), rollout: RolloutReference { id: rollout }, event };
+    write(draft, Kind::ROLLOUT_EVENTS, &record);
+}
+
+pub fn read<T: DeserializeOwned>(draft: &Draft<'_>, rollout: Uuid, slot: &str) -> Option<T> {
+    let record: EventRecord = draft.get(Kind::ROLLOUT_EVENTS, note_id(rollout, slot))?.read().ok()?;
+    serde_json::from_str(&record.event).ok()
+}
+
 /// Whether an entity of `rollout_events` is a note. The version of its id shows that without reading it.
 pub(super) fn is_note(record: &Entity) -> bool {
     record.id().get_version() == Some(Version::Custom)
 }
 
-fn read(draft: &Draft<'_>, rollout: Uuid) -> Vec<(Arc<Entity>, RolloutNote)> {
+fn note_id(rollout: Uuid, slot: &str) -> Uuid {
+    uuid::Builder::from_custom_bytes(part_id(rollout, slot).into_bytes()).into_uuid()
+}
+
+fn about_stages(draft: &Draft<'_>, rollout: Uuid) -> Vec<(Arc<Entity>, RolloutNote)> {
     let with_note = |record: Arc<Entity>| {
         let note = serde_json::from_str(&record.read::<EventRecord>().ok()?.event).ok()?;
         Some((record, note))

@@ -46,7 +46,9 @@ pub(super) async fn of_tunnel(record: Option<&ExchangeRecord>) {
 
 /// Returns a future that ends `delay` after the abort, and never for an exchange that has met no change.
 fn after_abort(record: &ExchangeRecord, delay: Duration) -> impl Future<Output = ()> + use<> {
-    let recall = record.plugins.snapshot().recall_of(&route_query(record), record.consumer().is_some());
+    let state = record.plugins.state();
+    let credential = state.credential.map(|credential| credential.id);
+    let recall = record.plugins.snapshot().recall_of(&route_query(record), state.consumer, credential);
     async move {
         let Some(mut recall) = recall else { return pending().await };
         // The channel stays open, because the exchange keeps its snapshot.

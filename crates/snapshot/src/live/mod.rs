@@ -1,6 +1,5 @@
 //! The snapshot that requests currently use. One task publishes snapshots, and workers read them.
 
-mod recall;
 pub mod service_version;
 mod serving;
 

@@ -3,14 +3,16 @@
 //! What concerns a request depends on its routes in both configurations, and not on the one that serves it. So the guard
 //! compares like with like.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::EntityEdit;
 use tidegate_entity::rollout::openings::restricts_access;
-use tidegate_entity::rollout::plan::TriedChange;
+use tidegate_entity::rollout::plan::{self, TriedChange};
 use tidegate_proto::trial::{Concern, TrialCohort};
 use uuid::Uuid;
 
@@ -18,9 +20,13 @@ use crate::plan::{RoutePlan, ServiceBackend};
 use crate::trial::counts::{CohortPart, CohortParts};
 use crate::upstream_group::UpstreamGroup;
 
-/// The changes that requests can try, by their subjects.
 #[derive(Clone, Default)]
-pub struct TrialChanges(HashMap<(Kind, Uuid), Vec<TriedChange>, RandomState>);
+pub struct TrialChanges {
+    /// The changes that requests can try, by their subjects.
+    triable: HashMap<(Kind, Uuid), Vec<TriedChange>, RandomState>,
+    /// The entities of the others.
+    pub(crate) untriable: BTreeSet<Uuid>,
+}
 
 /// A request as both configurations see it.
 #[derive(Clone, Copy)]
@@ -41,22 +47,24 @@ pub enum RequestDepth {
     Service(SocketAddr),
 }
 
-impl FromIterator<TriedChange> for TrialChanges {
-    fn from_iter<I: IntoIterator<Item = TriedChange>>(changes: I) -> Self {
+impl TrialChanges {
+    pub fn of(edits: &[EntityEdit]) -> Self {
         let mut all = Self::default();
-        for change in changes {
-            all.0.entry(change.subject).or_default().push(change);
+        for edit in edits {
+            if let Some(change) = plan::tried(edit) {
+                all.triable.entry(change.subject).or_default().push(change);
+            } else {
+                all.untriable.insert(edit.id);
+            }
         }
         all
     }
-}
 
-impl TrialChanges {
     /// Returns all cohorts of a request.
     pub(crate) fn cohorts(&self, request: TriedRequest<'_>) -> CohortParts {
         let mut parts = CohortParts::new();
         let mut add = |subject, is_tried: bool| {
-            for change in self.0.get(&subject).into_iter().flatten() {
+            for change in self.triable.get(&subject).into_iter().flatten() {
                 let is_tried = is_tried && change.target.is_none_or(|target| request.tries_target(target));
                 parts.push(CohortPart { cohort: TrialCohort::Change(change.id), concern: change.concern, is_tried });
             }
@@ -89,9 +97,10 @@ impl TrialChanges {
 
     /// Whether the old configuration has a check for the request that the new one lacks, or that sees another consumer.
     pub(crate) fn rechecks(&self, request: TriedRequest<'_>) -> bool {
-        let has_new_consumer = request.consumer.is_some_and(|id| self.0.contains_key(&(Kind::CONSUMERS, id)));
+        let has_new_consumer = request.consumer.is_some_and(|id| self.triable.contains_key(&(Kind::CONSUMERS, id)));
         let is_kept = |old: &Instance| {
-            !self.0.contains_key(&(Kind::PLUGINS, old.id)) && request.instances(request.new).any(|new| new.id == old.id)
+            !self.triable.contains_key(&(Kind::PLUGINS, old.id))
+                && request.instances(request.new).any(|new| new.id == old.id)
         };
         let mut checks =
             request.instances(request.old).filter(|it| it.plugin.may_refuse() || restricts_access(&it.name));
