@@ -4,7 +4,7 @@ use serde_json::Value;
 use tidegate_entity::declare::rules::is_vault_reference;
 use tidegate_entity::declare::{Auto, Field, FieldType};
 use tidegate_entity::kind::plugin_declaration::Plugins;
-use tidegate_entity::{Doc, Kind};
+use tidegate_entity::{Doc, Entity, Kind};
 
 /// Stands for a secret in JSON, as in the settings of `GET /`.
 pub(crate) const MASKED: &str = "******";
@@ -76,6 +76,23 @@ pub(crate) fn masked(kind: Kind, mut doc: Doc, plugins: &Plugins) -> Doc {
         }
     }
     doc
+}
+
+/// Returns the values that `masked` hides, and of a list each element.
+pub(crate) fn secrets_of(entity: &Entity, plugins: &Plugins) -> Vec<Value> {
+    let shown = masked(entity.kind(), entity.doc(), plugins);
+    let mut secrets = Vec::new();
+    add_hidden(&entity.doc().into(), &shown.into(), &mut secrets);
+    secrets
+}
+
+fn add_hidden(clear: &Value, shown: &Value, found: &mut Vec<Value>) {
+    match clear {
+        _ if clear == shown => {}
+        Value::Object(members) => members.iter().for_each(|(name, value)| add_hidden(value, &shown[name], found)),
+        Value::Array(list) => list.iter().enumerate().for_each(|(at, value)| add_hidden(value, &shown[at], found)),
+        secret => found.push(secret.clone()),
+    }
 }
 
 fn mask_record(kind: Option<Kind>, fields: &[Field], record: &mut Value) {

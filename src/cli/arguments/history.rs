@@ -55,7 +55,8 @@ pub(crate) enum HistoryCommand {
     /// Undo all changes after an entry or a time, on all nodes
     #[command(override_usage = "tidegate history restore [OPTIONS] <ID|--to TIME>")]
     #[command(after_help = examples!(
-        "tidegate history restore --to 10m",
+        "tidegate history restore --to 10m --keep-customers",
+        "tidegate history restore --to 1h --actor orders-ci",
         "tidegate history restore 01a6f3c2-8e10-7000-9e37-6a1d2f8b4c70 --yes"
     ))]
     Restore {
@@ -66,13 +67,31 @@ pub(crate) enum HistoryCommand {
         #[arg(long, value_name = "TIME", conflicts_with = "id")]
         to: Option<String>,
         #[command(flatten)]
+        selection: RestoreOptions,
+        #[command(flatten)]
         options: GoingBackOptions,
     },
 }
 
 #[derive(Debug, Args)]
+pub(crate) struct RestoreOptions {
+    /// Leave out consumers, with their credentials, groups and plugins
+    #[arg(long)]
+    pub keep_customers: bool,
+    /// Only entities with this tag; repeat it to require several
+    #[arg(long, value_name = "TAG")]
+    pub tag: Vec<String>,
+    /// Only entities of this kind, such as services; can be repeated
+    #[arg(long, value_name = "KIND")]
+    pub kind: Vec<String>,
+    /// Only changes by this token, consumer or address; can be repeated
+    #[arg(long, value_name = "NAME")]
+    pub actor: Vec<String>,
+}
+
+#[derive(Debug, Args)]
 pub(crate) struct GoingBackOptions {
-    /// Also bring back deleted and replaced credentials
+    /// Also bring back revoked credentials and secrets, and lift bans
     #[arg(long)]
     pub credentials: bool,
     /// Print the difference, and change nothing

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use serde_json::{Value, json};
 use tidegate_admin::answers::history::{HistoryPage, HistoryReturn, ShownEntry};
-use tidegate_entity::history::going_back::LeftOutReason;
+use tidegate_entity::history::going_back::terms::StayReason;
 
 use crate::cli::arguments::GlobalOptions;
-use crate::cli::arguments::history::{GoingBackOptions, HistoryCommand, HistoryOptions};
+use crate::cli::arguments::history::{GoingBackOptions, HistoryCommand, HistoryOptions, RestoreOptions};
 use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::changes::difference;
 use crate::cli::client::{NodeClient, NodeResponse};
@@ -16,6 +17,8 @@ use crate::cli::terminal::{confirm, pretty, print, print_error, printable, table
 /// Time limit for a request, and maximum size of its response in bytes. A restore may write 100,000 entities.
 const TIMEOUT: Duration = Duration::from_secs(300);
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
+/// Maximum number of printed entities that are left out as customers, and of those that are not selected.
+const UNSELECTED_MAX: usize = 10;
 
 pub(crate) async fn run(
     global: &GlobalOptions,
@@ -30,11 +33,11 @@ pub(crate) async fn run(
             Ok(())
         }
         Some(HistoryCommand::Revert { id, options }) => {
-            go_back(global, &format!("/history/{id}/revert"), None, &options).await
+            go_back(global, &format!("/history/{id}/revert"), None, &json!({}), &options).await
         }
-        Some(HistoryCommand::Restore { id, to, options }) => {
+        Some(HistoryCommand::Restore { id, to, selection, options }) => {
             let path = id.map_or_else(|| "/history/restore".to_owned(), |id| format!("/history/{id}/restore"));
-            go_back(global, &path, to, &options).await
+            go_back(global, &path, to, &body_of(&selection), &options).await
         }
     }
 }
@@ -71,12 +74,13 @@ async fn go_back(
     global: &GlobalOptions,
     path: &str,
     mut to: Option<String>,
+    body: &Value,
     options: &GoingBackOptions,
 ) -> Result<(), String> {
     let admin = client(global, &options.remote)?;
     let mut expect = None;
     if options.dry_run || !options.yes {
-        let response = post(&admin, path, options, [("dry_run", Some("1")), ("to", to.as_deref())]).await?;
+        let response = post(&admin, path, body, options, [("dry_run", Some("1")), ("to", to.as_deref())]).await?;
         let planned: HistoryReturn = response.read()?;
         if options.dry_run || planned.count == 0 {
             print(&response.json_or(options.json, |planned| format_outcome(planned) + &conclusion(planned, true))?);
@@ -90,7 +94,7 @@ async fn go_back(
         to = planned.to;
     }
 
-    let done = post(&admin, path, options, [("expect", expect.as_deref()), ("to", to.as_deref())]).await?;
+    let done = post(&admin, path, body, options, [("expect", expect.as_deref()), ("to", to.as_deref())]).await?;
     let format = |done: &HistoryReturn| {
         let difference = if options.yes { format_outcome(done) } else { String::new() };
         difference + &conclusion(done, false)
@@ -99,16 +103,23 @@ async fn go_back(
     Ok(())
 }
 
+/// Not the query, in which an earlier release would ignore the selection and restore everything.
+fn body_of(RestoreOptions { keep_customers, tag, kind, actor }: &RestoreOptions) -> Value {
+    let lists = [("tag", tag), ("kind", kind), ("actor", actor)].into_iter().filter(|(_, list)| !list.is_empty());
+    lists.map(|(name, list)| (name, json!(list))).chain(keep_customers.then_some(("customers", json!(false)))).collect()
+}
+
 async fn post(
     admin: &NodeClient,
     path: &str,
+    body: &Value,
     options: &GoingBackOptions,
     arguments: [(&str, Option<&str>); 2],
 ) -> Result<NodeResponse, String> {
     let arguments = arguments.into_iter().chain([("credentials", options.credentials.then_some("true"))]);
     let arguments = arguments.filter_map(|(name, value)| Some((name, value?)));
     let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(arguments).finish();
-    admin.post(&format!("{path}?{query}"), "application/json", "{}".to_owned()).await
+    admin.post(&format!("{path}?{query}"), "application/json", body.to_string()).await
 }
 
 fn format_entry(entry: &ShownEntry) -> String {
@@ -134,16 +145,22 @@ fn format_outcome(outcome: &HistoryReturn) -> String {
     let mut text = difference::of_changes(&outcome.changes);
     text += &difference::more(outcome.count, outcome.changes.len(), "\n");
 
-    for left_out in &outcome.left_out {
-        let why = match left_out.reason.known() {
-            Some(LeftOutReason::Credential) => "comes back with --credentials, as do all other revoked ones",
-            Some(LeftOutReason::Successor) => "stays, because it has replaced a credential that does not come back",
-            Some(LeftOutReason::NotRestorable) | None => "stays as it is",
-        };
-        text += &format!("left out {}: {why}\n", difference::subject(&left_out.entity));
+    let mut printed = 0;
+    for alike in outcome.left_out.chunk_by(|one, other| one.reason == other.reason) {
+        let is_chosen = matches!(alike[0].reason.known(), Some(StayReason::Customer | StayReason::NotSelected));
+        for left_out in alike.iter().take(if is_chosen { UNSELECTED_MAX } else { alike.len() }) {
+            text += &format!("left out {}: {}\n", difference::subject(&left_out.entity), left_out.why());
+            printed += 1;
+        }
     }
-    text += &difference::more(outcome.left_out_count, outcome.left_out.len(), " left out\n");
+    text += &difference::more(outcome.left_out_count, printed, " left out\n");
 
+    if outcome.keeps_revocations() {
+        text += "note: --credentials brings back revoked keys and secrets, and lifts bans\n";
+    }
+    if let count @ 1.. = outcome.customer_count {
+        text += &format!("warning: customers go back too ({count} of the changes): --keep-customers leaves them out\n");
+    }
     text.extend(outcome.warnings.iter().map(|warning| format!("warning: {}\n", printable(warning))));
     text
 }

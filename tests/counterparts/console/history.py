@@ -53,3 +53,23 @@ def check_a_deleted_key_comes_back_only_on_request(console: Console) -> None:
     press(page, "Revert now")
     assert console.status("GET", f"/key-auths/{key}") == 200
     console.admin("DELETE", f"/consumers/{consumer}")
+
+
+def check_a_restore_offers_to_leave_customers_out(console: Console) -> None:
+    page, main = console.page, console.page.locator("main")
+    console.admin("PUT", "/services/till", {"host": "till.test", "tags": ["shop"]})
+    console.open("/console/history/" + console.admin("GET", "/history?entity=till")["data"][0]["id"])
+    console.admin("PATCH", "/services/till", {"port": 81})
+    console.admin("PUT", "/consumers/newcomer", {"tags": ["shop"]})
+    press(page, "Restore to this point")
+    page.get_by_label("Tags").fill("shop")
+    press(page, "Select")
+    console.inspect()
+    press(page, "Leave customers out")
+    expect(main).to_contain_text("newcomer: stays as it is")
+    press(page, "Restore now")
+    expect(main).to_contain_text("tag=shop without customers")
+    assert console.admin("GET", "/services/till")["port"] == 80
+    assert console.status("GET", "/consumers/newcomer") == 200
+    console.admin("DELETE", "/consumers/newcomer")
+    console.admin("DELETE", "/services/till")

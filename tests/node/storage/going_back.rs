@@ -27,16 +27,16 @@ pub fn entries(node: &Node, query: &str) -> Vec<Value> {
     all
 }
 
-fn get(node: &Node, target: &str) -> Value {
+pub fn get(node: &Node, target: &str) -> Value {
     node.admin_ok("GET", target, &Value::Null)
 }
 
-fn newest(node: &Node) -> Value {
+pub fn newest(node: &Node) -> Value {
     get(node, "/history?size=1")["data"][0].take()
 }
 
 /// Makes a write that must succeed, and returns its entry.
-fn write(node: &Node, method: &str, path: &str, body: Value) -> Value {
+pub fn write(node: &Node, method: &str, path: &str, body: Value) -> Value {
     let response = node.admin(method, path, &body).unwrap();
     assert!(response.status < 300, "{method} {path}: {}", response.text());
     let entry = newest(node);
@@ -44,25 +44,25 @@ fn write(node: &Node, method: &str, path: &str, body: Value) -> Value {
     entry
 }
 
-fn go_back(node: &Node, entry: &Value, way: &str) -> (u16, Value) {
+pub fn go_back(node: &Node, entry: &Value, way: &str) -> (u16, Value) {
     let target = format!("/history/{}/{way}", entry["id"].as_str().unwrap());
     let response = Client::new(node.admin, false).request("POST", &target, &[], b"", WAIT_MAX).unwrap();
     (response.status, response.json().unwrap())
 }
 
-fn protect(node: &Node, backend: &Backend) {
+pub fn protect(node: &Node, backend: &Backend) {
     write(node, "PUT", "/services/guarded", json!({"url": backend.url()}));
     write(node, "POST", "/services/guarded/routes", json!({"paths": ["/guarded"]}));
     write(node, "POST", "/services/guarded/plugins", json!({"name": "key-auth"}));
 }
 
 /// Whether a key authenticates. Its consumer may be over a limit.
-fn works(node: &Node, key: &str) -> bool {
+pub fn works(node: &Node, key: &str) -> bool {
     node.get(node.proxy, &format!("/guarded?apikey={key}")).unwrap().status != 401
 }
 
 /// Runs a command with this input. Returns whether it succeeded, and what it printed.
-fn run(node: &Node, words: &str, input: &str) -> (bool, String) {
+pub fn run(node: &Node, words: &str, input: &str) -> (bool, String) {
     let mut command = node.command(words);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
@@ -274,12 +274,14 @@ fn restore_after_random_writes(writes: usize, restores: usize) {
             }
         }
         for _ in 0..restores {
-            revoked.extend(keys.iter().filter(|key| !works(&node, key)).cloned());
+            revoked = keys.iter().filter(|key| !works(&node, key)).cloned().collect();
             let (entry, expected) = &points[random.below(writes)];
             let (status, answer) = go_back(&node, entry, "restore");
             assert_eq!(status, 200, "seed {seed}: {answer}");
-            assert_eq!(export_without_keys(&node), *expected, "seed {seed}: {entry}");
             assert_eq!(revoked.iter().find(|key| works(&node, key)), None, "seed {seed}");
+            // The ACLs, groups and plugins of consumers may be bans.
+            assert_eq!(go_back(&node, entry, "restore?credentials=true").0, 200, "seed {seed}");
+            assert_eq!(export_without_keys(&node), *expected, "seed {seed}: {entry}");
         }
         println!("{writes} writes, {restores} restores, {} of {} keys revoked", revoked.len(), keys.len());
     }

@@ -11,6 +11,7 @@ mod history;
 mod idle;
 mod maps;
 mod outage;
+mod partial_restores;
 mod poolers;
 mod prepared;
 mod releases;

@@ -4,7 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tidegate_entity::Doc;
-use tidegate_entity::history::going_back::LeftOutReason;
+use tidegate_entity::history::going_back::terms::StayReason;
 use uuid::Uuid;
 
 use crate::answers::word::{Vocabulary, Word};
@@ -150,6 +150,8 @@ pub struct HistoryReturn {
     pub entries: usize,
     /// The number of entities that were changed.
     pub count: usize,
+    /// How many of them a restore with `customers=false` would leave as they are.
+    pub customer_count: usize,
     /// The first 1,000 changes.
     pub changes: Vec<ShownChange>,
     /// The number of entities that did not go back.
@@ -171,8 +173,8 @@ pub struct HistoryReturn {
 pub struct LeftOutEntity {
     #[serde(flatten)]
     pub entity: ChangedEntity,
-    /// A `credential` goes back with `credentials=true`, and its `successor` is then deleted.
-    pub reason: Word<LeftOutReason>,
+    /// A `credential`, `ban` or `secret` goes back with `credentials=true`, and its `successor` is then deleted.
+    pub reason: Word<StayReason>,
 }
 
 /// What a change did to its entity.
@@ -182,6 +184,30 @@ pub enum ChangeOperation {
     Created,
     Changed,
     Deleted,
+}
+
+impl LeftOutEntity {
+    /// Returns the reason for people.
+    pub fn why(&self) -> &'static str {
+        match self.reason.known() {
+            Some(StayReason::Credential) => "stays revoked",
+            Some(StayReason::Ban) => "stays as it is, because going back could lift a ban",
+            Some(StayReason::Secret) => "keeps its later settings, because a secret in them was replaced",
+            Some(StayReason::Successor) => "stays, because it may have replaced an earlier one",
+            Some(StayReason::Conflict) => "stays as it is, because someone else has changed it again",
+            Some(StayReason::Dependent) => "can only go back together with an entity that stays as it is",
+            Some(StayReason::Customer) => "stays as it is, like all customers",
+            Some(StayReason::NotSelected) => "is not selected",
+            Some(StayReason::NotRestorable) | None => "stays as it is",
+        }
+    }
+}
+
+impl HistoryReturn {
+    /// Whether more would go back with `credentials=true`.
+    pub fn keeps_revocations(&self) -> bool {
+        self.left_out.iter().any(|left| left.reason.known().is_some_and(StayReason::is_revocation))
+    }
 }
 
 impl Vocabulary for ChangeOperation {
@@ -196,14 +222,30 @@ impl Vocabulary for ChangeOperation {
     }
 }
 
-impl Vocabulary for LeftOutReason {
-    const KNOWN: &[Self] = &[Self::Credential, Self::Successor, Self::NotRestorable];
+impl Vocabulary for StayReason {
+    const KNOWN: &[Self] = &[
+        Self::Credential,
+        Self::Successor,
+        Self::NotRestorable,
+        Self::Ban,
+        Self::Secret,
+        Self::Conflict,
+        Self::Dependent,
+        Self::Customer,
+        Self::NotSelected,
+    ];
 
     fn word(self) -> &'static str {
         match self {
             Self::Credential => "credential",
             Self::Successor => "successor",
             Self::NotRestorable => "not_restorable",
+            Self::Ban => "ban",
+            Self::Secret => "secret",
+            Self::Conflict => "conflict",
+            Self::Dependent => "dependent",
+            Self::Customer => "customer",
+            Self::NotSelected => "not_selected",
         }
     }
 }

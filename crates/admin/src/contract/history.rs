@@ -46,7 +46,8 @@ pub(crate) const RESTORE: PathOperations = &[ApiOperation {
     id: "restore_history_entry",
     summary: "Returns the configuration to the state after an entry, as a new change.",
     ..REVERT[0]
-}];
+}
+.query(&[CREDENTIALS, EXPECT, DRY_RUN, WAIT, TIMEOUT_MS, TAG, KIND, ACTOR, CUSTOMERS])];
 
 pub(crate) const RESTORE_TIME: PathOperations = &[ApiOperation::own(
     "POST",
@@ -61,9 +62,19 @@ pub(crate) const RESTORE_TIME: PathOperations = &[ApiOperation::own(
     DRY_RUN,
     WAIT,
     TIMEOUT_MS,
+    TAG,
+    KIND,
+    ACTOR,
+    CUSTOMERS,
 ])];
 
-const CREDENTIALS: JsonMember = optional("credentials", Boolean, "Also brings back deleted and replaced credentials.");
+const TAG: JsonMember = optional("tag", Text, "Only entities with all these tags, separated by commas.");
+const KIND: JsonMember = optional("kind", Text, "Only entities of these kinds, such as `routes,plugins`.");
+const ACTOR: JsonMember = optional("actor", Text, "Only the changes of this `actor`, `consumer` or `client`.");
+const CUSTOMERS: JsonMember =
+    optional("customers", Boolean, "`false` leaves out consumers, with their credentials, groups and plugins.");
+const CREDENTIALS: JsonMember =
+    optional("credentials", Boolean, "Also brings back revoked credentials and secrets, and lifts bans.");
 const EXPECT: JsonMember = optional("expect", Text, "The `digest` of a dry run. Other changes than those are refused.");
 
 const NO_ENTRY: ApiResponse = json(404, "The history has no such entry.", ERROR);

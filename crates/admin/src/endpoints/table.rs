@@ -28,7 +28,8 @@ use crate::endpoints::{
 };
 use crate::entities::{AdminRequest, EntityApi};
 use crate::handles::AdminHandles;
-use crate::history::going_back::{self, WayBack};
+use crate::history::arguments::WayBack;
+use crate::history::going_back;
 use crate::history::list as history;
 use crate::message::body::MediaType;
 use crate::message::query::QueryArguments;
@@ -147,7 +148,7 @@ static TABLE: &[FixedEndpoint] = &[
         }
         .boxed()
     }),
-    awaited("/history/restore", Right::WHOLE, of_history::RESTORE_TIME, |call| {
+    awaited("/history/restore", Right::ROUTING, of_history::RESTORE_TIME, |call| {
         going_back::respond(call.entities, WayBack::RestoreTime, call.request).boxed()
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
@@ -158,7 +159,7 @@ static TABLE: &[FixedEndpoint] = &[
         async move { history::entry(&call.handles.ledger, entities, id, &query).await.unwrap_or_else(reply::rejected) }
             .boxed()
     }),
-    awaited("/history/{id}/restore", Right::WHOLE, of_history::RESTORE, |call| {
+    awaited("/history/{id}/restore", Right::ROUTING, of_history::RESTORE, |call| {
         going_back::respond(call.entities, WayBack::Restore(&call.keys[0]), call.request).boxed()
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),

@@ -2,15 +2,18 @@
 
 use http::StatusCode;
 use serde_json::{Value, json};
-use tidegate_base::clock::unix_ms;
-use tidegate_entity::Entity;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
+use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::history::format::StoredHistory;
-use tidegate_entity::history::going_back::{GoingBack, HistoryRefusal, HistoryTarget, NamedChange, WentBack};
+use tidegate_entity::history::going_back::GoingBack;
+use tidegate_entity::history::going_back::terms::{
+    HistoryRefusal, HistoryTarget, NamedChange, RestoreRules, ReturnReport, StayReason,
+};
 use tidegate_entity::history::lines::{self, ChangeLine};
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{may_have_warnings, warnings};
+use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
 use crate::access::right::Right;
@@ -18,34 +21,18 @@ use crate::access::token::Role;
 use crate::answers::history::{ChangedEntity, HistoryReturn, LeftOutEntity, ShownChange};
 use crate::entities::planned_write::PlannedWrite;
 use crate::entities::{AdminRequest, EntityApi};
+use crate::history::arguments::{ReturnArguments, WayBack};
 use crate::history::list::no_entry;
 use crate::history::time;
 use crate::history::visible::ChangeSieve;
-use crate::message::query::is_on;
 use crate::message::reply::{self, Reply};
-use crate::message::typed::{self, InvalidArgument};
+use crate::message::typed;
+use crate::secret_fields::secrets_of;
 
 /// Maximum number of entities in each list of a response.
 const LISTED_MAX: usize = 1_000;
 /// Maximum number of entities that the message of a conflict names.
 const NAMED_MAX: usize = 3;
-/// The arguments that the body may have in place of the query.
-const ARGUMENTS: [&str; 4] = ["credentials", "dry_run", "expect", "to"];
-
-/// What a path asks for. The text is the id of an entry.
-#[derive(Clone, Copy)]
-pub(crate) enum WayBack<'a> {
-    Revert(&'a str),
-    Restore(&'a str),
-    RestoreTime,
-}
-
-struct ReturnArguments {
-    target: HistoryTarget,
-    with_credentials: bool,
-    is_dry_run: bool,
-    expected: Option<String>,
-}
 
 pub(crate) async fn respond(entities: EntityApi<'_>, way: WayBack<'_>, request: AdminRequest<'_>) -> Reply {
     let store = entities.ledger.store();
@@ -64,11 +51,17 @@ pub(crate) async fn respond(entities: EntityApi<'_>, way: WayBack<'_>, request: 
     }
     let mut caller = entities.caller.clone();
     caller.origin.action = Some(arguments.action());
-    let ReturnArguments { target, with_credentials, is_dry_run, expected } = arguments;
+    let ReturnArguments { target, selection, with_credentials, is_dry_run, expected } = arguments;
     let plugins = entities.plugins;
     let is_multi_leader = store.name() == "embedded";
     let write: PlannedWrite<'_> = Box::new(move |draft| {
-        let outcome = GoingBack { target, with_credentials, is_multi_leader, plugins }.execute(draft);
+        let sees = |entity: &Entity, draft: &Draft<'_>| entities.caller.sees(entity, draft);
+        let rules = RestoreRules {
+            selection: &selection,
+            scope: entities.caller.identity.scope().is_some().then_some(&sees),
+            secrets: &|entity| secrets_of(entity, plugins),
+        };
+        let outcome = GoingBack { target, with_credentials, is_multi_leader, plugins }.execute_within(&rules, draft);
         let reply = match outcome.map(|outcome| HistoryReturn::new(target, outcome, draft, plugins)) {
             Ok(done) if expected.as_ref().is_none_or(|digest| *digest == done.digest) => return Ok(typed::ok(done)),
             Ok(_) => conflict("the configuration has changed since the dry run: look at the difference again"),
@@ -103,60 +96,14 @@ fn check_entry(entities: &EntityApi<'_>, id: Uuid) -> Result<(), Reply> {
     }
 }
 
-impl ReturnArguments {
-    /// An unknown member of the body is an error, because a misspelt `dry_run` would take effect.
-    fn parse(way: WayBack<'_>, request: AdminRequest<'_>) -> Result<Self, Reply> {
-        let query = request.query;
-        let body = request.body.into_doc();
-        if let Some(name) = body.keys().find(|name| !ARGUMENTS.contains(&name.as_str())) {
-            return Err(reply::bad_request(&format!("'{name}' is not one of {}", ARGUMENTS.join(", "))));
-        }
-        let text = |name: &str| {
-            let sent = body.get(name).map(|value| value.as_str().map_or_else(|| value.to_string(), str::to_owned));
-            sent.or_else(|| query.first(name).map(str::to_owned))
-        };
-        let flag = |name: &'static str| match text(name) {
-            Some(text) if is_on(&text) => Ok(true),
-            Some(text) if !["0", "false", "off", "no"].contains(&text.to_ascii_lowercase().as_str()) => {
-                Err(InvalidArgument::new(name, &format!("'{text}' is not true or false")).reply())
-            }
-            Some(_) | None => Ok(false),
-        };
-        let invalid_to = |reason| Err(InvalidArgument::new("to", reason).reply());
-        let target = match (way, text("to")) {
-            (WayBack::Revert(id), None) => HistoryTarget::Revert(id.parse().map_err(|_| no_entry(id))?),
-            (WayBack::Restore(id), None) => HistoryTarget::Restore(id.parse().map_err(|_| no_entry(id))?),
-            (WayBack::RestoreTime, Some(to)) => {
-                HistoryTarget::RestoreTime(time::parse("to", &to, unix_ms()).map_err(InvalidArgument::reply)?)
-            }
-            (WayBack::RestoreTime, None) => return invalid_to("required, as in to=10m"),
-            (WayBack::Revert(_) | WayBack::Restore(_), Some(_)) => {
-                return invalid_to("name an entry or a time, not both");
-            }
-        };
-        let is_dry_run = flag("dry_run")? || query.is_on("dry_run");
-        Ok(Self { target, with_credentials: flag("credentials")?, is_dry_run, expected: text("expect") })
-    }
-
-    /// Returns the member `action` of the new entry.
-    fn action(&self) -> String {
-        let credentials = if self.with_credentials { " with credentials" } else { "" };
-        match self.target {
-            HistoryTarget::Revert(id) => format!("revert {id}{credentials}"),
-            HistoryTarget::Restore(id) => format!("restore {id}{credentials}"),
-            HistoryTarget::RestoreTime(time_ms) => format!("restore {}{credentials}", time::text_of(time_ms)),
-        }
-    }
-}
-
 impl HistoryReturn {
-    fn new(target: HistoryTarget, outcome: WentBack, draft: &Draft<'_>, plugins: &Plugins) -> Self {
+    fn new(target: HistoryTarget, outcome: ReturnReport, draft: &Draft<'_>, plugins: &Plugins) -> Self {
         let mut edits = draft.edits();
         let begins = outcome.begins_ms.map(time::text_of);
         let begins = begins.map(|time| format!("the history begins at {time}: earlier changes are not undone"));
         let written = edits.iter().filter(|edit| may_have_warnings(edit.kind)).filter_map(|edit| edit.after.as_ref());
         let of_entities = written.take(LISTED_MAX).flat_map(|entity| warnings(entity.kind(), &entity.doc(), plugins));
-        let mut warnings: Vec<_> = begins.into_iter().chain(of_entities).collect();
+        let mut warnings: Vec<_> = begins.into_iter().chain(ban_warning(&outcome, &edits)).chain(of_entities).collect();
         warnings.dedup();
         let count = edits.len();
         let digest = digest(&edits);
@@ -172,6 +119,7 @@ impl HistoryReturn {
         Self {
             entries: outcome.entries,
             count,
+            customer_count: outcome.of_customers,
             changes,
             left_out_count,
             left_out: left_out.collect(),
@@ -180,6 +128,22 @@ impl HistoryReturn {
             to,
         }
     }
+}
+
+/// Warns if a consumer keeps its groups, but a plugin that gives them their effect goes back.
+fn ban_warning(outcome: &ReturnReport, edits: &[EntityEdit]) -> Option<String> {
+    let is_group = |kind| [Kind::ACLS, Kind::CONSUMER_GROUP_CONSUMERS].contains(&kind);
+    let may_ban = |reason| [StayReason::Ban, StayReason::Customer].contains(reason);
+    outcome.left_out.iter().find(|(change, reason)| is_group(change.kind) && may_ban(reason))?;
+
+    let plugins = edits.iter().filter(|edit| edit.kind == Kind::PLUGINS).filter_map(|edit| edit.before.as_deref());
+    plugins
+        .map(Entity::doc)
+        .find(|doc| value_at(doc, "name") == "acl" || !value_at(doc, "consumer_group").is_null())?;
+    Some(
+        "consumers keep their groups, but acl or a plugin of a group goes back: check that their bans still apply"
+            .into(),
+    )
 }
 
 /// Returns a hash of the edits that is the same on all nodes.

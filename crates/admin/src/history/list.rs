@@ -100,6 +100,13 @@ pub(super) fn no_entry(id: &str) -> Reply {
     reply::message(StatusCode::NOT_FOUND, &text)
 }
 
+/// Parses the argument `kind`.
+pub(super) fn kind_named(name: &str) -> Result<Kind, InvalidArgument> {
+    let by_path = || Kind::all().iter().copied().find(|kind| kind.path == Some(name));
+    let reason = format!("'{name}' is no kind of entity: use a plural such as services, plugins or key-auths");
+    Kind::named_or_record(name).or_else(by_path).ok_or_else(|| InvalidArgument::new("kind", &reason))
+}
+
 fn next(path: &str, query: &QueryArguments, offset: Option<&str>) -> Option<String> {
     let kept = FILTERS.into_iter().chain(["size"]).map(|name| (name, query.first(name)));
     offset.map(|offset| link(path, &kept.chain([("offset", Some(offset))]).collect::<Vec<_>>()))
@@ -108,11 +115,7 @@ fn next(path: &str, query: &QueryArguments, offset: Option<&str>) -> Option<Stri
 impl HistoryFilter {
     fn parse(query: &QueryArguments) -> Result<Self, InvalidArgument> {
         let [kind, entity, actor, since] = FILTERS.map(|name| query.first(name).filter(|text| !text.is_empty()));
-        let kind = kind.map(|name| {
-            let by_path = || Kind::all().iter().copied().find(|kind| kind.path == Some(name));
-            let reason = format!("'{name}' is no kind of entity: use a plural such as services, plugins or key-auths");
-            Kind::named_or_record(name).or_else(by_path).ok_or_else(|| InvalidArgument::new("kind", &reason))
-        });
+        let kind = kind.map(kind_named);
         let since_ms = since.map_or(Ok(0), |text| time::parse("since", text, unix_ms()))?;
         Ok(Self {
             kind: kind.transpose()?,

@@ -1,5 +1,6 @@
 //! `/history`: who changed what, and going back. `tidegate_entity::history` has the rules.
 
+pub(crate) mod arguments;
 pub(crate) mod going_back;
 pub(crate) mod list;
 pub(crate) mod shown;

@@ -72,9 +72,8 @@ pub mod history {
         pub use tidegate_entity::history::format::{HistoryAuthor, HistoryEntry, StoredHistory};
     }
     pub mod going_back {
-        pub use tidegate_entity::history::going_back::{
-            GoingBack, HistoryRefusal, HistoryTarget, LeftOutReason, NamedChange, WentBack,
-        };
+        pub use tidegate_entity::history::going_back::terms::{HistoryRefusal, HistoryTarget, NamedChange};
+        pub use tidegate_entity::history::going_back::{GoingBack, LeftOutReason, WentBack};
     }
     pub mod lines {
         pub use tidegate_entity::history::lines::{ChangeLine, ChangeNames, of_edits};

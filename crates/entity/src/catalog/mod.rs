@@ -432,7 +432,7 @@ fn key_text(field: &str, value: &str) -> String {
 }
 
 /// As `unique_keys`, with the texts that the catalog's index has.
-fn index_keys(kind: Kind, doc: &Doc) -> Vec<(String, Doc)> {
+pub(crate) fn index_keys(kind: Kind, doc: &Doc) -> Vec<(String, Doc)> {
     unique_keys(kind, doc).into_iter().map(|(text, members)| (index_text(kind, text), members)).collect()
 }
 

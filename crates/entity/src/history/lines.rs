@@ -32,7 +32,7 @@ pub struct ChangeLine<'t> {
 }
 
 /// What an entity was called when it changed.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct ChangeNames {
     pub name: Option<String>,
     /// The name before the change, if it differs.

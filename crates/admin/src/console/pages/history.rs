@@ -4,7 +4,6 @@ use http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_entity::Kind;
-use tidegate_entity::history::going_back::LeftOutReason;
 use uuid::Uuid;
 
 use crate::access::right::Right;
@@ -24,6 +23,11 @@ const PATH: &str = "/console/history";
 const PAGE_SIZE: usize = 50;
 /// Maximum number of changes in a row of the list, and of differences for each.
 const ROW_LINES_MAX: usize = 3;
+/// The fields of the forms that select what goes back. The Admin API has arguments with the same names.
+const CHOICES: [&str; 5] = ["tag", "kind", "actor", "customers", "credentials"];
+/// Those of them that are typed, each with its label and an example.
+const TYPED_CHOICES: [(&str, &str, &str); 3] =
+    [("tag", "Tags", "any"), ("kind", "Kinds", "such as routes, plugins"), ("actor", "Changed by", "anyone")];
 const PERIODS: [(&str, &str); 5] =
     [("", "Any time"), ("15m", "15 minutes"), ("1h", "1 hour"), ("1d", "1 day"), ("7d", "7 days")];
 
@@ -86,7 +90,7 @@ pub(crate) async fn show(visit: &Visit, id: &str) -> Outcome {
     };
     let actions = html! {
         @if visit.may_configure() {
-            @if visit.may_read(Right::WHOLE) {
+            @if visit.may_read(Right::ROUTING) {
                 (visit.post_form(&format!("{path}/restore"), html! { button { "Restore to this point" } }))
             }
             @if entry.complete { (visit.post_form(&format!("{path}/revert"), html! { button.primary { "Revert" } })) }
@@ -100,9 +104,9 @@ pub(crate) async fn show(visit: &Visit, id: &str) -> Outcome {
 pub(crate) async fn go_back(visit: &Visit, id: &str, way: &str) -> Outcome {
     let entry = format!("/history/{}", parts::segment(id));
     let verb = if way == "revert" { "Revert" } else { "Restore" };
-    let credentials = visit.field("credentials");
     let expect = visit.field("expect");
-    let arguments = [("credentials", credentials), ("expect", expect), ("dry_run", expect.is_none().then_some("1"))];
+    let mut arguments = vec![("expect", expect), ("dry_run", expect.is_none().then_some("1"))];
+    arguments.extend(CHOICES.map(|name| (name, visit.field(name))));
     let answer = visit.call(Method::POST, &link(&format!("{entry}/{way}"), &arguments), None).await;
     let entry = format!("/console{entry}");
     let outcome = answer.typed.as_deref().and_then(|it| it.downcast_ref());
@@ -111,18 +115,13 @@ pub(crate) async fn go_back(visit: &Visit, id: &str, way: &str) -> Outcome {
             let sentence = format!("Done: {} went back. You can take this change back, too.", entities(*count));
             return Ok(Page::redirect(PATH).notice(Tone::Good, &sentence));
         }
-        Some(planned) => confirmation(visit, planned, (&entry, way, verb), credentials),
+        Some(planned) => confirmation(visit, planned, (&entry, way, verb)),
         None => refusal(&answer, &entry),
     };
     Ok(Page::new(Section::History, verb, content).parent("History", PATH).status(answer.status))
 }
 
-fn confirmation(
-    visit: &Visit,
-    planned: &HistoryReturn,
-    (entry, way, verb): (&str, &str, &str),
-    credentials: Option<&str>,
-) -> Markup {
+fn confirmation(visit: &Visit, planned: &HistoryReturn, (entry, way, verb): (&str, &str, &str)) -> Markup {
     let action = format!("{entry}/{way}");
     let shown = planned.changes.len().min(PAGE_SIZE);
     html! {
@@ -138,27 +137,65 @@ fn confirmation(
                 }
                 (visit.post_form(&action, html! {
                     input type="hidden" name="expect" value=(planned.digest);
-                    @if let Some(value) = credentials { input type="hidden" name="credentials" value=(value); }
+                    (hidden_fields(visit, &CHOICES))
                     div.row { button.primary { (verb) " now" } a.button href=(entry) { "Cancel" } }
                 }))
             }
         }
-        @if !planned.left_out.is_empty() {
-            (parts::card(&format!("Left out: {}", entities(planned.left_out_count)), html! {
-                p.hint {
-                    "Deleted or replaced credentials stay revoked, and their successors stay valid. Credits and strict "
-                    "weights never go back, and a restore leaves tokens as they are."
-                }
-                @for left in planned.left_out.iter().take(PAGE_SIZE) { div { (subject(&left.entity)) } }
-                @if planned.left_out.iter().any(|left| left.reason == LeftOutReason::Credential) {
-                    (visit.post_form(&action, html! {
-                        button.danger name="credentials" value="true" { "Include the credentials" }
-                    }))
-                }
+        @if planned.customer_count > 0 {
+            (parts::card(&format!("Customers: {}", entities(planned.customer_count)), html! {
+                p.hint { "Consumers go back too. Those that have signed up since are deleted with their keys." }
+                (visit.post_form(&action, html! {
+                    (hidden_fields(visit, &CHOICES))
+                    button name="customers" value="false" { "Leave customers out" }
+                }))
             }))
         }
+        @if way == "restore" { (parts::card("Restore only a part", selection_form(visit, &action))) }
+        @if !planned.left_out.is_empty() { (left_out_card(visit, planned, &action)) }
         @for change in &planned.changes[..shown] { (change_card(visit, change, "Now", "Afterwards")) }
         @if planned.count > shown { p.muted { "And " (entities(planned.count - shown)) " more." } }
+    }
+}
+
+fn selection_form(visit: &Visit, action: &str) -> Markup {
+    html! {
+        form.toolbar method="post" action=(action) {
+            (visit.csrf_field())
+            (hidden_fields(visit, &["customers", "credentials"]))
+            @for (name, label, example) in TYPED_CHOICES {
+                div.field {
+                    label for=(name) { (label) }
+                    input id=(name) name=(name) value=[visit.field(name)] placeholder=(example);
+                }
+            }
+            button { "Select" }
+        }
+    }
+}
+
+fn left_out_card(visit: &Visit, planned: &HistoryReturn, action: &str) -> Markup {
+    let more = planned.left_out_count.saturating_sub(PAGE_SIZE);
+    let content = html! {
+        @for left in planned.left_out.iter().take(PAGE_SIZE) { div { (subject(&left.entity)) ": " (left.why()) } }
+        @if more > 0 { p.muted { "And " (entities(more)) " more." } }
+        @if planned.keeps_revocations() {
+            p.hint { "With the credentials, revoked keys and secrets work again, and bans are lifted." }
+            (visit.post_form(action, html! {
+                (hidden_fields(visit, &CHOICES))
+                button.danger name="credentials" value="true" { "Include the credentials" }
+            }))
+        }
+    };
+    parts::card(&format!("Left out: {}", entities(planned.left_out_count)), content)
+}
+
+/// Passes fields of the posted form on to the next one.
+fn hidden_fields(visit: &Visit, names: &[&str]) -> Markup {
+    html! {
+        @for name in names {
+            @if let Some(value) = visit.field(name) { input type="hidden" name=(name) value=(value); }
+        }
     }
 }
 
