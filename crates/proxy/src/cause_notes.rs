@@ -12,7 +12,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use tidegate_core::plugin::chain::{Instance, Selected};
 use tidegate_core::plugin::{PluginResponse, Step};
-use tidegate_core::traffic::cause::{RequestCause, Responder, ShownTry, message_in};
+use tidegate_core::traffic::cause::{INCOMPLETE, RequestCause, Responder, ShownTry, message_in};
 use tidegate_entity::syntax::excerpt::shorten;
 
 /// Maximum number of tries that are noted before the last one. Services can have thousands of retries.
@@ -148,6 +148,15 @@ impl CauseNotes {
         self.answer(by, plugin, NotedReason::Incomplete(fault.to_string()));
     }
 
+    /// As `breaks_off`, for the fault of a plugin: one of `filtering`, or the one that has answered. The fault does not tell
+    /// which, so a plugin is named only if there is no other.
+    #[cold]
+    pub(crate) fn plugin_breaks_off(&self, mut filtering: Vec<Selected>, fault: &dyn Display) {
+        filtering.extend(self.answer.take().and_then(|answer| answer.plugin));
+        let plugin = filtering.pop().filter(|last| filtering.iter().all(|other| other.is_same_plugin(*last)));
+        self.answer(Responder::Plugin, plugin, NotedReason::Incomplete(fault.to_string()));
+    }
+
     #[inline]
     pub(crate) fn has_answer(&mut self) -> bool {
         self.answer.get_mut().is_some()
@@ -202,7 +211,7 @@ impl NotedReason {
             Self::None => None,
             Self::Text(text) => Some(text.to_string()),
             Self::Body(body) => message_in(body),
-            Self::Incomplete(fault) => Some(format!("response body is incomplete: {fault}")),
+            Self::Incomplete(fault) => Some(format!("{INCOMPLETE}: {fault}")),
         }
     }
 }

@@ -11,6 +11,9 @@ const BODY_BYTES_MAX: usize = 4 << 10;
 /// Where the JSON errors of plugins have their message. `exp` and `nbf` are those of `jwt`.
 const MESSAGE_POINTERS: [&str; 6] = ["/message", "/error_description", "/error/message", "/error", "/exp", "/nbf"];
 
+/// The beginning of the reason of a response that broke off.
+pub const INCOMPLETE: &str = "response body is incomplete";
+
 /// How a request came in, and why it got its response.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RequestCause {
@@ -50,6 +53,19 @@ pub struct ShownTry {
     pub outcome: String,
     /// From the selection of the target until the head of its response, or until the failure.
     pub duration_ms: f64,
+}
+
+impl RequestCause {
+    /// Whether the response broke off. The events between nodes have no member for that.
+    pub fn is_incomplete(&self) -> bool {
+        self.reason.as_ref().is_some_and(|reason| reason.starts_with(INCOMPLETE))
+    }
+
+    /// Replaces the reason if there is one, and keeps `is_incomplete`.
+    pub fn replace_reason(&mut self, text: &str) {
+        let text = if self.is_incomplete() { format!("{INCOMPLETE}: {text}") } else { text.to_owned() };
+        self.reason = self.reason.is_some().then_some(text);
+    }
 }
 
 /// Returns the message in the body of an error that a plugin has made. Nothing else of a body is shown, because it may

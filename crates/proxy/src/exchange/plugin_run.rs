@@ -385,6 +385,11 @@ impl PluginRun {
         self.scope().chain.instance(selected)
     }
 
+    /// Returns the instances that can change the body of the response.
+    pub(crate) fn filtering(&self) -> Vec<Selected> {
+        self.scope().chain.filtering(&self.state().run)
+    }
+
     /// Returns the plugins of the phases after `access`.
     #[inline(always)]
     fn scope(&self) -> PhaseScope<'_> {

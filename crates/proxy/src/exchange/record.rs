@@ -231,7 +231,7 @@ impl ExchangeRecord {
     pub(crate) fn body_failed(&self, fault: &ResponseFault) {
         tracing::info!(%fault, request_id = self.facts.id.as_str(), "response body is incomplete");
         if !matches!(fault, ResponseFault::Client(_)) {
-            self.cause.breaks_off(fault);
+            self.note_break(fault);
         }
     }
 
@@ -240,7 +240,17 @@ impl ExchangeRecord {
     pub(crate) fn end_body(&mut self, body: &ResponseBody) {
         self.grpc_status = body.grpc_status();
         if let Some(fault) = self.grpc_status.and_then(|_| body.call_fault()) {
-            self.cause.breaks_off(fault);
+            self.note_break(fault);
+        }
+    }
+
+    #[cold]
+    fn note_break(&self, fault: &ResponseFault) {
+        match fault {
+            ResponseFault::Plugin(_) => self.cause.plugin_breaks_off(self.plugins.filtering(), fault),
+            ResponseFault::Timeout | ResponseFault::Broken(_) | ResponseFault::Client(_) => {
+                self.cause.breaks_off(fault)
+            }
         }
     }
 

@@ -23,7 +23,8 @@ pub(super) fn row(
     list: &str,
 ) -> Markup {
     let reason = cause.as_ref().and_then(|cause| cause.reason.as_deref());
-    let is_incomplete = reason.is_some() && cause.as_ref().is_some_and(|it| it.answered_by == Responder::Service);
+    let is_incomplete =
+        reason.is_some() && cause.as_ref().is_some_and(|it| it.answered_by == Responder::Service || it.is_incomplete());
     let tone = match request.status {
         500.. => Tone::Bad,
         400.. => Tone::Warn,

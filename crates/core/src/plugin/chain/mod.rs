@@ -76,6 +76,12 @@ pub struct Selected {
     scope: SelectedScope,
 }
 
+impl Selected {
+    pub fn is_same_plugin(self, other: Self) -> bool {
+        self.plugin == other.plugin
+    }
+}
+
 impl ChainRun {
     /// Resets the run, so that another exchange can use its memory.
     #[inline]
@@ -349,6 +355,12 @@ impl PluginChain {
         }
         filters.sort_by_key(|filter| filter.stage());
         filters
+    }
+
+    /// Returns the selected instances that can change the body of a response. The cache only copies it.
+    pub fn filtering(&self, run: &ChainRun) -> Vec<Selected> {
+        let filters = |it: &Instance| it.plugin.phases().body_filter && !it.plugin.stands_in_for_service();
+        run.selected.iter().copied().filter(|selected| self.instance(*selected).is_some_and(filters)).collect()
     }
 
     /// Runs `trace` of the selected instances.

@@ -79,7 +79,6 @@ fn cause(record: &ExchangeRecord, answer: &NotedAnswer) -> RequestCause {
     let reason = match answer.by {
         Responder::Gateway | Responder::Nobody => answer.reason.text(),
         Responder::Plugin => redacted(),
-        // A filter of a plugin may have broken the body off.
         Responder::Service => redacted().or_else(|| error_of_service(record)),
     };
     let scheme = if record.is_https() { "https" } else { "http" };
