@@ -150,10 +150,24 @@ impl TrafficHistory {
 
     /// Returns the course of the same traffic as `routes`, in steps of `step_s` seconds.
     pub fn timeline(&self, now_s: u64, window_s: u64, step_s: NonZeroU64, route: Option<Uuid>) -> Timeline {
+        self.timeline_of_routes(now_s, window_s, step_s, &|id| route.is_none_or(|wanted| wanted == id))
+    }
+
+    /// As `timeline`, for several routes. The nil UUID stands for the requests without one.
+    pub fn timeline_of_routes(
+        &self,
+        now_s: u64,
+        window_s: u64,
+        step_s: NonZeroU64,
+        has_route: &dyn Fn(Uuid) -> bool,
+    ) -> Timeline {
         let window_s = window_s.min(SECONDS_MAX);
         let steps = vec![TimelineStep::default(); window_s.div_ceil(step_s.get()) as usize];
         let mut timeline = Timeline { steps, ..Timeline::default() };
-        let complete_from = self.read(now_s, window_s, route, |second, cell| {
+        let complete_from = self.read(now_s, window_s, None, |second, cell| {
+            if !has_route(cell.route) {
+                return;
+            }
             if let Some(step) = timeline.steps.iter_mut().nth_back(((now_s - 1 - second) / step_s) as usize) {
                 add(step, cell.counts());
             }
