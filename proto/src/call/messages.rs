@@ -1,6 +1,6 @@
 //! The requests and responses that exist only for calls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -85,6 +85,21 @@ pub enum CachePurge {
     Prefix(UrlPattern),
     /// The hashes of URLs to which requests have written.
     Written(Vec<u64>),
+    OfRoutes(OfRoutes<UrlRange>),
+}
+
+/// A request that is limited to some routes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OfRoutes<T> {
+    pub routes: BTreeSet<Uuid>,
+    pub query: T,
+}
+
+/// One URL, or all that begin with it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UrlRange {
+    pub url: UrlPattern,
+    pub is_prefix: bool,
 }
 
 /// A host and a percent-decoded path, with ASCII letters in lower case.

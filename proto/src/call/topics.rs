@@ -10,7 +10,7 @@ use uuid::Uuid;
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
     AcmeQuery, AcmeValue, AcmeValues, BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, KeyUse,
-    KeyUseQuery, LogoutAnswer, LogoutQuery, NodeEvent, NodeTraffic, PlaceRow, PurgeProgress, PurgeRecord,
+    KeyUseQuery, LogoutAnswer, LogoutQuery, NodeEvent, NodeTraffic, OfRoutes, PlaceRow, PurgeProgress, PurgeRecord,
     SessionAnswer, SessionQuery, ShadowRow, TrafficQuery, UpstreamFinding,
 };
 use crate::call::{Call, Extent, Priority, Topic};
@@ -169,6 +169,21 @@ pub const fn traffic<Route: Message>() -> Call<TrafficQuery, NodeTraffic<Vec<Rou
 /// Returns the course of the peer's traffic.
 pub const fn timeline<Timeline: Message>() -> Call<TrafficQuery, Timeline> {
     Call { topic: shown("timeline"), request: Format::JSON, response: Format::JSON }
+}
+
+/// As `requests`, for some routes. It is no further member of that call, which earlier releases would ignore.
+pub const fn route_requests<Filter: Message, Event: Message>() -> Call<OfRoutes<Filter>, NodeEvent<Event>> {
+    Call { topic: endless("route_requests", None, Priority::Display), request: Format::JSON, response: Format::JSON }
+}
+
+/// As `failures`, for some routes.
+pub const fn route_failures<Query: Message, Request: Message>() -> Call<OfRoutes<Query>, Vec<Request>> {
+    Call { topic: shown("route_failures"), request: Format::JSON, response: Format::SOME_ROWS }
+}
+
+/// As `timeline`, for some routes.
+pub const fn route_timeline<Timeline: Message>() -> Call<OfRoutes<TrafficQuery>, Timeline> {
+    Call { topic: shown("route_timeline"), request: Format::JSON, response: Format::JSON }
 }
 
 /// Returns the last changes that the peer has received through its Admin API.

@@ -108,11 +108,20 @@ impl RecentFailures {
 
     /// Returns the failures that a query selects, the newest first.
     pub fn find(&self, query: &FailureQuery) -> Vec<ReportedRequest> {
+        self.find_of_routes(query, &|_| true)
+    }
+
+    /// As `find`, among the failures of some routes. `None` stands for the requests without one.
+    pub fn find_of_routes(
+        &self,
+        query: &FailureQuery,
+        has_route: &dyn Fn(Option<Uuid>) -> bool,
+    ) -> Vec<ReportedRequest> {
         let mut found = Vec::new();
         for class in [&self.errors, &self.refusals] {
             let by_route = class.by_route.locked();
-            let selected =
-                by_route.values().flat_map(|entries| entries.iter().rev()).filter(|it| it.is_selected(query));
+            let of_routes = by_route.iter().filter(|(route, _)| has_route(**route));
+            let selected = of_routes.flat_map(|(_, entries)| entries.iter().rev()).filter(|it| it.is_selected(query));
             found.extend(selected.map(|entry| ReportedRequest::clone(&entry.report)));
         }
         found.order_by_key(|report| Reverse(report.request.time_ms));

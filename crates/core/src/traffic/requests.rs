@@ -3,6 +3,7 @@
 //! While nobody watches, an exchange costs one read of a flag. Each watcher gets at most `EVENTS_PER_S` requests per
 //! second and learns how many were left out. Credentials in the query are masked, and headers and bodies are not shown.
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -22,6 +23,8 @@ const EVENTS_PER_S: u32 = 200;
 const WAITING_MAX: usize = 256;
 /// Maximum number of watchers. Further ones get a receiver that is closed.
 pub const WATCHERS_MAX: usize = 16;
+/// Number of watchers from which those of some routes are refused, so that teams leave room for operators.
+pub const ROUTE_WATCHERS_MAX: usize = 12;
 /// Values of query arguments that are longer than this number of bytes are masked.
 const SHOWN_VALUE_MAX: usize = 15;
 /// Parts of the names of query arguments whose values are masked.
@@ -131,6 +134,8 @@ pub struct ShownRequest {
 #[derive(Debug)]
 struct Watcher {
     filter: RequestFilter,
+    /// `None`: all requests.
+    routes: Option<BTreeSet<Uuid>>,
     events: Outlet,
     pace: Mutex<Pace>,
 }
@@ -162,8 +167,13 @@ impl RequestFeed {
 
     /// Starts to watch. Ends when the receiver is dropped.
     pub fn follow(&self, filter: RequestFilter) -> mpsc::Receiver<FeedEvent> {
+        self.follow_routes(filter, None)
+    }
+
+    /// As `follow`, and only for `routes` if they are given.
+    pub fn follow_routes(&self, filter: RequestFilter, routes: Option<BTreeSet<Uuid>>) -> mpsc::Receiver<FeedEvent> {
         let (events, receiver) = mpsc::channel(WAITING_MAX);
-        self.add_watcher(filter, Outlet::WithCauses(events));
+        self.add_watcher(filter, routes, Outlet::WithCauses(events));
         receiver
     }
 
@@ -171,15 +181,16 @@ impl RequestFeed {
     #[doc(hidden)]
     pub fn watch(&self, filter: RequestFilter) -> mpsc::Receiver<RequestEvent> {
         let (events, receiver) = mpsc::channel(WAITING_MAX);
-        self.add_watcher(filter, Outlet::WithoutCauses(events));
+        self.add_watcher(filter, None, Outlet::WithoutCauses(events));
         receiver
     }
 
-    fn add_watcher(&self, filter: RequestFilter, events: Outlet) {
-        let watcher = Arc::new(Watcher { filter, events, pace: Mutex::default() });
+    fn add_watcher(&self, filter: RequestFilter, routes: Option<BTreeSet<Uuid>>, events: Outlet) {
+        let watchers_max = if routes.is_some() { ROUTE_WATCHERS_MAX } else { WATCHERS_MAX };
+        let watcher = Arc::new(Watcher { filter, routes, events, pace: Mutex::default() });
         self.watchers.rcu(|watchers| {
             let mut living: Vec<_> = watchers.iter().filter(|other| !other.events.is_closed()).cloned().collect();
-            if living.len() < WATCHERS_MAX {
+            if living.len() < watchers_max {
                 living.push(Arc::clone(&watcher));
             }
             living
@@ -199,7 +210,7 @@ impl RequestFeed {
         if watchers.iter().all(|watcher| watcher.events.is_closed()) {
             self.forget_watchers();
         }
-        for watcher in watchers.iter().filter(|watcher| watcher.filter.selects(request)) {
+        for watcher in watchers.iter().filter(|watcher| watcher.selects(request)) {
             watcher.offer(request, cause);
         }
     }
@@ -246,6 +257,11 @@ impl RequestFilter {
 }
 
 impl Watcher {
+    fn selects(&self, request: &FinishedRequest<'_>) -> bool {
+        let has_route = |routes: &BTreeSet<Uuid>| request.route.is_some_and(|route| routes.contains(&route.id));
+        self.routes.as_ref().is_none_or(has_route) && self.filter.selects(request)
+    }
+
     /// Sends a request, unless the watcher has got too many in this second.
     fn offer(&self, request: &FinishedRequest<'_>, cause: &dyn Fn() -> Option<RequestCause>) {
         let mut pace = self.pace.locked();

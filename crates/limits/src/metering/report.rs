@@ -70,6 +70,17 @@ pub struct ReportSelection {
     pub route: Option<Uuid>,
     /// In place of `query.consumer`.
     pub consumers: Option<BTreeSet<Uuid>>,
+    /// `None`: the usage of all routes and services.
+    pub scope: Option<UsageScope>,
+}
+
+/// The usage that one team may read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UsageScope {
+    /// For each present route, whether it is the team's.
+    pub routes: BTreeMap<Uuid, bool>,
+    /// The services of the team. They decide about the usage of deleted routes.
+    pub services: BTreeSet<Uuid>,
 }
 
 /// A `UsageGroup` with its route.
@@ -112,6 +123,12 @@ struct ReportPage<'a> {
     range: Range<u64>,
     /// Has the region of that part, and saves an allocation for each line.
     place: ReportPlace,
+}
+
+impl UsageScope {
+    fn contains(&self, route: Uuid, service: Uuid) -> bool {
+        self.routes.get(&route).copied().unwrap_or_else(|| self.services.contains(&service))
+    }
 }
 
 impl From<ReportQuery> for ReportSelection {
@@ -171,9 +188,12 @@ impl OpenPage for ReportPage<'_> {
     }
 
     fn add(&mut self, line: &UsageLine) {
-        let ReportSelection { query, by_route, route, .. } = self.selection;
+        let ReportSelection { query, by_route, route, scope, .. } = self.selection;
         let own_route = || line.context.as_ref().and_then(|context| context.route()).unwrap_or_default();
         if query.service.is_some_and(|id| id != line.key.service) || route.is_some_and(|id| id != own_route()) {
+            return;
+        }
+        if scope.as_ref().is_some_and(|scope| !scope.contains(own_route(), line.key.service)) {
             return;
         }
         let pick = |is_picked: bool, id: Uuid| if is_picked { id } else { Uuid::nil() };

@@ -77,7 +77,7 @@ impl PendingResponse {
             rules: Arc::clone(rules),
             keys,
             fill_keys,
-            origin: rules.cache.origin(url, rules.obeys_directives),
+            origin: rules.cache.origin(url, rules.obeys_directives).with_route(exchange.route_id),
             place: rules.cache.statistics().place(exchange.route_id, exchange.path),
             began: (Instant::now(), exchange.now_ms),
             guard: None,

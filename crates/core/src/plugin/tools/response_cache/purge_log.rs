@@ -5,12 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use tidegate_proto::call::messages::{CachePurge, PurgeProgress, PurgeRecord};
+use tidegate_proto::call::messages::{CachePurge, PurgeProgress, PurgeRecord, UrlPattern};
 
 /// Maximum memory of the records in bytes.
 pub(super) const LOG_BYTES_MAX: usize = 512 << 10;
 /// Memory of a record beside its names, in bytes.
 const RECORD_BYTES: usize = 160;
+/// Approximate memory in bytes for each route that a record names.
+const ROUTE_BYTES: usize = 32;
 /// Number of seconds after its last purge for which an origin is kept.
 const ORIGIN_LIFETIME_S: u64 = 86_400;
 /// Maximum number of origins. Beyond it, the one that has been idle longest is dropped.
@@ -191,8 +193,10 @@ impl OriginLog {
 }
 
 fn record_bytes(purge: &CachePurge) -> usize {
+    let url_bytes = |url: &UrlPattern| url.host.as_ref().map_or(0, String::len) + url.path.len();
     let names = match purge {
-        CachePurge::Url(url) | CachePurge::Prefix(url) => url.host.as_ref().map_or(0, String::len) + url.path.len(),
+        CachePurge::Url(url) | CachePurge::Prefix(url) => url_bytes(url),
+        CachePurge::OfRoutes(of) => url_bytes(&of.query.url) + of.routes.len() * ROUTE_BYTES,
         CachePurge::Written(hashes) => size_of_val(&hashes[..]),
         _ => 0,
     };

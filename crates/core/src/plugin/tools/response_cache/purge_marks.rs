@@ -13,7 +13,8 @@ use std::sync::{Mutex, OnceLock};
 
 use foldhash::quality::RandomState;
 use tidegate_base::lock::Lock;
-use tidegate_proto::call::messages::{CachePurge, UrlPattern};
+use tidegate_proto::call::messages::{CachePurge, OfRoutes};
+use uuid::Uuid;
 
 use crate::plugin::tools::response_cache::key::CacheKey;
 use crate::plugin::tools::response_cache::url::CachedUrl;
@@ -22,7 +23,7 @@ use crate::plugin::tools::response_cache::url::CachedUrl;
 /// per second, a response is outdated without need after 44 minutes on average.
 const WRITE_MARKS: usize = 1 << 18;
 const PURGE_MARKS: usize = 1 << 16;
-/// Number of purges by prefix that are kept. A response during whose transfer more were made is not stored.
+/// Number of purges by prefix or route that are kept. A response during whose transfer more were made is not stored.
 const PREFIXES_MAX: usize = 256;
 
 /// When a response was requested, and for which URL.
@@ -30,6 +31,8 @@ const PREFIXES_MAX: usize = 256;
 pub struct EntryOrigin {
     pub(super) number: u64,
     url: CachedUrl,
+    /// Nil for a request without a route.
+    route: Uuid,
     /// Positions of the marks that can outdate the response.
     marks: [u32; 3],
 }
@@ -48,7 +51,7 @@ pub(super) struct PurgeMarks {
 struct WidePurges {
     /// Number of the last purge of everything.
     all: u64,
-    prefixes: VecDeque<(u64, UrlPattern)>,
+    prefixes: VecDeque<(u64, CachePurge)>,
 }
 
 #[derive(Hash)]
@@ -62,6 +65,23 @@ impl EntryOrigin {
     pub fn url(&self) -> &CachedUrl {
         &self.url
     }
+
+    pub fn with_route(self, route: Option<Uuid>) -> Self {
+        Self { route: route.unwrap_or_default(), ..self }
+    }
+
+    /// Whether a purge that has no mark removes the response.
+    pub(super) fn is_within(&self, purge: &CachePurge) -> bool {
+        match purge {
+            CachePurge::Prefix(prefix) => self.url.has_prefix(prefix),
+            CachePurge::OfRoutes(OfRoutes { routes, query }) => {
+                self.url.has_prefix(&query.url)
+                    && (query.is_prefix || self.url.path() == query.url.path)
+                    && routes.contains(&self.route)
+            }
+            _ => true,
+        }
+    }
 }
 
 impl PurgeMarks {
@@ -69,7 +89,7 @@ impl PurgeMarks {
         let of_host = self.position(&MarkName::Url(Some(url.host()), url.path()));
         let of_all_hosts = self.position(&MarkName::Url(None, url.path()));
         let of_writes = if follows_writes { self.position(&MarkName::Written(url.shared_hash())) } else { of_host };
-        EntryOrigin { number: self.next_number(), url, marks: [of_host, of_all_hosts, of_writes] }
+        EntryOrigin { number: self.next_number(), url, route: Uuid::nil(), marks: [of_host, of_all_hosts, of_writes] }
     }
 
     pub(super) fn record(&self, purge: &CachePurge) {
@@ -77,14 +97,14 @@ impl PurgeMarks {
             CachePurge::Key(key) => self.set(&MarkName::Key(key)),
             CachePurge::Url(url) => self.set(&MarkName::Url(url.host.as_deref(), &url.path)),
             CachePurge::Written(hashes) => hashes.iter().for_each(|hash| self.record_write(*hash)),
-            CachePurge::Prefix(prefix) => {
+            CachePurge::Prefix(_) | CachePurge::OfRoutes(_) => {
                 let mut wide = self.wide.locked();
                 if wide.prefixes.len() == PREFIXES_MAX
                     && let Some((oldest, _)) = wide.prefixes.pop_front()
                 {
                     wide.all = wide.all.max(oldest);
                 }
-                wide.prefixes.push_back((self.next_number(), prefix.clone()));
+                wide.prefixes.push_back((self.next_number(), purge.clone()));
             }
             _ => {
                 let mut wide = self.wide.locked();
@@ -113,7 +133,7 @@ impl PurgeMarks {
         let wide = self.wide.locked();
         let mut later = wide.prefixes.iter().rev().take_while(|(number, _)| *number > origin.number);
         wide.all > origin.number
-            || later.any(|(_, prefix)| origin.url.has_prefix(prefix))
+            || later.any(|(_, purge)| origin.is_within(purge))
             || self.read(self.position(&MarkName::Key(key.as_bytes()))) > origin.number
             || self.outdates_stored(origin)
     }

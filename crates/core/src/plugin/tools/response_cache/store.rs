@@ -173,8 +173,7 @@ impl ResponseCache {
                 return removed.is_some() || self.fills.is_running(key);
             }
             CachePurge::Url(_) | CachePurge::Written(_) => {}
-            CachePurge::Prefix(prefix) => self.remove_all(|entry| entry.origin.url().has_prefix(prefix)),
-            _ => self.remove_all(|_| true),
+            _ => self.remove_all(|entry| entry.origin.is_within(purge)),
         }
         false
     }
