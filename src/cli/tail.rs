@@ -84,6 +84,8 @@ fn print_failures(
 /// Whether a filter names an entity or a region that does not exist.
 async fn is_unknown(admin: &NodeClient, filter: &str, value: &str) -> Result<bool, String> {
     Ok(match filter {
+        // A token with a scope sees neither the nodes nor all consumers that call its routes.
+        "consumer" | "region" if admin.get("/cluster", &[]).await?.status == StatusCode::FORBIDDEN => false,
         "route" | "service" | "consumer" => {
             let path = format!("/{filter}s/{}", utf8_percent_encode(value, NON_ALPHANUMERIC));
             admin.get(&path, &[]).await?.status == StatusCode::NOT_FOUND

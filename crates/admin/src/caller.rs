@@ -64,8 +64,12 @@ impl Caller {
 
     /// Whether the role may read the kind, and the entity is in the scope.
     pub(crate) fn sees(&self, entity: &Entity, draft: &Draft<'_>) -> bool {
-        self.identity.has(Right::of_kind(entity.kind()), false)
-            && self.identity.scope().is_none_or(|scope| ScopeView { scope, draft, states: None }.contains(entity))
+        self.identity.has(Right::of_kind(entity.kind()), false) && self.has_in_scope(entity, draft)
+    }
+
+    /// As `sees`, whatever the role.
+    pub(crate) fn has_in_scope(&self, entity: &Entity, draft: &Draft<'_>) -> bool {
+        self.identity.scope().is_none_or(|scope| ScopeView { scope, draft, states: None }.contains(entity))
     }
 
     /// Whether the entities of a kind that the caller sees are shown with their secrets.

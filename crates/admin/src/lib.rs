@@ -22,10 +22,12 @@ mod openapi;
 mod paths;
 pub mod readiness;
 mod redaction;
+mod request_feed;
 pub mod rollouts;
 mod secret_fields;
 mod server;
 pub mod status;
+mod team;
 mod tokens;
 
 // Paths of earlier releases.

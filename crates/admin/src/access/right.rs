@@ -56,7 +56,9 @@ impl Right {
     pub(crate) const USAGE: Self = Self { admits_scopes: false, ..Self::ANY };
     /// Reports about the whole cluster, which have no secrets. Only `admin` operates nodes.
     pub(crate) const CLUSTER: Self = Self { readers: &[Write, Read], writers: &[], admits_scopes: false };
-    /// The configuration as a whole, and the stored responses of all services.
+    /// Reports about the requests of routes.
+    pub(crate) const TRAFFIC: Self = Self { admits_scopes: true, ..Self::CLUSTER };
+    /// The stored responses of all services.
     pub(crate) const WHOLE: Self = Self { readers: &[Write], writers: &[Write], admits_scopes: false };
     pub(crate) const ADMIN: Self = Self { readers: &[], writers: &[], admits_scopes: false };
 

@@ -10,6 +10,9 @@ use crate::handles::AdminHandles;
 pub fn add_handlers(handles: &AdminHandles, handlers: &mut Handlers) {
     handles.queries.add_handlers(handlers);
     handlers.on_read(timeline::TIMELINE, &handles.traffic, |traffic, query| timeline::answer(traffic, query));
+    handlers.on_read(timeline::ROUTE_TIMELINE, &handles.traffic, |traffic, request| {
+        timeline::answer_for_routes(traffic, &request)
+    });
     handlers.on_read(FULLEST_COUNTERS, &handles.cluster, |cluster, size| counters::answer(&**cluster, size));
     handlers.on_read(UPSTREAM_STATES, &handles.live, |live, ()| upstreams::answer(live));
     handlers.on_read(SHADOW, &handles.cluster, |cluster, ()| shadow::answer(&**cluster));

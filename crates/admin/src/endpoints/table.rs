@@ -14,6 +14,7 @@ use tidegate_plugins::bundled;
 
 use crate::access::reach;
 use crate::access::right::Right;
+use crate::caller::Caller;
 use crate::contract::operation::{PathOperations, allowed_methods};
 use crate::contract::{
     acme as of_acme, cluster as of_cluster, configuration, history as of_history, node, overview as of_overview,
@@ -21,6 +22,7 @@ use crate::contract::{
 };
 use crate::endpoints::config::{self, ConfigLoader};
 use crate::endpoints::info::{self, NodeInfo};
+use crate::endpoints::of_plugins::cache_purges;
 use crate::endpoints::usage::{self, ConsumptionAction};
 use crate::endpoints::{
     acme, api_keys, audit, batch, cluster, explain, kind_endpoints, limits, log_level, metrics, models, of_plugins,
@@ -72,8 +74,8 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/cluster/conflicts", Right::CLUSTER, of_cluster::CONFLICTS, |call| {
         cluster::conflicts(call.handles).boxed()
     }),
-    report("/cluster/failures", Right::CLUSTER, requests::FAILURES, |handles, query| {
-        overview::failures::list(handles, query).boxed()
+    scoped_report("/cluster/failures", Right::TRAFFIC, requests::FAILURES, |handles, caller, query| {
+        overview::failures::list(handles, caller, query).boxed()
     }),
     direct("/cluster/leave", Right::CLUSTER, of_cluster::LEAVE, |call| {
         cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
@@ -99,12 +101,14 @@ static TABLE: &[FixedEndpoint] = &[
     awaited("/cluster/strict/reclaim", Right::CLUSTER, of_cluster::RECLAIM, |call| {
         strict::reclaim(call.handles).boxed()
     }),
-    direct("/cluster/tail", Right::CLUSTER, requests::TAIL, |call| tail::follow(call.handles, &call.request.query)),
-    report("/cluster/traffic", Right::CLUSTER, of_cluster::TRAFFIC, |handles, query| {
-        traffic::show(handles, query).boxed()
+    direct("/cluster/tail", Right::TRAFFIC, requests::TAIL, |call| {
+        tail::follow(call.handles, call.entities.caller, &call.request.query)
     }),
-    report("/cluster/traffic/timeline", Right::CLUSTER, of_overview::TIMELINE, |handles, query| {
-        overview::timeline::show(handles, query).boxed()
+    scoped_report("/cluster/traffic", Right::TRAFFIC, of_cluster::TRAFFIC, |handles, caller, query| {
+        traffic::show(handles, caller, query).boxed()
+    }),
+    scoped_report("/cluster/traffic/timeline", Right::TRAFFIC, of_overview::TIMELINE, |handles, caller, query| {
+        overview::timeline::show(handles, caller, query).boxed()
     }),
     report("/cluster/upstreams", Right::CLUSTER, of_overview::UPSTREAMS, |handles, query| {
         overview::upstreams::list(handles, query).boxed()
@@ -117,7 +121,7 @@ static TABLE: &[FixedEndpoint] = &[
     }),
     awaited("/config", Right::ADMIN, configuration::CONFIG, declarative)
         .with(BodyUse::Configuration, WriteEffect::ChangesUnlessDryRun),
-    awaited("/consumers/{consumers}/usage", Right::USAGE, of_usage::SHOW_OF_CONSUMER, |call| {
+    awaited("/consumers/{consumers}/usage", Right::ANY, of_usage::SHOW_OF_CONSUMER, |call| {
         usage_of(call, ConsumptionAction::Show)
     }),
     awaited("/consumers/{consumers}/usage/credit", Right::USAGE, of_usage::CREDIT_OF_CONSUMER, |call| {
@@ -128,7 +132,7 @@ static TABLE: &[FixedEndpoint] = &[
         usage_of(call, ConsumptionAction::Reset)
     }),
     direct("/debug/cluster/log-level/{log_level}", Right::CLUSTER, node::SET_CLUSTER_LOG_LEVEL, set_log_level),
-    awaited("/debug/match", Right::CLUSTER, node::EXPLAIN, |call| {
+    awaited("/debug/match", Right::TRAFFIC, node::EXPLAIN, |call| {
         async move { explain::explain(call.handles, call.entities.caller, &call.request.query).await }.boxed()
     }),
     direct("/debug/node/log-level", Right::CLUSTER, node::LOG_LEVEL, |call| log_level::show(call.handles)),
@@ -167,11 +171,9 @@ static TABLE: &[FixedEndpoint] = &[
         going_back::respond(call.entities, WayBack::Revert(&call.keys[0]), call.request).boxed()
     })
     .with(BodyUse::Parsed, WriteEffect::ChangesUnlessDryRun),
-    awaited("/proxy-cache", Right::WHOLE, node::PURGE_CACHE, |call| {
-        let now_s = call.entities.now_s;
-        async move {
-                of_plugins::cache_purges::respond(call.handles, &call.request.query, &call.raw_body.1, now_s).await
-            }
+    awaited("/proxy-cache", Right::ROUTING, node::PURGE_CACHE, |call| {
+        let EndpointCall { handles, entities, request, raw_body: (_, body), .. } = call;
+        async move { cache_purges::respond(handles, entities.caller, &request.query, &body, entities.now_s).await }
             .boxed()
     })
     .with(BodyUse::Raw, WriteEffect::Changes),
@@ -208,14 +210,14 @@ static TABLE: &[FixedEndpoint] = &[
         tags::list(&call.entities, Some(call.key()), &call.request)
     }),
     direct("/timers", Right::ANY, node::TIMERS, |_| reply::ok(&info::timers())),
-    awaited("/usage", Right::USAGE, of_usage::SHOW, |call| usage_of(call, ConsumptionAction::Show)),
+    awaited("/usage", Right::ANY, of_usage::SHOW, |call| usage_of(call, ConsumptionAction::Show)),
     awaited("/usage/credit", Right::USAGE, of_usage::CREDIT, |call| usage_of(call, ConsumptionAction::Credit)),
     awaited("/usage/credits", Right::USAGE, of_usage::CREDITS, credits),
     awaited("/usage/credits/{id}", Right::USAGE, of_usage::REVOKE, |call| {
         usage::credits::revoke(call.handles, call.entities.caller, &call.keys[0]).boxed()
     }),
-    report("/usage/report", Right::USAGE, usage_report::REPORT, |handles, query| {
-        usage::report::respond(handles, query).boxed()
+    scoped_report("/usage/report", Right::ANY, usage_report::REPORT, |handles, caller, query| {
+        usage::report::respond(handles, caller, query).boxed()
     }),
     awaited("/usage/reset", Right::USAGE, of_usage::RESET, |call| usage_of(call, ConsumptionAction::Reset)),
     report("/usage/statements", Right::USAGE, usage_report::STATEMENTS, |handles, query| {
@@ -282,6 +284,7 @@ enum Handler {
     Direct(DirectHandler),
     Awaited(AwaitedHandler),
     Report(ReportHandler),
+    ScopedReport(ScopedHandler),
     Plugin(&'static PluginEndpoint),
 }
 
@@ -289,12 +292,16 @@ type DirectHandler = fn(EndpointCall<'_>) -> Reply;
 type AwaitedHandler = fn(EndpointCall<'_>) -> BoxFuture<'_, Reply>;
 /// The handler of a report over all nodes.
 type ReportHandler = for<'a> fn(&'a AdminHandles, &'a QueryArguments) -> BoxFuture<'a, ReplyResult>;
+/// The handler of a report that shows a token with a scope only its part.
+type ScopedHandler = for<'a> fn(&'a AdminHandles, &'a Caller, &'a QueryArguments) -> BoxFuture<'a, ReplyResult>;
 
 impl FixedEndpoint {
     /// Returns the methods in alphabetical order, as in the header `Allow`.
     pub(crate) fn methods(&self) -> String {
         match self.handler {
-            Handler::Direct(_) | Handler::Awaited(_) | Handler::Report(_) => allowed_methods(self.operations),
+            Handler::Direct(_) | Handler::Awaited(_) | Handler::Report(_) | Handler::ScopedReport(_) => {
+                allowed_methods(self.operations)
+            }
             Handler::Plugin(endpoint) => endpoint.methods.to_owned(),
         }
     }
@@ -305,6 +312,9 @@ impl FixedEndpoint {
             Handler::Awaited(handler) => handler(call).await,
             Handler::Report(handler) => {
                 handler(call.handles, &call.request.query).await.unwrap_or_else(reply::rejected)
+            }
+            Handler::ScopedReport(handler) => {
+                handler(call.handles, call.entities.caller, &call.request.query).await.unwrap_or_else(reply::rejected)
             }
             Handler::Plugin(endpoint) => {
                 of_plugins::respond(endpoint, call.handles, call.keys, call.request, call.entities.now_s).await
@@ -377,7 +387,17 @@ const fn awaited(
 }
 
 const fn report(path: &'static str, right: Right, operations: PathOperations, handler: ReportHandler) -> FixedEndpoint {
+    assert!(!right.admits_scopes, "a handler without the caller cannot apply a scope");
     row(path, right, operations, Handler::Report(handler))
+}
+
+const fn scoped_report(
+    path: &'static str,
+    right: Right,
+    operations: PathOperations,
+    handler: ScopedHandler,
+) -> FixedEndpoint {
+    row(path, right, operations, Handler::ScopedReport(handler))
 }
 
 fn root(call: EndpointCall<'_>) -> Reply {

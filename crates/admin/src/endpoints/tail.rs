@@ -13,33 +13,31 @@ use futures_util::stream;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 use serde_json::json;
-use tidegate_core::traffic::requests::{RequestFilter, WATCHERS_MAX};
+use tidegate_core::traffic::requests::{ROUTE_WATCHERS_MAX, RequestFilter, WATCHERS_MAX};
 
+use crate::caller::Caller;
 use crate::handles::AdminHandles;
-use crate::handles::node_queries::REQUESTS;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
 use crate::message::reply_stream::ReplyStream;
 use crate::message::typed::InvalidArgument;
+use crate::request_feed;
 
 /// Interval of the comments.
 const COMMENT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Responds with an endless stream of events.
-pub(crate) fn follow(handles: &AdminHandles, query: &QueryArguments) -> Reply {
+pub(crate) fn follow(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> Reply {
     let filter = match filter(query) {
         Ok(filter) => filter,
         Err(invalid) => return invalid.reply(),
     };
     let region = query.first("region").map(str::to_owned);
-    let Some(own) = handles.queries.requests(filter.clone()) else {
-        let text = format!("{WATCHERS_MAX} clients follow the requests already, which is the maximum: end one of them");
+    let Some(events) = request_feed::open(handles, caller, filter) else {
+        let most = if caller.identity.scope().is_some() { ROUTE_WATCHERS_MAX } else { WATCHERS_MAX };
+        let text = format!("{most} clients follow the requests already, which is the maximum: end one of them");
         return reply::message(StatusCode::SERVICE_UNAVAILABLE, &text);
     };
-    let of_peer = |peer: String| {
-        handles.cluster.follow(REQUESTS, &peer, &filter).filter_map(|event| std::future::ready(event.ok())).boxed()
-    };
-    let events = stream::select_all(handles.cluster.peer_ids().into_iter().map(of_peer).chain([own]));
     let wanted =
         events.filter(move |event| std::future::ready(region.as_ref().is_none_or(|region| event.region == *region)));
     let requests = wanted.map(|event| Bytes::from(format!("data: {}\n\n", json!(event))));

@@ -12,11 +12,13 @@ use uuid::Uuid;
 
 use crate::answers::shared::NamedEntity;
 use crate::answers::traffic::{RegionRow, RouteRow, TrafficFigures, TrafficReport};
+use crate::caller::Caller;
 use crate::handles::node_queries::TRAFFIC;
 use crate::handles::{AdminHandles, node_answers};
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply, ReplyResult};
 use crate::message::typed;
+use crate::team::TeamView;
 
 /// Default length of the period in seconds.
 const WINDOW_S: u64 = 60;
@@ -41,8 +43,8 @@ const ORDERS: [(&str, Rank); 4] = [
 
 /// Responds with the traffic of the last `window` seconds, at most 900. `route`: id or name of the only route to show;
 /// `region`: the only region to count; `sort`: one of `ORDERS`; `size`: maximum number of routes.
-pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
-    let selection = match selection(handles, query) {
+pub(crate) async fn show(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> ReplyResult {
+    let selection = match selection(handles, caller, query) {
         Ok(selection) => selection,
         Err(refusal) => return Ok(*refusal),
     };
@@ -57,6 +59,9 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
     let parts = answers.into_iter().map(|answer| answer.response);
     let parts = parts.filter(|part| region.is_none_or(|region| region == part.region));
     let mut sums: Vec<_> = sums(parts).into_iter().collect();
+    if let Some(team) = TeamView::of(caller, &handles.ledger) {
+        sums.retain(|(route, _)| route.is_some_and(|id| team.has(Kind::ROUTES, id)));
+    }
     // The bits of floats that are not negative have the same order as their values.
     sums.sort_by_cached_key(|(route, sum)| (Reverse((rank(&sum.total).to_bits(), sum.total.requests)), *route));
     let of_region = |(region, traffic)| RegionRow { figures: figures(&traffic, window_s), region };
@@ -68,13 +73,21 @@ pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> Repl
     Ok(typed::ok(TrafficReport { window_s, data: rows.collect(), missing }))
 }
 
-/// Reads the arguments `window` and `route`.
-pub(super) fn selection(handles: &AdminHandles, query: &QueryArguments) -> Result<TrafficQuery, Box<Reply>> {
+/// Reads the arguments `window` and `route`. A route outside the scope of the caller is not found.
+pub(super) fn selection(
+    handles: &AdminHandles,
+    caller: &Caller,
+    query: &QueryArguments,
+) -> Result<TrafficQuery, Box<Reply>> {
     let window_s = query.first("window").map_or(Some(WINDOW_S), |text| text.parse().ok());
     let window_s = window_s.filter(|window_s| (1..=SECONDS_MAX).contains(window_s)).ok_or_else(|| {
         Box::new(reply::bad_request(&format!("window must be a number of seconds from 1 to {SECONDS_MAX}")))
     })?;
-    let route = query.first("route").map(|key| route_id(handles, key).ok_or_else(|| Box::new(reply::not_found())));
+    let find = |key| match TeamView::of(caller, &handles.ledger) {
+        Some(team) => team.select_routes(Some(key)).pop_first(),
+        None => route_id(handles, key),
+    };
+    let route = query.first("route").map(|key| find(key).ok_or_else(|| Box::new(reply::not_found())));
     Ok(TrafficQuery { window_s, route: route.transpose()? })
 }
 

@@ -1,6 +1,7 @@
 //! Data that only one node has, for the endpoints that show it for the whole cluster: its traffic, its requests, and the
 //! changes that it received. Peers ask for it over the connections between nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::stream::{self, BoxStream};
@@ -13,14 +14,17 @@ use tidegate_core::traffic::failures::FailureQuery;
 use tidegate_core::traffic::history::RouteTraffic;
 use tidegate_core::traffic::models::ModelUse;
 use tidegate_core::traffic::requests::{FeedEvent, ReportedRequest, RequestFilter};
-use tidegate_proto::call::messages::{NodeEvent, NodeTraffic, TrafficQuery};
+use tidegate_proto::call::messages::{NodeEvent, NodeTraffic, OfRoutes, TrafficQuery};
 use tidegate_proto::call::{Call, CallError, topics};
+use uuid::Uuid;
 
 use crate::handles::audit_log::{AuditEntry, AuditLog};
 
 pub(crate) const TRAFFIC: Call<TrafficQuery, NodeTraffic<Vec<RouteTraffic>>> = topics::traffic();
 pub(crate) const REQUESTS: Call<RequestFilter, NodeEvent<FeedEvent>> = topics::requests();
 pub(crate) const FAILURES: Call<FailureQuery, Vec<ReportedRequest>> = topics::failures();
+pub(crate) const ROUTE_REQUESTS: Call<OfRoutes<RequestFilter>, NodeEvent<FeedEvent>> = topics::route_requests();
+pub(crate) const ROUTE_FAILURES: Call<OfRoutes<FailureQuery>, Vec<ReportedRequest>> = topics::route_failures();
 pub(crate) const AUDIT: Call<(), Vec<AuditEntry>> = topics::audit();
 pub(crate) const MODELS: Call<u64, Vec<ModelUse>> = topics::models();
 
@@ -39,11 +43,19 @@ impl NodeQueries {
         handlers.on_read(AUDIT, self, |node, ()| node.audit.all());
         handlers.on_read(FAILURES, self, |node, query| node.traffic.failures().find(&query));
         handlers.on_read(MODELS, self, Self::models);
+        handlers.on_read(ROUTE_FAILURES, self, |node, request| node.failures_of(&request));
         let node = self.clone();
-        handlers.on_stream(REQUESTS, move |filter| {
-            let events = node.requests(filter).map(|events| events.map(Ok)).ok_or(CallError::Busy);
+        let follow = move |filter, routes| {
+            let events = node.requests(filter, routes).map(|events| events.map(Ok)).ok_or(CallError::Busy);
             stream::iter([events]).try_flatten()
-        });
+        };
+        let follow_all = follow.clone();
+        handlers.on_stream(REQUESTS, move |filter| follow_all(filter, None));
+        handlers.on_stream(ROUTE_REQUESTS, move |OfRoutes { routes, query }| follow(query, Some(routes)));
+    }
+
+    pub(crate) fn failures_of(&self, OfRoutes { routes, query }: &OfRoutes<FailureQuery>) -> Vec<ReportedRequest> {
+        self.traffic.failures().find_of_routes(query, &|route| route.is_some_and(|id| routes.contains(&id)))
     }
 
     pub(crate) fn routes(&self, query: TrafficQuery) -> NodeTraffic<Vec<RouteTraffic>> {
@@ -56,8 +68,12 @@ impl NodeQueries {
     }
 
     /// Returns requests as they end; `None` if too many watch them.
-    pub(crate) fn requests(&self, filter: RequestFilter) -> Option<BoxStream<'static, NodeEvent<FeedEvent>>> {
-        let mut events = Some(self.traffic.feed.follow(filter)).filter(|events| !events.is_closed())?;
+    pub(crate) fn requests(
+        &self,
+        filter: RequestFilter,
+        routes: Option<BTreeSet<Uuid>>,
+    ) -> Option<BoxStream<'static, NodeEvent<FeedEvent>>> {
+        let mut events = Some(self.traffic.feed.follow_routes(filter, routes)).filter(|events| !events.is_closed())?;
         let node = self.node_id.clone();
         let region = self.region.clone();
         let with_node = move |event| NodeEvent { event, node: node.clone(), region: region.clone() };

@@ -13,9 +13,9 @@ use tidegate_limits::rights::reclaim::{Holdings, HoldingsQuery};
 use tidegate_proto::call::{Call, Extent, topics};
 use tidegate_store::ledger::near_peers::WRITE;
 
-use crate::endpoints::overview::timeline::TIMELINE;
+use crate::endpoints::overview::timeline::{ROUTE_TIMELINE, TIMELINE};
 use crate::endpoints::usage::reading::USAGE;
-use crate::handles::node_queries::{AUDIT, FAILURES, MODELS, REQUESTS, TRAFFIC};
+use crate::handles::node_queries::{AUDIT, FAILURES, MODELS, REQUESTS, ROUTE_FAILURES, ROUTE_REQUESTS, TRAFFIC};
 use crate::tests::AdminTestNode;
 
 const SAMPLES: &str = include_str!("../../../../proto/samples/calls.txt");
@@ -75,6 +75,9 @@ fn every_call_has_a_sample_and_a_specification() {
         check(FAILURES),
         check(TRAFFIC),
         check(TIMELINE),
+        check(ROUTE_REQUESTS),
+        check(ROUTE_FAILURES),
+        check(ROUTE_TIMELINE),
         check(AUDIT),
         check(MODELS),
         check(topics::SHADOW),

@@ -4,6 +4,7 @@
 
 mod consumer;
 mod request;
+mod scoped;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,8 +37,9 @@ use crate::endpoints::explain::request::ExplainedRequest;
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
-use crate::message::typed::{self, InvalidArgument};
+use crate::message::typed::InvalidArgument;
 use crate::rollouts::header;
+use crate::team::TeamView;
 
 /// Maximum number of other routes in the response.
 const CANDIDATES_MAX: usize = 20;
@@ -58,8 +60,10 @@ pub(crate) async fn explain(handles: &AdminHandles, caller: &Caller, arguments: 
         return reply::message(http::StatusCode::SERVICE_UNAVAILABLE, "the node has no configuration yet");
     };
     let looks_up_keys = caller.sees_secrets(Kind::KEYAUTH_CREDENTIALS);
-    match pace::run_in_background(move || explanation(&snapshot, &ledger, &request, looks_up_keys)).await {
-        Ok(explained) => explained.map_or_else(InvalidArgument::reply, typed::ok),
+    let team = TeamView::of(caller, &ledger);
+    let explain = move || (explanation(&snapshot, &ledger, &request, looks_up_keys, team.as_ref()), team);
+    match pace::run_in_background(explain).await {
+        Ok((explained, team)) => explained.map_or_else(InvalidArgument::reply, |it| scoped::reply(team.as_ref(), it)),
         Err(panic) => reply::unexpected(&panic),
     }
 }
@@ -69,6 +73,7 @@ fn explanation(
     ledger: &Ledger,
     request: &ExplainedRequest,
     looks_up_keys: bool,
+    team: Option<&TeamView>,
 ) -> Result<Explanation, InvalidArgument> {
     let query = request.route_query();
     let found = snapshot.find(&query);
@@ -80,6 +85,10 @@ fn explanation(
     let target = found.as_ref().zip(service);
     let upstream = target.map(|(found, service)| upstream(snapshot, found, service, consumer, request));
     let result = match found.as_ref().and_then(|found| snapshot.evaded_route(&query, found)) {
+        Some(_) if team.is_some() => Err("status 400: once it is decoded, the path belongs to another route".into()),
+        None if team.is_some() && plan.is_some_and(|plan| plan.build_error.is_some()) => {
+            Err("status 500: the route cannot be served: an operator sees why".into())
+        }
         Some(other) => Err(format!("status 400: once it is decoded, the path belongs to the route {}", other.route_id)),
         None => result(plan, request),
     };
@@ -96,7 +105,7 @@ fn explanation(
         note,
         is_forwarded: result.is_ok(),
         result: result.map_or_else(|refusal| refusal, str::to_owned),
-        candidates: candidates(snapshot, ledger, plan, request),
+        candidates: candidates(snapshot, ledger, plan, request, team),
         cache: plan.and_then(|plan| cache(&plugins, plan, request)),
         plugins: plugins.iter().map(|instance| plugin(instance, ledger)).collect(),
         upstream,
@@ -136,6 +145,7 @@ fn candidates(
     ledger: &Ledger,
     matched: Option<&RoutePlan>,
     request: &ExplainedRequest,
+    team: Option<&TeamView>,
 ) -> Vec<OtherRoute> {
     let explained = snapshot.explain(&request.route_query()).into_iter();
     let others = explained.filter(|(plan, mismatches)| {
@@ -149,7 +159,8 @@ fn candidates(
     let disabled = disabled.iter().map(|plan| OtherRoute { route: route(plan), lost: RouteLoss::ServiceDisabled });
     // Nearly all routes of a large configuration differ only in their paths, and would displace the close ones.
     let (distant, close): (Vec<_>, Vec<_>) = others.partition(|(_, mismatches)| mismatches[..] == ["paths"]);
-    disabled.chain(close.into_iter().chain(distant).map(shown)).take(CANDIDATES_MAX).collect()
+    let is_seen = |other: &OtherRoute| team.is_none_or(|team| team.has(Kind::ROUTES, other.route.id));
+    disabled.chain(close.into_iter().chain(distant).map(shown)).filter(is_seen).take(CANDIDATES_MAX).collect()
 }
 
 /// Returns the routes that the snapshot lacks because their service is disabled.

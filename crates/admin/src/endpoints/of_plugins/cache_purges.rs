@@ -3,6 +3,8 @@
 //! The peers get a call, so a purge needs no database. One that has not confirmed it fetches it later from any node. The
 //! purge is also stored if possible, for nodes that reach only the database or are of an earlier release.
 
+use std::collections::BTreeSet;
+
 use http::{StatusCode, Uri};
 use serde_json::{Value, json};
 use tidegate_core::plugin::tools::response_cache::purge_entity;
@@ -12,27 +14,36 @@ use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_entity::syntax::path_readings::request_path;
 use tidegate_entity::{Doc, Kind};
 use tidegate_proto::call::CallError;
-use tidegate_proto::call::messages::{CachePurge, PurgeRecord, UrlPattern};
+use tidegate_proto::call::messages::{CachePurge, OfRoutes, PurgeRecord, UrlPattern, UrlRange};
 use tidegate_proto::call::topics::PURGE;
 use uuid::Uuid;
 
+use crate::caller::Caller;
 use crate::endpoints::of_plugins::storing::announce;
 use crate::handles::AdminHandles;
 use crate::message::query::QueryArguments;
 use crate::message::reply::{self, Reply};
+use crate::team::TeamView;
 
 /// Maximum length of a URL in bytes, as that of a request line by default.
 const URL_BYTES_MAX: usize = 8 << 10;
 
 /// `DELETE /proxy-cache`.
-pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments, body: &[u8], now_s: i64) -> Reply {
+pub(crate) async fn respond(
+    handles: &AdminHandles,
+    caller: &Caller,
+    query: &QueryArguments,
+    body: &[u8],
+    now_s: i64,
+) -> Reply {
     // Kong's clients send an empty document with any method.
     if !matches!(body.trim_ascii(), b"" | b"{}" | b"null") {
         return refuse("a purge has no body: put url or prefix into the query, as curl -G does");
     }
-    match parse(query) {
-        Ok(selected) => purge(handles, selected, now_s).await,
-        Err(reason) => refuse(&reason),
+    match (parse(query), TeamView::of(caller, &handles.ledger)) {
+        (Ok(selected), None) => purge(handles, selected, now_s).await,
+        (Ok(selected), Some(team)) => purge(handles, of_routes(selected, team.routes()), now_s).await,
+        (Err(reason), _) => refuse(&reason),
     }
 }
 
@@ -52,11 +63,13 @@ pub(super) async fn purge(handles: &AdminHandles, purge: CachePurge, now_s: i64)
     let answers = handles.cluster.call_all(PURGE, &record).await;
 
     let ledger = &handles.ledger;
-    let warnings: Vec<_> =
-        answers.iter().filter_map(|(peer, answer)| warning(peer, answer, ledger.store().writable())).collect();
     let has_older_peer = answers.iter().any(|(_, answer)| *answer == Err(CallError::Unknown));
+    // An earlier release would remove the responses of all routes.
+    let may_store = !(has_older_peer && matches!(record.purge, CachePurge::OfRoutes(_)));
+    let has_store = may_store && ledger.store().writable();
+    let warnings: Vec<_> = answers.iter().filter_map(|(peer, answer)| warning(peer, answer, has_store)).collect();
     let needs_store = has_older_peer || !handles.cluster.view().has_mesh();
-    if needs_store || ledger.reachable() {
+    if may_store && (needs_store || ledger.reachable()) {
         let stored = announce(handles, Kind::CACHE_PURGES, entity(&record, has_older_peer), now_s).await;
         if let Some(error) = stored.err().filter(|_| needs_store) {
             return reply::with_notices(
@@ -70,6 +83,16 @@ pub(super) async fn purge(handles: &AdminHandles, purge: CachePurge, now_s: i64)
         return reply::nginx_not_found();
     }
     reply::with_notices(reply::empty(StatusCode::NO_CONTENT), &warnings)
+}
+
+/// Limits a purge that `parse` has returned.
+fn of_routes(purge: CachePurge, routes: BTreeSet<Uuid>) -> CachePurge {
+    let query = match purge {
+        CachePurge::Url(url) => UrlRange { url, is_prefix: false },
+        CachePurge::Prefix(url) => UrlRange { url, is_prefix: true },
+        _ => UrlRange { url: CachedUrl::default().pattern(), is_prefix: true },
+    };
+    CachePurge::OfRoutes(OfRoutes { routes, query })
 }
 
 fn warning(peer: &str, answer: &Result<bool, CallError>, has_store: bool) -> Option<String> {

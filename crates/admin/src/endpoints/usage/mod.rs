@@ -17,8 +17,9 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use serde_json::{Value, json};
-use tidegate_base::clock::unix_ms;
+use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_entity::Kind;
+use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_limits::counter::Consistency;
 use tidegate_limits::counter::consumption::credits::{CREDITS_MAX, Credit, CreditRecord, Credits};
@@ -33,6 +34,7 @@ use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::message::reply::Reply;
 use crate::message::typed;
+use crate::team::TeamView;
 
 /// Greatest credit. With it, a limit still fits the 40 bits of a count.
 const AMOUNT_MAX: u64 = 1_000_000_000_000;
@@ -87,6 +89,12 @@ async fn execute(
     let counters = handles.cluster.counters().ok_or_else(ConsumptionError::without_configuration)?;
     let now_ms = unix_ms();
     let (mut readings, missing) = reading::read(&*handles.cluster, counters, meters, now_ms).await;
+    if let Some(team) = TeamView::of(caller, &handles.ledger) {
+        // A counter has the name of its consumer, which the team may learn only from requests to its routes.
+        let consumer = handles.ledger.read(|catalog| arguments.select(&Draft::new(catalog, unix_s())))?.consumer;
+        let is_stranger = consumer.is_some_and(|id| !team.has(Kind::CONSUMERS, id));
+        readings.retain(|it| team.has(Kind::PLUGINS, it.found.plugin_id) && (!is_stranger || it.has_counts()));
+    }
     for reading in &mut readings {
         reading.new_rights = amount.unwrap_or(0);
     }

@@ -74,6 +74,10 @@ impl ConsumptionReading {
         Some((Counters::key(subject, period), AnyWindow::at(period, self.at_ms / 1000)))
     }
 
+    pub(super) fn has_counts(&self) -> bool {
+        self.counts().iter().any(|(_, counts)| *counts != [0, 0])
+    }
+
     /// Returns the resets after which nothing is used. If nodes count alone, one that has nothing to reset gets a reset
     /// too, so that it does not take over that of another node when it starts again.
     pub(super) fn resets(&self, credits: &Credits) -> Vec<Credit> {

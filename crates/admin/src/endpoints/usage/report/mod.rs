@@ -18,6 +18,7 @@ use tidegate_limits::metering::shelf::HOURLY_DAYS;
 use tidegate_limits::metering::standing::UsageStanding;
 
 use crate::answers::usage_report::{MissingProcess, UsageReport};
+use crate::caller::Caller;
 use crate::endpoints::usage::report::arguments::{ReportArguments, empty_period, timestamp, unknown_name};
 use crate::endpoints::usage::report::customers::PresentConsumers;
 use crate::endpoints::usage::report::listing::{RowSource, download, next_link, summing};
@@ -27,6 +28,7 @@ use crate::handles::AdminHandles;
 use crate::message::query::{QueryArguments, encode_offset};
 use crate::message::reply::{self, Reply, ReplyResult};
 use crate::message::typed;
+use crate::team::TeamView;
 
 struct ReportRequest<'a> {
     query: &'a QueryArguments,
@@ -36,13 +38,14 @@ struct ReportRequest<'a> {
     offset: Option<(ReportPlace, bool)>,
 }
 
-pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
+pub(crate) async fn respond(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> ReplyResult {
     let now_s = standing::cluster_s(handles);
-    let arguments =
+    let mut arguments =
         match handles.ledger.read(|catalog| ReportArguments::parse(query, &Draft::new(catalog, unix_s()), now_s)) {
             Ok(arguments) => arguments,
             Err(invalid) => return Ok(invalid.reply()),
         };
+    arguments.selection.scope = TeamView::of(caller, &handles.ledger).map(|team| team.usage());
     let request = ReportRequest { query, arguments, size: query.size()?, offset: query.offset()? };
     Ok(standing::or_unavailable(request.answer(handles).await))
 }

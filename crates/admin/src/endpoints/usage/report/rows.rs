@@ -92,6 +92,7 @@ impl ReportRows {
         let UsageSum { names, counts, doubts, route_name, .. } = sum;
         let group = &place.group;
         let id = |id: Uuid| Some(id).filter(|id| !id.is_nil());
+        let is_own_service = self.selection.scope.as_ref().is_none_or(|it| it.services.contains(&group.service));
         let start = timestamp(group.start_s);
         let [username, custom_id] = self.consumers.names(group.consumer, [names.username, names.custom_id]);
 
@@ -101,7 +102,7 @@ impl ReportRows {
             custom_id,
             credential_id: query.by_credential.then(|| id(group.credential)),
             service_id: query.by_service.then(|| id(group.service)),
-            service: query.by_service.then_some(names.service),
+            service: query.by_service.then_some(names.service.filter(|_| is_own_service)),
             route_id: by_route.then(|| id(place.route)),
             route: by_route.then_some(route_name),
             region: query.by_region.then(|| group.region.clone()),
