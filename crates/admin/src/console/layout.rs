@@ -5,7 +5,6 @@ use maud::{DOCTYPE, Markup, html};
 use crate::console::assets::{ICON, SCRIPT, STYLE};
 use crate::console::page::{ApiAnswer, PageDocument, Section};
 use crate::console::parts::{self, Tone};
-use crate::console::routes;
 use crate::console::visit::Visit;
 
 /// The entries of the navigation, each with its label, its URL path, and the SVG path of its 16 by 16 icon.
@@ -67,7 +66,7 @@ pub(super) fn error(answer: &ApiAnswer) -> PageDocument {
         @if !answer.message().eq_ignore_ascii_case(title) {
             (parts::notice(Tone::Bad, parts::text(answer.message())))
         }
-        p { "Go back, or open the " a href="/console" { "cluster page" } "." }
+        p { "Go back, or open the " a href="/console" { "first page" } "." }
     };
     PageDocument { status: answer.status, ..PageDocument::new(title.to_owned(), content) }
 }
@@ -140,9 +139,7 @@ fn brand() -> Markup {
 
 fn side(visit: &Visit, current: Option<Section>) -> Markup {
     let node = &visit.handles().queries;
-    let is_readable = |(_, _, href, _): &(Section, &str, &str, &str)| {
-        visit.may_read(routes::right_of(href.split('/').nth(2).unwrap_or_default()))
-    };
+    let is_readable = |(_, _, href, _): &(Section, &str, &str, &str)| visit.may_open(href);
     html! {
         header.side {
             a.skip href="#content" { "Skip to the content" }

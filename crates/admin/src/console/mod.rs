@@ -13,6 +13,7 @@ mod page;
 mod pages;
 mod parts;
 mod response;
+mod rights;
 mod routes;
 pub(super) mod service;
 mod session;

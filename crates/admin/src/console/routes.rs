@@ -2,16 +2,17 @@
 
 use http::StatusCode;
 
-use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Outcome, Page};
 use crate::console::pages::{
     audit, cluster, config, explain, history, limits, models, requests, rollouts, tokens, traffic, upstreams, usage,
 };
+use crate::console::rights;
 use crate::console::visit::Visit;
 
 pub(super) async fn respond(visit: &Visit) -> Outcome {
     let segments: Vec<&str> = visit.segments.iter().map(String::as_str).collect();
-    match visit.caller.identity.lack(right_of(segments.first().copied().unwrap_or_default()), false) {
+    let (right, is_write) = rights::of_page(&segments);
+    match visit.caller.identity.lack(right, is_write) {
         Some(_) if segments.is_empty() => return Ok(Page::redirect("/console/config")),
         Some(lack) => return Err(ApiAnswer::refusal(StatusCode::FORBIDDEN, &lack)),
         None => {}
@@ -47,16 +48,5 @@ pub(super) async fn respond(visit: &Visit) -> Outcome {
         (_, ["tokens"]) => tokens::page(visit).await,
         (true, ["tokens", id, "delete"]) => tokens::delete(visit, id).await,
         _ => Err(ApiAnswer::not_found()),
-    }
-}
-
-/// Returns the right to read the pages whose path continues with this segment after `/console`. They may read the catalog
-/// for names, so the checks of the Admin API do not suffice.
-pub(super) fn right_of(segment: &str) -> Right {
-    match segment {
-        "config" | "history" | "rollouts" => Right::ANY,
-        "limits" | "usage" => Right::USAGE,
-        "tokens" => Right::ADMIN,
-        _ => Right::CLUSTER,
     }
 }

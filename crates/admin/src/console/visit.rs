@@ -9,7 +9,7 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, StreamExt};
 use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, Method, Request, StatusCode};
-use maud::{Markup, html};
+use maud::{Markup, Render, html};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -18,6 +18,7 @@ use crate::access::token::Role;
 use crate::api::AdminApi;
 use crate::caller::Caller;
 use crate::console::page::{ApiAnswer, Outcome, Page};
+use crate::console::rights;
 use crate::console::session::{Access, Session};
 use crate::console::shared_reads::{SharedAnswer, SharedRead, SharedReads};
 use crate::handles::AdminHandles;
@@ -69,6 +70,18 @@ impl Visit {
     /// Whether the visitor may read what needs this right.
     pub(crate) fn may_read(&self, right: Right) -> bool {
         self.caller.identity.has(right, false)
+    }
+
+    /// Whether the visitor has the right for the page at this address.
+    pub(crate) fn may_open(&self, href: &str) -> bool {
+        let path = href.split(['?', '#']).next().unwrap_or_default();
+        let (right, is_write) = rights::of_page(&Vec::from_iter(path.split('/').skip(2)));
+        self.caller.identity.has(right, is_write)
+    }
+
+    /// Returns a link to a page, or only its text if the visitor may not open it.
+    pub(crate) fn link(&self, href: &str, text: impl Render) -> Markup {
+        html! { @if self.may_open(href) { a href=(href) { (text) } } @else { (text) } }
     }
 
     /// Whether the node requires no token.

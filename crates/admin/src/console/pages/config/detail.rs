@@ -12,7 +12,6 @@ use tidegate_entity::validate::foreign_id;
 use tidegate_entity::write::warnings;
 use tidegate_plugins::descriptions::of_plugin;
 
-use crate::access::right::Right;
 use crate::access::secrets;
 use crate::console::page::{ApiAnswer, Outcome};
 use crate::console::pages::config::certificate::CertificateFacts;
@@ -42,11 +41,7 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
     let stored = StoredEntities(visit);
     let entity = stored.open(view, key)?;
     let referrers = referrers(visit, &entity).await?;
-    let usage = if view.kind == Kind::CONSUMERS && visit.may_read(Right::USAGE) {
-        usage::card(visit, entity.id).await
-    } else {
-        Markup::default()
-    };
+    let usage = if view.kind == Kind::CONSUMERS { usage::card(visit, entity.id).await } else { Markup::default() };
     let is_route = view.kind == Kind::ROUTES;
     let of_route = if is_route { route_cards::cards(visit, entity.id).await } else { Markup::default() };
     let doc = &entity.doc;
@@ -70,11 +65,11 @@ pub(super) async fn show(visit: &Visit, view: &'static KindView, key: &str) -> O
     let lead = html! {
         (heading(view.singular)) " " (marks(view, doc))
         @if let Some(about) = entity.plugin.and_then(|plugin| of_plugin(plugin.name, "")) { " · " (sentence(about)) }
-        @for (text, href) in other_pages(&entity).into_iter().filter(|_| visit.may_read(Right::CLUSTER)) { " · " a href=(href) { (text) } }
+        @for (text, href) in other_pages(&entity).into_iter().filter(|(_, href)| visit.may_open(href)) { " · " a href=(href) { (text) } }
     };
     let is_editable = !view.is_membership() && (view.kind != Kind::PLUGINS || entity.plugin.is_some());
     let actions = html! {
-        @if visit.may_configure() {
+        @if visit.may_configure() && visit.may_open(&format!("{}/edit", entity.path())) {
             a.button.danger href={ (entity.path()) "/delete" } { "Delete" }
             @if is_editable { a.button.primary href={ (entity.path()) "/edit" } { "Edit" } }
         }
@@ -180,9 +175,8 @@ async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAn
             div.row {
                 // Clients get their tokens from the plugin.
                 @for (view, field) in children.iter().filter(|(view, _)| view.kind != Kind::OAUTH2_TOKENS) {
-                    a.button.small href=(link(&format!("{}/new", view.list_path()), &[(field, Some(&id))])) {
-                        "Add " (view.singular)
-                    }
+                    @let href = link(&format!("{}/new", view.list_path()), &[(field, Some(&id))]);
+                    @if visit.may_open(&href) { a.button.small href=(href) { "Add " (view.singular) } }
                 }
             }
         }

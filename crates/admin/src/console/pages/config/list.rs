@@ -64,8 +64,9 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
     let listing = EntityListing::search(visit, view, selected, search.unwrap_or_default()).await?;
     let paging = Paging::of(visit, listing.found.len());
     let arguments: Vec<_> = filter.iter().map(|(field, id)| (*field, Some(*id))).collect();
+    let may_create = visit.may_configure() && visit.may_open(&format!("{path}/new"));
     let new = html! {
-        @if visit.may_configure() {
+        @if may_create {
             a.button.primary href=(link(&format!("{path}/new"), &arguments)) { "New " (view.singular) }
         }
     };
@@ -88,7 +89,7 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
             }))
         } @else {
             (parts::empty(&format!("No {} yet", view.several()), html! {
-                @if visit.may_configure() { "Create the first one with the button above." }
+                @if may_create { "Create the first one with the button above." }
                 @else { "They appear here once the configuration has some." }
             }))
         }

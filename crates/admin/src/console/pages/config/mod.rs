@@ -19,9 +19,6 @@ mod publish;
 pub(super) mod route_cards;
 pub(super) mod stored;
 
-use http::StatusCode;
-
-use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Outcome};
 use crate::console::pages::config::kinds::KindView;
 use crate::console::visit::Visit;
@@ -34,10 +31,6 @@ pub(crate) async fn respond(visit: &Visit, segments: &[&str]) -> Outcome {
     }
     let is_named = |view: &&KindView| view.kind.name == *kind || view.kind.path == Some(*kind);
     let view = KindView::enabled(&visit.handles().plugins).find(is_named).ok_or_else(ApiAnswer::not_found)?;
-    let is_write = matches!(rest, ["new"] | [_, "edit" | "delete"]);
-    if let Some(lack) = visit.caller.identity.lack(Right::of_kind(view.kind), is_write) {
-        return Err(ApiAnswer::refusal(StatusCode::FORBIDDEN, &lack));
-    }
     match (visit.is_post(), rest) {
         (false, []) => list::of_kind(visit, view).await,
         (_, ["new"]) => edit::create(visit, view).await,

@@ -49,8 +49,9 @@ pub(crate) fn plugin_table(stored: StoredEntities<'_>, plugins: &[ExplainedPlugi
             tr { td { (stored.link(Kind::PLUGINS, plugin.id)) } td { (plugin.scope) } td.num { (plugin.priority) } }
         }
     };
+    let none = if stored.0.caller.identity.scope().is_some() { "None in the scope applies." } else { "None applies." };
     html! {
-        @if plugins.is_empty() { p.muted { "None applies." } }
+        @if plugins.is_empty() { p.muted { (none) } }
         @else { (parts::table("Plugins in their order", &["In this order", "Scope", ">Priority"], rows)) }
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn scope(visit: &Visit, route: Option<EntityId>, service: Option<Enti
         (None, None) => return html! { span.nowrap { "All routes" } },
     };
     let name = parts::name(document(visit, kind, id)["name"].as_str().unwrap_or(&id.to_string()));
-    html! { a href={ "/console/config/" (kind.name) "/" (id) } { (name) } span.below { (noun) } }
+    html! { (visit.link(&format!("/console/config/{kind}/{id}"), name)) span.below { (noun) } }
 }
 
 /// As `scope`, for the `document` of a plugin entity.

@@ -8,11 +8,13 @@ pub(crate) mod usage;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use futures_util::FutureExt;
 use futures_util::future::{OptionFuture, join3, try_join3};
 use maud::{Markup, html};
 use tidegate_base::order::Order;
 use tidegate_entity::Kind;
 
+use crate::access::right::Right;
 use crate::answers::counters::{FullCounter, ShadowedClient};
 use crate::answers::shared::ClusterRows;
 use crate::answers::timeline::TimelineReport;
@@ -33,9 +35,10 @@ const REFUSALS: [ChartLayer; 1] = [ChartLayer { name: "with status 429", class: 
 
 pub(crate) async fn show(visit: &Visit) -> Outcome {
     let client = ClientSearch::of(visit);
+    let timeline = visit.shared::<TimelineReport>("/cluster/traffic/timeline?window=900");
     let reads = try_join3(
         visit.shared::<ClusterRows<FullCounter>>("/cluster/limits/fullest?size=15"),
-        visit.shared::<TimelineReport>("/cluster/traffic/timeline?window=900"),
+        OptionFuture::from(visit.may_read(Right::TRAFFIC).then_some(timeline)).map(Option::transpose),
         visit.shared::<ClusterRows<ShadowedClient>>("/cluster/limits/shadow?size=15"),
     );
     let of_client = OptionFuture::from((!client.0.is_empty()).then(|| usage::card(visit, &client)));
@@ -51,9 +54,11 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
             @if let Some(card) = of_client { (card) }
             (credits)
             section #fullest .card.counters { h2 { "Fullest counters" } (fullest(visit, &counters.data)) }
-            section #refusals .card {
-                h2 { "Refusals per second" }
-                (chart::timeline("Refused requests per second over time", &timeline, &REFUSALS))
+            @if let Some(timeline) = &timeline {
+                section #refusals .card {
+                    h2 { "Refusals per second" }
+                    (chart::timeline("Refused requests per second over time", timeline, &REFUSALS))
+                }
             }
             section #shadow .card.counters { h2 { "Shadow limits" } (shadowed(visit, &shadow.data)) }
         }
@@ -64,7 +69,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
 fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
     if counters.is_empty() {
         let next_step = html! {
-            "Counters appear when requests pass a " a href="/console/config/plugins" { "plugin" } " such as "
+            "Counters appear when requests pass a " (visit.link("/console/config/plugins", "plugin")) " such as "
             code { "rate-limiting" } "."
         };
         return parts::empty("Nothing is counted now", next_step);
@@ -106,9 +111,8 @@ fn shadowed(visit: &Visit, clients: &[ShadowedClient]) -> Markup {
                 td.wide { (by_region(&row.regions, row.requests, part(1, most))) }
                 td.num { strong { (units::count(row.requests)) } span.below { "requests" } }
                 td.minor {
-                    a href={ "/console/config/plugins/" (id) } {
-                        (parts::name(plugin["instance_name"].as_str().or(plugin["name"].as_str()).unwrap_or(&id.to_string())))
-                    }
+                    @let name = plugin["instance_name"].as_str().or(plugin["name"].as_str());
+                    (visit.link(&format!("/console/config/plugins/{id}"), parts::name(name.unwrap_or(&id.to_string()))))
                 }
                 td.minor.muted { (parts::time(row.last_at * 1000)) }
             }

@@ -22,7 +22,7 @@ pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {
     let content = match visit.shared::<ConsumptionList>(&client.link("/usage", &[])).await {
         Ok(usage) if usage.data.is_empty() => parts::empty(
             "No limit counts the requests of this client",
-            html! { "Add " code { "rate-limiting" } " to a route, a service or a consumer in the " a href="/console/config/plugins" { "plugins" } "." },
+            html! { "Add " code { "rate-limiting" } " to a route, a service or a consumer in the " (visit.link("/console/config/plugins", "plugins")) "." },
         ),
         Ok(usage) => html! { (parts::missing_nodes(&usage.missing)) (table(visit, client, &usage.data)) },
         Err(answer) if answer.status == http::StatusCode::NOT_FOUND && matches!(client.0[..], [("consumer", _)]) => {
@@ -75,9 +75,8 @@ fn table(visit: &Visit, client: &ClientSearch, counters: &[ConsumptionRow]) -> M
             // The id keeps a typed amount with its counter when the rows change.
             tr id=(format!("usage-{:08x}", crc32fast::hash(key.as_bytes()))) {
                 th scope="row" {
-                    a href={ "/console/config/plugins/" (plugin.id) } {
-                        (parts::name(plugin.instance_name.as_deref().unwrap_or(&plugin.name)))
-                    }
+                    @let name = parts::name(plugin.instance_name.as_deref().unwrap_or(&plugin.name));
+                    (visit.link(&format!("/console/config/plugins/{}", plugin.id), name))
                     span.below { "by " (row.limit_by) @if let Some(unit) = &row.unit { ", " (parts::name(unit)) } }
                 }
                 td { (cells::scope(visit, row.route, row.service)) }
