@@ -1,6 +1,8 @@
 //! A node that requires a token, its clients, and one entity of each kind for a team.
 
 use std::cell::RefCell;
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -222,4 +224,15 @@ pub fn filled(path: &str, keys: &dyn Fn(&str) -> Vec<String>) -> Vec<String> {
     let (placeholder, rest) = rest.split_once('}').unwrap();
     let rests = filled(rest, keys);
     keys(placeholder).iter().flat_map(|key| rests.iter().map(move |rest| format!("{before}{key}{rest}"))).collect()
+}
+
+/// Returns the lines of a stream after its head.
+pub fn open_stream(node: &Node, path: &str, (name, value): (&str, &str)) -> impl Iterator<Item = String> + use<> {
+    let mut stream = TcpStream::connect(node.admin).unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\n{name}: {value}\r\n\r\n", node.admin).unwrap();
+    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
+    let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
+    assert_eq!(lines.next().unwrap(), "HTTP/1.1 200 OK", "{path}");
+    lines.find(String::is_empty);
+    lines
 }

@@ -1,17 +1,17 @@
 //! Named tokens: their life on all nodes, their roles, and their scopes.
 
 mod gateway;
+mod on_call;
+mod pages;
 mod roles;
 mod routes;
 mod scopes;
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::admin::tokens::gateway::{ROOT, TokenClient, WAIT_MAX, guarded, guarded_node};
+use crate::admin::tokens::gateway::{ROOT, TokenClient, WAIT_MAX, guarded, guarded_node, open_stream};
 use crate::harness::clock::Clock;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
@@ -133,15 +133,4 @@ fn a_token_that_would_mislead_is_refused() {
     assert!(as_boss("token list").contains("paths /a, /b"));
     as_boss("token delete boss");
     assert_eq!(root.read("/admin_tokens")["data"].as_array().unwrap().len(), 1);
-}
-
-/// Returns the lines of a stream after its head.
-fn open_stream(node: &Node, path: &str, (name, value): (&str, &str)) -> impl Iterator<Item = String> + use<> {
-    let mut stream = TcpStream::connect(node.admin).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\n{name}: {value}\r\n\r\n", node.admin).unwrap();
-    stream.set_read_timeout(Some(WAIT_MAX)).unwrap();
-    let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
-    assert_eq!(lines.next().unwrap(), "HTTP/1.1 200 OK", "{path}");
-    lines.find(String::is_empty);
-    lines
 }
