@@ -66,7 +66,8 @@ fn no_operation_reads_or_changes_anything_outside_the_scope() {
     client.expect(201, "POST /rollouts", &json!({"name": "own"}));
     for client in [client.in_rollout(Some("own")), client.in_rollout(None)] {
         client.plant(&own);
-        for (method, pattern, operation) in &operations {
+        // The stream has no end; `on_call` reads it.
+        for (method, pattern, operation) in operations.iter().filter(|(_, path, _)| path != "/cluster/tail") {
             for path in filled(pattern, &keys) {
                 for body in bodies(operation, &own) {
                     let line = format!("{method} {path}");
@@ -209,9 +210,9 @@ fn a_scope_cannot_be_left_through_another_entity() {
         assert_eq!(response.status, 200, "{path}");
         assert_no_mark(&marks, path, &response);
     }
-    // An answer that the console keeps for one visitor is not that for another.
-    assert_eq!(root.call("GET /console/traffic", &Value::Null).status, 200);
-    assert_eq!(client.call("GET /console/traffic", &Value::Null).status, 403);
+    // The console keeps the answer for an operator, and still refuses the team.
+    assert_eq!(root.call("GET /console/upstreams", &Value::Null).status, 200);
+    assert_eq!(client.call("GET /console/upstreams", &Value::Null).status, 403);
 
     let by_path = root.issue("by-path", "write", json!({"paths": ["/own"]}));
     by_path.expect(200, "PATCH /services/own-service", &json!({"retries": 1}));
