@@ -122,6 +122,21 @@ impl<'a> Draft<'a> {
         self.replaced.iter().map(edit).filter(|edit| edit.before != edit.after).collect()
     }
 
+    /// Returns a copy in which these edits are taken back, to compare the two states. It records its lookups, too.
+    #[must_use]
+    pub fn without(&self, edits: &[EntityEdit]) -> Self {
+        let written = Catalog::of(self.written.everything().cloned(), Revision::default());
+        let mut copy = Self { written, hidden: self.hidden.clone(), replaced: BTreeMap::new(), ..*self };
+        for edit in edits {
+            copy.remove(edit.kind, edit.id);
+        }
+        for entity in edits.iter().filter_map(|edit| edit.before.clone()) {
+            copy.written.put(entity);
+        }
+        copy.replaced.clear();
+        copy
+    }
+
     /// Returns an entity as it was before the transaction. Like `peek`, this is no lookup.
     pub(crate) fn peek_before(&self, kind: Kind, id: Uuid) -> Option<&Arc<Entity>> {
         self.catalog.get(kind, id)
@@ -300,7 +315,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns all entities of a kind, also expired ones.
-    fn visible(&self, kind: Kind) -> impl Iterator<Item = &Arc<Entity>> {
+    pub fn visible(&self, kind: Kind) -> impl Iterator<Item = &Arc<Entity>> {
         self.record(kind, Lookup::All);
         self.peek_all(kind)
     }

@@ -75,6 +75,11 @@ impl Entity {
         })
     }
 
+    /// Returns the members with these names. Cheaper than `doc`, for a search in all entities of a kind.
+    pub fn members(&self, names: &[&str]) -> Doc {
+        packed::select(self.kind, &self.packed, |field| names.contains(&field.name))
+    }
+
     /// Whether the document may contain the character U+0000. False positives are possible, false negatives are not.
     pub fn may_hold_null_character(&self) -> bool {
         memchr::memmem::find(&self.packed, b"\\u0000").is_some()
