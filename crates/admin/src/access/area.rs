@@ -1,4 +1,4 @@
-//! The requests that a route can match, compared with the hosts and paths of a scope and with other routes.
+//! The requests that a route can match, compared with the hosts and paths of a scope.
 
 use tidegate_core::router::RouteRule;
 use tidegate_core::router::ranked_paths::{self, RankedPath};
@@ -14,7 +14,7 @@ const SEGMENT_ENDS: [&str; 4] = ["$", "/?$", "(/.*)?$", "(/|$)"];
 /// The match fields of a route for HTTP or gRPC.
 pub(super) struct RouteArea {
     rule: RouteRule,
-    paths: Vec<RankedPath>,
+    pub paths: Vec<RankedPath>,
 }
 
 impl RouteArea {
@@ -60,38 +60,19 @@ impl RouteArea {
     pub(super) fn names_host(&self, name: &str) -> bool {
         self.rule.hosts.iter().chain(&self.rule.snis).any(|host| hosts_overlap(host, name))
     }
-
-    /// Whether this route of the scope can win a request that `other`, which is outside the scope, would get without it.
-    ///
-    /// A scope with the path `/orders` may take requests from a wider route, such as one for `/`. It may not take them from
-    /// a route for `/orders/old`, nor from one for `/orders-admin`, which the prefix `/orders` also matches.
-    pub(super) fn takes_from(&self, other: &Self, scope: &TokenScope) -> bool {
-        let overlap = |own: &[String], others: &[String], is_shared: fn(&str, &str) -> bool| {
-            own.is_empty() || others.is_empty() || own.iter().any(|a| others.iter().any(|b| is_shared(a, b)))
-        };
-        let is_on_granted_host = scope.hosts.is_empty() || other.rule.hosts.iter().any(|host| has_host(scope, host));
-        let counts = |path: &&RankedPath| {
-            let mut begun = scope.paths.iter().filter(|prefix| path.literal.starts_with(prefix.as_bytes()));
-            let is_beside = |prefix: &String| path.literal != prefix.as_bytes() && !is_below(&path.literal, prefix);
-            (scope.paths.is_empty() && is_on_granted_host)
-                || begun.any(|prefix| is_on_granted_host || is_beside(prefix))
-        };
-        let wins = |own: &RankedPath, path: &RankedPath| {
-            own.rank >= path.rank && (own.literal.starts_with(&path.literal) || path.literal.starts_with(&own.literal))
-        };
-        overlap(&self.rule.hosts, &other.rule.hosts, hosts_overlap)
-            && overlap(&self.rule.methods, &other.rule.methods, |a, b| a == b)
-            && other.paths.iter().filter(counts).any(|path| self.paths.iter().any(|own| wins(own, path)))
-    }
 }
 
 /// Whether all names that a host of a route or a server name can match are hosts of the scope.
 pub(super) fn has_host(scope: &TokenScope, host: &str) -> bool {
+    scope.hosts.iter().any(|granted| host_covers(granted, host))
+}
+
+/// Whether `wide` matches all names and ports that `host` matches.
+pub(super) fn host_covers(wide: &str, host: &str) -> bool {
     let (name, port) = split_port(host);
-    scope.hosts.iter().map(|granted| split_port(granted)).any(|(granted, granted_port)| {
-        let is_below = granted.strip_prefix('*').is_some_and(|suffix| name.ends_with(suffix));
-        (granted == name || is_below) && (granted_port.is_none() || granted_port == port)
-    })
+    let (wide, wide_port) = split_port(wide);
+    let is_below = wide.strip_prefix('*').is_some_and(|suffix| name.ends_with(suffix));
+    (wide == name || is_below) && (wide_port.is_none() || wide_port == port)
 }
 
 /// Returns the strings of a list at a dotted path.
@@ -105,7 +86,7 @@ fn is_below(path: &[u8], prefix: &str) -> bool {
 }
 
 /// Whether a name can match both hosts. Ports are not compared.
-fn hosts_overlap(one: &str, other: &str) -> bool {
+pub(super) fn hosts_overlap(one: &str, other: &str) -> bool {
     let matches = |pattern: &str, name: &str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
         (Some(suffix), _) => name.ends_with(suffix) || name.ends_with('*'),
         (None, Some(prefix)) => name.starts_with(prefix),
@@ -116,9 +97,11 @@ fn hosts_overlap(one: &str, other: &str) -> bool {
     matches(one, other) || matches(other, one)
 }
 
-fn split_port(host: &str) -> (&str, Option<&str>) {
+pub(super) fn split_port(host: &str) -> (&str, Option<u32>) {
     match host.split_once(':') {
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => (name, Some(port)),
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => {
+            (name, Some(port.parse().unwrap_or(u32::MAX)))
+        }
         _ => (host, None),
     }
 }

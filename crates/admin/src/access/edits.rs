@@ -1,4 +1,5 @@
-//! Whether a token may make the edits of a transaction. Each entity must be the token's to write, before and after.
+//! Whether a token may make the edits of a transaction. Each entity must be the token's to write, before and after,
+//! and the result must leave all outside its scope as it was.
 
 use tidegate_base::clock::unix_s;
 use tidegate_core::traffic::redaction::ADDRESSED_BY_SECRET;
@@ -7,9 +8,9 @@ use tidegate_entity::stored::checked::expired;
 use tidegate_entity::{Entity, Kind};
 
 use crate::access::right::Right;
-use crate::access::scope::{EntityStates, ScopeView, owners};
+use crate::access::scope::{Outside, ScopeView, owners, service_of};
 use crate::access::token::{NamedToken, Role};
-use crate::access::{neighbours, reach};
+use crate::access::{effects, neighbours, reach};
 
 /// The kinds that plugins issue to clients. Whoever may delete one of their owners need not have them in the scope.
 const ISSUED: [Kind; 2] = [Kind::OAUTH2_TOKENS, Kind::OAUTH2_AUTHORIZATION_CODES];
@@ -19,27 +20,33 @@ pub(crate) fn check(token: &NamedToken, edits: &[EntityEdit], draft: &Draft<'_>)
     if token.role == Role::Admin {
         return Ok(());
     }
-    let states: EntityStates = edits.iter().map(|edit| ((edit.kind, edit.id), edit.before.clone())).collect();
+    let earlier = token.scope.as_ref().map(|_| draft.without(edits));
+    let views = token.scope.as_ref().zip(earlier.as_ref()).map(|(scope, earlier)| {
+        (ScopeView { scope, draft: earlier, states: None }, ScopeView { scope, draft, states: None })
+    });
     for edit in edits {
         // Any write can remove an expired entity, to take its unique key.
         let before = edit.before.as_deref().filter(|it| !it.kind().ttl || !expired(it.kind(), &it.doc(), unix_s()));
         if let Some(before) = before {
-            let is_gone =
-                |(_, kind, id): (&str, Kind, _)| states.contains_key(&(kind, id)) && draft.get(kind, id).is_none();
-            let is_cascade =
-                edit.after.is_none() && owners(edit.kind, &before.indexed_members()).into_iter().any(is_gone);
-            let view = token.scope.as_ref().map(|scope| ScopeView { scope, draft, states: Some(&states) });
-            check_replaced(token, view, before, is_cascade)?;
+            let gone_owners = if edit.after.is_none() { gone_owners(before, draft) } else { Vec::new() };
+            check_replaced(token, views.map(|(old, _)| old), before, &gone_owners)?;
+            if let Some(reason) = views.and_then(|(_, new)| neighbours::withdrawal(&new, before)) {
+                return Err(refusal(token, before, reason));
+            }
         }
         if let Some(after) = &edit.after {
-            check_written(token, after, draft)?;
-            let view = token.scope.as_ref().map(|scope| ScopeView { scope, draft, states: None });
-            if let Some(reason) = view.and_then(|view| neighbours::interference(&view, after, before)) {
-                return Err(refusal(token, after, reason));
+            check_state(token, after, draft)?;
+            if let Some((old, new)) = views {
+                check_service_was_own(token, old, after)?;
+                if let Some(reason) = neighbours::interference(&new, after, before) {
+                    return Err(refusal(token, after, reason));
+                }
             }
         }
     }
-    Ok(())
+
+    let Some((old, new)) = views else { return Ok(()) };
+    effects::check(old, new, edits).map_err(|reason| format!("the token '{}' may not do this: {reason}", token.name))
 }
 
 /// As `check`, for edits that `actor` was allowed to make earlier. That stands if the token has ended since.
@@ -53,6 +60,33 @@ pub(crate) fn check_written(token: &NamedToken, entity: &Entity, draft: &Draft<'
     if token.role == Role::Admin {
         return Ok(());
     }
+    let Some(scope) = token.scope.as_ref().filter(|scope| scope.tags.is_empty()) else {
+        return check_state(token, entity, draft);
+    };
+
+    let edits = draft.edits();
+    let is_new = |id| edits.iter().any(|edit| (edit.kind, edit.id) == (Kind::SERVICES, id) && edit.before.is_none());
+    // A later write of the batch can give a new service its route, so only `check` can judge it.
+    if entity.kind() == Kind::SERVICES && is_new(entity.id()) {
+        return Ok(());
+    }
+    let is_only_route = |id| !is_new(id) && draft.children(Kind::ROUTES, "service", id).len() == 1;
+    if entity.kind() == Kind::ROUTES && service_of(entity).is_some_and(is_only_route) {
+        check_service_was_own(token, ScopeView { scope, draft: &draft.without(&edits), states: None }, entity)?;
+    }
+    check_state(token, entity, draft)
+}
+
+/// In a scope without tags, a route would make a service without routes the team's. `old` has the earlier state.
+fn check_service_was_own(token: &NamedToken, old: ScopeView<'_>, entity: &Entity) -> Result<(), String> {
+    let id = service_of(entity).filter(|_| entity.kind() == Kind::ROUTES);
+    if id.and_then(|id| old.draft.get(Kind::SERVICES, id)).is_some_and(|service| !old.contains(&service)) {
+        return Err(refusal(token, entity, &Outside::Reference("service").explain(old.scope)));
+    }
+    Ok(())
+}
+
+fn check_state(token: &NamedToken, entity: &Entity, draft: &Draft<'_>) -> Result<(), String> {
     let outside = token.scope.as_ref().and_then(|scope| {
         let view = ScopeView { scope, draft, states: None };
         view.check(entity).err().map(|outside| outside.explain(scope)).or_else(|| neighbours::misuse(&view, entity))
@@ -61,13 +95,20 @@ pub(crate) fn check_written(token: &NamedToken, entity: &Entity, draft: &Draft<'
     reason.map_or(Ok(()), |reason| Err(refusal(token, entity, &reason)))
 }
 
-/// Checks the state that a write changes or deletes. `is_cascade`: the entity is deleted with its owner.
+/// Returns the kinds of the owners with which a deleted entity is deleted.
+fn gone_owners(entity: &Entity, draft: &Draft<'_>) -> Vec<Kind> {
+    let owners = owners(entity.kind(), &entity.indexed_members()).into_iter();
+    owners.filter(|(_, kind, id)| draft.get(*kind, *id).is_none()).map(|(_, kind, _)| kind).collect()
+}
+
+/// Checks the state that a write changes or deletes.
 fn check_replaced(
     token: &NamedToken,
     view: Option<ScopeView<'_>>,
     entity: &Entity,
-    is_cascade: bool,
+    gone_owners: &[Kind],
 ) -> Result<(), String> {
+    let is_cascade = !gone_owners.is_empty();
     let kind = entity.kind();
     if view.is_some_and(|view| !view.contains(entity)) && !(is_cascade && ISSUED.contains(&kind)) {
         let verb = if is_cascade { "also delete" } else { "change" };
@@ -77,8 +118,14 @@ fn check_replaced(
             token.name
         ));
     }
-    let reason = if is_cascade { None } else { lack_of_role(token, entity, reach::of_stored) };
-    reason.map_or(Ok(()), |reason| Err(refusal(token, entity, &reason)))
+
+    // The requests of a route, a service or a consumer end with it. Those of a group go on without its plugins.
+    if gone_owners.iter().any(|owner| *owner != Kind::CONSUMER_GROUPS) {
+        return Ok(());
+    }
+    let Some(reason) = lack_of_role(token, entity, reach::of_stored) else { return Ok(()) };
+    let cause = if is_cascade { "it would be deleted with its consumer group, and " } else { "" };
+    Err(refusal(token, entity, &format!("{cause}{reason}")))
 }
 
 fn lack_of_role(token: &NamedToken, entity: &Entity, reach: fn(&Entity) -> Option<String>) -> Option<String> {

@@ -1,4 +1,4 @@
-//! The ways in which an entity of a scope could use entities outside it, or change their traffic.
+//! The references and names by which an entity of a scope could use entities outside it, or be used by them.
 //!
 //! The reasons name no entity outside the scope.
 
@@ -17,9 +17,6 @@ const NAMED_BY_PLUGINS: [(&str, Kind); 3] = [
     ("config.default_consumer", Kind::CONSUMERS),
     ("config.tls_client_auth_cert_id", Kind::CERTIFICATES),
 ];
-
-/// The fields that decide which requests a route gets.
-const MATCH_FIELDS: [&str; 7] = ["protocols", "methods", "hosts", "paths", "headers", "snis", "regex_priority"];
 
 /// Returns why an entity cannot be written because of what it refers to.
 pub(super) fn misuse(view: &ScopeView<'_>, entity: &Entity) -> Option<String> {
@@ -76,14 +73,9 @@ pub(super) fn interference(view: &ScopeView<'_>, entity: &Entity, before: Option
             *value_at(plugin, "name") == "acl" && strings(plugin, "config.allow").any(|allowed| allowed == group)
         })
     };
-    let shares = |kind: Kind, path: &str, text: &str| any_foreign(view, kind, text, |it| *value_at(it, path) == text);
     let (is_found, reason) = match entity.kind().name {
-        "routes" => (
-            MATCH_FIELDS.into_iter().any(is_new) && takes_requests(view, &RouteArea::of(&doc)?),
-            "it would take requests from a route outside the scope: give it narrower hosts or paths",
-        ),
         "upstreams" => (
-            shares(Kind::SERVICES, "host", new_text("name")?),
+            is_foreign_host(view, new_text("name")?),
             "its name is the host of a service outside the scope: choose another name",
         ),
         "snis" => {
@@ -92,13 +84,6 @@ pub(super) fn interference(view: &ScopeView<'_>, entity: &Entity, before: Option
             (
                 any_foreign(view, Kind::ROUTES, name.trim_matches('*'), serves),
                 "routes outside the scope have this host, too, so its certificate needs a token without a scope",
-            )
-        }
-        "plugins" => {
-            let namespace = new_text("config.namespace")?;
-            (
-                shares(Kind::PLUGINS, "config.namespace", namespace),
-                "it would share the counters of a plugin outside the scope: choose another namespace",
             )
         }
         "acls" => (
@@ -114,14 +99,16 @@ pub(super) fn interference(view: &ScopeView<'_>, entity: &Entity, before: Option
     is_found.then_some(reason)
 }
 
-fn takes_requests(view: &ScopeView<'_>, area: &RouteArea) -> bool {
-    // A route that counts has one of these. Only their first word is searched for, because a regex may escape the rest.
-    let granted = if view.scope.paths.is_empty() { &view.scope.hosts } else { &view.scope.paths };
-    let mut words: Vec<&str> = granted.iter().map(|text| first_word(text)).collect();
-    words.extend(granted.is_empty().then_some(""));
-    words.dedup();
-    let loses = |other: &Doc| RouteArea::of(other).is_some_and(|other| area.takes_from(&other, view.scope));
-    words.into_iter().any(|word| any_foreign(view, Kind::ROUTES, word, loses))
+/// Returns why an upstream cannot be renamed or deleted, if the write has done that. `before` is its earlier state.
+pub(super) fn withdrawal(view: &ScopeView<'_>, before: &Entity) -> Option<&'static str> {
+    let members = (before.kind() == Kind::UPSTREAMS).then(|| before.indexed_members())?;
+    let name = value_at(&members, "name").as_str()?;
+    let is_missed = view.draft.by_key(Kind::UPSTREAMS, "name", name).is_none() && is_foreign_host(view, name);
+    is_missed.then_some("its name is the host of a service outside the scope: keep it, or ask an operator")
+}
+
+fn is_foreign_host(view: &ScopeView<'_>, name: &str) -> bool {
+    any_foreign(view, Kind::SERVICES, name, |service| *value_at(service, "host") == name)
 }
 
 /// Whether an entity outside the scope passes `test`. Only those that can contain `text` are unpacked.

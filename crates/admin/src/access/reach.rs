@@ -17,7 +17,11 @@ pub(super) fn of_stored(entity: &Entity) -> Option<String> {
 /// As `of_stored`, for the new state of an entity. A reference that was there before counts too, because the write can
 /// change where the secret is sent.
 pub(super) fn of_written(entity: &Entity) -> Option<String> {
-    of_stored(entity).or_else(|| entity.text().contains("{vault://").then(|| "refers to a vault".to_owned()))
+    of_stored(entity).or_else(|| uses_vault(entity).then(|| "refers to a vault".to_owned()))
+}
+
+pub(super) fn uses_vault(entity: &Entity) -> bool {
+    entity.text().contains("{vault://")
 }
 
 /// Returns how the document of a plugin reaches beyond a scope, whichever requests it applies to.

@@ -2,7 +2,7 @@
 //!
 //! An entity needs all tags of the scope, and its owners must be in the scope, too: the entities with which it is deleted.
 //! A part of another entity, such as a credential or a target, may have no tags at all instead. A scope without tags has
-//! only its routes, the services that have no other route, and the plugins of both.
+//! only its routes, the services that have some of these and no other, and the plugins of both.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -79,11 +79,24 @@ impl ScopeView<'_> {
     }
 
     fn belongs_to_routes(&self, entity: &Entity, has_owner: bool) -> bool {
-        let routes = || self.draft.children(Kind::ROUTES, "service", entity.id());
         match entity.kind() {
-            kind if kind == Kind::SERVICES => routes().iter().all(|route| self.contains(route)),
+            kind if kind == Kind::SERVICES => {
+                let routes = self.routes_of(entity.id());
+                !routes.is_empty() && routes.iter().all(|route| self.contains(route))
+            }
             kind => kind == Kind::ROUTES || (kind == Kind::PLUGINS && has_owner),
         }
+    }
+
+    /// Returns the routes of a service, or else those that the transaction has taken from it. So one batch can delete
+    /// the last route and then the service.
+    fn routes_of(&self, service: Uuid) -> Vec<Arc<Entity>> {
+        let routes = self.draft.children(Kind::ROUTES, "service", service);
+        if !routes.is_empty() {
+            return routes;
+        }
+        let edits = self.draft.edits().into_iter().filter(|edit| edit.kind == Kind::ROUTES);
+        edits.filter_map(|edit| edit.before).filter(|route| service_of(route) == Some(service)).collect()
     }
 }
 
@@ -92,7 +105,11 @@ impl Outside {
     pub(super) fn explain(self, scope: &TokenScope) -> String {
         match self {
             Self::Tags => format!("it lacks a tag of the scope: give it the tags {}", scope.tags.join(", ")),
-            Self::Unrelated => "a scope without tags has only routes, their services and their plugins".to_owned(),
+            Self::Unrelated => {
+                "a scope without tags has only routes, their services and their plugins: create a service and \
+                its first route in one POST /batch, or use a token with tags"
+                    .to_owned()
+            }
             Self::Reference(field) => format!("its {field} is outside the scope: name one that is in it"),
             Self::Hosts => format!("it needs host names, and all must be within {}", scope.hosts.join(", ")),
             Self::Paths => format!(
@@ -115,6 +132,10 @@ pub(super) fn owners(kind: Kind, doc: &Doc) -> Vec<(&'static str, Kind, Uuid)> {
     let mut owners = references(kind, doc);
     owners.retain(|(field, ..)| kind.field(field).is_some_and(is_owner));
     owners
+}
+
+pub(super) fn service_of(route: &Entity) -> Option<Uuid> {
+    value_at(&route.members(&["service"]), "service.id").as_str()?.parse().ok()
 }
 
 fn is_owner(field: &Field) -> bool {

@@ -1,5 +1,6 @@
 //! Named tokens: their life on all nodes, their roles, and their scopes.
 
+mod effects;
 mod gateway;
 mod roles;
 mod routes;

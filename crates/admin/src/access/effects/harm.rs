@@ -1,0 +1,70 @@
+//! Why the result of a write is refused. The texts name the type of a foreign plugin, and nothing else outside the scope.
+
+pub(super) enum Harm {
+    TakesRequests,
+    DisablesRoute,
+    /// This and the next two have the name of the foreign plugin.
+    Bypasses(String),
+    Replaces(String),
+    DivertsSecrets(String),
+    /// Has the name of the team's plugin.
+    DisclosesSecrets(String),
+    SharesQuota(String),
+    SharesNamespace,
+    SharesAttachment,
+    TooLarge,
+    /// A harm by the team's route with this name or id.
+    ByRoute {
+        route: String,
+        harm: Box<Harm>,
+        is_undecided: bool,
+    },
+}
+
+impl Harm {
+    pub(super) fn explain(&self) -> String {
+        match self {
+            Self::TakesRequests => "it would take requests from a route outside the scope: choose narrower hosts or \
+                paths, or ask an operator to give the other route the higher priority, such as by the same host"
+                .to_owned(),
+            Self::DisablesRoute => {
+                "it would turn a route outside the scope on or off with its service: ask an operator".to_owned()
+            }
+            Self::Bypasses(name) => format!(
+                "requests would no longer meet a plugin {name} outside the scope: keep them where it applies, or ask an \
+                 operator to make the change"
+            ),
+            Self::Replaces(name) => format!(
+                "its plugin {name} would run in place of one outside the scope: leave it out, or ask an operator to \
+                 create it with the tags of the scope"
+            ),
+            Self::DivertsSecrets(name) => format!(
+                "an operator's plugin {name} may add secrets to the requests, which would reach another address or \
+                 host: ask an operator to make the change"
+            ),
+            Self::DisclosesSecrets(name) => format!(
+                "its plugin {name} could pass on secrets that an operator's plugin adds to the same requests: leave it \
+                 out, or ask an operator to make the change"
+            ),
+            Self::SharesQuota(name) => format!(
+                "its limit '{name}' would share the counters of a quota outside the scope: give the limit a name of \
+                 its own in config.limits"
+            ),
+            Self::SharesNamespace => {
+                "it would share the counters of a plugin outside the scope: choose another namespace".to_owned()
+            }
+            Self::SharesAttachment => "it would share the counters of a plugin outside the scope on the same route or \
+                service: set limit_by to consumer, or use rate-limiting-advanced"
+                .to_owned(),
+            Self::TooLarge => {
+                "it concerns too many routes and plugins to be checked: split it, or ask an operator".to_owned()
+            }
+            Self::ByRoute { route, harm, is_undecided: false } => format!("at the route '{route}', {}", harm.explain()),
+            Self::ByRoute { route, harm, is_undecided: true } => format!(
+                "a regex is compared only by the plain text at its start, and an expression or a route for streams \
+                 not at all, so at the route '{route}' the check must assume that {}",
+                harm.explain()
+            ),
+        }
+    }
+}
