@@ -18,6 +18,7 @@ mod long_input;
 mod openapi;
 mod proxy_cache;
 mod reference;
+mod scopes;
 mod strict;
 mod transactions;
 mod transport;
