@@ -136,7 +136,7 @@ fn a_scope_cannot_be_left_through_another_entity() {
         ("/plugins", on_alien("acl", json!({"allow": ["staff"]}))),
         ("/plugins", on_alien("rate-limiting-advanced", window.clone())),
         ("/services", json!({"host": "billing.internal"})),
-        ("/routes", json!({"paths": ["/own-admin"]})),
+        ("/routes", json!({"hosts": ["own.test"], "paths": ["/own-admin"]})),
         ("/routes/own-route/plugins", json!({"name": "bot-detection", "instance_name": "guard"})),
     ] {
         root.expect(201, &format!("POST {path}"), &body);
@@ -156,7 +156,8 @@ fn a_scope_cannot_be_left_through_another_entity() {
         ("POST /routes", route(json!({"paths": null})), "needs paths"),
         ("POST /routes", route(json!({"paths": ["/own2"]})), "needs paths"),
         ("POST /routes", route(json!({"paths": ["~/own/a|/alien"]})), "needs paths"),
-        ("POST /routes", route(json!({"paths": ["/own"]})), "take requests"),
+        ("POST /routes", route(json!({"paths": ["/own"], "methods": ["GET"]})), "take requests"),
+        ("POST /routes", route(json!({"paths": ["/own"]})), "no longer meet a plugin bot-detection"),
         ("POST /routes", route(json!({"service": {"name": "alien-service"}})), "its service is outside"),
         ("POST /routes", json!({"expression": "http.path ^= \"/own/\""}), "expression"),
         ("POST /routes", json!({"protocols": ["tls"], "snis": ["own.test"]}), "streams"),
