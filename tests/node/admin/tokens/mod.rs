@@ -1,5 +1,6 @@
 //! Named tokens: their life on all nodes, their roles, and their scopes.
 
+mod effects;
 pub mod gateway;
 mod on_call;
 mod pages;
