@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The source folders of the crates that the program consists of.
-const PRODUCT: [&str; 16] = [
+const PRODUCT: [&str; 18] = [
     "proto/src",
     "crates/base/src",
     "crates/limits/src",
@@ -25,6 +25,8 @@ const PRODUCT: [&str; 16] = [
     "crates/proxy/src",
     "crates/cluster/src",
     "crates/store/src",
+    "crates/access/src",
+    "crates/admin-http/src",
     "crates/admin/src",
     "src",
 ];
@@ -59,7 +61,7 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
     ("tokio_postgres", "crates/store/src/postgres"),
     ("tokio_postgres_rustls", "crates/store/src/postgres"),
     ("redb", "crates/store/src/embedded"),
-    ("multer", "crates/admin/src/"),
+    ("multer", "crates/admin-http/src/"),
     ("serde_saphyr", "crates/entity/src/declarative/"),
     ("hickory_resolver", "crates/proxy/src/upstream/"),
     ("rcgen", "crates/core/src/listen/tls"),

@@ -13,7 +13,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tidegate_admin::answers::shared::{ListPage, PlainMessage};
+use tidegate_admin_http::reply::{ListPage, PlainMessage};
 use tidegate_core::listen::resolver;
 use tidegate_entity::Doc;
 use tokio::io::{AsyncRead, AsyncWrite};

@@ -1,8 +1,8 @@
 //! `tidegate health`: checks whether a node runs and whether it is ready.
 
 use http::StatusCode;
-use tidegate_admin::answers::shared::PlainMessage;
 use tidegate_admin::status::EMPTY_CONFIGURATION;
+use tidegate_admin_http::reply::PlainMessage;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::remote::RemoteOptions;

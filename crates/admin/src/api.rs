@@ -8,13 +8,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Method, Request, StatusCode};
+use tidegate_access::right::Right;
+use tidegate_admin_http::body::{MediaType, ParsedBody};
+use tidegate_admin_http::query::{self, QueryArguments};
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::server::service::{self, AdminHeaderOptions, AdminService};
 use tidegate_base::clock::unix_s;
 use tidegate_lua::custom::admin_calls;
 use tidegate_lua::custom::admin_route::AdminRoute;
 use tokio::sync::Semaphore;
 
 use crate::access::identity::Identity;
-use crate::access::right::Right;
+use crate::access::token_auth::TokenAuth;
 use crate::caller::Caller;
 use crate::endpoints::audit::AuditSubject;
 use crate::endpoints::config::ConfigLoader;
@@ -27,14 +32,9 @@ use crate::entities::conditional::{self, RequestConditions};
 use crate::entities::planned_write::PlannedWrite;
 use crate::entities::{AdminRequest, EntityApi};
 use crate::handles::AdminHandles;
-use crate::message::body::{MediaType, ParsedBody};
-use crate::message::query::{self, QueryArguments};
-use crate::message::reply::{self, Reply};
 use crate::paths::{self, AdminEndpoint, PathKey};
 use crate::rollouts::header::{self, RolloutUse};
 use crate::rollouts::notice;
-use crate::server::service::{self, AdminHeaderOptions, AdminService};
-use crate::server::token::TokenAuth;
 
 /// Size in bytes above which bodies are parsed one at a time. Parsed JSON can take 30 times the memory of its text.
 const LARGE_BODY_BYTES: usize = 256 * 1024;

@@ -5,18 +5,18 @@ use std::sync::Arc;
 
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
+use tidegate_access::edits;
+use tidegate_access::right::Right;
+use tidegate_access::scope::ScopeView;
+use tidegate_access::token::Role;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::server::service::ClientIp;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::history::format::HistoryAuthor;
 use tidegate_entity::{Change, Entity, Kind};
 use uuid::Uuid;
 
-use crate::access::edits;
 use crate::access::identity::Identity;
-use crate::access::right::Right;
-use crate::access::scope::ScopeView;
-use crate::access::token::Role;
-use crate::message::reply::{self, Reply};
-use crate::server::service::ClientIp;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {

@@ -1,8 +1,8 @@
 //! The Admin API, the console and the status listener.
 //!
-//! A request passes three layers: `server` accepts connections and reads requests, `service` checks tokens and adds the
-//! headers that all responses have, and `api` (Admin API) or `status` (status listener) computes the response. Only
-//! `server` uses sockets, so tests call the other layers directly. A web framework would add a second server stack for
+//! A request passes three layers: `tidegate_admin_http` reads it and adds the headers that all responses have, `access`
+//! checks its token, and `api` (Admin API) or `status` (status listener) computes the response. Only the first
+//! layer uses sockets, so tests call the other layers directly. A web framework would add a second server stack for
 //! a small table of fixed paths.
 
 mod access;
@@ -17,15 +17,11 @@ pub mod endpoints;
 mod entities;
 pub mod handles;
 mod history;
-mod message;
 mod openapi;
 mod paths;
 pub mod readiness;
-mod redaction;
 mod request_feed;
 pub mod rollouts;
-mod secret_fields;
-mod server;
 pub mod status;
 mod team;
 mod tokens;
@@ -44,12 +40,19 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use rustls::server::danger::ClientCertVerifier;
+use tidegate_admin_http::server::cross_site::SitePolicy;
+pub use tidegate_admin_http::server::cross_site::web_origin;
+use tidegate_admin_http::server::memory::MemoryBudget;
+use tidegate_admin_http::server::service::AdminHeaderOptions;
+use tidegate_admin_http::server::unsent_responses::UnsentResponses;
+use tidegate_admin_http::server::{ConnectionLimits, ServerContext, ServerShutdown, listen};
 use tidegate_core::listen::access_log::AccessLog;
 use tidegate_core::listen::bind::ListenAddress;
 use tidegate_core::listen::tls::Certificates;
 use tokio::sync::Semaphore;
 
 use crate::access::identity::NamedTokens;
+use crate::access::token_auth::TokenAuth;
 use crate::api::AdminApi;
 use crate::config_file::ConfigFileLoader;
 use crate::console::listeners::{ApiListener, ConsoleListener};
@@ -58,13 +61,6 @@ use crate::endpoints::config::ConfigLoader;
 use crate::endpoints::info::NodeInfo;
 pub use crate::handles::{AdminHandles, LogLevel};
 use crate::readiness::Readiness;
-use crate::server::cross_site::SitePolicy;
-pub use crate::server::cross_site::web_origin;
-use crate::server::memory::MemoryBudget;
-use crate::server::service::AdminHeaderOptions;
-use crate::server::token::TokenAuth;
-use crate::server::unsent_responses::UnsentResponses;
-use crate::server::{ConnectionLimits, ServerContext, ServerShutdown, listen};
 use crate::status::StatusApi;
 
 /// Maximum size of a request body on the status listener, in bytes. Its longest body is `{"status":"draining"}`.

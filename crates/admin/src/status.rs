@@ -14,9 +14,14 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, StatusCode};
+use tidegate_access::right::Right;
+use tidegate_admin_http::body::{MediaType, ParsedBody};
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::server::service::{self, AdminHeaderOptions, AdminService};
 use tidegate_base::lock::Lock;
 
-use crate::access::right::Right;
+use crate::access::token_auth::TokenAuth;
 use crate::console::service::Console;
 use crate::contract;
 use crate::contract::operation::{ApiOperation, allowed_methods};
@@ -27,12 +32,7 @@ use crate::endpoints::info::NodeInfo;
 use crate::endpoints::limits;
 use crate::endpoints::metrics;
 use crate::handles::AdminHandles;
-use crate::message::body::{MediaType, ParsedBody};
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
 use crate::readiness::Readiness;
-use crate::server::service::{self, AdminHeaderOptions, AdminService};
-use crate::server::token::TokenAuth;
 
 /// One row for each method of each path. The dispatch, the header `Allow` and the reference page follow from it.
 pub(super) static TABLE: &[StatusRow] = &[

@@ -4,6 +4,8 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use serde_json::json;
+use tidegate_access::token::{NamedToken, TokenSecret};
+use tidegate_admin_http::reply::{self, Reply, ReplyResult};
 use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::declare::check::UNKNOWN;
 use tidegate_entity::declare::rules::value_at;
@@ -14,14 +16,12 @@ use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::access::identity::RESERVED_NAMES;
-use crate::access::token::{NamedToken, TokenSecret};
 use crate::answers::tokens::{IssuedToken, ShownToken};
 use crate::entities::address::EntityAddress;
 use crate::entities::list::PageRequest;
 use crate::entities::planned_write::PlannedWrite;
 use crate::entities::writer::WriteOutcome;
 use crate::entities::{AdminRequest, EntityApi};
-use crate::message::reply::{self, Reply, ReplyResult};
 
 const TOKENS: Kind = Kind::ADMIN_TOKENS;
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use tidegate_admin::answers::shared::ListPage;
 use tidegate_admin::answers::usage_report::MissingProcess;
+use tidegate_admin_http::reply::ListPage;
 
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::traffic::UsageExportOptions;

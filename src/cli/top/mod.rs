@@ -10,8 +10,8 @@ use http::StatusCode;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event};
 use serde_json::Value;
-use tidegate_admin::answers::shared::ListPage;
 use tidegate_admin::answers::traffic::TrafficReport;
+use tidegate_admin_http::reply::ListPage;
 use tidegate_base::order::Order;
 use tokio::sync::mpsc;
 

@@ -4,17 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
+use tidegate_access::right::Right;
+use tidegate_access::token::{NamedToken, Role, TokenScope, TokenSecret};
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::reply_stream::ReplyStream;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::{Entity, Kind};
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
-
-use crate::access::right::Right;
-use crate::access::token::{NamedToken, Role, TokenScope, TokenSecret};
-use crate::message::reply::{self, Reply};
-use crate::message::reply_stream::ReplyStream;
 
 /// The names of the identities that are no named tokens. No token can have one of them.
 pub(crate) const RESERVED_NAMES: [&str; 3] = ["anonymous", "admin_token", "admin_token_readonly"];

@@ -1,14 +1,14 @@
 //! Which tokens share their rollouts.
 
 use serde::{Deserialize, Serialize};
+use tidegate_access::area::has_host;
+use tidegate_access::right::Right;
+use tidegate_access::token::{Role, TokenScope};
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::history::format::RecordedRollout;
 use tidegate_entity::rollout::{StoredRollout, notes};
 
-use crate::access::area::has_host;
 use crate::access::identity::Identity;
-use crate::access::right::Right;
-use crate::access::token::{Role, TokenScope};
 
 /// The rights of a token with a scope, when it created a rollout.
 #[derive(Serialize, Deserialize)]

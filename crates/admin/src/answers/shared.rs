@@ -6,19 +6,6 @@ use serde_json::Value;
 use tidegate_entity::validate::foreign_id;
 use uuid::Uuid;
 
-/// A page of a list.
-#[derive(Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct ListPage<T> {
-    #[serde(default = "Vec::new")]
-    pub data: Vec<T>,
-    /// Path and query of the next page.
-    pub next: Option<String>,
-    /// The argument `offset` for the next page.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub offset: Option<String>,
-}
-
 /// Rows that all nodes have contributed to.
 #[derive(Serialize, Deserialize)]
 #[non_exhaustive]
@@ -56,13 +43,6 @@ pub struct NamedEntity {
 pub struct ExportedConfig {
     /// The declarative configuration in YAML.
     pub config: String,
-}
-
-/// An error, or a result in words.
-#[derive(Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct PlainMessage {
-    pub message: String,
 }
 
 impl EntityId {

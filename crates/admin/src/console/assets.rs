@@ -9,9 +9,9 @@ use flate2::Compression;
 use http::StatusCode;
 use http::header::CACHE_CONTROL;
 use http::request::Parts;
+use tidegate_admin_http::reply::Reply;
 
 use crate::console::response;
-use crate::message::reply::Reply;
 
 const FOLDER: &str = "/console/assets/";
 const SVG: &str = "image/svg+xml";

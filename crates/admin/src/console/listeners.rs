@@ -8,14 +8,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::Request;
 use http::request::Parts;
+use tidegate_admin_http::reply::Reply;
+use tidegate_admin_http::server::service::{AdminHeaderOptions, AdminService};
 use tidegate_entity::Kind;
 use uuid::Uuid;
 
 use crate::console::response;
 use crate::console::service::{Console, ROOT, is_own};
-use crate::message::reply::Reply;
-use crate::redaction;
-use crate::server::service::{AdminHeaderOptions, AdminService};
 
 /// The Admin API, with the console below `/console`.
 pub(crate) struct ApiListener(pub Arc<Console>);
@@ -34,7 +33,7 @@ impl AdminService for ApiListener {
     }
 
     fn has_entity(&self, kind: Kind, id: Uuid) -> bool {
-        redaction::exists(&self.0.api.handles, kind, id)
+        self.0.api.handles.has_entity(kind, id)
     }
 
     fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply> {
@@ -59,7 +58,7 @@ impl AdminService for ConsoleListener {
     }
 
     fn has_entity(&self, kind: Kind, id: Uuid) -> bool {
-        redaction::exists(&self.console.api.handles, kind, id)
+        self.console.api.handles.has_entity(kind, id)
     }
 
     /// `/` is the first page, too. All other paths lead there, so that bookmarks of Kong Manager work with any

@@ -11,14 +11,14 @@ use futures_util::stream::{self, BoxStream};
 use http::StatusCode;
 use http::header::HeaderName;
 use maud::Markup;
+use tidegate_admin_http::reply::Reply;
+use tidegate_admin_http::reply_stream::ReplyStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::sleep;
 
 use crate::console::page::Page;
 use crate::console::visit::Visit;
 use crate::console::{response, routes};
-use crate::message::reply::Reply;
-use crate::message::reply_stream::ReplyStream;
 
 pub(super) const EVENT_STREAM: &str = "text/event-stream";
 

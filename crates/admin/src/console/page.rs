@@ -4,10 +4,10 @@ use futures_util::stream::BoxStream;
 use http::{HeaderMap, StatusCode};
 use maud::{Markup, Render};
 use serde_json::{Value, json};
+use tidegate_admin_http::reply::Reply;
+use tidegate_admin_http::typed::{InvalidArgument, TypedBody};
 
 use crate::console::parts::Tone;
-use crate::message::reply::Reply;
-use crate::message::typed::{InvalidArgument, TypedBody};
 
 /// The result of a handler. An error is shown as a page with its status and message.
 pub(crate) type Outcome = Result<Page, ApiAnswer>;

@@ -13,11 +13,11 @@ use http::header::{
 };
 use http::{HeaderMap, StatusCode};
 use maud::Markup;
+use tidegate_admin_http::reply::Reply;
+use tidegate_admin_http::server::service::OwnPagesOnly;
 
 use crate::console::parts::Tone;
 use crate::console::session::cookies;
-use crate::message::reply::Reply;
-use crate::server::service::OwnPagesOnly;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     form-action 'self'; base-uri 'none'; frame-ancestors 'none'";

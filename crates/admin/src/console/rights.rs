@@ -1,8 +1,7 @@
 //! The right that each page needs. The dispatch, the navigation and the links between pages all follow from it.
 
+use tidegate_access::right::Right;
 use tidegate_entity::Kind;
-
-use crate::access::right::Right;
 
 /// Returns the right for the page with these segments after `/console`, and whether the page is a form that writes. Pages may
 /// read the catalog for names, so the checks of the Admin API do not suffice.

@@ -10,10 +10,13 @@ use http::request::Parts;
 use http::{Method, StatusCode, Uri};
 use maud::Markup;
 use percent_encoding::percent_decode_str;
+use tidegate_access::token::TokenSecret;
+use tidegate_admin_http::query::{QueryArguments, link};
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::server::service::{ClientIp, OwnPagesOnly};
 use tidegate_base::clock::unix_s;
 use tokio::sync::Semaphore;
 
-use crate::access::token::TokenSecret;
 use crate::api::AdminApi;
 use crate::caller::Caller;
 use crate::console::page::{Page, PageDocument};
@@ -22,9 +25,6 @@ use crate::console::session::{Access, SESSION_COOKIE, SESSION_S, Session, Sessio
 use crate::console::shared_reads::SharedReads;
 use crate::console::visit::Visit;
 use crate::console::{assets, layout, live, response, routes};
-use crate::message::query::{QueryArguments, link};
-use crate::message::reply::{self, Reply};
-use crate::server::service::{ClientIp, OwnPagesOnly};
 
 /// The path of the first page, with which all others begin.
 pub(super) const ROOT: &str = "/console";

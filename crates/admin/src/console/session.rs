@@ -11,12 +11,12 @@ use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
 use http::HeaderMap;
 use http::header::COOKIE;
+use tidegate_access::token::TokenSecret;
 use tidegate_base::hex::hex;
 use uuid::Uuid;
 
 use crate::access::identity::{Identity, NamedTokens};
-use crate::access::token::TokenSecret;
-use crate::server::token;
+use crate::access::token_auth;
 
 pub(super) const SESSION_COOKIE: &str = "tidegate_session";
 /// Time in seconds after which a person has to sign in again: a long working day.
@@ -78,7 +78,8 @@ impl SessionKeys {
     /// Returns the session of a request that has a valid cookie, or a token in the headers of the Admin API.
     pub(super) fn session(&self, headers: &HeaderMap, now_s: u64) -> Option<Session> {
         let of_cookie = || cookies(headers, SESSION_COOKIE).find_map(|value| self.of_cookie(value, now_s));
-        of_cookie().or_else(|| token::presented(headers).map_or_else(|| self.open.clone(), |text| self.of_header(text)))
+        of_cookie()
+            .or_else(|| token_auth::presented(headers).map_or_else(|| self.open.clone(), |text| self.of_header(text)))
     }
 
     fn of_cookie(&self, value: &str, now_s: u64) -> Option<Session> {

@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
+use tidegate_admin_http::typed::TypedBody;
 use tidegate_base::lock::Lock;
 use tidegate_base::pace::thread_cpu_time;
 use tokio::time::Instant;
 
 use crate::console::page::ApiAnswer;
-use crate::message::typed::TypedBody;
 
 /// Minimum time for which an answer is reused; a little less than the interval of live pages.
 const REUSE_MIN: Duration = Duration::from_millis(1_800);

@@ -12,9 +12,14 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use maud::{Markup, Render, html};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tidegate_access::right::Right;
+use tidegate_access::token::Role;
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::reply_stream::ReplyStream;
+use tidegate_admin_http::server::service::{AdminService, ClientIp};
+use tidegate_admin_http::typed::TypedBody;
 
-use crate::access::right::Right;
-use crate::access::token::Role;
 use crate::api::AdminApi;
 use crate::caller::Caller;
 use crate::console::page::{ApiAnswer, Outcome, Page};
@@ -22,11 +27,6 @@ use crate::console::rights;
 use crate::console::session::{Access, Session};
 use crate::console::shared_reads::{SharedAnswer, SharedRead, SharedReads};
 use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
-use crate::message::reply_stream::ReplyStream;
-use crate::message::typed::TypedBody;
-use crate::server::service::{AdminService, ClientIp};
 
 /// Time for which `Visit::recent` waits for other nodes. It is enough for those in the same region.
 const RECENT_WAIT: Duration = Duration::from_millis(15);

@@ -5,6 +5,9 @@ use std::sync::Arc;
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::typed;
 use tidegate_snapshot::acme::{NameReport, OrderRefusal};
 use x509_parser::objects::{oid_registry, oid2sn};
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -12,9 +15,6 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::answers::acme::{AcmeName, AcmeNames};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
-use crate::message::typed;
 
 /// Handles `POST /acme`, which orders a certificate for one name, and `PATCH /acme`, which starts renewals.
 pub(crate) async fn act(handles: &AdminHandles, request: AdminRequest<'_>) -> Reply {

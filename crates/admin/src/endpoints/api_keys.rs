@@ -4,6 +4,7 @@
 
 use http::StatusCode;
 use serde_json::json;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::pace;
 use tidegate_cluster::core::plugin_lists::lacking_hashes;
 use tidegate_entity::catalog::draft::Draft;
@@ -16,7 +17,6 @@ use uuid::Uuid;
 use crate::entities::EntityApi;
 use crate::entities::address::EntityAddress;
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
 
 const KEYS: Kind = Kind::KEYAUTH_CREDENTIALS;
 /// Maximum number of keys in one transaction. Other writes wait for it, about 0.1 ms for each key.

@@ -12,6 +12,9 @@ use std::net::IpAddr;
 use http::Method;
 use percent_encoding::percent_decode_str;
 use serde::Deserialize;
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{DRY_RUN, REVISION, Reply, ReplyResult};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::order::Order;
 use tidegate_core::traffic::redaction::{ADDRESSED_BY_SECRET, admin_path};
@@ -24,11 +27,7 @@ use crate::entities::address::EntityAddress;
 use crate::handles::audit_log::{AuditEntry, AuditedClient, NamedCustomer};
 use crate::handles::node_queries::AUDIT;
 use crate::handles::{AdminHandles, node_answers};
-use crate::message::query::QueryArguments;
-use crate::message::reply::{DRY_RUN, REVISION, Reply, ReplyResult};
-use crate::message::typed;
 use crate::paths::AdminEndpoint;
-use crate::redaction::exists;
 
 /// Maximum number of characters of a path or a name in an entry.
 const TEXT_LEN_MAX: usize = 200;
@@ -51,7 +50,7 @@ impl AuditSubject {
             let entity = handles.ledger.read(|catalog| address?.find(kind, &Draft::new(catalog, unix_s())));
             key = entity.map(|entity| entity.id().to_string());
         }
-        let path = admin_path(path, |kind, id| exists(handles, kind, id));
+        let path = admin_path(path, |kind, id| handles.has_entity(kind, id));
         Self { named: named_customer(handles, &path), path, kind, key }
     }
 

@@ -6,6 +6,9 @@
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_admin_http::body::{self, ParsedBody};
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::pace;
 use tidegate_entity::Doc;
 use tidegate_entity::catalog::draft::Draft;
@@ -16,9 +19,6 @@ use crate::endpoints::kind_endpoints;
 use crate::entities::conditional::RequestConditions;
 use crate::entities::planned_write::PlannedWrite;
 use crate::entities::{AdminRequest, EntityApi};
-use crate::message::body::{self, ParsedBody};
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
 use crate::paths;
 
 /// Maximum number of operations. They are validated while no other write can begin, which takes about 0.1 ms each.

@@ -8,6 +8,11 @@ use std::sync::Weak;
 use futures_util::future::OptionFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::{Value, json};
+use tidegate_access::secret_fields;
+use tidegate_admin_http::query::{encode_offset, link};
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::server::cross_site;
+use tidegate_admin_http::typed;
 use tidegate_base::pace;
 use tidegate_base::problem_codes;
 use tidegate_base::version::split_build;
@@ -28,12 +33,7 @@ use crate::answers::word::Word;
 use crate::endpoints::info::uuid_of_node;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
-use crate::message::query::{encode_offset, link};
-use crate::message::reply::{self, Reply};
-use crate::message::typed;
 use crate::rollouts::notice;
-use crate::secret_fields;
-use crate::server::cross_site;
 
 /// Maximum number of missing plugins that a problem names.
 const MISSING_PLUGINS_MAX: usize = 5;

@@ -11,6 +11,9 @@ use bytes::Bytes;
 use http::header::{HeaderMap, HeaderValue, RETRY_AFTER};
 use http::{Method, Response, StatusCode};
 use serde_json::Value;
+use tidegate_admin_http::body::{BodyError, MediaType, ParsedBody};
+use tidegate_admin_http::query::{QueryArguments, is_on};
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::unix_s;
 use tidegate_base::hex::hex;
 use tidegate_base::lock::Lock;
@@ -29,9 +32,6 @@ use crate::endpoints::config_reply;
 use crate::endpoints::usage::credits;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
-use crate::message::body::{BodyError, MediaType, ParsedBody};
-use crate::message::query::{QueryArguments, is_on};
-use crate::message::reply::{self, Reply};
 
 /// Hash of a configuration without entities, as in Kong.
 const EMPTY_HASH: &str = "00000000000000000000000000000000";

@@ -10,13 +10,12 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::header::CONTENT_LENGTH;
 use serde_json::Value;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::reply_stream::ReplyStream;
 use tidegate_base::pace;
 use tidegate_entity::Entity;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::write::present_for_export;
-
-use crate::message::reply::{self, Reply};
-use crate::message::reply_stream::ReplyStream;
 
 /// Number of entities in one part of the text.
 const PART_ENTITIES: usize = 1_000;

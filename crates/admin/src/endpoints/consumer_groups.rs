@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
+use tidegate_admin_http::reply::{self, ReplyResult};
 use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::validate::{foreign_id, foreign_key};
@@ -17,7 +18,6 @@ use crate::entities::address::EntityAddress;
 use crate::entities::linked::linked_entities;
 use crate::entities::planned_write::PlanResult;
 use crate::entities::{AdminRequest, EntityApi, list};
-use crate::message::reply::{self, ReplyResult};
 
 const MEMBERSHIPS: Kind = Kind::CONSUMER_GROUP_CONSUMERS;
 

@@ -9,6 +9,8 @@ use std::sync::{Mutex, OnceLock};
 use bytes::Bytes;
 use http::StatusCode;
 use serde_json::{Value, json};
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::lock::Lock;
 use tidegate_base::order::Order;
 use tidegate_base::version::KONG_VERSION;
@@ -24,8 +26,6 @@ use uuid::Uuid;
 use crate::endpoints::config::ConfigLoader;
 use crate::endpoints::limits;
 use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
 use crate::paths::{children, enabled_kinds, parents};
 
 /// Namespace for deriving a version 5 UUID from a node id, since Kong's tools expect a UUID as `node_id`.

@@ -3,14 +3,15 @@
 //! the declarations. `plan_write` is the entry point for all requests that write entities.
 
 use http::Method;
+use tidegate_access::right::Right;
+use tidegate_access::token::Role;
+use tidegate_admin_http::reply::{self, Reply, ReplyResult};
 use tidegate_cluster::core::view::Cluster;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::declare::KindEndpoint;
 use uuid::Uuid;
 
-use crate::access::right::Right;
-use crate::access::token::Role;
 use crate::caller::Caller;
 use crate::contract::kinds;
 use crate::contract::operation::PathOperations;
@@ -20,7 +21,6 @@ use crate::endpoints::schemas;
 use crate::endpoints::upstream_health;
 use crate::entities::planned_write::PlanResult;
 use crate::entities::{AdminRequest, EntityApi, visibility};
-use crate::message::reply::{self, Reply, ReplyResult};
 use crate::paths::{AdminEndpoint, PathKey};
 
 static TABLE: &[KindRow] = &[

@@ -4,6 +4,8 @@
 //! forecast, and reports the mode "degraded". The status is no error then, or health checks would remove a node that
 //! serves requests normally.
 
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::order::Order;
 use tidegate_cluster::core::view::{Attendance, LimitStats, Member, MemberState, Reachability, SeedState};
 use tidegate_limits::counter::{AnyPeriod, Window};
@@ -14,8 +16,6 @@ use crate::answers::shared::EntityId;
 use crate::endpoints::overview::counters;
 use crate::endpoints::usage::current_limits::{self, CurrentLimit};
 use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
 
 /// Number of counters in the response of `GET /cluster/limits` if the query has no `size`.
 const SIZE_DEFAULT: usize = 20;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
 
 use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
 
 /// The log levels of Kong, from the most to the least detailed.
 const LOG_LEVELS: [&str; 8] = ["debug", "info", "notice", "warn", "error", "crit", "alert", "emerg"];

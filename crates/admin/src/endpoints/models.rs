@@ -3,6 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, ReplyResult};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_base::order::Order;
 use tidegate_core::traffic::models::{HOURS_MAX, ModelTotals, ModelUse};
@@ -14,9 +17,6 @@ use crate::answers::models::{ConsumerRow, ModelFigures, ModelReport, ModelRow};
 use crate::answers::shared::NamedEntity;
 use crate::handles::node_queries::MODELS;
 use crate::handles::{AdminHandles, node_answers};
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, ReplyResult};
-use crate::message::typed;
 
 /// Responds with the calls of the last `hours` hours of the clock. `size`: maximum number of rows in each list.
 pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {

@@ -5,13 +5,13 @@ use std::net::{IpAddr, Ipv4Addr};
 use bytes::Bytes;
 use http::request::Parts;
 use http::{Request, StatusCode};
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_entity::Doc;
 use tidegate_lua::custom::admin_calls::{self, AdminRouteCall, AdminRouteFailure};
 use tidegate_lua::custom::admin_route::AdminRoute;
 use tidegate_plugins::bundled;
 
 use crate::endpoints::table;
-use crate::message::reply::{self, Reply};
 use crate::paths;
 
 /// Whether the Admin API serves a path itself, if all bundled plugins are enabled.

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_entity::descriptions;
 use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use tidegate_entity::kinds::vault;
@@ -12,8 +13,6 @@ use tidegate_entity::write::{Intent, input_warnings, prepare_standalone, support
 use tidegate_entity::{Doc, Kind, schema};
 use tidegate_lua::custom::registry;
 use tidegate_plugins::descriptions::of_plugin as plugin_description;
-
-use crate::message::reply::{self, Reply};
 
 pub(crate) fn of_kind(name: &str, plugins: &Plugins) -> Reply {
     if name == "tags" {

@@ -3,6 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, ReplyResult};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::order::Order;
 use tidegate_cluster::core::view::Cluster;
@@ -15,9 +18,6 @@ use crate::answers::counters::ShadowedClient;
 use crate::answers::shared::{ClusterRows, EntityId};
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, ReplyResult};
-use crate::message::typed;
 
 /// Returns this node's answer to `SHADOW`.
 pub(super) fn answer(cluster: &dyn Cluster) -> Vec<ShadowRow> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::Value;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::problem_codes;
 use tidegate_cluster::core::view::MemberState;
 use tidegate_cluster::core::weights_entity;
@@ -20,7 +21,6 @@ use tidegate_plugins::bundled::strict_limits;
 
 use crate::answers::counters::ReclaimReport;
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
 
 /// Time for which a response waits for the first weights, so that the client's next request is admitted.
 const WEIGHTS_WAIT: Duration = Duration::from_secs(3);

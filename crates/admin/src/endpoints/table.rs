@@ -9,11 +9,14 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, StatusCode};
 use serde_json::json;
+use tidegate_access::reach;
+use tidegate_access::right::Right;
+use tidegate_admin_http::body::MediaType;
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply, ReplyResult};
 use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_plugins::bundled;
 
-use crate::access::reach;
-use crate::access::right::Right;
 use crate::caller::Caller;
 use crate::contract::operation::{PathOperations, allowed_methods};
 use crate::contract::{
@@ -33,9 +36,6 @@ use crate::handles::AdminHandles;
 use crate::history::arguments::WayBack;
 use crate::history::going_back;
 use crate::history::list as history;
-use crate::message::body::MediaType;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply, ReplyResult};
 use crate::openapi;
 use crate::paths::{self, PathKey};
 use crate::rollouts::header::RolloutUse;

@@ -1,6 +1,8 @@
 //! `/tags`: read-only lists of the tags of all entities.
 
 use serde_json::{Value, json};
+use tidegate_admin_http::query::{encode_offset, is_utf8, link};
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_entity::Kind;
 use tidegate_entity::declare::check;
 use tidegate_entity::declare::violations::Violations;
@@ -8,8 +10,6 @@ use tidegate_entity::validate::rejection::Rejection;
 use uuid::Uuid;
 
 use crate::entities::{AdminRequest, EntityApi, list};
-use crate::message::query::{encode_offset, is_utf8, link};
-use crate::message::reply::{self, Reply};
 
 /// A tag, and the kind and id of an entity that has it.
 type Row = (String, Kind, Uuid);

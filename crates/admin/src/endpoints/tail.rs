@@ -13,14 +13,14 @@ use futures_util::stream;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use http::{Response, StatusCode};
 use serde_json::json;
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::reply_stream::ReplyStream;
+use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_core::traffic::requests::{ROUTE_WATCHERS_MAX, RequestFilter, WATCHERS_MAX};
 
 use crate::caller::Caller;
 use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
-use crate::message::reply_stream::ReplyStream;
-use crate::message::typed::InvalidArgument;
 use crate::request_feed;
 use crate::rollouts::notice;
 

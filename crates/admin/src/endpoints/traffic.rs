@@ -3,6 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply, ReplyResult};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_core::traffic::history::{RouteTraffic, SECONDS_MAX};
 use tidegate_entity::Kind;
@@ -15,9 +18,6 @@ use crate::answers::traffic::{RegionRow, RouteRow, TrafficFigures, TrafficReport
 use crate::caller::Caller;
 use crate::handles::node_queries::TRAFFIC;
 use crate::handles::{AdminHandles, node_answers};
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply, ReplyResult};
-use crate::message::typed;
 use crate::team::TeamView;
 
 /// Default length of the period in seconds.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use serde_json::{Map, Value, json};
+use tidegate_admin_http::reply::{self, ReplyResult};
 use tidegate_base::clock::unix_ms;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::balancer::manual_health::ManualHealth;
@@ -19,7 +20,6 @@ use uuid::Uuid;
 use crate::entities::address::EntityAddress;
 use crate::entities::writer::ParentInPath;
 use crate::entities::{AdminRequest, EntityApi};
-use crate::message::reply::{self, ReplyResult};
 use crate::paths::{NestedCollection, PathKey};
 
 const OFF: &str = "HEALTHCHECKS_OFF";

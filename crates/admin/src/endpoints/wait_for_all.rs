@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use http::StatusCode;
 use serde_json::json;
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, REVISION, Reply, RevokingWrite};
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_proto::{Revision, VersionVector};
 use tokio::time::{Instant, timeout_at};
 
 use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, REVISION, Reply, RevokingWrite};
 
 const TIMEOUT_MS_DEFAULT: u64 = 5_000;
 const TIMEOUT_MS_MAX: u64 = 60_000;

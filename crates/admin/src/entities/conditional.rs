@@ -11,15 +11,15 @@ use std::sync::Arc;
 
 use http::header::{ETAG, HeaderMap, HeaderName, HeaderValue, IF_MATCH, IF_NONE_MATCH};
 use http::{Method, StatusCode};
+use tidegate_access::token::Role;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::{Entity, Kind};
 
-use crate::access::token::Role;
 use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
 use crate::entities::linked::linked_entities;
 use crate::entities::writer::{ChildInPath, ParentInPath};
-use crate::message::reply::{self, Reply};
 use crate::paths::AdminEndpoint;
 
 /// The conditions in the headers of a request.

@@ -1,13 +1,12 @@
 //! Query arguments of lists: page size and offset, tag filter, and lookup by a unique field.
 
+use tidegate_admin_http::query::{QueryArguments, encode_offset, link};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::TagFilter;
 use tidegate_entity::declare::check;
 use tidegate_entity::declare::{Field, FieldType};
 use tidegate_entity::validate::rejection::Rejection;
 use uuid::Uuid;
-
-use crate::message::query::{QueryArguments, encode_offset, link};
 
 /// Maximum number of tags in a tag filter, as in Kong.
 const TAGS_MAX: usize = 5;

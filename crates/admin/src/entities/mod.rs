@@ -19,6 +19,10 @@ use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use serde_json::Value;
+use tidegate_access::secrets;
+use tidegate_admin_http::body::ParsedBody;
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply, ReplyResult};
 use tidegate_base::order::Order;
 use tidegate_core::traffic::key_uses::KEY_USES;
 use tidegate_entity::catalog::draft::Draft;
@@ -35,14 +39,10 @@ use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
-use crate::access::secrets;
 use crate::caller::Caller;
 use crate::entities::address::{EntityAddress, addressing_list};
 use crate::entities::list::{NextPage, PageRequest};
 use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath};
-use crate::message::body::ParsedBody;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply, ReplyResult};
 use crate::paths::NestedCollection;
 
 /// Implements the endpoints for entities. Created for each request.

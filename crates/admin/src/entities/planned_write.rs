@@ -4,6 +4,8 @@
 //! write, tries it out (`?dry_run=1`), and combines several writes (`POST /batch`).
 
 use http::{Method, StatusCode};
+use tidegate_admin_http::body::ParsedBody;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::unix_ms;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::declare::Nesting;
@@ -20,8 +22,6 @@ use crate::entities::conditional;
 use crate::entities::staged::DeletionTarget;
 use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath, WriteOutcome};
 use crate::entities::{AdminRequest, EntityApi};
-use crate::message::body::ParsedBody;
-use crate::message::reply::{self, Reply};
 use crate::paths::{AdminEndpoint, NestedCollection};
 
 /// Executes a write on a draft and returns the response. After an error response, the draft has no changes of this

@@ -3,6 +3,7 @@
 //! The deletion would find nothing and succeed, while the stage accepts the credential and the commit stores it.
 
 use http::StatusCode;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::draft::Draft;
@@ -14,7 +15,6 @@ use crate::access::team::RolloutOwner;
 use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
 use crate::entities::writer::ParentInPath;
-use crate::message::reply::{self, Reply};
 
 /// The entity that a request deletes.
 pub(super) struct DeletionTarget {

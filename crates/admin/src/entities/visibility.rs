@@ -3,17 +3,17 @@
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
+use tidegate_access::scope::is_part;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_core::traffic::redaction::ADDRESSED_BY_SECRET;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::{CatalogPage, ListFilter, TagFilter};
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
-use crate::access::scope::is_part;
 use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
 use crate::entities::writer::{ChildInPath, ParentInPath};
-use crate::message::reply::{self, Reply};
 use crate::paths::AdminEndpoint;
 
 /// Number of entities that are taken from the catalog at a time, to find those of a scope.

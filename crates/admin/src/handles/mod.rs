@@ -13,10 +13,12 @@ use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
 use tidegate_core::plugin::tools::queue_totals::QueueDirectory;
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
 use tidegate_core::traffic::Traffic;
+use tidegate_entity::Kind;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_snapshot::live::LiveSnapshot;
 use tidegate_store::ledger::Ledger;
 use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
 
 use crate::handles::node_queries::NodeQueries;
 
@@ -56,4 +58,11 @@ pub trait LogLevel: Send + Sync {
     fn current(&self) -> String;
     /// Changes the level. The configured level is restored after `hold`.
     fn set(&self, level: &str, hold: Duration);
+}
+
+impl AdminHandles {
+    /// Whether this node has the entity.
+    pub(crate) fn has_entity(&self, kind: Kind, id: Uuid) -> bool {
+        self.ledger.read(|catalog| catalog.get(kind, id).is_some())
+    }
 }

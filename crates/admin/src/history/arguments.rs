@@ -1,6 +1,9 @@
 //! The arguments of a revert or a restore.
 
 use serde_json::Value;
+use tidegate_admin_http::query::{QueryArguments, is_on};
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_base::clock::unix_ms;
 use tidegate_entity::Doc;
 use tidegate_entity::history::going_back::terms::{HistoryTarget, RestoreSelection};
@@ -9,9 +12,6 @@ use tidegate_entity::syntax::excerpt::shorten;
 use crate::entities::AdminRequest;
 use crate::history::list::{kind_named, no_entry};
 use crate::history::time;
-use crate::message::query::{QueryArguments, is_on};
-use crate::message::reply::{self, Reply};
-use crate::message::typed::InvalidArgument;
 
 /// The arguments that the body may have in place of the query.
 const ARGUMENTS: [&str; 8] = ["actor", "credentials", "customers", "dry_run", "expect", "kind", "tag", "to"];

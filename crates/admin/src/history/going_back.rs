@@ -2,6 +2,11 @@
 
 use http::StatusCode;
 use serde_json::{Value, json};
+use tidegate_access::right::Right;
+use tidegate_access::secret_fields::secrets_of;
+use tidegate_access::token::Role;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::typed;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::history::format::StoredHistory;
@@ -16,8 +21,6 @@ use tidegate_entity::write::{may_have_warnings, warnings};
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
-use crate::access::right::Right;
-use crate::access::token::Role;
 use crate::answers::history::{ChangedEntity, HistoryReturn, LeftOutEntity, ShownChange};
 use crate::entities::planned_write::PlannedWrite;
 use crate::entities::{AdminRequest, EntityApi};
@@ -25,9 +28,6 @@ use crate::history::arguments::{ReturnArguments, WayBack};
 use crate::history::list::no_entry;
 use crate::history::time;
 use crate::history::visible::ChangeSieve;
-use crate::message::reply::{self, Reply};
-use crate::message::typed;
-use crate::secret_fields::secrets_of;
 
 /// Maximum number of entities in each list of a response.
 const LISTED_MAX: usize = 1_000;

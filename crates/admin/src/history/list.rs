@@ -4,6 +4,11 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use http::StatusCode;
+use tidegate_access::right::Right;
+use tidegate_access::token::Role;
+use tidegate_admin_http::query::{QueryArguments, encode_offset, link};
+use tidegate_admin_http::reply::{self, Reply, ReplyResult};
+use tidegate_admin_http::typed::{self, InvalidArgument};
 use tidegate_base::clock::unix_ms;
 use tidegate_base::pace;
 use tidegate_entity::Kind;
@@ -15,17 +20,12 @@ use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
-use crate::access::right::Right;
 use crate::access::team::RolloutOwner;
-use crate::access::token::Role;
 use crate::answers::history::{EntryPage, HistoryPage, ShownChange, ShownEntry};
 use crate::caller::Caller;
 use crate::entities::EntityApi;
 use crate::history::time;
 use crate::history::visible::ChangeSieve;
-use crate::message::query::{QueryArguments, encode_offset, link};
-use crate::message::reply::{self, Reply, ReplyResult};
-use crate::message::typed::{self, InvalidArgument};
 
 /// Maximum number of changes that a list shows of one entry.
 const LISTED_CHANGES_MAX: usize = 100;

@@ -1,6 +1,7 @@
 //! Entries and changes as responses have them: with masked secrets, and with the fields that differ.
 
 use serde_json::Value;
+use tidegate_access::secrets::masked;
 use tidegate_entity::history::format::HistoryEntry;
 use tidegate_entity::history::lines::{ChangeLine, ChangeNames};
 use tidegate_entity::kind::plugin_declaration::Plugins;
@@ -8,7 +9,6 @@ use tidegate_entity::kinds::credentials::keyauth_credential::HASH_KEY;
 use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
 
-use crate::access::secrets::masked;
 use crate::answers::history::{
     ChangeOperation, ChangedEntity, ChangedParent, FieldDifference, ShownChange, ShownEntry,
 };

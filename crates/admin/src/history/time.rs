@@ -1,6 +1,6 @@
 //! Points in time in the arguments `since` and `to`.
 
-use crate::message::typed::InvalidArgument;
+use tidegate_admin_http::typed::InvalidArgument;
 
 /// Smallest number that is taken as Unix seconds, in the year 2001. A smaller one is a duration that lacks its unit.
 const UNIX_S_MIN: u64 = 1_000_000_000;

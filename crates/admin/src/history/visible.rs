@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use tidegate_access::right::Right;
+use tidegate_access::scope::{EntityStates, ScopeView, is_part};
+use tidegate_access::token::Role;
 use tidegate_base::clock::unix_s;
 use tidegate_base::pace;
 use tidegate_entity::catalog::draft::Draft;
@@ -10,9 +13,6 @@ use tidegate_entity::history::lines::ChangeLine;
 use tidegate_entity::{Entity, Kind};
 use tidegate_store::ledger::Ledger;
 
-use crate::access::right::Right;
-use crate::access::scope::{EntityStates, ScopeView, is_part};
-use crate::access::token::Role;
 use crate::caller::Caller;
 
 /// Judges the lines of one entry, in their order.

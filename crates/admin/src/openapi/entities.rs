@@ -1,10 +1,10 @@
 //! Declares the operations that follow from the kinds of entities: those of the paths in `admin::paths`.
 
+use tidegate_access::right::Right;
 use tidegate_entity::Kind;
 use tidegate_entity::declare::Nesting;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 
-use crate::access::right::Right;
 use crate::contract::operation::{ApiOperation, empty, json};
 use crate::contract::shape::{EntityForm, JsonMember, JsonShape, optional};
 use crate::contract::shared::{PAGING, TAGS, WRITING};

@@ -9,12 +9,12 @@ mod paths;
 pub(crate) mod schemas;
 
 use serde_json::{Value, json};
+use tidegate_access::right::Right;
 use tidegate_base::version::VERSION;
 use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_entity::Kind;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 
-use crate::access::right::Right;
 use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, empty, json};
 use crate::contract::shape::JsonShape;
 use crate::openapi::paths::DescribedPaths;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use tidegate_access::right::Right;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::{Doc, Kind};
 
-use crate::access::right::Right;
 use crate::contract::operation::{ApiOperation, ApiResponse, ResponseContent};
 use crate::contract::shape::{JsonMember, JsonShape};
 use crate::contract::shared::{DRY_RUN, ERROR, OFFSET, SIZE, TAGS, TIMEOUT_MS, WAIT};

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use tidegate_access::edits;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::node::{COMMIT_WITHIN_MS, RolloutDuty};
 use tidegate_cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
@@ -16,10 +18,8 @@ use tidegate_store::ledger::WriteError;
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use crate::access::edits;
 use crate::caller::Caller;
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
 use crate::rollouts::evidence::GatheredEvidence;
 use crate::rollouts::survey::{about, survey};
 

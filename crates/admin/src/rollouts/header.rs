@@ -3,6 +3,8 @@
 use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use tidegate_access::right::Right;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::unix_s;
 use tidegate_base::pace;
 use tidegate_cluster::core::view::Member;
@@ -18,10 +20,8 @@ use tidegate_store::ledger::Ledger;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use crate::access::right::Right;
 use crate::caller::{Caller, OpenRollout};
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
 use crate::rollouts::ending::RolloutFailure;
 use crate::rollouts::show;
 use crate::rollouts::survey::{about, survey};

@@ -1,5 +1,6 @@
 //! Names the running rollout wherever someone looks for the cause of failures.
 
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::rollout::StoredRollout;
@@ -9,7 +10,6 @@ use crate::access::identity::Identity;
 use crate::access::team::RolloutOwner;
 use crate::answers::rollout_notice::RolloutNotice;
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
 use crate::rollouts::show;
 
 /// The beginnings of the paths whose responses have the notice in the header `Warning`.

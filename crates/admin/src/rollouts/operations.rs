@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use serde_json::Value;
+use tidegate_access::token::Role;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::node::HOLD_MS;
 use tidegate_entity::Doc;
@@ -17,11 +19,9 @@ use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
 use crate::access::team::{RolloutOwner, RolloutTeam};
-use crate::access::token::Role;
 use crate::caller::Caller;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
 use crate::rollouts::ending::{self, RolloutFailure, RolloutResult, by_id, transact};
 use crate::rollouts::survey::{about, own_report, survey};
 use crate::rollouts::{accept, header, room, show, stages};

@@ -1,6 +1,9 @@
 //! `GET /rollouts` and `GET /rollouts/{name}`.
 
 use http::StatusCode;
+use tidegate_access::right::Right;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_cluster::core::rollout::guard::GuardFinding;
 use tidegate_cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
@@ -13,15 +16,12 @@ use tidegate_proto::call::CallError;
 use tidegate_proto::rollout::{GuardFigures, RolloutEvent, RolloutReport, RolloutState};
 use tidegate_proto::trial::TallyPair;
 
-use crate::access::right::Right;
 use crate::access::team::RolloutOwner;
 use crate::answers::history::ShownChange;
 use crate::answers::rollouts::{RolloutList, RolloutNodeView, RolloutSummary, RolloutView};
 use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
-use crate::message::typed;
 use crate::rollouts::evidence::GatheredEvidence;
 use crate::rollouts::shown_evidence;
 use crate::rollouts::survey::{about, own_report, survey};

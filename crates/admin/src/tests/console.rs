@@ -4,11 +4,11 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use http::request::Builder;
 use serde_json::{Value, json};
+use tidegate_admin_http::reply_stream::ReplyStream;
+use tidegate_admin_http::server::service::{self, AdminService};
 use tidegate_cluster::core::view::{Member, MemberState};
 
 use crate::console::listeners::ConsoleListener;
-use crate::message::reply_stream::ReplyStream;
-use crate::server::service::{self, AdminService};
 use crate::tests::cluster::member;
 use crate::tests::{AdminTestNode, AdminTestResponse, request, send_to};
 

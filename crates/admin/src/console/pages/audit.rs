@@ -1,11 +1,12 @@
 //! The pages beside the history: the last calls that have written through any node, and writes that contradict each other.
 
 use maud::{Markup, html};
+use tidegate_access::right::Right;
+use tidegate_access::secret_fields::is_secret_of;
 use tidegate_entity::Kind;
 use tidegate_entity::validate::foreign_id;
 use uuid::Uuid;
 
-use crate::access::right::Right;
 use crate::answers::conflicts::{ConflictReport, ShownConflict, ShownReference};
 use crate::answers::shared::ClusterRows;
 use crate::console::page::{Outcome, Page, Section};
@@ -17,7 +18,6 @@ use crate::console::pages::paging::{Paging, search_form};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::handles::audit_log::AuditEntry;
-use crate::secret_fields::is_secret_of;
 
 const CHANGES: &str = "/console/audit";
 const CONFLICTS: &str = "/console/audit/conflicts";

@@ -1,6 +1,7 @@
 //! The page Explain: what the gateway would do with a request, as a chain of steps.
 
 use maud::{Markup, html};
+use tidegate_admin_http::query::link;
 use tidegate_entity::Kind;
 
 use crate::answers::explanation::{ExplainedUpstream, Explanation, HostOrTarget, RouteLoss};
@@ -11,7 +12,6 @@ use crate::console::pages::config::stored::StoredEntities;
 use crate::console::pages::request_rows::SERVED_BY;
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 use crate::rollouts::header;
 
 /// Optional arguments of `GET /debug/match` that have one line, each with its label and its default.

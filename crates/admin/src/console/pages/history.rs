@@ -3,10 +3,11 @@
 use http::Method;
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_access::right::Right;
+use tidegate_admin_http::query::link;
 use tidegate_entity::Kind;
 use uuid::Uuid;
 
-use crate::access::right::Right;
 use crate::answers::history::{
     ChangeOperation, ChangedEntity, EntryPage, FieldDifference, HistoryPage, HistoryReturn, ShownChange, ShownEntry,
 };
@@ -16,7 +17,6 @@ use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::stored::StoredEntities;
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 const PATH: &str = "/console/history";
 /// Number of entries on a page of the list, and of changes on the page of an entry.

@@ -1,12 +1,12 @@
 //! The page of language models: tokens and cost by model and by consumer.
 
 use maud::{Markup, html};
+use tidegate_admin_http::query::link;
 
 use crate::answers::models::{ConsumerRow, ModelFigures, ModelReport, ModelRow};
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::{self, units};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 /// Number of rows in each table.
 const ROWS_MAX: usize = 50;

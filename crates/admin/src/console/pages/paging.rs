@@ -1,10 +1,10 @@
 //! The search field and the pages of a long list.
 
 use maud::{Markup, html};
+use tidegate_admin_http::query::link;
 
 use crate::console::parts::units;
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 /// The page of a list that the argument `page` selects, counted from 1.
 pub(super) struct Paging {

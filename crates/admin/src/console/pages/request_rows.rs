@@ -1,11 +1,11 @@
 //! The table of single requests with their causes, which several pages show.
 
 use maud::{Markup, html};
+use tidegate_admin_http::query::link;
 use tidegate_core::traffic::cause::{RequestCause, Responder};
 use tidegate_core::traffic::requests::{ReportedRequest, ShownRequest};
 
 use crate::console::parts::{self, Tone, units};
-use crate::message::query::link;
 
 pub(super) const LIVE_PATH: &str = "/console/requests";
 pub(super) const FAILURES_PATH: &str = "/console/requests/failures";

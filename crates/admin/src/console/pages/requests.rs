@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt;
 use maud::{Markup, html};
+use tidegate_admin_http::query::link;
 use tidegate_core::traffic::requests::FeedEvent;
 use tidegate_core::traffic::with_rollout::WithRollout;
 use tidegate_proto::call::messages::NodeEvent;
@@ -14,7 +15,6 @@ use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::request_rows::{self, COLUMNS, FAILURES_PATH, LIVE_PATH as PATH};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 /// An argument of the Admin API with its label and an example.
 type Filter = (&'static str, &'static str, &'static str);

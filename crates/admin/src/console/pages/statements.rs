@@ -5,13 +5,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use jiff::Timestamp;
 use maud::{Markup, html};
+use tidegate_admin_http::query::link;
 use tokio::time::timeout;
 use uuid::Uuid;
 
 use crate::answers::usage_report::{StatementList, StatementRow};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 /// Maximum time for which the page waits for the running periods, and again for the earlier ones.
 const WAIT: Duration = Duration::from_secs(1);

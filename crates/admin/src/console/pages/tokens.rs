@@ -3,13 +3,13 @@
 use http::{Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use tidegate_access::token::Role;
+use tidegate_admin_http::query::link;
 use tidegate_base::order::Order;
 
-use crate::access::token::Role;
 use crate::console::page::{Outcome, Page, Section};
 use crate::console::parts::{self, Tone, segment, units};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 const PATH: &str = "/console/tokens";
 

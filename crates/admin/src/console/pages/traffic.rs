@@ -3,6 +3,7 @@
 use futures_util::future::try_join;
 use http::StatusCode;
 use maud::{Markup, html};
+use tidegate_admin_http::query::link;
 use tidegate_base::order::Order;
 
 use crate::answers::timeline::{LatencyBucket, StatusCounts, TimelineReport};
@@ -12,7 +13,6 @@ use crate::console::parts::chart::{self, ChartLayer};
 use crate::console::parts::units::{self, or_unknown, part};
 use crate::console::parts::{self, segment};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 const PATH: &str = "/console/traffic";
 /// Number of routes in the ranking.

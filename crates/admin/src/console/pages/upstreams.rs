@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use futures_util::future::join;
 use http::Method;
 use maud::{Markup, html};
+use tidegate_admin_http::query::link;
 use tidegate_base::order::Order;
 use tidegate_core::traffic::cause::Responder;
 use tidegate_proto::call::messages::TargetProblem;
@@ -16,7 +17,6 @@ use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::request_rows::FAILURES_PATH;
 use crate::console::parts::{self, Tone, chart, segment, units};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 const PATH: &str = "/console/upstreams";
 /// Number of upstreams in the list, and of targets that it shows of each.

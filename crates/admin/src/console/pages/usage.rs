@@ -7,6 +7,7 @@ use jiff::civil::Date;
 use jiff::tz::Offset;
 use jiff::{Span, ToSpan};
 use maud::{Markup, html};
+use tidegate_admin_http::query::link;
 use tidegate_base::clock::unix_s;
 use tidegate_limits::meter::entry::UsageCounts;
 use uuid::Uuid;
@@ -18,7 +19,6 @@ use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone, chart};
 use crate::console::visit::Visit;
 use crate::endpoints::usage::report::arguments::timestamp;
-use crate::message::query::link;
 
 /// Number of rows in the table.
 const ROWS_MAX: &str = "20";

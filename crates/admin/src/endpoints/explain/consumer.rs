@@ -1,6 +1,7 @@
 //! Finds the consumer of an explained request: the one that the caller names, or else the owner of its API key.
 
 use serde_json::Value;
+use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_auth::key_auth::consumer_with_key;
 use tidegate_base::clock::unix_s;
 use tidegate_core::plugin::directory::Principal;
@@ -11,7 +12,6 @@ use tidegate_snapshot::plan::RoutePlan;
 use tidegate_store::ledger::Ledger;
 
 use crate::endpoints::explain::request::ExplainedRequest;
-use crate::message::typed::InvalidArgument;
 
 /// Returns the consumer, and a sentence about it if the caller has not named it. `plan`: the route that matches.
 /// `looks_up_keys`: whether the caller may learn that a key is valid.

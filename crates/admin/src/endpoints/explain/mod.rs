@@ -10,6 +10,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_base::clock::unix_s;
 use tidegate_base::pace;
 use tidegate_core::balancer::pool::{Algorithm, PoolTarget};
@@ -35,9 +38,6 @@ use crate::answers::shared::NamedEntity;
 use crate::caller::Caller;
 use crate::endpoints::explain::request::ExplainedRequest;
 use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
-use crate::message::typed::InvalidArgument;
 use crate::rollouts::{header, notice};
 use crate::team::TeamView;
 

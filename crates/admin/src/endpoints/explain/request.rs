@@ -4,12 +4,11 @@ use std::net::IpAddr;
 
 use http::uri::Scheme;
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_core::router::{RequestOrigin, RouteQuery};
 use tidegate_entity::syntax::path;
 use tidegate_entity::syntax::path_readings::request_path;
-
-use crate::message::query::QueryArguments;
-use crate::message::typed::InvalidArgument;
 
 /// The request to explain. It is never sent.
 #[derive(Debug)]

@@ -1,11 +1,11 @@
 //! Removes from an explanation all that is outside the scope of its caller.
 
 use http::StatusCode;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::typed;
 use tidegate_entity::Kind;
 
 use crate::answers::explanation::{Explanation, RouteLoss};
-use crate::message::reply::{self, Reply};
-use crate::message::typed;
 use crate::team::TeamView;
 
 /// The candidates must be those of the team already.

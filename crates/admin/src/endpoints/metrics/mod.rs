@@ -24,6 +24,8 @@ use futures_util::StreamExt;
 use futures_util::stream;
 use http::header::CONTENT_TYPE;
 use http::{HeaderMap, HeaderValue};
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::reply_stream::ReplyStream;
 use tidegate_base::version::KONG_VERSION;
 use tidegate_base::version::VERSION;
 use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
@@ -33,8 +35,6 @@ use tidegate_core::plugin::tools::queue_totals::QueueTotals;
 use crate::endpoints::info::NodeInfo;
 use crate::endpoints::metrics::page::{MetricsFormat, MetricsPage, escaped};
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
-use crate::message::reply_stream::ReplyStream;
 
 /// Length in bytes from which on a part is sent.
 const PART_LEN: usize = 64 * 1024;

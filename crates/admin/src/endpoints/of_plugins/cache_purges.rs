@@ -7,6 +7,8 @@ use std::collections::BTreeSet;
 
 use http::{StatusCode, Uri};
 use serde_json::{Value, json};
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_core::plugin::tools::response_cache::purge_entity;
 use tidegate_core::plugin::tools::response_cache::url::CachedUrl;
 use tidegate_entity::kinds::cache_purge;
@@ -21,8 +23,6 @@ use uuid::Uuid;
 use crate::caller::Caller;
 use crate::endpoints::of_plugins::storing::announce;
 use crate::handles::AdminHandles;
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, Reply};
 use crate::team::TeamView;
 
 /// Maximum length of a URL in bytes, as that of a request line by default.

@@ -4,13 +4,13 @@ pub(crate) mod cache_purges;
 mod storing;
 
 use http::StatusCode;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_core::plugin::endpoint::{EndpointOutcome, PluginCall, PluginEndpoint};
 use tidegate_core::plugin::tools::response_cache::purge_entity;
 use tidegate_entity::Kind;
 
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
 use crate::paths::PathKey;
 
 pub(crate) async fn respond(

@@ -6,6 +6,9 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::ReplyResult;
+use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::order::Order;
 use tidegate_cluster::core::view::Cluster;
@@ -22,9 +25,6 @@ use crate::answers::word::Word;
 use crate::endpoints::usage::current_limits::{self, CurrentLimit};
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
-use crate::message::query::QueryArguments;
-use crate::message::reply::ReplyResult;
-use crate::message::typed;
 
 /// Maximum number of counters in the answer of a node, which then stays below 1 MB.
 const COUNTERS_MAX: usize = 1_000;

@@ -2,6 +2,9 @@
 
 use std::cmp::Reverse;
 
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::ReplyResult;
+use tidegate_admin_http::typed;
 use tidegate_base::order::Order;
 use tidegate_core::traffic::failures::FailureQuery;
 use tidegate_core::traffic::requests::{ReportedRequest, RequestFilter};
@@ -14,9 +17,6 @@ use crate::endpoints::tail;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer, RoutesCall};
 use crate::handles::node_queries::{FAILURES, ROUTE_FAILURES};
-use crate::message::query::QueryArguments;
-use crate::message::reply::ReplyResult;
-use crate::message::typed;
 use crate::rollouts::notice;
 use crate::team::TeamView;
 

@@ -4,6 +4,9 @@
 
 use std::num::NonZeroU64;
 
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::ReplyResult;
+use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_core::traffic::Traffic;
 use tidegate_core::traffic::history::{Timeline, TimelineStep};
@@ -15,9 +18,6 @@ use crate::caller::Caller;
 use crate::endpoints::traffic;
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer, RoutesCall};
-use crate::message::query::QueryArguments;
-use crate::message::reply::ReplyResult;
-use crate::message::typed;
 use crate::team::TeamView;
 
 /// Maximum number of steps. Nodes derive the length of a step from it, so it is part of the protocol.

@@ -5,6 +5,9 @@
 
 use std::collections::HashMap;
 
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::reply::{self, ReplyResult};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_base::lock::Lock;
 use tidegate_core::balancer::health::HealthState;
@@ -18,9 +21,6 @@ use uuid::Uuid;
 use crate::answers::upstreams::{ProblemOnNode, ShownTarget, ShownUpstream, UpstreamReport};
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
-use crate::message::query::QueryArguments;
-use crate::message::reply::{self, ReplyResult};
-use crate::message::typed;
 
 /// The findings of all nodes.
 #[derive(Default)]

@@ -3,6 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::HashMap;
 
+use tidegate_admin_http::query::{encode_offset, link};
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::order::Order;
 use tidegate_limits::counter::consumption::credits::CreditRecord;
@@ -15,9 +18,6 @@ use crate::endpoints::usage::probe::{self, FoundMeter};
 use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
-use crate::message::query::{encode_offset, link};
-use crate::message::reply::{self, Reply};
-use crate::message::typed;
 
 const PAGING: [&str; 2] = ["size", "offset"];
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use http::{HeaderMap, HeaderName, StatusCode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::order::Order;
 use tidegate_cluster::core::view::Cluster;
@@ -32,7 +33,6 @@ use crate::endpoints::usage::probe::FoundMeter;
 use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
 use crate::handles::AdminHandles;
 use crate::handles::audit_log::AuditedClient;
-use crate::message::reply::{self, Reply};
 
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 /// The namespace of the ids that follow from keys. All versions must use the same one.

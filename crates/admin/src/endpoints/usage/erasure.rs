@@ -8,6 +8,8 @@ use std::sync::{Arc, Weak};
 
 use http::StatusCode;
 use serde_json::Value;
+use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::pace;
 use tidegate_entity::erasure::eraser::{self, NameEraser};
@@ -26,8 +28,6 @@ use crate::endpoints::usage::selection::ConsumptionError;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 use crate::handles::audit_log::AuditedClient;
-use crate::message::reply::{self, Reply};
-use crate::message::typed;
 
 const UNKNOWN_ID: &str = "neither the configuration nor its history has this id: check it in the report of usage";
 

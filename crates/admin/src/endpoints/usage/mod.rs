@@ -17,6 +17,8 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 use serde_json::{Value, json};
+use tidegate_admin_http::reply::Reply;
+use tidegate_admin_http::typed;
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
@@ -32,8 +34,6 @@ use crate::endpoints::usage::reading::ConsumptionReading;
 use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
-use crate::message::reply::Reply;
-use crate::message::typed;
 use crate::team::TeamView;
 
 /// Greatest credit. With it, a limit still fits the 40 bits of a count.

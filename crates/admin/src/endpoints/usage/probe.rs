@@ -7,6 +7,7 @@ use std::collections::HashSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use tidegate_admin_http::reply;
 use tidegate_base::clock::{unix_ms, unix_s};
 use tidegate_base::order::Order;
 use tidegate_core::http1::request::RequestHead;
@@ -24,7 +25,6 @@ use uuid::Uuid;
 use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError, ConsumptionSelection};
 use crate::endpoints::usage::token_users::{TokenUsers, distance_from_last_limit, is_in_use, was_credited_under};
 use crate::handles::AdminHandles;
-use crate::message::reply;
 
 /// Maximum number of counters in one request.
 const METERS_MAX: usize = 1_000;

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::Value;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::syntax::path;
@@ -14,7 +15,6 @@ use uuid::Uuid;
 
 use crate::entities::AdminRequest;
 use crate::entities::address::EntityAddress;
-use crate::message::reply::{self, Reply};
 
 /// The arguments that identify counters; at least one is required.
 pub(crate) const IDENTIFIERS: [&str; 7] = ["consumer", "credential", "ip", "header", "path", "service", "route"];

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
+use tidegate_admin_http::reply;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::counter::consumption::Meter;
 use tidegate_limits::counter::consumption::credits::CreditRecord;
@@ -13,7 +14,6 @@ use tokio::time::{sleep, timeout};
 use crate::endpoints::usage::credits;
 use crate::endpoints::usage::selection::ConsumptionError;
 use crate::handles::AdminHandles;
-use crate::message::reply;
 
 /// Time within which a write that was not confirmed may still arrive, and the interval at which that is checked.
 const ARRIVAL_MAX: Duration = Duration::from_secs(60);

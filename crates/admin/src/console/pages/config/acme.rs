@@ -1,10 +1,10 @@
 //! The names of the plugin `acme`, above the list of certificates.
 
 use maud::{Markup, html};
+use tidegate_access::right::Right;
 use tidegate_base::order::Order;
 use tidegate_snapshot::acme::NameState;
 
-use crate::access::right::Right;
 use crate::answers::acme::AcmeNames;
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;

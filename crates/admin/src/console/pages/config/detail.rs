@@ -4,6 +4,8 @@ use std::collections::HashMap;
 
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_access::secrets;
+use tidegate_admin_http::query::link;
 use tidegate_base::clock::unix_s;
 use tidegate_base::order::Order;
 use tidegate_entity::Kind;
@@ -12,7 +14,6 @@ use tidegate_entity::validate::foreign_id;
 use tidegate_entity::write::warnings;
 use tidegate_plugins::descriptions::of_plugin;
 
-use crate::access::secrets;
 use crate::console::page::{ApiAnswer, Outcome};
 use crate::console::pages::config::certificate::CertificateFacts;
 use crate::console::pages::config::form::controls::sentence;
@@ -27,7 +28,6 @@ use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, page_b
 use crate::console::pages::usage;
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 /// Number of the entities of one kind that are listed on the page of the entity to which they refer.
 const REFERRERS_SHOWN: usize = 10;

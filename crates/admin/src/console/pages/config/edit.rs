@@ -8,6 +8,8 @@
 use http::{HeaderMap, Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_admin_http::query::link;
+use tidegate_admin_http::reply;
 use tidegate_entity::Kind;
 use tidegate_entity::descriptions::of_kind;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
@@ -32,8 +34,6 @@ use crate::console::pages::config::stored::{OpenedEntity, StoredEntities, if_mat
 use crate::console::pages::config::{effects, plugin_choice};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::message::query::link;
-use crate::message::reply;
 
 /// Name of the buttons that lead to a step: `edit`, `review` or `save`.
 const STEP: &str = "_step";

@@ -196,7 +196,7 @@ mod tests {
     use tidegate_core::traffic::redaction::ADDRESSED_BY_SECRET;
 
     use super::*;
-    use crate::secret_fields::is_secret_of;
+    use tidegate_access::secret_fields::is_secret_of;
 
     #[test]
     fn each_kind_with_entities_in_the_admin_api_has_a_view() {

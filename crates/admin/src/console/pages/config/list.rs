@@ -1,11 +1,12 @@
 //! The overview of all kinds with a search through them, and the list of one kind.
 
 use maud::{Markup, html};
+use tidegate_access::right::Right;
+use tidegate_admin_http::query::link;
 use tidegate_entity::Kind;
 use tidegate_entity::descriptions::of_kind as description;
 use uuid::Uuid;
 
-use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Outcome, Page, Section};
 use crate::console::pages::config::acme;
 use crate::console::pages::config::form::controls::sentence;
@@ -16,7 +17,6 @@ use crate::console::pages::config::stored::StoredEntities;
 use crate::console::pages::paging::{Paging, search_form};
 use crate::console::parts::{self, units};
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 /// Number of entities of each kind that the search through all kinds shows.
 const FOUND_PER_KIND: usize = 5;

@@ -1,6 +1,7 @@
 //! The first step to a new plugin entity: choosing the plugin.
 
 use maud::html;
+use tidegate_admin_http::query::link;
 use tidegate_plugins::descriptions::of_plugin;
 use tidegate_plugins::installed;
 
@@ -12,7 +13,6 @@ use crate::console::pages::config::stored::page_below;
 use crate::console::pages::paging::search_form;
 use crate::console::parts;
 use crate::console::visit::Visit;
-use crate::message::query::link;
 
 /// Lists the plugins that allow the scopes in the query, by purpose. The search `q` finds words in their names, sentences
 /// and headings.

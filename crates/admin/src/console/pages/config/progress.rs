@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use maud::{Markup, html};
+use tidegate_admin_http::query::{encode_offset, link};
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{Member, MemberState};
 use tidegate_proto::VersionVector;
@@ -11,7 +12,6 @@ use tidegate_proto::VersionVector;
 use crate::console::page::{ApiAnswer, Page};
 use crate::console::parts::{self, Tone, units};
 use crate::console::visit::Visit;
-use crate::message::query::{encode_offset, link};
 
 /// Time for which the response to a write waits for all nodes. It covers a round trip around the world, so that the
 /// next page usually shows the end of the progress.

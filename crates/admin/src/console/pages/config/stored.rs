@@ -6,6 +6,8 @@ use http::header::IF_MATCH;
 use http::{HeaderMap, HeaderValue, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_access::right::Right;
+use tidegate_access::secret_fields::is_secret_of;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
@@ -13,7 +15,6 @@ use tidegate_entity::validate::foreign_id;
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
-use crate::access::right::Right;
 use crate::console::page::{ApiAnswer, Page, Section};
 use crate::console::pages::config::certificate::CertificateFacts;
 use crate::console::pages::config::form::model::FormField;
@@ -24,7 +25,6 @@ use crate::entities::EntityApi;
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional::entity_tag;
 use crate::entities::visibility::is_guess;
-use crate::secret_fields::is_secret_of;
 
 /// Number of characters of an id that name an entity without a name.
 const SHORT_ID_LEN: usize = 8;

@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_admin_http::query::link;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
@@ -13,7 +14,6 @@ use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::entities::address::EntityAddress;
-use crate::message::query::link;
 
 pub(super) const PATH: &str = "/console/limits";
 /// The part of a limit from which a counter is pointed out.

@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 use futures_util::FutureExt;
 use futures_util::future::{OptionFuture, join3, try_join3};
 use maud::{Markup, html};
+use tidegate_access::right::Right;
 use tidegate_base::order::Order;
 use tidegate_entity::Kind;
 
-use crate::access::right::Right;
 use crate::answers::counters::{FullCounter, ShadowedClient};
 use crate::answers::shared::ClusterRows;
 use crate::answers::timeline::TimelineReport;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use maud::{Markup, html};
+use tidegate_admin_http::query::{QueryArguments, link};
 use tidegate_entity::Kind;
 use uuid::Uuid;
 
@@ -12,7 +13,6 @@ use crate::console::pages::limits::cells::{self, PATH};
 use crate::console::visit::Visit;
 use crate::endpoints::usage::current_limits::counted_header;
 use crate::endpoints::usage::selection::{FILTERS, IDENTIFIERS, credential_kinds};
-use crate::message::query::{QueryArguments, link};
 
 /// Maximum number of header names under which a text is searched.
 const HEADERS_MAX: usize = 20;

@@ -3,6 +3,7 @@
 use http::{HeaderMap, HeaderValue, Method};
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use tidegate_admin_http::query::link;
 use tidegate_limits::counter::Consistency;
 use uuid::Uuid;
 
@@ -14,7 +15,6 @@ use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone, chart};
 use crate::console::visit::Visit;
 use crate::endpoints::usage::credits::IDEMPOTENCY_KEY;
-use crate::message::query::link;
 
 /// Returns the counters of a client on all nodes.
 pub(super) async fn card(visit: &Visit, client: &ClientSearch) -> Markup {

@@ -6,6 +6,7 @@ mod start;
 
 use http::Method;
 use maud::{Markup, html};
+use tidegate_admin_http::reply;
 use tidegate_proto::rollout::RolloutState;
 
 use crate::answers::rollouts::{RolloutList, RolloutSummary, RolloutView};
@@ -14,7 +15,6 @@ use crate::console::pages::history::change_card;
 use crate::console::pages::paging::Paging;
 use crate::console::parts::{self, Tone, segment, units};
 use crate::console::visit::Visit;
-use crate::message::reply;
 
 const PATH: &str = "/console/rollouts";
 

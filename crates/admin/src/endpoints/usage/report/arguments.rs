@@ -5,6 +5,8 @@ use std::ops::Range;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use jiff::{Timestamp, ToSpan};
+use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::syntax::excerpt::shorten;
@@ -15,8 +17,6 @@ use uuid::Uuid;
 use crate::endpoints::usage::report::csv::CsvText;
 use crate::endpoints::usage::report::customers::CustomerFilter;
 use crate::entities::address::EntityAddress;
-use crate::message::query::QueryArguments;
-use crate::message::typed::InvalidArgument;
 
 const REPORT_NAMES: &[&str] =
     &["from", "to", "by", "consumer", "service", "route", "sort", "format", "text", "columns", "size", "offset"];

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderName, HeaderValue};
+use tidegate_admin_http::query::{QueryArguments, link};
+use tidegate_admin_http::reply::Reply;
+use tidegate_admin_http::reply_stream::ReplyStream;
 use tokio::sync::Semaphore;
 
 use crate::endpoints::usage::report::csv::{self, CsvFields, CsvText};
-use crate::message::query::{QueryArguments, link};
-use crate::message::reply::Reply;
-use crate::message::reply_stream::ReplyStream;
 
 /// Number of rows that are summed at a time: about 9 MB. The allocator keeps several such batches for some seconds.
 pub(super) const BATCH_ROWS: usize = 12_000;

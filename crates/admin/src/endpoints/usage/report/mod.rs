@@ -10,6 +10,9 @@ pub(crate) mod statements;
 
 use std::ops::Range;
 
+use tidegate_admin_http::query::{QueryArguments, encode_offset};
+use tidegate_admin_http::reply::{self, Reply, ReplyResult};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_limits::meter::entry::DAY_S;
@@ -25,9 +28,6 @@ use crate::endpoints::usage::report::listing::{RowSource, download, next_link, s
 use crate::endpoints::usage::report::rows::ReportRows;
 use crate::endpoints::usage::report::standing::{STOPPING, archive, expiry_sentence, keep_open, lack_of_peers};
 use crate::handles::AdminHandles;
-use crate::message::query::{QueryArguments, encode_offset};
-use crate::message::reply::{self, Reply, ReplyResult};
-use crate::message::typed;
 use crate::team::TeamView;
 
 struct ReportRequest<'a> {

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use http::StatusCode;
+use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::clock::unix_ms;
 use tidegate_base::problem_codes;
 use tidegate_limits::metering::report::{UsageArchive, UsagePeriod};
@@ -12,7 +13,6 @@ use tidegate_limits::metering::standing::{LostProcess, UsageStanding};
 use crate::answers::usage_report::{MissingProcess, UsageReport};
 use crate::endpoints::usage::report::arguments::timestamp;
 use crate::handles::AdminHandles;
-use crate::message::reply::{self, Reply};
 
 pub(super) const STOPPING: &str = "this node stops, or its disk does not respond: ask another";
 

@@ -2,6 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use tidegate_admin_http::query::{QueryArguments, encode_offset};
+use tidegate_admin_http::reply::{self, Reply, ReplyResult};
+use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_limits::metering::statements::{Statement, StatementPlace, StatementSheet};
@@ -14,9 +17,6 @@ use crate::endpoints::usage::report::customers::PresentConsumers;
 use crate::endpoints::usage::report::listing::{RowSource, download, next_link, summing};
 use crate::endpoints::usage::report::standing::{self, STOPPING, archive, expiry_sentence, keep_open, lack_of_peers};
 use crate::handles::AdminHandles;
-use crate::message::query::{QueryArguments, encode_offset};
-use crate::message::reply::{self, Reply, ReplyResult};
-use crate::message::typed;
 
 const EARLIER_RELEASE: &str = "a release without statements has recorded a part of this period: for that part, `used` \
      has the units that metering has recorded for the customer, whichever limit applied";

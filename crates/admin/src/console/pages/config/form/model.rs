@@ -1,6 +1,7 @@
 //! The model of a form: the control with which each declared field is edited.
 
 use serde_json::Value;
+use tidegate_access::secret_fields::is_secret;
 use tidegate_entity::declare::rules::is_vault_reference;
 use tidegate_entity::declare::{Auto, Check, Field, FieldType, Literal, Variants};
 use tidegate_entity::descriptions::{has_effect_in_kind, of_kind};
@@ -8,8 +9,6 @@ use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::credentials::keyauth_credential::HASH_KEY;
 use tidegate_entity::{Doc, Kind};
 use tidegate_plugins::descriptions::{has_effect_in_plugin, of_plugin};
-
-use crate::secret_fields::is_secret;
 
 /// Names of fields whose texts usually have several lines: keys, code and prompts.
 const LONG_NAMES: &[&str] = &[

@@ -7,6 +7,7 @@ mod plan;
 use http::{Method, StatusCode};
 use maud::{Markup, html};
 use serde_json::Value;
+use tidegate_admin_http::reply;
 use tidegate_entity::Kind;
 use tidegate_entity::validate::foreign_id;
 
@@ -21,7 +22,6 @@ use crate::console::pages::config::publish::plan::Publication;
 use crate::console::pages::config::stored::{StoredEntities, new_key};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::message::reply;
 
 /// The headings of the form, each with its fields.
 const CARDS: [(&str, &[&str]); 3] = [

@@ -1,0 +1,192 @@
+//! Finds a new receiver of the secrets that an operator's plugin on a route or a service adds to requests: another
+//! server, or a plugin of the team that can pass them on.
+//!
+//! The lists name the harmless plugins, so a new or custom plugin is suspected of both.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::{Entity, Kind};
+use tidegate_lua::custom::registry;
+use uuid::Uuid;
+
+use crate::area::strings;
+use crate::effects::attached::{AttachedPlugin, PluginIndex};
+use crate::effects::harm::Harm;
+use crate::effects::transition::WriteSide::{After, Before};
+use crate::effects::transition::{Attachment, ScopedWrite, changes, linked};
+use crate::reach;
+
+/// Plugins that add no secret to a request, and pass nothing of it on unless `shows_header` finds that in their config.
+const SELF_CONTAINED: &[&str] = &[
+    "acl",
+    "ai-prompt-guard",
+    "basic-auth",
+    "bot-detection",
+    "concurrency-limiting",
+    "connection-limiting",
+    "correlation-id",
+    "cors",
+    "grpc-gateway",
+    "grpc-web",
+    "hmac-auth",
+    "ip-restriction",
+    "jwt",
+    "key-auth",
+    "metering",
+    "mtls-auth",
+    "oauth2",
+    "prometheus",
+    "proxy-cache",
+    "quota",
+    "rate-limiting",
+    "rate-limiting-advanced",
+    "request-size-limiting",
+    "request-termination",
+    "response-ratelimiting",
+    "response-transformer",
+    "response-transformer-advanced",
+    "service-protection",
+    "session",
+];
+
+/// Further plugins that add no secret of their config to a request. They use theirs only at servers that it names.
+const WITH_OWN_RECEIVERS: &[&str] = &[
+    "ai-rate-limiting-advanced",
+    "aws-lambda",
+    "azure-functions",
+    "datadog",
+    "file-log",
+    "http-log",
+    "ldap-auth",
+    "loggly",
+    "oidc",
+    "openid-connect",
+    "opentelemetry",
+    "redirect",
+    "statsd",
+    "syslog",
+    "tcp-log",
+    "udp-log",
+    "zipkin",
+];
+
+/// The fields of a service that decide who can read its requests.
+const SERVER_FIELDS: &[&str] =
+    &["protocol", "host", "port", "path", "tls_verify", "tls_verify_depth", "ca_certificates", "tls_sans"];
+
+pub(super) fn check(write: &ScopedWrite<'_>, plugins: &PluginIndex<'_>) -> Result<(), Harm> {
+    let mut attachments = write.written_attachments();
+    attachments.extend(redirected_services(write).into_iter().flat_map(|id| write.attachments_of(id)));
+    attachments.into_iter().try_for_each(|attachment| check_at(write, plugins, attachment))
+}
+
+fn check_at(write: &ScopedWrite<'_>, plugins: &PluginIndex<'_>, attachment: Attachment) -> Result<(), Harm> {
+    let current = plugins.at(After, attachment)?;
+    let mut checked = BTreeSet::new();
+    for source in current.iter().filter(|it| adds_secrets(it) && checked.insert(it.attachment)) {
+        let mut known_servers = BTreeSet::new();
+        let mut known_plugins = Vec::new();
+        for precedent in write.precedents(attachment).into_iter().filter(|it| source.attachment.includes(*it)) {
+            known_servers.extend(servers(write.before.draft, precedent));
+            known_plugins.extend(plugins.at(Before, precedent)?);
+        }
+        if !servers(write.after.draft, attachment).is_subset(&known_servers) {
+            return Err(Harm::DivertsSecrets(source.name.clone()));
+        }
+
+        for plugin in current.iter().filter(|it| !it.is_foreign && passes_on(it)) {
+            write.spend(known_plugins.len())?;
+            let is_same = |known: &AttachedPlugin| {
+                (known.audience, known.traffic, &known.name) == (plugin.audience, plugin.traffic, &plugin.name)
+                    && known.config() == plugin.config()
+            };
+            if !known_plugins.iter().any(|known| is_same(known)) {
+                return Err(Harm::DisclosesSecrets(plugin.name.clone()));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns the services whose `servers` may have changed.
+fn redirected_services(write: &ScopedWrite<'_>) -> BTreeSet<Uuid> {
+    let written = write.edits(Kind::SERVICES).filter(|edit| changes(edit, SERVER_FIELDS) || changes(edit, &["tags"]));
+    let mut services = BTreeSet::from_iter(written.map(|edit| edit.id));
+
+    let text = |entity: &Entity, field| value_at(&entity.members(&[field]), field).as_str().map(str::to_owned);
+    let targets = write.edits(Kind::TARGETS).filter_map(|edit| edit.after.as_ref());
+    let of_targets = targets.filter_map(|it| write.after.draft.get(Kind::UPSTREAMS, linked(&it.doc(), "upstream")?));
+    let upstreams = write.edits(Kind::UPSTREAMS).flat_map(|edit| edit.before.iter().chain(&edit.after)).cloned();
+    let names = BTreeSet::from_iter(upstreams.chain(of_targets).filter_map(|upstream| text(&upstream, "name")));
+    if !names.is_empty() {
+        let all = write.after.draft.visible(Kind::SERVICES);
+        services.extend(all.filter(|it| text(it, "host").is_some_and(|host| names.contains(&host))).map(|it| it.id()));
+    }
+    services
+}
+
+/// Returns a text for each server that requests can reach, with the `Host` that it gets: servers can share an address.
+fn servers(state: &Draft<'_>, attachment: Attachment) -> BTreeSet<String> {
+    let Some(service) = attachment.service.and_then(|id| state.get(Kind::SERVICES, id)) else { return BTreeSet::new() };
+    let fields = service.members(SERVER_FIELDS);
+    let tags = service.members(&["tags"]);
+    let replays = Vec::from_iter(strings(&tags, "tags").filter(|tag| tag.starts_with("fly-replay")));
+    let route = attachment.route.and_then(|id| state.get(Kind::ROUTES, id));
+    let hosts =
+        route.map(|it| it.members(&["preserve_host", "hosts"])).filter(|it| *value_at(it, "preserve_host") == true);
+    let common = json!([fields, replays, hosts]);
+
+    let upstream = value_at(&fields, "host").as_str().and_then(|host| state.by_key(Kind::UPSTREAMS, "name", host));
+    let Some(upstream) = upstream else { return BTreeSet::from([common.to_string()]) };
+    let naming = upstream.members(&["host_header", "use_srv_name"]);
+    let targets = state.children(Kind::TARGETS, "upstream", upstream.id());
+    // `None` stands for the upstream itself, so that one without targets differs from a host of the same name.
+    let addresses = targets.iter().map(|target| Some(target.members(&["target"]))).chain([None]);
+    addresses.map(|address| json!([common, naming, address]).to_string()).collect()
+}
+
+/// Whether a plugin may add to requests what the team cannot read. A reference to a vault is that within the scope, too.
+fn adds_secrets(plugin: &AttachedPlugin) -> bool {
+    let sets_values =
+        || ["add", "append", "replace"].iter().any(|operation| has_text(&plugin.config()[operation], &|_| true));
+    !is_among(plugin, SELF_CONTAINED)
+        && !is_among(plugin, WITH_OWN_RECEIVERS)
+        && (!is_among(plugin, &["request-transformer", "request-transformer-advanced"]) || sets_values())
+        && (plugin.is_foreign || reach::uses_vault(&plugin.entity))
+}
+
+fn passes_on(plugin: &AttachedPlugin) -> bool {
+    !is_among(plugin, SELF_CONTAINED) || shows_header(plugin.config())
+}
+
+/// Whether a config sends a header of the request back, or names counters by one.
+fn shows_header(config: &Value) -> bool {
+    let counts_by_header = |field: &&str| has_text(&config[field], &|text| text == "header");
+    config["echo"] == true
+        || config["echo_downstream"] == true
+        || ["limit_by", "identifier", "compound_identifier"].iter().any(counts_by_header)
+}
+
+/// A custom plugin can have the name of a bundled one.
+fn is_among(plugin: &AttachedPlugin, names: &[&str]) -> bool {
+    names.contains(&plugin.name.as_str()) && registry::named(&plugin.name).is_none()
+}
+
+fn has_text(value: &Value, test: &dyn Fn(&str) -> bool) -> bool {
+    match value {
+        Value::String(text) => test(text),
+        Value::Array(elements) => elements.iter().any(|element| has_text(element, test)),
+        Value::Object(members) => members.values().any(|member| has_text(member, test)),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
+}
+
+#[test]
+fn the_lists_name_bundled_plugins() {
+    for name in SELF_CONTAINED.iter().chain(WITH_OWN_RECEIVERS) {
+        assert!(tidegate_plugins::bundled::definition(name).is_some(), "{name}");
+    }
+}

@@ -1,0 +1,115 @@
+//! Finds a foreign plugin that requests would no longer meet, because it is absent or a more specific one replaces it.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tidegate_entity::Kind;
+use uuid::Uuid;
+
+use crate::effects::attached::PluginAudience::{All, Consumer, Group};
+use crate::effects::attached::{AttachedPlugin, PluginIndex};
+use crate::effects::harm::Harm;
+use crate::effects::transition::WriteSide::{After, Before};
+use crate::effects::transition::{Attachment, ScopedWrite, linked};
+
+/// Checks the written plugins, and the consumers that leave a group. `routing` checks requests that change their route
+/// or service.
+pub(super) fn check(write: &ScopedWrite<'_>, plugins: &PluginIndex<'_>) -> Result<(), Harm> {
+    for attachment in write.written_attachments() {
+        if let Some(name) = newly_replaced(write, plugins, &write.precedents(attachment), attachment)? {
+            return Err(Harm::Replaces(name));
+        }
+    }
+
+    for membership in write.edits(Kind::CONSUMER_GROUP_CONSUMERS).filter_map(|edit| edit.before.as_ref()) {
+        let members = membership.indexed_members();
+        let Some((consumer, group)) = linked(&members, "consumer").zip(linked(&members, "consumer_group")) else {
+            continue;
+        };
+        let has_left = write.after.draft.get(Kind::CONSUMERS, consumer).is_some() && !is_member(write, consumer, group);
+        let of_group = plugins.of_owner(Before, "consumer_group", Some(group));
+        if let Some(plugin) = of_group.iter().find(|it| has_left && it.is_foreign) {
+            return Err(Harm::Bypasses(plugin.name.clone()));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the name of a foreign plugin that a request loses if it goes to `to` instead of `from`.
+pub(super) fn lost_on_move(
+    write: &ScopedWrite<'_>,
+    plugins: &PluginIndex<'_>,
+    from: Attachment,
+    to: Attachment,
+) -> Result<Option<String>, Harm> {
+    match plugins.at(Before, from)?.iter().find(|it| it.is_foreign && !it.attachment.includes(to)) {
+        Some(absent) => Ok(Some(absent.name.clone())),
+        None => newly_replaced(write, plugins, &[from], to),
+    }
+}
+
+/// Returns the name of a foreign plugin that is replaced at `attachment` for more consumers than at any precedent.
+fn newly_replaced(
+    write: &ScopedWrite<'_>,
+    plugins: &PluginIndex<'_>,
+    precedents: &[Attachment],
+    attachment: Attachment,
+) -> Result<Option<String>, Harm> {
+    let current = plugins.at(After, attachment)?;
+    let foreign = Vec::from_iter(current.iter().filter(|it| it.is_foreign));
+    let earlier: Vec<_> = precedents.iter().map(|it| plugins.at(Before, *it)).collect::<Result<_, _>>()?;
+    // An unchanged plugin that the requests have met before replaces nothing new.
+    let unchanged = BTreeSet::from_iter(earlier.iter().flatten().map(|it| Arc::as_ptr(&it.entity)));
+    let is_new = |plugin: &&Rc<AttachedPlugin>| {
+        let is_everywhere = precedents.iter().all(|it| plugin.attachment.includes(*it));
+        !(unchanged.contains(&Arc::as_ptr(&plugin.entity)) && (is_everywhere || precedents.contains(&attachment)))
+    };
+
+    for winner in current.iter().filter(is_new) {
+        let unattached = plugins.unattached_below(winner);
+        write.spend(foreign.len() + unattached.len())?;
+        for loser in unattached.iter().chain(foreign.iter().copied()).filter(|it| replaces(write, winner, it)) {
+            write.spend(unchanged.len())?;
+            let mut met = precedents.iter().zip(&earlier).filter(|(it, _)| loser.attachment.includes(**it)).peekable();
+            let has_applied = met.peek().is_some();
+            if has_applied && !met.flat_map(|(_, all)| all).any(|it| replaced_as_much(write, it, winner, loser)) {
+                return Ok(Some(loser.name.clone()));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// Whether `winner` can run in place of `loser` on a route to which both apply.
+fn replaces(write: &ScopedWrite<'_>, winner: &AttachedPlugin, loser: &AttachedPlugin) -> bool {
+    let have_common_consumer = || match (winner.audience, loser.audience) {
+        (Consumer(one), Consumer(other)) => one == other,
+        (Consumer(consumer), Group(group)) => is_member(write, consumer, group),
+        // A consumer can join a group later, or claim it in a token.
+        (All | Group(_), _) | (_, All) => true,
+    };
+    winner.entity.id() != loser.entity.id()
+        && winner.rank() >= loser.rank()
+        && winner.traffic.into_iter().zip(loser.traffic).any(|(one, other)| one && other)
+        && winner.competes_with(loser)
+        && have_common_consumer()
+}
+
+/// Whether `earlier` replaced `loser` for all requests for which `winner` does.
+fn replaced_as_much(
+    write: &ScopedWrite<'_>,
+    earlier: &AttachedPlugin,
+    winner: &AttachedPlugin,
+    loser: &AttachedPlugin,
+) -> bool {
+    (earlier.audience == All || earlier.audience == winner.audience)
+        && (earlier.rank() > loser.rank() || earlier.rank() == winner.rank())
+        && earlier.traffic.into_iter().zip(winner.traffic).all(|(then, now)| then || !now)
+        && replaces(write, earlier, loser)
+}
+
+fn is_member(write: &ScopedWrite<'_>, consumer: Uuid, group: Uuid) -> bool {
+    let memberships = write.after.draft.children(Kind::CONSUMER_GROUP_CONSUMERS, "consumer", consumer);
+    memberships.iter().any(|it| linked(&it.indexed_members(), "consumer_group") == Some(group))
+}

@@ -1,0 +1,180 @@
+//! The requests that one host and one path of a route match, in a form that can be compared without a request.
+//!
+//! `overlaps` may be true, and `covers` false, although the opposite holds. Neither errs the other way.
+
+use std::rc::Rc;
+
+use serde_json::Value;
+use tidegate_core::router::ranked_paths::RankedPath;
+use tidegate_entity::Doc;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::kinds::streams::has_stream_protocol;
+
+use crate::area::{RouteArea, has_host, host_covers, hosts_overlap, split_port, strings};
+use crate::token::TokenScope;
+
+/// The fields that decide which requests a route gets.
+pub(super) const MATCH_FIELDS: &[&str] = &[
+    "protocols",
+    "methods",
+    "hosts",
+    "paths",
+    "headers",
+    "snis",
+    "sources",
+    "destinations",
+    "regex_priority",
+    "expression",
+    "priority",
+];
+
+/// The ends of regexes that are understood after a plain text, each with the alternatives that it stands for.
+const REGEX_ENDS: [(&str, &[(&str, PathRest)]); 9] = [
+    ("", &[("", PathRest::Any)]),
+    (".*", &[("", PathRest::Any)]),
+    ("(.*)", &[("", PathRest::Any)]),
+    (".*$", &[("", PathRest::Text)]),
+    ("(.*)$", &[("", PathRest::Text)]),
+    ("$", &[("", PathRest::Nothing)]),
+    ("/?$", &[("", PathRest::Nothing), ("/", PathRest::Nothing)]),
+    ("(/|$)", &[("", PathRest::Nothing), ("/", PathRest::Any)]),
+    ("(/.*)?$", &[("", PathRest::Nothing), ("/", PathRest::Text)]),
+];
+
+pub(super) struct RequestSet {
+    /// As `RankedPath::rank`.
+    pub rank: u64,
+    host: Option<Rc<str>>,
+    /// The text with which all paths begin.
+    pub literal: Rc<[u8]>,
+    rest: PathRest,
+    conditions: Rc<OtherConditions>,
+}
+
+/// What can follow the literal of a path.
+#[derive(Clone, PartialEq, Eq)]
+enum PathRest {
+    Any,
+    /// Anything that is UTF-8.
+    Text,
+    Nothing,
+    /// Depends on this regex, or on the expression or stream route with this id.
+    Unknown(Rc<str>),
+}
+
+struct OtherConditions {
+    is_stream: bool,
+    methods: Vec<String>,
+    /// Conditions that are compared only for equality; `None` matches all requests.
+    opaque: [Option<Value>; 5],
+}
+
+impl RequestSet {
+    /// Returns the sets whose union a route matches.
+    pub(super) fn of_route(route: &Doc) -> impl Iterator<Item = Self> + use<> {
+        let conditions = Rc::new(OtherConditions::of(route));
+        let mut hosts = Vec::from_iter(strings(route, "hosts").map(|host| Some(Rc::<str>::from(host))));
+        hosts.extend(hosts.is_empty().then_some(None));
+
+        let mut texts = strings(route, "paths");
+        let paths: Rc<[_]> = match RouteArea::of(route) {
+            Some(area) => area.paths.iter().flat_map(|path| alternatives(texts.next(), path)).collect(),
+            // Expressions precede all other routes.
+            None => [(u64::MAX, Rc::default(), PathRest::Unknown(value_at(route, "id").to_string().into()))].into(),
+        };
+        (0..hosts.len() * paths.len()).map(move |at| {
+            let (rank, literal, rest) = paths[at % paths.len()].clone();
+            Self { rank, host: hosts[at / paths.len()].clone(), literal, rest, conditions: Rc::clone(&conditions) }
+        })
+    }
+
+    pub(super) fn is_approximate(&self) -> bool {
+        matches!(self.rest, PathRest::Unknown(_))
+    }
+
+    /// Whether a request can be in both sets.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let reaches = |short: &Self, long: &Self| {
+            long.literal.starts_with(&short.literal)
+                && (short.rest != PathRest::Nothing || short.literal == long.literal)
+        };
+        let have_common_host = |(one, other): (&str, &str)| {
+            hosts_overlap(one, other) && split_port(one).1.zip(split_port(other).1).is_none_or(|(a, b)| a == b)
+        };
+        let own = &self.conditions.methods;
+        let others = &other.conditions.methods;
+        (reaches(self, other) || reaches(other, self))
+            && self.conditions.is_stream == other.conditions.is_stream
+            && self.host.as_deref().zip(other.host.as_deref()).is_none_or(have_common_host)
+            && (own.is_empty() || others.is_empty() || own.iter().any(|method| others.contains(method)))
+    }
+
+    /// Whether this set has each request that is in both `sets`.
+    pub(super) fn covers(&self, sets: [&Self; 2]) -> bool {
+        let OtherConditions { is_stream, methods, opaque } = &*self.conditions;
+        let has_path = |set: &&Self| match self.rest {
+            PathRest::Any => set.literal.starts_with(&self.literal),
+            PathRest::Text | PathRest::Nothing | PathRest::Unknown(_) => {
+                self.literal == set.literal && self.rest == set.rest
+            }
+        };
+        let has_host = |own: &str| sets.iter().filter_map(|set| set.host.as_deref()).any(|it| host_covers(own, it));
+        let has_methods = |others: &[String]| !others.is_empty() && others.iter().all(|it| methods.contains(it));
+        let is_met = |at: usize| opaque[at].is_none() || sets.iter().any(|set| set.conditions.opaque[at] == opaque[at]);
+        sets.iter().any(has_path)
+            && *is_stream == sets[0].conditions.is_stream
+            && self.host.as_deref().is_none_or(has_host)
+            && (methods.is_empty() || sets.iter().any(|set| has_methods(&set.conditions.methods)))
+            && (0..opaque.len()).all(is_met)
+    }
+
+    /// Whether this set of a foreign route is only the default for the part of the scope in which `own` lies, like `/`
+    /// for `/orders`. Granting that part has made its requests the team's.
+    pub(super) fn is_default_for(&self, own: &Self, scope: &TokenScope) -> bool {
+        if !matches!(self.rest, PathRest::Any | PathRest::Text) {
+            return false;
+        }
+        if scope.paths.is_empty() || scope.paths.iter().any(|path| path == "/") {
+            let is_wider = self.host.as_deref().is_none_or(|host| !has_host(scope, host));
+            return !scope.hosts.is_empty() && is_wider && self.literal.len() <= 1;
+        }
+        scope.paths.iter().any(|path| own.literal.starts_with(path.as_bytes()) && self.literal.len() < path.len())
+    }
+}
+
+impl OtherConditions {
+    fn of(route: &Doc) -> Self {
+        let condition = |field: &str| match value_at(route, field) {
+            Value::Null => None,
+            Value::Array(values) if values.is_empty() => None,
+            Value::Object(members) if members.is_empty() => None,
+            value => Some(value.clone()),
+        };
+        // A route for `https` also gets unencrypted requests, to redirect them.
+        let has_all_protocols = strings(route, "protocols").any(|protocol| protocol == "https");
+        let protocols = condition("protocols").filter(|_| !has_all_protocols);
+        Self {
+            is_stream: has_stream_protocol(route),
+            methods: strings(route, "methods").map(str::to_owned).collect(),
+            opaque: [
+                protocols,
+                condition("headers"),
+                condition("snis"),
+                condition("sources"),
+                condition("destinations"),
+            ],
+        }
+    }
+}
+
+/// Returns the rank, the literal and the rest of each alternative of a path. `text` is `None` for a route without paths.
+fn alternatives(text: Option<&str>, path: &RankedPath) -> Vec<(u64, Rc<[u8]>, PathRest)> {
+    let with = |more: &str, rest| (path.rank, [&path.literal[..], more.as_bytes()].concat().into(), rest);
+    let Some(regex) = text.and_then(|text| text.strip_prefix('~')) else { return vec![with("", PathRest::Any)] };
+
+    let is_literal = |head: &str| head.replace("\\.", ".").replace("\\-", "-").as_bytes() == path.literal;
+    match REGEX_ENDS.iter().find(|(end, _)| regex.strip_suffix(end).is_some_and(is_literal)) {
+        Some((_, known)) => known.iter().map(|(more, rest)| with(more, rest.clone())).collect(),
+        None => vec![with("", PathRest::Unknown(regex.into()))],
+    }
+}

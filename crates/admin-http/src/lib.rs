@@ -1,0 +1,10 @@
+//! HTTP for the Admin API, the console and the status listener: the `server`, and the bodies, queries and responses of
+//! their requests. It knows no endpoint.
+
+pub mod body;
+pub mod query;
+mod redaction;
+pub mod reply;
+pub mod reply_stream;
+pub mod server;
+pub mod typed;
