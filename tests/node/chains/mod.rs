@@ -10,16 +10,16 @@
 
 mod bills;
 mod chain;
-mod choices;
+pub mod choices;
 mod codings;
 mod crowd;
 mod functions;
 mod gateway;
 mod laws;
-mod plugins;
-mod promises;
-mod requests;
-mod service;
+pub mod plugins;
+pub mod promises;
+pub mod requests;
+pub mod service;
 mod stored;
 mod tally;
 

@@ -97,7 +97,7 @@ pub const ABSENT: &[(&str, &str)] = &[
 
 pub const HOST: &str = "127.0.0.1";
 const PROTO: &str = "shop.proto";
-const AUTHORITY: &str = "5b7c1f0e-3a52-4d6b-9c1e-0f2a8d4e6b71";
+pub const AUTHORITY: &str = "5b7c1f0e-3a52-4d6b-9c1e-0f2a8d4e6b71";
 /// Length of a window in seconds that outlasts the test.
 pub const YEAR: u32 = 365 * 86_400;
 

@@ -97,7 +97,7 @@ pub fn signature(message: &[u8]) -> hmac::Tag {
 }
 
 impl Request {
-    fn new(protocol: Protocol) -> Self {
+    pub fn new(protocol: Protocol) -> Self {
         Self {
             protocol,
             is_http2: protocol == Protocol::Http2,
@@ -302,7 +302,7 @@ fn form(pairs: &[(String, String)]) -> String {
     pairs.iter().map(|(name, value)| format!("{name}={}", value.trim_matches('"'))).collect::<Vec<_>>().join("&")
 }
 
-fn body(random: &mut Random, request: &mut Request) {
+pub fn body(random: &mut Random, request: &mut Request) {
     let has_body = ["POST", "PUT"].contains(&request.method);
     if has_body {
         request.add_header("Content-Type", request.content_type);
