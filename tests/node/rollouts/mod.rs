@@ -3,6 +3,8 @@
 mod deck;
 mod guard;
 mod header;
+#[cfg(feature = "lua")]
+mod random_changes;
 mod samples;
 mod stages;
 
