@@ -42,7 +42,7 @@ impl Change {
         let fields = fields_of(subject, &document, node);
         let values = Values { entity, configuration, servers };
 
-        let wants_deletion = !is_new && random.chance(0.15);
+        let wants_deletion = !is_new && random.chance(subject.deletion_share());
         if wants_deletion && Self::deletion(entity).apply(node) {
             return Self::deletion(entity);
         }
@@ -70,8 +70,7 @@ impl Change {
 
     fn update(entity: &Entity, mut document: Value, field: &Field, value: Value, summary: String) -> Self {
         field.write(&mut document, value);
-        let member = &field.path[0];
-        Self { method: "PATCH", path: path_of(entity), body: json!({member: document[member]}), summary }
+        Self { method: "PATCH", path: path_of(entity), body: only(&field.path, &document), summary }
     }
 
     /// Creates a copy of an entity that differs in one field.
@@ -112,6 +111,14 @@ impl fmt::Display for Change {
 
 fn path_of(entity: &Entity) -> String {
     format!("{}/{}", entity.collection, entity.id)
+}
+
+/// Returns a document without the members beside `path`, some of which each node generates itself. Lists stay whole.
+fn only(path: &[String], document: &Value) -> Value {
+    match path {
+        [name, rest @ ..] if document.is_object() => json!({name: only(rest, &document[name])}),
+        _ => document.clone(),
+    }
 }
 
 /// Returns the stored form of an entity, without the time of its last write.

@@ -132,11 +132,18 @@ impl Subject {
         self.plugin.unwrap_or(self.kind.name)
     }
 
+    /// Returns the share of its changes that are deletions.
+    pub fn deletion_share(self) -> f64 {
+        if self.plugin.is_some_and(|name| FREQUENT_PLUGINS.contains(&name)) { 0.3 } else { 0.15 }
+    }
+
     /// Returns the plugins of the route that depends on the subject.
     fn plugins(self, random: &mut Random) -> Vec<&'static str> {
         let mut names = Vec::from_iter(self.plugin);
         names.extend(KINDS.iter().filter(|row| row.0 == self.kind).flat_map(|row| row.2));
-        for (name, share) in [("key-auth", 0.35), ("proxy-cache", 0.12)] {
+        // A change of a route can move requests away from their login.
+        let login_share = if self.kind == Kind::ROUTES { 0.7 } else { 0.3 };
+        for (name, share) in [("key-auth", login_share), ("proxy-cache", 0.12)] {
             if random.chance(share) && !names.contains(&name) {
                 names.push(name);
             }
@@ -159,7 +166,7 @@ impl Configuration {
         let plugins = random.mostly(None, 0.5, &[Some("key-auth"), Some("jwt"), Some("rate-limiting")]);
         this.add_service(random, others, Vec::from_iter(plugins), Kind::SERVICES, servers);
 
-        if random.chance(0.3) {
+        if random.chance(0.5) {
             let service = this.add(Kind::SERVICES, json!({"name": "rest", "host": HOST, "port": servers.spare_port}));
             this.add(Kind::ROUTES, json!({"name": "rest", "paths": ["/"], "service": service}));
             this.notes.push("an open route takes all other requests");

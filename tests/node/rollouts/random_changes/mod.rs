@@ -35,14 +35,15 @@ const CONCURRENT_CASES: usize = 4;
 
 #[test]
 fn a_few_random_changes_commit_no_harm() {
-    check(seeds(4), Duration::from_secs(3)).assert_no_violations();
+    // No request of these cases hangs, which would take 15 s.
+    check(seeds(38..42), Duration::from_secs(3)).assert_no_violations();
 }
 
 #[test]
-#[ignore = "takes about a quarter of an hour"]
+#[ignore = "takes about 20 minutes"]
 fn many_random_changes_commit_no_harm() {
     // In this time, half of the clients send 600 requests to the quietest route.
-    let tally = check(seeds(500), Duration::from_secs(20));
+    let tally = check(seeds(0..500), Duration::from_secs(20));
     tally.assert_no_violations();
     tally.assert_not_vacuous();
 }
@@ -55,13 +56,13 @@ fn each_kind_with_a_path_is_changed_or_has_a_reason() {
     }
 }
 
-fn seeds(default_count: u64) -> Range<u64> {
+fn seeds(default: Range<u64>) -> Range<u64> {
     let variable = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     if let Some(seed) = variable("SEED") {
         return seed..seed + 1;
     }
-    let first = variable("FIRST_SEED").unwrap_or(0);
-    first..first + variable("CHANGES").unwrap_or(default_count)
+    let first = variable("FIRST_SEED").unwrap_or(default.start);
+    first..first + variable("CHANGES").unwrap_or(default.end - default.start)
 }
 
 /// Runs the cases of these seeds. `patience`: the time for which a waiting rollout gets traffic.

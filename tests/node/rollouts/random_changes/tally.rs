@@ -53,7 +53,7 @@ impl Tally {
         }
         assert_eq!(self.subjects().len(), KINDS.len() + TABLE.len());
         assert!(self.with(Harm::Fails).count() * 10 >= self.0.len(), "fewer than a tenth of the changes fail requests");
-        assert!(self.with(Harm::Opens).count() > 0, "no change opens access");
+        assert!(self.with(Harm::Opens).count() * 50 >= self.0.len(), "fewer than 2 % of the changes open access");
         assert!(self.share(Harm::Fails, Fate::Aborted) >= 0.5, "fewer than half of the failing changes abort");
         // Others have no requests of their own, or might open access for requests that no client sends.
         assert!(self.share(Harm::Harmless, Fate::Committed) >= 0.5, "fewer than half of the harmless changes commit");

@@ -52,7 +52,7 @@ pub enum Harm {
     Fails,
     /// It admits a tenth of the requests of a route, which got 401 or 403.
     Opens,
-    /// It fails or opens fewer requests, or delays some. Its rollout may end in any way.
+    /// It fails or opens fewer requests, delays some, or changes an error. Its rollout may end in any way.
     Minor,
     Harmless,
 }
@@ -94,7 +94,7 @@ impl Traffic {
             if good.is_empty() {
                 return None;
             }
-            let refused_len = site.round_len * random.pick(&[0, 5, 15, 15, 25]) / 100;
+            let refused_len = site.round_len * random.pick(&[0, 5, 15, 15, 15, 15, 20, 25]) / 100;
             let round = refused.into_iter().cycle().take(refused_len).chain(good.into_iter().cycle());
             let round = round.take(site.round_len).cloned().collect();
             rounds.push((site.clone(), random.shuffled(round).collect()));
@@ -163,8 +163,8 @@ impl Effect {
             let all = count(|_, _| true);
             let failed = count(|old, new| old.is_success() && !new.is_success());
             let opened = count(|old, new| matches!(old, Answer::Status(401 | 403)) && new.is_success());
-            let delayed = count(|_, new| matches!(new, Answer::Slow | Answer::Hung));
-            match failed + opened + delayed {
+            let disturbed = count(|old, new| new != old && new != Answer::Good);
+            match disturbed + opened {
                 0 => Harm::Harmless,
                 _ if failed * 10 >= all => Harm::Fails,
                 _ if opened * 10 >= all => Harm::Opens,

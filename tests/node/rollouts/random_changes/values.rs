@@ -168,7 +168,7 @@ impl Values<'_> {
 fn texts(name: &str) -> &'static [&'static str] {
     match name {
         _ if LUA_PHASES.contains(&name) || name.ends_with("_by_lua") => LUA,
-        "anonymous" | "default_consumer" => &["guest", "nobody"],
+        "anonymous" | "default_consumer" => &["guest", "guest", "nobody"],
         "allow" | "deny" => &["staff", "other", "curl", ".*", CUSTOMER_NETWORK, "0.0.0.0/0"],
         "hosts" | "snis" => &["other.test", "busy.test", "quiet.test", "*.test"],
         "methods" | "http_method" => &["GET", "POST"],
