@@ -54,7 +54,18 @@ pub struct TrialEvidence {
 #[non_exhaustive]
 pub struct TrialBatch {
     pub cohorts: BTreeMap<TrialCohort, TallyPair>,
+    /// The requests of `TrialSide::Withheld`, which `cohorts` lacks. It has all of these keys.
+    pub withheld: BTreeMap<TrialCohort, ExchangeTally>,
     pub charges: TrialCharges,
+}
+
+/// The configuration that a request gets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TrialSide {
+    Old,
+    /// The old one, although the client is chosen for the stage.
+    Withheld,
+    New,
 }
 
 /// Requests that are compared together.
@@ -157,15 +168,22 @@ impl TrialEvidence {
 
 impl TrialBatch {
     /// Returns the tally of a cohort under one configuration.
-    pub fn tally(&mut self, cohort: TrialCohort, concern: Concern, is_new: bool) -> &mut ExchangeTally {
+    pub fn tally(&mut self, cohort: TrialCohort, concern: Concern, side: TrialSide) -> &mut ExchangeTally {
         let pair = self.cohorts.entry(cohort).or_default();
         pair.concern = pair.concern.max(concern);
-        if is_new { &mut pair.new } else { &mut pair.old }
+        match side {
+            TrialSide::Old => &mut pair.old,
+            TrialSide::Withheld => self.withheld.entry(cohort).or_default(),
+            TrialSide::New => &mut pair.new,
+        }
     }
 
     pub fn add(&mut self, other: &Self) {
         for (cohort, pair) in &other.cohorts {
             self.cohorts.entry(*cohort).or_default().add(pair);
+        }
+        for (cohort, tally) in &other.withheld {
+            self.withheld.entry(*cohort).or_default().add(tally);
         }
         self.charges.merge(&other.charges);
     }

@@ -29,7 +29,7 @@ impl Snapshot {
     pub fn count_in_trial(&self, query: Option<&RouteQuery<'_>>, status: u16) {
         let now = Instant::now();
         let end = WatchedEnd { status, is_whole: true, depth: RequestDepth::Route, consumer: None, units: 0 };
-        if let Some(exchange) = self.begin_in_trial(query, now) {
+        if let Some(exchange) = self.begin_in_trial(query, None, now) {
             self.end_in_trial(exchange, &end, now);
         }
     }
@@ -39,8 +39,11 @@ impl Snapshot {
 impl Trial {
     /// Like `TrialCounts::take`, by route.
     pub fn take_counts(&self) -> Vec<(Option<Uuid>, GuardFigures)> {
-        let cohorts = self.counts.take(Instant::now()).cohorts.into_iter();
-        let routes = cohorts.filter_map(|(cohort, pair)| match cohort {
+        let mut batch = self.counts.take(Instant::now());
+        for (cohort, tally) in &batch.withheld {
+            batch.cohorts.entry(*cohort).or_default().old.add(tally);
+        }
+        let routes = batch.cohorts.into_iter().filter_map(|(cohort, pair)| match cohort {
             TrialCohort::Route(route) => Some((route, pair.figures())),
             TrialCohort::All | TrialCohort::Change(_) => None,
         });

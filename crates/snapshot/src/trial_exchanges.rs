@@ -1,11 +1,12 @@
 //! Reports exchanges to the trial of a snapshot, with their routes in both configurations.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
 use tidegate_core::router::{RouteMatch, RouteQuery};
-use tidegate_proto::trial::{Concern, ExchangeTally, TrialBatch, TrialOutcome};
+use tidegate_proto::trial::{Concern, ExchangeTally, TrialBatch, TrialOutcome, TrialSide};
 use tokio::sync::watch;
 use uuid::Uuid;
 
@@ -33,7 +34,7 @@ pub struct WatchedEnd {
     pub units: u64,
 }
 
-struct TrialSides<'a> {
+struct TrialSnapshots<'a> {
     trial: &'a Trial,
     old: &'a Snapshot,
     new: &'a Snapshot,
@@ -43,15 +44,27 @@ struct TrialSides<'a> {
 
 impl Snapshot {
     /// Returns `None` if the snapshot is in no trial. `query`: `None` for a request that cannot be routed.
-    pub fn begin_in_trial(&self, query: Option<&RouteQuery<'_>>, started: Instant) -> Option<WatchedExchange> {
+    pub fn begin_in_trial(
+        &self,
+        query: Option<&RouteQuery<'_>>,
+        client: Option<IpAddr>,
+        started: Instant,
+    ) -> Option<WatchedExchange> {
         let sides = self.sides()?;
         let routes = [sides.old, sides.new].map(|snapshot| Some(snapshot.find(query?)?.found));
         let parts = sides.trial.changes.cohorts(sides.request(&routes));
-        Some(WatchedExchange { ticket: sides.trial.counts.begin(parts, sides.is_new, started), routes })
+        let side = match (self.role.as_ref()?, client) {
+            (TrialRole::New { .. }, _) => TrialSide::New,
+            (TrialRole::Old { trial, percent, .. }, Some(client)) if trial.is_chosen(client, *percent) => {
+                TrialSide::Withheld
+            }
+            (TrialRole::Old { .. }, _) => TrialSide::Old,
+        };
+        Some(WatchedExchange { ticket: sides.trial.counts.begin(parts, side, started), routes })
     }
 
     pub fn end_in_trial(&self, exchange: WatchedExchange, end: &WatchedEnd, now: Instant) {
-        let Some(sides @ TrialSides { trial, is_new, .. }) = self.sides() else { return };
+        let Some(sides @ TrialSnapshots { trial, is_new, .. }) = self.sides() else { return };
         let request = TriedRequest { consumer: end.consumer, depth: end.depth, ..sides.request(&exchange.routes) };
         let parts = trial.changes.cohorts(request);
         let is_changed = is_new && parts.iter().any(|part| part.concern > Concern::None);
@@ -80,7 +93,7 @@ impl Snapshot {
         consumer: Option<Uuid>,
         credential: Option<Uuid>,
     ) -> Option<watch::Receiver<bool>> {
-        let TrialSides { trial, old, .. } = self.sides().filter(|sides| sides.is_new)?;
+        let TrialSnapshots { trial, old, .. } = self.sides().filter(|sides| sides.is_new)?;
         let plans = [old, self].map(|snapshot| Some(snapshot.find(query)?.plan));
         let [old, new] = plans.map(|plan| plan.map(Arc::as_ref));
         let parts = trial.changes.cohorts(TriedRequest { old, new, consumer, depth: RequestDepth::Route });
@@ -117,21 +130,21 @@ impl Snapshot {
         for (route, tally) in by_route.iter().filter(|(route, _)| route.is_none() || old.contains_key(route)) {
             let [old, new] = [&old, &new].map(|plans| plans.get(route).copied());
             for part in changes.cohorts(TriedRequest { old, new, consumer: None, depth: RequestDepth::Route }) {
-                batch.tally(part.cohort, part.concern, false).add(tally);
+                batch.tally(part.cohort, part.concern, TrialSide::Old).add(tally);
             }
         }
         batch
     }
 
-    fn sides(&self) -> Option<TrialSides<'_>> {
+    fn sides(&self) -> Option<TrialSnapshots<'_>> {
         Some(match self.role.as_ref()? {
-            TrialRole::Old { trial, new, .. } => TrialSides { trial, old: self, new, is_new: false },
-            TrialRole::New { trial, old } => TrialSides { trial, old, new: self, is_new: true },
+            TrialRole::Old { trial, new, .. } => TrialSnapshots { trial, old: self, new, is_new: false },
+            TrialRole::New { trial, old } => TrialSnapshots { trial, old, new: self, is_new: true },
         })
     }
 }
 
-impl<'a> TrialSides<'a> {
+impl<'a> TrialSnapshots<'a> {
     /// Returns a request at its beginning.
     fn request(&self, [old, new]: &[Option<RouteMatch>; 2]) -> TriedRequest<'a> {
         TriedRequest {

@@ -144,6 +144,9 @@ fn a_change_that_may_open_access_waits_although_all_clients_have_keys() {
     until(&node, "shadow", "have lost a login", traffic);
     abort(&node, "shadow");
 
+    assert_eq!(try_out(&node, "tag", &[("PATCH /key-auths/ann", json!({"tags": ["gold"]}))], &[]), "");
+    until(&node, "tag", "committed", || {});
+
     let hiding = ("PATCH /plugins/login", json!({"config": {"hide_credentials": true}}));
     let meant = vec![deletion, ("PATCH /services/orders", json!({"retries": 2}))];
     for (name, writes, accept) in [("hiding", vec![hiding], &[][..]), ("meant", meant, &["plugins/key-auth"])] {

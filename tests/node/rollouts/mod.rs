@@ -6,6 +6,8 @@ mod guard;
 mod harms;
 mod header;
 mod on_call;
+#[cfg(feature = "lua")]
+mod random_changes;
 mod samples;
 mod stages;
 mod stops;

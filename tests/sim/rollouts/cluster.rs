@@ -11,7 +11,7 @@ use tidegate_proto::call::CallError;
 use tidegate_proto::rollout::{
     GuardFigures, RolloutAbort, RolloutCourse, RolloutEvent, RolloutMemory, RolloutQuery, RolloutReport, RolloutState,
 };
-use tidegate_proto::trial::{Concern, TrialBatch, TrialCohort, TrialEvidence, TrialOutcome};
+use tidegate_proto::trial::{Concern, TrialBatch, TrialCohort, TrialEvidence, TrialOutcome, TrialSide};
 use uuid::Uuid;
 
 use crate::node::EntityKey;
@@ -173,11 +173,11 @@ impl RolloutCluster {
             match machine.served().filter(|it| machine.serves_changes() && random.between(0, 99) < it.percent.into()) {
                 Some(served) => {
                     let is_bad = self.faults_ms.get(&served.rollout).is_some_and(|from_ms| time.now_ms >= *from_ms);
-                    count(&mut batch, true, if is_bad { 502 } else { status });
+                    count(&mut batch, TrialSide::New, if is_bad { 502 } else { status });
                     *self.served.entry((index, served.rollout, served.stage)).or_default() += 1;
                     assert!(!self.memories[index].aborts.contains_key(&served.rollout), "an aborted rollout is served");
                 }
-                None => count(&mut batch, false, status),
+                None => count(&mut batch, TrialSide::Old, status),
             }
         }
         if machine.served().is_some() {
@@ -304,8 +304,8 @@ impl RolloutCluster {
     }
 }
 
-fn count(batch: &mut TrialBatch, is_new: bool, status: u16) {
-    let tally = batch.tally(TrialCohort::Change(CHANGE), Concern::Direct, is_new);
+fn count(batch: &mut TrialBatch, side: TrialSide, status: u16) {
+    let tally = batch.tally(TrialCohort::Change(CHANGE), Concern::Direct, side);
     tally.count(TrialOutcome::of(status), 1);
     tally.tried += u64::from(status == 200);
 }

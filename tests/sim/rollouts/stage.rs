@@ -5,7 +5,7 @@
 use tidegate_base::random::Random;
 use tidegate_cluster::core::rollout::guard::{GuardVerdict, RolloutGuard};
 use tidegate_cluster::core::rollout::judgement::JudgedStage;
-use tidegate_proto::trial::{Concern, PlannedChange, TrialBatch, TrialCohort, TrialEvidence, TrialOutcome};
+use tidegate_proto::trial::{Concern, PlannedChange, TrialBatch, TrialCohort, TrialEvidence, TrialOutcome, TrialSide};
 use uuid::Uuid;
 
 const TICK_MS: u64 = 200;
@@ -33,6 +33,7 @@ struct Traffic {
 #[derive(Clone, Copy)]
 struct Request {
     is_changed: bool,
+    is_chosen: bool,
     is_new: bool,
     begun_ms: u64,
     /// The age up to which it is counted.
@@ -51,6 +52,14 @@ enum End {
 }
 
 impl Request {
+    fn side(&self) -> TrialSide {
+        match self.is_new {
+            true => TrialSide::New,
+            false if self.is_chosen && self.begun_ms > 0 => TrialSide::Withheld,
+            false => TrialSide::Old,
+        }
+    }
+
     fn meets_change(&self) -> bool {
         self.is_new && self.is_changed
     }
@@ -70,13 +79,15 @@ impl Traffic {
     }
 
     /// Durations are log-normal. One in 50 takes up to 3 s more, and all do for 400 ms in each 15 s.
-    fn request(&self, random: &mut Random, is_new: bool, begun_ms: u64) -> Request {
+    fn request(&self, random: &mut Random, is_open: bool, begun_ms: u64) -> Request {
+        let is_chosen = random.between(0, 99) < self.percent;
         let normal = 2.0 * (random.unit() + random.unit() + random.unit() - 1.5);
         let is_stalled = random.chance(0.02) || begun_ms % 15_000 >= 14_600;
         let stall_ms = if is_stalled { random.between(0, 3_000) } else { 0 };
         Request {
             is_changed: random.chance(self.changed),
-            is_new,
+            is_chosen,
+            is_new: is_open && is_chosen,
             begun_ms,
             age_ms: 0,
             status: if random.chance(self.errors) { random.pick(&[503, 400, 401, 404, 429, 499]) } else { 200 },
@@ -98,7 +109,7 @@ impl Traffic {
     fn count(&self, batch: &mut TrialBatch, request: &mut Request, now_ms: u64) -> bool {
         let age_ms = (now_ms - request.begun_ms).min(request.duration_ms);
         for (cohort, concern) in self.cohorts(request) {
-            let tally = batch.tally(cohort, concern, request.is_new);
+            let tally = batch.tally(cohort, concern, request.side());
             tally.begun += u64::from(request.age_ms == 0);
             tally.count_aging(request.age_ms, age_ms);
             if age_ms == request.duration_ms {
@@ -129,10 +140,10 @@ impl Traffic {
         for now_ms in (TICK_MS..PATIENCE_MS).step_by(TICK_MS as usize) {
             let is_open = guard.finding().is_none_or(|finding| finding.verdict == GuardVerdict::Doubt);
             for _ in 0..REQUESTS_PER_TICK {
-                let is_new = is_open && random.between(0, 99) < self.percent;
                 let begun_ms = now_ms - random.between(1, TICK_MS - 1);
-                running.push(self.request(&mut random, is_new, begun_ms));
-                effect(running.last_mut().unwrap());
+                let mut request = self.request(&mut random, is_open, begun_ms);
+                effect(&mut request);
+                running.push(request);
             }
             let mut batch = TrialBatch::default();
             running.retain_mut(|request| self.count(&mut batch, request, now_ms));
@@ -198,6 +209,18 @@ fn the_outage_of_an_unchanged_service_aborts_nothing() {
         assert_harmless("an outage", 40, traffic, |request| {
             if !request.is_changed && (1_000..until_ms).contains(&request.begun_ms) {
                 request.status = 502;
+            }
+        });
+    }
+}
+
+#[test]
+fn strangers_among_only_the_chosen_clients_or_only_the_others_are_no_harm() {
+    let traffic = |seed| Traffic { percent: [10, 50][seed as usize % 2], changed: 1.0, ..Traffic::of(seed) };
+    for are_chosen in [true, false] {
+        assert_harmless("strangers", 20, traffic, |request| {
+            if request.is_chosen == are_chosen && request.lot < 0.25 {
+                request.status = 401;
             }
         });
     }

@@ -11,7 +11,7 @@ pub mod format;
 pub mod going_back;
 pub mod lines;
 pub mod retention;
-mod states;
+pub(crate) mod states;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -27,7 +27,7 @@ pub(super) fn state_of(entity: &Entity) -> Doc {
 }
 
 /// Whether two documents are equal apart from the `ignored` members. An absent member equals null.
-pub(super) fn is_same(one: &Doc, other: &Doc, ignored: &[&str]) -> bool {
+pub(crate) fn is_same(one: &Doc, other: &Doc, ignored: &[&str]) -> bool {
     let is_equal = |name: &String| one.get(name).unwrap_or(&Value::Null) == other.get(name).unwrap_or(&Value::Null);
     one.keys().chain(other.keys()).all(|name| ignored.contains(&name.as_str()) || is_equal(name))
 }

@@ -7,6 +7,7 @@ use uuid::Uuid;
 use crate::catalog::draft::{Draft, EntityEdit};
 use crate::declare::rules::value_at;
 use crate::history::lines::name_of;
+use crate::history::states::is_same;
 use crate::kind::Kind;
 use crate::kinds::streams::STREAM_PROTOCOLS;
 use crate::rollout::changes;
@@ -27,7 +28,7 @@ pub struct TriedChange {
     pub concern: Concern,
 }
 
-/// Returns the plan of each edit, in their order, with nothing accepted. `draft` lacks the edits.
+/// Returns the plan of each edit, in their order, before an operator accepts any. `draft` lacks the edits.
 pub fn of(draft: &Draft<'_>, edits: &[EntityEdit]) -> Vec<PlannedChange> {
     let review = AccessReview::new(draft, edits);
     let plan = |edit: &EntityEdit| {
@@ -35,7 +36,8 @@ pub fn of(draft: &Draft<'_>, edits: &[EntityEdit]) -> Vec<PlannedChange> {
         planned.id = change_id(edit.kind, edit.id);
         planned.label = label(draft, edit);
         planned.is_triable = tried(edit).is_some();
-        planned.opening = review.opening(edit);
+        planned.accepts_untried = changes_only_labels(edit);
+        planned.opening = review.opening(edit).filter(|_| !planned.accepts_untried);
         planned
     };
     edits.iter().map(plan).collect()
@@ -84,6 +86,18 @@ pub fn tried(edit: &EntityEdit) -> Option<TriedChange> {
             Concern::Direct
         },
     })
+}
+
+/// Whether an edit changes only times, or the tags of a kind that takes no settings from them.
+fn changes_only_labels(edit: &EntityEdit) -> bool {
+    let plain =
+        [Kind::CERTIFICATES, Kind::CA_CERTIFICATES, Kind::SNIS, Kind::KEYS, Kind::KEY_SETS, Kind::VAULTS, Kind::ACLS];
+    let has_plain_tags = edit.kind.is_credential() || plain.contains(&edit.kind);
+    let labels: &[&str] = if has_plain_tags { &["updated_at", "tags"] } else { &["updated_at"] };
+    edit.before
+        .as_ref()
+        .zip(edit.after.as_ref())
+        .is_some_and(|(before, after)| is_same(&before.doc(), &after.doc(), labels))
 }
 
 /// Whether a service, route or plugin has only protocols of streams, which keep the old configuration until the commit.

@@ -197,7 +197,8 @@ pub fn route_query(record: &ExchangeRecord) -> RouteQuery<'_> {
 fn begin_in_trial(record: &ExchangeRecord) {
     let snapshot = record.plugins.snapshot();
     if snapshot.is_in_trial()
-        && let Some(watched) = snapshot.begin_in_trial(Some(&route_query(record)), record.facts.started)
+        && let Some(watched) =
+            snapshot.begin_in_trial(Some(&route_query(record)), Some(record.facts.client_ip), record.facts.started)
     {
         record.plugins.keep(watched);
     }

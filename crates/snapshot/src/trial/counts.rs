@@ -8,7 +8,7 @@ use std::time::Instant;
 use slab::Slab;
 use smallvec::SmallVec;
 use tidegate_base::lock::Lock;
-use tidegate_proto::trial::{AGES_MS, Concern, TrialBatch, TrialCharge, TrialCohort, TrialOutcome};
+use tidegate_proto::trial::{AGES_MS, Concern, TrialBatch, TrialCharge, TrialCohort, TrialOutcome, TrialSide};
 use uuid::Uuid;
 
 /// Number of tables of counts. Each thread uses one, so that workers rarely wait for each other.
@@ -55,32 +55,32 @@ struct ShardCounts {
 
 struct RunningExchange {
     parts: CohortParts,
-    is_new: bool,
+    side: TrialSide,
     started: Instant,
     /// The age up to which it is counted.
     age_ms: u64,
 }
 
 impl TrialCounts {
-    pub fn begin(&self, parts: CohortParts, is_new: bool, started: Instant) -> TrialTicket {
+    pub fn begin(&self, parts: CohortParts, side: TrialSide, started: Instant) -> TrialTicket {
         let mut shard = self.own_shard();
         for part in &parts {
-            shard.batch.tally(part.cohort, part.concern, is_new).begun += 1;
+            shard.batch.tally(part.cohort, part.concern, side).begun += 1;
         }
-        TrialTicket(shard.running.insert(RunningExchange { parts, is_new, started, age_ms: 0 }))
+        TrialTicket(shard.running.insert(RunningExchange { parts, side, started, age_ms: 0 }))
     }
 
     pub fn end(&self, ticket: TrialTicket, end: &CountedEnd, now: Instant) {
         let ShardCounts { batch, running } = &mut *self.own_shard();
         let Some(mut exchange) = running.try_remove(ticket.0) else { return };
         exchange.age(batch, now);
-        let RunningExchange { parts, is_new, age_ms, .. } = exchange;
+        let RunningExchange { parts, side, age_ms, .. } = exchange;
         for part in &parts {
-            batch.tally(part.cohort, part.concern, is_new).count_end(end.outcome, age_ms);
+            batch.tally(part.cohort, part.concern, side).count_end(end.outcome, age_ms);
         }
 
         for part in &end.parts {
-            let tally = batch.tally(part.cohort, part.concern, is_new);
+            let tally = batch.tally(part.cohort, part.concern, side);
             if parts.iter().all(|begun| begun.cohort != part.cohort) {
                 tally.count(end.outcome, 1);
                 tally.count_duration(age_ms, 1);
@@ -123,7 +123,7 @@ impl RunningExchange {
             return;
         }
         for part in &self.parts {
-            batch.tally(part.cohort, part.concern, self.is_new).count_aging(self.age_ms, age_ms);
+            batch.tally(part.cohort, part.concern, self.side).count_aging(self.age_ms, age_ms);
         }
         self.age_ms = age_ms;
     }

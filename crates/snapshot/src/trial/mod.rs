@@ -60,14 +60,19 @@ impl Trial {
         self.is_open.load(Relaxed)
     }
 
-    /// Whether a client gets the changes. All nodes select the same clients, and a greater share includes a smaller one.
+    /// Whether a client gets the changes.
     pub(crate) fn selects(&self, client: IpAddr, percent: u8) -> bool {
+        self.is_open() && self.is_chosen(client, percent)
+    }
+
+    /// All nodes choose the same clients, and a greater share includes a smaller one.
+    pub(crate) fn is_chosen(&self, client: IpAddr, percent: u8) -> bool {
         let address = match client.to_canonical() {
             IpAddr::V4(address) => address.to_bits().into(),
             IpAddr::V6(address) => address.to_bits(),
         };
         let (high, low) = Uuid::from_u128(address ^ self.rollout.as_u128()).as_u64_pair();
-        self.is_open() && mix(mix(high) ^ low) % 100 < u64::from(percent)
+        mix(mix(high) ^ low) % 100 < u64::from(percent)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tidegate_proto::rollout::{GuardFigures, OutcomeCounts, RolloutCourse};
-use tidegate_proto::trial::{Concern, TrialBatch, TrialCohort};
+use tidegate_proto::trial::{Concern, TrialBatch, TrialCohort, TrialSide};
 use uuid::Uuid;
 
 use crate::core::rollout::guard::{ByRoute, RolloutGuard};
@@ -22,7 +22,7 @@ impl RolloutGuard {
 
     /// Like `add`.
     pub fn observe(&mut self, requests: &[(Option<Uuid>, GuardFigures)], now_ms: u64) {
-        self.add(&batch(requests, &BTreeSet::new()), None, now_ms);
+        self.add(&batch(requests, &BTreeSet::new(), TrialSide::Withheld), None, now_ms);
     }
 }
 
@@ -50,7 +50,7 @@ impl RolloutNode {
         name_of: impl FnOnce(Uuid) -> String,
         time: RolloutTime,
     ) {
-        self.record_requests(&batch(requests, &self.concerned), name_of, time);
+        self.record_requests(&batch(requests, &self.concerned, TrialSide::Withheld), name_of, time);
     }
 }
 
@@ -74,17 +74,17 @@ impl RolloutSurvey {
 
 fn earlier(before: ByRoute<OutcomeCounts>) -> TrialBatch {
     let requests = before.into_iter().map(|(route, old)| (route, GuardFigures { old, ..GuardFigures::default() }));
-    batch(&Vec::from_iter(requests), &BTreeSet::new())
+    batch(&Vec::from_iter(requests), &BTreeSet::new(), TrialSide::Old)
 }
 
-fn batch(requests: &[(Option<Uuid>, GuardFigures)], concerned: &BTreeSet<Uuid>) -> TrialBatch {
+fn batch(requests: &[(Option<Uuid>, GuardFigures)], concerned: &BTreeSet<Uuid>, old_side: TrialSide) -> TrialBatch {
     let mut batch = TrialBatch::default();
     for (route, figures) in requests {
         let is_concerned = concerned.is_empty() || route.is_some_and(|id| concerned.contains(&id));
         let concern = if is_concerned { Concern::Direct } else { Concern::None };
         for (cohort, concern) in [(TrialCohort::All, Concern::None), (TrialCohort::Route(*route), concern)] {
-            batch.tally(cohort, concern, false).add(&figures.old.into());
-            batch.tally(cohort, concern, true).add(&figures.new.into());
+            batch.tally(cohort, concern, old_side).add(&figures.old.into());
+            batch.tally(cohort, concern, TrialSide::New).add(&figures.new.into());
         }
     }
     batch

@@ -86,7 +86,7 @@ impl RolloutGuard {
     pub(super) fn enter_stage(&mut self, stage: usize) {
         if std::mem::replace(&mut self.stage, stage) != stage {
             for (_, watch) in self.watches.iter_mut().filter(|(cohort, _)| **cohort != TrialCohort::All) {
-                watch.total.new = ExchangeTally::default();
+                watch.begin_stage();
             }
         }
     }
@@ -98,6 +98,9 @@ impl RolloutGuard {
         self.charges.merge(&batch.charges);
         for (cohort, requests) in &batch.cohorts {
             self.comparisons += u64::from(self.watches.entry(*cohort).or_default().add(requests, is_paused, now_ms));
+        }
+        for (cohort, requests) in &batch.withheld {
+            self.watches.entry(*cohort).or_default().add_withheld(requests);
         }
         for cohort in batch.cohorts.keys() {
             self.judge(*cohort, lasted_ms, now_ms);

@@ -140,6 +140,13 @@ impl Comparison<'_> {
     }
 }
 
+impl Symptom {
+    /// Whether it may depend on who the clients are. Not 429: the changes may have used up the limit for good.
+    pub(super) fn is_of_clients(self) -> bool {
+        matches!(self, Self::Got(TrialOutcome::Denied | TrialOutcome::NotFound | TrialOutcome::OtherClientError))
+    }
+}
+
 impl HarmFigures {
     /// `requests` names the cohort.
     pub(super) fn describe(&self, requests: &str) -> String {

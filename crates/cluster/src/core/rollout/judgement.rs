@@ -101,8 +101,7 @@ impl JudgedStage<'_> {
             false => self.awaited_harm(cohort, pair, may_open),
         };
         if let Some(harm) = harm {
-            let figures = compare(pair).figures(harm).describe(&requests_of(cohort, |_| label.clone()));
-            return (ChangeVerdict::Doubtful, Some(doubt(&figures)));
+            return (ChangeVerdict::Doubtful, Some(not_ruled_out(harm, pair, &requests_of(cohort, |_| label.clone()))));
         }
         if needs_requests && tried < TRIED_MIN {
             let lack = format!("not enough requests: {tried} of {TRIED_MIN} have succeeded with the change of {label}");
@@ -138,7 +137,7 @@ impl JudgedStage<'_> {
                 return Some(format!("the changes may open access: {how}; commit or abort by hand"));
             }
             let harm = self.awaited_harm(cohort, pair, may_open)?;
-            Some(doubt(&compare(pair).figures(harm).describe(&requests())))
+            Some(not_ruled_out(harm, pair, &requests()))
         })
     }
 
@@ -155,6 +154,15 @@ impl JudgedStage<'_> {
 
 pub(super) fn doubt(figures: &str) -> String {
     format!("not enough requests to rule out a rise: {figures}")
+}
+
+fn not_ruled_out(harm: Harm, pair: &TallyPair, requests: &str) -> String {
+    let figures = compare(pair).figures(harm).describe(requests);
+    if harm == Harm::Opening {
+        format!("not enough requests to rule out fewer refusals: {figures}")
+    } else {
+        doubt(&figures)
+    }
 }
 
 fn compare(pair: &TallyPair) -> Comparison<'_> {

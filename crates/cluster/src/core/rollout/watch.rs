@@ -3,6 +3,9 @@
 //! It compares the *latest* requests with the changes, so that hours without failures do not hide a late rise. If they
 //! look worse than earlier ones, the cause may be an outage that the old configuration has too. So a rise needs a
 //! *control*: old requests since the doubt began. A node that has too few serves the old configuration until it has them.
+//!
+//! The chosen clients may also differ from the others: one of them may send a wrong key all day. So refusals are compared
+//! with what the same clients get during such a *pause*.
 
 use tidegate_proto::trial::{Concern, ExchangeTally, TallyPair, TrialCohort, TrialOutcome};
 
@@ -47,6 +50,9 @@ pub(super) struct CohortWatch {
     recent: ExchangeTally,
     recent_from_ms: u64,
     control: ExchangeTally,
+    /// The old requests of the clients that this stage has chosen, and those of them that are part of `control`.
+    chosen: ExchangeTally,
+    chosen_control: ExchangeTally,
     pub has_doubt: bool,
     /// Whether a rise was found that has to show again.
     has_risen: bool,
@@ -61,7 +67,7 @@ impl CohortWatch {
     /// requests still end, so they are left out of the latest ones.
     pub(super) fn add(&mut self, requests: &TallyPair, is_paused: bool, now_ms: u64) -> bool {
         if !self.has_doubt {
-            self.control = ExchangeTally::default();
+            self.clear_control();
         }
         self.total.add(requests);
         self.recent.add(&requests.old);
@@ -78,8 +84,26 @@ impl CohortWatch {
         begins
     }
 
+    /// Adds old requests of the chosen clients, after `add`.
+    pub(super) fn add_withheld(&mut self, requests: &ExchangeTally) {
+        for tally in
+            [&mut self.total.old, &mut self.recent, &mut self.control, &mut self.chosen, &mut self.chosen_control]
+        {
+            tally.add(requests);
+        }
+    }
+
+    pub(super) fn begin_stage(&mut self) {
+        self.total.new = ExchangeTally::default();
+        self.chosen = ExchangeTally::default();
+    }
+
     /// Returns the old requests with which a stage compares its new ones.
     pub(super) fn baseline(&self, cohort: TrialCohort) -> ExchangeTally {
+        if self.has_unusual_clients() {
+            return self.chosen.clone();
+        }
+
         let since = Comparison { old: &self.before, new: &self.total.old };
         let until = Comparison { old: &self.total.old, new: &self.before };
         // The changes may be the cause, for example by using up a limit.
@@ -115,7 +139,8 @@ impl CohortWatch {
             self.recent_from_ms = now_ms;
         }
 
-        let reference = if self.has_recent() { self.recent.clone() } else { self.baseline(cohort) };
+        let reference =
+            if self.has_recent() && !self.has_unusual_clients() { self.recent.clone() } else { self.baseline(cohort) };
         let usual = Comparison { old: &reference, new: &self.latest };
         let verdicts =
             Harm::aborting(cohort, &self.latest).filter_map(|harm| self.verdict(cohort, usual, harm, threshold));
@@ -127,7 +152,7 @@ impl CohortWatch {
             // No change is known to concern these requests, so a short outage is the likelier cause.
             Some((GuardVerdict::Rise, figures)) if self.total.concern == Concern::None && !self.has_risen => {
                 self.has_risen = true;
-                self.control = ExchangeTally::default();
+                self.clear_control();
                 self.latest = ExchangeTally::default();
                 Some((GuardVerdict::Doubt, figures))
             }
@@ -148,16 +173,20 @@ impl CohortWatch {
         if !is_awaited || self.total.concern == Concern::None {
             return None;
         }
-        if new.ended() < TRIED_MIN || self.total.old.ended() >= wanted.min(BASELINE_MAX) {
+        let wanted = wanted.min(BASELINE_MAX);
+        if new.ended() < TRIED_MIN || self.chosen.ended() >= wanted {
             return None;
         }
 
         let baseline = self.baseline(cohort);
         let stage = Comparison { old: &baseline, new };
-        let harm = stage.possible_harm(cohort, stage.shows(Harm::Opening))?;
+        let harm =
+            stage.possible_harm(cohort, false).filter(|harm| !Comparison { old: &self.chosen, new }.shows(*harm))?;
+        let figures = stage.figures(harm);
         let needs_old = harm == Harm::Opening || harm.sample(new).share() >= SMALL_SHARE;
-        self.gathers_baseline = needs_old && baseline.ended() < wanted.min(BASELINE_MAX);
-        self.gathers_baseline.then(|| stage.figures(harm))
+        let needs_chosen = figures.symptom.is_of_clients() && stage.suggests(harm);
+        self.gathers_baseline = needs_chosen || (needs_old && baseline.ended() < wanted);
+        self.gathers_baseline.then_some(figures)
     }
 
     /// `usual` compares the latest requests with the best knowledge about the old configuration.
@@ -183,7 +212,8 @@ impl CohortWatch {
             return Some((GuardVerdict::Doubt, figures));
         }
 
-        let controlled = Comparison { old: &self.control, new: &self.latest };
+        let control = if figures.symptom.is_of_clients() { &self.chosen_control } else { &self.control };
+        let controlled = Comparison { old: control, new: &self.latest };
         Some(if controlled.evidence(harm) >= threshold {
             (GuardVerdict::Rise, controlled.figures(harm))
         } else if self.is_prompt(cohort, figures.symptom) && usual.evidence(harm) >= threshold {
@@ -203,6 +233,26 @@ impl CohortWatch {
             && self.total.concern == Concern::Direct
             && self.latest.begun == self.total.new.begun
             && !self.has_recent()
+    }
+
+    /// Whether the old configuration refuses the chosen clients notably more or less often than the others.
+    fn has_unusual_clients(&self) -> bool {
+        let mut others = ExchangeTally::default();
+        for outcome in TrialOutcome::ALL {
+            others.count(outcome, self.total.old.of(outcome).saturating_sub(self.chosen.of(outcome)));
+        }
+        let is_worse = |old, new| {
+            let clients = Comparison { old, new };
+            clients.suggests(Harm::Failing) && clients.figures(Harm::Failing).symptom.is_of_clients()
+        };
+        self.chosen.ended() >= RECENT_MIN
+            && others.ended() >= TRIED_MIN
+            && (is_worse(&others, &self.chosen) || is_worse(&self.chosen, &others))
+    }
+
+    fn clear_control(&mut self) {
+        self.control = ExchangeTally::default();
+        self.chosen_control = ExchangeTally::default();
     }
 
     fn has_recent(&self) -> bool {
