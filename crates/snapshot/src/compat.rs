@@ -11,9 +11,9 @@ use uuid::Uuid;
 
 use crate::build::SnapshotBuilder;
 use crate::compiled::{BuildError, EntityList, Snapshot};
+use crate::live::trial_exchanges::WatchedEnd;
 use crate::trial::Trial;
 use crate::trial::changes::RequestDepth;
-use crate::trial_exchanges::WatchedEnd;
 
 #[doc(hidden)]
 impl SnapshotBuilder {

@@ -29,7 +29,6 @@ mod service_needs;
 pub mod stream_routes;
 pub mod target_groups;
 pub mod trial;
-pub mod trial_exchanges;
 pub mod unrouted;
 pub mod upstream_group;
 pub mod upstream_path;

@@ -2,6 +2,7 @@
 
 pub mod service_version;
 mod serving;
+pub mod trial_exchanges;
 
 use std::net::IpAddr;
 use std::ops::Deref;

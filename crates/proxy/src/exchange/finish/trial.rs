@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
+use tidegate_snapshot::live::trial_exchanges::WatchedEnd;
 use tidegate_snapshot::trial::changes::RequestDepth;
-use tidegate_snapshot::trial_exchanges::WatchedEnd;
 
 use crate::cause_notes::NotedReason;
 use crate::exchange::record::ExchangeRecord;
