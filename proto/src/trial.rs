@@ -117,6 +117,8 @@ pub struct ExchangeTally {
     pub rechecked: u64,
     /// Those that lack a plugin which restricts access in the old configuration.
     pub unguarded: u64,
+    /// Those with a try that has failed at the target which the cohort has changed. A retry may have saved them.
+    pub failed_at_target: u64,
 }
 
 /// How an exchange has ended. Only `Good` is no failure.
@@ -243,8 +245,9 @@ impl ExchangeTally {
     }
 
     pub fn add(&mut self, other: &Self) {
-        let sums = [&mut self.begun, &mut self.tried, &mut self.rechecked, &mut self.unguarded];
-        let counts = [other.begun, other.tried, other.rechecked, other.unguarded];
+        let sums =
+            [&mut self.begun, &mut self.tried, &mut self.rechecked, &mut self.unguarded, &mut self.failed_at_target];
+        let counts = [other.begun, other.tried, other.rechecked, other.unguarded, other.failed_at_target];
         for (sum, count) in sums.into_iter().chain(&mut self.outcomes).zip(counts.into_iter().chain(other.outcomes)) {
             *sum = sum.saturating_add(count);
         }

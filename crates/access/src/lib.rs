@@ -7,7 +7,7 @@
 
 pub mod area;
 pub mod edits;
-mod effects;
+pub mod effects;
 mod neighbours;
 pub mod reach;
 pub mod right;

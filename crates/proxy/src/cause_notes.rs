@@ -183,6 +183,15 @@ impl CauseNotes {
         self.current.get().map(|(address, _)| address).or_else(|| self.read_tries(|it| Some(it.last()?.address)))
     }
 
+    /// Returns the addresses of the tries that got no response, or 5xx.
+    pub(crate) fn failed_addresses(&self) -> Vec<SocketAddr> {
+        let is_failure = |status: Option<u16>| status.is_none_or(|status| status >= 500);
+        let last = self.current.get().filter(|_| is_failure(self.service_status())).map(|(address, _)| address);
+        self.read_tries(|tries| {
+            tries.iter().filter(|it| is_failure(it.status)).map(|it| it.address).chain(last).collect()
+        })
+    }
+
     /// Returns the cause for operators. `reason` must be free of credentials.
     pub(crate) fn shown(
         &self,

@@ -28,7 +28,14 @@ impl Snapshot {
     /// Begins and ends an exchange in the trial.
     pub fn count_in_trial(&self, query: Option<&RouteQuery<'_>>, status: u16) {
         let now = Instant::now();
-        let end = WatchedEnd { status, is_whole: true, depth: RequestDepth::Route, consumer: None, units: 0 };
+        let end = WatchedEnd {
+            status,
+            is_whole: true,
+            depth: RequestDepth::Route,
+            failed: Vec::new(),
+            consumer: None,
+            units: 0,
+        };
         if let Some(exchange) = self.begin_in_trial(query, None, now) {
             self.end_in_trial(exchange, &end, now);
         }

@@ -147,7 +147,7 @@ async fn watch(
         // The abort fails if the commit was faster.
         let is_overdue = timeout.is_some_and(|timeout| begun.elapsed() >= timeout);
         if is_overdue && act(admin, name, "/abort", json!({})).await.is_ok() {
-            print_error("The time of --timeout is over.\n");
+            print_error(&format!("The time of --timeout is over.\n{}", progress(&rollout)));
         }
 
         match admin.get(&path(name, ""), &[("changes", "false")]).await {

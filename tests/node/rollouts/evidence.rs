@@ -30,7 +30,7 @@ fn verdicts(shown: &Value) -> Vec<String> {
 fn the_requests_of_one_change_are_no_evidence_for_another() {
     let (node, backend) = shop();
     let closed = free_address();
-    node.admin_ok("POST", "/upstreams", &json!({"name": "pool"}));
+    node.admin_ok("POST", "/upstreams", &json!({"name": "pool", "tags": ["locality:nearest"]}));
     node.admin_ok("POST", "/upstreams/pool/targets", &json!({"target": backend.address, "tags": ["region:fra"]}));
     node.admin_ok("PATCH", "/services/shop", &json!({"host": "pool"}));
     let writes = [
@@ -58,6 +58,12 @@ fn the_requests_of_one_change_are_no_evidence_for_another() {
     until(&node, "accepted", "3 of 3 requests for services 'orders' got 5xx", || {});
     abort(&node, "accepted");
 
+    let dead = ("POST /upstreams/pool/targets", json!({"target": closed, "tags": ["region:fra"]}));
+    try_out(&node, "dead", &[writes[0].clone(), dead], &["targets"]);
+    let failing = format!("tries at targets '{closed}' have failed");
+    until(&node, "dead", &failing, || assert_eq!(send(&node, &["/shop"], 10), [200; 10]));
+    abort(&node, "dead");
+
     let second = Backend::responding_ok();
     let target = ("POST /upstreams/pool/targets", json!({"target": second.address, "tags": ["region:fra"]}));
     try_out(&node, "good", &[writes[2].clone(), target], &["routes/new"]);
@@ -75,7 +81,7 @@ fn a_cache_neither_tries_a_service_nor_spreads_its_responses() {
 
     try_out(&node, "timeout", &[("PATCH /services/orders", json!({"read_timeout": 1}))], &[]);
     assert_eq!(send(&node, &["/orders"], 60), [200; 60]);
-    until(&node, "timeout", "0 of 50 have succeeded with the change of services 'orders'", || {});
+    until(&node, "timeout", "0 of 50 have succeeded with the change of services 'orders' (a cache", || {});
     abort(&node, "timeout");
 
     send(&node, &["/orders"], 2);
@@ -117,7 +123,7 @@ fn a_change_that_no_stage_can_try_is_named_at_the_start() {
 
 #[test]
 fn a_change_that_may_open_access_waits_although_all_clients_have_keys() {
-    let (node, _backend) = shop();
+    let (node, backend) = shop();
     node.admin_ok("POST", "/services/orders/plugins", &json!({"name": "key-auth", "instance_name": "login"}));
     node.admin_ok("POST", "/consumers", &json!({"username": "ann"}));
     node.admin_ok("POST", "/consumers/ann/key-auth", &json!({"key": "ann"}));
@@ -131,7 +137,8 @@ fn a_change_that_may_open_access_waits_although_all_clients_have_keys() {
         ("anonymous", ("PATCH /plugins/login", for_all.clone()), "it changes config.anonymous"),
         ("protocols", ("PATCH /plugins/login", json!({"protocols": ["https"]})), "it changes protocols"),
         ("replaced", ("POST /routes/orders/plugins", for_all), "it replaces a plugin"),
-        ("moved", ("PATCH /routes/orders", json!({"service": {"name": "shop"}})), "it takes the route away"),
+        ("moved", ("PATCH /routes/orders", json!({"service": {"name": "shop"}})), "it takes requests away"),
+        ("longer", ("POST /services/shop/routes", json!({"paths": ["/orders/1"]})), "it takes requests away"),
         ("key", ("POST /consumers/ann/key-auth", json!({})), "it writes a credential"),
     ] {
         let warning = try_out(&node, name, &[write], &["untried"]);
@@ -140,16 +147,21 @@ fn a_change_that_may_open_access_waits_although_all_clients_have_keys() {
         abort(&node, name);
     }
 
-    try_out(&node, "shadow", &[("POST /services/shop/routes", json!({"paths": ["/orders/1"]}))], &[]);
-    until(&node, "shadow", "have lost a login", traffic);
-    abort(&node, "shadow");
+    let renaming = [
+        ("POST /services", json!({"name": "renamed", "url": backend.url()})),
+        ("POST /services/renamed/plugins", json!({"name": "key-auth"})),
+        ("PATCH /routes/orders", json!({"service": {"name": "renamed"}})),
+        ("DELETE /services/orders", Value::Null),
+    ];
+    assert_eq!(try_out(&node, "renamed", &renaming, &[]), "");
+    abort(&node, "renamed");
 
     assert_eq!(try_out(&node, "tag", &[("PATCH /key-auths/ann", json!({"tags": ["gold"]}))], &[]), "");
     until(&node, "tag", "committed", || {});
 
     let hiding = ("PATCH /plugins/login", json!({"config": {"hide_credentials": true}}));
     let meant = vec![deletion, ("PATCH /services/orders", json!({"retries": 2}))];
-    for (name, writes, accept) in [("hiding", vec![hiding], &[][..]), ("meant", meant, &["plugins/key-auth"])] {
+    for (name, writes, accept) in [("hiding", vec![hiding], &[][..]), ("meant", meant, &["plugins/login"])] {
         assert_eq!(try_out(&node, name, &writes, accept), "");
         until(&node, name, "committed", traffic);
     }

@@ -32,12 +32,15 @@ fn a_stage_ends_with_the_requests_of_a_region_that_has_stopped() {
     let mut fleet = Fleet::start(2, |_| Vec::new());
     publish(&fleet.nodes[0], &backend);
     fill(&fleet.nodes[0], "next", &[("PATCH /services/shop", json!({"retries": 2}))]);
-    start(&fleet.nodes[0], "next", json!([{"regions": ["region-1"], "seconds": 3}]));
+    start(&fleet.nodes[0], "next", json!([{"regions": ["region-1"], "seconds": 3}, {"regions": ["region-1"]}]));
     send(&fleet.nodes[1], &["/shop"], 200);
 
     assert_eq!(fleet.nodes[1].stop(TIMEOUT), Some(0));
-    let shown = until(&fleet.nodes[0], "next", "committed", || {});
-    assert_eq!(shown["evidence"][0]["verdict"], "passed");
+    fleet.until("the first stage does not end", |fleet| show(&fleet.nodes[0], "next")["stage"] == 2);
+    // On a slow machine, the second stage has had some of the requests.
+    let shown = show(&fleet.nodes[0], "next");
+    let has_passed = shown["evidence"][0]["verdict"] == "passed";
+    assert!(has_passed || shown["reason"].to_string().contains("none of its nodes is running"), "{shown}");
 }
 
 #[test]

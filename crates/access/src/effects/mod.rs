@@ -7,10 +7,13 @@
 //! - `counters`: no plugin of the team counts together with a foreign one.
 //!
 //! What was so before is not the writer's doing. What cannot be decided is refused.
+//!
+//! `opened_routes` uses the same comparison for the guard of rollouts.
 
 mod attached;
 mod counters;
 mod harm;
+pub mod opened_routes;
 mod receivers;
 mod replacement;
 mod request_set;

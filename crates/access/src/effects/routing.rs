@@ -20,16 +20,16 @@ use crate::effects::transition::WriteSide::{self, After, Before};
 use crate::effects::transition::{Attachment, ScopedWrite, changes};
 
 /// The number of comparisons that building a set or judging a move counts as. It also bounds the memory of the sets.
-const STEP_COST: usize = 100;
+pub(super) const STEP_COST: usize = 100;
 
-struct RoutedSet {
+pub(super) struct RoutedSet {
     requests: RequestSet,
     route: Arc<Entity>,
-    attachment: Attachment,
+    pub attachment: Attachment,
     is_foreign: bool,
 }
 
-struct RouteComparison<'a> {
+pub(super) struct RouteComparison<'a> {
     write: &'a ScopedWrite<'a>,
     plugins: &'a PluginIndex<'a>,
     /// The sets of the changed routes, before and after the write.
@@ -40,34 +40,52 @@ struct RouteComparison<'a> {
 }
 
 pub(super) fn check(write: &ScopedWrite<'_>, plugins: &PluginIndex<'_>) -> Result<(), Harm> {
-    let changed = changed_routes(write)?;
-    let old = sets_of(write, Before, &changed)?;
-    let new = sets_of(write, After, &changed)?;
-    let changed_sets = Vec::from_iter(old.iter().chain(&new).map(|set| &set.requests));
-    let overlapping = sets_of(write, After, &overlapping_routes(write, &changed, &changed_sets)?)?;
+    let changed = changed_routes(write);
+    if changed.iter().any(|id| write.is_foreign(Kind::ROUTES, *id)) {
+        return Err(Harm::DisablesRoute);
+    }
 
-    // Of several harms, the refusal names that to a foreign route.
-    let (mut kept, own): (Vec<_>, Vec<_>) = overlapping.into_iter().partition(|set| set.is_foreign);
-    kept.extend(own);
-    RouteComparison { write, plugins, old, new, kept }.check()
+    let routes = RouteComparison::new(write, plugins, &changed)?;
+    routes.old.iter().try_for_each(|from| routes.check_still_routed(from))?;
+    routes.overlaps().try_for_each(|(from, to)| routes.check_move(from, to))
 }
 
-impl RouteComparison<'_> {
-    fn check(&self) -> Result<(), Harm> {
-        for from in &self.old {
-            self.write.spend(self.new.len() + self.kept.len())?;
-            self.check_still_routed(from)?;
-            for to in self.new.iter().chain(self.kept.iter().filter(|to| to.requests.rank <= from.requests.rank)) {
-                self.check_move(from, to)?;
-            }
-        }
-        for to in &self.new {
-            self.write.spend(self.kept.len())?;
-            for from in self.kept.iter().filter(|from| from.requests.rank <= to.requests.rank) {
-                self.check_move(from, to)?;
-            }
-        }
-        Ok(())
+impl<'a> RouteComparison<'a> {
+    pub(super) fn new(
+        write: &'a ScopedWrite<'a>,
+        plugins: &'a PluginIndex<'a>,
+        changed: &BTreeSet<Uuid>,
+    ) -> Result<Self, Harm> {
+        let old = sets_of(write, Before, changed)?;
+        let new = sets_of(write, After, changed)?;
+        let changed_sets = Vec::from_iter(old.iter().chain(&new).map(|set| &set.requests));
+        let overlapping = sets_of(write, After, &overlapping_routes(write, changed, &changed_sets)?)?;
+        write.spend(old.len() * new.len() + changed_sets.len() * overlapping.len())?;
+
+        // Of several harms, the refusal names that to a foreign route.
+        let (mut kept, own): (Vec<_>, Vec<_>) = overlapping.into_iter().partition(|set| set.is_foreign);
+        kept.extend(own);
+        Ok(Self { write, plugins, old, new, kept })
+    }
+
+    /// Returns the pairs of sets from the first to the second of which requests move, unless one `is_outranked`.
+    pub(super) fn overlaps(&self) -> impl Iterator<Item = (&RoutedSet, &RoutedSet)> {
+        let below = |rank| self.kept.iter().filter(move |kept| kept.requests.rank <= rank);
+        let given = self
+            .old
+            .iter()
+            .flat_map(move |from| self.new.iter().chain(below(from.requests.rank)).map(move |to| (from, to)));
+        let taken = self.new.iter().flat_map(move |to| below(to.requests.rank).map(move |from| (from, to)));
+        given.chain(taken).filter(|(from, to)| from.attachment != to.attachment && from.requests.overlaps(&to.requests))
+    }
+
+    pub(super) fn is_outranked(&self, from: &RoutedSet, to: &RoutedSet) -> Result<bool, Harm> {
+        self.write.spend(self.old.len() + self.new.len() + 2 * self.kept.len())?;
+        let is_below = |set: &RoutedSet, changed: &[RoutedSet]| {
+            let mut higher = changed.iter().chain(&self.kept).filter(|it| it.requests.rank > set.requests.rank);
+            higher.any(|it| it.requests.covers([&from.requests, &to.requests]))
+        };
+        Ok(is_below(from, &self.old) || is_below(to, &self.new))
     }
 
     /// Requests with a foreign plugin of their route or service must keep a route. A later write could otherwise give
@@ -82,25 +100,13 @@ impl RouteComparison<'_> {
     }
 
     fn check_move(&self, from: &RoutedSet, to: &RoutedSet) -> Result<(), Harm> {
-        if from.attachment == to.attachment || !from.requests.overlaps(&to.requests) {
-            return Ok(());
-        }
         self.write.spend(STEP_COST)?;
         let Some(harm) = self.harm_of_move(from, to)? else { return Ok(()) };
-
-        self.write.spend(self.old.len() + self.new.len() + 2 * self.kept.len())?;
-        let overlap = [&from.requests, &to.requests];
-        let is_outranked = |set: &RoutedSet, changed: &[RoutedSet]| {
-            changed
-                .iter()
-                .chain(&self.kept)
-                .any(|it| it.requests.rank > set.requests.rank && it.requests.covers(overlap))
-        };
-        if is_outranked(from, &self.old) || is_outranked(to, &self.new) {
+        if self.is_outranked(from, to)? {
             return Ok(());
         }
         let own = if to.is_foreign { from } else { to };
-        Err(own.blame(harm, overlap.iter().any(|set| set.is_approximate())))
+        Err(own.blame(harm, from.requests.is_approximate() || to.requests.is_approximate()))
     }
 
     fn harm_of_move(&self, from: &RoutedSet, to: &RoutedSet) -> Result<Option<Harm>, Harm> {
@@ -125,12 +131,11 @@ impl RoutedSet {
 }
 
 /// Returns the routes that match other requests or have another service, also because their service is turned on or off.
-fn changed_routes(write: &ScopedWrite<'_>) -> Result<BTreeSet<Uuid>, Harm> {
+pub(super) fn changed_routes(write: &ScopedWrite<'_>) -> BTreeSet<Uuid> {
     let written = write.edits(Kind::ROUTES).filter(|edit| changes(edit, MATCH_FIELDS) || changes(edit, &["service"]));
     let switched = write.edits(Kind::SERVICES).filter(|edit| changes(edit, &["enabled"]));
     let of_services = switched.flat_map(|edit| write.attachments_of(edit.id)).filter_map(|it| it.route);
-    let changed = BTreeSet::from_iter(written.map(|edit| edit.id).chain(of_services));
-    if changed.iter().any(|id| write.is_foreign(Kind::ROUTES, *id)) { Err(Harm::DisablesRoute) } else { Ok(changed) }
+    written.map(|edit| edit.id).chain(of_services).collect()
 }
 
 /// Returns the sets of those routes that the router has: their service must not be disabled.

@@ -1,11 +1,12 @@
 //! The member `accept` of `POST /rollouts/{name}/start`: what may be committed although no stage has shown it harmless.
 
 use serde_json::Value;
-use tidegate_entity::Doc;
+use tidegate_access::effects::opened_routes;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::rollout::changes::CHANGES_MAX;
 use tidegate_entity::rollout::plan;
 use tidegate_entity::syntax::excerpt::shorten;
+use tidegate_entity::{Doc, Kind};
 use tidegate_proto::trial::PlannedChange;
 
 const UNTRIED: &str = "untried";
@@ -29,12 +30,17 @@ pub(super) fn parse(body: &Doc) -> Result<Vec<&str>, String> {
 /// A word or a kind may match nothing, so that a job can always pass it. A name that matches nothing is a mistake.
 pub(super) fn plan(draft: &Draft<'_>, edits: &[EntityEdit], accepted: &[&str]) -> Result<Vec<PlannedChange>, String> {
     let mut plan = plan::of(draft, edits);
-    let keys = Vec::from_iter(edits.iter().map(|edit| [plan::name(edit), Some(edit.id.to_string())]));
+    let mut opened = opened_routes::of(draft, edits);
+    for (change, edit) in plan.iter_mut().zip(edits) {
+        change.opening = change.opening.take().or(opened.remove(&(edit.kind, edit.id)));
+    }
+
+    let keys = Vec::from_iter(edits.iter().map(plan::keys));
     for entry in accepted.iter().copied() {
         let (kind, key) = entry.split_once('/').map_or((entry, None), |(kind, key)| (kind, Some(key)));
-        let mut is_known = [UNTRIED, OPENING].contains(&entry) || tidegate_entity::Kind::named(entry).is_some();
+        let mut is_known = [UNTRIED, OPENING].contains(&entry) || Kind::named(entry).is_some();
         for ((change, edit), keys) in plan.iter_mut().zip(edits).zip(&keys) {
-            let is_named = edit.kind.name == kind && (key.is_none() || keys.iter().any(|own| own.as_deref() == key));
+            let is_named = edit.kind.name == kind && key.is_none_or(|key| keys.iter().any(|own| own == key));
             change.accepts_untried |= is_named || entry == UNTRIED;
             change.accepts_opening |= is_named || entry == OPENING;
             is_known |= is_named;

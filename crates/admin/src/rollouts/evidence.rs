@@ -7,7 +7,7 @@ use tidegate_cluster::core::rollout::judgement::JudgedStage;
 use tidegate_cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::rollout::notes::{RolloutNote, RolloutNotes};
-use tidegate_entity::rollout::{StoredRollout, changes, plan};
+use tidegate_entity::rollout::{StoredRollout, changes};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::topics::ROLLOUT_EVIDENCE;
 use tidegate_proto::rollout::{RolloutCourse, RolloutState};
@@ -15,6 +15,7 @@ use tidegate_proto::trial::{PlannedChange, TrialEvidence};
 use uuid::Uuid;
 
 use crate::handles::AdminHandles;
+use crate::rollouts::accept;
 
 pub(super) struct GatheredEvidence {
     pub plan: Vec<PlannedChange>,
@@ -34,7 +35,7 @@ impl GatheredEvidence {
             let draft = Draft::new(catalog, unix_s());
             let mut notes = RolloutNotes::of(&draft, *id);
             let unstored = || changes::edits(&draft, *id).ok().filter(|_| !course.state().has_ended());
-            let plan = notes.plan.take().or_else(|| Some(plan::of(&draft, &unstored()?)));
+            let plan = notes.plan.take().or_else(|| accept::plan(&draft, &unstored()?, &[]).ok());
             (notes, plan.unwrap_or_default())
         });
 
@@ -62,12 +63,19 @@ impl GatheredEvidence {
         survey: &RolloutSurvey,
         course: &RolloutCourse,
     ) -> StageProgress {
-        let mut serving = survey.reports().filter(|(_, report)| report.stage.is_some()).map(|(member, _)| member);
-        let silent =
-            serving.find(|it| self.failures.get(&it.node_id).is_some_and(|error| *error != CallError::Unknown));
-        survey.progress_by(course, unix_ms(), |is_last| match silent {
-            Some(member) => Some(format!("the node {} in {} has not sent its figures", member.node_id, member.region)),
-            None => self.judge(handles, |stage| stage.lack(is_last)),
+        let serving = || survey.reports().filter(|(_, report)| report.stage.is_some()).map(|(member, _)| member);
+        let is_silent = |node: &String| self.failures.get(node).is_some_and(|error| *error != CallError::Unknown);
+        survey.progress_by(course, unix_ms(), |is_last| {
+            if let Some(member) = serving().find(|member| is_silent(&member.node_id)) {
+                return Some(format!("the node {} in {} has not sent its figures", member.node_id, member.region));
+            }
+            let lack = self.judge(handles, |stage| stage.lack(is_last));
+            if serving().next().is_some() {
+                return lack;
+            }
+            let has_run = self.nodes.values().any(|evidence| evidence.stage == self.sum.stage);
+            let lack = lack.or_else(|| (!has_run).then(|| "start one, commit or abort".to_owned()))?;
+            Some(format!("none of its nodes is running: {lack}"))
         })
     }
 

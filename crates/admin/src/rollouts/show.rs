@@ -42,8 +42,10 @@ pub(super) fn find(handles: &AdminHandles, caller: &Caller, name: &str) -> Resul
         .filter(|rollout| is_seen(handles, caller, rollout))
         .map(|rollout| with_own_abort(handles, rollout))
         .ok_or_else(|| {
-            let text =
-                format!("there is no rollout '{name}': create it with 'tidegate rollout create' or POST /rollouts");
+            let text = format!(
+                "there is no rollout '{name}': create it with 'tidegate rollout create' or POST /rollouts, or see \
+                 'tidegate rollout list'"
+            );
             reply::message(StatusCode::NOT_FOUND, &text)
         })
 }

@@ -1,4 +1,6 @@
 //! Finds the changes that may let somebody in. No stage can rule that out: the stranger may come after it.
+//!
+//! `tidegate_access` finds those that do so by sending requests to another route.
 
 use std::collections::{HashMap, HashSet};
 
@@ -75,7 +77,6 @@ impl<'a> AccessReview<'a> {
     pub(super) fn opening(&self, edit: &EntityEdit) -> Option<String> {
         match edit.kind {
             kind if kind == Kind::PLUGINS => self.of_plugin(edit),
-            kind if kind == Kind::ROUTES => self.of_route(edit),
             kind if kind == Kind::ACLS && !self.loses_owner(edit) => Some("it changes the groups of a consumer".into()),
             kind if kind.is_credential() && edit.after.is_some() => Some("it writes a credential".into()),
             _ => None,
@@ -100,15 +101,6 @@ impl<'a> AccessReview<'a> {
                 Some(format!("it changes config.{name}"))
             }
         }
-    }
-
-    fn of_route(&self, edit: &EntityEdit) -> Option<String> {
-        let left = service_of(edit.before.as_ref()?)?;
-        if service_of(edit.after.as_ref()?) == Some(left) {
-            return None;
-        }
-        let lost = self.restrictions.iter().filter(|(.., service)| *service == Some(left)).map(|(name, ..)| name);
-        Some(format!("it takes the route away from the {} of its service", lost.min()?))
     }
 
     /// Whether a plugin that begins to apply takes the place of another one, which may be stricter.

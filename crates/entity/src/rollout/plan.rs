@@ -53,9 +53,11 @@ pub fn label(draft: &Draft<'_>, edit: &EntityEdit) -> String {
     changes::label(edit) + &place(draft, edit).unwrap_or_default()
 }
 
-/// Returns the name by which an operator may refer to a change.
-pub fn name(edit: &EntityEdit) -> Option<String> {
-    name_of(&edit.after.as_ref().or(edit.before.as_ref())?.indexed_members()).map(str::to_owned)
+/// Returns the id and the names by which an operator may refer to a change.
+pub fn keys(edit: &EntityEdit) -> Vec<String> {
+    let members = edit.after.as_ref().or(edit.before.as_ref()).map(|it| it.indexed_members()).unwrap_or_default();
+    let names = name_of(&members).into_iter().chain(value_at(&members, "instance_name").as_str());
+    names.map(str::to_owned).chain([edit.id.to_string()]).collect()
 }
 
 /// Returns `None` if no stage can try the change.

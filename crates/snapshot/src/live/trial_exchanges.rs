@@ -1,7 +1,7 @@
 //! Reports exchanges to the trial of a snapshot, with their routes in both configurations.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -29,6 +29,8 @@ pub struct WatchedEnd {
     /// Whether the response has not broken off. A client that leaves during its body is no failure.
     pub is_whole: bool,
     pub depth: RequestDepth,
+    /// The addresses of its tries that got no response, or 5xx.
+    pub failed: Vec<SocketAddr>,
     pub consumer: Option<Uuid>,
     /// The units that it was charged.
     pub units: u64,
@@ -65,7 +67,12 @@ impl Snapshot {
 
     pub fn end_in_trial(&self, exchange: WatchedExchange, end: &WatchedEnd, now: Instant) {
         let Some(sides @ TrialSnapshots { trial, is_new, .. }) = self.sides() else { return };
-        let request = TriedRequest { consumer: end.consumer, depth: end.depth, ..sides.request(&exchange.routes) };
+        let request = TriedRequest {
+            consumer: end.consumer,
+            depth: end.depth,
+            failed: &end.failed,
+            ..sides.request(&exchange.routes)
+        };
         let parts = trial.changes.cohorts(request);
         let is_changed = is_new && parts.iter().any(|part| part.concern > Concern::None);
         let counted = CountedEnd {
@@ -96,7 +103,7 @@ impl Snapshot {
         let TrialSnapshots { trial, old, .. } = self.sides().filter(|sides| sides.is_new)?;
         let plans = [old, self].map(|snapshot| Some(snapshot.find(query)?.plan));
         let [old, new] = plans.map(|plan| plan.map(Arc::as_ref));
-        let parts = trial.changes.cohorts(TriedRequest { old, new, consumer, depth: RequestDepth::Route });
+        let parts = trial.changes.cohorts(TriedRequest { old, new, consumer, ..TriedRequest::default() });
 
         // Both snapshots share a plan unless something that it uses differs, such as a certificate.
         let has_own_plan = plans[0].map(Arc::as_ptr) != plans[1].map(Arc::as_ptr);
@@ -129,7 +136,7 @@ impl Snapshot {
         });
         for (route, tally) in by_route.iter().filter(|(route, _)| route.is_none() || old.contains_key(route)) {
             let [old, new] = [&old, &new].map(|plans| plans.get(route).copied());
-            for part in changes.cohorts(TriedRequest { old, new, consumer: None, depth: RequestDepth::Route }) {
+            for part in changes.cohorts(TriedRequest { old, new, ..TriedRequest::default() }) {
                 batch.tally(part.cohort, part.concern, TrialSide::Old).add(tally);
             }
         }
@@ -150,8 +157,7 @@ impl<'a> TrialSnapshots<'a> {
         TriedRequest {
             old: old.as_ref().and_then(|found| self.old.plan(found)),
             new: new.as_ref().and_then(|found| self.new.plan(found)),
-            consumer: None,
-            depth: RequestDepth::Route,
+            ..TriedRequest::default()
         }
     }
 }

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 
 use foldhash::fast::RandomState;
 use hashbrown::HashMap;
+use tidegate_core::balancer::pool::PoolAddress;
 use tidegate_core::plugin::chain::Instance;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::EntityEdit;
@@ -29,17 +30,20 @@ pub struct TrialChanges {
 }
 
 /// A request as both configurations see it.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub(crate) struct TriedRequest<'a> {
     pub old: Option<&'a RoutePlan>,
     pub new: Option<&'a RoutePlan>,
     pub consumer: Option<Uuid>,
     pub depth: RequestDepth,
+    /// The addresses of its tries that have failed.
+    pub failed: &'a [SocketAddr],
 }
 
 /// How far a request has got.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 pub enum RequestDepth {
+    #[default]
     Route,
     /// The plugin with this priority has answered.
     Plugin(i32),
@@ -66,7 +70,13 @@ impl TrialChanges {
         let mut add = |subject, is_tried: bool| {
             for change in self.triable.get(&subject).into_iter().flatten() {
                 let is_tried = is_tried && change.target.is_none_or(|target| request.tries_target(target));
-                parts.push(CohortPart { cohort: TrialCohort::Change(change.id), concern: change.concern, is_tried });
+                let has_failed_at_target = change.target.is_some_and(|target| request.has_failed_at(target));
+                parts.push(CohortPart {
+                    cohort: TrialCohort::Change(change.id),
+                    concern: change.concern,
+                    is_tried,
+                    has_failed_at_target,
+                });
             }
         };
         let is_forwarded = matches!(request.depth, RequestDepth::Service(_));
@@ -90,8 +100,13 @@ impl TrialChanges {
 
         let concern = parts.iter().map(|part| part.concern).max().unwrap_or_default();
         let route = TrialCohort::Route(request.old.map(|plan| plan.route_id));
-        parts.push(CohortPart { cohort: route, concern, is_tried: false });
-        parts.push(CohortPart { cohort: TrialCohort::All, concern: Concern::None, is_tried: false });
+        parts.push(CohortPart { cohort: route, concern, is_tried: false, has_failed_at_target: false });
+        parts.push(CohortPart {
+            cohort: TrialCohort::All,
+            concern: Concern::None,
+            is_tried: false,
+            has_failed_at_target: false,
+        });
         parts
     }
 
@@ -127,23 +142,29 @@ impl<'a> TriedRequest<'a> {
         }
     }
 
+    fn has_failed_at(self, target: Uuid) -> bool {
+        !self.failed.is_empty() && has_address(self.new, target, |address| self.failed.contains(&address.socket))
+    }
+
     /// Whether the target has answered. One that takes no requests any more is tried by the others, unless this node did
     /// not use it either.
     fn tries_target(self, target: Uuid) -> bool {
         let RequestDepth::Service(answering) = self.depth else { return false };
-        let has_address = |plan: Option<&RoutePlan>, test: &dyn Fn(SocketAddr, u32) -> bool| {
-            plan.and_then(upstream_of).map(|upstream| upstream.pool.current()).is_some_and(|pool| {
-                let mut addresses = pool.addresses.iter().filter(|address| test(address.socket, address.level));
-                addresses.any(|address| pool.targets.get(address.target as usize).is_some_and(|it| it.id == target))
-            })
-        };
         let mut targets = self.new.and_then(upstream_of).into_iter().flat_map(|upstream| upstream.targets.iter());
         if targets.any(|it| it.id == target && it.weight > 0) {
-            has_address(self.new, &|address, _| address == answering)
+            has_address(self.new, target, |address| address.socket == answering)
         } else {
-            !has_address(self.old, &|_, level| level > 0)
+            !has_address(self.old, target, |address| address.level > 0)
         }
     }
+}
+
+/// Whether a target in the upstream of a route has an address that passes `test`.
+fn has_address(plan: Option<&RoutePlan>, target: Uuid, test: impl Fn(&PoolAddress) -> bool) -> bool {
+    plan.and_then(upstream_of).map(|upstream| upstream.pool.current()).is_some_and(|pool| {
+        let mut addresses = pool.addresses.iter().filter(|address| test(address));
+        addresses.any(|address| pool.targets.get(address.target as usize).is_some_and(|it| it.id == target))
+    })
 }
 
 fn upstream_of(plan: &RoutePlan) -> Option<&UpstreamGroup> {

@@ -27,6 +27,7 @@ pub struct CohortPart {
     pub concern: Concern,
     /// Whether the change of the cohort has acted on the exchange.
     pub is_tried: bool,
+    pub has_failed_at_target: bool,
 }
 
 pub type CohortParts = SmallVec<[CohortPart; 4]>;
@@ -86,6 +87,7 @@ impl TrialCounts {
                 tally.count_duration(age_ms, 1);
             }
             tally.tried += u64::from(part.is_tried && end.outcome == TrialOutcome::Good);
+            tally.failed_at_target += u64::from(part.has_failed_at_target);
             tally.rechecked += u64::from(end.is_rechecked);
             tally.unguarded += u64::from(end.is_unguarded);
         }

@@ -11,7 +11,7 @@
 /// requests would prove each small drift of the traffic.
 const MARGIN: f64 = 0.05;
 /// The rise, as a share of all requests, that has to be ruled out before a commit.
-const HARMFUL: f64 = 0.1;
+pub(super) const HARMFUL: f64 = 0.1;
 /// The surprise that rules it out. Without any failure 50 requests reach the first value, and such a rise passes with a
 /// probability of 0.5 %. The second value allows for reading the test again and again.
 const CLEAN_SURPRISE: f64 = 5.0;

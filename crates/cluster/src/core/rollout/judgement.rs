@@ -2,9 +2,10 @@
 //!
 //! The guard aborts when a harm is proven. A stage passes only when each harm is ruled out, and waits in between.
 
-use tidegate_proto::trial::{PlannedChange, TallyPair, TrialCohort, TrialEvidence};
+use tidegate_proto::trial::{PlannedChange, TallyPair, TrialCohort, TrialEvidence, TrialOutcome};
 use uuid::Uuid;
 
+use crate::core::rollout::evidence::HARMFUL;
 use crate::core::rollout::guard::requests_of;
 use crate::core::rollout::harm::{Comparison, Harm};
 use crate::core::rollout::watch::{TRIED_MIN, is_busy};
@@ -66,11 +67,12 @@ impl JudgedStage<'_> {
             1 => ", and 1 more change waits".to_owned(),
             count => format!(", and {count} more changes wait"),
         };
-        let needs_requests = matches!(verdict, ChangeVerdict::Doubtful | ChangeVerdict::Untried);
-        Some(format!(
-            "{lack}{others}; {}",
-            if needs_requests { "send more, or commit" } else { "commit or abort by hand" }
-        ))
+        let way_out = match verdict {
+            ChangeVerdict::Untried => "send more, or commit",
+            ChangeVerdict::Doubtful => "wait for more requests, or abort",
+            _ => "commit or abort by hand",
+        };
+        Some(format!("{lack}{others}; {way_out}"))
     }
 
     /// Returns the verdict about each change of the plan, and unless it may be committed the reason.
@@ -94,6 +96,12 @@ impl JudgedStage<'_> {
         let pair = self.evidence.changes.get(&change.id).unwrap_or(&none);
         let cohort = TrialCohort::Change(change.id);
         let tried = pair.new.tried;
+        let failed = pair.new.failed_at_target;
+        let tries = tried.saturating_add(failed);
+        if failed > 0 && failed as f64 >= HARMFUL * tries as f64 {
+            return (ChangeVerdict::Doubtful, Some(format!("{failed} of {tries} tries at {label} have failed")));
+        }
+
         let needs_requests = change.is_triable && !change.accepts_untried;
         let harm = match needs_requests {
             true if tried >= TRIED_MIN => compare(pair).possible_harm(cohort, may_open),
@@ -104,7 +112,11 @@ impl JudgedStage<'_> {
             return (ChangeVerdict::Doubtful, Some(not_ruled_out(harm, pair, &requests_of(cohort, |_| label.clone()))));
         }
         if needs_requests && tried < TRIED_MIN {
-            let lack = format!("not enough requests: {tried} of {TRIED_MIN} have succeeded with the change of {label}");
+            let mut lack =
+                format!("not enough requests: {tried} of {TRIED_MIN} have succeeded with the change of {label}");
+            if let others @ 1.. = pair.new.of(TrialOutcome::Good).saturating_sub(tried) {
+                lack += &format!(" (a cache, a plugin or another target has answered {others} more)");
+            }
             return (ChangeVerdict::Untried, Some(lack));
         }
 
@@ -157,6 +169,9 @@ pub(super) fn doubt(figures: &str) -> String {
 }
 
 fn not_ruled_out(harm: Harm, pair: &TallyPair, requests: &str) -> String {
+    if pair.new.ended() == 0 {
+        return doubt(&format!("none of {} {requests} has ended", pair.new.begun));
+    }
     let figures = compare(pair).figures(harm).describe(requests);
     if harm == Harm::Opening {
         format!("not enough requests to rule out fewer refusals: {figures}")
