@@ -1,5 +1,8 @@
 //! Writes the request to a provider.
 
+use std::cell::Cell;
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use http::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method};
@@ -9,6 +12,7 @@ use tidegate_plugin_kit::aws::signature::{SigningScope, sign};
 use tidegate_plugin_kit::decode::json_object::JsonObject;
 
 use crate::chat::dropped::DroppedMembers;
+use crate::chat::exact;
 use crate::chat::reasoning::budget_below;
 use crate::client::error::{JSON, Refusal};
 use crate::client::request::{Api, ModelRequest, Parameter};
@@ -17,7 +21,7 @@ use crate::model::auth::{Auth, CloudCredential, Secrets, encoded};
 use crate::model::endpoint::{Model, NO_REGION};
 use crate::model::options::{ModelOptions, Provider};
 use crate::provider::members::Sieve;
-use crate::provider::{Dialect, call_ids, same_api};
+use crate::provider::{Dialect, call_ids, same_api, tool_names};
 
 /// A request with all that its sending depends on.
 pub(super) struct Composition<'a> {
@@ -30,6 +34,8 @@ pub(super) struct Composition<'a> {
     /// Whether the request is that of the exchange's client, and not one of a transformer.
     pub is_proxied: bool,
     pub dropped: &'a DroppedMembers,
+    /// Receives the client's names of the tools that the provider gets under other names.
+    pub tool_names: Cell<BTreeMap<String, String>>,
 }
 
 /// Applies the options of a model, which take precedence over the client's values.
@@ -193,10 +199,11 @@ impl Composition<'_> {
             if request.answers > 1 {
                 return Err("only one answer can be requested".to_owned());
             }
-            let mut source = request.body.decode()?;
+            let mut source = exact::decode_body(&request.body)?;
             let is_of_anthropic = request.api == Api::Messages;
             Sieve { recipient, is_of_anthropic, keeps_unknown: false, dropped }.apply(&mut source)?;
             source.get_mut("messages").into_iter().for_each(|messages| call_ids::fit(recipient, messages));
+            self.tool_names.set(tool_names::fit(recipient, &mut source));
             let mut chat = match request.api {
                 Api::Chat | Api::Completions => openai::read(&source, dropped, request.api == Api::Completions)?,
                 Api::Messages => anthropic::read(&source, dropped)?,
@@ -204,10 +211,11 @@ impl Composition<'_> {
             };
             chat.max_tokens = request.max_tokens;
             chat.is_stream = request.is_stream;
+            chat.is_for_vertex = model.is_vertex();
             if model.drops("reasoning_content") {
                 chat.retain_thoughts(|_| false);
             }
-            dialect.write(chat, recipient, name).map(|body| JsonObject::of(&body))
+            dialect.write(chat, recipient, name).map(|body| exact::encode_body(&body))
         };
         translated().map_err(|reason| format!("error transforming to {}: {reason}", self.format_name()))
     }

@@ -1,5 +1,6 @@
 //! The steps before a call: finds the model, gets the credentials, reserves the budgets, and composes the request.
 
+use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -23,10 +24,11 @@ use crate::client::prompt::PromptSize;
 use crate::client::request::{Api, ModelRequest};
 use crate::client::{anthropic, billing, openai};
 use crate::model::auth::CloudCredential;
-use crate::model::endpoint::{Model, is_reasoning};
+use crate::model::endpoint::Model;
 use crate::model::name;
 use crate::model::options::{Prices, Provider};
 use crate::model::target::ModelTarget;
+use crate::provider::openai::is_reasoning;
 
 /// Maximum length of the name of a model in bytes; an ARN of Bedrock fits.
 const NAME_BYTES_MAX: usize = 256;
@@ -171,6 +173,7 @@ impl Draft {
             is_budgeted: hold.is_some(),
             is_proxied,
             dropped: &dropped,
+            tool_names: Cell::default(),
         };
         let (call, secrets) = composition.call(exchange, self.cloud.as_ref().and_then(|found| found.as_ref().ok()))?;
         let wants_usage = request.is_stream && request.wants_usage();
@@ -188,7 +191,9 @@ impl Draft {
             let thinks =
                 || request.body.object("thinking").is_some_and(|it| it.text("type").as_deref() != Some("disabled"));
             let wraps_signatures = request.api == Api::Messages && thinks();
-            (Translation::new(writer, head, request.api, wraps_signatures), composition.format_name())
+            let mut translation = Translation::new(writer, head, request.api, wraps_signatures);
+            translation.tool_names = composition.tool_names.take();
+            (translation, composition.format_name())
         });
         let output_max = request.max_tokens.unwrap_or(u64::MAX).saturating_mul(request.answers);
         let dialect = model.dialect(&request);

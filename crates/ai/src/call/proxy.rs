@@ -30,7 +30,6 @@ use crate::client::error::{ClientFormat, JSON, Refusal};
 use crate::client::model_list;
 use crate::client::request::{Api, ModelRequest, ReceivedBody, RouteType};
 use crate::model::auth::CLIENT_CREDENTIALS;
-use crate::model::options::Provider;
 use crate::model::target::{ModelTarget, TargetConfig};
 use crate::provider::Dialect;
 
@@ -251,7 +250,7 @@ impl ModelProxy {
             Some("always") if request.api.has_output() && !request.is_preserved => request.is_stream = true,
             _ => {}
         }
-        let has_count = || target.model(exchange).is_ok_and(|model| model.provider == Provider::Anthropic);
+        let has_count = || target.model(exchange).is_ok_and(|model| model.counts_tokens(tries.format));
         if request.api == Api::Free && !request.is_preserved && !has_count() {
             return Err(Refusal::new(StatusCode::NOT_FOUND, "the provider of this model cannot count tokens"));
         }

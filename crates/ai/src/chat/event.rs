@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde_json::Value;
 
+use crate::chat::exact::Exact;
 use crate::chat::media::Media;
 use crate::chat::reasoning::UNSIGNED;
 use crate::chat::usage::ReportedUsage;
@@ -122,7 +123,8 @@ impl ModelError {
         let text = |values: &[&Value]| values.iter().find_map(|value| value.as_str().map(str::to_owned));
         let places = [&error["message"], error, &document["message"], &document["Message"], &document["detail"]];
         // Servers that validate with pydantic, such as Mistral's, list the faults in an object.
-        let listed = || [places[0], places[2], places[4]].into_iter().find(|it| !it.is_null()).map(Value::to_string);
+        let listed =
+            || [places[0], places[2], places[4]].into_iter().find(|it| !it.is_null()).map(|it| Exact(it).to_string());
         let message = text(&places).or_else(listed)?;
         Some(Self { message, kind: text(&[&error["type"], &error["status"]]) })
     }
@@ -182,6 +184,6 @@ pub(crate) fn emit_call(slot: u64, [id, name, arguments]: [&Value; 3], signature
         // Streams announce a call with an empty object, which the pieces replace.
         Value::Object(members) if members.is_empty() => {}
         Value::Null => {}
-        _ => emit(AnswerEvent::Arguments { slot, text: arguments.to_string().into() }),
+        _ => emit(AnswerEvent::Arguments { slot, text: Exact(arguments).to_string().into() }),
     }
 }

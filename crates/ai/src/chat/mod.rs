@@ -3,11 +3,15 @@
 
 pub(super) mod dropped;
 pub(super) mod event;
+pub(super) mod exact;
 pub(super) mod media;
 pub(super) mod reasoning;
 pub(super) mod usage;
 
+use std::collections::{HashMap, VecDeque};
+
 use serde_json::Value;
+use tidegate_base::order::Order;
 
 use crate::chat::dropped::DroppedMembers;
 use crate::chat::media::Media;
@@ -34,6 +38,8 @@ pub(crate) struct Chat<'a> {
     pub is_stream: bool,
     /// Whether the only message is a text that the model continues.
     pub is_completion: bool,
+    /// Whether the provider is Gemini in Vertex AI.
+    pub is_for_vertex: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -62,8 +68,10 @@ pub(crate) enum Part<'a> {
         arguments: Value,
         signature: Option<&'a str>,
     },
+    /// `tool` is empty before `Chat::pair_results`.
     Result {
         id: &'a str,
+        tool: &'a str,
         text: String,
         is_error: bool,
     },
@@ -162,13 +170,24 @@ impl<'a> Chat<'a> {
         turns
     }
 
-    /// Finds the tool call with this id in the messages of the chat, and returns the name of its tool.
-    pub(crate) fn called_tool(&self, call_id: &str) -> Result<&'a str, String> {
-        let name = self.parts().rev().find_map(|part| match part {
-            Part::Call { id, name, .. } if *id == call_id => Some(*name),
-            _ => None,
-        });
-        name.ok_or_else(|| format!("no tool call has the id '{call_id}' of a result"))
+    /// Gives each result the name of its tool, and puts the results of each turn in the order of their calls. Clients may
+    /// send them in any order, while some providers pair them by position.
+    pub(crate) fn pair_results(&mut self) -> Result<(), String> {
+        let mut calls = HashMap::new();
+        let mut position = 0_usize;
+        for turn in self.messages.chunk_by_mut(|a, b| (a.role == Role::Assistant) == (b.role == Role::Assistant)) {
+            // Some servers repeat ids, in each answer or even within one.
+            let mut of_turn = HashMap::<_, VecDeque<_>>::new();
+            for part in turn.iter().flat_map(|message| &message.parts) {
+                if let Part::Call { id, name, .. } = part {
+                    of_turn.entry(*id).or_default().push_back((position, *name));
+                    position += 1;
+                }
+            }
+            calls.extend(of_turn);
+            order_results(turn, &mut calls)?;
+        }
+        Ok(())
     }
 
     /// Returns the text of all messages.
@@ -201,7 +220,7 @@ impl<'a> Part<'a> {
     /// Returns the result of a tool, followed by the last mark in its content.
     pub(crate) fn result(id: &'a str, content: Vec<Self>, is_error: bool) -> Result<Vec<Self>, String> {
         let (mut marks, texts): (Vec<_>, Vec<_>) = content.into_iter().partition(|it| matches!(it, Self::CacheMark(_)));
-        Ok([Self::Result { id, text: only_text(&texts)?, is_error }].into_iter().chain(marks.pop()).collect())
+        Ok([Self::Result { id, tool: "", text: only_text(&texts)?, is_error }].into_iter().chain(marks.pop()).collect())
     }
 }
 
@@ -221,6 +240,31 @@ impl<'a> Tool<'a> {
         schema.as_object_mut().into_iter().for_each(|members| _ = members.entry("type").or_insert("object".into()));
         schema
     }
+}
+
+/// `calls` has the position and the tool of the latest calls with each id.
+fn order_results<'a>(
+    turn: &mut [Message<'a>],
+    calls: &mut HashMap<&'a str, VecDeque<(usize, &'a str)>>,
+) -> Result<(), String> {
+    let mut places = Vec::new();
+    let mut results = Vec::new();
+    for part in turn.iter_mut().flat_map(|message| &mut message.parts) {
+        let Part::Result { id, tool, .. } = part else { continue };
+        // The last call remains, for further results of it.
+        let call =
+            calls.get_mut(*id).and_then(|all| if all.len() > 1 { all.pop_front() } else { all.front().copied() });
+        let (position, name) = call.ok_or_else(|| format!("no tool call has the id '{id}' of a result"))?;
+        *tool = name;
+        results.push((position, std::mem::replace(part, Part::Text(""))));
+        places.push(part);
+    }
+
+    results.order_by_key(|(position, _)| *position);
+    for (place, (_, result)) in places.into_iter().zip(results) {
+        *place = result;
+    }
+    Ok(())
 }
 
 /// Joins parts by line breaks. Fails if one is no text.
@@ -252,7 +296,7 @@ pub(crate) fn required<'a>(object: &'a Value, name: &str) -> Result<&'a str, Str
 pub(crate) fn call_arguments(id: &str, arguments: &Value) -> Result<Value, String> {
     let decoded = match arguments.as_str().map(str::trim) {
         Some("") => Ok(Value::Null),
-        Some(text) => serde_json::from_str(text),
+        Some(text) => exact::decode(text.as_bytes()),
         None => Ok(arguments.clone()),
     };
     match decoded {

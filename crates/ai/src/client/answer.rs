@@ -1,9 +1,12 @@
 //! Puts the events of a provider in order for the writer of a client's format.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Map, Value, json};
 use tidegate_core::traffic::models::TokenCounts;
 
 use crate::chat::event::{AnswerEvent, Finish, ModelError};
+use crate::chat::exact::Exact;
 use crate::chat::reasoning::CALL_SIGNATURE;
 use crate::client::request::Api;
 
@@ -12,6 +15,8 @@ const CALLS_MAX: usize = 1_024;
 /// Maximum length in bytes of what is kept of an answer: the arguments of its calls, the current block of reasoning,
 /// and all that follows a `Piece::Suspension`.
 const KEPT_BYTES_MAX: usize = 16 << 20;
+/// Number of characters of the request's id in the id that a call gets if the provider gives it none.
+const REQUEST_ID_CHARS: usize = 24;
 
 /// What identifies an answer.
 #[derive(Clone, Debug)]
@@ -95,6 +100,8 @@ pub(crate) struct Translation {
     is_in_call: bool,
     /// Makes the ids that the provider leaves out differ from those in other answers.
     call_prefix: String,
+    /// The client's names of the tools that the provider got under other names.
+    pub tool_names: BTreeMap<String, String>,
     finish: Option<Finish>,
     /// Why the answer must end with an error. No further piece is written.
     failure: Option<String>,
@@ -127,7 +134,7 @@ type Render = fn(&WholeAnswer, &AnswerHead, Option<Finish>, TokenCounts) -> Valu
 impl Translation {
     /// `head` has the values for what the provider leaves out.
     pub(crate) fn new(writer: Box<dyn AnswerWriter>, head: AnswerHead, api: Api, wraps_signatures: bool) -> Self {
-        let call_prefix = format!("call_{}", head.id.get(..24).unwrap_or(&head.id));
+        let call_prefix = format!("call_{}", head.id.get(..REQUEST_ID_CHARS).unwrap_or(&head.id));
         Self {
             writer,
             head,
@@ -141,6 +148,7 @@ impl Translation {
             is_suspended: false,
             is_in_call: false,
             call_prefix,
+            tool_names: BTreeMap::new(),
             finish: None,
             failure: None,
         }
@@ -288,7 +296,8 @@ impl Translation {
             self.add_redacted([CALL_SIGNATURE, signature].concat(), tokens, out);
         }
         let own_id = if id.is_empty() { format!("{}_{position}", self.call_prefix) } else { id.to_owned() };
-        let call = ToolCall { id: own_id, name: name.to_owned(), signature: signature.map(str::to_owned) };
+        let own_name = self.tool_names.get(name).map_or(name, String::as_str);
+        let call = ToolCall { id: own_id, name: own_name.to_owned(), signature: signature.map(str::to_owned) };
         self.calls.push(ReceivedCall { slot, id: id.to_owned(), name: name.to_owned(), arguments: String::new() });
         self.is_in_call = true;
         self.write(Piece::Call { position, call: &call }, tokens, out);
@@ -379,8 +388,14 @@ impl AnswerWriter for WholeAnswer {
             Piece::End(finish, tokens) => {
                 let mut document = (self.render)(self, head, finish, tokens);
                 document.as_object_mut().into_iter().for_each(|members| members.append(&mut self.extra));
-                let _ = serde_json::to_writer(out, &document);
+                let _ = serde_json::to_writer(out, &Exact(&document));
             }
         }
     }
+}
+
+/// Whether a `Translation` has made this id of a call.
+pub(crate) fn is_own_call_id(id: &str) -> bool {
+    let parts = id.strip_prefix("call_").and_then(|rest| rest.rsplit_once('_'));
+    parts.is_some_and(|(request, position)| request.len() == REQUEST_ID_CHARS && position.parse::<usize>().is_ok())
 }

@@ -7,13 +7,14 @@ use tidegate_core::traffic::models::TokenCounts;
 
 use crate::chat::dropped::DroppedMembers;
 use crate::chat::event::Finish;
+use crate::chat::exact;
 use crate::chat::media::Media;
 use crate::chat::reasoning::CALL_SIGNATURE;
 use crate::chat::{Chat, Message, Part, Role, Tool, ToolChoice, call_arguments, items, required};
 use crate::client::answer::{AnswerHead, AnswerWriter, Piece, Thought, WholeAnswer};
 use crate::frames::write_event;
 
-/// Reads a request. The caller sets `max_tokens` and `is_stream`.
+/// Reads a request. The caller sets `max_tokens`, `is_stream` and `is_for_vertex`.
 pub(crate) fn read<'a>(source: &'a Value, dropped: &'a DroppedMembers) -> Result<Chat<'a>, String> {
     let system = Message { role: Role::System, parts: parts(&source["system"])? };
     let system = Some(system).filter(|system| !system.parts.is_empty()).map(Ok);
@@ -38,6 +39,7 @@ pub(crate) fn read<'a>(source: &'a Value, dropped: &'a DroppedMembers) -> Result
         answer_schema: source["output_config"]["format"].get("schema").or(source["output_format"].get("schema")),
         is_stream: false,
         is_completion: false,
+        is_for_vertex: false,
     })
 }
 
@@ -119,7 +121,7 @@ fn whole(answer: &WholeAnswer, head: &AnswerHead, finish: Option<Finish>, tokens
     let text = (!answer.text.is_empty()).then(|| json!({"type": "text", "text": answer.text}));
     let calls = answer.calls.iter().map(|(call, arguments)| {
         // `Translation` has checked that this is an object.
-        let input = serde_json::from_str::<Value>(arguments).ok();
+        let input = exact::decode(arguments.as_bytes()).ok();
         json!({"type": "tool_use", "id": call.id, "name": call.name, "input": input})
     });
     document(head, answer.thoughts.iter().map(Thought::block).chain(text).chain(calls).collect(), finish, tokens)

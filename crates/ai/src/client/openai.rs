@@ -19,7 +19,7 @@ use crate::frames::write_event;
 /// What stands for OpenAI's `prompt_cache_breakpoint`.
 static CACHE_MARK: LazyLock<Value> = LazyLock::new(|| json!({"type": "ephemeral"}));
 
-/// Reads a request. The caller sets `max_tokens` and `is_stream`.
+/// Reads a request. The caller sets `max_tokens`, `is_stream` and `is_for_vertex`.
 pub(crate) fn read<'a>(
     source: &'a Value,
     dropped: &'a DroppedMembers,
@@ -60,6 +60,7 @@ pub(crate) fn read<'a>(
             .then(|| &format["json_schema"]["schema"]),
         is_stream: false,
         is_completion,
+        is_for_vertex: false,
     })
 }
 

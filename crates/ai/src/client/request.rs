@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tidegate_entity::Doc;
+use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_plugin_kit::decode::json_object::{JsonObject, elements};
 
 use crate::client::billing;
@@ -161,8 +162,8 @@ impl ReceivedBody {
         let path = decoded.split([';', '?', '#']).next().unwrap_or_default().trim_end_matches('/');
         let found = ENDINGS.iter().find_map(|(ending, api)| Some((path.strip_suffix(ending)?, *ending, *api)));
         let (start, ending, api) = found.unwrap_or((path, "", Api::Unknown));
-        let model = match api {
-            Api::Gemini | Api::Bedrock => {
+        let model = match (api, ending) {
+            (Api::Gemini | Api::Bedrock, _) | (_, "/count-tokens" | ":countTokens") => {
                 start.split_once("/models/").or(start.split_once("/model/")).map(|(_, name)| name.to_owned())
             }
             _ => self.object.as_ref().and_then(|object| object.text("model")),
@@ -177,6 +178,24 @@ impl ReceivedBody {
         self.addressed == Api::Free && self.object.is_some()
     }
 
+    /// Returns the operation of Gemini or Bedrock in the path, unless it is a chat or counts tokens. Its body may look
+    /// like that of a chat.
+    fn other_operation(&self, format: ClientFormat) -> Option<&str> {
+        let (start, last) = self.path.rsplit_once('/').filter(|_| self.addressed == Api::Unknown)?;
+        let is_other = match format {
+            ClientFormat::Gemini if start.ends_with("/models") => return Some(last.rsplit_once(':')?.1),
+            ClientFormat::Gemini => last == "cachedContents",
+            ClientFormat::Bedrock => {
+                last == "async-invoke"
+                    || (last.starts_with("invoke")
+                        && (start.contains("/model/") || start.ends_with("/guardrail-checks")))
+                    || (last == "apply" && start.contains("/guardrail/"))
+            }
+            ClientFormat::OpenAi | ClientFormat::Anthropic => false,
+        };
+        is_other.then_some(last)
+    }
+
     /// Returns the API of the request on a route of this type. The errors are Kong's.
     fn api(&self, route_type: RouteType, format: ClientFormat) -> Result<Api, String> {
         let incompatible = |found: &str| {
@@ -188,6 +207,13 @@ impl ReceivedBody {
         };
         if format == ClientFormat::Anthropic && !takes_messages {
             return incompatible("anthropic");
+        }
+        if let Some(operation) = self.other_operation(format).filter(|_| route_type != RouteType::Preserve) {
+            return Err(format!(
+                "a route of the type {} does not have the operation '{}': send a chat, or use a route of the type preserve",
+                route_type.name(),
+                shorten(operation)
+            ));
         }
         let body = match (route_type, &self.object) {
             (RouteType::Preserve, _) if billing::is_free(&self.path) => return Ok(Api::Free),
@@ -212,7 +238,8 @@ impl ReceivedBody {
         let (api, is_valid) = match (format, route_type) {
             (ClientFormat::Anthropic, _) if self.counts_tokens() => (Api::Free, has_list("messages")),
             (ClientFormat::Anthropic, _) => (Api::Messages, has_list("messages")),
-            (ClientFormat::Gemini, _) => (Api::Gemini, body.has("contents") && !self.counts_tokens()),
+            (ClientFormat::Gemini | ClientFormat::Bedrock, _) if self.counts_tokens() => (Api::Free, true),
+            (ClientFormat::Gemini, _) => (Api::Gemini, body.has("contents")),
             (ClientFormat::Bedrock, _) => (Api::Bedrock, has_list("messages")),
             (ClientFormat::OpenAi, RouteType::Responses) => (Api::Responses, body.has("input") || body.has("prompt")),
             (ClientFormat::OpenAi, RouteType::Embeddings) => (Api::Embeddings, body.has("input")),

@@ -11,11 +11,12 @@ use tidegate_plugin_kit::aws::environment::AwsEnvironment;
 use tidegate_plugin_kit::aws::signature::ENCODED;
 use tidegate_plugin_kit::decode::header_config::header_value;
 
-use crate::client::error::ANTHROPIC_VERSION;
+use crate::client::error::{ANTHROPIC_VERSION, ClientFormat};
 use crate::client::request::{Api, ModelRequest};
 use crate::model::options::{ModelConfig, ModelOptions, Provider};
 use crate::provider::Dialect;
 use crate::provider::members::Recipient;
+use crate::provider::openai::is_reasoning;
 
 /// The characters that are encoded in the name of a model, where it may span several segments or has a version.
 const ENCODED_IN_NAME: &AsciiSet = &ENCODED.remove(b'/').remove(b'@');
@@ -136,13 +137,17 @@ impl Model {
                 },
             },
         };
-        let operations = [[":generateContent", ":streamGenerateContent"], ["/converse", "/converse-stream"]];
-        let with_operation = operations.iter().filter(|_| !request.is_preserved).find_map(|names| {
-            let start = names.iter().find_map(|name| path.strip_suffix(name))?;
-            Some([start, names[usize::from(request.is_stream)]].concat())
-        });
-        let counts_tokens = request.api == Api::Free && !request.is_preserved;
-        Ok(with_operation.unwrap_or(path) + if counts_tokens { "/count_tokens" } else { "" })
+        Ok(if request.is_preserved { path } else { with_operation(path, request, dialect) })
+    }
+
+    /// Whether the provider counts the tokens of a request in this format.
+    pub(crate) fn counts_tokens(&self, format: ClientFormat) -> bool {
+        match format {
+            ClientFormat::OpenAi => false,
+            ClientFormat::Anthropic => self.provider == Provider::Anthropic,
+            ClientFormat::Gemini => self.provider == Provider::Gemini,
+            ClientFormat::Bedrock => self.provider == Provider::Bedrock,
+        }
     }
 
     /// Returns the path that requests under `preserve` get in place of their own.
@@ -217,6 +222,10 @@ impl Model {
         }
     }
 
+    pub(crate) fn is_vertex(&self) -> bool {
+        self.options.gemini.project_id.is_some() || self.url.remote.host.ends_with("aiplatform.googleapis.com")
+    }
+
     fn is_old_azure(&self) -> bool {
         self.provider == Provider::Azure
             && self.options.azure_api_version.as_deref() < Some(AZURE_CURRENT)
@@ -235,9 +244,21 @@ impl Model {
     }
 }
 
-/// Whether a name is that of one of OpenAI's models that reason.
-pub(crate) fn is_reasoning(model: &str) -> bool {
-    ["o1", "o3", "o4", "gpt-5"].iter().any(|start| model.starts_with(start))
+/// Changes the path of a chat to that for a whole answer, for a stream, or for the counting of tokens.
+fn with_operation(path: String, request: &ModelRequest, dialect: Dialect) -> String {
+    let operations = [[":generateContent", ":streamGenerateContent"], ["/converse", "/converse-stream"]];
+    let found = operations.iter().find_map(|names| {
+        let start = names.iter().find_map(|name| path.strip_suffix(name))?;
+        Some((start, names[usize::from(request.is_stream)]))
+    });
+    let (start, generating) = found.unwrap_or((&path, ""));
+    let operation = match dialect {
+        _ if request.api != Api::Free => generating,
+        Dialect::Gemini => ":countTokens",
+        Dialect::Bedrock => "/count-tokens",
+        _ => "/count_tokens",
+    };
+    [start, operation].concat()
 }
 
 fn default_host(provider: Provider, options: &ModelOptions, region: Option<&str>) -> Result<String, String> {

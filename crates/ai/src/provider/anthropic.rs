@@ -74,7 +74,7 @@ fn content(parts: Vec<&Part<'_>>) -> Result<Value, String> {
             Part::Call { id, name, arguments, .. } => {
                 json!({"type": "tool_use", "id": id, "name": name, "input": arguments})
             }
-            Part::Result { id, text, is_error } => {
+            Part::Result { id, text, is_error, .. } => {
                 json!({"type": "tool_result", "tool_use_id": id, "content": text, "is_error": is_error.then_some(true)})
             }
             Part::Thought { text, signature } => json!({"type": "thinking", "thinking": text, "signature": signature}),

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use crate::chat::event::{
     AnswerEvent, Emit, emit_call, emit_finish, emit_reasoning, emit_signed, emit_stop_sequence, emit_text, emit_usage,
 };
+use crate::chat::exact::Exact;
 use crate::chat::media::Media;
 use crate::chat::{Chat, Part, Role, ToolChoice, items, list_or_null, present};
 use crate::provider::claude::{self, ClaudeParameters, at_most_one};
@@ -29,6 +30,8 @@ const DOCUMENT_FORMATS: [(&str, &str); 8] = [
 struct BlockWriter<'c, 'a> {
     chat: &'c Chat<'a>,
     has_cache: bool,
+    /// Whether the result of a tool can be marked as an error.
+    has_status: bool,
     /// Number of documents so far. Their names must differ.
     documents: usize,
 }
@@ -52,10 +55,10 @@ pub(super) fn write(chat: &mut Chat<'_>, model: &str) -> Result<Value, String> {
         additional[name] = value.clone();
     }
     let format = chat.answer_schema.filter(|schema| !schema.is_null()).map(|schema| {
-        json!({"type": "json_schema", "structure": {"jsonSchema": {"name": "answer", "schema": schema.to_string()}}})
+        json!({"type": "json_schema", "structure": {"jsonSchema": {"name": "answer", "schema": Exact(schema).to_string()}}})
     });
-    let stop = list_or_null(chat.stop.iter().flatten().filter(|text| !text.is_empty()).map(|text| json!(text)));
-    let mut writer = BlockWriter { chat, has_cache: matches!(vendor, None | Some("amazon")), documents: 0 };
+    let has_status = vendor.is_none() || model.contains("amazon.nova");
+    let mut writer = BlockWriter { chat, has_cache: matches!(vendor, None | Some("amazon")), has_status, documents: 0 };
     let unless_empty = |object: Value| Some(object).filter(|object| *object != json!({}));
     Ok(json!({
         "system": list_or_null(writer.blocks(chat.system().collect())?),
@@ -64,14 +67,19 @@ pub(super) fn write(chat: &mut Chat<'_>, model: &str) -> Result<Value, String> {
             "maxTokens": parameters.max_tokens,
             "temperature": parameters.temperature,
             "topP": parameters.top_p,
-            "stopSequences": stop,
+            "stopSequences": chat.stop,
         })),
         "toolConfig": tool_config(chat, model),
         "outputConfig": unless_empty(present(json!({"textFormat": format, "effort": parameters.effort}))),
         "guardrailConfig": source["guardrailConfig"],
         "additionalModelRequestFields": unless_empty(additional),
-        "additionalModelResponseFieldPaths": (chat.is_of_anthropic && !stop.is_null()).then_some(["/stop_sequence"]),
+        "additionalModelResponseFieldPaths": (chat.is_of_anthropic && chat.stop.is_some()).then_some(["/stop_sequence"]),
     }))
+}
+
+/// Whether a model is treated as Claude, as a profile without a vendor is too.
+pub(super) fn is_claude(model: &str) -> bool {
+    other_vendor(model).is_none()
 }
 
 /// Returns the vendor in a name such as `us.amazon.nova-pro-v1:0`; `None` for Anthropic, and for a profile without one.
@@ -103,7 +111,7 @@ fn plain_parameters<'a>(chat: &Chat<'a>) -> ClaudeParameters<'a> {
 fn tool_config(chat: &Chat<'_>, model: &str) -> Option<Value> {
     let called = chat.parts().filter_map(|part| if let Part::Call { name, .. } = part { Some(*name) } else { None });
     let called = called.collect::<BTreeSet<_>>();
-    let is_claude = other_vendor(model).is_none();
+    let is_claude = is_claude(model);
     // The API needs tools if the messages have calls, and has no choice that forbids them.
     if chat.tools.is_empty() {
         let description = "No longer available. Do not call it.";
@@ -171,9 +179,12 @@ impl BlockWriter<'_, '_> {
                 Part::Call { id, name, arguments, .. } => {
                     json!({"toolUse": {"toolUseId": id, "name": name, "input": arguments}})
                 }
-                Part::Result { id, text, is_error } => {
+                Part::Result { id, text, is_error, .. } => {
                     let text = if text.trim().is_empty() { FILLER } else { text };
-                    let status = is_error.then_some("error");
+                    if *is_error && !self.has_status {
+                        self.chat.dropped.add("content.is_error");
+                    }
+                    let status = (*is_error && self.has_status).then_some("error");
                     json!({"toolResult": present(json!({"toolUseId": id, "content": [{"text": text}], "status": status}))})
                 }
                 Part::Thought { text, signature } => {

@@ -36,8 +36,7 @@ pub(crate) fn fit(recipient: Recipient, messages: &mut Value) {
         *count += usize::from(is_call);
         let repetitions = if needs_unique { count.saturating_sub(1) } else { 0 };
         if repetitions > 0 || !fits(recipient, id.as_bytes()) {
-            let hash = digest(&SHA256, format!("{repetitions} {id}").as_bytes());
-            *id = hash.as_ref()[..ID_CHARS].iter().map(|byte| char::from(ALPHABET[usize::from(*byte) % 62])).collect();
+            *id = short_hash(&format!("{repetitions} {id}"));
         }
     };
     for message in elements_mut(Some(messages)) {
@@ -51,4 +50,10 @@ pub(crate) fn fit(recipient: Recipient, messages: &mut Value) {
             }
         }
     }
+}
+
+/// Returns `ID_CHARS` letters and digits that depend only on the text.
+pub(super) fn short_hash(text: &str) -> String {
+    let hash = digest(&SHA256, text.as_bytes());
+    hash.as_ref()[..ID_CHARS].iter().map(|byte| char::from(ALPHABET[usize::from(*byte) % 62])).collect()
 }

@@ -36,7 +36,24 @@ impl<'a> ClaudeParameters<'a> {
         };
         let max_tokens = chat.max_tokens.or(thinking["budget_tokens"].as_u64().map(|it| it.saturating_add(MAX_TOKENS)));
         let [temperature, top_p, top_k] = ["temperature", "top_p", "top_k"].map(sampling);
-        Self { thinking, effort, max_tokens, temperature, top_p, top_k }
+        let mut parameters = Self { thinking, effort, max_tokens, temperature, top_p, top_k };
+        if version >= Some((4, 1)) {
+            parameters.keep_temperature_or_top_p(chat);
+        }
+        parameters
+    }
+
+    /// Removes one of the two, if possible one that has its default.
+    fn keep_temperature_or_top_p(&mut self, chat: &Chat<'_>) {
+        match (self.temperature.as_f64(), self.top_p.as_f64()) {
+            (None, _) | (_, None) => {}
+            (_, Some(1.0)) => self.top_p = Value::Null,
+            (Some(1.0), _) => self.temperature = Value::Null,
+            _ => {
+                self.top_p = Value::Null;
+                chat.dropped.add("top_p");
+            }
+        }
     }
 }
 

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 use crate::chat::event::{AnswerEvent, Emit, Finish, emit_call, emit_finish, emit_reasoning, emit_usage};
 use crate::chat::media::Media;
 use crate::chat::reasoning::is_signed;
-use crate::chat::{Chat, Part, Role, ToolChoice, items, list_or_null, only_text, present};
+use crate::chat::{Chat, Part, Role, ToolChoice, exact, items, list_or_null, only_text, present};
+use crate::client::answer::is_own_call_id;
 
 /// What Gemini accepts in place of the signature of a call, for clients that do not return it.
 const NO_SIGNATURE: &str = "skip_thought_signature_validator";
@@ -17,8 +18,10 @@ pub(super) fn write(chat: &mut Chat<'_>, model: &str) -> Result<Value, String> {
     let chat = &*chat;
     let source = chat.source;
     let system = only_text(chat.system())?;
+    // Vertex AI has refused the ids of calls, and issues none for the older models.
+    let takes_ids = !chat.is_for_vertex || is_from_version_3(model);
     let turn = |(role, parts): (Role, Vec<&Part<'_>>)| {
-        let mut parts = parts.into_iter().map(|it| part(chat, it)).collect::<Result<Vec<_>, String>>()?;
+        let mut parts = parts.into_iter().map(|it| part(it, takes_ids)).collect::<Result<Vec<_>, String>>()?;
         let first_call = parts.iter_mut().find(|part| part.get("functionCall").is_some());
         if let Some(call) = first_call.filter(|call| call.get("thoughtSignature").is_none()) {
             call["thoughtSignature"] = NO_SIGNATURE.into();
@@ -63,9 +66,13 @@ fn has_reasoning(model: &str) -> bool {
     !["gemini-1", "gemini-2.0", "gemma"].iter().any(|older| model.contains(older))
 }
 
+fn is_from_version_3(model: &str) -> bool {
+    model.split_once("gemini-").is_some_and(|(_, version)| version.starts_with(['3', '4', '5']))
+}
+
 fn thinking_config(chat: &Chat<'_>, model: &str) -> Value {
     let own = &chat.source["thinkingConfig"];
-    let has_levels = model.split_once("gemini-").is_some_and(|(_, version)| version.starts_with(['3', '4', '5']));
+    let has_levels = is_from_version_3(model);
     // The larger models always reason.
     let can_stop = !model.contains("-pro");
     match chat.reasoning().filter(|it| own.is_null() && has_reasoning(model) && (can_stop || !it.is_off())) {
@@ -73,7 +80,7 @@ fn thinking_config(chat: &Chat<'_>, model: &str) -> Value {
         Some(reasoning) if has_levels && reasoning.thinking["budget_tokens"].is_null() => {
             let level = match reasoning.level() {
                 "minimal" | "low" => "LOW",
-                "medium" => "MEDIUM",
+                "medium" if !model.contains("gemini-3-pro") => "MEDIUM",
                 _ => "HIGH",
             };
             json!({"thinkingLevel": level, "includeThoughts": true})
@@ -86,7 +93,8 @@ fn thinking_config(chat: &Chat<'_>, model: &str) -> Value {
     }
 }
 
-fn part(chat: &Chat<'_>, part: &Part<'_>) -> Result<Value, String> {
+fn part(part: &Part<'_>, takes_ids: bool) -> Result<Value, String> {
+    let sent_id = |id: &str| (takes_ids && !id.is_empty() && !is_own_call_id(id)).then(|| json!(id));
     Ok(match part {
         Part::Text(text) => json!({"text": text}),
         Part::Thought { text, .. } => json!({"text": text, "thought": true}),
@@ -97,13 +105,14 @@ fn part(chat: &Chat<'_>, part: &Part<'_>) -> Result<Value, String> {
             let subtype = ending.filter(|ending| ["png", "webp", "gif", "heic"].contains(ending)).unwrap_or("jpeg");
             json!({"fileData": {"mimeType": format!("image/{subtype}"), "fileUri": url}})
         }
-        Part::Call { name, arguments, signature, .. } => {
-            present(json!({"functionCall": {"name": name, "args": arguments}, "thoughtSignature": signature}))
+        Part::Call { id, name, arguments, signature } => {
+            let call = present(json!({"id": sent_id(id), "name": name, "args": arguments}));
+            present(json!({"functionCall": call, "thoughtSignature": signature}))
         }
-        Part::Result { id, text, is_error } => {
-            let object = serde_json::from_str::<Value>(text).ok().filter(|value| value.is_object() && !is_error);
+        Part::Result { id, tool, text, is_error } => {
+            let object = exact::decode(text.as_bytes()).ok().filter(|value| value.is_object() && !is_error);
             let response = object.unwrap_or_else(|| json!({(if *is_error { "error" } else { "output" }): text}));
-            json!({"functionResponse": {"name": chat.called_tool(id)?, "response": response}})
+            json!({"functionResponse": present(json!({"id": sent_id(id), "name": tool, "response": response}))})
         }
     })
 }

@@ -9,6 +9,7 @@ use tidegate_entity::syntax::excerpt::shorten;
 
 use self::Treatment::{Carried as C, Fitted as F, Harmless as H, Named as N, Refused as R};
 use crate::chat::dropped::DroppedMembers;
+use crate::chat::exact::Exact;
 use crate::chat::items;
 use crate::chat::reasoning::is_effort;
 
@@ -53,13 +54,14 @@ pub(crate) const TABLE: &[(&str, [Treatment; 10])] = &[
     ("model", [C, C, C, C, C, C, C, C, C, H]),
     ("a:output_config", [F, F, F, C, F, F, F, F, F, F]),
     ("o:stream_options", [F, F, H, H, H, H, H, H, H, H]),
-    ("o:stop a:stop_sequences", [C, C, C, C, C, C, C, C, C, C]),
+    ("o:stop a:stop_sequences", [F, C, C, F, F, F, F, F, C, C]),
     ("temperature top_p", [C, C, C, F, C, F, C, C, C, C]),
     ("top_k", [N, F, C, F, C, F, C, C, C, C]),
     ("seed", [C, C, F, N, C, N, C, C, C, N]),
     ("frequency_penalty presence_penalty", [C, C, C, N, N, N, C, C, C, N]),
-    ("tools tools.type tools.name tools.description o:tools.function o:tools.parameters a:tools.input_schema",
+    ("tools tools.type tools.description o:tools.function o:tools.parameters a:tools.input_schema",
      [C, C, C, C, C, C, C, C, C, R]),
+    ("tools.name", [F, C, C, F, C, F, C, C, C, R]),
     ("tools.strict", [F, F, F, F, F, F, F, F, N, R]),
     ("tool_choice tool_choice.type a:tool_choice.name o:tool_choice.function", [C, C, C, C, C, F, F, H, F, H]),
     ("o:parallel_tool_calls a:tool_choice.disable_parallel_tool_use", [C, C, C, C, N, N, N, H, N, H]),
@@ -67,7 +69,7 @@ pub(crate) const TABLE: &[(&str, [Treatment; 10])] = &[
       a:content.tool_use a:content.name a:content.input a:content.tool_result a:content.content",
      [C, C, C, C, C, C, C, R, C, R]),
     ("o:tool_calls.id o:messages.tool_call_id a:content.id a:content.tool_use_id", [F, C, F, F, F, F, C, R, F, R]),
-    ("a:content.is_error", [N, N, N, C, F, C, N, R, N, R]),
+    ("a:content.is_error", [N, N, N, C, F, F, N, R, N, R]),
     ("o:reasoning_effort thinking a:output_config.effort", [F, F, F, F, F, F, F, N, F, N]),
     ("o:messages.reasoning_content o:messages.reasoning o:messages.thinking_blocks a:content.thinking \
       a:content.redacted_thinking a:content.data", [N, F, N, F, F, F, F, N, F, N]),
@@ -171,7 +173,7 @@ impl Sieve<'_> {
         let name = [scope, member].concat();
         match self.treatment(&name).filter(|_| !member.contains('.')) {
             Some(C | F) => match missed_form(&name, value).filter(|_| !self.keeps_unknown) {
-                Some(form) => Err(format!("'{name}' must be {form}, and is {}", shorten(&value.to_string()))),
+                Some(form) => Err(format!("'{name}' must be {form}, and is {}", shorten(&Exact(value).to_string()))),
                 None => inner_scope(&name).map_or(Ok(()), |scope| self.sift(scope, value)).map(|()| true),
             },
             None if self.keeps_unknown => Ok(true),

@@ -9,15 +9,18 @@ mod cohere;
 mod gemini;
 pub(super) mod members;
 mod ollama;
-mod openai;
+pub(super) mod openai;
 pub(super) mod same_api;
+mod stop;
 mod text_generation;
+pub(super) mod tool_names;
 
 use bytes::Bytes;
 use serde_json::Value;
 use tidegate_plugin_kit::decode::json_object::JsonObject;
 
 use crate::chat::event::{AnswerEvent, Emit, ModelError, emit_usage};
+use crate::chat::exact::{self, Exact};
 use crate::chat::{Chat, Part};
 use crate::client::request::Api;
 use crate::frames::StreamFrame;
@@ -59,6 +62,11 @@ impl Dialect {
         if self != Self::Gemini && chat.parts().any(|part| matches!(part, Part::Call { signature: Some(_), .. })) {
             chat.dropped.add("content.redacted_thinking");
         }
+        if matches!(self, Self::Gemini | Self::Ollama) {
+            chat.pair_results()?;
+        }
+        stop::fit(chat, recipient, model);
+
         match self {
             Self::OpenAi => openai::write(chat, recipient, model),
             Self::Anthropic => anthropic::write(chat, model),
@@ -77,14 +85,14 @@ impl Dialect {
         if *frame.data == *b"[DONE]" {
             emit(AnswerEvent::End);
         }
-        let Ok(document @ Value::Object(_)) = serde_json::from_slice(&frame.data) else {
+        let Ok(document @ Value::Object(_)) = exact::decode(&frame.data) else {
             read_undecodable(&frame.data, emit);
             return false;
         };
         if !document["error"].is_null() || document["type"] == "error" || frame.name.ends_with("Exception") {
             emit_usage(&document["usage"], emit);
             emit(AnswerEvent::Error(
-                ModelError::read(&document).unwrap_or_else(|| ModelError::new(document.to_string())),
+                ModelError::read(&document).unwrap_or_else(|| ModelError::new(Exact(&document).to_string())),
             ));
             return false;
         }

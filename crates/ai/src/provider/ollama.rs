@@ -59,8 +59,8 @@ fn messages(chat: &Chat<'_>) -> Result<Vec<Value>, String> {
                 Part::Call { name, arguments, .. } => {
                     calls.push(json!({"function": {"name": name, "arguments": arguments}}))
                 }
-                Part::Result { id, text, .. } => {
-                    messages.push(json!({"role": "tool", "content": text, "tool_name": chat.called_tool(id)?}));
+                Part::Result { tool, text, .. } => {
+                    messages.push(json!({"role": "tool", "content": text, "tool_name": tool}));
                 }
             }
         }

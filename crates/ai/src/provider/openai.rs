@@ -6,6 +6,7 @@ use crate::chat::event::{
     AnswerEvent, Emit, Finish, emit_call, emit_finish, emit_reasoning, emit_stop_sequence, emit_text, emit_usage,
     first_text,
 };
+use crate::chat::exact::Exact;
 use crate::chat::media::Media;
 use crate::chat::reasoning::{Reasoning, UNSIGNED, UNSIGNED_SHORT};
 use crate::chat::{Chat, Message, Part, Tool, ToolChoice, elements_mut, items, list_or_null, present};
@@ -46,6 +47,17 @@ pub(super) fn write(chat: &Chat<'_>, recipient: Recipient, model: &str) -> Resul
         fit_to_mistral(&mut body);
     }
     Ok(body)
+}
+
+/// Whether a name is that of one of OpenAI's models that reason: the series `o`, and GPT from version 5.
+pub(crate) fn is_reasoning(model: &str) -> bool {
+    let is_recent = model.strip_prefix("gpt-").is_some_and(|version| version.starts_with(['5', '6', '7', '8', '9']));
+    is_recent || ["o1", "o3", "o4"].iter().any(|start| model.starts_with(start))
+}
+
+/// Whether one of OpenAI's models takes `stop`. Of those that reason, only the first ones do.
+pub(super) fn takes_stop(model: &str) -> bool {
+    !is_reasoning(model) || ["o1", "o3-mini", "gpt-5-chat"].iter().any(|start| model.starts_with(start))
 }
 
 /// Returns `reasoning_effort`; `None` if the model would refuse it.
@@ -100,7 +112,7 @@ fn add_message(
             }
             Part::Inline(media) => content.push(json!({"type": "text", "text": media.text()?})),
             Part::Call { id, name, arguments, .. } => {
-                let function = json!({"name": name, "arguments": arguments.to_string()});
+                let function = json!({"name": name, "arguments": Exact(arguments).to_string()});
                 calls.push(json!({"id": id, "type": "function", "function": function}));
             }
             Part::Result { id, text, .. } => {

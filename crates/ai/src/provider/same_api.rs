@@ -9,9 +9,9 @@ use tidegate_plugin_kit::decode::json_object::JsonObject;
 
 use crate::chat::dropped::DroppedMembers;
 use crate::chat::reasoning::{OWN_SIGNATURE, Reasoning};
-use crate::chat::{elements_mut, items};
+use crate::chat::{elements_mut, exact, items};
 use crate::provider::members::{Recipient, Sieve};
-use crate::provider::{call_ids, openai};
+use crate::provider::{call_ids, openai, stop};
 
 static THINKING_BLOCKS: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("thinking_blocks\""));
 static FOREIGN_MEMBERS: LazyLock<[Finder<'static>; 4]> =
@@ -28,7 +28,8 @@ pub(crate) fn fit(
     dropped: &DroppedMembers,
 ) -> Result<Option<JsonObject>, String> {
     let sieve = Sieve { recipient, is_of_anthropic: false, keeps_unknown: true, dropped };
-    let Some(mut request) = may_need_changes(body, &sieve).then(|| body.decode().ok()).flatten() else {
+    let Some(mut request) = may_need_changes(body, &sieve, name).then(|| exact::decode_body(body).ok()).flatten()
+    else {
         return Ok(None);
     };
     match recipient {
@@ -50,10 +51,13 @@ pub(crate) fn fit(
     if recipient == Recipient::Mistral {
         openai::fit_to_mistral(&mut request);
     }
-    Ok(Some(JsonObject::of(&request)))
+    if recipient == Recipient::OpenAi {
+        stop::fit_to_openai(&mut request, name, dropped);
+    }
+    Ok(Some(exact::encode_body(&request)))
 }
 
-fn may_need_changes(body: &JsonObject, sieve: &Sieve<'_>) -> bool {
+fn may_need_changes(body: &JsonObject, sieve: &Sieve<'_>, model: &str) -> bool {
     let text = |name| body.raw(name).map_or(&b""[..], |text| text);
     let messages = text("messages");
     match sieve.recipient {
@@ -63,6 +67,7 @@ fn may_need_changes(body: &JsonObject, sieve: &Sieve<'_>) -> bool {
             let is_foreign = |name: &str| name == "thinking" || sieve.catches(name);
             body.members().any(|(name, _)| str::from_utf8(name).is_ok_and(is_foreign))
                 || FOREIGN_MEMBERS.iter().any(|member| member.find(messages).is_some())
+                || matches!(body.read::<Value>("stop", "JSON"), Ok(Some(texts)) if !stop::fits_openai(&texts, model))
                 || FOREIGN_MEMBERS[0].find(text("tools")).is_some()
                 || values(&CALL_ID, messages).any(|id| !call_ids::fits(Recipient::OpenAi, id))
         }

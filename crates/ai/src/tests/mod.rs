@@ -11,6 +11,7 @@ mod reference;
 mod requests;
 mod routes;
 mod streams;
+mod tools;
 
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
@@ -68,7 +69,7 @@ fn access_at(path: &'static str, plugin: &dyn Plugin, fixture: &mut ExchangeFixt
     match plugin.access(&mut exchange) {
         Step::Respond(PluginResponse::Exit { status, body, .. }) => {
             let error: Value = serde_json::from_slice(&body).unwrap();
-            format!("{} {}", status.as_u16(), error["error"]["message"].as_str().unwrap())
+            format!("{} {}", status.as_u16(), error.get("error").unwrap_or(&error)["message"].as_str().unwrap())
         }
         step => describe(&step),
     }

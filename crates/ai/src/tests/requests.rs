@@ -278,3 +278,71 @@ fn members_that_the_table_lacks_are_named_as_bounded_text() {
     let (_, dropped) = translated("openai", &model("gemini", "m"), &json!({"messages": [message]})).unwrap();
     assert!(dropped.len() <= 1_024 && dropped.ends_with(", ..."), "{dropped}");
 }
+
+#[test]
+fn claude_gets_temperature_or_top_p() {
+    for (temperature, top_p, expected, dropped) in [
+        (0.7, 1.0, json!([0.7, null]), ""),
+        (1.0, 0.9, json!([null, 0.9]), ""),
+        (0.7, 0.9, json!([0.7, null]), "top_p"),
+    ] {
+        let body = json!({"temperature": temperature, "top_p": top_p});
+        check("openai", ANTHROPIC, body.clone(), json!({"/temperature": expected[0], "/top_p": expected[1]}), dropped);
+        let in_bedrock = json!({"/inferenceConfig/temperature": expected[0], "/inferenceConfig/topP": expected[1]});
+        check("openai", BEDROCK, body.clone(), in_bedrock, dropped);
+        let both = json!({"/temperature": temperature, "/top_p": top_p});
+        check("openai", ("anthropic", "claude-sonnet-4-20250514"), body, both, "");
+    }
+}
+
+#[test]
+fn a_model_gets_the_stop_sequences_that_it_takes() {
+    let six = ["\n", "a", "b", "c", "d", "e"];
+    for (format, member) in [("openai", "stop"), ("anthropic", "stop_sequences")] {
+        for (target, expected, dropped) in [
+            (("openai", "gpt-6-luna"), json!({"/stop": null}), member),
+            (("openai", "gpt-4o"), json!({"/stop": six[..4]}), member),
+            (SERVER, json!({"/stop": six}), ""),
+            (("gemini", "m"), json!({"/generationConfig/stopSequences": six[..5]}), member),
+            (BEDROCK, json!({"/inferenceConfig/stopSequences": six[1..]}), member),
+            (("bedrock", "amazon.nova-pro-v1:0"), json!({"/inferenceConfig/stopSequences": six}), ""),
+        ] {
+            check(format, target, json!({member: six}), expected, dropped);
+        }
+    }
+    check("openai", ANTHROPIC, json!({"stop": ["\n"]}), json!({"/stop_sequences": null}), "stop");
+    check("openai", ANTHROPIC, json!({"stop": "\nQ:"}), json!({"/stop_sequences": ["\nQ:"]}), "");
+    check("openai", ("openai", "gpt-4o"), json!({"stop": "a"}), json!({"/stop": "a"}), "");
+    check("openai", OPENAI, json!({"stop": []}), json!({"/stop": null}), "");
+}
+
+#[test]
+fn only_claude_and_nova_get_the_status_of_a_result() {
+    let mut body = with_call("anthropic", "t", Value::Null);
+    body["messages"][2]["content"][0]["is_error"] = true.into();
+    for (name, status, dropped) in [
+        (BEDROCK.1, Some("error"), ""),
+        ("us.amazon.nova-pro-v1:0", Some("error"), ""),
+        ("us.meta.llama3-3-70b-instruct-v1:0", None, "content.is_error"),
+    ] {
+        let expected = json!({"/messages/2/content/0/toolResult/status": status});
+        check("anthropic", ("bedrock", name), body.clone(), expected, dropped);
+    }
+}
+
+#[test]
+fn gemini_gets_a_level_of_reasoning_that_the_model_has() {
+    for (name, level) in [("gemini-3-pro-preview", "HIGH"), ("gemini-3.1-pro", "MEDIUM"), ("gemini-3-flash", "MEDIUM")]
+    {
+        let expected = json!({"/generationConfig/thinkingConfig/thinkingLevel": level});
+        check("openai", ("gemini", name), json!({"reasoning_effort": "medium"}), expected, "");
+    }
+}
+
+#[test]
+fn models_that_reason_get_the_newer_name_of_the_limit_at_any_url() {
+    for name in ["gpt-5.5", "gpt-6-luna", "gpt-6.3-astra"] {
+        let expected = json!({"/max_tokens": null, "/max_completion_tokens": 9});
+        check("openai", ("openai", name), json!({"max_tokens": 9}), expected, "");
+    }
+}

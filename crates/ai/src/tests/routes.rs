@@ -126,3 +126,38 @@ fn a_translated_error_does_not_repeat_a_key_that_the_provider_has_escaped() {
     filter.filter(br#"{"error":{"message":"wrong: the\/secret"}}"#, true, &mut out);
     assert_eq!(serde_json::from_slice::<Value>(&out).unwrap()["error"]["message"], "wrong: **********");
 }
+
+#[test]
+fn gemini_and_bedrock_count_tokens_for_the_model_of_the_route() {
+    for (format, path, of_other, body) in [
+        ("gemini", "/v1beta/models/m:countTokens", "/v1beta/models/x:countTokens", json!({"contents": [{}]})),
+        ("bedrock", "/model/m/count-tokens", "/model/x/count-tokens", json!({"input": {"converse": {}}})),
+    ] {
+        let mut model = model(format, "m");
+        model["options"]["max_tokens"] = 9.into();
+        let plugin = proxy(json!({"llm_format": format, "model": model, "response_streaming": "always"}));
+        assert!(access_at(of_other, &*plugin, &mut request(&body.to_string())).starts_with("400 cannot use own model"));
+
+        let mut fixture = request(&body.to_string());
+        assert_eq!(access_at(path, &*plugin, &mut fixture), "continue");
+        assert_eq!(sent(&fixture), (path.to_owned(), body));
+        assert_eq!(answer(&*plugin, &mut fixture, r#"{"inputTokens":7}"#), r#"{"inputTokens":7}"#);
+        assert_eq!(counted(&mut fixture), (0, 0));
+    }
+}
+
+#[test]
+fn other_operations_of_gemini_and_bedrock_are_refused_by_name() {
+    let body = r#"{"messages":[{}],"contents":[{}]}"#;
+    for (format, path, operation) in [
+        ("bedrock", "/model/m/invoke", "invoke"),
+        ("bedrock", "/model/arn%3Aa%2Fb/invoke-with-response-stream", "invoke-with-response-stream"),
+        ("gemini", "/v1/models/m:computeTokens", "computeTokens"),
+        ("gemini", "/v1beta/cachedContents", "cachedContents"),
+    ] {
+        let plugin = proxy(json!({"llm_format": format, "model": model(format, "m")}));
+        let refusal = access_at(path, &*plugin, &mut request(body));
+        assert!(refusal.starts_with("400") && refusal.contains(&format!("'{operation}'")), "{refusal}");
+        assert_eq!(access_at("/own/invoke", &*plugin, &mut request(body)), "continue");
+    }
+}
