@@ -12,7 +12,10 @@ use tidegate_core::plugin::tools::sessions::replica::SessionReplica;
 use tidegate_core::plugin::tools::tasks::{BackgroundTask, Tasks, TasksEnded};
 use tidegate_core::plugin::tools::{BODY_BUFFER_BYTES, NodeIdentity, Tools};
 use tidegate_core::plugin::trace::sampling::TraceSettings;
+use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::history::format::HistoryAuthor;
 use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_entity::rollout::live_write;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{Intent, prepare, present};
 use tidegate_entity::{Doc, Kind};
@@ -87,16 +90,19 @@ pub struct LedgerEntityWriter {
     shared: Arc<WriterState>,
 }
 
+#[derive(Clone)]
 struct WriterState {
     ledger: Arc<Ledger>,
     live: Arc<LiveSnapshot>,
     plugins: Plugins,
+    /// `None`: the writes get no entry in the history.
+    author: Option<HistoryAuthor>,
 }
 
 impl LedgerEntityWriter {
     /// Writes on the current runtime. The ledger limits the number and the duration of writes.
     pub fn new(ledger: Arc<Ledger>, live: Arc<LiveSnapshot>, plugins: Plugins) -> Self {
-        Self { runtime: Handle::current(), shared: Arc::new(WriterState { ledger, live, plugins }) }
+        Self { runtime: Handle::current(), shared: Arc::new(WriterState { ledger, live, plugins, author: None }) }
     }
 
     /// Runs a write on the main runtime. The write completes even if the returned future is dropped.
@@ -132,40 +138,56 @@ impl EntityWriter for LedgerEntityWriter {
 
     fn delete(&self, kind: Kind, id: Uuid) -> BoxFuture<'static, Result<bool, EntityWriteError>> {
         let shared = self.shared.clone();
-        self.write(async move {
-            let written = shared.ledger.write_from_anywhere(unix_s(), |draft| draft.delete(kind, id)).await;
-            let (deleted, revision) = written.map_err(write_failed)?;
-            shared.live.wait_for(revision).await;
-            Ok(deleted)
-        })
+        self.write(async move { shared.commit(unix_s(), |draft| draft.delete(kind, id)).await })
+    }
+
+    fn on_behalf_of(&self, author: &HistoryAuthor) -> Option<Arc<dyn EntityWriter>> {
+        let shared = WriterState { author: Some(author.clone()), ..WriterState::clone(&self.shared) };
+        Some(Arc::new(Self { runtime: self.runtime.clone(), shared: Arc::new(shared) }))
     }
 }
 
 impl WriterState {
+    /// Runs a transaction, and waits until this node uses its result.
+    async fn commit<T: Send>(
+        &self,
+        now_s: i64,
+        decide: impl Fn(&mut Draft<'_>) -> Result<T, Rejection> + Send + Sync,
+    ) -> Result<T, EntityWriteError> {
+        let written = self.ledger.write_from_anywhere(now_s, |draft| {
+            let result = decide(draft)?;
+            if let Some(author) = &self.author {
+                live_write::record(draft, author);
+            }
+            Ok(result)
+        });
+        let (result, revision) = written.await.map_err(write_failed)?;
+        self.live.wait_for(revision).await;
+        Ok(result)
+    }
+
     /// Creates an entity. With an id, replaces the existing entity with that id.
     async fn put(&self, kind: Kind, id: Option<Uuid>, doc: Doc) -> Result<Doc, EntityWriteError> {
         let now_s = unix_s();
-        let written = self.ledger.write_from_anywhere(now_s, |draft| {
+        let written = self.commit(now_s, |draft| {
             let intent = if id.is_some() { Intent::Replace { id } } else { Intent::Insert };
             let checked = prepare(kind, doc.clone(), intent, draft, &self.plugins, now_s)?;
             if id.is_some() { draft.put(checked) } else { draft.insert(checked) }
         });
-        let (entity, revision) = written.await.map_err(write_failed)?;
-        self.live.wait_for(revision).await;
+        let entity = written.await?;
         Ok(present(kind, entity.doc(), &self.plugins, now_s))
     }
 
     async fn update(&self, kind: Kind, id: Uuid, changes: Doc) -> Result<Doc, EntityWriteError> {
         let now_s = unix_s();
-        let written = self.ledger.write_from_anywhere(now_s, |draft| {
+        let written = self.commit(now_s, |draft| {
             let not_found = || Rejection::NotFound { key: Doc::from_iter([("id".to_owned(), id.to_string().into())]) };
             let stored = draft.get(kind, id).ok_or_else(not_found)?.doc();
             let intent = Intent::Update { stored: &stored };
             let checked = prepare(kind, changes.clone(), intent, draft, &self.plugins, now_s)?;
             draft.put(checked)
         });
-        let (entity, revision) = written.await.map_err(write_failed)?;
-        self.live.wait_for(revision).await;
+        let entity = written.await?;
         Ok(present(kind, entity.doc(), &self.plugins, now_s))
     }
 }

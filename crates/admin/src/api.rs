@@ -208,7 +208,7 @@ impl AdminService for AdminApi {
             Target::Custom(route) => {
                 // The code can wait for long, and has its own limit of memory.
                 drop(permit.take());
-                of_custom_plugins::respond(route, &head, body, request.body.into_doc(), entities.caller.client).await
+                of_custom_plugins::respond(route, &head, body, request.body.into_doc(), &caller).await
             }
         };
         drop(permit);
@@ -216,7 +216,7 @@ impl AdminService for AdminApi {
         let reply = notice::add_warning(reply, &self.handles, &caller.identity, &path);
         self.auth.named.limit_stream(&caller.identity, &reply);
         if let Some(subject) = subject {
-            subject.record(&self.handles, caller.client, &head.method, fields, &reply);
+            subject.record(&self.handles, &caller, &head.method, fields, &reply);
         }
         let reply = match strict_write_s {
             Some(began_s) => strict::after_write(&self.handles, reply, began_s).await,

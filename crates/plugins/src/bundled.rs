@@ -169,6 +169,7 @@ pub fn declarations() -> Plugins {
         .with_review(Arc::new(ProtoReview))
         .with_review(Arc::new(AcmeReview))
         .with_review(Arc::new(OpenidReview))
+        .with_review(Arc::new(session::secret::SessionReview))
         .with_entity_review(Arc::new(rate_limiting_advanced::tiers::TierReview))
 }
 

@@ -16,7 +16,7 @@ use tidegate_base::clock::{self, unix_ms};
 use tidegate_base::durable_file;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::Handlers;
-use tidegate_cluster::core::view::Cluster;
+use tidegate_cluster::core::view::{Cluster, MemberState, Reachability};
 use tidegate_core::plugin::tools::sessions::file::{FILE_HEADER, encode_record};
 use tidegate_core::plugin::tools::sessions::peers::{PeerProcess, SessionPeers};
 use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
@@ -36,6 +36,8 @@ use crate::settings::database::Database;
 const FILE_NAME: &str = "sessions";
 /// Name of the empty file. It was modified at the time of the last logout that `FILE_NAME` lacks.
 const FLAG_NAME: &str = "sessions.incomplete";
+/// Time in ms after which the sessions that only a silent node has are given up, so that their users can log in again.
+const SILENCE_MAX_MS: u64 = 3_600_000;
 
 pub(in crate::node) struct SessionMap {
     pub replica: Arc<SessionReplica>,
@@ -185,6 +187,14 @@ impl SessionPeers for MeshPeers {
 
     fn connected(&self) -> Vec<PeerProcess> {
         connected_peers(&*self.0).into_iter().collect()
+    }
+
+    fn has_unreachable(&self) -> bool {
+        self.0.attendance().view.nodes.iter().skip(1).any(|peer| match peer.state {
+            MemberState::Alive => peer.reachable != Reachability::Direct,
+            MemberState::Suspect | MemberState::Dead => peer.since_last_heard_ms < SILENCE_MAX_MS,
+            MemberState::Left => false,
+        })
     }
 
     fn ask_logouts(&self, node_id: &str, query: &LogoutQuery) -> BoxFuture<'static, Result<LogoutAnswer, CallError>> {

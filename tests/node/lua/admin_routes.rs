@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::admin::tokens::gateway::{ROOT, TokenClient};
 use crate::harness::backend::Backend;
 use crate::lua::plugin_folder::{PluginFolder, add_route};
 
@@ -14,7 +15,11 @@ const API: &str = "local endpoints = require 'kong.api.endpoints'
     local function fail() error('boom') end
     return {
       ['/rotation/:name'] = {
-        before = function(self) if self.params.name == 'locked' then kong.response.error(423) end end,
+        before = function(self)
+          if self.params.name == 'locked' then kong.response.error(423) end
+          if self.params.name == 'failed' then return nil, 'no' end
+          if self.params.name == 'barred' then ngx.status = 403 end
+        end,
         GET = function(self)
           ngx.sleep(0)
           return { json = { self.params.name, self.params.q, require('kong.plugins.keys.handler').loaded } }
@@ -49,6 +54,10 @@ fn a_plugin_adds_paths_to_the_admin_api() {
         ("POST", "/rotation/bob", json!({"unknown": 1}), 400),
         ("POST", "/rotation/bob?dry_run=1", json!({}), 400),
         ("POST", "/rotation/locked", json!({}), 423),
+        ("POST", "/rotation/failed", json!({}), 500),
+        ("GET", "/consumers/failed", Value::Null, 404),
+        ("POST", "/rotation/barred", json!({}), 403),
+        ("GET", "/consumers/barred", Value::Null, 404),
         ("PUT", "/rotation/ann", json!({}), 405),
         ("PATCH", "/consumers/bob/rotation", json!({}), 404),
         ("GET", "/rotation", Value::Null, 404),
@@ -58,6 +67,7 @@ fn a_plugin_adds_paths_to_the_admin_api() {
         assert_eq!(status(method, path, body), expected, "{method} {path}");
     }
     node.wait_for_log("api.lua:2: boom; stack traceback: ");
+    node.wait_for_log("before has failed: no");
     node.wait_for_log("the route /services of api.lua does not run");
     let changed = node.admin_ok("PATCH", "/consumers/ann/rotation", &json!({"tags": ["a"]}));
     assert_eq!((&changed["custom_id"], &changed["tags"]), (&json!("1"), &json!(["a"])));
@@ -72,4 +82,26 @@ fn a_plugin_adds_paths_to_the_admin_api() {
         [status("DELETE", "/rotation/ann", Value::Null), status("GET", "/consumers/ann", Value::Null)],
         [204, 404]
     );
+}
+
+#[test]
+fn the_history_and_the_audit_log_name_the_token_that_writes_through_a_plugin() {
+    let folder = PluginFolder::new().with("keys", HANDLER, "").with_file("kong/plugins/keys/api.lua", API);
+    let node = folder.start(&[("admin_token", ROOT)]);
+    let root = TokenClient::of(&node, ROOT);
+    let issued = root.expect(201, "POST /admin_tokens", &json!({"name": "ci", "role": "admin"}));
+    let ci = TokenClient::of(&node, issued["token"].as_str().unwrap());
+    ci.expect(201, "POST /rotation/ann", &json!({"custom_id": "1"}));
+    root.expect(200, "PATCH /consumers/ann/rotation", &json!({"custom_id": "2"}));
+    ci.expect(409, "POST /rotation/bob", &json!({"custom_id": "2"}));
+    ci.expect(204, "DELETE /rotation/ann", &Value::Null);
+
+    let actors = |list: &Value| Value::from_iter(list["data"].as_array().unwrap().iter().map(|it| it["actor"].clone()));
+    let history = root.read("/history?kind=consumers");
+    assert_eq!(actors(&history), json!(["ci", "admin_token", "ci"]));
+    assert_eq!(actors(&root.read("/audit")), json!(["ci", "admin_token", "ci", "admin_token"]));
+
+    let deletion = history["data"][0]["id"].as_str().unwrap();
+    root.expect(200, &format!("POST /history/{deletion}/revert"), &json!({}));
+    assert_eq!(root.read("/consumers/ann")["custom_id"], "2");
 }

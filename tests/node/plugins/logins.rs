@@ -169,3 +169,23 @@ fn a_logout_whose_record_is_damaged_stays_in_force() {
     node.restart_with("database", "embedded");
     assert_eq!(status(&node, &cookie), 401);
 }
+
+#[test]
+fn a_cut_off_node_leaves_the_cookie_of_a_session_that_it_lacks_until_its_peer_is_removed() {
+    let provider = provider();
+    let mut fleet = Fleet::start_delayed(2, 0);
+    let mut kept = config(&provider);
+    kept["session_storage"] = "redis".into();
+    add_route(&fleet.nodes[0], "app", &provider.url(), &[("openid-connect", kept)]);
+    fleet.until("the nodes have different configurations", |fleet| fleet.is_converged(2));
+
+    fleet.relay.cut(0, 1);
+    let cookie = log_in(&fleet.nodes[0], TOKEN);
+    fleet.until("the silent peer is not taken for dead", |fleet| fleet.member_state(1, 0) == "dead");
+    let response = send(&fleet.nodes[1], "GET", "/app", ("Cookie", &cookie));
+    assert_eq!((response.status, response.header("set-cookie")), (503, None));
+
+    fleet.nodes[0].kill();
+    fleet.nodes[1].admin_ok("DELETE", "/cluster/nodes/node-0", &Value::Null);
+    assert_eq!(status(&fleet.nodes[1], &cookie), 401);
+}

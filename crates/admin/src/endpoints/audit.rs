@@ -23,8 +23,9 @@ use tidegate_entity::catalog::draft::Draft;
 use uuid::Uuid;
 
 use crate::answers::shared::{ClusterRows, EntityId};
+use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
-use crate::handles::audit_log::{AuditEntry, AuditedClient, NamedCustomer};
+use crate::handles::audit_log::{AuditEntry, AuditRow, AuditedClient, NamedCustomer};
 use crate::handles::node_queries::AUDIT;
 use crate::handles::{AdminHandles, node_answers};
 use crate::paths::AdminEndpoint;
@@ -58,25 +59,26 @@ impl AuditSubject {
     pub(crate) fn record(
         self,
         handles: &AdminHandles,
-        client: Option<IpAddr>,
+        caller: &Caller,
         method: &Method,
         fields: Vec<String>,
         reply: &Reply,
     ) {
         // The request may have created the entity.
         let named = if self.named == NamedCustomer::Unknown { named_customer(handles, &self.path) } else { self.named };
-        let log = &handles.queries.audit;
-        let Some(entry) = entry((&handles.queries.node_id, client, unix_ms()), method, self, fields, reply) else {
+        let add = |entry| handles.queries.audit.add(entry, caller.identity.name(), named);
+        let Some(entry) = entry((&handles.queries.node_id, caller.client, unix_ms()), method, self, fields, reply)
+        else {
             return;
         };
 
         match reply.extensions().get() {
-            None => log.add(entry, named),
-            Some(AuditedClient::Other(client)) => log.add(AuditEntry { id: Some(shortened(client)), ..entry }, named),
+            None => add(entry),
+            Some(AuditedClient::Other(client)) => add(AuditEntry { id: Some(shortened(client)), ..entry }),
             Some(AuditedClient::Customers(ids)) => {
                 for id in ids {
                     let kind = Some(Kind::CONSUMERS.to_string());
-                    log.add(AuditEntry { kind, id: Some(id.to_string()), ..entry.clone() }, named);
+                    add(AuditEntry { kind, id: Some(id.to_string()), ..entry.clone() });
                 }
             }
         }
@@ -153,11 +155,13 @@ fn entity_of(endpoint: &AdminEndpoint<'_>) -> Option<(Kind, Option<String>)> {
 pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
     let size = query.size()?;
     let (answers, missing) = node_answers::collect(handles, AUDIT, (), handles.queries.audit.all()).await;
-    let mut entries: Vec<AuditEntry> = answers.into_iter().flat_map(|answer| answer.response).collect();
-    entries.order_by(|a, b| (b.time_ms, &b.node).cmp(&(a.time_ms, &a.node)));
-    entries.truncate(size);
-    entries.iter_mut().for_each(redact_received);
-    Ok(typed::ok(ClusterRows { data: entries, missing }))
+    let mut rows: Vec<AuditRow> = answers.into_iter().flat_map(|answer| answer.response).rev().collect();
+    rows.order_by(|a, b| (b.entry.time_ms, &b.entry.node).cmp(&(a.entry.time_ms, &a.entry.node)));
+    rows.truncate(size);
+    for row in &mut rows {
+        redact_received(&mut row.entry);
+    }
+    Ok(typed::ok(ClusterRows { data: rows, missing }))
 }
 
 /// Removes the secrets from an entry. Nodes of earlier versions record paths as they were sent.

@@ -1,6 +1,6 @@
 //! Serves the paths in the `api.lua` of custom plugins. A path that the Admin API has itself takes precedence.
 
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 
 use bytes::Bytes;
 use http::request::Parts;
@@ -11,6 +11,7 @@ use tidegate_lua::custom::admin_calls::{self, AdminRouteCall, AdminRouteFailure}
 use tidegate_lua::custom::admin_route::AdminRoute;
 use tidegate_plugins::bundled;
 
+use crate::caller::Caller;
 use crate::endpoints::table;
 use crate::paths;
 
@@ -32,10 +33,11 @@ pub(crate) async fn respond(
     head: &Parts,
     body: Bytes,
     members: Doc,
-    client: Option<IpAddr>,
+    caller: &Caller,
 ) -> Reply {
-    let request = Request::from_parts(head.clone(), body);
-    let client = client.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+    let mut request = Request::from_parts(head.clone(), body);
+    request.extensions_mut().insert(caller.author());
+    let client = caller.client.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
     match admin_calls::call(AdminRouteCall { route, request, members, client }).await {
         Ok(reply) => reply,
         Err(AdminRouteFailure::Unavailable(text)) => reply::message(StatusCode::SERVICE_UNAVAILABLE, text),

@@ -6,14 +6,13 @@
 use http::{Method, StatusCode};
 use tidegate_admin_http::body::ParsedBody;
 use tidegate_admin_http::reply::{self, Reply};
-use tidegate_base::clock::unix_ms;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::declare::Nesting;
 use tidegate_entity::revocation::AccessChange;
-use tidegate_entity::rollout::{self, StoredRollout, changes};
+use tidegate_entity::rollout::{StoredRollout, changes, live_write};
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{link_warning, may_have_warnings, warnings};
-use tidegate_entity::{Doc, Kind, history};
+use tidegate_entity::{Doc, Kind};
 use tidegate_proto::rollout::RolloutState;
 
 use crate::caller::OpenRollout;
@@ -197,11 +196,7 @@ impl<'a> EntityApi<'a> {
     /// rollout that changes the same entities.
     pub(crate) fn record(&self, draft: &mut Draft<'_>) {
         if self.caller.rollout.is_none() {
-            let edits = draft.take_edits();
-            let author = self.caller.author();
-            rollout::abort_concerned(draft, &author.actor, &edits, unix_ms());
-            rollout::keys::follow(draft, &edits);
-            history::record_as(draft, &author, edits);
+            live_write::record(draft, &self.caller.author());
         }
     }
 

@@ -33,9 +33,18 @@ pub struct AuditEntry {
     pub revision: Option<String>,
 }
 
+/// An entry as nodes and clients get it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct AuditRow {
+    #[serde(flatten)]
+    pub entry: AuditEntry,
+    /// As in the history; `None` from a node of an earlier release.
+    pub actor: Option<String>,
+}
+
 /// The last changes that this node received.
 #[derive(Debug, Default)]
-pub struct AuditLog(Mutex<VecDeque<(AuditEntry, NamedCustomer)>>);
+pub struct AuditLog(Mutex<VecDeque<(AuditRow, NamedCustomer)>>);
 
 /// The customer of whom an entry may have a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +85,7 @@ impl AuditEntry {
 impl AuditLog {
     /// Removes the names of these customers from the entries.
     pub fn erase_names(&self, customers: &BTreeSet<Uuid>) {
-        for (entry, named) in self.entries().iter_mut() {
+        for (AuditRow { entry, .. }, named) in self.entries().iter_mut() {
             match named {
                 NamedCustomer::Known(id) if customers.contains(id) => entry.erase_names(&id.to_string()),
                 NamedCustomer::Unknown => entry.erase_names(REDACTED),
@@ -86,7 +95,7 @@ impl AuditLog {
     }
 
     /// Adds an entry and logs it.
-    pub(crate) fn add(&self, entry: AuditEntry, named: NamedCustomer) {
+    pub(crate) fn add(&self, entry: AuditEntry, actor: &str, named: NamedCustomer) {
         tracing::info!(
             client = entry.client.map(tracing::field::display),
             method = entry.method,
@@ -95,21 +104,22 @@ impl AuditLog {
             id = entry.id,
             fields = entry.fields.join(","),
             revision = entry.revision,
+            actor,
             "configuration changed"
         );
         let mut entries = self.entries();
         if entries.len() >= ENTRIES_MAX {
             entries.pop_front();
         }
-        entries.push_back((entry, named));
+        entries.push_back((AuditRow { entry, actor: Some(actor.to_owned()) }, named));
     }
 
     /// Returns all entries, oldest first.
-    pub(crate) fn all(&self) -> Vec<AuditEntry> {
-        self.entries().iter().map(|(entry, _)| entry.clone()).collect()
+    pub(crate) fn all(&self) -> Vec<AuditRow> {
+        self.entries().iter().map(|(row, _)| row.clone()).collect()
     }
 
-    fn entries(&self) -> MutexGuard<'_, VecDeque<(AuditEntry, NamedCustomer)>> {
+    fn entries(&self) -> MutexGuard<'_, VecDeque<(AuditRow, NamedCustomer)>> {
         self.0.locked()
     }
 }

@@ -19,7 +19,7 @@ use tidegate_proto::call::messages::{NodeEvent, NodeTraffic, OfRoutes, TrafficQu
 use tidegate_proto::call::{Call, CallError, topics};
 use uuid::Uuid;
 
-use crate::handles::audit_log::{AuditEntry, AuditLog};
+use crate::handles::audit_log::{AuditLog, AuditRow};
 
 pub(crate) const TRAFFIC: Call<TrafficQuery, NodeTraffic<Vec<RouteTraffic>>> = topics::traffic();
 pub(crate) const REQUESTS: Call<RequestFilter, NodeEvent<WithRollout<FeedEvent>>> = topics::requests();
@@ -28,7 +28,7 @@ pub(crate) const ROUTE_REQUESTS: Call<OfRoutes<RequestFilter>, NodeEvent<WithRol
     topics::route_requests();
 pub(crate) const ROUTE_FAILURES: Call<OfRoutes<FailureQuery>, Vec<WithRollout<ReportedRequest>>> =
     topics::route_failures();
-pub(crate) const AUDIT: Call<(), Vec<AuditEntry>> = topics::audit();
+pub(crate) const AUDIT: Call<(), Vec<AuditRow>> = topics::audit();
 pub(crate) const MODELS: Call<u64, Vec<ModelUse>> = topics::models();
 
 /// Answers calls with the data of this node.

@@ -79,11 +79,11 @@ fn with_return(engine: &Arc<OpenidEngine>, login: LoginReturn, context: CallCont
         engine,
         async move |engine| {
             let admitted = engine.admit_login(&login, &context).await;
-            (admitted, ReturnedBrowser { part: login.part, target: login.target })
+            (admitted, ReturnedBrowser { part: login.part, target: login.target }, login.browser_key)
         },
-        move |engine, exchange, (admitted, returned)| {
+        move |engine, exchange, (admitted, returned, browser_key)| {
             if let Some(login) = engine.login.as_ref().filter(|_| admitted.is_ok()) {
-                login.end(exchange);
+                login.end(exchange, &browser_key);
             }
             finish(engine, exchange, admitted, Arrival::Returned(returned), client)
         },

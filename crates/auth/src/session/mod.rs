@@ -12,6 +12,7 @@ pub(super) mod cookie;
 mod declaration;
 pub(super) mod property;
 pub(super) mod seal;
+pub mod secret;
 pub(super) mod ticket;
 
 use std::sync::Arc;
@@ -137,7 +138,7 @@ fn read_session(entity: &Entity) -> Result<TicketData, Box<str>> {
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    let secret = config.secret.as_deref().filter(|secret| !secret.is_empty()).ok_or("the option secret is missing")?;
+    let secret = secret::or_random(config.secret.as_deref())?;
     let limit = |seconds: Option<f64>| seconds.filter(|seconds| *seconds > 0.0);
     let options = CookieOptions {
         domain: config.cookie_domain.as_deref(),

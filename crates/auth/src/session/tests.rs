@@ -5,6 +5,7 @@ use http::HeaderMap;
 use serde_json::json;
 use tidegate_core::plugin::directory::Directory;
 use tidegate_core::plugin::directory::tickets::TicketIndex;
+use tidegate_entity::kind::plugin_declaration::ConfigReview;
 
 use super::*;
 use crate::testing::tools::{FakeTools, ToolCall, ToolScript};
@@ -207,4 +208,16 @@ fn properties_are_sent_in_headers() {
     }
     assert!(seen.upstream.contains(&("session-subject".to_owned(), "ann".to_owned())), "{seen:?}");
     assert_eq!(seen.response["session-id"].len(), 32);
+}
+
+#[test]
+fn without_a_secret_a_session_lasts_for_the_process_and_the_config_gets_a_warning() {
+    let config = json!({"secret": null});
+    let mut browser = Browser::new(config.clone());
+    browser.request("/", Some("ann"));
+    for (config, consumer, warnings) in [(config, Some("ann"), 1), (json!({"secret": "other"}), None, 0)] {
+        assert_eq!(secret::SessionReview.warnings("session", config.as_object().unwrap()).len(), warnings);
+        let mut rebuilt = Browser { cookies: browser.cookies.clone(), ..Browser::new(config) };
+        assert_eq!(rebuilt.consumer().as_deref(), consumer);
+    }
 }

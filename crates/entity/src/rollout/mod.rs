@@ -8,6 +8,7 @@ pub mod changes;
 #[doc(hidden)]
 pub mod concerned;
 pub mod keys;
+pub mod live_write;
 pub mod notes;
 pub mod openings;
 pub mod plan;

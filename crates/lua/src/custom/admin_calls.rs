@@ -24,6 +24,7 @@ static WORKER: Mutex<Option<mpsc::Sender<QueuedCall>>> = Mutex::new(None);
 /// A request for an `AdminRoute`.
 pub struct AdminRouteCall {
     pub route: &'static AdminRoute,
+    /// With a `HistoryAuthor` among its extensions, the writes of the code get entries in the history.
     pub request: Request<Bytes>,
     /// The members of the JSON or the form in the body.
     pub members: Doc,

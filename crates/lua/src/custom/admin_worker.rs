@@ -13,6 +13,7 @@ use http::{Response, StatusCode};
 use mlua::{Function, Lua, Table};
 use serde_json::json;
 use tidegate_core::plugin::{PluginResponse, Step};
+use tidegate_entity::history::format::HistoryAuthor;
 use tokio::task::spawn_local;
 use uuid::Uuid;
 
@@ -63,7 +64,12 @@ async fn serve(AdminRouteCall { route, request, members, client }: AdminRouteCal
     let origin = Origin { plugin: route.plugin, instance: Uuid::nil() };
     let captures = route.captures(request.uri().path());
     let method = request.method().clone();
+    let author = request.extensions().get::<HistoryAuthor>().cloned();
     let mut stored = StoredExchange::of_request(request, client).ok_or("the target of the request is not valid")?;
+    if let Some(author) = author {
+        stored.exchange().extensions.insert(author);
+    }
+
     let step = function_and_routes(&lua, route.plugin, "serve").and_then(|(serve, routes)| {
         let table = |doc| from_doc(&lua, doc, NullMembers::Keep);
         let arguments = (routes, route.path.as_str(), method.as_str(), table(&captures)?, table(&members)?);

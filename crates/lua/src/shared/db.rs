@@ -6,9 +6,10 @@ use mlua::{IntoLuaMulti, Lua, Table, Value};
 use serde_json::json;
 use tidegate_base::clock::unix_s;
 use tidegate_core::plugin::entry::WORKSPACE;
-use tidegate_core::plugin::tools::entity_writer::EntityWriteError;
+use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
 use tidegate_entity::catalog::{Catalog, ListFilter, TagFilter};
 use tidegate_entity::declare::{Field, FieldType};
+use tidegate_entity::history::format::HistoryAuthor;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::kinds::credentials::keyauth_credential::key_of;
 use tidegate_entity::stored::checked::expired;
@@ -19,7 +20,7 @@ use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::engine::arguments::{LuaArguments, LuaResult, failure, nil_and, nothing, one};
-use crate::engine::current::{check_may_wait, phase, tools};
+use crate::engine::current::{check_may_wait, phase, tools, with_request};
 use crate::engine::host_function::{HostFunction, Wait, plain, waiting};
 use crate::node::mirror;
 use crate::pdk::json::{NullMembers, from_doc, from_json, to_json};
@@ -153,7 +154,7 @@ fn page(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
 fn write(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
     let kind = kind(arguments)?;
     let nulls = nulls(arguments)?;
-    let writer = Arc::clone(&tools(lua).entity_writer);
+    let writer = writer(lua);
     let mut doc = match to_json(arguments.value(3))? {
         serde_json::Value::Null => None,
         serde_json::Value::Object(doc) => Some(doc),
@@ -184,6 +185,13 @@ fn write(lua: &Lua, arguments: &LuaArguments) -> LuaResult<Wait> {
             Err(error @ EntityWriteError::Unavailable(_)) => nil_and(&lua, &error.to_string()),
         }
     })
+}
+
+/// Returns the writer for the running code. That of `api.lua` writes in the name of the Admin API's caller.
+fn writer(lua: &Lua) -> Arc<dyn EntityWriter> {
+    let of_node = Arc::clone(&tools(lua).entity_writer);
+    let of_caller = with_request(|call| of_node.on_behalf_of(call?.exchange.extensions.find::<HistoryAuthor>()?));
+    of_caller.unwrap_or(of_node)
 }
 
 /// Returns nil, the message, and Kong's table of the error.

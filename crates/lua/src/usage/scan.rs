@@ -71,6 +71,8 @@ pub(super) fn uses(code: &str) -> Vec<(Nesting, Use<'_>)> {
             _ => roots.get(first).cloned(),
         };
         let Some(mut name) = root else { continue };
+        // An alias before `=` is the key in a table or the variable itself, and not the member whose value it has.
+        let has_member = matches!(rest, [Symbol(b'.'), Name(_), ..]);
         while let [Symbol(b'.'), Name(member), after @ ..] = rest {
             name = format!("{name}.{member}");
             rest = after;
@@ -89,7 +91,7 @@ pub(super) fn uses(code: &str) -> Vec<(Nesting, Use<'_>)> {
             {
                 roots.insert(alias, name);
             }
-            _ => match name.strip_prefix("ngx.var.").filter(|_| is_assigned(rest)) {
+            _ => match name.strip_prefix("ngx.var.").filter(|_| has_member && is_assigned(rest)) {
                 Some(variable) => found.push((place, Use::Assignment(variable.to_ascii_lowercase()))),
                 None => found.push((place, Use::Mention(name))),
             },
@@ -223,6 +225,20 @@ mod tests {
         let found = uses(code).into_iter().filter(|(_, it)| matches!(it, Use::Module { .. } | Use::Pattern { .. }));
         let found: Vec<_> = found.map(|(place, it)| (place.line, it)).collect();
         assert_eq!(found, [(1, module("a", false)), (2, module("b.c", false)), (3, module("f", true)), (4, pattern)]);
+    }
+
+    #[test]
+    fn only_a_member_of_ngx_var_is_assigned() {
+        for (code, is_assigned) in [
+            ("local host = ngx.var.host; f({host = host})", false),
+            ("local host = ngx.var.host; f {a = 1, host = host}", false),
+            ("local host = ngx.var.host; a, host = f()", false),
+            ("local var = ngx.var; var.host = 1", true),
+            ("f({a = function() ngx.var.host = 1 end})", true),
+        ] {
+            let assignment = Use::Assignment("host".to_owned());
+            assert_eq!(uses(code).iter().any(|(_, it)| *it == assignment), is_assigned, "{code}");
+        }
     }
 
     proptest! {

@@ -58,14 +58,6 @@ impl JsonObject {
         read(text).or_else(|| read(&strict_copy(text)))
     }
 
-    /// Returns the members of a value that are not null.
-    pub fn of(value: &Value) -> Self {
-        let mut object = Self::default();
-        let members = value.as_object().into_iter().flatten().filter(|(_, value)| !value.is_null());
-        members.for_each(|(name, value)| object.set(name, value));
-        object
-    }
-
     /// Returns the name and the value of each member. A value is its JSON text, not parsed.
     pub fn members(&self) -> impl Iterator<Item = (&[u8], &Bytes)> {
         self.members.iter().map(|member| (&member.name[..], &member.value))
@@ -167,16 +159,6 @@ impl JsonObject {
         }
         text.push(b'}');
         text.into()
-    }
-
-    /// Decodes all members. The error names one that is nested too deeply or has invalid escapes.
-    pub fn decode(&self) -> Result<Value, String> {
-        let member = |(name, value): (&[u8], &Bytes)| {
-            let name = String::from_utf8_lossy(name).into_owned();
-            let value = serde_json::from_slice::<Value>(value).map_err(|error| format!("'{name}': {error}"))?;
-            Ok((name, value))
-        };
-        self.members().map(member).collect::<Result<_, _>>().map(Value::Object)
     }
 }
 

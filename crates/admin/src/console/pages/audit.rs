@@ -17,7 +17,7 @@ use crate::console::pages::config::stored::StoredEntities;
 use crate::console::pages::paging::{Paging, search_form};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::handles::audit_log::AuditEntry;
+use crate::handles::audit_log::{AuditEntry, AuditRow};
 
 const CHANGES: &str = "/console/audit";
 const CONFLICTS: &str = "/console/audit/conflicts";
@@ -27,7 +27,7 @@ const FIELDS_SHOWN: usize = 6;
 
 /// `/console/audit`
 pub(crate) async fn changes(visit: &Visit) -> Outcome {
-    let answer = visit.get::<ClusterRows<AuditEntry>>("/audit?size=1000").await?;
+    let answer = visit.get::<ClusterRows<AuditRow>>("/audit?size=1000").await?;
     let stored = StoredEntities(visit);
     let search = visit.argument("q").unwrap_or_default().to_lowercase();
     let mut entries: Vec<_> = answer.data.iter().collect();
@@ -102,16 +102,16 @@ fn kind_of(entry: &AuditEntry) -> Option<Kind> {
     Kind::named(entry.kind.as_deref()?)
 }
 
-fn searched_text(stored: StoredEntities<'_>, entry: &AuditEntry) -> String {
+fn searched_text(stored: StoredEntities<'_>, AuditRow { entry, actor }: &AuditRow) -> String {
     let entity = kind_of(entry).zip(entry.id.as_deref().and_then(|id| id.parse().ok()));
     let title = entity.and_then(|(kind, id)| stored.title(kind, id));
-    let optional = [title, entry.id.clone(), entry.client.map(|client| client.to_string())];
+    let optional = [title, actor.clone(), entry.id.clone(), entry.client.map(|client| client.to_string())];
     let texts =
         [&entry.method, &entry.path, &entry.node].into_iter().chain(&entry.fields).chain(optional.iter().flatten());
     texts.map(|text| text.to_lowercase()).collect::<Vec<_>>().join("\n")
 }
 
-fn change(stored: StoredEntities<'_>, entry: &AuditEntry) -> Markup {
+fn change(stored: StoredEntities<'_>, AuditRow { entry, actor }: &AuditRow) -> Markup {
     let (tone, verb) = match entry.method.as_str() {
         "POST" => (Tone::Good, "created"),
         "DELETE" => (Tone::Bad, "deleted"),
@@ -140,7 +140,10 @@ fn change(stored: StoredEntities<'_>, entry: &AuditEntry) -> Markup {
                     @if hidden > 0 { span.muted.nowrap title=(entry.fields.join(", ")) { "and " (hidden) " more" } }
                 }
             }
-            td.nowrap { @if let Some(client) = entry.client { (client) } }
+            td.nowrap {
+                @if let Some(client) = entry.client { (client) }
+                @if let Some(actor) = actor { div.muted { (parts::name(actor)) } }
+            }
             td.narrow { (parts::name(&entry.node)) }
             td.num { (entry.revision.as_deref().unwrap_or_default()) }
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::sessions::logouts::SessionStanding;
-use tidegate_core::plugin::tools::sessions::marks::{SessionLifetime, SessionLogin};
+use tidegate_core::plugin::tools::sessions::marks::SessionLogin;
 use tidegate_core::plugin::tools::sessions::replica::{PeerUnreachable, SessionReplica};
 use tidegate_core::plugin::tools::sessions::table::{CONTENT_LEN_MAX, KeptSession};
 use tidegate_core::plugin::tools::tasks::Tasks;
@@ -22,7 +22,7 @@ use crate::openid_connect::failure::{AuthFailure, AuthResult};
 use crate::openid_connect::provider::lookups::spawn;
 use crate::openid_connect::tokens::TokenSet;
 use crate::session::seal::Sealer;
-use crate::session::ticket::SessionTicket;
+use crate::session::ticket::{SessionTicket, Timeouts};
 
 /// Purpose for which tokens are encrypted. Another format needs another purpose.
 const PURPOSE: &str = "openid-connect tokens 1";
@@ -30,6 +30,8 @@ const PURPOSE: &str = "openid-connect tokens 1";
 const MARGIN_S: u64 = 60;
 /// Most seconds that a record gets beyond that, so that few requests move its expiry.
 const RESERVE_MAX_S: u64 = 3_600;
+/// Most seconds for which the result of a refresh is kept. It shares its memory with the kept sessions.
+const REFRESHED_MAX_S: f64 = 86_400.0;
 /// Seconds for which a logout asks for the revocation of new tokens. A refresh ends much earlier.
 const REVOCATION_S: u64 = 600;
 
@@ -41,6 +43,8 @@ const TOO_LONG: &str =
 pub(crate) struct SessionRecords {
     pub(crate) replica: Arc<SessionReplica>,
     pub(crate) tasks: Arc<dyn Tasks>,
+    /// Seconds for which the result of a refresh is kept.
+    refreshed_s: u64,
 }
 
 /// Finds and decrypts the records of one session. The version of its tokens is `TokenSet::received_s`.
@@ -88,10 +92,13 @@ impl RecordKey {
 }
 
 impl SessionRecords {
-    pub(crate) fn new(tools: &Tools, lifetime: SessionLifetime) -> Self {
+    pub(crate) fn new(tools: &Tools, timeouts: &Timeouts) -> Self {
         let replica = tools.tasks.sessions();
-        replica.activate_for(lifetime);
-        Self { replica, tasks: Arc::clone(&tools.tasks) }
+        replica.activate_for(timeouts.lifetime());
+
+        let limits_s = [timeouts.idling, timeouts.rolling, timeouts.absolute];
+        let refreshed_s = limits_s.into_iter().flatten().fold(REFRESHED_MAX_S, f64::min) as u64;
+        Self { replica, tasks: Arc::clone(&tools.tasks), refreshed_s }
     }
 
     /// Whether this node has the mark of the session's logout.
@@ -137,12 +144,13 @@ impl SessionRecords {
         Ok(())
     }
 
-    /// Gives all nodes the result of a refresh, for the requests that still have the cookie with the `old` tokens.
+    /// Gives all nodes the result of a refresh, for the requests that still have the cookie with the `old` tokens. The
+    /// response with the new cookie may be lost, so the result lasts as long as the old one can return.
     pub(crate) fn keep_refreshed(&self, key: &RecordKey, old: &TokenSet, new: &TokenSet, now_s: u64) -> AuthResult<()> {
         if new.received_s == old.received_s {
             return Ok(());
         }
-        self.replace(key, new, old.expires_s.unwrap_or_default().max(now_s) + MARGIN_S, now_s)
+        self.replace(key, new, old.expires_s.unwrap_or_default().max(now_s + self.refreshed_s) + MARGIN_S, now_s)
     }
 
     /// Asks all nodes to revoke the tokens that a refresh of the session gives them from now on.

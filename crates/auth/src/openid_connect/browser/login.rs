@@ -10,14 +10,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Method;
 use serde::{Deserialize, Serialize};
 use tidegate_core::plugin::tools::http_url::HttpUrl;
-use tidegate_core::plugin::values::parameter::{ParameterValue, cookie_value};
+use tidegate_core::plugin::values::parameter::ParameterValue;
 use tidegate_core::plugin::{Exchange, Step};
 use tidegate_entity::write::random_secret;
-use tidegate_plugin_kit::decode::request_headers::remove_named_cookies;
 
 use crate::digest::digest_text;
 use crate::openid_connect::browser::cookies::{CookieAttributes, sealer};
 use crate::openid_connect::browser::login_action::ReturnedBrowser;
+use crate::openid_connect::browser::login_keys::LoginKeys;
 use crate::openid_connect::config::{EngineConfig, of_client};
 use crate::openid_connect::failure::{AuthFailure, AuthResult, error_code};
 use crate::openid_connect::provider::endpoints::{ProviderEndpoints, TokenGrant};
@@ -28,14 +28,12 @@ use crate::session::seal::Sealer;
 
 /// Purpose for which `state` is encrypted. Another format of its content needs another purpose.
 const PURPOSE: &str = "openid-connect state 1";
-/// Length of the browser's key, which is that of `random_secret`.
-const KEY_LEN: usize = 32;
 /// Maximum length in bytes of the request target that `state` keeps. Providers limit the length of their URLs.
 const TARGET_LEN_MAX: usize = 1_024;
 
 pub(crate) struct BrowserLogin {
     sealer: Sealer,
-    cookie: CookieAttributes,
+    keys: LoginKeys,
     /// Longest time in seconds from the redirect to the return.
     timeout_s: Option<f64>,
     /// By client. An entry that begins with `/` is a path on the request's host.
@@ -57,6 +55,8 @@ struct LoginState {
     seed: String,
     /// Derived from the browser's key.
     proof: String,
+    /// The slot of that key; `None` if a node of release cc4bbc6f has begun the login.
+    slot: Option<u8>,
     began_s: u64,
     client: usize,
     redirect_uri: String,
@@ -72,6 +72,7 @@ pub(crate) struct LoginReturn {
     /// The code, or the provider's refusal.
     pub(crate) grant: AuthResult<TokenGrant>,
     pub(crate) nonce: String,
+    pub(crate) browser_key: String,
     /// The parameter `iss` (RFC 9207); empty if it is repeated or no text.
     pub(crate) issuer: Option<String>,
     /// Path and query of the request that began the login.
@@ -85,7 +86,7 @@ impl BrowserLogin {
         cookie.is_cross_site = is_form_post;
         Ok(Self {
             sealer: sealer(config),
-            cookie,
+            keys: LoginKeys::new(cookie),
             timeout_s: config.limit_s("authorization_rolling_timeout"),
             redirect_uris: config.texts("redirect_uri"),
             redirects_beside_path: config.flag("redirect_beside_path"),
@@ -124,16 +125,17 @@ impl BrowserLogin {
 
     /// Sends the browser to the provider's login at `address`.
     pub(crate) fn begin(&self, exchange: &mut Exchange<'_>, address: &str, client: usize, client_id: &str) -> Step {
-        let key = self.browser_key(exchange).map_or_else(random_secret, str::to_owned);
+        let (key, slot) = self.keys.issue(exchange, self.timeout_s.map(|seconds| seconds.ceil() as u64));
         let request = RequestParameters::of(exchange);
         let seed = random_secret();
-        let expired = self.returned_state(&request).and_then(|(_, text)| self.open(&text));
+        let earlier = self.returned_state(&request).and_then(|(_, text)| self.open(&text));
         let state = LoginState {
             proof: derived("proof", &seed, &key),
+            slot: Some(slot),
             began_s: exchange.now_s,
             client,
-            redirect_uri: self.redirect_uri(exchange, client, expired.as_ref()),
-            target: expired.map_or_else(|| kept_target(exchange), |expired| expired.target),
+            redirect_uri: self.redirect_uri(exchange, client, earlier.as_ref()),
+            target: earlier.map_or_else(|| kept_target(exchange), |earlier| earlier.target),
             seed,
         };
         let sealed = serde_json::to_vec(&state).ok().and_then(|json| self.sealer.seal(PURPOSE, &json));
@@ -152,18 +154,15 @@ impl BrowserLogin {
         let scope = self.scopes.join(" ");
         let defaults = [("scope", scope.as_str()), ("audience", &self.audience), ("max_age", &self.max_age)];
         let arguments = self.extras.of(&request).form(&own, &defaults);
-        self.cookie.set(exchange, &self.cookie.name, &key, self.timeout_s.map(|seconds| seconds.ceil() as u64));
         redirect(&with_query(address, &arguments))
     }
 
     /// Returns the login that a request ends; `None` unless this browser has begun it in time.
     pub(crate) fn find_return(&self, request: &RequestParameters<'_, '_>) -> Option<LoginReturn> {
-        let key = self.browser_key(request.exchange)?;
+        let keys = Some(self.keys.sent(request.exchange)).filter(|keys| !keys.is_empty())?;
         let (part, text) = self.returned_state(request)?;
         let state = self.open(&text).filter(|state| !self.has_expired(state, request.exchange.now_s))?;
-        if state.proof != derived("proof", &state.seed, key) {
-            return None;
-        }
+        let key = keys.iter().find(|sent| state.proof == derived("proof", &state.seed, sent.key))?.key;
         let verifier = if self.uses_pkce { derived("verifier", &state.seed, key) } else { String::new() };
         let grant = match (request.text(part, "error"), request.text(part, "code")) {
             (None, Some(code)) => Ok(TokenGrant::Code { code, redirect_uri: state.redirect_uri, verifier }),
@@ -175,7 +174,15 @@ impl BrowserLogin {
         let sent = if part == RequestPart::Body { request.in_body("iss") } else { request.in_query("iss") };
         let issuer = (sent != ParameterValue::Missing).then(|| request.text(part, "iss").unwrap_or_default());
         let nonce = derived("nonce", &state.seed, key);
-        Some(LoginReturn { part, client: state.client, grant, nonce, issuer, target: state.target })
+        Some(LoginReturn {
+            part,
+            client: state.client,
+            grant,
+            nonce,
+            browser_key: key.to_owned(),
+            issuer,
+            target: state.target,
+        })
     }
 
     /// Returns the return of a browser that has a session already: that of a second tab, or a reload of the redirect URI.
@@ -186,23 +193,18 @@ impl BrowserLogin {
 
     /// Whether a request that `find_return` does not accept is a return from the provider. A new login would then repeat
     /// without end in a browser that refuses the cookie. An expired return, as from a bookmark, begins a new login.
+    /// So does one whose slot has another key: that browser keeps cookies, and another tab has overwritten this one.
     pub(crate) fn is_foreign_return(&self, request: &RequestParameters<'_, '_>) -> bool {
-        let is_expired =
-            |text: &str| self.open(text).is_some_and(|state| self.has_expired(&state, request.exchange.now_s));
-        self.returned_state(request).is_some_and(|(_, text)| !is_expired(&text))
+        let Some((_, text)) = self.returned_state(request) else { return false };
+        let Some(state) = self.open(&text) else { return true };
+        let is_overwritten =
+            state.slot.is_some() && self.keys.sent(request.exchange).iter().any(|sent| sent.slot == state.slot);
+        !is_overwritten && !self.has_expired(&state, request.exchange.now_s)
     }
 
-    /// Deletes the cookie after a login, and removes it from the request for the upstream.
-    pub(crate) fn end(&self, exchange: &mut Exchange<'_>) {
-        self.cookie.delete(exchange, &self.cookie.name);
-        remove_named_cookies(exchange, std::slice::from_ref(&self.cookie.name));
-    }
-
-    fn browser_key<'e>(&self, exchange: &Exchange<'e>) -> Option<&'e str> {
-        let key = cookie_value(exchange.request.header_map(), &self.cookie.name)?;
-        str::from_utf8(key)
-            .ok()
-            .filter(|key| key.len() == KEY_LEN && key.bytes().all(|byte| byte.is_ascii_alphanumeric()))
+    /// Deletes the cookies of a login, and removes them from the request for the upstream.
+    pub(crate) fn end(&self, exchange: &mut Exchange<'_>, browser_key: &str) {
+        self.keys.delete(exchange, browser_key);
     }
 
     /// Returns the parameter `state` of a request that also has `code` or `error`.
@@ -222,12 +224,12 @@ impl BrowserLogin {
     }
 
     /// Returns the address to which the provider sends the browser. The provider accepts only registered ones.
-    fn redirect_uri(&self, exchange: &Exchange<'_>, client: usize, expired: Option<&LoginState>) -> String {
+    fn redirect_uri(&self, exchange: &Exchange<'_>, client: usize, earlier: Option<&LoginState>) -> String {
         let own = String::from_utf8_lossy(exchange.request.target.path());
         let path = match of_client(&self.redirect_uris, client) {
             Some(uri) if !uri.starts_with('/') => return uri.clone(),
             Some(path) => path.clone(),
-            None if !self.redirects_beside_path || expired.is_some() => own.into_owned(),
+            None if !self.redirects_beside_path || earlier.is_some() => own.into_owned(),
             None if own == "/" => "/cb".to_owned(),
             None => own.strip_suffix('/').map_or_else(|| format!("{own}/"), str::to_owned),
         };

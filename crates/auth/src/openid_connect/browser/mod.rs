@@ -5,6 +5,7 @@ pub(crate) mod cookies;
 pub(crate) mod kept;
 pub(crate) mod login;
 pub(crate) mod login_action;
+mod login_keys;
 pub(crate) mod logout;
 mod packing;
 pub(crate) mod sessions;

@@ -136,7 +136,7 @@ impl SessionCookies {
             refreshes: config.flag("refresh_tokens"),
             leeway_s: config.seconds("leeway").unwrap_or_default(),
             node: tools.node.id,
-            records: SessionRecords::new(tools, timeouts.lifetime()),
+            records: SessionRecords::new(tools, &timeouts),
             entity_writer: (config.value("session_storage") != "cookie").then(|| Arc::clone(&tools.entity_writer)),
         })
     }
@@ -242,7 +242,8 @@ impl SessionCookies {
     /// Sets the cookies if the session has changed. The first one begins with their number, or with 0 if the cluster keeps
     /// the tokens.
     pub(crate) fn save(&self, exchange: &mut Exchange<'_>, session: &BrowserSession) -> AuthResult<()> {
-        if !session.is_changed {
+        // Without its tokens a session is not renewed, so that its timeout ends the wait for a node that never returns.
+        if !session.is_changed || session.content.tokens.access.is_empty() {
             return Ok(());
         }
         let len_max = if session.is_kept { 0 } else { self.cookies_len_max() };
@@ -310,10 +311,9 @@ impl SessionCookies {
     /// Gives the tokens to the cluster, and returns the text of the cookie.
     fn keep(&self, session: &BrowserSession, now_s: u64) -> AuthResult<String> {
         let SessionContent { method, client_id, tokens, node, binding } = &session.content;
-        if !tokens.access.is_empty() {
-            let left_s = self.timeouts.remaining(&session.ticket, now_s).into_iter().flatten();
-            self.records.keep(&session.key, tokens, now_s + left_s.fold(COOKIE_AGE_MAX_S, f64::min) as u64, now_s)?;
-        }
+        let left_s = self.timeouts.remaining(&session.ticket, now_s).into_iter().flatten();
+        self.records.keep(&session.key, tokens, now_s + left_s.fold(COOKIE_AGE_MAX_S, f64::min) as u64, now_s)?;
+
         let tokens = TokenSet { received_s: tokens.received_s, ..TokenSet::default() };
         let client_id = client_id.clone();
         let binding = binding.clone();

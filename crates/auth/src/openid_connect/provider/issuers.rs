@@ -31,8 +31,8 @@ const MICROSOFT_DOMAINS: &[&str] = &[
 /// The names in the paths of those documents.
 const SHARED_NAMES: [&str; 2] = ["common", "organizations"];
 const NO_TENANT_LISTED: &str = "the provider serves every tenant of Entra ID, and none passes until it is listed: add the \
-    issuer of each of your tenants to issuers_allowed, such as https://login.microsoftonline.com/TENANT_ID/v2.0, or that \
-    address with {tenantid} to admit all tenants";
+    issuer of each of your tenants to issuers_allowed, such as https://login.microsoftonline.com/TENANT_ID/v2.0 or for \
+    version 1 https://sts.windows.net/TENANT_ID/, or that address with {tenantid} to admit all tenants";
 /// Google's tokens have this issuer with or without its scheme.
 const GOOGLE: &str = "https://accounts.google.com";
 
@@ -86,8 +86,10 @@ impl TrustedIssuers {
         !self.extra_keys_urls.is_empty()
     }
 
-    /// Fails if the discovery document is that of another issuer (OpenID Connect Discovery §4.3).
+    /// Fails if the discovery document is that of another issuer (OpenID Connect Discovery §4.3). One for all tenants
+    /// may name any host: each token is then refused with `NO_TENANT_LISTED`.
     pub(crate) fn check_discovered(&self, discovered: Option<&str>) -> AuthResult<()> {
+        let discovered = discovered.filter(|issuer| !issuer.contains(ANY_TENANT));
         let differs = |issuer: &&str| self.compares_discovered && issuer.trim_end_matches('/') != self.configured;
         let Some(discovered) = discovered.filter(differs) else { return Ok(()) };
         let configured = IssuerUrl::parse(&self.configured);
@@ -297,7 +299,7 @@ impl IssuerUrl {
     /// Whether the document at this URL may name `discovered`. Entra's documents do not repeat their URLs: they have the
     /// id of the tenant in place of its domain or of a name such as `common`, also behind a custom domain or a proxy.
     fn stands_for(&self, discovered: &Self) -> bool {
-        let is_id = |segment: &&String| *segment == ANY_TENANT || Uuid::try_parse(segment).is_ok();
+        let is_id = |segment: &&String| Uuid::try_parse(segment).is_ok();
         let first = discovered.segments.first().filter(|_| discovered.is_of_microsoft);
         let Some(tenant) = discovered.segments.iter().find(is_id).or(first) else { return self == discovered };
         let names_tenant = |segment: &String| {

@@ -153,3 +153,30 @@ async fn the_first_format_of_the_file_and_its_cookie_opens() {
         assert_eq!(gateway.send(request).await.status, status, "{name}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_session_outlasts_a_lost_response_with_refreshed_tokens_until_its_idle_timeout() {
+    for (pause_s, status) in [(70, 0), (590, 0), (610, 302)] {
+        let cluster = TestCluster::new(json!({}));
+        let mut browser = TestBrowser::default();
+        browser.log_in(cluster.node(0), "/").await.assert_forwarded();
+        sleep(Duration::from_secs(301)).await;
+        browser.clone().open(cluster.node(0), "/").await.assert_forwarded();
+
+        sleep(Duration::from_secs(pause_s)).await;
+        assert_eq!(browser.open(cluster.node(1), "/").await.status, status, "{pause_s}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_idle_timeout_ends_the_wait_for_a_node_that_has_the_only_copy() {
+    let cluster = TestCluster::new(json!({"session_storage": "redis"}));
+    let mut browser = TestBrowser::default();
+    cluster.settle().await;
+    cluster.network().silent.insert(2);
+    browser.log_in(cluster.node(2), "/").await.assert_forwarded();
+    for status in [503, 503, 302] {
+        sleep(Duration::from_secs(400)).await;
+        assert_eq!(browser.open(cluster.node(0), "/").await.status, status);
+    }
+}

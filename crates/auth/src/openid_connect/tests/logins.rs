@@ -42,7 +42,7 @@ async fn a_login_ends_on_another_node() {
 
     let visit = browser.open(&second, &format!("/a%20b?{}", provider.log_in(redirect.location()))).await;
     assert_eq!((&*visit.assert_forwarded().query, visit.header("cookie")), (query, Some("own=1")));
-    assert!(visit.cookies()[1].ends_with("; Path=/; SameSite=Lax; HttpOnly"), "{:?}", visit.cookies());
+    assert!(visit.cookies()[2].ends_with("; Path=/; SameSite=Lax; HttpOnly"), "{:?}", visit.cookies());
     assert_eq!(browser.0.keys().collect::<Vec<_>>(), ["own", "session"]);
     provider.state().is_away = true;
     let visit = browser.open(&first, "/b").await;

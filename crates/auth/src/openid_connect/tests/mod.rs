@@ -14,5 +14,6 @@ mod provider;
 mod purposes;
 mod recipes;
 mod second_tokens;
+mod tabs;
 mod tenants;
 mod tokens;

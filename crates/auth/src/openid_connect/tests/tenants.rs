@@ -111,3 +111,25 @@ fn a_config_without_tenants_gets_a_warning() {
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_document_for_all_tenants_on_another_host_admits_only_listed_ones_and_names_the_list() {
+    for host in ["sts.windows.net", "sts.test"] {
+        let (provider, _) = provider();
+        let own = format!("https://{host}/{TENANT}/");
+        let token = provider.token(&json!({"iss": own, "tid": TENANT}));
+        provider.state().discovery = json!({"issuer": own.replace(TENANT, "{tenantid}")});
+        provider.state().opaque.insert("opaque".to_owned(), json!({"active": true}));
+
+        let gateway = TestGateway::new(&provider, json!({"display_errors": true}));
+        for visit in [
+            gateway.bearer(&token).await,
+            gateway.bearer("opaque").await,
+            gateway.send(basic("ann:right")).await,
+            TestBrowser::default().log_in(&gateway, "/").await,
+        ] {
+            visit.assert_refused(401, "issuers_allowed");
+        }
+        TestGateway::new(&provider, json!({"issuers_allowed": [own]})).bearer(&token).await.assert_forwarded();
+    }
+}

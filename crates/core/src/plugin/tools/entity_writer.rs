@@ -1,8 +1,10 @@
 //! Writes of entities by plugins, such as OAuth 2 tokens, sessions, and certificates obtained by ACME.
 
 use std::fmt;
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use tidegate_entity::history::format::HistoryAuthor;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::{Doc, Kind};
 use uuid::Uuid;
@@ -24,6 +26,11 @@ pub trait EntityWriter: Send + Sync {
 
     /// Deletes an entity and all entities that reference it with cascading deletes. Returns whether the entity existed.
     fn delete(&self, kind: Kind, id: Uuid) -> BoxFuture<'static, Result<bool, EntityWriteError>>;
+
+    /// Returns a writer whose changes get entries of this author in the history; `None` if there is no history.
+    fn on_behalf_of(&self, _author: &HistoryAuthor) -> Option<Arc<dyn EntityWriter>> {
+        None
+    }
 }
 
 /// Why an entity was not written.

@@ -178,7 +178,7 @@ impl Key {
         self.0.get(name).map(|value| &value[..]).ok_or_else(missing)
     }
 
-    fn number(&self, name: &str) -> Result<&[u8], String> {
+    pub(super) fn number(&self, name: &str) -> Result<&[u8], String> {
         self.member(name).map(without_leading_zeros)
     }
 

@@ -11,6 +11,7 @@ mod hash;
 mod key;
 mod public_key_operations;
 mod rsa_sha1;
+mod url_parts;
 
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -30,6 +31,8 @@ pub(super) fn open(lua: &Lua) -> mlua::Result<Value> {
     add(lua, &module, "process_secret", |()| PROCESS_SECRET.clone())?;
     add(lua, &module, "equal", equal)?;
     add(lua, &module, "ip_bytes", ip_bytes)?;
+    add(lua, &module, "parse_url", url_parts::parse)?;
+    add(lua, &module, "change_url", url_parts::change)?;
     add(lua, &module, "digest", hash::digest)?;
     add(lua, &module, "hmac", hash::hmac)?;
     add(lua, &module, "pbkdf2", hash::pbkdf2)?;

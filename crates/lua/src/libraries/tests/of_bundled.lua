@@ -50,7 +50,21 @@ equal({ lfs.mkdir(folder), lfs.attributes(folder, "mode"), lfs.dir(folder)(), lf
 local url = require("resty.ada").parse("HTTPS://u@A.test:443/x?y#z")
 equal(url:set_pathname("/a b/../c d/."):set_search("q=<1>"):get_href(), "https://u@a.test/c%20d/?q=%3C1%3E#z")
 equal(url:set_search(""):set_port(81):get_href(), "https://u@a.test:81/c%20d/#z")
-refused("invalid url", require("resty.ada").parse("/a"))
+local ada = require "resty.ada"
+refused("invalid url", ada.parse("/a"))
+for host, expected in pairs {
+  ["0x7f.1"] = "127.0.0.1", ["2130706433"] = "127.0.0.1", ["0177.0.0.1."] = "127.0.0.1", ["%31%327.1"] = "127.0.0.1",
+  ["[0:0::0001]"] = "[::1]", ["Bücher.test"] = "xn--bcher-kva.test", ["a。te\tst"] = "a.test",
+} do
+  equal(ada.parse("http://" .. host .. ":81/"):get_origin(), "http://" .. expected .. ":81")
+  equal(url:set_hostname(host):get_hostname(), expected)
+end
+for _, host in ipairs { "256.0.0.1", "a.1", "[1::2::3]", "a b", "\255", ("a"):rep(2 ^ 20) } do
+  refused("invalid url", ada.parse("http://" .. host))
+end
+refused("unable to set port", url:set_port(65536))
+equal(url:set_host("b.test:80"):set_protocol("http"):set_pathname("\255"):get_href(), "http://u@b.test/%FF#z")
+equal(ada.parse("blob:blob:http://a.test"):get_origin(), "null")
 
 local mlcache = require "kong.resty.mlcache"
 local first, second = mlcache.new("first", "kong_db_cache"), mlcache.new("second", "kong_db_cache")

@@ -86,7 +86,12 @@ end
 
 local function run(functions, method, request)
   if functions.before then
-    functions.before(request, kong.db, helpers)
+    local result, problem = functions.before(request, kong.db, helpers)
+    if problem then
+      error("before has failed: " .. tostring(type(problem) == "table" and problem.message or problem), 0)
+    elseif result == nil and ngx.status >= 200 then
+      return respond()
+    end
   end
   local result, second = functions[method](request, kong.db, helpers)
   if result == nil and second then

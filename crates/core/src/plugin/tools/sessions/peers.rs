@@ -24,6 +24,11 @@ pub trait SessionPeers: Send + Sync {
         self.members()
     }
 
+    /// Whether a node may run and keep sessions, although this one cannot call it.
+    fn has_unreachable(&self) -> bool {
+        false
+    }
+
     fn ask_logouts(&self, _node_id: &str, _query: &LogoutQuery) -> BoxFuture<'static, Result<LogoutAnswer, CallError>> {
         Box::pin(async { Err(CallError::Unknown) })
     }

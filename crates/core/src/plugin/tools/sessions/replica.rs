@@ -130,6 +130,7 @@ impl SessionReplica {
         self.state.locked().table.confirm(id);
         match self.find(id, now_s).filter(|found| found.head.version >= version) {
             None if answers.iter().any(Option::is_none) => Err(PeerUnreachable),
+            None if self.peers.as_ref().is_some_and(|peers| peers.has_unreachable()) => Err(PeerUnreachable),
             found => Ok(found),
         }
     }

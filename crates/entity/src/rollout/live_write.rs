@@ -1,0 +1,16 @@
+//! What a write of an operator to the live configuration entails, for the rollouts and for the history.
+
+use tidegate_base::clock::unix_ms;
+
+use crate::catalog::draft::Draft;
+use crate::history;
+use crate::history::format::HistoryAuthor;
+use crate::rollout::{abort_concerned, keys};
+
+/// Adds the entry of the history for the edits of a draft, and aborts the running rollout that changes the same entities.
+pub fn record(draft: &mut Draft<'_>, author: &HistoryAuthor) {
+    let edits = draft.take_edits();
+    abort_concerned(draft, &author.actor, &edits, unix_ms());
+    keys::follow(draft, &edits);
+    history::record_as(draft, author, edits);
+}
