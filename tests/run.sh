@@ -3,8 +3,8 @@
 #
 #     tests/run.sh            all checks that a change is likely to break
 #     tests/run.sh --long     also slow tests, ignored tests in a release build, rustdoc, other selections of features,
-#                             benchmarks, licences and packages; as root also the image, and 20 days on a look-alike of
-#                             Fly.io
+#                             benchmarks, fuzz targets, licences and packages; as root also the image, and 20 days on a
+#                             look-alike of Fly.io
 #     tests/run.sh CRATE      the unit tests and lints of one crate, without compiling the crates above or beside it: a
 #                             folder of crates, or proto, program, bench, or sim for the simulator
 #     tests/run.sh SUBJECT    all tests whose name contains this text, such as acme, and the lints of Rust
@@ -143,7 +143,7 @@ install_missing_packages() {
     type -P go >/dev/null || missing+=(golang-go)
     for program in luacheck:lua-check dig:bind9-dnsutils dnsmasq:dnsmasq-base h2load:nghttp2-client ip:iproute2 \
         ${long:+apache2:apache2-bin gunicorn:gunicorn varnishd:varnish} \
-        ${long:+git:git dpkg-shlibdeps:dpkg-dev mvn:maven valgrind:valgrind}; do
+        ${long:+c++:g++ git:git dpkg-shlibdeps:dpkg-dev mvn:maven valgrind:valgrind}; do
         PATH=$PATH:/usr/sbin type -P "${program%:*}" >/dev/null || missing+=("${program#*:}")
     done
     if [ -n "$long" ] && can_run_containers; then
@@ -559,7 +559,7 @@ report() {
     for file in "$skipped_tests"/*; do
         [ ! -f "$file" ] || skipped+=("${file##*/}: $(<"$file")")
     done
-    [ -n "$long$crate" ] || skipped+=("slow and ignored tests, benchmarks, rustdoc, licences and packages: --long runs them")
+    [ -n "$long$crate" ] || skipped+=("slow and ignored tests, benchmarks, fuzzing, rustdoc, licences and packages: --long runs them")
     if [ ${#skipped[@]} != 0 ]; then
         step "SKIPPED:"
         printf '  %s\n' "${skipped[@]}"
@@ -581,6 +581,8 @@ if [ -n "$crate" ]; then check_crate; else check_workspace; fi
 if [ -n "$long" ]; then
     cargo deny --version >/dev/null 2>&1 || install_with_cargo cargo-deny 0 --version "$deny_version"
     check_other_builds
+    check "lints of the fuzz targets" tests/fuzz/run.sh --lint
+    check "fuzz targets" timeout "$job_limit" tests/fuzz/run.sh 10
     check_dependencies
     run_ignored_tests
     # Deployments and days mainly wait, and the benchmarks check no times. What a package contains does not depend on

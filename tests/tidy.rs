@@ -41,7 +41,7 @@ const PLUGIN_CRATES: &[&str] = REQUEST_WING.split_at(5).0;
 /// Modules of `crates/core/src` and `src` by layer, from the lowest to the highest. A module may import from itself and
 /// from lower layers only. Cargo does the same for the crates.
 const LAYERS: &[&[&str]] = &[
-    &["sharded_table"],
+    &["sharded_table", "testing"],
     &["http1", "router", "balancer", "listen", "traffic"],
     &["plugin", "serving"],
     &["settings", "compat"],

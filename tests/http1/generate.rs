@@ -85,7 +85,7 @@ const SPECIAL: &[u8] = b"\r\n\r\n \t:;,/?#0159afAF-\"\0\x01\x0b\x1f\x7f\x80\xc3\
 
 /// Generates a request.
 pub fn request(random: &mut Random) -> Case {
-    let limits = crate::limits(random);
+    let limits = limits(random);
     let mut out = empty_lines(random);
     if random.below(30) == 0 {
         out.extend((0..1 + random.below(6)).map(|_| any_byte(random)));
@@ -359,4 +359,12 @@ fn any_byte(random: &mut Random) -> u8 {
 
 fn pick(random: &mut Random, texts: &'static [&'static str]) -> &'static str {
     texts[random.below(texts.len())]
+}
+
+/// Returns limits for a request's head: mostly the default, sometimes so small that ordinary lines exceed them.
+fn limits(random: &mut Random) -> HeadLimits {
+    match random.below(8) {
+        0 => HeadLimits { line_bytes: 12 + random.below(60), head_bytes: 20 + random.below(300) },
+        _ => HeadLimits::default(),
+    }
 }

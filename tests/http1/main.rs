@@ -22,7 +22,6 @@ mod subject;
 
 use std::time::Instant;
 
-use tidegate::http1::HeadLimits;
 use tidegate_base::random::Random;
 
 use crate::differences::{CHUNKED, DifferingCase, KnownDifference, REQUESTS, RESPONSES};
@@ -141,12 +140,4 @@ fn piece_ends(random: &mut Random, length: usize) -> Vec<usize> {
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap())
-}
-
-/// Returns limits for a request's head: mostly the default, sometimes so small that ordinary lines exceed them.
-fn limits(random: &mut Random) -> HeadLimits {
-    match random.below(8) {
-        0 => HeadLimits { line_bytes: 12 + random.below(60), head_bytes: 20 + random.below(300) },
-        _ => HeadLimits::default(),
-    }
 }

@@ -9,6 +9,8 @@ pub mod plugin;
 pub mod router;
 pub mod serving;
 mod sharded_table;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod traffic;
 
 #[doc(hidden)]

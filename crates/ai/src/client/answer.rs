@@ -300,6 +300,7 @@ impl Translation {
         let call = ToolCall { id: own_id, name: own_name.to_owned(), signature: signature.map(str::to_owned) };
         self.calls.push(ReceivedCall { slot, id: id.to_owned(), name: name.to_owned(), arguments: String::new() });
         self.is_in_call = true;
+        self.keep(id.len() + name.len() + signature.map_or(0, str::len));
         self.write(Piece::Call { position, call: &call }, tokens, out);
     }
 

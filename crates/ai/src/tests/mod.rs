@@ -1,11 +1,13 @@
 //! Calls through the plugins, without a network. The test with the clients' libraries uses `answers.json` too.
 
+mod answer_laws;
 mod answers;
 mod balancing;
 mod billing;
 mod budgets;
 mod credentials;
 mod failures;
+mod frame_laws;
 mod prompts;
 mod reference;
 mod requests;

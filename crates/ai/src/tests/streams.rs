@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 use tidegate_core::plugin::Plugin;
 
 use crate::testing::{ExchangeFixture, build_validated};
+use crate::tests::answer_laws::aws_frame;
 use crate::tests::{CHAT, access, counted, proxy, request, respond};
 
 /// A stream of one provider for the clients of one format.
@@ -48,17 +49,6 @@ pub(super) fn encode(provider: &Value) -> (&'static str, Vec<u8>) {
     (content_type, bytes.collect())
 }
 
-fn aws_frame(name: &str, data: &str) -> Vec<u8> {
-    let with_checksum = |bytes: Vec<u8>| {
-        let mut crc = flate2::Crc::new();
-        crc.update(&bytes);
-        [bytes, crc.sum().to_be_bytes().to_vec()].concat()
-    };
-    let headers = [&b"\x0b:event-type\x07\x00"[..], &[name.len() as u8], name.as_bytes()].concat();
-    let lengths = [16 + headers.len() + data.len(), headers.len()].map(|length| (length as u32).to_be_bytes());
-    with_checksum([with_checksum(lengths.concat()), headers, data.as_bytes().to_vec()].concat())
-}
-
 impl StreamCase {
     /// Returns a stream of `recorded/` for a proxy with these changes of its config.
     fn recorded(name: &str, stream: &str, changes: Value, mut question: Value) -> Self {
@@ -94,6 +84,21 @@ impl StreamCase {
         }
         whole
     }
+}
+
+#[test]
+fn the_ids_and_names_of_calls_count_as_kept_memory() {
+    let plugin = proxy(json!({"llm_format": "anthropic"}));
+    let fixture = &mut request(r#"{"stream":true,"max_tokens":9,"messages":[{"role":"user","content":"Hi"}]}"#);
+    assert_eq!(access(&*plugin, fixture), "continue");
+    let mut filter = respond(&*plugin, fixture, "text/event-stream");
+    let long = "a".repeat(1_000);
+    for index in 0..20 {
+        let call = json!({"index": index, "id": long, "function": {"name": long, "arguments": "{}"}});
+        let chunk = json!({"choices": [{"index": 0, "delta": {"tool_calls": [call]}}]});
+        filter.filter(format!("data: {chunk}\n\n").as_bytes(), false, &mut Vec::new());
+    }
+    assert!(filter.buffered_bytes() >= 40_000, "{}", filter.buffered_bytes());
 }
 
 /// Joins the text, the names of tools and their arguments in a stream of either format.

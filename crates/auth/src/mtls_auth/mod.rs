@@ -5,6 +5,9 @@
 
 mod chain;
 mod declaration;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod list_laws;
 mod lists;
 mod revocation;
 mod source;

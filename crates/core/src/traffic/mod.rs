@@ -9,6 +9,8 @@ pub mod history;
 pub mod key_uses;
 pub mod models;
 pub mod redaction;
+#[cfg(test)]
+mod redaction_laws;
 pub mod requests;
 pub mod shed;
 pub mod streams;

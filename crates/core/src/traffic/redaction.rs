@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode, percent_decode_str};
 use tidegate_entity::Kind;
 use uuid::Uuid;
 
@@ -90,8 +90,9 @@ pub(crate) fn proxy_query(query: &[u8], is_key: impl Fn(&[u8]) -> bool) -> Cow<'
 }
 
 fn names_credential(argument: &[u8]) -> bool {
+    let decoded: Cow<'_, [u8]> = percent_decode(argument).into();
     matches!(
-        argument,
+        &*decoded,
         b"apikey" | b"jwt" | b"access_token" | b"refresh_token" | b"id_token" | b"client_secret" | b"provision_key"
     )
 }

@@ -1,16 +1,24 @@
 //! Every plugin with arbitrary configs and requests: a config that the declaration accepts is built or refused with a
-//! reason, and each phase ends without a panic.
+//! reason, each phase ends whatever other servers reply, and no filter depends on how reads divide a body.
 
-use proptest::prelude::*;
+use std::time::Duration;
+
+use http::Method;
+use http::header::CONTENT_TYPE;
 use serde_json::{Map, Value, json};
+use tidegate_base::random::Random;
 use tidegate_core::http1::response::ResponseHead;
+use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::tools::Tools;
-use tidegate_core::plugin::{BuildContext, Scope};
+use tidegate_core::plugin::tools::outbound::OutboundError;
+use tidegate_core::plugin::{BuildContext, Exchange, Plugin, Scope, Step};
+use tidegate_core::testing::{any_bytes, any_json, damaged, pieces, seeds, text_of};
 use tidegate_entity::declare::{Check, Field, FieldType, RecordSchema};
 
 use super::prepare;
 use crate::bundled::{PLUGINS, definition};
 use crate::testing::ExchangeFixture;
+use crate::testing::tools::{FakeTools, ToolScript, reply};
 
 /// Texts that configs have in place of the values which a field expects.
 const TEXTS: [&str; 20] = [
@@ -38,11 +46,11 @@ const TEXTS: [&str; 20] = [
 const NUMBERS: [f64; 8] = [0.0, 1.0, -1.0, 0.5, 200.0, 8_080.0, 1e9, 1e18];
 
 /// Derives the values of a config from random numbers.
-struct Choices(std::vec::IntoIter<usize>);
+struct Choices(Random);
 
 impl Choices {
     fn next(&mut self, count: usize) -> usize {
-        self.0.next().unwrap_or_default() % count.max(1)
+        self.0.below(count)
     }
 
     /// Returns the members of a record. Most fields are absent.
@@ -93,69 +101,152 @@ impl Choices {
     }
 }
 
-/// Runs all phases of the plugin `name` with this config, unless the declaration or the plugin refuses it. Returns
-/// whether it ran.
-fn run(name: &str, config: Value, fixture: &mut ExchangeFixture) -> bool {
-    let Ok(doc) = prepare(&json!({"name": name, "config": config})) else { return false };
-    let Some(build) = definition(name).unwrap().build else { return false };
-    let config = doc["config"].as_object().unwrap();
-    let (id, scope, tools) = (uuid::Uuid::nil(), Scope::default(), &Tools::none());
-    let Ok(plugin) = build(BuildContext { id, config, scope, tools, previous_state: None }) else { return false };
-    let mut exchange = fixture.exchange();
-    // Futures of plugins that wait are dropped: they need other servers.
-    drop((plugin.rewrite(&mut exchange), plugin.access(&mut exchange)));
-    let mut head = ResponseHead::default();
-    plugin.header_filter(&mut exchange, &mut head);
-    if let Some(mut filter) = plugin.body_filter(&mut exchange, &head) {
-        let mut out = Vec::new();
-        filter.filter(b"{\"a\":", false, &mut out);
-        filter.filter(b"1}", true, &mut out);
+/// Gives a config keys of its own, so that no plugin looks for those of the machine.
+fn add_cloud_keys(config: &mut Value) {
+    match config {
+        Value::Array(items) => items.iter_mut().for_each(add_cloud_keys),
+        Value::Object(members) => members.values_mut().for_each(add_cloud_keys),
+        _ => {}
     }
-    true
+    match config["model"]["provider"].as_str() {
+        Some("bedrock") => config["auth"] = json!({"aws_access_key_id": "id", "aws_secret_access_key": "secret"}),
+        Some(_) => config["auth"] = json!({"header_name": "x-key", "header_value": "secret"}),
+        None => {}
+    }
 }
 
-proptest! {
-    #[test]
-    fn any_config_and_any_request_have_a_result(
-        choices in prop::collection::vec(any::<usize>(), 60),
-        target in "/[a-z%]{0,6}(\\?[a-z=&%+]{0,12})?",
-        value in "[ -~]{0,24}|(Basic|Bearer|hmac) [A-Za-z0-9=.]{0,24}",
-        body in "[\\{\\}\\[\\]\":,a-c0-9=&]{0,24}",
-        content_type in "application/json|application/x-www-form-urlencoded|multipart/form-data; boundary=a|",
-    ) {
-        for definition in PLUGINS {
-            let name = definition.declaration.name;
-            let config = Choices(choices.clone().into_iter()).record(&definition.declaration.config, 5);
-            let mut fixture = ExchangeFixture::get(&target)
-                .with_header("authorization", &value)
-                .with_header("cookie", &value)
-                .with_header("x-a", &value)
-                .with_body(&content_type, &body);
-            run(name, config.into(), &mut fixture);
+/// Builds the plugin `name` with a random config, unless the declaration or the plugin refuses that.
+fn build(name: &str, seed: u64, tools: &Tools) -> Option<Box<dyn Plugin>> {
+    let definition = definition(name)?;
+    let mut config = Value::from(Choices(Random(seed)).record(&definition.declaration.config, 5));
+    add_cloud_keys(&mut config);
+    if name == "aws-lambda" {
+        config["aws_key"] = "id".into();
+        config["aws_secret"] = "secret".into();
+    }
+    let doc = prepare(&json!({"name": name, "config": config})).ok()?;
+    let config = doc["config"].as_object().unwrap();
+    definition.build?(BuildContext {
+        id: uuid::Uuid::nil(),
+        config,
+        scope: Scope::default(),
+        tools,
+        previous_state: None,
+    })
+    .ok()
+}
+
+/// Returns a `Content-Type` and a body of up to 70 kB, which may be damaged.
+fn body(random: &mut Random) -> (&'static str, Vec<u8>) {
+    let text = "a b,c".repeat(random.pick(&[0, 1, 1, 20, 20, 300, 2_000, 14_000]));
+    let (content_type, body) = match random.below(6) {
+        0 => {
+            ("application/x-www-form-urlencoded", text_of(random, &["a", "x-a", "=", "&", "%", "+", "[]"], 200) + &text)
+        }
+        1 => {
+            let part =
+                |name, value| format!("--a\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n");
+            ("multipart/form-data; boundary=a", part("a", "1") + &part("x-a", &text) + "--a--\r\n")
+        }
+        2 => (random.pick(&["application/json", ""]), r#"{"a":["#.repeat(1_000) + &"]}".repeat(1_000)),
+        _ => {
+            let document = json!({"a": any_json(random, 4), "messages": [{"role": "user", "content": text}]});
+            ("application/json", document.to_string())
+        }
+    };
+    (content_type, if random.chance(0.3) { damaged(random, body.as_bytes()) } else { body.into() })
+}
+
+fn request(random: &mut Random) -> ExchangeFixture {
+    let path = text_of(random, &["a", "/", "%", "%2e"], 4);
+    let query = text_of(random, &["a", "apikey", "jwt", "=", "&", "%", "+"], 8);
+    let token = match random.below(2) {
+        0 => "YTpi".to_owned(),
+        _ => (0..random.below(40)).map(|_| char::from(random.between(32, 126) as u8)).collect(),
+    };
+    let value = random.pick(&["", "Basic ", "Bearer ", "hmac ", "ldap ", "session="]).to_owned() + &token;
+    let (content_type, body) = body(random);
+    let mut fixture = ExchangeFixture::get(&format!("/{path}?{query}"))
+        .with_header("authorization", &value)
+        .with_header("cookie", &value)
+        .with_header("x-a", &value)
+        .with_header("content-type", content_type);
+    fixture.request.method = if random.chance(0.7) { Method::POST } else { Method::GET };
+    fixture.body = Some(body.into());
+    fixture.details.response_source = Some(ResponseSource::Service);
+    fixture
+}
+
+/// Returns tools whose calls get random replies from memory.
+fn tools(random: &mut Random) -> Tools {
+    let mut script = ToolScript::default();
+    for _ in 0..3 {
+        let response = reply(random.pick(&[200, 200, 302, 401, 503]), &any_json(random, 2).to_string());
+        script.http.push_back(if random.chance(0.8) { Ok(response) } else { Err(OutboundError::Busy) });
+        script.replies.push_back(Ok(any_bytes(random, 40).into()));
+    }
+    let fake = FakeTools::new(script);
+    Tools { outbound: fake.clone(), functions: fake, ..Tools::none() }
+}
+
+/// Runs a phase to its end. Returns how often it has waited.
+async fn finish(name: &str, mut step: Step, exchange: &mut Exchange<'_>) -> usize {
+    for waits in 0..100 {
+        let Step::Wait(future) = step else { return waits };
+        // The clock is paused, and jumps to this limit when nothing else can happen.
+        let resume = tokio::time::timeout(Duration::from_secs(365 * 86_400), future).await;
+        step = resume.unwrap_or_else(|_| panic!("{name} waits for ever"))(exchange);
+    }
+    panic!("{name} waits again and again");
+}
+
+/// What a plugin has made of an exchange.
+struct Outcome {
+    waits: usize,
+    /// The output of its filter, unless it has none or has failed.
+    filtered: Option<Vec<u8>>,
+}
+
+/// Runs the phases of a plugin for a random exchange.
+async fn run(name: &str, config_seed: u64, mut random: Random, is_divided: bool) -> Outcome {
+    let plugin = build(name, config_seed, &tools(&mut random)).unwrap();
+    let mut fixture = request(&mut random);
+    let exchange = &mut fixture.exchange();
+    let mut waits = finish(name, plugin.rewrite(exchange), exchange).await;
+    waits += finish(name, plugin.access(exchange), exchange).await;
+
+    let (content_type, body) = body(&mut random);
+    let mut head = ResponseHead::default();
+    head.headers.insert(CONTENT_TYPE, content_type.try_into().unwrap());
+    plugin.header_filter(exchange, &mut head);
+    let filtered = plugin.body_filter(exchange, &head).and_then(|mut filter| {
+        let mut out = Vec::new();
+        for piece in if is_divided { pieces(&mut random, &body) } else { vec![&body[..]] } {
+            filter.filter(piece, false, &mut out);
+        }
+        filter.filter(&[], true, &mut out);
+        filter.failure().is_none().then_some(out)
+    });
+    Outcome { waits, filtered }
+}
+
+#[tokio::test(start_paused = true)]
+async fn any_config_and_any_request_have_a_result() {
+    let no_tools = Tools::none();
+    let mut waits = 0;
+    for definition in PLUGINS.iter().filter(|definition| definition.build.is_some()) {
+        let name = definition.declaration.name;
+        let is_valid = |seed: &u64| build(name, *seed, &no_tools).is_some();
+        // Few configs of some plugins are valid. This one stands in for the others, so that each request is served.
+        let usual = (0..10_000).find(is_valid).unwrap_or_else(|| panic!("no config of {name} is valid"));
+        for mut random in seeds(40) {
+            let config_seed = [(); 6].map(|()| random.next_u64()).into_iter().find(is_valid).unwrap_or(usual);
+            let whole = run(name, config_seed, random.clone(), false).await;
+            waits += whole.waits;
+            if whole.filtered.is_some() {
+                assert!(run(name, config_seed, random, true).await.filtered == whole.filtered, "{name}");
+            }
         }
     }
-}
-
-/// The property test above is useful only if it generates configs that run.
-#[test]
-fn generated_configs_run_for_most_plugins() {
-    let mut random = 1_usize;
-    let mut next = || {
-        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        random >> 33
-    };
-    let runs = |name: &str, config: &RecordSchema, next: &mut dyn FnMut() -> usize| {
-        (0..3_000).any(|_| {
-            let choices: Vec<_> = (0..60).map(|_| next()).collect();
-            let config = Choices(choices.into_iter()).record(config, 5);
-            run(name, config.into(), &mut ExchangeFixture::get("/"))
-        })
-    };
-    let running = PLUGINS.iter().filter(|definition| definition.build.is_some());
-    let never: Vec<_> = running
-        .map(|definition| definition.declaration)
-        .filter(|declaration| !runs(declaration.name, &declaration.config, &mut next))
-        .map(|declaration| declaration.name)
-        .collect();
-    assert!(never.is_empty(), "{never:?}");
+    assert!(waits > 0, "no plugin has waited");
 }

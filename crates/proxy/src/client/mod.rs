@@ -8,6 +8,9 @@ mod date;
 mod http1;
 mod http2;
 pub mod proxy_header;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod proxy_header_laws;
 mod recall;
 pub mod tls_socket;
 mod tunnel;

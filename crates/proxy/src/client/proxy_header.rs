@@ -9,8 +9,6 @@ use std::net::{IpAddr, SocketAddr};
 use tidegate_entity::kinds::streams::ProxyProtocol;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
-use crate::exchange::request::client_address::canonical;
-
 /// First bytes of a version 2 header.
 const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
 /// Maximum length in bytes of a version 1 header, including CR LF, by the specification.
@@ -60,7 +58,7 @@ impl ProxiedAddresses {
     }
 
     fn new(ips: [IpAddr; 2], ports: [u16; 2]) -> Self {
-        let [source, destination] = [0, 1].map(|at| SocketAddr::new(canonical(ips[at]), ports[at]));
+        let [source, destination] = [0, 1].map(|at| SocketAddr::new(ips[at].to_canonical(), ports[at]));
         Self { source, destination }
     }
 }

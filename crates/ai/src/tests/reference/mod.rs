@@ -4,6 +4,7 @@
 //! arrives or what it is fitted to, so `effects.txt` records that.
 
 mod effect;
+mod request_laws;
 mod sample;
 
 use std::path::Path;

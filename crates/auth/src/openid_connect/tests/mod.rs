@@ -15,5 +15,6 @@ mod purposes;
 mod recipes;
 mod second_tokens;
 mod tabs;
+mod spelling_laws;
 mod tenants;
 mod tokens;

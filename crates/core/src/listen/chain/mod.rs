@@ -15,4 +15,7 @@ pub mod trusted;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
+mod laws;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests;

@@ -9,9 +9,11 @@ use rustls::pki_types::CertificateDer;
 
 use crate::listen::chain::extensions::{ChainPurpose, check_issuer};
 use crate::listen::chain::fault::ChainFault;
+use crate::listen::chain::laws;
 use crate::listen::chain::link::ChainLink;
 use crate::listen::chain::path::ChainRules;
 use crate::listen::chain::trusted::TrustedCertificates;
+use crate::testing::{damaged, seeds};
 
 type TestAuthority = CertifiedIssuer<'static, KeyPair>;
 
@@ -68,6 +70,15 @@ fn the_roots_of_the_system_can_end_a_chain() {
             assert!(link.is_root(), "{}", link.certificate.subject());
             assert_eq!(check_issuer(&link.certificate, None, 0, true), Ok(()), "{}", link.certificate.subject());
         }
+    }
+}
+
+#[test]
+fn damaged_chains_obey_the_laws() {
+    let chain = laws::CHAIN.concat();
+    assert!(laws::check(&chain));
+    for ref mut random in seeds(200) {
+        laws::check(&damaged(random, &chain));
     }
 }
 

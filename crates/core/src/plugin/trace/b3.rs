@@ -106,8 +106,10 @@ pub fn inject(context: &SentContext, edits: &mut HeaderEdits) {
     };
     set(&TRACE, context.trace_id_of_received_length());
     set(&SPAN, context.span_id.to_string());
-    if let Some(parent) = context.parent_id {
-        set(&PARENT, parent.to_string());
+    match context.parent_id {
+        Some(parent) => set(&PARENT, parent.to_string()),
+        // The client's parent is invalid, or of another trace.
+        None => edits.remove(&PARENT),
     }
     let (name, other) = if context.is_debug { (&FLAGS, &SAMPLED) } else { (&SAMPLED, &FLAGS) };
     edits.set(name, HeaderValue::from_static(if context.sampled { "1" } else { "0" }));

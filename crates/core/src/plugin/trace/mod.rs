@@ -20,3 +20,7 @@ pub mod report;
 pub mod request_headers;
 pub mod sampling;
 pub mod w3c;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod laws;

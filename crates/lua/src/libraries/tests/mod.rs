@@ -1,5 +1,7 @@
 //! Runs the tests of the libraries, which are written in Lua.
 
+mod laws;
+
 use std::time::Duration;
 
 use serde_json::json;

@@ -5,6 +5,9 @@
 //! the service's keep their body. JSON in frames has the standard form.
 
 mod format;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod laws;
 mod response;
 
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use crate::transform::transcoding::tests::{ServiceResponse, access, frame, reque
 const MESSAGE: &[u8] = b"\x0a\x02hi";
 const JSON: &[u8] = br#"{"text":"hi"}"#;
 
-fn plugin() -> Box<dyn Plugin> {
+pub(super) fn plugin() -> Box<dyn Plugin> {
     let proto = "syntax = 'proto3'; message M { string text = 1; optional int64 big_id = 2; }
         service S { rpc R(M) returns (stream M); rpc U(M) returns (M); }";
     let (_folder, config) = write_files(&[("a.proto", proto)]);
@@ -18,7 +18,7 @@ fn plugin() -> Box<dyn Plugin> {
 }
 
 /// Decodes base64 in groups of four characters, as the clients do.
-fn decode(text: &[u8]) -> Vec<u8> {
+pub(super) fn decode(text: &[u8]) -> Vec<u8> {
     text.chunks(4).flat_map(|group| STANDARD.decode(group).unwrap()).collect()
 }
 

@@ -3,3 +3,7 @@
 pub(super) mod json_path;
 pub(super) mod json_tree;
 pub(super) mod json_type;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod laws;

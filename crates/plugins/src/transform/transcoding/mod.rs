@@ -13,6 +13,9 @@ pub(super) mod json_messages;
 pub(super) mod json_reader;
 pub(super) mod json_response;
 mod json_writer;
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod laws;
 mod lenient_syntax;
 mod path_template;
 pub(crate) mod proto_file;

@@ -238,7 +238,7 @@ fn a_write_is_warned_of_the_current_state_of_the_file() {
 }
 
 /// Returns the type of a message with these fields.
-fn message_with(syntax: &str, fields: &str) -> MessageDescriptor {
+pub(super) fn message_with(syntax: &str, fields: &str) -> MessageDescriptor {
     let imports = ["timestamp", "duration", "wrappers", "struct", "field_mask", "any"];
     let imports = imports.map(|name| format!("import 'google/protobuf/{name}.proto';")).concat();
     let text = format!(

@@ -52,7 +52,12 @@ pub(super) fn read(file: &[u8]) -> (Vec<StoredSession<'_>>, bool) {
                 records.push(record);
                 unread = rest;
             }
-            Err(RecordDefect::Incomplete) => break,
+            // A record that has lost bytes can claim all that follows it.
+            Err(RecordDefect::Incomplete) => {
+                let Some(next) = (1..unread.len()).find(|at| split_record(&unread[*at..]).is_ok()) else { break };
+                is_intact = false;
+                unread = &unread[next..];
+            }
             // A power cut can leave zeros in place of the last write.
             Err(RecordDefect::WrongChecksum) if is_intact && unread.iter().all(|byte| *byte == 0) => break,
             // The next intact record may begin at any byte.

@@ -22,3 +22,6 @@ pub mod table;
 
 #[doc(hidden)]
 pub use crate::compat::session_keeper as keeper;
+
+#[cfg(test)]
+mod file_laws;

@@ -1,0 +1,50 @@
+//! Random combinations of the samples, with a wrong value somewhere.
+
+use serde_json::{Value, json};
+use tidegate_core::plugin::Plugin;
+use tidegate_core::testing::{replace_value, seeds};
+
+use crate::tests::reference::sample::samples;
+use crate::tests::{access, model, proxy, request, sent};
+
+const QUESTION: &str = "The last question";
+
+/// Returns the path and the body that the provider gets, or the refusal.
+fn outcome(plugin: &dyn Plugin, body: &str) -> Result<(String, Value), String> {
+    let mut fixture = request(body);
+    let result = access(plugin, &mut fixture);
+    if result == "continue" { Ok(sent(&fixture)) } else { Err(result) }
+}
+
+#[test]
+fn a_request_keeps_its_question_or_is_refused_however_it_is_spelled() {
+    let names = include_str!("samples.txt").lines().filter_map(|line| Some(line.split_once(" {")?.0));
+    let all = Vec::from_iter(names.flat_map(samples));
+    for format in ["openai", "anthropic"] {
+        let samples = Vec::from_iter(all.iter().filter(|sample| sample.format == format && sample.name != "prompt"));
+        let plugins = ["openai", "anthropic", "gemini", "bedrock", "cohere", "ollama", "mistral"]
+            .map(|provider| proxy(json!({"llm_format": format, "model": model(provider, "m")})));
+        for ref mut random in seeds(300) {
+            let mut body = json!({"max_tokens": 5_000, "messages": []});
+            for _ in 0..=random.below(3) {
+                let mut members = random.pick(&samples).with.clone();
+                if random.chance(0.5) {
+                    replace_value(random, &mut members);
+                }
+                body.as_object_mut().unwrap().extend(members.as_object().cloned().unwrap_or_default());
+            }
+            if let Some(messages) = body["messages"].as_array_mut() {
+                messages.push(json!({"role": "user", "content": QUESTION}));
+            }
+
+            let plugin = &*plugins[random.below(plugins.len())];
+            let result = outcome(plugin, &body.to_string());
+            match &result {
+                Ok((_, sent)) => assert!(sent.to_string().contains(QUESTION), "{body} became {sent}"),
+                Err(refusal) => assert!(refusal.starts_with("400 "), "{body}: {refusal}"),
+            }
+            let respelled = format!("{body:#}").replace('m', r"\u006d").replace('o', r"\u006F");
+            assert_eq!(outcome(plugin, &respelled).ok(), result.ok(), "{body}");
+        }
+    }
+}
