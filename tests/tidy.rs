@@ -533,7 +533,8 @@ fn the_data_plane_uses_json_only_in_plugins() {
 fn generic_code_names_no_entity_kind() {
     let generic = ["crates/entity/src/", "crates/store/src/", "crates/admin/src/entities/"];
     // `kind/mod.rs` has the table of all kinds. The history, rollouts, erasures and billing dates have kinds of their own.
-    let own = ["kind/mod.rs", "kinds/", "catalog/billing_dates.rs", "erasure/", "history/", "rollout/"]
+    // A merge with Kong has rules about access for single kinds, as a restore has.
+    let own = ["kind/mod.rs", "kinds/", "catalog/billing_dates.rs", "erasure/", "history/", "kong_merge/", "rollout/"]
         .map(|path| format!("crates/entity/src/{path}"));
     let is_kinds_own_file = |path: &str| own.iter().any(|own| path.starts_with(own));
     let constant = |rest: &str| rest.chars().take(2).filter(char::is_ascii_uppercase).count() == 2;

@@ -1,28 +1,35 @@
-//! `tidegate check`: finds the mistakes in the settings, and in the files that they name, with which a start would fail.
+//! `tidegate check`: finds the mistakes in the settings, their files and the database with which a start would fail.
 
+use std::fs::File;
 use std::path::PathBuf;
 
 use tidegate_core::listen::certificate_verifier::read_bundles;
 use tidegate_core::listen::tls;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_entity::syntax::pem;
-use tidegate_store::postgres::PostgresStore;
+use tidegate_store::StoreError;
+use tidegate_store::embedded::STORE_FILE;
+use tidegate_store::postgres::{PostgresStore, status};
 
 use crate::cli::arguments::GlobalOptions;
+use crate::cli::database;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::load_from;
 use crate::cli::terminal::{print, print_error};
 use crate::node::counting_alone::CountingAlone;
+use crate::node::process::ownership;
+use crate::node::process::pid_file::pid_file;
 use crate::node::stores;
 use crate::settings::Settings;
 use crate::settings::database::Database;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
+use crate::settings::named_files::try_append;
 
-pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), CommandFailure> {
+pub(crate) fn run(global: &GlobalOptions, file: Option<String>, is_offline: bool) -> Result<(), CommandFailure> {
     let file = file.or_else(|| global.conf.clone()).map(PathBuf::from);
     let settings = load_from(file, global.prefix.clone()).map_err(failure)?;
-    let checked = files(&settings);
+    let checked = if is_offline { report(portable_problems(&settings)) } else { files(&settings) };
     settings.log_warnings();
     if let Some((_, sentence)) = settings.cluster.isolation() {
         tracing::warn!("{sentence}");
@@ -35,17 +42,62 @@ pub(crate) fn run(global: &GlobalOptions, file: Option<String>) -> Result<(), Co
     Ok(())
 }
 
-/// Checks the host names, the files and the custom plugins that the settings name, and prints the mistakes.
+/// Checks all that a start needs except free ports, and prints the mistakes. A node may be running in the prefix.
 pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
+    let mut problems = portable_problems(settings);
+    problems.extend(prefix(settings));
+    if let Err(failure) = database::block_on(try_database(settings)) {
+        problems.push(failure.message);
+    }
+    report(problems)
+}
+
+/// Checks the host names, the files and the custom plugins that the settings name.
+fn portable_problems(settings: &Settings) -> Vec<String> {
     let of_settings = [
         listeners(settings),
         repeated_stream_addresses(settings),
         certificates(settings),
         settings.file_problems(),
         postgres(settings),
+        Vec::from_iter(settings.require_chosen_store().err()),
     ];
     let mut problems: Vec<String> = of_settings.iter().flatten().map(|problem| shorten(problem).into()).collect();
     problems.extend(settings.load_plugins().map_or_else(|problems| problems, |()| declarative(settings)));
+    problems
+}
+
+/// Finds out whether a node can create or use its prefix, without taking a lock.
+fn prefix(settings: &Settings) -> Option<String> {
+    let prefix = &settings.node.prefix;
+    // A node that has run before starts on a read-only disk, unless its store is there.
+    let pid_file = Some(pid_file(prefix)).filter(|path| File::open(path).is_err());
+    let store = matches!(settings.database, Database::Embedded).then(|| prefix.join(STORE_FILE));
+    let error = pid_file.iter().chain(&store).find_map(|path| try_append(path).err())?;
+    let problem = format!("cannot use the prefix {}: {error}", shorten(&prefix.to_string_lossy()));
+    Some(ownership::explain(prefix, problem))
+}
+
+/// Connects to PostgreSQL and checks the schema. An outage is only a warning for a node that has a local snapshot.
+async fn try_database(settings: &Settings) -> Result<(), String> {
+    let Database::Postgres(options) = &settings.database else { return Ok(()) };
+    // `portable_problems` has the mistakes with which no connection can be tried.
+    let access = stores::postgres_access(settings, options).ok().filter(|_| postgres(settings).is_empty());
+    let Some(access) = access else { return Ok(()) };
+
+    let local = stores::local_snapshot(&settings.node.prefix, access.options.origin());
+    match status(access.clone()).await.map(|status| status.problem()) {
+        Ok(None) => database::warn_of_kong(&access).await,
+        Ok(Some(problem)) => return Err(format!("{}: {problem}", shorten(&access.options.origin()))),
+        Err(StoreError::Unavailable(why)) if local.exists() => {
+            tracing::warn!("{why}; the node would start from its local snapshot");
+        }
+        Err(error) => return Err(error.to_string()),
+    }
+    Ok(())
+}
+
+fn report(problems: Vec<String>) -> Result<(), CommandFailure> {
     if problems.is_empty() { Ok(()) } else { Err(failure(problems)) }
 }
 

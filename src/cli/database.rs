@@ -2,13 +2,15 @@
 
 use futures_util::FutureExt;
 use tidegate_entity::history::format::HistoryAuthor;
+use tidegate_store::Store;
 use tidegate_store::ledger::Ledger;
+use tidegate_store::postgres::{PostgresAccess, PostgresStore};
 
 use crate::cli::failure::CommandFailure;
 use crate::cli::progress::StepProgress;
 use crate::node::process::identity::hostname;
 use crate::node::process::ownership;
-use crate::node::stores;
+use crate::node::{kong_tables, stores};
 use crate::settings::Settings;
 use crate::settings::database::Database;
 
@@ -38,6 +40,16 @@ pub(crate) fn author(command: &str) -> HistoryAuthor {
     let user = ["SUDO_USER", "USER"].into_iter().find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));
     let actor = format!("{}@{}", user.as_deref().unwrap_or("command"), hostname());
     HistoryAuthor { actor, action: Some(command.to_owned()), ..HistoryAuthor::default() }
+}
+
+/// Warns if the tables of a Kong in the same database have what the store lacks.
+pub(crate) async fn warn_of_kong(access: &PostgresAccess) {
+    let drift = async { PostgresStore::new(access.clone())?.kong_drift().await };
+    match drift.await.as_ref().map(kong_tables::problem) {
+        Ok(None) => {}
+        Ok(Some((_, sentence))) => tracing::warn!("{sentence}"),
+        Err(error) => tracing::warn!("cannot look for the tables of Kong: {error}"),
+    }
 }
 
 /// Runs a future to completion on a new single-threaded runtime.

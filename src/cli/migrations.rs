@@ -5,6 +5,7 @@
 
 use std::io::{self, IsTerminal};
 
+use futures_util::FutureExt;
 use serde_json::json;
 use tidegate_store::StoreError;
 use tidegate_store::postgres::{self, MigrationStatus, PostgresAccess};
@@ -25,10 +26,8 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
         }
     };
     let is_import = options.command == MigrationCommand::ImportKong;
-    let of_import = [("--dry-run", options.dry_run), ("--partial", options.partial), ("--replace", options.replace)];
-    if let Some((option, _)) = of_import.into_iter().find(|(_, is_given)| !is_import && *is_given) {
-        return Err(format!("{option} is an option of `tidegate migrations import-kong` only").into());
-    }
+    check_options(options)?;
+    settings.require_chosen_store()?;
     let Database::Postgres(postgres) = &settings.database else {
         if is_import {
             let database = settings.database.name();
@@ -50,17 +49,17 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
     };
     let access = &stores::postgres_access(settings, postgres)?;
     match options.command {
-        MigrationCommand::Bootstrap => bootstrap(access, &print_unless_quiet),
+        MigrationCommand::Deploy if import_kong::run_if_first(options, settings, access)? => Ok(()),
+        MigrationCommand::Bootstrap | MigrationCommand::Deploy => {
+            bootstrap(access, &print_unless_quiet)?;
+            database::block_on(database::warn_of_kong(access).map(Ok))
+        }
         MigrationCommand::Up => up(access, &print_unless_quiet),
         MigrationCommand::Finish => finish(access, &print_unless_quiet),
         MigrationCommand::List => list(access, &print_unless_quiet),
         MigrationCommand::Status => print_status(access),
         MigrationCommand::Reset => reset(access, options.yes, &print_unless_quiet),
-        MigrationCommand::ImportKong => {
-            settings.load_plugins().map_err(|problems| problems.join("\n"))?;
-            settings.node.history.install();
-            import_kong::run(options, access, settings.node.unsupported_plugins)
-        }
+        MigrationCommand::ImportKong => import_kong::run(options, settings, access),
     }
 }
 
@@ -70,6 +69,26 @@ pub fn bring_up(settings: &Settings) -> Result<(), CommandFailure> {
         Database::Postgres(postgres) => bootstrap(&stores::postgres_access(settings, postgres)?, &print),
         Database::Embedded | Database::Off(_) => Ok(()),
     }
+}
+
+fn check_options(options: &MigrationOptions) -> Result<(), String> {
+    let is_import = options.command == MigrationCommand::ImportKong;
+    let may_import = is_import || options.command == MigrationCommand::Deploy;
+    for (option, is_misplaced, others) in [
+        ("--dry-run", options.dry_run && !is_import, ""),
+        ("--replace", options.replace && !is_import, ""),
+        ("--keep-ours", options.keep_ours && !is_import, ""),
+        ("--partial", options.partial && !may_import, " and `deploy`"),
+        ("--kong-schema", options.kong_schema.is_some() && !may_import, " and `deploy`"),
+    ] {
+        if is_misplaced {
+            return Err(format!("{option} is an option of `tidegate migrations import-kong`{others} only"));
+        }
+    }
+    if options.replace && options.keep_ours {
+        return Err("--replace and --keep-ours exclude each other: choose one".to_owned());
+    }
+    Ok(())
 }
 
 fn bootstrap(access: &PostgresAccess, print_unless_quiet: &dyn Fn(&str)) -> Result<(), CommandFailure> {

@@ -100,7 +100,7 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         }
         ProgramCommand::Prepare(_options) => running::prepare(&load(global)?.node.prefix)?,
         ProgramCommand::Health(remote) => block_on(health::run(global, &remote))?,
-        ProgramCommand::Check { file } => check::run(global, file)?,
+        ProgramCommand::Check { file, offline } => check::run(global, file, offline)?,
         ProgramCommand::Config(command) => config::run(global, command)?,
         ProgramCommand::Plugin(command) => plugin::run(global, command)?,
         ProgramCommand::Migrations(options) => migrations::run(&options, &load(global)?)?,

@@ -8,6 +8,7 @@ mod counts;
 mod database_access;
 mod erasures;
 mod join;
+pub(crate) mod kong_tables;
 mod limits;
 mod listener_resources;
 mod lua;

@@ -40,6 +40,7 @@ pub struct OpenedStore {
 /// Opens the store and loads the configuration that is on this machine. Does not wait for PostgreSQL.
 pub async fn open(settings: &Settings, plugins: &Plugins) -> Result<OpenedStore, String> {
     let prefix = &settings.node.prefix;
+    settings.require_chosen_store()?;
     settings.node.history.install();
     Ledger::limit_tombstones(settings.node.tombstones_max);
     match &settings.database {
@@ -74,6 +75,11 @@ pub fn postgres_options(settings: &PostgresSettings) -> Result<PostgresOptions, 
     })
 }
 
+/// Returns the local snapshot of the PostgreSQL store with this `PostgresOptions::origin`.
+pub(crate) fn local_snapshot(prefix: &Path, origin: String) -> LocalSnapshot {
+    LocalSnapshot::new(prefix, "postgres", origin)
+}
+
 fn open_embedded(prefix: &Path, node_id: Option<String>) -> Result<OpenedStore, String> {
     let node_id = node_id.map_or_else(|| identity::node_id(prefix), Ok);
     let node_id =
@@ -86,7 +92,7 @@ fn open_embedded(prefix: &Path, node_id: Option<String>) -> Result<OpenedStore, 
 fn open_postgres(prefix: &Path, settings: &PostgresSettings, access: PostgresAccess) -> Result<OpenedStore, String> {
     let description = access.options.origin();
     let store = PostgresStore::new(access).map_err(|error| error.to_string())?;
-    let local = LocalSnapshot::new(prefix, "postgres", description.clone());
+    let local = local_snapshot(prefix, description.clone());
     let (found, instances) = local.load_with_instances();
     found.skipped.iter().for_each(|problem| tracing::warn!("local snapshot skipped: {problem}"));
     let loaded = found.contents.is_some();

@@ -1,6 +1,8 @@
 //! Parser for Kong's configuration files: one `name = value` per line. `#` begins a comment anywhere; `\#` is a literal
 //! `#`. There is no quoting.
 
+use tidegate_entity::Kind;
+
 /// The content of a configuration file.
 #[derive(Debug, Default, PartialEq)]
 pub struct ConfFile {
@@ -19,6 +21,20 @@ pub struct ConfPair {
     pub value: String,
     /// Whether a word follows the `#` without a space, so that the comment may be meant as part of the value.
     pub may_be_cut: bool,
+}
+
+impl ConfFile {
+    /// Whether the file has entities in YAML or JSON. Code in such a file can look like a setting, but not its first line.
+    pub fn is_declarative(&self) -> bool {
+        let Some((first, _)) = self.invalid_lines.first() else { return false };
+        let begins_entities = |text: &str| {
+            let (name, value) = text.split_once(':').unwrap_or_default();
+            let is_list = value.is_empty() || value.trim_start().starts_with('[');
+            is_list && Kind::named(name.trim_matches(['{', '"', ' '])).is_some()
+        };
+        self.pairs.first().is_none_or(|pair| pair.line > *first)
+            && self.invalid_lines.iter().any(|(_, text)| text.contains("_format_version") || begins_entities(text))
+    }
 }
 
 /// Parses a file. Invalid lines are skipped and listed in `invalid_lines`.

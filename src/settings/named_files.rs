@@ -29,7 +29,7 @@ impl Settings {
     /// Returns an error for each log that cannot be written, and for a given hosts file that cannot be read.
     pub(crate) fn file_problems(&self) -> Vec<String> {
         let of_logs = self.log_files().filter_map(|(name, path)| {
-            Some(format!("{name}: cannot open the log file {}: {}", path.display(), try_log(path).err()?))
+            Some(format!("{name}: cannot open the log file {}: {}", path.display(), try_append(path).err()?))
         });
         let hosts = Some(&self.proxy.upstream.dns.hosts_file).filter(|path| **path != DnsOptions::default().hosts_file);
         let of_hosts = hosts.and_then(|path| {
@@ -41,7 +41,7 @@ impl Settings {
 }
 
 /// Finds out whether a node can append to the file, after it has created the missing folders.
-fn try_log(path: &Path) -> io::Result<()> {
+pub(crate) fn try_append(path: &Path) -> io::Result<()> {
     match fs::metadata(path) {
         Ok(found) if found.is_file() || found.is_dir() => OpenOptions::new().append(true).open(path).map(drop),
         // Opening a named pipe waits for its reader.

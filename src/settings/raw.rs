@@ -92,6 +92,13 @@ impl RawSettings {
     fn add_file(&mut self, sources: &SettingsSources<'_>) -> Result<(), String> {
         let Some((path, bytes)) = find_file(sources)? else { return Ok(()) };
         let file = conf_file::parse(&decode(&bytes).map_err(|why| format!("{}: {why}", path.display()))?);
+        if file.is_declarative() {
+            return Err(format!(
+                "{} is a declarative configuration, not a file of settings: check it with `tidegate config parse`, and \
+                 name it in declarative_config",
+                path.display()
+            ));
+        }
         let place = |line: usize| format!("{}, line {line}", path.display());
         for ConfPair { line, name, value, may_be_cut } in file.pairs {
             let name = setting_name(&name);

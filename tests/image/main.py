@@ -19,6 +19,7 @@ SET_UPS = {
     "docker": platforms.docker,
     "compose": platforms.compose,
     "fly": platforms.fly,
+    "swap": platforms.swap,
     "chart": chart.with_postgres,
     "ingress": chart.without_database,
 }

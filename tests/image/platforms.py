@@ -15,6 +15,16 @@ from surroundings import Host, Surroundings
 # Seconds after which `docker stop` kills a container.
 DOCKER_GRACE = 10
 
+# A route to the service of `Surroundings`, which needs the key of a consumer.
+KONG_ROWS = """
+INSERT INTO schema_meta VALUES ('schema_meta', 'core', NULL, '{024_380_to_390}', NULL);
+INSERT INTO services (id, host) VALUES (gen_random_uuid(), 'httpbin.org');
+INSERT INTO routes (id, paths, service_id) SELECT id, '{/shop}', id FROM services;
+INSERT INTO plugins (id, name, enabled, config) VALUES (gen_random_uuid(), 'key-auth', true, '{}');
+INSERT INTO consumers (id, username) VALUES (gen_random_uuid(), 'ann');
+INSERT INTO keyauth_credentials (id, consumer_id, key) SELECT id, id, 'of-ann' FROM consumers;
+"""
+
 
 def published(host: Host, ports: list[str]) -> list[str]:
     """Returns where `localhost:8000` and `localhost:8001` lead with these options `-p`."""
@@ -93,3 +103,25 @@ def fly(image: Image, surroundings: Surroundings) -> None:
     await_cluster([node])
     follow_tutorial(f"[{node.host.ipv6}]:8000", f"[{node.host.ipv6}]:8001", f"--globoff -H 'Kong-Admin-Token: {token}'")
     node.stop(seconds(config["kill_timeout"]), config["kill_signal"])
+
+
+def swap(image: Image, surroundings: Surroundings) -> None:
+    """Kong's database and variables, with the release command of fly.toml"""
+    surroundings.add_database("gateway", "password")
+    surroundings.sql("gateway", (REPOSITORY / "tests/node/kong_3_9.sql").read_text() + KONG_ROWS)
+    contents = "SELECT schema_to_xml('public', true, false, '')"
+    before = surroundings.sql("gateway", contents)
+    env = {"KONG_PG_HOST": "postgres", "KONG_PG_USER": "gateway", "KONG_PG_DATABASE": "gateway"}
+    env |= {"KONG_PG_PASSWORD": "password"}
+    # The one step of docs/start/kong-database.md besides the command.
+    env |= {"KONG_DATABASE": "postgres"}
+
+    release = shlex.split(tomllib.loads((REPOSITORY / "fly.toml").read_text())["deploy"]["release_command"])
+    host = surroundings.add_host("swap")
+    for _ in range(2):
+        Container(image, Options(host, env), release).await_end()
+        node = Container(image, Options(host, env))
+        node.await_health()
+        assert [host.status(8000, f"/shop/get?apikey={key}") for key in ["of-ann", "other"]] == [200, 401]
+        node.stop(DOCKER_GRACE)
+    assert surroundings.sql("gateway", contents) == before

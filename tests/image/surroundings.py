@@ -115,6 +115,10 @@ class Surroundings:
         ]
         run(program("psql"), "-X", "-h", self.data, *statements, **AS_POSTGRES)
 
+    def sql(self, name: str, statements: str) -> str:
+        """Runs statements as the user of a database that `add_database` has created."""
+        return run(program("psql"), "-XAt", "-h", self.data, "-U", name, "-c", statements, **AS_POSTGRES)
+
     def add_host(self, name: str, resolver_options: str = "") -> Host:
         self.hosts += 1
         return Host(name, self.hosts, resolver_options)

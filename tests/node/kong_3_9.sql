@@ -1,4 +1,4 @@
--- The tables of Kong 3.9 that hold configuration, without constraints and indexes.
+-- The tables of Kong 3.9 that hold configuration or counts, without constraints and indexes.
 CREATE TABLE acls (
     id uuid, created_at timestamptz, consumer_id uuid, "group" text, cache_key text, tags text[], ws_id uuid
 );
@@ -98,4 +98,10 @@ CREATE TABLE workspaces (
 );
 CREATE TABLE schema_meta (
     key text, subsystem text, last_executed text, executed text[], pending text[]
+);
+CREATE TABLE ratelimiting_metrics (
+    identifier text, period text, period_date timestamptz, service_id uuid, route_id uuid, value integer, ttl timestamptz
+);
+CREATE TABLE response_ratelimiting_metrics (
+    identifier text, period text, period_date timestamptz, service_id uuid, route_id uuid, value integer
 );

@@ -173,7 +173,7 @@ await_end
 scenario "the release command of fly.toml" "TIDEGATE_PREFIX=$root/data"
 release=$(sed -n 's/^ *release_command = "\(.*\)"$/\1/p' "$repository/fly.toml")
 inside sh -c "${entrypoint[*]} $release"
-[ "$(grep -c "Nothing to migrate" "$log")" = 2 ] || fail "the release command did not run both migrations"
+[ "$(grep -c "Nothing to migrate" "$log")" = 1 ] || fail "the release command did not run the migrations"
 
 # Only root can take other ids.
 if [ "$(id -u)" = 0 ]; then

@@ -64,6 +64,15 @@ declare! {
         meaning: "The last access of the node to its database has failed. It serves the configuration that it has",
         way_out: "Remove the cause that the log names",
     }
+    KONG_CHANGED = "kong_changed" {
+        meaning: "Kong's tables have changes that no import has brought. A key that was revoked in Kong may still be \
+                  valid here",
+        way_out: "List the changes with `tidegate migrations import-kong --dry-run`, and import them",
+    }
+    KONG_NOT_IMPORTED = "kong_not_imported" {
+        meaning: "The node has no configuration, and its database has the tables of a Kong. All requests get 404",
+        way_out: "Run `tidegate migrations import-kong`, or write a configuration",
+    }
     LINK_BROKEN = "link_broken" {
         meaning: "Two nodes run, but reach each other only through other members. The sentence names both",
         way_out: "Let UDP pass between them in both directions, or run `tidegate cluster leave` on one of them",

@@ -14,6 +14,7 @@ pub mod erasure;
 pub mod history;
 pub mod kind;
 pub mod kinds;
+pub mod kong_merge;
 pub mod revocation;
 pub mod rollout;
 pub mod schema;

@@ -153,6 +153,11 @@ pub trait Store: Send + Sync + 'static {
         Box::pin(async { Ok(()) })
     }
 
+    /// Compares the store with the tables of a Kong in the same database.
+    fn kong_drift(&self) -> BoxFuture<'_, Result<KongDrift, StoreError>> {
+        Box::pin(async { Ok(KongDrift::NoKong) })
+    }
+
     /// Returns host and port of a remote store, for messages.
     fn server(&self) -> Option<String> {
         None
@@ -224,6 +229,17 @@ pub struct StoreSummary {
     /// As in `DatabasePoll`.
     pub(crate) last_count_id: i64,
     pub(crate) usage_digest: u64,
+}
+
+/// How a store relates to the tables of a Kong in the same database. A text is the schema of these tables.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KongDrift {
+    NoKong,
+    /// The store has all changes of Kong, or a configuration that does not come from an import.
+    Settled,
+    /// The store is empty.
+    NotImported(String),
+    Changed(String),
 }
 
 /// The state of a node in multi-leader replication.

@@ -10,7 +10,7 @@ use crate::cli::terminal::{printable, shortened, without_controls};
 const VALUE_CHARS_MAX: usize = 200;
 
 /// Returns each change with its values.
-pub(super) fn of_changes(changes: &[ShownChange]) -> String {
+pub(crate) fn of_changes(changes: &[ShownChange]) -> String {
     let mut text = String::new();
     for change in changes {
         text += &format!("{}\n", headline(change));

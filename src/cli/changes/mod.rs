@@ -1,6 +1,6 @@
 //! The commands that show changes of the configuration, try them, take them back, and say who may make them.
 
-mod difference;
+pub(super) mod difference;
 pub(super) mod erase;
 mod evidence;
 pub(super) mod history;

@@ -46,6 +46,9 @@ pub(crate) fn restart(
 ) -> Result<(), CommandFailure> {
     let prefix = &settings.node.prefix;
     if let Some(pid) = pid_file::running(prefix) {
+        if start_options.run_migrations {
+            migrations::bring_up(&settings)?;
+        }
         check::files(&settings)?;
         let problems = ports::problems(&NodeSocket::all(&settings), LocalListeners::sockets(prefix, pid).as_deref());
         if !problems.is_empty() {

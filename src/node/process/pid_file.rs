@@ -116,7 +116,7 @@ fn write_pid(path: &Path) -> io::Result<()> {
     file.set_len(line.len() as u64)
 }
 
-fn pid_file(prefix: &Path) -> PathBuf {
+pub(crate) fn pid_file(prefix: &Path) -> PathBuf {
     prefix.join("pids").join("tidegate.pid")
 }
 

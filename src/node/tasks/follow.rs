@@ -17,6 +17,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::node::database_access::DatabaseAccess;
+use crate::node::kong_tables;
 use crate::node::poll_schedule::PollSchedule;
 use crate::settings::Settings;
 
@@ -63,6 +64,7 @@ impl StoreFollower {
         supervisor.spawn("database role", state, |(access, has_seeds, poll, schedule)| {
             Box::pin(access.run(*has_seeds, *poll, schedule))
         });
+        kong_tables::start(ledger, poll, supervisor);
 
         let (sender, receiver) = oneshot::channel();
         let follower = Self { ledger: ledger.clone(), schedule: schedules, first_result: Some(sender) };

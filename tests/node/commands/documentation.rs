@@ -42,7 +42,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
     ("fly ", "needs an account at Fly.io"),
     ("TOKEN=$(openssl ", "needs OpenSSL, which is not installed everywhere"),
     ("openssl ", "needs OpenSSL, which is not installed everywhere"),
-    ("tidegate migrations import-kong", "needs the database of a Kong; `import_kong.rs` tests it"),
+    ("tidegate migrations import-kong", "needs the database of a Kong; `import_kong` tests it"),
     ("tidegate cluster remove ", "needs a dead node; `cluster_problems.rs` tests it"),
     ("TIDEGATE_PROXY_LISTEN=", "starts a second node with fixed ports"),
 ];
@@ -207,8 +207,10 @@ fn commands(page: &str) -> Vec<String> {
             "sh" => found.extend(lines.join("\n").replace("\\\n", " ").lines().map(str::to_owned)),
             "console" => found.extend(lines.iter().filter_map(|line| line.strip_prefix("$ ")).map(str::to_owned)),
             // The variable of the page's own database would hide the hosts in the file.
-            "ini" => found
-                .push(format!("env -u TIDEGATE_PG_HOST tidegate check /dev/stdin <<'END'\n{}\nEND", lines.join("\n"))),
+            "ini" => found.push(format!(
+                "env -u TIDEGATE_PG_HOST tidegate check --offline /dev/stdin <<'END'\n{}\nEND",
+                lines.join("\n")
+            )),
             "lua" if lines[0].ends_with(".lua") => {
                 found.push(format!("cat >{} <<'END'\n{}\nEND", lines[0].trim_start_matches("-- "), lines.join("\n")));
             }

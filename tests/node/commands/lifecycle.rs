@@ -229,7 +229,12 @@ fn secrets_are_neither_logged_nor_returned() {
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(secret.path(), "hush-hush\n").unwrap();
     let path = secret.path().to_str().unwrap();
-    let settings = [("admin_token", "a-token-of-mine"), ("pg_password_file", path), ("log_level", "debug")];
+    let settings = [
+        ("admin_token", "a-token-of-mine"),
+        ("database", "embedded"),
+        ("pg_password_file", path),
+        ("log_level", "debug"),
+    ];
     let mut node = Node::started(settings);
     assert_eq!(node.admin("GET", "/", &Value::Null).unwrap().status, 401);
     let mut stream = connect(node.admin).unwrap();

@@ -49,6 +49,9 @@ fn errors_name_the_owner_the_user_and_the_way_out() {
     let inner = prefix.join("inner").display().to_string();
     names(&node, &format!("prepare -p {inner}"), &prefix, &format!("install -d -o {USER} {inner}"));
 
+    let checked = refusal(&node, &format!("check -p {inner}"));
+    assert!(checked.contains(&format!("install -d -o {USER} {inner}")), "{checked}");
+
     chown(&prefix, Some(USER), None).unwrap();
     let file = prefix.join("kong.yml");
     fs::write(&file, "_format_version: '3.0'").unwrap();

@@ -29,7 +29,7 @@ impl ShownEntry {
 
 impl ShownChange {
     /// A change of a kind that only a newer version has is shown without values, because its secrets are not known.
-    pub(crate) fn of(line: &ChangeLine<'_>, plugins: &Plugins) -> Self {
+    pub fn of(line: &ChangeLine<'_>, plugins: &Plugins) -> Self {
         let entity = ChangedEntity::new(line.kind, line.id, line.names());
         let Some((kind, before, after)) = line.states() else {
             return Self {

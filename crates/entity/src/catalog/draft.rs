@@ -425,7 +425,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the entities that refer to `id`, with the effect that its deletion has on them.
-    fn referrers(&self, kind: Kind, id: Uuid) -> Vec<(Kind, Uuid, OnDelete)> {
+    pub(crate) fn referrers(&self, kind: Kind, id: Uuid) -> Vec<(Kind, Uuid, OnDelete)> {
         self.record(kind, |kind| Lookup::Referrers(kind, id));
         let kinds: BTreeSet<Kind> = [self.catalog, &self.written]
             .iter()

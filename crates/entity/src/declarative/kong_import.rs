@@ -4,19 +4,24 @@
 //! references are checked between the imported rows, in a draft of their own.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use uuid::Uuid;
 
 use crate::catalog::Catalog;
 use crate::catalog::draft::Draft;
+use crate::declarative::warnings;
 use crate::declare::{FieldType, Nesting};
 use crate::doc::Doc;
+use crate::history::lines::name_of;
 use crate::kind::Kind;
 use crate::kind::plugin_declaration::Plugins;
 use crate::stored::Entity;
+use crate::stored::checked::Checked;
 use crate::validate::rejection::Rejection;
 use crate::write::{Intent, prepare, supported};
 
@@ -31,6 +36,8 @@ pub struct KongImport<'a> {
     is_before_3_0: bool,
     /// Id of the workspace `default`. `None`: rows of all workspaces are imported.
     workspace: Option<String>,
+    /// The names of all workspaces by id.
+    workspace_names: HashMap<String, String>,
     /// Number of rows that became entities.
     pub accepted: usize,
     pub skipped: SkippedRows,
@@ -42,6 +49,7 @@ pub struct KongImport<'a> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SkippedRows {
     pub expired: usize,
+    /// These rows are also refused, because the Enterprise edition serves them.
     pub of_other_workspaces: usize,
     /// Rows of targets for whose address there is a newer row. Kong before 3.0 stores all of them and uses the newest.
     pub superseded: usize,
@@ -66,15 +74,17 @@ impl<'a> KongImport<'a> {
             now_s,
             is_before_3_0,
             workspace: None,
+            workspace_names: HashMap::new(),
             accepted: 0,
             skipped: SkippedRows::default(),
             refused: Vec::new(),
         }
     }
 
-    /// Reads a row of the table `workspaces`. Must be called before `add`, which skips rows of other workspaces than
+    /// Reads a row of the table `workspaces`. Must be called before `add`, which refuses rows of other workspaces than
     /// `default`.
     pub fn add_workspace(&mut self, row: &Doc) {
+        self.workspace_names.extend(text(row, "id").zip(text(row, "name")));
         if row.get("name").is_some_and(|name| name == "default") {
             self.workspace = row.get("id").and_then(Value::as_str).map(str::to_owned);
         }
@@ -87,8 +97,14 @@ impl<'a> KongImport<'a> {
 
     /// Validates a row of the table of `kind`. The rows that it refers to must have been added before.
     pub fn add(&mut self, kind: Kind, mut row: Doc) {
-        let workspace = row.get("ws_id").and_then(Value::as_str);
-        if workspace.zip(self.workspace.as_deref()).is_some_and(|(of_row, default)| of_row != default) {
+        let id = text(&row, "id").unwrap_or_default();
+        let name = text(&row, "name").or_else(|| text(&row, "username"));
+        if let Some(workspace) = text(&row, "ws_id")
+            && self.workspace.as_ref().is_some_and(|default| *default != workspace)
+        {
+            let workspace = self.workspace_names.get(&workspace).unwrap_or(&workspace);
+            let reason = format!("it belongs to the workspace '{workspace}', and tidegate has only 'default'");
+            self.refused.push(RefusedRow { kind, id, name, reason });
             self.skipped.of_other_workspaces += 1;
             return;
         }
@@ -107,14 +123,17 @@ impl<'a> KongImport<'a> {
         {
             convert(&mut input);
         }
-        let text = |name: &str| input.get(name).and_then(Value::as_str).map(str::to_owned);
-        let id = text("id").unwrap_or_default();
-        let name = text("name").or_else(|| text("username"));
         match self.check(kind, input) {
             Ok(()) => self.accepted += 1,
             Err(Rejection::UniqueTaken { .. }) if self.needs_newest_first(kind) => self.skipped.superseded += 1,
             Err(rejection) => self.refused.push(RefusedRow { kind, id, name, reason: rejection.message() }),
         }
+    }
+
+    /// Returns the warnings about the accepted entities, as for a declarative file.
+    pub fn warnings(&self) -> Vec<String> {
+        let accepted = Kind::all().iter().flat_map(|kind| self.draft.peek_all(*kind));
+        warnings::of_entities(&Vec::from_iter(accepted.cloned().map(Checked::of_stored)), self.plugins)
     }
 
     /// Returns all accepted entities.
@@ -127,6 +146,21 @@ impl<'a> KongImport<'a> {
         let checked = prepare(kind, input, Intent::Copy, &self.draft, self.plugins, self.now_s)?;
         self.draft.insert(supported(checked, self.plugins)?).map(drop)
     }
+}
+
+impl RefusedRow {
+    pub(crate) fn of(entity: &Entity, reason: String) -> Self {
+        let name = name_of(&entity.doc()).map(str::to_owned);
+        Self { kind: entity.kind(), id: entity.id().to_string(), name, reason }
+    }
+
+    pub(crate) fn key(&self) -> Option<(Kind, Uuid)> {
+        Some((self.kind, self.id.parse().ok()?))
+    }
+}
+
+fn text(row: &Doc, column: &str) -> Option<String> {
+    row.get(column)?.as_str().map(str::to_owned)
 }
 
 /// Takes the fields of `kind` from a row. Derived columns such as `cache_key` remain in the row.
@@ -225,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn expired_rows_and_other_workspaces_are_skipped() {
+    fn expired_rows_are_skipped_and_other_workspaces_refused() {
         let key = |number, ttl: &str| {
             let row =
                 json!({"id": id(number), "consumer_id": ID, "key": number.to_string(), "ttl": ttl, "ws_id": id(8)});
@@ -243,7 +277,8 @@ mod tests {
             ],
         );
         assert_eq!(skipped, SkippedRows { expired: 1, of_other_workspaces: 1, superseded: 0 });
-        assert_eq!((documents.len(), refused.len()), (2, 0), "{refused:?}");
+        assert_eq!((documents.len(), refused.len()), (2, 1), "{refused:?}");
+        assert!(refused[0].contains("the workspace 'other'"), "{refused:?}");
         assert_eq!((&documents[1]["key"], &documents[1]["expires_at"]), (&json!("2"), &json!(NOW_S + 60)));
     }
 

@@ -26,7 +26,7 @@ impl Checked {
         Self(Arc::new(entity), None)
     }
 
-    /// For an entity that was validated when it was written to a rollout.
+    /// For an entity that was validated when it was written to a rollout, or read for an import.
     pub(crate) fn of_stored(entity: Arc<Entity>) -> Self {
         Self(entity, None)
     }

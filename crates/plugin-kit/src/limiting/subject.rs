@@ -89,13 +89,10 @@ impl LimitBy {
             LimitBy::Route => id(b'r', exchange.route_id),
             LimitBy::Service => id(b'i', exchange.service_id),
             LimitBy::ServiceOrNone => id(b's', Some(exchange.service_id.unwrap_or_default())),
-            LimitBy::Header(name) => first_value(exchange, name).map(|value| tagged(b't', value)),
-            LimitBy::Path(path) => is_path(exchange, path).then(|| tagged(b't', path.as_bytes())),
+            LimitBy::Header(name) => first_value(exchange, name).map(text_identifier),
+            LimitBy::Path(path) => is_path(exchange, path).then(|| text_identifier(path.as_bytes())),
         };
-        found.unwrap_or_else(|| match exchange.client_ip.to_canonical() {
-            IpAddr::V4(address) => tagged(b'a', &address.octets()),
-            IpAddr::V6(address) => tagged(b'a', &address.octets()),
-        })
+        found.unwrap_or_else(|| address_identifier(exchange.client_ip))
     }
 
     /// Returns the kind and the name of the request's subject, for the Admin API's list of limits.
@@ -129,6 +126,21 @@ impl LimitBy {
 /// Returns the identifier that `LimitBy::Consumer` gives the requests of a consumer.
 pub fn consumer_identifier(id: Uuid) -> Identifier {
     tagged(b'i', id.as_bytes())
+}
+
+/// Returns the identifier that `LimitBy::Address` gives the requests of a client.
+#[inline(always)]
+pub fn address_identifier(address: IpAddr) -> Identifier {
+    match address.to_canonical() {
+        IpAddr::V4(address) => tagged(b'a', &address.octets()),
+        IpAddr::V6(address) => tagged(b'a', &address.octets()),
+    }
+}
+
+/// Returns the identifier of a header value or a path.
+#[inline(always)]
+pub fn text_identifier(text: &[u8]) -> Identifier {
+    tagged(b't', text)
 }
 
 fn username<'a>(exchange: &Exchange<'a>) -> Option<&'a [u8]> {

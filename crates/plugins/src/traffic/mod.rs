@@ -2,6 +2,7 @@
 
 pub mod concurrency_limiting;
 pub mod connection_limiting;
+pub mod kong_counters;
 pub(crate) mod metering;
 pub mod proxy_cache;
 pub mod quota;

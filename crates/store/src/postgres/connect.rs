@@ -2,17 +2,20 @@
 
 use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use tidegate_base::lock::Lock;
 use tokio_postgres::{AsyncMessage, Client};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::StoreError;
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::fingerprints::RevisionFingerprints;
+use crate::postgres::layout::locate;
 use crate::postgres::options::{PostgresAccess, PostgresOptions, quoted};
-use crate::postgres::schema;
 use crate::postgres::servers::PostgresServers;
+use crate::postgres::statement::Statement;
 
 /// Time limit for telling the server that a connection ends.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);
@@ -24,6 +27,10 @@ pub struct PostgresConnector {
     /// Whether the schema was checked and fits this program. It is then not checked again: during a deployment, newer
     /// migrations are applied before the last node of this version stops.
     verified: AtomicBool,
+    /// The schema in which that check has found the tables.
+    schema: Mutex<String>,
+    /// The record of an import from Kong, which becomes a part of the next commit.
+    pub(super) attachment: Mutex<Option<Arc<[Statement]>>>,
     pub fingerprints: RevisionFingerprints,
 }
 
@@ -39,6 +46,8 @@ impl PostgresConnector {
         let access = access.into();
         Ok(Self {
             servers: PostgresServers::new(&access).map_err(StoreError::Broken)?,
+            schema: Mutex::new(access.options.schema().to_owned()),
+            attachment: Mutex::default(),
             options: access.options,
             verified: AtomicBool::new(false),
             fingerprints: RevisionFingerprints::default(),
@@ -75,13 +84,19 @@ impl PostgresConnector {
     pub async fn connect_verified(&self) -> Result<PostgresConnection, PostgresError> {
         let connection = self.connect().await?;
         if !self.verified.load(Ordering::Relaxed) {
-            let status = within(self.options.timeout, schema::check(&connection.client, self.options.schema())).await?;
+            let (schema, status) = within(self.options.timeout, locate(&connection.client, &self.options)).await?;
             if let Some(problem) = status.problem() {
                 return Err(PostgresError::schema(problem));
             }
+            *self.schema.locked() = schema;
             self.verified.store(true, Ordering::Relaxed);
         }
         Ok(connection)
+    }
+
+    /// Returns the schema for the statements of a verified connection.
+    pub fn quoted_schema(&self) -> String {
+        quoted(&self.schema.locked())
     }
 
     /// Adds host and port to an outage that an open connection has reported.
@@ -103,7 +118,7 @@ impl PostgresConnector {
         format!(
             "BEGIN {mode}; SET LOCAL search_path TO {}; SET LOCAL lock_timeout = 1500; \
              SET LOCAL idle_in_transaction_session_timeout = 15000; SET LOCAL tidegate.writer = 'on'",
-            quoted(self.options.schema())
+            self.quoted_schema()
         )
     }
 }

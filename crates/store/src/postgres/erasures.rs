@@ -1,4 +1,5 @@
-//! Removes the names of erased customers from the log of changes, in the transaction that erases them.
+//! Removes the names of erased customers from the log of changes and from the record of an import, in the transaction
+//! that erases them.
 
 use std::time::Duration;
 
@@ -21,11 +22,15 @@ const CLEAR_LOG: &str = "UPDATE changes SET doc = NULL WHERE ordinal = ANY (ARRA
          FROM changes) AS logged \
      WHERE may_have_names AND successor IS NOT NULL))";
 
-/// Returns the statement to run after the changes were logged, if they have an erasure.
-pub(super) fn clear_log(changes: &[Change]) -> Option<Statement> {
-    has_erasure(changes).then(|| Statement::new(CLEAR_LOG))
+/// Removes the digests of the erased customers, by which a name could be guessed.
+pub(super) const CLEAR_BASES: &str = "UPDATE kong_bases SET digests = NULL WHERE digests IS NOT NULL \
+     AND customer::text IN (SELECT doc ->> 'customer' FROM entities WHERE kind = 'erasures')";
+
+/// Returns the statements to run after the changes were logged, if they have an erasure.
+pub(super) fn clear_copies(changes: &[Change]) -> Vec<Statement> {
+    if has_erasure(changes) { [CLEAR_LOG, CLEAR_BASES].map(Statement::new).into() } else { Vec::new() }
 }
 
 pub(super) fn time_limit(changes: &[Change]) -> Duration {
-    clear_log(changes).map_or(Duration::ZERO, |_| CLEARING_LIMIT)
+    if has_erasure(changes) { CLEARING_LIMIT } else { Duration::ZERO }
 }

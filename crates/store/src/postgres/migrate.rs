@@ -12,8 +12,9 @@ use tokio_postgres::types::{ToSql, Type};
 use crate::StoreError;
 use crate::postgres::connect::PostgresConnector;
 use crate::postgres::error::{PostgresError, within};
-use crate::postgres::options::{PostgresAccess, quoted};
-use crate::postgres::schema::{ADDITIONS, MIGRATIONS, MigrationStatus, REQUIRED, check};
+use crate::postgres::layout::locate;
+use crate::postgres::options::{PostgresAccess, PostgresOptions, quoted};
+use crate::postgres::schema::{ADDITIONS, MIGRATIONS, MigrationStatus, REQUIRED};
 
 /// Time limit for waiting for another migration and for the migrations themselves.
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
@@ -39,40 +40,43 @@ pub async fn up(access: impl Into<PostgresAccess>) -> Result<Vec<String>, StoreE
 pub async fn status(access: impl Into<PostgresAccess>) -> Result<MigrationStatus, StoreError> {
     let connector = PostgresConnector::new(access)?;
     let connection = connector.connect().await?;
-    Ok(within(connector.options.timeout, check(&connection.client, connector.options.schema())).await?)
+    Ok(within(connector.options.timeout, locate(&connection.client, &connector.options)).await?.1)
 }
 
 /// Connects and applies the migrations. `create` allows creating the schema.
 async fn migrate(access: PostgresAccess, create: bool) -> Result<Vec<String>, PostgresError> {
     let connector = PostgresConnector::new(access)?;
     let connection = connector.connect().await?;
-    within(LIMIT, run(&connection.client, connector.options.schema(), create)).await
+    within(LIMIT, run(&connection.client, &connector.options, create)).await
 }
 
-/// Begins a transaction that excludes other migrations. Fails if this program must not change the schema.
-pub(super) async fn begin(client: &Client, schema: &str) -> Result<MigrationStatus, PostgresError> {
-    let name = quoted(schema);
+/// Begins a transaction that excludes other migrations, and returns tidegate's schema with its state. Fails if this
+/// program must not change the schema.
+pub(super) async fn begin(
+    client: &Client,
+    options: &PostgresOptions,
+) -> Result<(String, MigrationStatus), PostgresError> {
     // With a stricter level as the database's default, the snapshot would be older than the lock.
-    let begin = "BEGIN ISOLATION LEVEL READ COMMITTED";
     client
-        .batch_execute(&format!("{begin}; SELECT pg_advisory_xact_lock({LOCK}); SET LOCAL search_path TO {name}"))
+        .batch_execute(&format!("BEGIN ISOLATION LEVEL READ COMMITTED; SELECT pg_advisory_xact_lock({LOCK})"))
         .await?;
-    let status = check(client, schema).await?;
+    let (schema, status) = locate(client, options).await?;
+    client.batch_execute(&format!("SET LOCAL search_path TO {}", quoted(&schema))).await?;
     if let Some(problem) = status.blocking_problem() {
         return Err(PostgresError::schema(problem));
     }
-    Ok(status)
+    Ok((schema, status))
 }
 
 /// Applies the migrations in one transaction.
-async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>, PostgresError> {
-    let name = quoted(schema);
-    let status = begin(client, schema).await?;
+async fn run(client: &Client, options: &PostgresOptions, create: bool) -> Result<Vec<String>, PostgresError> {
+    let (schema, status) = begin(client, options).await?;
+    let name = quoted(&schema);
     if !create && !status.is_bootstrapped() {
         return Err(PostgresError::schema(status.problem().unwrap_or_default()));
     }
     if !status.is_bootstrapped() {
-        check_encoding(client).await?;
+        check_bootstrap(client, &schema).await?;
     }
     // Not `IF NOT EXISTS`, which needs the right to create the object even if it exists.
     for (lookup, object, statement) in [
@@ -95,6 +99,23 @@ async fn run(client: &Client, schema: &str, create: bool) -> Result<Vec<String>,
     }
     client.batch_execute("COMMIT").await?;
     Ok(status.pending)
+}
+
+/// Fails if tidegate's tables cannot be created in this schema.
+pub(super) async fn check_bootstrap(client: &Client, schema: &str) -> Result<(), PostgresError> {
+    check_encoding(client).await?;
+
+    let query = "SELECT CASE WHEN oid IS NULL AND NOT has_database_privilege(current_database(), 'CREATE') \
+             THEN format('`CREATE SCHEMA %I AUTHORIZATION %I` or `GRANT CREATE ON DATABASE %I TO %2$I`', \
+                 $1, current_user, current_database()) \
+         WHEN NOT (has_schema_privilege(oid, 'CREATE') AND has_schema_privilege(oid, 'USAGE')) \
+             THEN format('`GRANT USAGE, CREATE ON SCHEMA %I TO %I`', $1, current_user) END \
+         FROM (SELECT) AS one LEFT JOIN pg_namespace ON nspname = $1::name";
+    let grant: Option<String> = client.query_typed_one(query, &[(&schema, Type::TEXT)]).await?.try_get(0)?;
+    let Some(grant) = grant else { return Ok(()) };
+    Err(PostgresError::schema(format!(
+        "permission denied to create tidegate's tables in the schema '{schema}': let an administrator run {grant}"
+    )))
 }
 
 /// Refuses a database that cannot store all characters. `SQL_ASCII` stores any bytes.

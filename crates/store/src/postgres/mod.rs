@@ -14,6 +14,7 @@ mod error;
 mod fingerprints;
 mod key_uses;
 mod kong;
+mod layout;
 mod members;
 mod migrate;
 mod notifications;
@@ -31,7 +32,9 @@ mod tls;
 mod usage;
 mod write;
 
-pub use kong::{KongRelease, KongTables};
+pub use kong::record::{ImportRecord, ImportRecords, ImportedCounts};
+pub use kong::site::{ImportLock, ImportSurvey};
+pub use kong::tables::{KongRelease, KongTables};
 pub use migrate::{bootstrap, status, up};
 pub use options::{ConnectionParameters, ServerAddress};
 pub use options::{PostgresAccess, PostgresOptions};
@@ -48,11 +51,12 @@ use uuid::Uuid;
 
 use crate::postgres::connect::PostgresConnector;
 use crate::postgres::error::PostgresError;
+use crate::postgres::kong::drift::DriftQuery;
 use crate::postgres::notifications::RevisionNotifications;
 use crate::postgres::pool::{Pooling, SingleConnectionPool};
 use crate::postgres::summary::SummaryQuery;
 use crate::postgres::write::{BeginOutcome, PostgresTransaction};
-use crate::{CountTable, DepositTable, KeyUseTable, MemberTable, UsageTable};
+use crate::{CountTable, DepositTable, KeyUseTable, KongDrift, MemberTable, UsageTable};
 use crate::{Store, StoreContents, StoreError, StoreSummary, StoreUpdates, Transaction};
 
 /// Stores entities in a PostgreSQL database.
@@ -63,6 +67,7 @@ pub struct PostgresStore {
     pooling: Arc<Pooling>,
     notifications: RevisionNotifications,
     summary: SummaryQuery,
+    drift: DriftQuery,
 }
 
 impl PostgresStore {
@@ -75,8 +80,13 @@ impl PostgresStore {
         let writer = pool();
         let reader = pool();
         let notifications = RevisionNotifications::new(connector.clone());
-        let summary = SummaryQuery::new(connector.options.schema());
-        Ok(Self { writer, reader, connector, pooling, notifications, summary })
+        let summary = SummaryQuery::default();
+        Ok(Self { writer, reader, connector, pooling, notifications, summary, drift: DriftQuery::default() })
+    }
+
+    /// Returns the access to what imports from Kong have recorded in this store.
+    pub fn import_records(&self) -> ImportRecords<'_> {
+        ImportRecords { pool: &self.reader, connector: &self.connector }
     }
 
     /// Begins a writing transaction.
@@ -195,6 +205,10 @@ impl Store for PostgresStore {
 
     fn usage_table(&self) -> Option<&dyn UsageTable> {
         Some(&self.reader)
+    }
+
+    fn kong_drift(&self) -> BoxFuture<'_, Result<KongDrift, StoreError>> {
+        Box::pin(async { Ok(self.drift.run(&self.reader).await?) })
     }
 
     fn server(&self) -> Option<String> {

@@ -12,7 +12,7 @@ use crate::StoreError;
 use crate::postgres::connect::PostgresConnector;
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::migrate::{LIMIT, begin};
-use crate::postgres::options::{PostgresAccess, quoted};
+use crate::postgres::options::{PostgresAccess, PostgresOptions, quoted};
 use crate::postgres::schema::{ADDITIONS, MIGRATIONS, Migration, REQUIRED};
 
 const USAGE_VIEWS: [&str; 3] = ["usage", "usage_by_route", "usage_statements"];
@@ -27,11 +27,11 @@ const VIEWS: &str = "SELECT DISTINCT reader.relname::text FROM pg_depend \
 pub async fn reset(access: PostgresAccess) -> Result<bool, StoreError> {
     let connector = PostgresConnector::new(access)?;
     let connection = connector.connect().await?;
-    Ok(within(LIMIT, run(&connection.client, connector.options.schema())).await?)
+    Ok(within(LIMIT, run(&connection.client, &connector.options)).await?)
 }
 
-async fn run(client: &Client, schema: &str) -> Result<bool, PostgresError> {
-    let status = begin(client, schema).await?;
+async fn run(client: &Client, options: &PostgresOptions) -> Result<bool, PostgresError> {
+    let (schema, status) = begin(client, options).await?;
     if !status.is_bootstrapped() {
         return Ok(false);
     }
@@ -48,7 +48,7 @@ async fn run(client: &Client, schema: &str) -> Result<bool, PostgresError> {
 
     let functions = created(&applied, "CREATE FUNCTION ");
     for (sort, names) in [("VIEW", views), ("TABLE", tables), ("FUNCTION", functions)] {
-        let names = Vec::from_iter(names.iter().map(|name| format!("{}.{}", quoted(schema), quoted(name))));
+        let names = Vec::from_iter(names.iter().map(|name| format!("{}.{}", quoted(&schema), quoted(name))));
         if !names.is_empty() {
             client.batch_execute(&format!("DROP {sort} IF EXISTS {}", names.join(", "))).await.map_err(explain)?;
         }

@@ -30,6 +30,7 @@ pub static MIGRATIONS: &[Migration] = &[
     Migration { number: 11, name: "members", sql: include_str!("../../migrations/0011_members.sql") },
     Migration { number: 12, name: "strict_deposits", sql: include_str!("../../migrations/0012_strict_deposits.sql") },
     Migration { number: 13, name: "statements", sql: include_str!("../../migrations/0013_statements.sql") },
+    Migration { number: 14, name: "kong_imports", sql: include_str!("../../migrations/0014_kong_imports.sql") },
 ];
 
 /// Tables of applied migrations. A program refuses a database with a migration in `REQUIRED` that it does not know, and
@@ -85,7 +86,7 @@ impl MigrationStatus {
         if let Some(schema) = &self.kong_schema {
             return Some(format!(
                 "the schema '{schema}' has the tables of Kong: run `tidegate migrations import-kong` to copy Kong's \
-                 configuration, or set pg_schema to a schema for tidegate"
+                 configuration, or `tidegate migrations deploy` in each deployment; neither changes Kong's tables"
             ));
         }
         if !self.newer.is_empty() {

@@ -16,22 +16,20 @@ use crate::StoreSummary;
 use crate::postgres::counts::execute;
 use crate::postgres::error::PostgresError;
 use crate::postgres::fingerprints::short_hash;
-use crate::postgres::options::quoted;
 use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
 use crate::postgres::read::SERVER_AND_DATABASE;
 
 /// Reads the summary of one schema.
+#[derive(Default)]
 pub struct SummaryQuery {
-    statement: String,
     has_failed: AtomicBool,
     /// A hash of the instance and of the table `cluster_members` at the last poll.
     pub member_digest: watch::Sender<u64>,
 }
 
 impl SummaryQuery {
-    pub fn new(schema: &str) -> Self {
-        let schema = quoted(schema);
-        let statement = format!(
+    fn statement(schema: &str) -> String {
+        format!(
             "SELECT epoch, number, (SELECT mark FROM {schema}.marks WHERE marks.number = revision.number), \
                  concat_ws('/', {SERVER_AND_DATABASE}, revision.tableoid), \
                  (SELECT coalesce(max(id), 0) FROM {schema}.counts), \
@@ -40,8 +38,7 @@ impl SummaryQuery {
                  (SELECT concat_ws('/', sum(incarnation), sum(renewals), sum(fate), sum(database_instance)) \
                   FROM {schema}.cluster_members) \
              FROM {schema}.revision"
-        );
-        Self { statement, has_failed: AtomicBool::new(false), member_digest: watch::Sender::default() }
+        )
     }
 
     pub async fn run(&self, pool: &SingleConnectionPool) -> Result<StoreSummary, PostgresError> {
@@ -64,9 +61,10 @@ impl SummaryQuery {
     }
 
     async fn ask(&self, leased: LeasedConnection, has_failed: bool) -> Result<Vec<Row>, PostgresError> {
+        let statement = Self::statement(&leased.connector.quoted_schema());
         if has_failed {
-            return execute(leased, &self.statement, &[], Duration::ZERO).await;
+            return execute(leased, &statement, &[], Duration::ZERO).await;
         }
-        leased.query_briefly(&self.statement).await
+        leased.query_briefly(&statement).await
     }
 }

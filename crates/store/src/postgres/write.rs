@@ -16,6 +16,7 @@ use tokio_postgres::types::Type;
 use uuid::Uuid;
 
 use crate::postgres::error::{PostgresError, is_commit_rejected, with_causes, within};
+use crate::postgres::kong::record;
 use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
 use crate::postgres::rows::entity;
 use crate::postgres::statement::Statement;
@@ -159,6 +160,7 @@ impl Transaction for PostgresTransaction {
         Box::pin(async move {
             let leased =
                 self.leased.take().ok_or_else(|| StoreError::Broken("the transaction was already committed".into()))?;
+            record::write_attached(&leased).await?;
             let next = self.revision.next();
             let number = i64::try_from(next.number).unwrap_or(i64::MAX);
             let limit = STATEMENTS_LIMIT + leased.round_trip() * 2 + Duration::from_millis(changes.len() as u64);
@@ -268,7 +270,7 @@ async fn write(
         }
     }
     statements.extend(overwrite_key_copies(&outdating, number));
-    statements.extend(erasures::clear_log(changes));
+    statements.extend(erasures::clear_copies(changes));
     statements.extend(advance_revision(number));
     if changes.len() > STATEMENT_CHANGES_MAX {
         // Otherwise the commit would check all references, and its time limit does not grow with the changes.

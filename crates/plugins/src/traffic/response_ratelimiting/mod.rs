@@ -152,6 +152,11 @@ fn build(build: BuildContext<'_>) -> BuildResult {
     }))
 }
 
+/// Returns the identifier under which the units of a subject are counted.
+pub(super) fn unit_identifier(unit: &str, subject: &[u8]) -> Vec<u8> {
+    [&b"u"[..], unit.as_bytes(), b"\0", subject].concat()
+}
+
 impl UnitLimits {
     fn new(unit: &str, config: &Value) -> Result<Self, String> {
         let limits = config.as_object().map(period_limits).unwrap_or_default();
@@ -251,7 +256,7 @@ impl ResponseRateLimiting {
     /// Returns the subject of the counters for one unit. Its first byte differs from those of `rate-limiting`, so the
     /// plugins do not share counters.
     fn subject(&self, exchange: &Exchange<'_>, unit: &str) -> u64 {
-        let identifier = [&b"u"[..], unit.as_bytes(), b"\0", self.limit_by.identifier(exchange).as_slice()].concat();
+        let identifier = unit_identifier(unit, &self.limit_by.identifier(exchange));
         exchange.counters.subject(self.route, self.service, &identifier)
     }
 

@@ -14,11 +14,14 @@ use tokio_postgres::types::{ToSql, Type};
 use crate::StoreError;
 use crate::postgres::connect::{PostgresConnection, PostgresConnector};
 use crate::postgres::error::{PostgresError, within};
+use crate::postgres::kong::drift;
 use crate::postgres::options::{PostgresAccess, quoted};
 use crate::postgres::schema::HAS_KONG_TABLES;
 
 /// Begins the transaction in which all tables are read.
 const READING: &str = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL timezone TO 'UTC'";
+
+const COUNTER_TABLES: [&str; 2] = ["ratelimiting_metrics", "response_ratelimiting_metrics"];
 
 /// The oldest and the newest supported release.
 const SUPPORTED: [KongRelease; 2] = [KongRelease { major: 2, minor: 8 }, KongRelease { major: 3, minor: 9 }];
@@ -89,21 +92,43 @@ impl KongTables {
     }
 
     /// Calls `receive` with each row of the first of these tables that exists, if there is one.
-    pub async fn read(
-        &self,
-        names: &[&str],
-        newest_first: bool,
-        mut receive: impl FnMut(Doc),
-    ) -> Result<(), StoreError> {
+    pub async fn read(&self, names: &[&str], newest_first: bool, receive: impl FnMut(Doc)) -> Result<(), StoreError> {
         let Some(name) = names.iter().find(|name| self.names.contains(**name)) else { return Ok(()) };
         let order = if newest_first { "ORDER BY created_at DESC" } else { "" };
+        self.select(name, order, self.timeout, receive).await
+    }
+
+    /// Calls `receive` with each counter of a rate limit in the hour, day, month or year of `now_s`.
+    pub async fn read_counters(&self, now_s: u64, mut receive: impl FnMut(Doc)) -> Result<(), StoreError> {
+        let running = format!(
+            "WHERE period_date = date_trunc(substring(period FROM '(hour|day|month|year)$'), to_timestamp({now_s}))"
+        );
+        for name in COUNTER_TABLES.into_iter().filter(|name| self.names.contains(*name)) {
+            self.select(name, &running, self.timeout + drift::SCAN_LIMIT, &mut receive).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the hash by which nodes notice later changes of the tables.
+    pub async fn digest(&self) -> Result<String, StoreError> {
+        let names = Vec::from_iter(drift::watched_tables().into_iter().filter(|name| self.names.contains(*name)));
+        Ok(drift::digest(&self.connection.client, &self.schema, &names).await?)
+    }
+
+    async fn select(
+        &self,
+        name: &str,
+        clause: &str,
+        limit: Duration,
+        mut receive: impl FnMut(Doc),
+    ) -> Result<(), StoreError> {
         let query =
-            format!("SELECT row_to_json(kong_row)::text FROM {}.{} AS kong_row {order}", self.schema, quoted(name));
+            format!("SELECT row_to_json(kong_row)::text FROM {}.{} AS kong_row {clause}", self.schema, quoted(name));
         let parameters: [(&(dyn ToSql + Sync), Type); 0] = [];
-        let rows = within(self.timeout, self.connection.client.query_typed_raw(&query, parameters)).await?;
+        let rows = within(limit, self.connection.client.query_typed_raw(&query, parameters)).await?;
         let mut rows = std::pin::pin!(rows);
         // The time limit applies to each row, not to the whole table.
-        while let Some(row) = within(self.timeout, rows.try_next()).await? {
+        while let Some(row) = within(limit, rows.try_next()).await? {
             let text: &str = row.try_get(0).map_err(PostgresError::from)?;
             let row = serde_json::from_str(text);
             receive(

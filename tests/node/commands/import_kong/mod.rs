@@ -1,5 +1,10 @@
 //! `tidegate migrations import-kong` with the tables of Kong in a real PostgreSQL.
 
+mod conversion;
+mod shop;
+mod side_by_side;
+mod swap;
+
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use serde_json::{Value, json};
 
@@ -8,7 +13,7 @@ use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, settings_of};
 
 /// Creates the tables of Kong 3.9.
-const TABLES: &str = include_str!("../kong_3_9.sql");
+const TABLES: &str = include_str!("../../kong_3_9.sql");
 
 /// Id of every row, whatever its table. Foreign keys refer to it, too.
 const ID: &str = "6b1f1f6c-0c5e-4a0e-9d5e-2f6f0b7c9a01";
@@ -280,9 +285,9 @@ fn one_row_of_each_kind_is_imported_from_kong() {
     let dry_run = format!("Dry run: would import {} entities into the schema 'tidegate'\n", rows.len());
     check(&node, "migrations import-kong --dry-run", 0, &dry_run, "");
     assert_eq!(database.sql("SELECT to_regnamespace('tidegate') IS NULL"), "t");
-    check(&node, "migrations import-kong", 0, "Set pg_schema = tidegate before you start tidegate\n", "");
-    let existing = format!("the schema 'tidegate' already has {} entities: replace all of them", rows.len());
-    check(&node, "migrations import-kong", 1, "", &existing);
+    check(&node, "migrations import-kong", 0, "import successful\n", "");
+    check(&node, "migrations import-kong", 0, "Changes: 0\n", "");
+    check(&node, "migrations import-kong --replace", 0, "Changes: 0\n", "");
     database.sql("UPDATE tidegate.entities SET doc = doc || '{\"username\": \"alice\"}' WHERE kind = 'consumers'");
     let other = ID.replace("6b", "7c");
     database.sql(&format!("INSERT INTO tidegate.entities VALUES ('consumers', '{other}', '{{\"id\": \"{other}\"}}')"));

@@ -1,0 +1,162 @@
+//! The record of the last import: the bases of the next merge, and the counts that were imported.
+//!
+//! The record, the counts and the entities are one transaction, so a failed import leaves nothing to be counted twice.
+
+use std::collections::HashMap;
+
+use tidegate_base::lock::Lock;
+use tidegate_entity::Kind;
+use tidegate_entity::kong_merge::{ImportBase, ImportBases};
+use tokio_postgres::Row;
+use tokio_postgres::types::Type;
+use uuid::Uuid;
+
+use crate::StoreError;
+use crate::postgres::connect::PostgresConnector;
+use crate::postgres::counts::execute;
+use crate::postgres::erasures::CLEAR_BASES;
+use crate::postgres::error::{PostgresError, within};
+use crate::postgres::kong::drift::SCAN_LIMIT;
+use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
+use crate::postgres::statement::Statement;
+
+/// Maximum number of rows in one statement.
+const ROWS_MAX: usize = 10_000;
+
+/// If another import has come between, because a lock was lost, the number is null and the transaction fails.
+const WRITE_IMPORT: &str = "INSERT INTO kong_import (number, kong_schema, digest) VALUES ($1, $2, $3) ON CONFLICT (one) \
+     DO UPDATE SET number = CASE WHEN kong_import.number + 1 = $1 THEN $1 END, digest = $3, at = now()";
+const DELETE_BASES: &str = "DELETE FROM kong_bases WHERE (kind, id) IN (SELECT * FROM unnest($1, $2))";
+const WRITE_BASES: &str = "INSERT INTO kong_bases (kind, id, customer, digests) SELECT * FROM unnest($1, $2, $3, $4) \
+     ON CONFLICT (kind, id) DO UPDATE SET customer = excluded.customer, digests = excluded.digests";
+const WRITE_COUNTS: &str = "INSERT INTO kong_counts (key, ends_s, count) SELECT * FROM unnest($1, $2, $3) \
+     ON CONFLICT (key, ends_s) DO UPDATE SET count = excluded.count";
+/// The delay allows for a clock that is behind.
+const EXPIRE_COUNTS: &str = "DELETE FROM kong_counts WHERE to_timestamp(ends_s) < now() - interval '1 day'";
+
+/// Kong's counts, by the key of the counter and the end of its window in Unix seconds.
+pub type ImportedCounts = HashMap<(u64, u64), u64>;
+
+/// What one import adds to the record.
+pub struct ImportRecord<'a> {
+    /// One more than `ImportRecords::last_number`.
+    pub number: u64,
+    pub kong_schema: &'a str,
+    /// From `KongTables::digest`; `None` while conflicts are open.
+    pub digest: Option<&'a str>,
+    pub bases: &'a [(Kind, Uuid, Option<ImportBase>)],
+    /// The counts that have grown, and an encoded count book with their growth.
+    pub counts: &'a ImportedCounts,
+    pub book: &'a [u8],
+}
+
+/// Reads and writes the record in one store.
+pub struct ImportRecords<'a> {
+    pub(in crate::postgres) pool: &'a SingleConnectionPool,
+    pub(in crate::postgres) connector: &'a PostgresConnector,
+}
+
+impl ImportRecords<'_> {
+    /// Returns the number of imports so far.
+    pub async fn last_number(&self) -> Result<u64, StoreError> {
+        let numbers: Vec<u64> = self.select("SELECT number FROM kong_import", |row| unsigned(row, 0).map(Some)).await?;
+        Ok(numbers.first().copied().unwrap_or(0))
+    }
+
+    pub async fn bases(&self) -> Result<ImportBases, StoreError> {
+        self.select("SELECT kind, id, customer, digests FROM kong_bases", |row| {
+            let id: Uuid = row.try_get(1)?;
+            let base = ImportBase { customer: row.try_get(2)?, digests: row.try_get(3)? };
+            Ok(Kind::named(row.try_get(0)?).map(|kind| ((kind, id), base)))
+        })
+        .await
+    }
+
+    pub async fn counts(&self) -> Result<ImportedCounts, StoreError> {
+        let query = "SELECT key, ends_s, count FROM kong_counts";
+        self.select(query, |row| Ok(Some(((unsigned(row, 0)?, unsigned(row, 1)?), unsigned(row, 2)?)))).await
+    }
+
+    /// Makes the record a part of the store's next commit, in place of one that was attached before. Call `finish` then.
+    pub fn attach(&self, record: &ImportRecord<'_>) {
+        *self.connector.attachment.locked() = Some(record.statements().into());
+    }
+
+    /// Detaches the record. Unless a commit has had it, because no entity has changed, writes it first.
+    pub async fn finish(&self, has_committed: bool) -> Result<(), StoreError> {
+        if !has_committed {
+            self.pool.run(write_alone).await?;
+        }
+        *self.connector.attachment.locked() = None;
+        Ok(())
+    }
+
+    async fn select<T, C: FromIterator<T>>(
+        &self,
+        query: &str,
+        read: impl Fn(&Row) -> Result<Option<T>, tokio_postgres::Error>,
+    ) -> Result<C, StoreError> {
+        let rows = self.pool.run(|leased| execute(leased, query, &[], SCAN_LIMIT)).await?;
+        let all: Result<C, _> = rows.into_iter().filter_map(|row| read(&row).transpose()).collect();
+        Ok(all.map_err(PostgresError::from)?)
+    }
+}
+
+impl ImportRecord<'_> {
+    fn statements(&self) -> Vec<Statement> {
+        let import = Statement::new(WRITE_IMPORT)
+            .with(self.number.cast_signed(), Type::INT8)
+            .with(self.kong_schema.to_owned(), Type::TEXT)
+            .with(self.digest.map(str::to_owned), Type::TEXT);
+        let mut statements = vec![import, Statement::new(EXPIRE_COUNTS)];
+
+        for part in self.bases.chunks(ROWS_MAX) {
+            let with_keys = |sql: &'static str, is_written: bool| {
+                let rows = part.iter().filter(|(.., base)| base.is_some() == is_written);
+                let (kinds, ids): (Vec<_>, Vec<_>) = rows.map(|(kind, id, _)| (kind.declaration().name, *id)).unzip();
+                Statement::new(sql).with(kinds, Type::TEXT_ARRAY).with(ids, Type::UUID_ARRAY)
+            };
+            let written = part.iter().filter_map(|(.., base)| base.clone());
+            let (customers, digests): (Vec<_>, Vec<_>) = written.map(|base| (base.customer, base.digests)).unzip();
+            statements.push(with_keys(DELETE_BASES, false));
+            statements
+                .push(with_keys(WRITE_BASES, true).with(customers, Type::UUID_ARRAY).with(digests, Type::TEXT_ARRAY));
+        }
+        // For an erasure since the bases were read.
+        statements.push(Statement::new(CLEAR_BASES));
+
+        let counts = Vec::from_iter(self.counts.iter().map(|(&(key, ends_s), &count)| [key, ends_s, count]));
+        for part in counts.chunks(ROWS_MAX) {
+            let column = |at: usize| Vec::from_iter(part.iter().map(|row| row[at].cast_signed()));
+            statements.push((0..3).fold(Statement::new(WRITE_COUNTS), |it, at| it.with(column(at), Type::INT8_ARRAY)));
+        }
+        if !counts.is_empty() {
+            statements
+                .push(Statement::new("INSERT INTO counts (book) VALUES ($1)").with(self.book.to_vec(), Type::BYTEA));
+        }
+        statements
+    }
+}
+
+/// Writes the attached record, if there is one, in the open transaction.
+pub async fn write_attached(leased: &LeasedConnection) -> Result<(), PostgresError> {
+    let attachment = leased.connector.attachment.locked().clone();
+    for statement in attachment.as_deref().unwrap_or_default() {
+        within(SCAN_LIMIT, statement.run(&leased.connection.client)).await?;
+    }
+    Ok(())
+}
+
+async fn write_alone(leased: LeasedConnection) -> Result<(), PostgresError> {
+    let client = &leased.connection.client;
+    let prelude = leased.connector.prelude("ISOLATION LEVEL READ COMMITTED");
+    within(leased.timeout(), client.batch_execute(&prelude)).await?;
+    write_attached(&leased).await?;
+    within(leased.timeout(), client.batch_execute("COMMIT")).await?;
+    leased.release();
+    Ok(())
+}
+
+fn unsigned(row: &Row, column: usize) -> Result<u64, tokio_postgres::Error> {
+    row.try_get::<_, i64>(column).map(i64::cast_unsigned)
+}

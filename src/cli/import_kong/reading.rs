@@ -1,0 +1,105 @@
+//! Reads Kong's tables into entities, and reports the rows that are left out.
+
+use tidegate_base::clock::unix_s;
+use tidegate_entity::Kind;
+use tidegate_entity::catalog::Catalog;
+use tidegate_entity::declarative::kong_import::{KongImport, RefusedRow, SkippedRows};
+use tidegate_entity::kind::plugin_declaration::Plugins;
+use tidegate_proto::Revision;
+use tidegate_store::StoreError;
+use tidegate_store::postgres::{KongTables, PostgresAccess};
+
+use crate::cli::import_kong::older_plugins;
+use crate::cli::progress::StepProgress;
+use crate::cli::terminal::without_controls;
+
+/// Number of rows of one table after which the progress on a terminal is updated.
+const STEP_ROWS: usize = 100;
+
+/// Number of rows of one table after which a line of a log shows the progress.
+const PROGRESS_ROWS: usize = 10_000;
+
+/// The configuration of Kong at one moment.
+pub(super) struct KongContents {
+    pub entities: Catalog,
+    pub refused: Vec<RefusedRow>,
+    /// From `KongTables::digest`.
+    pub digest: String,
+}
+
+pub(super) async fn open(source: &PostgresAccess) -> Result<KongTables, StoreError> {
+    let schema = source.options.schema.as_deref().unwrap_or_default();
+    let missing = || StoreError::Schema(format!("the schema '{schema}' has no tables of Kong"));
+    KongTables::open(source.clone()).await?.ok_or_else(missing)
+}
+
+pub(super) async fn contents(
+    source: &PostgresAccess,
+    plugins: &Plugins,
+    progress: &StepProgress,
+) -> Result<KongContents, StoreError> {
+    let tables = open(source).await?;
+    progress.print(&format!("Reading the tables of Kong {}...\n", tables.release));
+    let empty = Catalog::default();
+    let mut import = KongImport::new(&empty, plugins, unix_s(), tables.release.major < 3);
+    read(&tables, &mut import, progress).await?;
+    let digest = tables.digest().await?;
+    drop(tables);
+
+    report(&import, progress);
+    let refused = std::mem::take(&mut import.refused);
+    Ok(KongContents { entities: Catalog::of(import.into_entities(), Revision::default()), refused, digest })
+}
+
+/// Prints rows with their reasons, even with `--quiet`.
+pub(super) fn print_rows(title: &str, rows: &[RefusedRow], progress: &StepProgress) {
+    if !rows.is_empty() {
+        progress.print_problem(&format!("{title}: {}\n", rows.len()));
+    }
+    for row in rows {
+        progress.print_problem(&format!("  {}\n", without_controls(&row.to_string())));
+    }
+}
+
+/// Reads and checks all rows. A table comes after the tables that it refers to.
+async fn read(tables: &KongTables, import: &mut KongImport<'_>, progress: &StepProgress) -> Result<(), StoreError> {
+    tables.read(&["workspaces"], false, |row| import.add_workspace(&row)).await?;
+    for kind in Kind::all() {
+        let own_name = [kind.declaration().name];
+        let names: &[&str] = if kind.kong_tables.is_empty() { &own_name } else { kind.kong_tables };
+        let mut rows = 0;
+        let before = import.accepted;
+        progress.step(format!("reading {kind}"));
+        let newest_first = import.needs_newest_first(*kind);
+        let receive = |mut row| {
+            if *kind == Kind::PLUGINS {
+                older_plugins::convert(&mut row, tables.release);
+            }
+            import.add(*kind, row);
+            rows += 1;
+            if rows % STEP_ROWS == 0 {
+                progress.step(format!("reading {kind}: {rows} rows"));
+            }
+            if rows % PROGRESS_ROWS == 0 {
+                progress.print_for_log(&format!("  {kind}: {rows} rows so far\n"));
+            }
+        };
+        tables.read(names, newest_first, receive).await?;
+        if rows > 0 {
+            progress.print(&format!("  {kind}: {} of {rows}\n", import.accepted - before));
+        }
+    }
+    Ok(())
+}
+
+fn report(import: &KongImport<'_>, progress: &StepProgress) {
+    let SkippedRows { expired, superseded, .. } = import.skipped;
+    let skipped = [(expired, "have expired"), (superseded, "are older states of a target")];
+    for (count, reason) in skipped.into_iter().filter(|(count, _)| *count > 0) {
+        progress.print(&format!("Left out: {count} rows, which {reason}\n"));
+    }
+    for warning in import.warnings() {
+        progress.print_problem(&format!("Warning: {}\n", without_controls(&warning)));
+    }
+    print_rows("Rows that cannot be imported", &import.refused, progress);
+}

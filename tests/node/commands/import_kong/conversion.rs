@@ -1,0 +1,67 @@
+//! The rows of older releases of Kong, and those of other workspaces.
+
+use serde_json::{Value, json};
+
+use crate::commands::import_kong::shop::{plugin, prints, shop};
+
+#[test]
+fn older_plugin_configs_are_converted_with_warnings() {
+    let (database, node) = shop("public");
+    let url = "http://127.0.0.1:1";
+    let redis =
+        json!({"minute": 1, "redis_host": null, "redis_port": 6380, "redis_password": null, "redis_ssl": false});
+    let session = json!({"secret": "s", "cookie_lifetime": 60, "cookie_idletime": null, "cookie_renew": 600, "cookie_samesite": "off"});
+    let acme = json!({"account_email": "a@a.test", "storage_config": {"redis": {"auth": "x", "host": null, "port": null, "database": null}}});
+    let model = json!({"provider": "anthropic", "name": "m", "options": {"anthropic_version": "1", "max_tokens": 1}});
+    let ai = json!({"route_type": "llm/v1/completions", "model": model, "logging": {"log_statistics": true},
+        "auth": {"header_name": "a", "header_value": "b"}});
+    let cases = [
+        ("post-function", json!({"functions": [], "access": ["return"]}), "/access", json!(["return"])),
+        ("pre-function", json!({"functions": ["return"], "access": []}), "/access", json!(["return"])),
+        (
+            "aws-lambda",
+            json!({"aws_region": "a", "function_name": "f", "proxy_scheme": null}),
+            "/function_name",
+            json!("f"),
+        ),
+        (
+            "http-log",
+            json!({"http_endpoint": url, "headers": {"a": ["b", "c"], "d": []}}),
+            "/headers",
+            json!({"a": "b, c"}),
+        ),
+        ("prometheus", json!({"per_consumer": false}), "/status_code_metrics", json!(true)),
+        ("rate-limiting", redis, "/redis/port", json!(6380)),
+        ("session", session, "/rolling_timeout", json!(60)),
+        ("acme", acme, "/storage_config/redis/password", json!("x")),
+        (
+            "opentelemetry",
+            json!({"endpoint": url, "queue": {"max_batch_size": 1}}),
+            "/queue/max_batch_size",
+            json!(200),
+        ),
+        ("ai-proxy", ai, "/logging/log_statistics", json!(false)),
+    ];
+    database.sql(&cases.iter().map(|(name, config, ..)| plugin(name, config)).collect::<String>());
+    database.sql("UPDATE schema_meta SET executed = '{015_270_to_280}'; UPDATE routes SET path_handling = 'v1'");
+
+    prints(&node, "migrations import-kong -q", 0, &["routes 'all': path_handling v1 has no effect"]);
+    let query = "SELECT json_object_agg(doc ->> 'name', doc -> 'config') FROM tidegate.entities WHERE kind = 'plugins'";
+    let configs: Value = serde_json::from_str(&database.sql(query)).unwrap();
+    for (name, _, path, expected) in &cases {
+        assert_eq!(configs[*name].pointer(path), Some(expected), "{name}");
+    }
+    prints(&node, "migrations import-kong --replace", 0, &["Changes: 0"]);
+}
+
+#[test]
+fn rows_of_other_workspaces_are_refused() {
+    let (database, node) = shop("public");
+    database.sql(
+        "INSERT INTO workspaces (id, name) VALUES (gen_random_uuid(), E'te\\033am');
+         INSERT INTO services (id, name, host, ws_id) SELECT id, 'theirs', 'a.test', id FROM workspaces WHERE name <> 'default'",
+    );
+    let named = ["services 'theirs'", "the workspace 'team'"];
+    prints(&node, "migrations deploy -q", 1, &named);
+    prints(&node, "migrations deploy -q --partial", 0, &named);
+}
