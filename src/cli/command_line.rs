@@ -1,13 +1,21 @@
 //! Parses the command line. Mistakes get the messages and the exit status of Kong, on which scripts rely.
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Command, CommandFactory, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches};
 
+use crate::cli::arguments::remote::REMOTE;
 use crate::cli::arguments::{Invocation, OPTIONS_OF_SUBCOMMANDS};
 use crate::cli::terminal::without_controls;
 
 /// Layout of each help text. The usage comes first, as in Kong.
 const HELP_TEMPLATE: &str = "{usage-heading} {usage}\n\n{about}\n\n{all-args}{after-help}";
+
+/// The commands that refuse two values for one option. In the others the last one counts, as in Kong.
+const WITH_SINGLE_VALUES: [&str; 8] = ["explain", "history", "limits", "rollout", "tail", "token", "top", "usage"];
+
+/// Words for which the most similar command does something else: the parent command, the word, and what is meant.
+const MEANT_COMMANDS: [(Option<&str>, &str, &str); 2] =
+    [(None, "status", "health"), (Some("rollout"), "status", "show")];
 
 /// The reason why no command is executed, with the text to print.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,7 +30,11 @@ pub(crate) fn parse(mut words: Vec<String>) -> Result<Invocation, EarlyExit> {
         "version".clone_into(first);
     }
     let parsed = commands().try_get_matches_from(&words).and_then(|matches| Invocation::from_arg_matches(&matches));
-    parsed.map_err(|error| early_exit(&error, words.get(1..).unwrap_or_default()))
+    let invocation = parsed.map_err(|error| early_exit(&error, words.get(1..).unwrap_or_default()))?;
+    match repetition(&words) {
+        Some(mistake) => Err(EarlyExit::ConsumptionError(format!("tidegate: {}\n", without_controls(&mistake)))),
+        None => Ok(invocation),
+    }
 }
 
 /// Returns the tree of all commands and options.
@@ -47,6 +59,40 @@ fn in_kongs_style(command: Command) -> Command {
     })
 }
 
+/// Returns the error for an option that has got different values, of which the command would use only the last.
+fn repetition(words: &[String]) -> Option<String> {
+    let program = commands();
+    let collecting = WITH_SINGLE_VALUES.iter().fold(program.clone(), |all, name| all.mut_subcommand(name, collecting));
+    repetition_in(&program, &collecting.try_get_matches_from(words).ok()?)
+}
+
+/// Makes a command and its subcommands keep all values of their options.
+fn collecting(command: Command) -> Command {
+    let command = command.mut_subcommands(collecting);
+    command.mut_args(|option| if has_single_value(&option) { option.action(ArgAction::Append) } else { option })
+}
+
+fn repetition_in(command: &Command, matches: &ArgMatches) -> Option<String> {
+    let own = command.get_arguments().filter(|option| has_single_value(option)).find_map(|option| {
+        let mut values = matches.get_raw(option.get_id().as_str())?.map(|value| value.to_string_lossy());
+        let first = values.next()?;
+        let other = values.find(|value| *value != first)?;
+        let name = option.get_long()?;
+        Some(format!("--{name} takes one value, but got '{first}' and '{other}': run the command once for each"))
+    });
+    own.or_else(|| {
+        let (name, matches) = matches.subcommand()?;
+        repetition_in(command.find_subcommand(name)?, matches)
+    })
+}
+
+/// The options that select a node are exempt, so that a command line can override those of a shell alias.
+fn has_single_value(option: &Arg) -> bool {
+    matches!(option.get_action(), ArgAction::Set)
+        && !option.is_positional()
+        && option.get_help_heading() != Some(REMOTE)
+}
+
 fn early_exit(error: &clap::Error, words: &[String]) -> EarlyExit {
     let text = error.render().to_string();
     if !error.use_stderr() {
@@ -68,7 +114,8 @@ fn early_exit(error: &clap::Error, words: &[String]) -> EarlyExit {
         }
         _ => return EarlyExit::ConsumptionError(format!("tidegate: {}", text.trim_start_matches("error: "))),
     };
-    let suggestion = suggestion(error).map(|word| format!("Did you mean '{word}'?"));
+    let meant = meant_command(parent(words).as_deref(), &context(ContextKind::InvalidSubcommand));
+    let suggestion = meant.or(suggestion(error).map(String::as_str)).map(|word| format!("Did you mean '{word}'?"));
     let help = "For more information, try '--help'.".to_owned();
     let parts = [without_controls(&mistake), suggestion.unwrap_or_default(), context(ContextKind::Usage), help];
     let parts: Vec<_> = parts.into_iter().filter(|part| !part.is_empty()).collect();
@@ -80,6 +127,10 @@ fn parent(words: &[String]) -> Option<String> {
     let program = commands();
     let command = words.iter().find_map(|word| program.find_subcommand(word))?;
     command.has_subcommands().then(|| command.get_name().to_owned())
+}
+
+fn meant_command(parent: Option<&str>, word: &str) -> Option<&'static str> {
+    MEANT_COMMANDS.iter().find(|(above, typed, _)| *above == parent && *typed == word).map(|(.., meant)| *meant)
 }
 
 /// Returns the command or option that is most similar to the unknown one.
@@ -146,6 +197,25 @@ mod tests {
     }
 
     #[test]
+    fn a_selection_with_two_values_is_refused() {
+        for command in ["usage", "usage statements", "limits reset", "limits credit 5", "tail", "explain /"] {
+            let line = format!("{command} --consumer ann --consumer=bob");
+            check_wrong(&line, "tidegate: --consumer takes one value, but got 'ann' and 'bob'");
+            let harmless = "--consumer ann --consumer ann --json --json -c a -c b --token-file a --token-file b";
+            assert!(parsed(&format!("{command} {harmless}")).is_ok(), "{command}");
+        }
+        check_wrong("token create a --role read --role admin", "tidegate: --role takes one value");
+    }
+
+    #[test]
+    fn time_limits_can_have_units() {
+        let ProgramCommand::Stop(options) = parsed("stop -t 1 -t 10m --wait 15").unwrap().command else { panic!() };
+        assert_eq!((options.timeout, options.wait), (600, 15));
+        assert!(matches!(parsed("cluster leave -t 2m").unwrap().command, ProgramCommand::Cluster { timeout: 120, .. }));
+        assert!(parsed("rollout start a --stage fra --watch --timeout 10m").is_ok());
+    }
+
+    #[test]
     fn command_lines_of_scripts_are_accepted() {
         for line in [
             "--version -a",
@@ -181,6 +251,8 @@ mod tests {
     fn mistakes_get_kongs_messages_and_a_suggestion() {
         check_wrong("xyz", "No such command: xyz\n\nUsage: tidegate ");
         check_wrong("strat", "No such command: strat\n\nDid you mean 'start'?\n\nUsage: tidegate ");
+        check_wrong("status", "No such command: status\n\nDid you mean 'health'?");
+        check_wrong("rollout status a", "No such command for rollout: status\n\nDid you mean 'show'?");
         check_wrong("migrations nope", "No such command for migrations: nope");
         check_wrong("start --bogus", "tidegate: unrecognized parameter: bogus\n\nUsage: tidegate start");
         check_wrong("top --onec", "tidegate: unrecognized parameter: onec\n\nDid you mean '--once'?");

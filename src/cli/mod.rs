@@ -113,7 +113,10 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
             block_on(async { Ok(changes::rollout::run(global, *command).await) })??;
         }
         ProgramCommand::Erase(options) => block_on(changes::erase::run(global, &options))?,
-        ProgramCommand::Explain(options) => block_on(explain::run(global, &options))?,
+        ProgramCommand::Explain(options) => match &options.log {
+            Some(file) => explain::log_check::run(global, &options, file)?,
+            None => block_on(explain::run(global, &options))?,
+        },
         ProgramCommand::Limits { command, options } => {
             block_on(limits::run(global, command.map(|command| *command), *options))?
         }

@@ -10,6 +10,10 @@ use crate::settings::value::ValueType;
 /// Pairs of quotation marks, with those of word processors.
 const QUOTES: [(char, char); 4] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’')];
 
+/// The settings besides secrets that are valid with quotes, and then mean something else.
+const FREE_TEXTS: [&str; 6] =
+    ["prefix", "pg_user", "pg_database", "pg_schema", "proxy_access_log_format", "vault_env_prefix"];
+
 /// Returns the value of a setting without stray characters, and the end of a warning if some remain.
 pub(super) fn clean<'a>(property: &Property, text: &'a str) -> (&'a str, Option<&'static str>) {
     let text = match property.name {
@@ -20,10 +24,8 @@ pub(super) fn clean<'a>(property: &Property, text: &'a str) -> (&'a str, Option<
         _ if property.secret => text.trim_end_matches('\r'),
         _ => text.trim(),
     };
-    let is_directive = property.name.starts_with("nginx_") || property.name.ends_with("_log");
-    let is_free_text = matches!(property.value_type, ValueType::Text) && !is_directive;
     match unquoted(text) {
-        Some(inner) if !is_free_text => (inner, None),
+        Some(inner) if !is_free_text(property) => (inner, None),
         Some(_) => (text, Some("is enclosed in quotes, which count as part of the value")),
         None if text.trim() != text && !text.trim().contains('\n') && property.name != "declarative_config_string" => {
             (text, Some("begins or ends with white space, which counts as part of the value"))
@@ -42,4 +44,10 @@ pub(super) fn clean<'a>(property: &Property, text: &'a str) -> (&'a str, Option<
 pub(super) fn unquoted(text: &str) -> Option<&str> {
     let between = |(open, close)| text.strip_prefix(open)?.strip_suffix(close).filter(|inner| !inner.contains(close));
     QUOTES.into_iter().find_map(between)
+}
+
+fn is_free_text(property: &Property) -> bool {
+    // The key of a certificate is a path or PEM.
+    let is_password = property.secret && !property.name.ends_with("_cert_key");
+    matches!(property.value_type, ValueType::Text) && (is_password || FREE_TEXTS.contains(&property.name))
 }

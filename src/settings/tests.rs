@@ -258,6 +258,16 @@ fn files_as_people_save_them_give_the_same_settings() {
 }
 
 #[test]
+fn quotes_around_names_hosts_and_sizes_are_removed() {
+    let file = "database = postgres\nregion = 'fra'\nnode_id = 'a'\npg_host = '127.0.0.1'\nhistory_max_size = '8m'";
+    for quote in ["'", "\""] {
+        let settings = load_bytes(file.replace('\'', quote).as_bytes(), &[]).unwrap();
+        assert_eq!((settings.node.region.as_str(), settings.warnings()), ("fra", Vec::new()));
+        assert_eq!(settings.document, load_bytes(file.replace('\'', "").as_bytes(), &[]).unwrap().document);
+    }
+}
+
+#[test]
 fn probable_mistakes_are_named_with_their_place() {
     let file = "log_levl = warn\nlog_level: warn\npg_user = \"zoë\"\npg_password = a#b";
     let settings = load_bytes(file.as_bytes(), &[("TIDEGATE_LOGLEVEL", "warn"), ("KONG_VERSION", "3")]).unwrap();

@@ -7,4 +7,5 @@ mod redaction;
 pub mod reply;
 pub mod reply_stream;
 pub mod server;
+pub mod time;
 pub mod typed;

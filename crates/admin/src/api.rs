@@ -112,7 +112,9 @@ impl AdminService for AdminApi {
     }
 
     fn rejection(&self, head: &Parts, is_loopback: bool) -> Option<Reply> {
-        let unauthorized = self.auth.rejection(&head.method, &head.headers);
+        let endpoint = (head.method == Method::POST).then(|| table::find(head.uri.path())).flatten();
+        let only_reads = endpoint.is_some_and(|(endpoint, _)| endpoint.only_reads(&head.method));
+        let unauthorized = self.auth.rejection(if only_reads { &Method::GET } else { &head.method }, &head.headers);
         unauthorized.or_else(|| self.header_options.sites.rejection(head, is_loopback))
     }
 
@@ -140,7 +142,8 @@ impl AdminService for AdminApi {
         if head.method == Method::HEAD {
             head.method = Method::GET;
         }
-        let is_write = head.method != Method::GET;
+        let only_reads = matches!(&target, Target::Fixed(endpoint, _) if endpoint.only_reads(&head.method));
+        let is_write = head.method != Method::GET && !only_reads;
         let caller = match self.authorize(&head, &target, is_write) {
             Ok(caller) => caller,
             Err(refusal) => return refusal,

@@ -11,9 +11,11 @@ use tidegate_access::scope::ScopeView;
 use tidegate_access::token::Role;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::server::service::ClientIp;
+use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
 use tidegate_entity::history::format::HistoryAuthor;
 use tidegate_entity::{Change, Entity, Kind};
+use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
 use crate::access::identity::Identity;
@@ -76,6 +78,17 @@ impl Caller {
     pub(crate) fn sees_secrets(&self, kind: Kind) -> bool {
         let role = self.identity.role();
         role != Role::Read && Right::of_kind(kind).admits(role, true)
+    }
+
+    /// Returns the id of the consumer with this `custom_id`, if the caller sees it. An id or a username takes precedence.
+    pub(crate) fn consumer_by_custom_id(&self, ledger: &Ledger, key: &str) -> Option<Uuid> {
+        ledger.read(|catalog| {
+            let draft = Draft::new(catalog, unix_s());
+            let by_id = key.parse().ok().and_then(|id| draft.get(Kind::CONSUMERS, id));
+            let named = by_id.or_else(|| draft.by_key(Kind::CONSUMERS, "username", key));
+            let consumer = draft.by_key(Kind::CONSUMERS, "custom_id", key)?;
+            (named.is_none() && self.sees(&consumer, &draft)).then(|| consumer.id())
+        })
     }
 
     /// Refuses a transaction unless the caller may make all its edits. `draft` has them already.

@@ -6,6 +6,7 @@ use http::{Method, StatusCode};
 use serde_json::json;
 use tidegate_access::token::{NamedToken, TokenSecret};
 use tidegate_admin_http::reply::{self, Reply, ReplyResult};
+use tidegate_admin_http::time;
 use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::declare::check::UNKNOWN;
 use tidegate_entity::declare::rules::value_at;
@@ -84,6 +85,10 @@ fn plan_creation(entities: EntityApi<'_>, mut input: Doc, is_open: bool) -> Resu
     if RESERVED_NAMES.contains(&name) || Uuid::try_parse(name).is_ok() {
         let text = format!("'{name}' would be taken for another actor or for an id: choose another name");
         return Err(reply::rejected(invalid("name", &text)));
+    }
+    if let Some(ttl_s) = value_at(&input, "ttl").as_str().and_then(|text| time::count::<u64>(text, time::SECOND)) {
+        // A `ttl` of 0 never expires, which `0s` does not say.
+        input.extend((ttl_s > 0).then(|| ("ttl".to_owned(), ttl_s.into())));
     }
     let text = TokenSecret::generate();
     let derived = TokenSecret::parse(text.as_bytes()).and_then(|secret| Some((secret.hash(), secret.public_key()?)));

@@ -8,7 +8,7 @@ use crate::cli::arguments::remote::RemoteOptions;
 #[derive(Debug, Args)]
 pub(crate) struct HistoryOptions {
     /// Only changes of this entity and of those that belong to it; it may be deleted
-    #[arg(long, value_name = "NAME|ID")]
+    #[arg(long, value_name = "[KIND/]NAME|ID")]
     pub entity: Option<String>,
     /// Only changes of this kind, such as services or plugins
     #[arg(long, value_name = "KIND")]
@@ -16,7 +16,7 @@ pub(crate) struct HistoryOptions {
     /// Only changes by this token, consumer or address
     #[arg(long, value_name = "NAME")]
     pub actor: Option<String>,
-    /// Only changes from this time on, such as 2h or 2027-01-31T12:00:00Z
+    /// Only changes from this time on, such as 2h, 2027-01-31 or 2027-01-31T12:00:00Z
     #[arg(long, value_name = "TIME")]
     pub since: Option<String>,
     /// The number of entries, up to 1000

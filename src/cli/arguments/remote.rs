@@ -5,7 +5,7 @@ use clap::{Args, ValueHint};
 use crate::cli::admin_url::AdminUrl;
 
 /// Heading of the options in `RemoteOptions`.
-const REMOTE: &str = "Options for another node";
+pub(crate) const REMOTE: &str = "Options for another node";
 
 /// The options that select a node other than the one in the prefix.
 #[derive(Debug, Default, Args)]

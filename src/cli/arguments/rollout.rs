@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
+use crate::cli::arguments::duration;
 use crate::cli::arguments::remote::RemoteOptions;
 
 #[derive(Debug, Subcommand)]
@@ -34,7 +35,7 @@ pub(crate) enum RolloutCommand {
         #[arg(long)]
         watch: bool,
         /// Abort the rollout if it has not ended after this time
-        #[arg(long, value_name = "SECONDS", requires = "watch")]
+        #[arg(long, value_name = "DURATION", requires = "watch", value_parser = duration::seconds)]
         timeout: Option<u64>,
     },
     /// Make all changes now, in one transaction
@@ -67,16 +68,18 @@ pub(crate) struct RolloutOptions {
 
 /// Returns a stage as the Admin API takes it.
 fn stage(text: &str) -> Result<Value, String> {
-    let mut parts = text.split(':');
+    let mut parts = text.split(':').map(str::trim);
     let mut stage = match parts.next().unwrap_or_default() {
         "all" => json!({}),
-        regions => json!({ "regions": regions.split(',').collect::<Vec<_>>() }),
+        regions => json!({ "regions": regions.split(',').map(str::trim).collect::<Vec<_>>() }),
     };
     for part in parts {
-        let units = [("%", "percent", 1), ("s", "seconds", 1), ("m", "seconds", 60), ("h", "seconds", 3_600)];
-        let read = units.into_iter().find_map(|(unit, member, factor)| {
-            Some((member, u64::from(part.strip_suffix(unit)?.parse::<u32>().ok()?) * factor))
-        });
+        let read = match part.strip_suffix('%') {
+            Some(share) => share.trim().parse::<u64>().ok().map(|percent| ("percent", percent)),
+            // A bare number could be either.
+            None if part.parse::<u64>().is_ok() => None,
+            None => duration::seconds(part).ok().map(|seconds| ("seconds", seconds)),
+        };
         let (member, number) = read
             .filter(|(member, _)| stage.get(member).is_none())
             .ok_or_else(|| format!("'{part}' is no share or duration: write a stage such as fra,ams:10%:5m"))?;
@@ -89,5 +92,7 @@ fn stage(text: &str) -> Result<Value, String> {
 fn a_stage_has_regions_and_optionally_a_share_and_a_duration() {
     assert_eq!(stage("all"), Ok(json!({})));
     assert_eq!(stage("fra,ams:5m:10%"), Ok(json!({"regions": ["fra", "ams"], "percent": 10, "seconds": 300})));
+    assert_eq!(stage("fra, ams: 1h30m"), Ok(json!({"regions": ["fra", "ams"], "seconds": 5_400})));
+    assert_eq!(stage("all:1d"), Ok(json!({"seconds": 86_400})));
     assert!(["fra:10", "fra:1s:2s", "fra:", "fra:-1%"].into_iter().all(|text| stage(text).is_err()));
 }

@@ -3,9 +3,8 @@
 use clap::{Args, Subcommand};
 use tidegate_entity::kinds::credentials::admin_token::ROLES;
 
+use crate::cli::arguments::duration;
 use crate::cli::arguments::remote::RemoteOptions;
-
-const UNITS_S: [(char, u64); 4] = [('s', 1), ('m', 60), ('h', 3_600), ('d', 86_400)];
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum TokenCommand {
@@ -42,7 +41,7 @@ pub(crate) struct NewTokenOptions {
     #[arg(long, value_name = "ROLE", value_parser = clap::builder::PossibleValuesParser::new(ROLES.iter().copied()))]
     pub role: String,
     /// Let it expire after this time, such as 12h or 90d
-    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
     pub ttl: Option<u64>,
     /// Limit it to entities with this tag; can be repeated
     #[arg(long, value_name = "TAG")]
@@ -61,7 +60,6 @@ pub(crate) struct NewTokenOptions {
 }
 
 fn seconds(text: &str) -> Result<u64, &'static str> {
-    let with_unit = UNITS_S.iter().find_map(|(unit, s)| text.strip_suffix(*unit)?.parse::<u64>().ok()?.checked_mul(*s));
-    let seconds = with_unit.or_else(|| text.parse().ok()).filter(|seconds| *seconds > 0);
+    let seconds = duration::seconds(text).ok().filter(|seconds| *seconds > 0);
     seconds.ok_or("expected a time above 0, such as 90s, 10m, 12h or 90d")
 }

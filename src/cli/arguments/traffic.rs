@@ -1,6 +1,6 @@
 //! The options of the commands that show requests and their limits.
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueHint};
 use http::HeaderValue;
 use uuid::Uuid;
 
@@ -10,18 +10,25 @@ use crate::cli::traffic_table::SortColumn;
 #[derive(Debug, Args)]
 pub(crate) struct ExplainOptions {
     /// The method and the URL of the request; the default method is GET
-    #[arg(value_name = "[METHOD] URL")]
-    pub method_or_url: String,
+    #[arg(value_name = "[METHOD] URL", required_unless_present = "log")]
+    pub method_or_url: Option<String>,
     /// The URL, if a method precedes it
     #[arg(hide = true)]
     pub url: Option<String>,
+    /// List the requests in this log of Kong that would get another route or none; - is stdin
+    #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+    #[arg(conflicts_with_all = ["method_or_url", "client_ip", "consumer"])]
+    pub log: Option<String>,
+    /// The host for lines of the log that name none; can be repeated
+    #[arg(long, value_name = "[https://]HOST", conflicts_with = "method_or_url")]
+    pub host: Vec<String>,
     /// A header of the request; can be repeated
     #[arg(short = 'H', long, value_name = "NAME:VALUE")]
     pub header: Vec<String>,
     /// The address of the client
     #[arg(long, value_name = "IP")]
     pub client_ip: Option<String>,
-    /// The consumer that sends the request, by name or id
+    /// The consumer that sends the request, by name, id or custom_id
     #[arg(long, value_name = "NAME")]
     pub consumer: Option<String>,
     /// Print JSON
@@ -72,7 +79,7 @@ pub(crate) enum LimitsCommand {
 /// The options that select counters. Without any, `limits` lists the most used counters.
 #[derive(Debug, Args)]
 pub(crate) struct ConsumptionOptions {
-    /// The consumer of the client, by name or id
+    /// The consumer of the client, by name, id or custom_id
     #[arg(long, value_name = "NAME")]
     pub consumer: Option<String>,
     /// The credential of the client
@@ -111,7 +118,7 @@ pub(crate) struct ConsumptionOptions {
 
 #[derive(Debug, Args)]
 pub(crate) struct ReportOptions {
-    /// The start, as a date or a time; by default, that of the month
+    /// The start, such as 2027-01-31 or 7d; by default, that of the month
     #[arg(long, value_name = "TIME")]
     pub from: Option<String>,
     /// The end, which is not included; by default, that of the current month
@@ -119,8 +126,8 @@ pub(crate) struct ReportOptions {
     pub to: Option<String>,
     /// Any of consumer (default), credential, service, route, region, day, hour
     #[arg(long, value_name = "A,B")]
-    pub by: Option<String>,
-    /// Only this consumer, by name or id
+    pub by: Vec<String>,
+    /// Only this consumer, by name, id or custom_id
     #[arg(long, value_name = "NAME")]
     pub consumer: Option<String>,
     /// Only this service, by name or id
@@ -151,7 +158,7 @@ pub(crate) struct StatementOptions {
     /// Instead, the periods that end after this time and not after --at
     #[arg(long, value_name = "TIME")]
     pub ended_after: Option<String>,
-    /// Only this consumer, by name or id
+    /// Only this consumer, by name, id or custom_id
     #[arg(long, value_name = "NAME")]
     pub consumer: Option<String>,
     /// Only the customers who had this plan
@@ -190,7 +197,7 @@ pub(crate) struct TailOptions {
     /// Only requests of this service, by name or id
     #[arg(long, value_name = "NAME")]
     pub service: Option<String>,
-    /// Only requests of this consumer, by name or id
+    /// Only requests of this consumer, by name, id or custom_id
     #[arg(long, value_name = "NAME")]
     pub consumer: Option<String>,
     /// Only this status or class, such as 404 or 5xx
@@ -223,8 +230,8 @@ pub(crate) struct TopOptions {
     /// Only this route, by name or id
     #[arg(long, value_name = "NAME")]
     pub route: Option<String>,
-    /// Period of the figures, at most 900
-    #[arg(long, value_name = "SECONDS", default_value = "10")]
+    /// Period of the figures, at most 15m
+    #[arg(long, value_name = "DURATION", default_value = "10")]
     pub window: String,
     /// Sort by route, requests (default), 4xx, 5xx, p50, p95 or p99
     #[arg(long, value_name = "COLUMN", default_value = "requests", hide_default_value = true)]

@@ -72,6 +72,10 @@ fn reason(error: &io::Error) -> String {
 fn db_import(file: &str, settings: &Settings) -> Result<(), CommandFailure> {
     needs_database("db_import", settings)?;
     let loaded = parse(file, settings)?;
+    if matches!(settings.database, Database::Embedded) && pid_file::running(&settings.node.prefix).is_some() {
+        let way_out = "stop it first with 'tidegate stop', or send the file to its Admin API with 'deck gateway apply'";
+        return Err(format!("{} is in use by the running node: {way_out}", store_name(settings)).into());
+    }
     print("parse successful, beginning import\n");
     let progress = StepProgress::new(false);
     let count = loaded.checked.len();

@@ -30,10 +30,11 @@ const TEXT_COLUMNS: usize = 6;
 
 pub(crate) async fn run(global: &GlobalOptions, options: &ReportOptions) -> Result<(), String> {
     let ReportOptions { from, to, by, consumer, service, route, columns, export } = options;
+    let by = (!by.is_empty()).then(|| by.join(","));
     let named = [
         ("from", from),
         ("to", to),
-        ("by", by),
+        ("by", &by),
         ("consumer", consumer),
         ("service", service),
         ("route", route),

@@ -16,6 +16,7 @@ pub(crate) mod models;
 mod proto_schemas;
 pub mod rollout_notice;
 pub mod rollouts;
+pub mod route_probes;
 pub mod shared;
 pub(crate) mod timeline;
 pub mod tokens;

@@ -20,7 +20,7 @@ pub(crate) const LIST: PathOperations = &[ApiOperation::own(
     optional("kind", Text, "Only changes of this kind, such as `services` or `key-auths`."),
     optional("entity", Text, "Only changes of the entity with this id or name, and of those that belong to it."),
     optional("actor", Text, "Only entries with this `actor`, `consumer` or `client`."),
-    optional("since", Text, "Only entries from this time on: `10m`, `2h`, `7d`, RFC 3339, or Unix seconds."),
+    optional("since", Text, "Only entries from this time on: `10m`, `7d ago`, a date, RFC 3339, or Unix seconds."),
     SIZE,
     OFFSET,
 ])];
@@ -56,7 +56,7 @@ pub(crate) const RESTORE_TIME: PathOperations = &[ApiOperation::own(
     OUTCOMES,
 )
 .query(&[
-    member("to", Text, "The time: `10m`, `2h`, `7d`, RFC 3339, or Unix seconds."),
+    member("to", Text, "The time: `10m`, `7d ago`, a date, RFC 3339, or Unix seconds."),
     CREDENTIALS,
     EXPECT,
     DRY_RUN,

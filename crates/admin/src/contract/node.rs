@@ -2,6 +2,7 @@
 
 use crate::answers::counters::LimitMode;
 use crate::answers::explanation::Explanation;
+use crate::answers::route_probes::ProbedRoutes;
 use crate::contract::operation::{ApiOperation, ApiResponse, PathOperations, ResponseContent, empty, json};
 use crate::contract::shape::JsonShape::{Any, Boolean, Either, Integer, List, Map, Named, Object, Text, Uuid, Word};
 use crate::contract::shape::{JsonMember, JsonShape, member, optional, shape_of};
@@ -146,7 +147,9 @@ pub(crate) const SET_CLUSTER_LOG_LEVEL: PathOperations = &[ApiOperation {
     ..SET_LOG_LEVEL[0]
 }];
 
-pub(crate) const EXPLAIN: PathOperations = &[ApiOperation::own(
+pub(crate) const EXPLAIN: PathOperations = &[EXPLAIN_REQUEST, ApiOperation { only_reads: true, ..MATCH_REQUESTS }];
+
+const EXPLAIN_REQUEST: ApiOperation<'static> = ApiOperation::own(
     "GET",
     "explain_request",
     "Shows the route, plugins and targets that a request would get, without sending it.",
@@ -158,9 +161,31 @@ pub(crate) const EXPLAIN: PathOperations = &[ApiOperation::own(
     optional("header", List(&Text), "A header as `Name: value`; repeat the argument for several."),
     optional("client_ip", Text, "The address of the client; `127.0.0.1` by default."),
     optional("sni", Text, "The TLS server name; the host of an `https` URL by default."),
-    optional("consumer", Text, "The id or username of the consumer."),
-    optional("rollout", Text, "The name of a rollout whose changes apply, as with the header `Tidegate-Rollout`."),
-])];
+    optional("consumer", Text, "The id, username or `custom_id` of the consumer."),
+    EXPLAINED_ROLLOUT,
+]);
+
+const MATCH_REQUESTS: ApiOperation<'static> = ApiOperation::own(
+    "POST",
+    "match_requests",
+    "Shows the routes that many requests would get, without sending them; the right to read suffices.",
+    &[json(200, "The routes.", shape_of::<ProbedRoutes>())],
+)
+.query(&[EXPLAINED_ROLLOUT])
+.body(Object(&[member("requests", List(&ROUTE_PROBE), "The requests, in at most 1 MiB of JSON.")]));
+
+const EXPLAINED_ROLLOUT: JsonMember =
+    optional("rollout", Text, "The name of a rollout whose changes apply, as with the header `Tidegate-Rollout`.");
+
+const ROUTE_PROBE: JsonShape = Object(&[
+    member("method", Text, "The method."),
+    member("target", Text, "The path and the query, as the client sends them."),
+    optional("host", Text, "The header `Host`. With `https`, it also gives the TLS server name."),
+    optional("https", Boolean, "Whether the client uses TLS."),
+    optional("port", Integer, "The port of the listener; 80 or 443 by default."),
+    optional("headers", List(&Text), "Further headers, each as `Name: value`."),
+    optional("client_ip", Text, "The address of the client; `127.0.0.1` by default."),
+]);
 
 pub(crate) const PURGE_CACHE: PathOperations = &[ApiOperation::kong(
     "DELETE",

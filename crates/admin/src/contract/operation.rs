@@ -22,6 +22,8 @@ pub(crate) struct ApiOperation<'a> {
     pub is_conditional: bool,
     /// Whether the operation accepts an `Idempotency-Key`, with which a repeated request is applied only once.
     pub takes_key: bool,
+    /// Whether it is a POST only for the size of its input, and needs the rights of a GET.
+    pub only_reads: bool,
 }
 
 /// One status with which an operation responds.
@@ -59,6 +61,7 @@ impl<'a> ApiOperation<'a> {
             responses,
             is_conditional: false,
             takes_key: false,
+            only_reads: false,
         }
     }
 

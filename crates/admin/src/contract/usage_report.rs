@@ -30,7 +30,7 @@ const TEXT: JsonMember = optional(
 const UNAVAILABLE: ApiResponse = json(503, "A file cannot be read, or the node stops.", ERROR);
 
 const ARGUMENTS: &[JsonMember] = &[
-    optional("from", Text, "The start, as a date, a time or Unix seconds; by default, that of the month."),
+    optional("from", Text, "The start, as a date, a time, `7d` ago or Unix seconds; by default, that of the month."),
     optional("to", Text, "The end, which is not included; by default, that of the current month."),
     optional(
         "by",

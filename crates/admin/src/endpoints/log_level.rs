@@ -5,6 +5,7 @@ use std::time::Duration;
 use http::StatusCode;
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::time;
 
 use crate::handles::AdminHandles;
 
@@ -29,7 +30,8 @@ pub(super) fn set(handles: &AdminHandles, level: &str, query: &QueryArguments) -
     if !LOG_LEVELS.contains(&level) {
         return reply::bad_request(&format!("unknown log level: {level}"));
     }
-    let hold_s = query.first("timeout").map_or(Some(LOG_LEVEL_HOLD_S), |text| text.parse::<f64>().ok());
+    let seconds = |text: &str| text.parse().ok().or_else(|| Some(time::duration(text)?.as_secs_f64()));
+    let hold_s = query.first("timeout").map_or(Some(LOG_LEVEL_HOLD_S), seconds);
     let Some(hold_s) = hold_s.filter(|hold_s| *hold_s >= 0.0) else {
         return reply::bad_request("timeout must be greater than or equal to 0");
     };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, ReplyResult};
+use tidegate_admin_http::time;
 use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_base::order::Order;
@@ -21,7 +22,7 @@ use crate::handles::{AdminHandles, node_answers};
 /// Responds with the calls of the last `hours` hours of the clock. `size`: maximum number of rows in each list.
 pub(crate) async fn show(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
     let size = query.size()?;
-    let hours = query.first("hours").map_or(Some(HOURS_MAX), |text| text.parse().ok());
+    let hours = query.first("hours").map_or(Some(HOURS_MAX), |text| time::count(text, time::HOUR));
     let Some(hours) = hours.filter(|hours| (1..=HOURS_MAX).contains(hours)) else {
         return Ok(reply::bad_request(&format!("hours must be a number from 1 to {HOURS_MAX}")));
     };

@@ -132,9 +132,7 @@ static TABLE: &[FixedEndpoint] = &[
         usage_of(call, ConsumptionAction::Reset)
     }),
     direct("/debug/cluster/log-level/{log_level}", Right::CLUSTER, node::SET_CLUSTER_LOG_LEVEL, set_log_level),
-    awaited("/debug/match", Right::TRAFFIC, node::EXPLAIN, |call| {
-        async move { explain::explain(call.handles, call.entities.caller, &call.request.query).await }.boxed()
-    }),
+    awaited("/debug/match", Right::TRAFFIC, node::EXPLAIN, explanation).with(BodyUse::Raw, WriteEffect::ChangesNothing),
     direct("/debug/node/log-level", Right::CLUSTER, node::LOG_LEVEL, |call| log_level::show(call.handles)),
     direct("/debug/node/log-level/{log_level}", Right::CLUSTER, node::SET_LOG_LEVEL, set_log_level),
     direct("/default/kong", Right::ANY, node::ROOT_OF_WORKSPACE, root),
@@ -306,6 +304,11 @@ impl FixedEndpoint {
         }
     }
 
+    /// Whether the operation with this method needs only the right to read, although it is no GET.
+    pub(crate) fn only_reads(&self, method: &Method) -> bool {
+        self.operations.iter().any(|operation| operation.only_reads && operation.method == method.as_str())
+    }
+
     pub(crate) async fn respond(&self, call: EndpointCall<'_>) -> Reply {
         match self.handler {
             Handler::Direct(handler) => handler(call),
@@ -423,6 +426,16 @@ fn validate(call: EndpointCall<'_>) -> Reply {
         return reply::message(StatusCode::FORBIDDEN, &format!("the plugin {reach}, which needs the role admin"));
     }
     schemas::validate(kind, doc, &call.handles.plugins, call.entities.now_s)
+}
+
+fn explanation(call: EndpointCall<'_>) -> BoxFuture<'_, Reply> {
+    let EndpointCall { handles, entities, request, raw_body: (_, body), .. } = call;
+    Box::pin(async move {
+        match request.method {
+            Method::POST => explain::match_all(handles, entities.caller, &request.query, body).await,
+            _ => explain::explain(handles, entities.caller, &request.query).await,
+        }
+    })
 }
 
 fn all_tags(call: EndpointCall<'_>) -> Reply {

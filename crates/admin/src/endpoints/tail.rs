@@ -16,6 +16,7 @@ use serde_json::json;
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::reply_stream::ReplyStream;
+use tidegate_admin_http::time;
 use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_core::traffic::requests::{ROUTE_WATCHERS_MAX, RequestFilter, WATCHERS_MAX};
 
@@ -29,7 +30,7 @@ const COMMENT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Responds with an endless stream of events.
 pub(crate) fn follow(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> Reply {
-    let filter = match filter(query) {
+    let filter = match filter(handles, caller, query) {
         Ok(filter) => filter,
         Err(invalid) => return invalid.reply(),
     };
@@ -62,21 +63,28 @@ pub(crate) fn follow(handles: &AdminHandles, caller: &Caller, query: &QueryArgum
 }
 
 /// Reads the arguments that select requests on their node.
-pub(super) fn filter(query: &QueryArguments) -> Result<RequestFilter, InvalidArgument> {
+pub(super) fn filter(
+    handles: &AdminHandles,
+    caller: &Caller,
+    query: &QueryArguments,
+) -> Result<RequestFilter, InvalidArgument> {
     let invalid = |name, expected| InvalidArgument { name, message: format!("{name} must be {expected}") };
     let text = |name: &str| query.first(name).map(str::to_owned);
     let status = text("status");
     if status.as_deref().is_some_and(|status| status.strip_suffix("xx").unwrap_or(status).parse::<u16>().is_err()) {
         return Err(invalid("status", "a number such as 404, or a class such as 5xx"));
     }
-    let latency = text("min_latency_ms").map(|text| text.parse());
+    let latency = text("min_latency_ms").map(|text| time::count(&text, time::MILLISECOND).ok_or(()));
     let sample = text("sample").map(|text| text.parse::<f64>());
+    let customer = query.first("consumer").and_then(|key| caller.consumer_by_custom_id(&handles.ledger, key));
     Ok(RequestFilter {
         route: text("route"),
         service: text("service"),
-        consumer: text("consumer"),
+        consumer: customer.map(|id| id.to_string()).or_else(|| text("consumer")),
         status,
-        min_latency_ms: latency.transpose().map_err(|_| invalid("min_latency_ms", "a whole number"))?,
+        min_latency_ms: latency
+            .transpose()
+            .map_err(|()| invalid("min_latency_ms", "a whole number, or a duration such as 2s"))?,
         sample: match sample.transpose() {
             Ok(sample) if sample.is_none_or(|sample| (0.0..=1.0).contains(&sample)) => sample,
             _ => return Err(invalid("sample", "a number from 0 to 1")),

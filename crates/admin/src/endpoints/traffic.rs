@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, Reply, ReplyResult};
+use tidegate_admin_http::time;
 use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_core::traffic::history::{RouteTraffic, SECONDS_MAX};
@@ -79,9 +80,11 @@ pub(super) fn selection(
     caller: &Caller,
     query: &QueryArguments,
 ) -> Result<TrafficQuery, Box<Reply>> {
-    let window_s = query.first("window").map_or(Some(WINDOW_S), |text| text.parse().ok());
+    let window_s = query.first("window").map_or(Some(WINDOW_S), |text| time::count(text, time::SECOND));
     let window_s = window_s.filter(|window_s| (1..=SECONDS_MAX).contains(window_s)).ok_or_else(|| {
-        Box::new(reply::bad_request(&format!("window must be a number of seconds from 1 to {SECONDS_MAX}")))
+        let given = query.first("window").unwrap_or_default();
+        let text = format!("window must be from 1 to {SECONDS_MAX} seconds, such as 30 or 5m, not '{given}'");
+        Box::new(reply::bad_request(&text))
     })?;
     let find = |key| match TeamView::of(caller, &handles.ledger) {
         Some(team) => team.select_routes(Some(key)).pop_first(),

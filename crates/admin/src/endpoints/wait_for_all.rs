@@ -10,6 +10,7 @@ use http::StatusCode;
 use serde_json::json;
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, REVISION, Reply, RevokingWrite};
+use tidegate_admin_http::time;
 use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_proto::{Revision, VersionVector};
@@ -111,8 +112,7 @@ impl WaitForAll {
 }
 
 fn timeout_ms(text: &str) -> Option<u64> {
-    let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let timeout_ms: u64 = if digits { text.parse().ok()? } else { return None };
+    let timeout_ms = time::count(text, time::MILLISECOND).filter(|_| !text.starts_with('+'))?;
     (1..=TIMEOUT_MS_MAX).contains(&timeout_ms).then_some(timeout_ms)
 }
 
@@ -133,6 +133,7 @@ mod tests {
         check("wait=all", Ok(Some(5_000)));
         check("wait=all&timeout_ms=1", Ok(Some(1)));
         check("wait=all&timeout_ms=60000", Ok(Some(60_000)));
+        check("wait=all&timeout_ms=1.5s", Ok(Some(1_500)));
         check("timeout_ms=100", Ok(None));
         for bad in ["wait=some", "wait=", "wait", "wait=ALL", "wait=all&timeout_ms=0", "wait=all&timeout_ms=60001"] {
             check(bad, Err(()));

@@ -59,7 +59,7 @@ impl ReturnArguments {
             (WayBack::Revert(id), None) => HistoryTarget::Revert(id.parse().map_err(|_| no_entry(id))?),
             (WayBack::Restore(id), None) => HistoryTarget::Restore(id.parse().map_err(|_| no_entry(id))?),
             (WayBack::RestoreTime, Some(to)) => {
-                HistoryTarget::RestoreTime(time::parse("to", &to, unix_ms()).map_err(InvalidArgument::reply)?)
+                HistoryTarget::RestoreTime(time::of_restore(&to, unix_ms()).map_err(InvalidArgument::reply)?)
             }
             (WayBack::RestoreTime, None) => return invalid_to("required, as in to=10m"),
             (WayBack::Revert(_) | WayBack::Restore(_), Some(_)) => {

@@ -24,6 +24,7 @@ use crate::access::team::RolloutOwner;
 use crate::answers::history::{EntryPage, HistoryPage, ShownChange, ShownEntry};
 use crate::caller::Caller;
 use crate::entities::EntityApi;
+use crate::history::entity_filter::{EntityFilter, find_kind};
 use crate::history::time;
 use crate::history::visible::ChangeSieve;
 
@@ -38,8 +39,7 @@ const FILTERS: [&str; 4] = ["kind", "entity", "actor", "since"];
 #[derive(Default)]
 struct HistoryFilter {
     kind: Option<Kind>,
-    /// An id or a name.
-    entity: Option<String>,
+    entity: Option<EntityFilter>,
     actor: Option<String>,
     since_ms: u64,
 }
@@ -59,12 +59,13 @@ struct ChangeReader {
 pub(crate) async fn entries(ledger: &Arc<Ledger>, entities: EntityApi<'_>, query: &QueryArguments) -> ReplyResult {
     let size = query.size()?;
     let end = query.offset::<Uuid>()?;
-    let reader = match HistoryFilter::parse(query) {
+    let mut reader = match HistoryFilter::parse(query) {
         Ok(filter) => ChangeReader::new(ledger, entities, filter),
         Err(invalid) => return Ok(invalid.reply()),
     };
     let query = query.clone();
     let respond = move || {
+        reader.resolve_custom_ids();
         let (data, has_more) = reader.entries(end, size);
         let offset = data.last().filter(|_| has_more).map(|last| encode_offset(&last.id));
         let bytes = reader.history.size();
@@ -104,9 +105,8 @@ pub(super) fn no_entry(id: &str) -> Reply {
 
 /// Parses the argument `kind`.
 pub(super) fn kind_named(name: &str) -> Result<Kind, InvalidArgument> {
-    let by_path = || Kind::all().iter().copied().find(|kind| kind.path == Some(name));
     let reason = format!("'{name}' is no kind of entity: use a plural such as services, plugins or key-auths");
-    Kind::named_or_record(name).or_else(by_path).ok_or_else(|| InvalidArgument::new("kind", &reason))
+    find_kind(name).ok_or_else(|| InvalidArgument::new("kind", &reason))
 }
 
 fn next(path: &str, query: &QueryArguments, offset: Option<&str>) -> Option<String> {
@@ -118,10 +118,10 @@ impl HistoryFilter {
     fn parse(query: &QueryArguments) -> Result<Self, InvalidArgument> {
         let [kind, entity, actor, since] = FILTERS.map(|name| query.first(name).filter(|text| !text.is_empty()));
         let kind = kind.map(kind_named);
-        let since_ms = since.map_or(Ok(0), |text| time::parse("since", text, unix_ms()))?;
+        let since_ms = since.map_or(Ok(0), |text| time::past("since", text, unix_ms()).map(|since| since.unix_ms))?;
         Ok(Self {
             kind: kind.transpose()?,
-            entity: entity.map(str::to_owned),
+            entity: entity.map(EntityFilter::new),
             actor: actor.map(str::to_owned),
             since_ms,
         })
@@ -135,21 +135,9 @@ impl HistoryFilter {
 
     /// Whether a change is of the kind, and of the entity or of one that belongs to it. `text` is its line.
     fn admits_change(&self, line: &ChangeLine<'_>, text: &str) -> bool {
-        let is_named = |wanted: &str| {
-            let names = line.names();
-            let all = [names.name, names.former, names.parent.map(|(_, name)| name)];
-            all.iter().flatten().any(|name| name == wanted) || (Uuid::try_parse(wanted).is_ok() && refers(text, wanted))
-        };
-        // Only quotation marks, backslashes and control characters are escaped in a line.
-        let may_be_named = |wanted: &str| text.contains(wanted) || wanted.contains(['"', '\\']);
         self.kind.is_none_or(|kind| kind.name == line.kind)
-            && self.entity.as_deref().is_none_or(|wanted| may_be_named(wanted) && is_named(wanted))
+            && self.entity.as_ref().is_none_or(|entity| entity.admits(line, text))
     }
-}
-
-/// Whether a line has an id as its own or in a foreign key. Not anywhere in the line, where it may be a secret.
-fn refers(line: &str, id: &str) -> bool {
-    line.contains(&format!("\t{id}\t")) || line.contains(&format!("{{\"id\":\"{id}\"}}"))
 }
 
 impl ChangeReader {
@@ -158,6 +146,24 @@ impl ChangeReader {
         let ledger = ledger.clone();
         let caller = entities.caller.clone();
         Self { history, ledger, caller, plugins: entities.plugins.clone(), filter, bytes: Cell::new(0) }
+    }
+
+    /// Adds the present and the former consumers to the filter whose `custom_id` it names, if the caller sees them.
+    fn resolve_custom_ids(&mut self) {
+        let Some(filter) = self.filter.entity.as_mut().filter(|it| it.custom_ids().next().is_some()) else { return };
+        let present = filter.custom_ids().filter_map(|key| self.caller.consumer_by_custom_id(&self.ledger, key));
+        filter.consumers = present.collect();
+
+        for entry in self.history.newest_first(None).filter(|entry| entry.at_ms >= self.filter.since_ms) {
+            let mut sieve = ChangeSieve::new(&self.caller, &self.ledger);
+            for chunk in self.history.chunks(&entry).flatten() {
+                for text in chunk.lines() {
+                    pace::yield_point();
+                    let change = filter.change_with_custom_id(text).filter(|line| sieve.admits(line));
+                    filter.consumers.extend(change.map(|line| line.id));
+                }
+            }
+        }
     }
 
     /// Returns an entry with the number of the changes that the caller sees; `None` if it sees nothing of the entry.

@@ -51,12 +51,13 @@ impl<'a> DescribedPaths<'a> {
             parameters.extend(["If-Match", "If-None-Match"].map(|name| component("parameters", name)));
         }
         parameters.extend(operation.takes_key.then(|| component("parameters", "Idempotency-Key")));
+        let is_write = operation.method != "GET" && !operation.only_reads;
         let mut shown = json!({
             "operationId": operation.id,
             "summary": operation.summary,
             "tags": [tag],
             "x-origin": if operation.is_own { "tidegate" } else { "kong" },
-            "x-right": { "roles": right.roles(operation.method != "GET"), "scoped": right.admits_scopes },
+            "x-right": { "roles": right.roles(is_write), "scoped": right.admits_scopes },
         });
         if !parameters.is_empty() {
             shown["parameters"] = parameters.into();

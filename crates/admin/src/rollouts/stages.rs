@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::Value;
+use tidegate_admin_http::time;
 use tidegate_entity::catalog::draft::EntityEdit;
 use tidegate_entity::kinds::streams::STREAM_PROTOCOLS;
 use tidegate_entity::rollout::changes::label;
@@ -77,6 +78,7 @@ fn stage(value: &Value) -> Result<RolloutStage, String> {
     let number = |name: &str, least: u32, most: u32, default: u32| {
         let number = match &value[name] {
             Value::Null => Some(default),
+            Value::String(text) if name == "seconds" => time::count(text, time::SECOND),
             Value::String(text) => text.parse().ok(),
             other => other.as_u64().and_then(|number| number.try_into().ok()),
         };
@@ -97,6 +99,7 @@ fn stages_get_defaults_and_errors_name_the_value() {
     };
     let valid = parsed(r#"[{"regions": ["fra"], "percent": "10", "seconds": 0}, {}]"#);
     assert_eq!(valid, Ok(vec![stage(&["fra"], 10, 0), stage(&[], 100, 60)]));
+    assert_eq!(parsed(r#"[{"seconds": "1h30m"}]"#), Ok(vec![stage(&[], 100, 5_400)]));
     for (text, expected) in [
         ("[]", "stages must be a list of 1 to 20"),
         (r#"[{}, {"percent": 0}]"#, "stage 2: percent must be a whole number from 1 to 100, not 0"),

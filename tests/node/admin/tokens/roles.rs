@@ -37,7 +37,8 @@ fn each_operation_refuses_the_roles_that_its_description_lacks_and_read_gets_no_
         let client = root.issue(role, role, Value::Null);
         for (method, path, operation) in &operations {
             let is_allowed = operation["x-right"]["roles"].as_array().unwrap().contains(&json!(role));
-            assert!(role != "read" || method == "GET" || !is_allowed, "{method} {path}");
+            let only_reads = method == "GET" || operation["operationId"] == "match_requests";
+            assert!(role != "read" || only_reads || !is_allowed, "{method} {path}");
             for path in filled(path, &keys) {
                 if !is_allowed {
                     client.expect(403, &format!("{method} {path}"), &json!({}));

@@ -3,6 +3,7 @@
 //! The route, the plugins and the targets are determined by the code that serves requests.
 
 mod consumer;
+mod probes;
 mod request;
 mod scoped;
 
@@ -10,6 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::typed::InvalidArgument;
@@ -48,21 +50,16 @@ const TARGETS_MAX: usize = 10;
 
 /// Responds to a request with these query arguments; see [`ExplainedRequest::parse`].
 pub(crate) async fn explain(handles: &AdminHandles, caller: &Caller, arguments: &QueryArguments) -> Reply {
-    let request = match ExplainedRequest::parse(arguments) {
+    let mut request = match ExplainedRequest::parse(arguments) {
         Ok(request) => request,
         Err(invalid) => return invalid.reply(),
     };
-    let caller = &match arguments.first("rollout").map(|name| header::reading(handles, caller, name)) {
-        Some(Ok(reading)) => reading,
-        Some(Err(refusal)) => return refusal,
-        None => caller.clone(),
-    };
-    let configuration = match caller.rollout.clone() {
-        Some(rollout) => header::preview(handles, rollout).await,
-        None => handles.live.load().map(|snapshot| (snapshot, Arc::clone(&handles.ledger))),
-    };
-    let Some((snapshot, ledger)) = configuration else {
-        return reply::message(http::StatusCode::SERVICE_UNAVAILABLE, "the node has no configuration yet");
+    if let Some(id) = request.consumer.as_ref().and_then(|key| caller.consumer_by_custom_id(&handles.ledger, key)) {
+        request.consumer = Some(id.to_string());
+    }
+    let (snapshot, ledger) = match configuration(handles, caller, arguments).await {
+        Ok(configuration) => configuration,
+        Err(refusal) => return refusal,
     };
     let looks_up_keys = caller.sees_secrets(Kind::KEYAUTH_CREDENTIALS);
     let team = TeamView::of(caller, &ledger);
@@ -75,6 +72,40 @@ pub(crate) async fn explain(handles: &AdminHandles, caller: &Caller, arguments: 
         Ok((Err(invalid), _)) => invalid.reply(),
         Err(panic) => reply::unexpected(&panic),
     }
+}
+
+/// Responds with the routes of the requests in `body`.
+pub(crate) async fn match_all(
+    handles: &AdminHandles,
+    caller: &Caller,
+    arguments: &QueryArguments,
+    body: Bytes,
+) -> Reply {
+    let (snapshot, ledger) = match configuration(handles, caller, arguments).await {
+        Ok(configuration) => configuration,
+        Err(refusal) => return refusal,
+    };
+    let team = TeamView::of(caller, &ledger);
+    let respond = move || probes::respond(&snapshot, &ledger, team.as_ref(), &body);
+    pace::run_in_background(respond).await.unwrap_or_else(|panic| reply::unexpected(&panic))
+}
+
+/// Returns the live configuration, or that of the rollout in the arguments or in the caller's header.
+async fn configuration(
+    handles: &AdminHandles,
+    caller: &Caller,
+    arguments: &QueryArguments,
+) -> Result<(Arc<Snapshot>, Arc<Ledger>), Reply> {
+    let rollout = match arguments.first("rollout") {
+        Some(name) => header::reading(handles, caller, name)?.rollout,
+        None => caller.rollout.clone(),
+    };
+    let configuration = match rollout {
+        Some(rollout) => header::preview(handles, rollout).await,
+        None => handles.live.load().map(|snapshot| (snapshot, Arc::clone(&handles.ledger))),
+    };
+    configuration
+        .ok_or_else(|| reply::message(http::StatusCode::SERVICE_UNAVAILABLE, "the node has no configuration yet"))
 }
 
 fn explanation(

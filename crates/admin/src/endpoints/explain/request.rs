@@ -1,14 +1,18 @@
-//! The request that `GET /debug/match` explains, from its query arguments.
+//! The request that `/debug/match` explains, from the query arguments or from the body.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 
-use http::uri::Scheme;
+use http::header::HOST;
+use http::uri::{Authority, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::typed::InvalidArgument;
+use tidegate_core::http1::target::RequestTarget;
 use tidegate_core::router::{RequestOrigin, RouteQuery};
 use tidegate_entity::syntax::path;
 use tidegate_entity::syntax::path_readings::request_path;
+
+use crate::answers::route_probes::RouteProbe;
 
 /// The request to explain. It is never sent.
 #[derive(Debug)]
@@ -22,6 +26,8 @@ pub(super) struct ExplainedRequest {
     pub headers: HeaderMap,
     pub client_ip: IpAddr,
     pub is_https: bool,
+    /// The port of the listener; `None`: that of the scheme.
+    port: Option<u16>,
     /// TLS server name; `None` for HTTP.
     pub server_name: Option<String>,
     /// Id or username of the consumer; `None`: the request has none.
@@ -64,9 +70,42 @@ impl ExplainedRequest {
             headers,
             client_ip,
             is_https,
+            port: None,
             server_name: is_https.then_some(server_name),
             consumer: arguments.first("consumer").map(str::to_owned),
             host,
+        })
+    }
+
+    /// Returns `None` if the gateway rejects the target or a header with status 400.
+    pub(super) fn of_probe(probe: RouteProbe) -> Option<Self> {
+        let is_valid =
+            probe.target.starts_with('/') && !probe.target.bytes().any(|it| it == b' ' || it.is_ascii_control());
+        let target =
+            RequestTarget::parse(probe.target.into()).filter(|it| is_valid && !path::is_rejected(it.path()))?;
+
+        let mut headers = HeaderMap::new();
+        for line in &probe.headers {
+            let (name, value) = line.split_once(':')?;
+            headers
+                .try_append(HeaderName::try_from(name.trim()).ok()?, HeaderValue::try_from(value.trim()).ok()?)
+                .ok()?;
+        }
+        headers.try_insert(HOST, HeaderValue::try_from(&probe.host).ok()?).ok()?;
+
+        let server_name =
+            || probe.host.parse::<Authority>().map(|it| it.host().to_ascii_lowercase()).unwrap_or_default();
+        Some(Self {
+            server_name: probe.https.then(server_name),
+            method: probe.method,
+            host: probe.host,
+            path: request_path(target.path()).into_owned(),
+            query: target.query().map(|query| String::from_utf8_lossy(query).into_owned()),
+            headers,
+            client_ip: probe.client_ip.unwrap_or(Ipv4Addr::LOCALHOST.into()),
+            is_https: probe.https,
+            port: probe.port,
+            consumer: None,
         })
     }
 
@@ -78,7 +117,7 @@ impl ExplainedRequest {
             path: &self.path,
             headers: &self.headers,
             sni: self.server_name.as_deref(),
-            port: if self.is_https { 443 } else { 80 },
+            port: self.port.unwrap_or(if self.is_https { 443 } else { 80 }),
             origin: Some(self),
         }
     }

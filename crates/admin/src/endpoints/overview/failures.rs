@@ -32,7 +32,7 @@ const OF_TEAM: RoutesCall<FailureQuery, Vec<WithRollout<ReportedRequest>>> = Rou
 
 /// Responds with the newest `size` failures. Takes `request_id`, and the filters of `GET /cluster/tail` except `sample`.
 pub(crate) async fn list(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> ReplyResult {
-    let filter = match tail::filter(query) {
+    let filter = match tail::filter(handles, caller, query) {
         Ok(filter) => RequestFilter { sample: None, ..filter },
         Err(invalid) => return Ok(invalid.reply()),
     };

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use crate::answers::usage::{CreditPage, CreditRow, CreditState};
 use crate::endpoints::usage::credits::{CreditNote, customer_of, hashing, is_listed};
 use crate::endpoints::usage::probe::{self, FoundMeter};
-use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError};
+use crate::endpoints::usage::selection::{ConsumptionArguments, ConsumptionError, period};
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
 
@@ -65,7 +65,7 @@ fn was_given_to(record: &CreditRecord, customer: Uuid, arguments: &ConsumptionAr
     let Some(note) = has_id.then(|| CreditNote::of(record)).flatten() else { return false };
 
     let is_met = |(name, value): &(String, String)| match name.as_str() {
-        "period" => note.counter.period.as_ref() == Some(value),
+        "period" => note.counter.period.as_ref().is_some_and(|own| period(own).ok() == period(value).ok()),
         "unit" => note.counter.unit.as_ref() == Some(value),
         "credential" => value == id,
         name => name == "consumer" || PAGING.contains(&name),

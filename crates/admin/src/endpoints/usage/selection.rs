@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use serde_json::Value;
 use tidegate_admin_http::reply::{self, Reply};
+use tidegate_admin_http::time;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::syntax::path;
@@ -122,7 +123,11 @@ impl ConsumptionArguments {
         if !IDENTIFIERS.iter().any(|name| self.first(name).is_some()) {
             return Err(ConsumptionError::Invalid(format!("name at least one of: {}", IDENTIFIERS.join(", "))));
         }
-        let find = |kind: Kind, key: &str| Some(EntityAddress::parse(kind, key).ok()?.find(kind, draft)?.id());
+        let find = |kind: Kind, key: &str| {
+            let named = EntityAddress::parse(kind, key).ok().and_then(|address| address.find(kind, draft));
+            let by_custom_id = || (kind == Kind::CONSUMERS).then(|| draft.by_key(kind, "custom_id", key)).flatten();
+            named.or_else(by_custom_id).map(|entity| entity.id())
+        };
         let entity = |kind: Kind, name: &str| {
             self.first(name).map(|key| find(kind, key).ok_or_else(|| ConsumptionError::unknown(name, key))).transpose()
         };
@@ -202,13 +207,14 @@ pub(crate) fn credential_kinds() -> impl Iterator<Item = Kind> {
     bundled::PLUGINS.iter().filter_map(|plugin| Some(plugin.credentials?.kind))
 }
 
-/// Parses a period in the form in which responses show it.
+/// Parses a period in the form in which responses show it, or with another spelling of its length.
 pub(super) fn period(text: &str) -> Result<AnyPeriod, ConsumptionError> {
-    let of_length =
-        |suffix: &str, period: fn(u64) -> Option<AnyPeriod>| period(text.strip_suffix(suffix)?.parse().ok()?);
+    let of_length = |suffix: &str, period: fn(u64) -> Option<AnyPeriod>| {
+        period(time::count(text.strip_suffix(suffix)?, time::SECOND)?)
+    };
     let calendar = Period::ALL.into_iter().find(|period| period.name() == text).map(AnyPeriod::from);
     let calendar = calendar.or((text == "week").then_some(AnyPeriod::WEEK));
-    let period = calendar.or(of_length("s", AnyPeriod::fixed)).or(of_length("s sliding", AnyPeriod::sliding));
+    let period = calendar.or(of_length("", AnyPeriod::fixed)).or(of_length(" sliding", AnyPeriod::sliding));
     period.ok_or_else(|| {
         let names = Period::ALL.map(Period::name).join(", ");
         ConsumptionError::Invalid(format!(

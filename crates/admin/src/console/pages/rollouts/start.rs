@@ -29,7 +29,7 @@ pub(super) fn form(visit: &Visit, action: &str) -> Markup {
             h2 { "Start" }
             p.hint {
                 "Each stage serves the changes to a percentage of the clients, chosen by address. Separate regions by commas, or enter "
-                code { (ALL) } ". A stage without regions is left out. The rollout commits when each stage has shown that each change works."
+                code { (ALL) } ". Seconds can have units, as in 1h30m. A stage without regions is left out. The rollout commits when each stage has shown that each change works."
             }
             @for (number, texts) in (1_usize..).zip(suggested) {
                 div.stage role="group" aria-label={ "Stage " (number) } {
@@ -37,7 +37,7 @@ pub(super) fn form(visit: &Visit, action: &str) -> Markup {
                         @let name = format!("{field}-{number}");
                         div.field {
                             label for=(name) { @if field == "regions" { "Stage " (number) ": regions" } @else { (label) } }
-                            input id=(name) name=(name) inputmode=[(field != "regions").then_some("numeric")] autocapitalize="off"
+                            input id=(name) name=(name) inputmode=[(field == "percent").then_some("numeric")] autocapitalize="off"
                                 spellcheck="false" value=(if is_posted { visit.field(&name).unwrap_or_default() } else { text });
                         }
                     }

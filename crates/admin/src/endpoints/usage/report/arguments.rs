@@ -2,10 +2,10 @@
 
 use std::ops::Range;
 
-use jiff::civil::DateTime;
 use jiff::tz::Offset;
 use jiff::{Timestamp, ToSpan};
 use tidegate_admin_http::query::QueryArguments;
+use tidegate_admin_http::time::{Moment, MomentForm};
 use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::Draft;
@@ -23,6 +23,8 @@ const REPORT_NAMES: &[&str] =
 const STATEMENT_NAMES: &[&str] =
     &["at", "consumer", "plan", "limit", "ended_after", "format", "text", "size", "offset"];
 const DIMENSIONS: [&str; 7] = ["consumer", "credential", "service", "route", "region", "day", "hour"];
+/// The offsets of all time zones are multiples of this.
+const QUARTER_HOUR_S: u64 = 900;
 
 pub(super) struct ReportArguments {
     /// In Unix seconds.
@@ -73,8 +75,8 @@ impl StatementArguments {
     pub(super) fn parse(arguments: &QueryArguments, draft: &Draft<'_>, now_s: u64) -> Result<Self, InvalidArgument> {
         check_names(arguments, STATEMENT_NAMES)?;
         let [plan, limit] = ["plan", "limit"].map(|name| arguments.first(name).map(str::to_owned));
-        let at_s = time(arguments, "at")?.unwrap_or(now_s);
-        let ended_after_s = time(arguments, "ended_after")?;
+        let at_s = time(arguments, "at", now_s)?.unwrap_or(now_s);
+        let ended_after_s = time(arguments, "ended_after", now_s)?;
         if let Some(late) = ended_after_s.filter(|after_s| *after_s >= at_s).map(timestamp) {
             return Err(InvalidArgument::new("ended_after", &format!("{late} must be before at, {}", timestamp(at_s))));
         }
@@ -151,8 +153,8 @@ fn period(arguments: &QueryArguments, now_s: u64) -> Result<Range<u64>, InvalidA
         let first = Offset::UTC.to_datetime(timestamp(unix_s)).date().first_of_month().saturating_add(months.months());
         Offset::UTC.to_timestamp(first.into()).map_or(unix_s, |start| start.as_second().unsigned_abs())
     };
-    let from = time(arguments, "from")?;
-    let to = time(arguments, "to")?;
+    let from = moment(arguments, "from", now_s)?.map(bound);
+    let to = moment(arguments, "to", now_s)?.map(bound);
     let from = from.unwrap_or_else(|| month(to.map_or(now_s, |to| to.saturating_sub(1)), 0));
     let period = from..to.unwrap_or_else(|| month(now_s.max(from), 1));
     if period.is_empty() { Err(empty_period(&period)) } else { Ok(period) }
@@ -163,27 +165,21 @@ pub(super) fn empty_period(period: &Range<u64>) -> InvalidArgument {
     InvalidArgument::new("to", &format!("{to} must be in a later hour than from, {from}: usage is kept by the hour"))
 }
 
-fn time(arguments: &QueryArguments, name: &'static str) -> Result<Option<u64>, InvalidArgument> {
-    const ALLOWED: &str = "a date such as 2027-01-31, a time such as 2027-01-31T23:00:00+01:00, or Unix seconds";
-    arguments.first(name).map(|text| parse_time(text).ok_or_else(|| invalid(name, text, ALLOWED))).transpose()
+fn moment(arguments: &QueryArguments, name: &'static str, now_s: u64) -> Result<Option<Moment>, InvalidArgument> {
+    arguments.first(name).map(|text| Moment::parse(name, text, now_s.saturating_mul(1_000))).transpose()
 }
 
-/// Returns Unix seconds. A time without an offset is in UTC, and a month stands for its first day.
-fn parse_time(text: &str) -> Option<u64> {
-    // Shorter numbers are more likely years, or dates without hyphens.
-    let seconds = text.parse().ok().filter(|seconds| text.len() > 8 || *seconds == 0);
-    let in_utc = |text: &str| {
-        // The parser of dates would ignore an offset.
-        let is_plain = text.get(10..).is_some_and(|time| !time.contains(['+', '-', '[']));
-        Offset::UTC.to_timestamp(text.parse::<DateTime>().ok().filter(|_| is_plain)?).ok()
-    };
-    let time = match seconds {
-        Some(seconds) => Timestamp::from_second(seconds).ok(),
-        // A plus that is not encoded arrives as a space.
-        None => [text, &text.replace(' ', "+")].into_iter().find_map(|text| text.parse().ok()),
-    };
-    let time = time.or_else(|| in_utc(text)).or_else(|| in_utc(&format!("{text}-01")))?;
-    time.as_second().try_into().ok()
+fn time(arguments: &QueryArguments, name: &'static str, now_s: u64) -> Result<Option<u64>, InvalidArgument> {
+    Ok(moment(arguments, name, now_s)?.map(|moment| moment.unix_ms / 1_000))
+}
+
+/// Returns a bound of a period in Unix seconds. 23:59 and 23:59:59 stand for midnight: rounded down, they would leave the
+/// last hour off all invoices. A start moves like an end, so that periods with a common bound share no hour.
+fn bound(moment: Moment) -> u64 {
+    let unix_s = moment.unix_ms / 1_000;
+    let next_s = unix_s.next_multiple_of(QUARTER_HOUR_S);
+    let is_inclusive = moment.form != MomentForm::Relative && [1, 60].contains(&(next_s - unix_s));
+    if is_inclusive { next_s } else { unix_s }
 }
 
 pub(crate) fn timestamp(unix_s: u64) -> Timestamp {
@@ -229,12 +225,15 @@ mod tests {
 
     #[test]
     fn a_period_is_a_month_unless_it_has_bounds() {
-        let now_s = parse_time("2028-02-29T10:30:00Z").unwrap();
+        let now_s = Moment::parse("", "2028-02-29T10:30:00Z", 0).unwrap().unix_ms / 1_000;
         for (query, expected) in [
             ("", Ok("2028-02-01T00:00:00Z 2028-03-01T00:00:00Z")),
             ("to=2028-01", Ok("2027-12-01T00:00:00Z 2028-01-01T00:00:00Z")),
             ("from=2028-01-31&to=2028-02-01T00:00:00+01:00", Ok("2028-01-31T00:00:00Z 2028-01-31T23:00:00Z")),
             ("from=1800000000&to=2027-01-15T09:30", Ok("2027-01-15T08:00:00Z 2027-01-15T09:30:00Z")),
+            ("from=7d&to=31m ago", Ok("2028-02-22T10:30:00Z 2028-02-29T09:59:00Z")),
+            ("to=2028-01-31T23:59:59.999Z", Ok("2028-01-01T00:00:00Z 2028-02-01T00:00:00Z")),
+            ("from=2027-12-31 23:59&to=2028-01-31T23:59:59+05:30", Ok("2028-01-01T00:00:00Z 2028-01-31T18:30:00Z")),
             ("from=2028-02-01&to=2028-02-01", Err("to")),
             ("from=2027-02-29", Err("from")),
             ("from=20280201", Err("from")),

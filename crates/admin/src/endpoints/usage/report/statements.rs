@@ -114,8 +114,13 @@ impl StatementRequest<'_> {
         list.data = page.rows;
         list.is_final &= list.pending.is_empty() && list.data.iter().all(|row| row.is_final);
         list.offset = page.more_after.map(|last| encode_offset(&(last, list.is_final)));
-        let link = |offset| next_link("/usage/statements", query, &[("at", &list.at), ("offset", offset)]);
-        list.next = list.offset.as_deref().map(link);
+        list.next = list.offset.as_deref().map(|offset| {
+            // Relative times would move from page to page.
+            let ended_after = arguments.ended_after_s.map(|unix_s| timestamp(unix_s).to_string());
+            let mut own = vec![("at", list.at.as_str()), ("offset", offset)];
+            own.extend(ended_after.as_deref().map(|time| ("ended_after", time)));
+            next_link("/usage/statements", query, &own)
+        });
         let notes = list.notes.clone();
         Ok(reply::with_notices(typed::ok(list), &notes))
     }

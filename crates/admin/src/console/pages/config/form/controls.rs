@@ -127,7 +127,7 @@ impl FormView<'_> {
             @match &field.control {
                 FormControl::Text { is_long, .. } if *is_long || text.contains('\n') => { (self.area(name, 5, None, false)) }
                 FormControl::Text { scalar, .. } => {
-                    div.number[*scalar == ScalarType::Number] { (self.input(name, "text", generated, None)) }
+                    div.number[matches!(scalar, ScalarType::Number | ScalarType::Seconds)] { (self.input(name, "text", generated, None)) }
                 }
                 FormControl::Secret { is_long } => { (self.secret(field, name, *is_long, generated)) }
                 FormControl::Reference(kind) => { (self.input(name, "text", Some("Name or id"), Some(kind.name))) }

@@ -13,6 +13,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
+use tidegate_admin_http::time;
 use tidegate_entity::Doc;
 
 use crate::console::pages::config::form::model::{FormControl, FormField, ScalarType, joined};
@@ -243,9 +244,13 @@ fn unit(name: &str) -> &str {
 
 fn parse(scalar: ScalarType, text: &str) -> Value {
     match (scalar, serde_json::from_str(text)) {
-        (ScalarType::Number, Ok(Value::Number(number))) => number.into(),
+        (ScalarType::Number | ScalarType::Seconds, Ok(Value::Number(number))) => number.into(),
         (ScalarType::Boolean, Ok(Value::Bool(flag))) => flag.into(),
         _ if text.is_empty() => Value::Null,
+        (ScalarType::Seconds, _) => {
+            let seconds = time::count::<u64>(text, time::SECOND).filter(|seconds| *seconds > 0);
+            seconds.map_or_else(|| text.into(), Value::from)
+        }
         _ => text.into(),
     }
 }
@@ -262,4 +267,10 @@ fn needs_quotes(text: &str) -> bool {
 /// Returns the string that `line_of` wrote as this JSON. Other quotation marks, such as those of an ETag, are text.
 fn unquoted(line: &str) -> Option<String> {
     serde_json::from_str::<String>(line).ok().filter(|text| needs_quotes(text))
+}
+
+#[test]
+fn a_lifetime_can_have_units() {
+    let values = ["60", "2d", "0s", "soon", ""].map(|text| parse(ScalarType::Seconds, text));
+    assert_eq!(serde_json::json!(values), serde_json::json!([60, 172_800, "0s", "soon", null]));
 }

@@ -82,6 +82,8 @@ pub(crate) enum FormControl {
 pub(crate) enum ScalarType {
     String,
     Number,
+    /// A number, which may be entered as a duration.
+    Seconds,
     Boolean,
 }
 
@@ -104,7 +106,8 @@ impl FormField {
         let added = |name, control| Self { description: of_kind(kind.name, name), ..Self::plain(name, control) };
         let lists = kind.declaration().child_lists.iter();
         fields.extend(lists.map(|list| added(list.field, FormControl::Lines(ScalarType::String, Vec::new()))));
-        fields.extend(kind.ttl.then(|| added("ttl", FormControl::Text { scalar: ScalarType::Number, is_long: false })));
+        fields
+            .extend(kind.ttl.then(|| added("ttl", FormControl::Text { scalar: ScalarType::Seconds, is_long: false })));
         let hash_key = || Self { default: false.into(), ..added(HASH_KEY, FormControl::Flag) };
         fields.extend(kind.has_hashable_key().then(hash_key));
         fields.retain_mut(|field| field.apply_variants(kind, plugin));

@@ -1,5 +1,11 @@
 //! `tidegate explain`: prints what the gateway would do with a request. A running node determines it.
 
+mod batches;
+mod findings;
+mod kong_log;
+pub(super) mod log_check;
+mod report;
+
 use tidegate_admin::answers::explanation::{ExplainedTarget, Explanation, HostOrTarget, RouteLoss};
 use tidegate_admin::answers::shared::NamedEntity;
 
@@ -9,7 +15,7 @@ use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{cell, print, printable};
 
 pub(crate) async fn run(global: &GlobalOptions, options: &ExplainOptions) -> Result<(), String> {
-    let first = options.method_or_url.as_str();
+    let first = options.method_or_url.as_deref().unwrap_or_default();
     let (method, url) = options.url.as_deref().map_or(("GET", first), |url| (first, url));
     let mut arguments = vec![("method", method), ("url", url)];
     arguments.extend(options.header.iter().map(|header| ("header", header.as_str())));
