@@ -29,7 +29,7 @@ use crate::settings::named_files::try_append;
 pub(crate) fn run(global: &GlobalOptions, file: Option<String>, is_offline: bool) -> Result<(), CommandFailure> {
     let file = file.or_else(|| global.conf.clone()).map(PathBuf::from);
     let settings = load_from(file, global.prefix.clone()).map_err(failure)?;
-    let checked = if is_offline { report(portable_problems(&settings)) } else { files(&settings) };
+    let checked = report(if is_offline { portable_problems(&settings) } else { problems(&settings) });
     settings.log_warnings();
     if let Some((_, sentence)) = settings.cluster.isolation() {
         tracing::warn!("{sentence}");
@@ -42,14 +42,14 @@ pub(crate) fn run(global: &GlobalOptions, file: Option<String>, is_offline: bool
     Ok(())
 }
 
-/// Checks all that a start needs except free ports, and prints the mistakes. A node may be running in the prefix.
-pub(crate) fn files(settings: &Settings) -> Result<(), CommandFailure> {
+/// Checks all that a start needs except free ports. A node may be running in the prefix.
+pub(crate) fn problems(settings: &Settings) -> Vec<String> {
     let mut problems = portable_problems(settings);
     problems.extend(prefix(settings));
     if let Err(failure) = database::block_on(try_database(settings)) {
         problems.push(failure.message);
     }
-    report(problems)
+    problems
 }
 
 /// Checks the host names, the files and the custom plugins that the settings name.

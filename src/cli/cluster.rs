@@ -14,7 +14,7 @@ use tidegate_cluster::core::view::{MemberState, Reachability};
 use crate::cli::arguments::{ClusterCommand, GlobalOptions, MemberListOptions};
 use crate::cli::database::block_on;
 use crate::cli::failure::CommandFailure;
-use crate::cli::running::await_end;
+use crate::cli::running::process::await_end;
 use crate::cli::selected_node::SelectedNode;
 use crate::cli::terminal::{
     self, cell, is_terminal, pretty, print, printable, shortened, table, try_print, without_controls, wrapped,

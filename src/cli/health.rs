@@ -18,10 +18,7 @@ pub(crate) async fn run(global: &GlobalOptions, remote: &RemoteOptions) -> Resul
     }
     let settings = load(global)?;
     let prefix = settings.node.prefix.display().to_string();
-    let absolute = std::path::absolute(&prefix).unwrap_or_else(|_| settings.node.prefix.clone());
-    let way_out = "name the prefix of the node with -p, or its settings with -c";
-    let absence = format!("tidegate is not running at {}: {way_out}", absolute.display());
-    pid_file::require_running(&settings.node.prefix, absence)?;
+    pid_file::require_running(&settings.node.prefix, "tidegate is not running at")?;
     print("tidegate.......running\n\n");
     if let Some(status) = SelectedNode::local(&settings, global, remote)?.status {
         check_ready(&status.get("/status/ready", &[]).await?, &prefix)?;

@@ -16,11 +16,9 @@ mod failure;
 mod health;
 mod import_kong;
 mod limits;
-mod listeners;
 mod load;
 mod migrations;
 mod plugin;
-mod ports;
 mod progress;
 mod running;
 mod selected_node;
@@ -86,19 +84,21 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         signals::survive().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     }
     match command {
+        ProgramCommand::Start(options) if options.as_successor => running::restart::succeed_parent(global)?,
+        ProgramCommand::Start(options) if options.as_stand_in => running::restart::stand_in(global)?,
         ProgramCommand::Start(options) | ProgramCommand::DockerStart(options) => {
-            running::start(load(global)?, global, &options)?;
+            running::process::start(load(global)?, global, &options)?;
         }
         ProgramCommand::Stop(options) | ProgramCommand::Quit(options) => {
-            running::stop(&load(global)?.node.prefix, &options)?;
+            running::process::stop(&load(global)?.node.prefix, &options)?;
         }
-        ProgramCommand::Restart { start, stop } => running::restart(load(global)?, global, &start, &stop)?,
-        ProgramCommand::Reload(_options) => block_on(running::control::reload(global))?,
+        ProgramCommand::Restart { start, stop } => running::restart::run(load(global)?, global, &start, &stop)?,
+        ProgramCommand::Reload(_options) => block_on(running::control::reload(global, None))?,
         ProgramCommand::Drain => block_on(running::control::drain(global))?,
         ProgramCommand::Vault(VaultCommand::Get { reference }) => {
             config::vault::print_secret(global, reference.as_deref())?
         }
-        ProgramCommand::Prepare(_options) => running::prepare(&load(global)?.node.prefix)?,
+        ProgramCommand::Prepare(_options) => running::process::prepare(&load(global)?.node.prefix)?,
         ProgramCommand::Health(remote) => block_on(health::run(global, &remote))?,
         ProgramCommand::Check { file, offline } => check::run(global, file, offline)?,
         ProgramCommand::Config(command) => config::run(global, command)?,
@@ -140,7 +140,7 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
 fn run_demo_node(folder: &str) -> Result<(), String> {
     let settings = load_from(Some(Path::new(folder).join(demo::region::SETTINGS)), Some(folder.to_owned()));
     let settings = settings.map_err(|mut problems| problems.swap_remove(0))?;
-    let _lock = running::occupy_prefix(&settings)?;
+    let _lock = running::process::occupy_prefix(&settings)?;
     demo::region_node::run(settings, Path::new(folder))
 }
 

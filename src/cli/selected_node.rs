@@ -18,9 +18,9 @@ use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::remote::RemoteOptions;
 use crate::cli::client::{NodeClient, NodeResponse};
 use crate::cli::client_tls::{ClientTls, ServerTrust};
-use crate::cli::listeners::LocalListeners;
 use crate::cli::load::load;
 use crate::cli::terminal::print_error;
+use crate::node::process::listeners::LocalListeners;
 use crate::settings::Settings;
 
 /// Maximum size of a file with a token in bytes.

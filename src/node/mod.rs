@@ -7,6 +7,7 @@ pub(crate) mod counting_alone;
 mod counts;
 mod database_access;
 mod erasures;
+pub(crate) mod handover;
 mod join;
 pub(crate) mod kong_tables;
 mod limits;

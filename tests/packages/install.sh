@@ -110,7 +110,8 @@ install_deb() {
     done
     grep -qx /etc/tidegate/tidegate.conf "$root/DEBIAN/conffiles" || fail "an upgrade would replace the settings"
     grep -q '^Depends:.*libc6 (>=' "$root/DEBIAN/control" || fail "the package does not depend on the C library"
-    grep -q 'try-restart.*tidegate.service' "$root/DEBIAN/postinst" || fail "an upgrade would not restart the service"
+    grep -q 'invoke reload tidegate.service' "$root/DEBIAN/postinst" || fail "an upgrade would not hand over"
+    grep -q '= remove' "$root/DEBIAN/prerm" || fail "an upgrade would stop the service"
     "$program" check -c "$root/etc/tidegate/tidegate.conf" -p "$work/prefix"
     file=$(find "$root" -name tidegate.service)
     [ -n "$file" ] || fail "the package lacks the systemd unit"

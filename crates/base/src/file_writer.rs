@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -20,6 +21,14 @@ const QUEUED_MAX: usize = 256;
 const PAUSE_FACTOR: u32 = 20;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// Number of writers in this process that have writes left.
+static BUSY: AtomicUsize = AtomicUsize::new(0);
+
+/// Whether no writer of this process has a write left.
+pub fn are_all_done() -> bool {
+    BUSY.load(Ordering::SeqCst) == 0
+}
 
 /// Performs one write at a time. Its thread runs while writes remain, also after the writer was dropped.
 #[derive(Default)]
@@ -95,7 +104,10 @@ impl SharedQueue {
         if queue.current.is_none() {
             let shared = Arc::clone(self);
             match thread::Builder::new().name("file writer".into()).spawn(move || shared.run()) {
-                Ok(_) => queue.current = Some(next.path.clone()),
+                Ok(_) => {
+                    BUSY.fetch_add(1, Ordering::SeqCst);
+                    queue.current = Some(next.path.clone());
+                }
                 Err(error) => tracing::error!(%error, "cannot start a thread to write {}", next.path.display()),
             }
         }
@@ -122,6 +134,7 @@ impl SharedQueue {
         loop {
             let Some((due, index)) = queue.waiting.iter().map(|waiting| waiting.due).zip(0_usize..).min() else {
                 queue.current = None;
+                BUSY.fetch_sub(1, Ordering::SeqCst);
                 return None;
             };
 

@@ -157,6 +157,14 @@ pub static NODE_FILES: &[NodeFile] = &[
         problem: DiskProblem::PREFIX,
     },
     NodeFile {
+        name: "late-counts/*",
+        contents: "The counts and the usage of a process that has handed over, until the node has taken them",
+        has_secrets: false,
+        loss: "Limits and reports lack the last requests of that process",
+        backups: &[],
+        problem: DiskProblem::COUNTS,
+    },
+    NodeFile {
         name: "leases",
         contents: "The rights of strict limits that the node may spend in windows of an hour and longer",
         has_secrets: false,

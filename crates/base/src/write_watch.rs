@@ -75,6 +75,11 @@ pub fn is_hanging() -> bool {
     WRITES.locked().running.values().any(|running| running.since.elapsed() >= HANG_TIME)
 }
 
+/// Whether a write of a file in `folder` has failed or hangs.
+pub fn has_faults(folder: &Path) -> bool {
+    !faults(folder, Instant::now()).is_empty()
+}
+
 /// Returns the faults of the files in `folder`, by their paths below it.
 pub(crate) fn faults(folder: &Path, now: Instant) -> BTreeMap<PathBuf, WriteFault> {
     let writes = WRITES.locked();
@@ -93,7 +98,7 @@ pub(crate) fn time_without_progress(path: &Path) -> Duration {
 }
 
 /// Whether a write is in progress.
-pub(crate) fn is_writing() -> bool {
+pub fn is_writing() -> bool {
     !WRITES.locked().running.is_empty()
 }
 

@@ -69,6 +69,8 @@ pub struct Proxy {
     addresses: Vec<SocketAddr>,
     /// Starts the shutdown of all workers; the value is the time limit for exchanges in flight.
     shutdown: watch::Sender<Option<Duration>>,
+    /// Announces a hand-over; see `Worker::hand_over`.
+    has_successor: watch::Sender<bool>,
     workers: Vec<WorkerThread>,
     /// Thread that resolves the host names of upstreams and checks the health of their targets.
     monitor: JoinHandle<()>,
@@ -120,6 +122,7 @@ struct WorkerArguments {
     traffic: Arc<Traffic>,
     shared: SharedResources,
     shutdown: watch::Receiver<Option<Duration>>,
+    has_successor: watch::Receiver<bool>,
 }
 
 impl Proxy {
@@ -136,6 +139,7 @@ impl Proxy {
         let ProxyExtras { bodies, streams, warms_connections, next_upstream } = extras;
         let (sockets, addresses) = bind_all(&options, streams.as_ref(), &live)?;
         let (shutdown, shutdown_receiver) = watch::channel(None);
+        let has_successor = watch::Sender::new(false);
         let shared = SharedResources {
             client_memory: Arc::new(ClientMemory::new(options.client_limits.memory_bytes, options.workers)),
             spool: Arc::new(Spool::new(bodies.spool_folder, bodies.spool_bytes_max)?),
@@ -158,6 +162,7 @@ impl Proxy {
             traffic,
             shared,
             shutdown: shutdown_receiver,
+            has_successor: has_successor.subscribe(),
         };
         let names = arguments.names.clone();
         let live = arguments.live.clone();
@@ -170,13 +175,26 @@ impl Proxy {
         for worker in ready {
             worker.recv().map_err(Error::other)??;
         }
-        Ok(Self { addresses, shutdown, workers, monitor })
+        Ok(Self { addresses, shutdown, has_successor, workers, monitor })
     }
 
     /// Returns the listening addresses in the order of `ProxyOptions::listen`. Port 0 is replaced by the port that the
     /// system chose.
     pub fn addresses(&self) -> &[SocketAddr] {
         &self.addresses
+    }
+
+    /// Lets each further response close its connection, so that no busy client is between two requests at `hand_over`.
+    pub fn announce_successor(&self) {
+        self.has_successor.send_replace(true);
+    }
+
+    /// Begins a drain that leaves new connections to a successor. Returns when the accepted ones have passed their plugins,
+    /// or have had a moment for that. `drain` has to follow.
+    pub async fn hand_over(&self, limit: Duration) {
+        self.announce_successor();
+        self.shutdown.send_replace(Some(limit));
+        self.has_successor.closed().await;
     }
 
     /// Stops accepting connections, waits up to `limit` for exchanges in flight, and ends the workers.
@@ -207,7 +225,9 @@ fn bind_all(
         let sockets = bind::bind(address, workers)?;
         let bound = sockets.first().map_or(Ok(address.socket), TcpListener::local_addr)?;
         let config = listener_config(options, live, address, bound.port())?;
-        by_worker.iter_mut().zip(sockets).for_each(|(worker, socket)| worker.http.push((socket, config.clone())));
+        for (number, socket) in sockets.into_iter().enumerate() {
+            by_worker[number % workers].http.push((socket, config.clone()));
+        }
         addresses.push(bound);
     }
     let protocols = streams.map_or(&[][..], |streams| &streams.application_protocols);
@@ -216,7 +236,9 @@ fn bind_all(
         let bound = sockets.first().map_or(Ok(stream.address.socket), StreamSocket::local_addr)?;
         let config = listener_config(options, live, &stream.address, bound.port())?;
         let listener = StreamListener::new(config.port, config.tls, protocols, config.proxy_protocol);
-        by_worker.iter_mut().zip(sockets).for_each(|(worker, socket)| worker.streams.push((socket, listener.clone())));
+        for (number, socket) in sockets.into_iter().enumerate() {
+            by_worker[number % workers].streams.push((socket, listener.clone()));
+        }
     }
     Ok((by_worker, addresses))
 }
@@ -273,7 +295,8 @@ async fn run_worker(
     arguments: WorkerArguments,
     start_sender: std::sync::mpsc::SyncSender<Result<()>>,
 ) {
-    let WorkerArguments { options, streams, names, live, counters, traffic, shared, mut shutdown } = arguments;
+    let WorkerArguments { options, streams, names, live, counters, traffic, shared, mut shutdown, has_successor } =
+        arguments;
     let worker = WorkerContext::new(options, names, &live, counters, traffic, shared).and_then(|context| {
         let worker = Rc::new(Worker::new(context));
         custom_plugins::start(&live);
@@ -282,6 +305,7 @@ async fn run_worker(
     });
     let start_result = worker.as_ref().map(|_| ()).map_err(|error| Error::new(error.kind(), error.to_string()));
     let (Ok(worker), Ok(())) = (worker, start_sender.send(start_result)) else { return };
+    tokio::task::spawn_local(Rc::clone(&worker).hand_over(has_successor));
     // If the `Proxy` was dropped, the channel has no sender, and the time limit is 0.
     let drain_limit =
         async move { shutdown.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default() };
@@ -290,13 +314,15 @@ async fn run_worker(
 }
 
 fn listeners(sockets: Vec<(TcpListener, ListenerConfig)>) -> Vec<(TcpListener, Rc<Listener>)> {
-    let ports: Vec<u16> = sockets.iter().map(|(_, config)| config.port).collect();
+    let mut ports = Vec::from_iter(sockets.iter().map(|(socket, config)| (socket.local_addr().ok(), config.port)));
+    // A worker can have several inherited sockets for one address.
+    ports.dedup();
     let make = |(socket, config): (TcpListener, ListenerConfig)| {
         let listener = Listener {
             ip: socket.local_addr().ok().map(|local| local.ip()).filter(|ip| !ip.to_canonical().is_unspecified()),
             port: config.port,
             port_value: HeaderValue::from(config.port),
-            port_position: ports.iter().take_while(|port| **port != config.port).count(),
+            port_position: ports.iter().take_while(|(_, port)| *port != config.port).count(),
             tls: config.tls.map(TlsAcceptor::from),
             http2: config.http2,
             proxy_protocol: config.proxy_protocol,

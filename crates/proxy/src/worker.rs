@@ -13,6 +13,7 @@ use backon::{BackoffBuilder, ExponentialBuilder};
 use tidegate_base::supervisor::retry_pauses;
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::client::accept::{self, HandshakePermits};
@@ -31,6 +32,10 @@ const ACCEPT_PAUSES: ExponentialBuilder = retry_pauses(Duration::from_millis(10)
 const ACCEPTS_PER_ROUND: u32 = 16;
 /// Time after the limit of the shutdown in which the requests that still wait for a plugin get their refusal.
 const REFUSAL_TIME: Duration = Duration::from_millis(100);
+/// Maximum time for which a hand-over waits until the accepted connections have passed their plugins: about a distant TLS
+/// handshake. New connections wait meanwhile.
+const ADMISSION_MAX: Duration = Duration::from_millis(500);
+const ADMISSION_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The kind of traffic on a listening socket: HTTP requests, or the streams of `stream_listen`.
 enum Carried {
@@ -90,6 +95,25 @@ impl Worker {
             tracing::warn!(tasks = self.context.tasks.len(), "shutdown time limit reached: aborting open connections");
             self.context.drain_end.cancel();
             let _ = tokio::time::timeout(REFUSAL_TIME, self.context.tasks.wait()).await;
+        }
+    }
+
+    /// Follows a hand-over. Drops `has_successor` when the worker no longer accepts or admits anything.
+    pub(super) async fn hand_over(self: Rc<Self>, mut has_successor: watch::Receiver<bool>) {
+        if has_successor.wait_for(|has_successor| *has_successor).await.is_err() {
+            return;
+        }
+        let WorkerContext { shutdown, traffic, .. } = &*self.context;
+        shutdown.announce_successor();
+        shutdown.requested().await;
+
+        let began = Instant::now();
+        loop {
+            tokio::time::sleep(ADMISSION_CHECK_INTERVAL).await;
+            let awaits_requests = traffic.reading.load(Relaxed) > 0 || traffic.waiting.load(Relaxed) > 0;
+            if !(awaits_requests || shutdown.has_plugin_waits()) || began.elapsed() >= ADMISSION_MAX {
+                return;
+            }
         }
     }
 

@@ -158,6 +158,11 @@ pub trait Store: Send + Sync + 'static {
         Box::pin(async { Ok(KongDrift::NoKong) })
     }
 
+    /// Completes the writes in progress, and frees the store's file for another process. Later calls may fail.
+    fn release(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {})
+    }
+
     /// Returns host and port of a remote store, for messages.
     fn server(&self) -> Option<String> {
         None

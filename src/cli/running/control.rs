@@ -9,7 +9,7 @@ use backon::{ConstantBuilder, Retryable};
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::load::load;
 use crate::cli::terminal::print;
-use crate::node::process::control::{ControlConnection, ControlRequest, ReloadRequest};
+use crate::node::process::control::{ControlConnection, ControlReport, ControlRequest, ReloadRequest};
 use crate::node::process::pid_file;
 use crate::settings::raw::{self, RawSettings, SettingsSources};
 
@@ -19,7 +19,8 @@ const ANSWER_MAX: Duration = Duration::from_secs(300);
 const CONNECT_RETRIES: ConstantBuilder =
     ConstantBuilder::new().with_delay(Duration::from_millis(100)).with_max_times(20);
 
-pub(crate) async fn reload(global: &GlobalOptions) -> Result<(), String> {
+/// With `program`, the node starts a successor with it, even if nothing has changed.
+pub(crate) async fn reload(global: &GlobalOptions, program: Option<PathBuf>) -> Result<(), String> {
     let (environment, problems) = raw::environment();
     if let Some(problem) = problems.into_iter().next() {
         return Err(problem);
@@ -33,6 +34,7 @@ pub(crate) async fn reload(global: &GlobalOptions) -> Result<(), String> {
         file: sources.file,
         environment: sources.environment,
         names_configuration: given.text("declarative_config").or(given.text("declarative_config_string")).is_some(),
+        program,
     };
 
     let (prefix, pid) = running_node(global, given.text("prefix"))?;
@@ -64,20 +66,22 @@ fn running_node(global: &GlobalOptions, of_settings: Option<&str>) -> Result<(Pa
         Some(prefix) => prefix,
         None => load(global)?.node.prefix,
     };
-    let pid = pid_file::require_running(&prefix, format!("tidegate not running in prefix: {}", prefix.display()))?;
+    let pid = pid_file::require_running(&prefix, "tidegate not running in prefix:")?;
     Ok((prefix, pid))
 }
 
-async fn connect(prefix: &Path) -> io::Result<ControlConnection> {
+pub(super) async fn connect(prefix: &Path) -> io::Result<ControlConnection> {
     (|| ControlConnection::open(prefix)).retry(CONNECT_RETRIES).sleep(tokio::time::sleep).await
 }
 
-async fn instruct(connection: ControlConnection, request: &ControlRequest) -> Result<(), String> {
+pub(super) async fn ask(connection: &mut ControlConnection, request: &ControlRequest) -> Result<ControlReport, String> {
     let answer =
         tokio::time::timeout(ANSWER_MAX, connection.ask(request)).await.unwrap_or_else(|late| Err(late.into()));
-    let report =
-        answer.map_err(|error| format!("the node has not confirmed the command: {error}: see its error log"))?;
+    answer.map_err(|error| format!("the node has not confirmed the command: {error}: see its error log"))
+}
 
+async fn instruct(mut connection: ControlConnection, request: &ControlRequest) -> Result<(), String> {
+    let report = ask(&mut connection, request).await?;
     for sentence in &report.done {
         print(&format!("{sentence}\n"));
     }

@@ -176,6 +176,11 @@ impl<K: Keeper> KeeperDriver<K> {
         tracing::warn!(error, "cannot hand over {} to the peers or the database: keep this node's disk", K::TOTALS);
     }
 
+    /// Waits for the work in progress, and blocks all later work, because the files now belong to another keeper.
+    pub(super) async fn freeze(&self) {
+        std::mem::forget(self.keeper.lock().await);
+    }
+
     pub(super) fn on_database_error(&self, error: &dyn std::fmt::Display) {
         tracing::debug!(%error, "cannot exchange {} with the database", K::TOTALS);
         *self.database_error.locked() = error.to_string();

@@ -3,8 +3,12 @@
 pub(crate) mod build_id;
 pub(crate) mod control;
 pub(crate) mod identity;
+pub(crate) mod listeners;
+pub(super) mod other_process;
 pub(crate) mod ownership;
 pub(crate) mod pid_file;
+pub(crate) mod ports;
 pub(crate) mod private_files;
 pub(super) mod process_limits;
 pub(crate) mod signals;
+pub(crate) mod systemd;

@@ -6,6 +6,7 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -24,7 +25,23 @@ const LOCK_PAUSE: Duration = Duration::from_millis(20);
 /// The lock on a prefix, held until the value is dropped or the process ends.
 #[derive(Debug)]
 pub struct PrefixLock {
-    _file: Arc<File>,
+    file: Arc<File>,
+}
+
+impl PrefixLock {
+    /// Returns a copy for another process. The prefix stays locked until all copies are closed.
+    pub(crate) fn share(&self) -> io::Result<OwnedFd> {
+        self.file.try_clone().map(OwnedFd::from)
+    }
+
+    pub(crate) fn from_shared(copy: OwnedFd) -> Self {
+        Self { file: Arc::new(copy.into()) }
+    }
+
+    /// Names this process as the node's, in place of one that has shared the lock.
+    pub(crate) fn record(&self, prefix: &Path) -> io::Result<()> {
+        record_pid(&self.file, pid_file(prefix))
+    }
 }
 
 /// Creates the prefix directory and locks it. The error is a message for the user.
@@ -52,26 +69,38 @@ pub fn lock(prefix: &Path) -> Result<PrefixLock, String> {
 
     let file = Arc::new(file);
     record_pid(&file, path).map_err(|error| failed(&error))?;
-    Ok(PrefixLock { _file: file })
+    Ok(PrefixLock { file })
 }
 
 /// Returns the process id of the node that runs in `prefix`.
 pub fn running(prefix: &Path) -> Option<u32> {
-    let mut file = OpenOptions::new().read(true).open(pid_file(prefix)).ok()?;
-    if !matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
-        return None;
-    }
-    let mut text = String::new();
-    Read::by_ref(&mut file).take(32).read_to_string(&mut text).ok()?;
+    let file = File::open(pid_file(prefix)).ok()?;
+    matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)).then(|| recorded(prefix))?
+}
+
+/// Whether it is certain that no process has the node.
+pub(crate) fn is_free(prefix: &Path) -> bool {
+    File::open(pid_file(prefix)).is_ok_and(|file| file.try_lock_shared().is_ok())
+}
+
+/// Returns the id of the node's latest process, which may have ended.
+pub(crate) fn recorded(prefix: &Path) -> Option<u32> {
+    let text = io::read_to_string(File::open(pid_file(prefix)).ok()?.take(32)).ok()?;
     text.lines().next()?.trim().parse().ok()
 }
 
-/// Like `running`, with the error `absence` if no node runs. If the prefix is another user's, the error says that instead.
-pub(crate) fn require_running(prefix: &Path, absence: String) -> Result<u32, String> {
+/// Like `running`, with an error that begins with `absence`. If the prefix is another user's, the error says that instead.
+pub(crate) fn require_running(prefix: &Path, absence: &str) -> Result<u32, String> {
     running(prefix).ok_or_else(|| match ownership::unreadable(prefix, &pid_file(prefix)) {
         Some(cause) => format!("cannot tell whether a node runs in {}: {cause}", prefix.display()),
-        None => absence,
+        None => not_running(prefix, absence),
     })
+}
+
+/// Completes the sentence `absence`. The default prefix is relative, so another working directory is the usual cause.
+pub(crate) fn not_running(prefix: &Path, absence: &str) -> String {
+    let absolute = std::path::absolute(prefix).unwrap_or_else(|_| prefix.to_owned());
+    format!("{absence} {}: name the prefix of the node with -p, or its settings with -c", absolute.display())
 }
 
 /// Sends `signal`, such as `TERM` or `HUP`, with the shell's `kill`, which requires neither unsafe code nor a

@@ -1,6 +1,7 @@
 //! Signals from the operating system. None that nginx survives ends a node.
 
 use std::io;
+use std::time::{Duration, Instant};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
@@ -13,12 +14,18 @@ const SURVIVED: [SignalKind; 5] = [
     SignalKind::io(),
 ];
 
+/// Time within which a signal that a stand-in forwards follows the same signal to all processes of the node.
+const ECHO_TIME: Duration = Duration::from_millis(500);
+
 /// The signals that end a node or a command.
 pub struct Signals {
     hangup: Signal,
     terminate: Signal,
     interrupt: Signal,
     quit: Signal,
+    /// Whether a stand-in forwards signals to this process.
+    pub has_echoes: bool,
+    last_stop: Option<Instant>,
 }
 
 impl Signals {
@@ -29,6 +36,8 @@ impl Signals {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             quit: signal(SignalKind::quit())?,
+            has_echoes: false,
+            last_stop: None,
         })
     }
 
@@ -44,10 +53,16 @@ impl Signals {
 
     /// Waits for a signal that makes a node drain and stop. In Kong, SIGTERM stops at once.
     pub async fn next_stop(&mut self) {
-        tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-            _ = self.quit.recv() => {}
+        loop {
+            tokio::select! {
+                _ = self.terminate.recv() => {}
+                _ = self.interrupt.recv() => {}
+                _ = self.quit.recv() => {}
+            }
+            if !self.has_echoes || self.last_stop.is_none_or(|last| last.elapsed() > ECHO_TIME) {
+                self.last_stop = Some(Instant::now());
+                return;
+            }
         }
     }
 }

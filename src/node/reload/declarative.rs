@@ -7,8 +7,11 @@ use crate::node::reload::sources::{hash, read_again};
 use crate::settings::database::{Database, DeclarativeSettings};
 
 /// The text that a node has last loaded from its settings.
+#[derive(Default)]
 pub(super) struct LoadedFile {
     hash: Option<Vec<u8>>,
+    /// Whether `POST /config` has replaced it before the last hand-over.
+    pub was_replaced: bool,
 }
 
 struct ConfigText {
@@ -20,8 +23,13 @@ struct ConfigText {
 
 impl LoadedFile {
     pub(super) fn at_start(database: &Database) -> Self {
-        let Database::Off(settings) = database else { return Self { hash: None } };
-        Self { hash: ConfigText::read(settings).ok().flatten().map(|text| text.hash) }
+        let Database::Off(settings) = database else { return Self::default() };
+        Self { hash: ConfigText::read(settings).ok().flatten().map(|text| text.hash), was_replaced: false }
+    }
+
+    /// Whether the node serves a configuration from `POST /config`.
+    pub(super) fn is_replaced(&self, loader: &ConfigFileLoader) -> bool {
+        self.was_replaced || loader.is_replaced()
     }
 
     /// Loads the configuration, and returns a sentence about it when requests use it.
@@ -41,14 +49,14 @@ impl LoadedFile {
         };
 
         let is_changed = self.hash.as_ref() != Some(&hash);
-        let is_replaced = loader.is_replaced();
+        let is_replaced = self.is_replaced(loader);
         if is_replaced && !is_changed && !is_named {
             return Ok(format!("{name} has not changed, so the node keeps the configuration from POST /config"));
         }
         if is_changed || is_replaced {
             let loaded = loader.load(content).await;
             loaded.map_err(|report| kept(format!("error parsing declarative config file {name}:\n{report}")))?;
-            self.hash = Some(hash);
+            *self = Self { hash: Some(hash), was_replaced: false };
         }
 
         loader.wait_until_live().await?;

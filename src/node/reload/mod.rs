@@ -1,30 +1,32 @@
-//! Obeys the commands `reload` and `drain`, and the signals that do not stop a node, until the end of its drain.
+//! Obeys the commands `reload`, `restart` and `drain`, and the signals that do not stop a node, until the end of its drain.
 //!
-//! A reload applies what it can, and fails with all that it cannot apply. So a setting that waits for a restart delays
-//! neither the revocation of a key nor the rotation of a log.
+//! A reload first applies what this process can apply, and then starts a successor for the rest. So a successor that fails
+//! delays neither the revocation of a key nor the rotation of a log.
 
 mod declarative;
 mod sources;
+mod succession;
+pub(super) mod targets;
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tidegate_admin::config_file::ConfigFileLoader;
-use tidegate_admin::readiness::Readiness;
 use tidegate_base::pace;
 use tidegate_base::problem_codes;
-use tidegate_base::problems::ProblemBoard;
 use tidegate_base::supervisor::Supervisor;
-use tidegate_cluster::core::view::Cluster;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::{mpsc, watch};
+use uuid::Uuid;
 
-use crate::node::listener_resources::ListenerResources;
+use crate::node::handover::protocol::Legacy;
+use crate::node::handover::successor::Takeover;
+use crate::node::handover::tenure::Tenure;
 use crate::node::process::control::{ControlConnection, ControlListener, ControlReport, ControlRequest, ReloadRequest};
 use crate::node::reload::declarative::LoadedFile;
-use crate::node::reload::sources::ReloadSources;
-use crate::node::telemetry::Telemetry;
+use crate::node::reload::sources::{ReloadSources, RereadSettings};
+use crate::node::reload::succession::Succession;
+use crate::node::reload::targets::ReloadTargets;
 use crate::settings::Settings;
 
 /// Pause after a failure of the socket, such as a lack of file descriptors.
@@ -37,31 +39,29 @@ pub(super) struct ReloadTasks {
     upgrade: Signal,
 }
 
-/// The parts of a node on which signals and commands act.
-#[derive(Clone)]
-pub(super) struct ReloadTargets {
-    pub telemetry: Telemetry,
-    pub listeners: ListenerResources,
-    pub loader: ConfigFileLoader,
-    pub readiness: Arc<Readiness>,
-    pub cluster: Arc<dyn Cluster>,
-    pub problems: Arc<ProblemBoard>,
+/// The node's end of the running handlers.
+pub(super) struct ReloadLink {
+    pub targets: watch::Sender<ReloadTargets>,
+    pub takeovers: mpsc::Receiver<Takeover>,
 }
+
+/// They change when the node starts again after a failed hand-over.
+type CurrentTargets = watch::Receiver<ReloadTargets>;
 
 /// Performs one reload at a time.
 struct Reloader {
     hangup: Signal,
-    /// `None` if the prefix cannot be written.
     commands: Option<ControlListener>,
     sources: ReloadSources,
     loaded: LoadedFile,
+    succession: Succession,
 }
 
 impl ReloadTasks {
     /// Call this before the node reads the files that its settings name, so that each later change counts as one.
     pub(super) fn prepare(settings: &Settings) -> Result<Self, String> {
         let listen = |kind| signal(kind).map_err(|error| format!("cannot install signal handlers: {error}"));
-        let commands = ControlListener::bind(&settings.node.prefix)
+        let commands = ControlListener::bind()
             .inspect_err(|error| tracing::warn!(%error, "the commands reload and drain cannot reach this node"));
 
         Ok(Self {
@@ -72,41 +72,50 @@ impl ReloadTasks {
                 commands: commands.ok(),
                 sources: ReloadSources::of_process(settings),
                 loaded: LoadedFile::at_start(&settings.database),
+                succession: Succession::new(settings.node.prefix.clone()),
             },
         })
     }
 
-    pub(super) fn start(self, targets: ReloadTargets, supervisor: &Supervisor) {
-        let state = (self.rotation, targets.clone());
-        supervisor.spawn("log rotation", state, |(signal, targets)| Box::pin(rotate_logs(signal, targets)));
+    pub(super) fn socket_name(&self) -> Option<Uuid> {
+        self.reloader.commands.as_ref().map(|commands| commands.name)
+    }
+
+    pub(super) fn start(mut self, targets: ReloadTargets, tenure: &Tenure, supervisor: &Supervisor) -> ReloadLink {
+        let (targets, current) = watch::channel(targets);
+        let (sender, takeovers) = mpsc::channel(1);
+        self.reloader.succession.takeovers = tenure.can_pass_on().then_some(sender);
+        self.reloader.loaded.was_replaced = tenure.legacy.keeps_configuration;
+
+        let state = (self.rotation, current.clone());
+        supervisor.spawn("log rotation", state, |(signal, current)| Box::pin(rotate_logs(signal, current)));
         supervisor.spawn("upgrade signal", self.upgrade, |signal| Box::pin(decline_upgrades(signal)));
-        supervisor.spawn("reload", (self.reloader, targets), |(reloader, targets)| Box::pin(reloader.run(targets)));
+        supervisor.spawn("reload", (self.reloader, current), |(reloader, current)| Box::pin(reloader.run(current)));
+        ReloadLink { targets, takeovers }
     }
 }
 
 impl Reloader {
-    async fn run(&mut self, targets: &ReloadTargets) {
-        loop {
+    async fn run(&mut self, current: &CurrentTargets) {
+        while !self.succession.is_complete {
+            let targets = current.borrow().clone();
             tokio::select! {
-                Some(()) = self.hangup.recv() => self.obey_signal(targets).await,
+                Some(()) = self.hangup.recv() => {
+                    // The sender of a signal gets no result, so a failure is a problem of the node.
+                    if !self.reload(ReloadRequest::default(), &targets).await.failures.is_empty() {
+                        let sentence = "SIGHUP has not applied all changes: run `tidegate reload` to see why";
+                        current.borrow().ledger.problems().set(problem_codes::RELOAD_FAILED, sentence);
+                    }
+                }
                 accepted = next_command(self.commands.as_ref()) => {
-                    if let Err(error) = self.obey_command(accepted, targets).await {
+                    if let Err(error) = self.obey_command(accepted, &targets).await {
                         tracing::warn!(%error, "cannot answer a command");
                         tokio::time::sleep(FAILURE_PAUSE).await;
                     }
                 }
             }
-        }
-    }
-
-    /// The sender of a signal gets no result, so a failure is a problem of the node.
-    async fn obey_signal(&mut self, targets: &ReloadTargets) {
-        let report = self.reload(ReloadRequest::default(), targets).await;
-        if !report.failures.is_empty() {
-            targets.problems.set(
-                problem_codes::RELOAD_FAILED,
-                "SIGHUP has not applied all changes: run `tidegate reload` to see why",
-            );
+            // The loader of a node that has started again would not know.
+            self.loaded.was_replaced |= targets.loader.is_replaced();
         }
     }
 
@@ -116,11 +125,20 @@ impl Reloader {
         targets: &ReloadTargets,
     ) -> io::Result<()> {
         let mut connection = accepted?;
-        let report = match connection.request().await? {
-            ControlRequest::Reload(request) => self.reload(request, targets).await,
-            ControlRequest::Drain => targets.drain(),
-        };
-        connection.answer(&report).await
+        match connection.request().await? {
+            ControlRequest::Reload(request) => connection.send(&self.reload(request, targets).await).await,
+            ControlRequest::Drain => {
+                targets.drain();
+                let done = vec!["Tidegate's status successfully changed to 'draining'".to_owned()];
+                connection.send(&ControlReport { done, failures: Vec::new() }).await
+            }
+            ControlRequest::TakeOver => {
+                if let Err(reason) = self.succession.admit(connection, targets).await {
+                    tracing::warn!("cannot hand over to the command restart: {reason}");
+                }
+                Ok(())
+            }
+        }
     }
 
     async fn reload(&mut self, request: ReloadRequest, targets: &ReloadTargets) -> ControlReport {
@@ -130,7 +148,7 @@ impl Reloader {
             report.done.push("Tidegate reloaded its certificates and log files".to_owned());
         }
 
-        if let Err(error) = self.load_files(request, &targets.loader, &mut report).await {
+        if let Err(error) = self.apply_changes(request, targets, &mut report).await {
             report.failures.push(error);
         }
 
@@ -141,46 +159,58 @@ impl Reloader {
             tracing::error!("{sentence}");
         }
         if report.failures.is_empty() {
-            targets.problems.clear(problem_codes::RELOAD_FAILED);
+            targets.ledger.problems().clear(problem_codes::RELOAD_FAILED);
         }
         report
     }
 
-    /// Compares the settings, and loads the declarative configuration that they name.
-    async fn load_files(
+    /// Loads the declarative configuration, and starts a successor if anything else has changed.
+    async fn apply_changes(
         &mut self,
         request: ReloadRequest,
-        loader: &ConfigFileLoader,
+        targets: &ReloadTargets,
         report: &mut ControlReport,
     ) -> Result<(), String> {
-        let is_named = request.names_configuration;
-        let sources = self.sources.clone();
-        let read = pace::run_in_background(move || sources.read(request)).await;
-        let read = read.map_err(|error| format!("cannot read the settings: {error}"))??;
-        report.failures.extend(read.unapplied);
-
-        if let Some(declarative) = read.declarative {
-            report.done.push(self.loaded.reload(declarative, is_named, loader).await?);
+        let sources = self.sources.for_successor(&request);
+        if let Some(program) = &request.program {
+            let id = self.succession.start(Some(program), sources, Legacy::default(), targets).await?;
+            *report = ControlReport { done: vec![format!("Process {id} serves now")], failures: Vec::new() };
+            return Ok(());
         }
-        self.sources = read.next;
+
+        let is_named = request.names_configuration;
+        let reader = self.sources.clone();
+        let read = pace::run_in_background(move || reader.read(&request)).await;
+        let RereadSettings { declarative, mut changes, next } =
+            read.map_err(|error| format!("cannot read the settings: {error}"))??;
+
+        let loaded = match declarative {
+            Some(declarative) => self.loaded.reload(declarative, is_named, &targets.loader).await.map(Some),
+            None => Ok(None),
+        };
+        let legacy = Legacy {
+            keeps_configuration: matches!(loaded, Ok(Some(_))) && self.loaded.is_replaced(&targets.loader),
+            is_drained: targets.readiness.is_drain_requested.load(Ordering::Relaxed),
+            ..Legacy::default()
+        };
+        match loaded {
+            Ok(sentence) => {
+                report.done.extend(sentence);
+                self.sources = next;
+            }
+            Err(error) => report.failures.push(error),
+        }
+
+        changes.extend(self.succession.has_new_program().then(|| "the program".to_owned()));
+        if !changes.is_empty() {
+            let changes = changes.join(", ");
+            let started = self.succession.start(None, sources, legacy, targets).await;
+            let id = started.map_err(|error| format!("cannot apply the changes of {changes}: {error}"))?;
+            // The successor has read all files, also those that need its settings.
+            report.failures.clear();
+            report.done.push(format!("Process {id} serves now, with the changes of {changes}"));
+        }
         Ok(())
-    }
-}
-
-impl ReloadTargets {
-    fn reopen_logs(&self) {
-        self.telemetry.reopen();
-        self.listeners.reopen_logs();
-        tracing::info!("the log files were opened again");
-    }
-
-    fn drain(&self) -> ControlReport {
-        tracing::info!("draining: requested by the command drain");
-        self.readiness.is_drain_requested.store(true, Ordering::Relaxed);
-        self.cluster.set_drain_requested(true);
-
-        let done = vec!["Tidegate's status successfully changed to 'draining'".to_owned()];
-        ControlReport { done, failures: Vec::new() }
     }
 }
 
@@ -191,14 +221,14 @@ async fn next_command(listener: Option<&ControlListener>) -> io::Result<ControlC
     }
 }
 
-async fn rotate_logs(signal: &mut Signal, targets: &ReloadTargets) {
+async fn rotate_logs(signal: &mut Signal, current: &CurrentTargets) {
     while signal.recv().await.is_some() {
-        targets.reopen_logs();
+        current.borrow().reopen_logs();
     }
 }
 
 async fn decline_upgrades(signal: &mut Signal) {
     while signal.recv().await.is_some() {
-        tracing::warn!("SIGUSR2 is ignored: restart the node to run a new program");
+        tracing::warn!("SIGUSR2 is ignored: `tidegate reload` and SIGHUP hand over to a new program");
     }
 }

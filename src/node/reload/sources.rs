@@ -1,4 +1,4 @@
-//! Reads the settings of a running node again, and finds the changes that need a restart.
+//! Reads the settings of a running node again, and finds the changes that need a new process.
 //!
 //! As in Kong, the node keeps its file and its variables unless the command has others. So a reload from another shell, or
 //! from cron, changes no setting.
@@ -12,13 +12,14 @@ use std::{fs, io};
 use aws_lc_rs::digest::{SHA256, digest};
 use tidegate_lua as lua;
 
+use crate::node::handover::successor::SuccessorSources;
 use crate::node::process::control::ReloadRequest;
 use crate::settings::Settings;
 use crate::settings::database::{Database, DeclarativeSettings};
 use crate::settings::raw::{self, SettingsSources};
 use crate::settings::value::SettingValue;
 
-/// The settings that a reload applies.
+/// The settings that a running process applies.
 const APPLIED: [&str; 2] = ["declarative_config", "declarative_config_string"];
 
 /// The settings with files that a node reads only once.
@@ -37,8 +38,6 @@ const READ_ONCE: [&str; 10] = [
 /// Platforms rewrite this file for their own purposes, which must not fail a reload.
 const SYSTEM_HOSTS: &str = "/etc/hosts";
 
-const WAY_OUT: &str = "restart the node, as with `tidegate restart`, or take the change back";
-
 type Variables = BTreeMap<String, String>;
 
 /// The places from which a node reads its settings.
@@ -53,8 +52,8 @@ pub(super) struct ReloadSources {
 pub(super) struct RereadSettings {
     /// `None` for a node with a database.
     pub declarative: Option<DeclarativeSettings>,
-    /// Sentences about the changes that need a restart. They contain no values.
-    pub unapplied: Vec<String>,
+    /// The names of the changed settings and files that need a new process.
+    pub changes: Vec<String>,
     /// The sources for later reloads, so that these do not return to an earlier declarative file.
     pub next: ReloadSources,
 }
@@ -62,7 +61,7 @@ pub(super) struct RereadSettings {
 /// What a node has started with.
 struct StartState {
     prefix: String,
-    is_declarative: bool,
+    store: &'static str,
     values: BTreeMap<&'static str, SettingValue>,
     /// The hashes of the files of each setting in `READ_ONCE`.
     file_hashes: BTreeMap<&'static str, Vec<Vec<u8>>>,
@@ -72,32 +71,43 @@ impl ReloadSources {
     pub(super) fn of_process(settings: &Settings) -> Self {
         let started = StartState {
             prefix: settings.node.prefix.display().to_string(),
-            is_declarative: matches!(settings.database, Database::Off(_)),
+            store: settings.database.name(),
             values: settings.values.clone(),
             file_hashes: READ_ONCE.map(|name| (name, file_hashes(settings.values.get(name)))).into(),
         };
         Self { file: settings.file.clone(), environment: raw::environment().0, started: Arc::new(started) }
     }
 
-    /// Reads the settings with the file and the variables of a command. Blocks the calling thread.
-    pub(super) fn read(mut self, request: ReloadRequest) -> Result<RereadSettings, String> {
-        if request.file.is_some() {
-            // The variables of earlier commands would override the file that this one names.
-            self.environment = raw::environment().0;
+    /// Returns these sources with the file and the variables of a command.
+    pub(super) fn for_successor(&self, request: &ReloadRequest) -> SuccessorSources {
+        // The variables of earlier commands would override the file that this one names.
+        let of_node = if request.file.is_some() { &raw::environment().0 } else { &self.environment };
+        let folder = &request.working_directory;
+        SuccessorSources {
+            prefix: self.started.prefix.clone(),
+            file: request.file.as_ref().map(|file| folder.join(file)).or(self.file.clone()),
+            environment: overlay(of_node, request.environment.clone(), folder),
         }
-        let sources = SettingsSources {
-            environment: overlay(&self.environment, request.environment, &request.working_directory),
-            file: request.file.map(|file| request.working_directory.join(file)).or(self.file.clone()),
-            prefix: Some(self.started.prefix.clone()),
-            read_file: &read_again,
-        };
+    }
+
+    /// Reads the settings that a successor would have. Blocks the calling thread.
+    pub(super) fn read(mut self, request: &ReloadRequest) -> Result<RereadSettings, String> {
+        let SuccessorSources { prefix, file, environment } = self.for_successor(request);
+        let sources = SettingsSources { environment, file, prefix: Some(prefix), read_file: &read_again };
         let settings = Settings::load(&sources).map_err(|problems| {
             format!("the settings are invalid, so the node keeps its configuration: {}", problems.join("; "))
         })?;
 
-        let unapplied = self.started.unapplied(&settings);
+        let store = settings.database.name();
+        if store != self.started.store {
+            return Err(format!(
+                "the node would lose its configuration with another database: restart it to use '{store}', or take the change back"
+            ));
+        }
+
+        let changes = self.started.changes(&settings);
         let declarative = match settings.database {
-            Database::Off(declarative) => self.started.is_declarative.then_some(declarative),
+            Database::Off(declarative) => Some(declarative),
             Database::Embedded | Database::Postgres(_) => None,
         };
 
@@ -106,12 +116,12 @@ impl ReloadSources {
         self.environment.retain(|variable, _| !is_applied(variable));
         self.environment.extend(sources.environment.into_iter().filter(|(variable, _)| is_applied(variable)));
         self.file = sources.file;
-        Ok(RereadSettings { declarative, unapplied, next: self })
+        Ok(RereadSettings { declarative, changes, next: self })
     }
 }
 
 impl StartState {
-    fn unapplied(&self, settings: &Settings) -> Vec<String> {
+    fn changes(&self, settings: &Settings) -> Vec<String> {
         let mut changed = Vec::new();
         for (name, value) in self.values.iter().filter(|(name, _)| !APPLIED.contains(name)) {
             if settings.values.get(name) != Some(value) {
@@ -120,10 +130,8 @@ impl StartState {
                 changed.push(format!("{name} (the content of its file)"));
             }
         }
-        let code = Vec::from_iter(lua::changed_files().iter().map(|path| path.display().to_string()));
-
-        let lists = [("settings", changed), ("code of plugins", code)].into_iter().filter(|(_, list)| !list.is_empty());
-        lists.map(|(what, list)| format!("cannot apply changed {what}: {}: {WAY_OUT}", list.join(", "))).collect()
+        changed.extend(lua::changed_files().iter().map(|path| path.display().to_string()));
+        changed
     }
 }
 

@@ -9,6 +9,7 @@ use tidegate_admin::handles::node_queries::NodeQueries;
 use tidegate_admin::{Admin, AdminHandles};
 use tidegate_base::supervisor::Supervisor;
 use tidegate_cluster::core::calls::{CallTable, Handlers};
+use tidegate_cluster::transport::Identity;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
 use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
 use tidegate_core::plugin::tools::response_cache::ResponseCache;
@@ -47,29 +48,39 @@ use crate::node::tasks::key_uses::KeyUseMap;
 use crate::node::tasks::publisher::Publisher;
 use crate::node::tasks::purge_map::PurgeMap;
 use crate::node::tasks::sessions::SessionMap;
-use crate::node::tasks::{cache_purges, resumption, retire, session_tickets, snapshot_writer, sweep, undone_changes};
+use crate::node::tasks::{
+    cache_purges, failing_files, resumption, retire, session_tickets, snapshot_writer, sweep, undone_changes,
+};
 use crate::node::telemetry::Telemetry;
 use crate::node::{cluster, erasures, limits, lua, peer_plugins, plugin_tools, rollouts};
 use crate::settings::Settings;
 use crate::settings::database::Database;
 
+/// The parts that need nothing of the node's state. A successor opens them while its predecessor still serves.
+pub(super) struct ProcessParts {
+    pub listener_resources: ListenerResources,
+    pub identity: Option<Identity>,
+    /// Cancelled to make the node leave the cluster and stop, for example by the Admin API. A stop signal does not
+    /// cancel it.
+    pub leave: CancellationToken,
+    pub telemetry: Telemetry,
+}
+
 impl Node {
-    pub(super) async fn assemble(
-        settings: Settings,
-        leave: CancellationToken,
-        telemetry: &Telemetry,
-    ) -> Result<Self, String> {
+    pub(super) async fn assemble(settings: Settings, process: &ProcessParts) -> Result<Self, String> {
+        let telemetry = &process.telemetry;
         let node_id = node_id(&settings)?;
         let plugins = settings.node.enabled_plugins();
-        let listener_resources = ListenerResources::open(&settings)?;
+        let listener_resources = process.listener_resources.clone();
         let opened = stores::open(&settings, &plugins).await?;
         let ledger = opened.ledger.clone();
         let live = Arc::new(LiveSnapshot::default());
         let traffic = Arc::new(Traffic::default());
         let draining = CancellationToken::new();
         let supervisor = Supervisor::new(ledger.problems().clone());
+        let plugin_tasks = Supervisor::new(ledger.problems().clone());
         let mut counting = CounterOptions { capacity: settings.node.limit_counters_max, ..CounterOptions::default() };
-        let identity = cluster::load_identity(&settings.cluster)?;
+        let identity = process.identity.clone();
         if let Some(identity) = &identity {
             counting.key = cluster::counter_key(identity)?;
         }
@@ -140,7 +151,14 @@ impl Node {
             log_feed: telemetry.feed.clone(),
             exchange_metrics: exchange_metrics.clone(),
             response_cache: response_cache.clone(),
-            ..plugin_tools::of_node(node, prefix, outbound, entity_writer, supervisor.clone(), sessions.replica.clone())
+            ..plugin_tools::of_node(
+                node,
+                prefix,
+                outbound,
+                entity_writer,
+                plugin_tasks.clone(),
+                sessions.replica.clone(),
+            )
         };
         limits::thresholds::start(&live, &counters, &tools, ledger.problems(), &supervisor);
         let acme_store = AcmeStore {
@@ -167,7 +185,7 @@ impl Node {
             queries,
             cluster: cluster.clone(),
             response_cache: response_cache.clone(),
-            leave: leave.clone(),
+            leave: process.leave.clone(),
             draining: draining.clone(),
             log_level: Arc::new(telemetry.level.clone()),
         };
@@ -214,14 +232,16 @@ impl Node {
             is_loaded: false,
             store_description: opened.description.clone(),
             cluster,
-            leave,
             draining,
             supervisor,
+            plugin_tasks,
+            calls,
+            predecessors_ended: None,
             settings,
         };
         node.start_tasks(opened, admitted, response_cache);
         node.add_handlers(&mut handlers);
-        calls.open(handlers);
+        node.calls.open(handlers);
         Ok(node)
     }
 
@@ -251,6 +271,7 @@ impl Node {
         let supervisor = &self.supervisor;
         let ledger = &self.ledger;
         let cluster = &self.cluster;
+        failing_files::start(&self.settings.node.prefix, ledger.problems(), supervisor);
         if let Some(local) = opened.local {
             let moved_from = if opened.loaded { None } else { local.load_foreign() };
             undone_changes::start(ledger, self.settings.node.prefix.clone(), moved_from, supervisor);

@@ -1,23 +1,30 @@
-//! Runs a node: assembles its parts, handles events until it has to stop, and drains.
+//! Runs a node: assembles its parts, handles events until it has to stop or hand over, and drains.
 //!
 //! The configuration on the local disk is loaded first, and the database is contacted in the background. The proxy
 //! ports open once the node has caught up (`catch_up`), that configuration is live and the counts of its limits have
 //! arrived. They close last. The Admin API listens from the beginning.
 
 mod assembly;
+mod life;
+mod release;
 mod running;
-
-use std::time::Duration;
 
 use tidegate_core::listen::access_log::LogTarget;
 use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
+use crate::node::cluster;
+use crate::node::handover::stand_in;
+use crate::node::handover::tenure::{NodeOrigin, Tenure};
+use crate::node::listener_resources::ListenerResources;
 use crate::node::process::process_limits::ConnectionShares;
 use crate::node::process::signals::Signals;
 use crate::node::process::{ownership, private_files};
 use crate::node::reload::ReloadTasks;
-use crate::node::start::running::{Node, disk_timeout};
+use crate::node::start::assembly::ProcessParts;
+use crate::node::start::life::{Ending, ProcessLife};
+use crate::node::start::running::disk_timeout;
 use crate::node::tasks::failing_files;
 use crate::node::telemetry::{self, Telemetry};
 use crate::settings::Settings;
@@ -25,6 +32,12 @@ use crate::settings::Settings;
 /// Runs a node until a signal arrives or `leave` is cancelled. The error is the reason why it could not start, as a
 /// message for the user.
 pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
+    run_from(NodeOrigin::Embedded, settings, leave)
+}
+
+/// Like `run`. Also returns after a hand-over, unless the process continues as a stand-in.
+pub(crate) fn run_from(origin: NodeOrigin, settings: Settings, leave: CancellationToken) -> Result<(), String> {
+    let prefix = settings.node.prefix.clone();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(settings.node.workers.clamp(1, 4))
         .thread_name("node")
@@ -43,29 +56,52 @@ pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
     }
     // The caller prints the error to stderr. Log it as well if the log goes elsewhere.
     let log_elsewhere = settings.logs.error != LogTarget::Stderr;
-    let ended = runtime.block_on(run_node(settings, leave, &telemetry));
+    let ended = runtime.block_on(run_node(origin, settings, leave, &telemetry));
+    if ended == Ok(Ending::StandIn) {
+        telemetry.flush(disk_timeout());
+        let error = stand_in::start_afresh(&prefix);
+        tracing::warn!(%error, "cannot free the memory of the replaced process");
+        std::process::exit(stand_in::reap(&prefix).into());
+    }
     if let (Err(error), true) = (&ended, log_elsewhere) {
         tracing::error!("{error}");
     }
     runtime.shutdown_timeout(disk_timeout());
     telemetry.flush(disk_timeout());
-    ended
+    ended.map(drop)
 }
 
-async fn run_node(settings: Settings, leave: CancellationToken, telemetry: &Telemetry) -> Result<(), String> {
-    let mut signals = Signals::listen().map_err(|error| format!("cannot install signal handlers: {error}"))?;
+async fn run_node(
+    origin: NodeOrigin,
+    settings: Settings,
+    leave: CancellationToken,
+    telemetry: &Telemetry,
+) -> Result<Ending, String> {
+    let signals = Signals::listen().map_err(|error| format!("cannot install signal handlers: {error}"))?;
     let start_watch = failing_files::log_during_start(&settings.node.prefix);
     let reload = ReloadTasks::prepare(&settings)?;
+    let mut tenure = Tenure::begin(origin, &settings, reload.socket_name())
+        .map_err(|error| format!("cannot use an inherited socket: {error}"))?;
     SOCKETS.set_max(ConnectionShares::of_process().upstreams);
     settings.load_plugins().map_err(|problems| problems.join("\n"))?;
     settings.log_warnings();
-    let mut node = Node::assemble(settings, leave, telemetry).await?;
-    start_watch.stop();
-    failing_files::start(&node.settings.node.prefix, node.ledger.problems(), &node.supervisor);
-    reload.start(node.reload_targets(telemetry), &node.supervisor);
-    let ended = node.serve(&mut signals).await;
-    // A node that failed to start never received traffic, so load balancers need no time to remove it.
-    let delay = if ended.is_ok() { node.settings.node.drain.delay } else { Duration::ZERO };
-    node.stop(&mut signals, delay).await;
+    let parts = ProcessParts {
+        listener_resources: ListenerResources::open(&settings)?,
+        identity: cluster::load_identity(&settings.cluster)?,
+        leave,
+        telemetry: telemetry.clone(),
+    };
+
+    tenure.inherit(&settings).await.map_err(|error| format!("cannot take the node over: {error}"))?;
+    let life = ProcessLife {
+        settings,
+        parts: &parts,
+        tenure,
+        signals,
+        drains: TaskTracker::new(),
+        abort: CancellationToken::new(),
+    };
+    let ended = life.run(reload, start_watch).await;
+    let _ = tokio::task::spawn_blocking(move || parts.listener_resources.flush(disk_timeout())).await;
     ended
 }

@@ -10,8 +10,10 @@ use tidegate_admin::Admin;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_base::version::split_build;
 use tidegate_base::write_watch;
+use tidegate_cluster::core::calls::CallTable;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_core::balancer::probe_sharing::ProbeSharing;
+use tidegate_core::listen::held_sockets;
 use tidegate_core::traffic::Traffic;
 use tidegate_limits::counter::Counters;
 use tidegate_proto::Revision;
@@ -24,13 +26,14 @@ use tokio_util::sync::CancellationToken;
 use crate::node::acme::task::AcmeTask;
 use crate::node::catch_up::StartGate;
 use crate::node::counts::LastingCounts;
+use crate::node::handover::late_counts;
 use crate::node::limits::places::PlaceExchange;
 use crate::node::listener_resources::{ListenerResources, console_places, listed};
 use crate::node::maps::SharedMaps;
 use crate::node::members::LastingMembers;
 use crate::node::process::build_id;
 use crate::node::process::signals::Signals;
-use crate::node::reload::ReloadTargets;
+use crate::node::reload::targets::ReloadTargets;
 use crate::node::rollouts::runner::RolloutRunner;
 use crate::node::strict::StrictLimits;
 use crate::node::tasks::publisher::Publisher;
@@ -39,9 +42,9 @@ use crate::node::{cluster, limits};
 use crate::settings::Settings;
 
 /// Maximum time for the requests of the Admin API to complete during a drain. The proxy has `drain_timeout`.
-const ADMIN_DRAIN_MAX: Duration = Duration::from_secs(5);
+pub(super) const ADMIN_DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Time limit for each of the last steps: leaving the cluster, ending background tasks and writing logs.
-const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same limit for a step that may wait for the disk, while that hangs.
 const HANGING_DISK_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -85,13 +88,15 @@ pub(super) struct Node {
     /// Name of the store for the log.
     pub store_description: String,
     pub cluster: Arc<dyn Cluster>,
-    /// Cancelled to make the node leave the cluster and stop, for example by the Admin API. A stop signal does not
-    /// cancel it.
-    pub leave: CancellationToken,
     /// Cancelled when the node begins to stop. It then reports that it drains.
     pub draining: CancellationToken,
     /// Stopped after the drain.
     pub supervisor: Supervisor,
+    /// The tasks that running requests need, also after a hand-over.
+    pub plugin_tasks: Supervisor,
+    pub calls: CallTable,
+    /// Cancelled when the node has all counts of the processes that have handed over. Set with `proxy`.
+    pub predecessors_ended: Option<CancellationToken>,
 }
 
 impl Node {
@@ -105,8 +110,8 @@ impl Node {
         }
     }
 
-    /// Handles events until the node has to stop, or fails to start.
-    pub(super) async fn serve(&mut self, signals: &mut Signals) -> Result<(), String> {
+    /// Handles events until the proxy is open.
+    pub(super) async fn open(&mut self) -> Result<(), String> {
         let mut counts_arrived = Fuse::terminated();
         loop {
             tokio::select! {
@@ -117,21 +122,30 @@ impl Node {
                 }
                 () = self.gate.opened(), if self.is_loaded && !self.gate.is_open() => self.start_publisher(),
                 _ = self.revisions.changed(), if self.publisher.is_some() && !self.is_joining => self.start_publisher(),
-                _ = self.published.changed(), if self.proxy.is_none() && counts_arrived.is_terminated() => {
+                _ = self.published.changed(), if counts_arrived.is_terminated() => {
                     let wait = cluster::count_wait(&self.settings.cluster, &self.live, self.gate.waited_in_vain);
                     let counts = self.counts.clone().wait(wait);
                     let places = self.places.clone();
                     let strict = self.strict.clone();
                     counts_arrived = counts.then(|()| places.wait()).then(|()| strict.wait()).boxed().fuse();
                 }
-                () = &mut counts_arrived => self.open_proxy()?,
-                () = self.leave.cancelled() => return Ok(()),
-                () = signals.next_stop() => return Ok(()),
+                () = &mut counts_arrived => return self.open_proxy(),
+            }
+        }
+    }
+
+    /// Waits for the error of a first contact with the database that ends after `open`.
+    pub(super) async fn late_failure(&mut self) -> String {
+        loop {
+            if let Err(error) = first_configuration_result(&mut self.first_configuration).await {
+                return error;
             }
         }
     }
 
     fn open_proxy(&mut self) -> Result<(), String> {
+        self.predecessors_ended =
+            Some(late_counts::receive(&self.settings.node.prefix, &self.counters, &self.supervisor));
         let resets = limits::credits::take_over_resets(self.ledger.clone(), &self.counters, &self.cluster.view());
         self.supervisor
             .spawn_once("resets", self.supervisor.stopping().run_until_cancelled_owned(resets).map(drop).boxed());
@@ -178,7 +192,9 @@ impl Node {
             loader: self.admin.file_loader.clone(),
             readiness: self.admin.readiness.clone(),
             cluster: self.cluster.clone(),
-            problems: self.ledger.problems().clone(),
+            ledger: self.ledger.clone(),
+            is_proxy_open: self.is_proxy_open.clone(),
+            draining: self.draining.clone(),
         }
     }
 
@@ -187,14 +203,15 @@ impl Node {
     pub(super) async fn stop(self, signals: &mut Signals, delay: Duration) {
         let limit = self.settings.node.drain.timeout;
         self.draining.cancel();
+        held_sockets::close_all();
         tracing::info!(delay_s = delay.as_secs(), limit_s = limit.as_secs(), "draining");
         let admin = self.admin;
         let proxy = self.proxy;
         let wind_down = async {
             tokio::time::sleep(delay).await;
             admin.drain(ADMIN_DRAIN_MAX.min(limit)).await;
-            if let Some(proxy) = proxy {
-                proxy.drain(limit).await;
+            if let Some((proxy, predecessors_ended)) = proxy.zip(self.predecessors_ended) {
+                let _ = join(proxy.drain(limit), tokio::time::timeout(limit, predecessors_ended.cancelled())).await;
             }
         };
         let began = tokio::time::Instant::now();
@@ -212,9 +229,9 @@ impl Node {
         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, join(self.cluster.leave(), stored)).await;
         let _ = tokio::time::timeout(disk_timeout(), self.counts.save_received()).await;
         self.supervisor.stop();
-        let _ = tokio::time::timeout(disk_timeout(), self.supervisor.wait()).await;
+        self.plugin_tasks.stop();
+        let _ = tokio::time::timeout(disk_timeout(), join(self.supervisor.wait(), self.plugin_tasks.wait())).await;
         tracing::info!("stopped");
-        let _ = tokio::task::spawn_blocking(move || self.listener_resources.flush(disk_timeout())).await;
     }
 }
 

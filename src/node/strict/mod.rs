@@ -130,4 +130,9 @@ impl StrictLimits {
     pub async fn stop(&self, last_offer: Instant) {
         stop::pass_on(&self.context, last_offer).await;
     }
+
+    /// Like `stop`, for a successor on the same disk.
+    pub async fn leave_on_disk(&self) {
+        stop::leave_on_disk(&self.context).await;
+    }
 }

@@ -29,6 +29,18 @@ pub(super) async fn pass_on(context: &StrictContext, last_offer: Instant) {
         context.transit.close();
         give_away(context, last_offer).await;
     }
+    save(context).await;
+}
+
+/// Takes only the last step, so that the next process has all rights at once.
+pub(super) async fn leave_on_disk(context: &StrictContext) {
+    context.is_stopping.store(true, Ordering::Relaxed);
+    let _permit = timeout(TRANSIT_TIMEOUT, context.transit.acquire()).await;
+    context.transit.close();
+    save(context).await;
+}
+
+async fn save(context: &StrictContext) {
     context.rights.change(Rights::save);
     if context.until(WRITE_TIMEOUT, |rights, _| rights.is_saved().then_some(())).await.is_none() {
         tracing::error!("cannot save the rights of strict limits: they may be lost in the current windows");

@@ -108,7 +108,7 @@ fn sighup_loads_the_file_and_its_failure_is_a_problem() {
 }
 
 #[test]
-fn changed_settings_are_named_without_values_and_delay_no_revocation() {
+fn settings_that_fail_are_named_without_values_and_delay_no_revocation() {
     let mut node = declarative_node();
     let file = write(&node, "kong.conf", "admin_token_readonly = hush-one\nreal_ip_recursive = on");
     node.limits = Some(format!("set -- \"$@\" -c {file}"));
@@ -118,10 +118,11 @@ fn changed_settings_are_named_without_values_and_delay_no_revocation() {
     write(&node, "kong.yml", accepting("new"));
     write(&node, "kong.conf", "admin_token = hush-three\nadmin_token_readonly = hush-four");
     write(&node, "password", "hush-five");
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     for _ in 0..2 {
-        let text = reload(&node, &[("KONG_NGINX_WORKER_PROCESSES", "3")]).unwrap_err();
-        let names = "admin_token, admin_token_readonly, nginx_worker_processes, pg_password, real_ip_recursive";
-        assert!(text.contains(&format!("settings: {names}: restart")), "{text}");
+        let text = reload(&node, &[("KONG_STREAM_LISTEN", &taken.local_addr().unwrap().to_string())]).unwrap_err();
+        let names = "admin_token, admin_token_readonly, pg_password, real_ip_recursive, stream_listen";
+        assert!(text.contains(names) && text.contains("address already in use"), "{text}");
         assert!(!(text + &node.wait_for_log(names)).contains("hush"));
         assert_eq!(accepted_keys(&node), ["new"]);
     }
@@ -135,17 +136,20 @@ fn changed_settings_are_named_without_values_and_delay_no_revocation() {
 }
 
 #[test]
-fn a_node_with_a_database_compares_the_settings_of_the_command() {
+fn a_node_keeps_its_database_and_takes_the_settings_of_the_command() {
     let node = Node::started([("database", "embedded")]);
     check(&node, "reload", 0, "reloaded", "");
-    write(&node, "other.conf", "admin_token = a-token-of-mine");
-    check(&node, "reload -c other.conf", 1, "", "settings: admin_token:");
 
     node.admin_ok("PUT", "/consumers/kept", &json!({}));
     let file = write(&node, "kong.yml", accepting("new"));
     let text = reload(&node, &[("KONG_DATABASE", "off"), ("KONG_DECLARATIVE_CONFIG", &file)]).unwrap_err();
     assert!(text.contains("database: restart"), "{text}");
     node.admin_ok("GET", "/consumers/kept", &Value::Null);
+
+    write(&node, "other.conf", "admin_token = a-token-of-mine");
+    check(&node, "reload -c other.conf", 0, "with the changes of admin_token\n", "");
+    reload(&node, &[]).unwrap();
+    assert_eq!(node.admin("GET", "/consumers/kept", &Value::Null).unwrap().status, 401);
 }
 
 #[test]
@@ -180,6 +184,8 @@ fn a_posted_configuration_stays_until_the_file_is_changed_or_named() {
     node.admin_ok("POST", "/config", &accepting("posted"));
     reload(&node, &[]).unwrap();
     assert_eq!(accepted_keys(&node), ["posted"]);
+    reload(&node, &[("KONG_REAL_IP_RECURSIVE", "on")]).unwrap();
+    assert_eq!(accepted_keys(&node), ["posted"]);
 
     check(&node, "reload", 0, "in place of the last POST /config", "");
     assert_eq!(accepted_keys(&node), ["old"]);
@@ -209,7 +215,7 @@ fn a_damaged_certificate_and_changed_authorities_are_named() {
 
 #[cfg(feature = "lua")]
 #[test]
-fn changed_code_of_a_plugin_is_named() {
+fn changed_code_of_a_plugin_is_loaded_unless_it_is_invalid() {
     let mut node = declarative_node();
     let schema = "return { name = 'mine', fields = { { config = { type = 'record', fields = {} } } } }";
     write(&node, "kong/plugins/mine/schema.lua", schema);
@@ -220,7 +226,10 @@ fn changed_code_of_a_plugin_is_named() {
     reload(&node, &[]).unwrap();
 
     write(&node, "kong/plugins/mine/handler.lua", "return { PRIORITY = 2, VERSION = '2' }");
-    check(&node, "reload", 1, "", "mine/handler.lua: restart");
+    check(&node, "reload", 0, "mine/handler.lua", "");
+    write(&node, "kong/plugins/mine/handler.lua", "return {");
+    check(&node, "reload", 1, "", "the old process serves on");
+    assert_eq!(node.admin_ok("GET", "/", &Value::Null)["plugins"]["available_on_server"]["mine"]["priority"], 2);
 }
 
 #[test]

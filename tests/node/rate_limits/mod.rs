@@ -2,7 +2,7 @@
 
 mod advanced;
 mod clocks;
-mod credits;
+pub mod credits;
 mod erasures;
 mod fullest;
 mod held;

@@ -32,6 +32,7 @@ use tidegate_base::pace;
 use tidegate_core::listen::access_log::values::LineValues;
 use tidegate_core::listen::access_log::{AccessLine, AccessLog};
 use tidegate_core::listen::bind::{self, ListenAddress};
+use tidegate_core::listen::held_sockets;
 use tidegate_core::listen::tls::Certificates;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -165,7 +166,7 @@ async fn accept<S: AdminService>(
     loop {
         let accepted = tokio::select! {
             () = stop.token.cancelled() => return,
-            accepted = listener.accept() => accepted,
+            accepted = held_sockets::unless_paused(|| listener.accept()) => accepted,
         };
         match accepted {
             Ok((stream, peer)) => {

@@ -7,6 +7,7 @@ use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
+use arc_swap::ArcSwap;
 use futures_util::future::{BoxFuture, join_all};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt, Stream, StreamExt, TryStreamExt};
@@ -27,7 +28,7 @@ struct Handler {
 
 /// Answers the calls of peers. The cluster layer starts before the parts that have handlers, so calls wait for `open`.
 #[derive(Clone, Default)]
-pub struct CallTable(Arc<SetOnce<Handlers>>);
+pub struct CallTable(Arc<SetOnce<ArcSwap<Handlers>>>);
 
 impl Handlers {
     /// Registers the handler of a call. Each request gets its own clone of `state`.
@@ -85,7 +86,14 @@ impl Handlers {
 impl CallTable {
     /// Begins to answer calls. Only the first handlers count.
     pub fn open(&self, handlers: Handlers) {
-        let _ = self.0.set(handlers);
+        let _ = self.0.set(ArcSwap::from_pointee(handlers));
+    }
+
+    /// Drops the handlers. They refer to the cluster, which refers to this table, so nothing else frees them.
+    pub fn close(&self) {
+        if let Some(handlers) = self.0.get() {
+            handlers.store(Arc::default());
+        }
     }
 }
 
@@ -97,13 +105,13 @@ impl QueryResponder for CallTable {
     fn serve(&self, topic: &str, arguments: Vec<u8>) -> Reports {
         let handlers = self.0.clone();
         let topic = topic.to_owned();
-        let reports = stream::once(async move { handlers.wait().await.begin(&topic, arguments) }).try_flatten();
+        let reports = stream::once(async move { handlers.wait().await.load().begin(&topic, arguments) }).try_flatten();
         // Otherwise the answer of a handler that panics would end like a complete one.
         AssertUnwindSafe(reports).catch_unwind().map(|report| report.unwrap_or(Err(CallError::Lost))).boxed()
     }
 
     fn priority(&self, topic: &str) -> Priority {
-        self.0.get().and_then(|handlers| handlers.0.get(topic)).map_or(Priority::Normal, |handler| handler.priority)
+        self.0.get().and_then(|handlers| Some(handlers.load().0.get(topic)?.priority)).unwrap_or(Priority::Normal)
     }
 }
 

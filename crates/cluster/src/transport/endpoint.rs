@@ -17,6 +17,7 @@ use quinn::{Endpoint, EndpointConfig, IdleTimeout, MtuDiscoveryConfig, Transport
 use quinn_proto::HashedConnectionIdGenerator;
 use rustls::client::Resumption;
 use socket2::{Domain, Protocol, Socket, Type};
+use tidegate_core::listen::held_sockets::{self, NodeSocket};
 use tokio::sync::Notify;
 
 use crate::transport::answer::ObservedClientConfig;
@@ -99,6 +100,25 @@ impl QuicConfigs {
 
 /// Binds the endpoint to `listen`. The system may provide smaller socket buffers than requested.
 pub fn bind(listen: SocketAddr, configs: &QuicConfigs, endpoint_key: &str) -> io::Result<Endpoint> {
+    let wanted = NodeSocket { address: listen, is_udp: true, is_dual_stack: listen.is_ipv6() };
+    let socket = match held_sockets::claim(wanted)?.pop() {
+        Some(inherited) => inherited,
+        None => held_sockets::keep(wanted, open(listen)?)?,
+    };
+    let config = endpoint_config(endpoint_key);
+    Endpoint::new(config, Some(configs.server.clone()), socket.into(), Arc::new(QuicRuntime))
+}
+
+/// Ends the use of the endpoint's socket, whose packets may now be for a successor. quinn has no call for that, and
+/// reads its last two sockets for as long as a handle exists.
+pub(super) fn release(endpoint: &Endpoint) -> io::Result<()> {
+    let unused = std::net::UdpSocket::bind((endpoint.local_addr()?.ip(), 0))?;
+    endpoint.set_server_config(None);
+    endpoint.rebind(unused.try_clone()?)?;
+    endpoint.rebind(unused)
+}
+
+fn open(listen: SocketAddr) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(listen), Type::DGRAM, Some(Protocol::UDP))?;
     if listen.is_ipv6() {
         socket.set_only_v6(false)?;
@@ -107,8 +127,7 @@ pub fn bind(listen: SocketAddr, configs: &QuicConfigs, endpoint_key: &str) -> io
     let _ = socket.set_send_buffer_size(SOCKET_BUFFER_LEN);
     socket.set_nonblocking(true)?;
     socket.bind(&listen.into())?;
-    let config = endpoint_config(endpoint_key);
-    Endpoint::new(config, Some(configs.server.clone()), socket.into(), Arc::new(QuicRuntime))
+    Ok(socket)
 }
 
 /// Returns the configuration with the keys for stateless resets and connection ids. Both keys stay the same after a

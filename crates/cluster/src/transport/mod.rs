@@ -222,5 +222,8 @@ impl Mesh {
         let _ = timeout(CLOSE_STEP_TIMEOUT, state.tasks.wait()).await;
         state.endpoint.close(VarInt::from_u32(CloseReason::Stopping.code()), CloseReason::Stopping.name().as_bytes());
         let _ = timeout(CLOSE_STEP_TIMEOUT, state.endpoint.wait_idle()).await;
+        if let Err(error) = endpoint::release(&state.endpoint) {
+            tracing::warn!(%error, "cannot release the socket of cluster_listen");
+        }
     }
 }

@@ -12,6 +12,8 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 
 use socket2::{Domain, Protocol, Socket, Type};
 
+use crate::listen::held_sockets::{self, NodeSocket};
+
 /// One address of a `*_listen` setting, with its flags.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListenAddress {
@@ -42,18 +44,23 @@ impl ListenAddress {
             proxy_protocol: false,
         }
     }
+
+    pub fn node_socket(&self, is_udp: bool) -> NodeSocket {
+        NodeSocket { address: self.socket, is_udp, is_dual_stack: self.socket.is_ipv6() && !self.ipv6only }
+    }
 }
 
 /// Opens `copies` non-blocking listening sockets for `address`: separate sockets with `reuseport`, else duplicates of
 /// one.
 ///
-/// For port 0 the system chooses a port, the same for all sockets.
+/// For port 0 the system chooses a port, the same for all sockets. Inherited sockets come first. All of them are returned,
+/// even beyond `copies`, because closing one would reset the connections in its queue.
 pub fn bind(address: &ListenAddress, copies: usize) -> io::Result<Vec<TcpListener>> {
-    bind_all(address, copies).map_err(|error| bind_error(address.socket, &error))
+    bind_tcp(address, copies).map_err(|error| bind_error(address.socket, &error))
 }
 
 /// Opens `copies` non-blocking UDP sockets for `address`. They are always separate: the kernel then passes all datagrams
-/// of a client to the same one.
+/// of a client to the same one. With inherited sockets, their number can differ.
 pub fn bind_udp(address: &ListenAddress, copies: usize) -> io::Result<Vec<UdpSocket>> {
     let open = |at: SocketAddr, reuseport: bool| {
         let socket = Socket::new(Domain::for_address(at), Type::DGRAM, Some(Protocol::UDP))?;
@@ -63,33 +70,52 @@ pub fn bind_udp(address: &ListenAddress, copies: usize) -> io::Result<Vec<UdpSoc
         socket.set_reuse_port(reuseport)?;
         socket.set_nonblocking(true)?;
         socket.bind(&at.into())?;
-        io::Result::Ok(UdpSocket::from(socket))
+        Ok(socket)
     };
-    let free = open(address.socket, false).and_then(|probe| probe.local_addr());
-    free.and_then(|at| (0..copies).map(|_| open(at, true)).collect())
-        .map_err(|error| bind_error(address.socket, &error))
+    let sockets = separate_sockets(address.node_socket(true), Some(copies), &open);
+    Ok(sockets.map_err(|error| bind_error(address.socket, &error))?.into_iter().map(UdpSocket::from).collect())
 }
 
-fn bind_all(address: &ListenAddress, copies: usize) -> io::Result<Vec<TcpListener>> {
-    if !address.reuseport {
-        let listener = listen(address, address.socket, false)?;
-        return (0..copies).map(|_| listener.try_clone()).collect();
+fn bind_tcp(address: &ListenAddress, copies: usize) -> io::Result<Vec<TcpListener>> {
+    let open = |at, reuseport| open(address, at, reuseport);
+    let mut sockets = separate_sockets(address.node_socket(false), address.reuseport.then_some(copies), &open)?;
+    for socket in &sockets {
+        socket.set_tcp_nodelay(true)?;
+        socket.listen(i32::try_from(address.backlog).unwrap_or(i32::MAX))?;
     }
-    let socket = free_address(address)?;
-    (0..copies).map(|_| listen(address, socket, true)).collect()
+
+    while sockets.len() < copies {
+        sockets.push(sockets[0].try_clone()?);
+    }
+    Ok(sockets.into_iter().map(TcpListener::from).collect())
 }
 
-/// Returns the address with its port, or an error if another process listens on it. The socket that is opened for this
-/// check never listens, so no client can connect to it.
-fn free_address(address: &ListenAddress) -> io::Result<SocketAddr> {
-    let probe = open(address, address.socket, false)?;
-    probe.local_addr()?.as_socket().ok_or_else(|| io::ErrorKind::AddrNotAvailable.into())
-}
+/// Returns the inherited sockets, and opens those that are missing: `shared` ones with `SO_REUSEPORT`, or else one.
+fn separate_sockets(
+    wanted: NodeSocket,
+    shared: Option<usize>,
+    open: &dyn Fn(SocketAddr, bool) -> io::Result<Socket>,
+) -> io::Result<Vec<Socket>> {
+    let mut sockets = held_sockets::claim(wanted)?;
+    let is_inherited = !sockets.is_empty();
+    let mut at = wanted.address;
+    if !is_inherited {
+        let exclusive = open(at, false)?;
+        if shared.is_none() {
+            return Ok(vec![held_sockets::keep(wanted, exclusive)?]);
+        }
+        at = exclusive.local_addr()?.as_socket().ok_or(io::ErrorKind::AddrNotAvailable)?;
+    }
 
-fn listen(address: &ListenAddress, socket: SocketAddr, reuseport: bool) -> io::Result<TcpListener> {
-    let opened = open(address, socket, reuseport)?;
-    opened.listen(i32::try_from(address.backlog).unwrap_or(i32::MAX))?;
-    Ok(opened.into())
+    while sockets.len() < shared.unwrap_or(1) {
+        match open(at, true) {
+            Ok(socket) => sockets.push(held_sockets::keep(wanted, socket)?),
+            // An inherited socket may lack the option, or belong to another user.
+            Err(_) if is_inherited => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(sockets)
 }
 
 /// Creates a socket and binds it, without listening.
@@ -101,7 +127,6 @@ fn open(address: &ListenAddress, at: SocketAddr, reuseport: bool) -> io::Result<
     // Allows a restarted node to bind while connections of the previous process are in TIME_WAIT.
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(reuseport)?;
-    socket.set_tcp_nodelay(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&at.into())?;
     Ok(socket)

@@ -9,6 +9,7 @@ pub mod bind;
 pub mod certificate_verifier;
 pub mod chain;
 pub mod directive;
+pub mod held_sockets;
 pub mod log_interval;
 pub mod no_verification;
 pub mod resolver;

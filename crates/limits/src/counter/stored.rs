@@ -42,6 +42,17 @@ impl Counters {
         self.estimated.table.recall.visit_evicted(visit);
     }
 
+    /// Visits all counters whose period is not lasting. `visit` runs under a lock of the table.
+    pub(crate) fn visit_short(&self, now_ms: u64, mut visit: impl FnMut(&AnyReading)) {
+        let mut cursor = Default::default();
+        let mut visit_short = |counter: &Counter, period: AnyPeriod| {
+            if !period.is_lasting() {
+                visit(&counter.read(period, now_ms));
+            }
+        };
+        while self.estimated.table.visit_chunk(&mut cursor, &mut visit_short) {}
+    }
+
     /// Lets counters that are not in the table read their counts from a book. It has all changes so far.
     pub(crate) fn use_stored(&self, lookup: StoredLookup, now_ms: u64) {
         self.estimated.table.recall.use_stored(lookup, now_ms);
@@ -97,11 +108,23 @@ impl Counters {
     }
 
     /// Adds the counts of earlier processes in the previous and the current `window` to a counter of this node alone.
-    pub fn restore_local(&self, key: u64, window: AnyWindow, limit: u64, [previous, current]: [u64; 2], now_ms: u64) {
+    pub fn restore_local(&self, key: u64, window: AnyWindow, limit: u64, counts: [u64; 2], now_ms: u64) {
+        self.restore(key, window, Consistency::Local, limit, counts, now_ms);
+    }
+
+    /// Adds counts in the previous and the current `window` to those of this process.
+    pub(crate) fn restore(
+        &self,
+        key: u64,
+        window: AnyWindow,
+        consistency: Consistency,
+        limit: u64,
+        [previous, current]: [u64; 2],
+        now_ms: u64,
+    ) {
         let subject = Self::subject_of(key, window.period);
         let limits = [Limit { period: window.period, limit: limit as f64 }];
-        let add =
-            |count, at_ms| self.estimated.add_at(subject, Consistency::Local, &limits, Charge::spent(count), at_ms);
+        let add = |count, at_ms| self.estimated.add_at(subject, consistency, &limits, Charge::spent(count), at_ms);
         // A counter cannot go back to an earlier window.
         if previous > 0 && self.find(key).is_none() {
             add(previous, now_ms.saturating_sub(window.period.length_s() * 1_000));

@@ -10,6 +10,7 @@
 mod database;
 mod digests;
 mod events;
+pub mod late;
 mod peers;
 mod policies;
 mod replica;
@@ -282,6 +283,13 @@ impl CountKeeper {
         if let Some(database) = &mut self.database {
             database.stop(has_counts);
         }
+    }
+
+    /// Saves for the last time, and returns the collector of all later counts. No count may leave the process otherwise
+    /// from now on. `had_peers`: whether a peer has the shared counts of short windows.
+    pub fn retire(&mut self, had_peers: bool, now: Now) -> late::LateCounts {
+        self.stop(now);
+        late::LateCounts::after(&mut self.replica, had_peers, now.cluster_ms)
     }
 
     fn on_answer(&mut self, node_id: &str, incarnation: u64, answer: Result<Vec<u8>, CallError>, now: Now) {

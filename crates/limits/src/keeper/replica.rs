@@ -7,7 +7,7 @@ use crate::books::{
     CountBook, CounterId, CountingProcess, HashKey, MergeRules, ProcessId, ProcessTable, SIGN_OF_LIFE_MS, Total,
     TotalGroup,
 };
-use crate::counter::{AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
+use crate::counter::{AnyReading, AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
 use crate::keeper::digests::Digests;
 use crate::keeper::events::{KeeperHost, KeeperPeer, PeerPresence};
 use crate::keeper::policies::PolicyPeriods;
@@ -47,7 +47,7 @@ pub(super) struct BookReplica {
     unwritten: Vec<CountBook>,
     /// Number of totals in the file.
     written_len: usize,
-    marks: ChangeMarks,
+    pub marks: ChangeMarks,
     /// Books that the database lacks, the oldest first; `None` without a database.
     pub unsent: Option<VecDeque<Arc<CountBook>>>,
     /// Whether this process has admitted a request in a long window.
@@ -289,13 +289,7 @@ impl BookReplica {
         let process = self.me.id();
         let mut totals = Vec::new();
         self.counters.lasting_changes(&mut self.marks, now.cluster_ms, |reading| {
-            let previous = reading.previous.filter(|_| reading.window.period.is_sliding());
-            let counts = previous.into_iter().chain([(reading.window, reading.own)]).filter(|(_, count)| *count > 0);
-            totals.extend(counts.map(|(window, count)| {
-                let counter =
-                    CounterId { key: reading.key, window, is_local: reading.consistency == Consistency::Local };
-                Total { counter, process, count, limit: reading.limit }
-            }));
+            totals.extend(totals_of(reading, process));
         });
 
         self.me.seen_ms = now.cluster_ms;
@@ -390,6 +384,16 @@ impl BookReplica {
         }
         self.host.use_book(self.book.clone(), changed);
     }
+}
+
+/// Returns the totals of a counter of this process that a decision may need.
+pub(super) fn totals_of(reading: &AnyReading, process: ProcessId) -> impl Iterator<Item = Total> {
+    let previous = reading.previous.filter(|_| reading.window.period.is_sliding());
+    let counts = previous.into_iter().chain([(reading.window, reading.own)]).filter(|(_, count)| *count > 0);
+    counts.map(move |(window, count)| {
+        let counter = CounterId { key: reading.key, window, is_local: reading.consistency == Consistency::Local };
+        Total { counter, process, count, limit: reading.limit }
+    })
 }
 
 /// Returns the processes of the selected nodes.

@@ -87,6 +87,9 @@ pub struct MeteredRequest {
     units: Option<u64>,
 }
 
+/// A request that never counts.
+struct HeldHour(MeteredRequest);
+
 /// What the meter had.
 pub(crate) struct CollectedUsage {
     /// By day since 1970.
@@ -188,6 +191,36 @@ impl UsageMeter {
             edit(&mut limits);
             (service.clone(), UsageContext::new(context.route(), context.route_name.clone(), limits))
         });
+    }
+
+    /// Takes all counts by day, with their quarters of an hour, for the `add_line` of another process.
+    pub(crate) fn take_all(&self, now_s: u64) -> BTreeMap<u32, Vec<UsageLine>> {
+        let quarters = (0..DAY_S).step_by(QUARTER_S as usize);
+        self.collect(0, quarters.collect(), now_s).days
+    }
+
+    /// Counts the requests of a line as if this process had served them.
+    pub(crate) fn add_line(&self, day: u32, line: &UsageLine) {
+        let UsageNames { username, custom_id, service } = &line.names;
+        let context = UsageContext { quarter: 0, ..line.context.as_deref().cloned().unwrap_or_default() };
+        let variant = FixedState::default().hash_one((service, prost::Message::encode_to_vec(&context)));
+
+        for (start_s, totals) in line.totals(u64::from(day) * DAY_S) {
+            let start = MeteredStart {
+                key: line.key,
+                username: username.as_deref(),
+                custom_id: custom_id.as_deref(),
+                variant,
+                units: 0,
+                now_ms: line.as_of_ms.clamp(start_s * 1_000, (start_s + QUARTER_S) * 1_000 - 1),
+            };
+            self.start(start, || (service.clone(), context.clone())).settle(totals);
+        }
+    }
+
+    /// Keeps the present hour open as a request without a response does, until the result is dropped.
+    pub fn hold_hour(&self, now_ms: u64) -> impl Send + use<> {
+        HeldHour(self.start(MeteredStart { now_ms, ..MeteredStart::default() }, Default::default))
     }
 
     /// Takes all counts, and closes the hours that are due. `closed_s` is the result of the last call, and `cuts` has the
@@ -293,6 +326,12 @@ impl MeteredRequest {
     /// Adds what the request has used besides units, such as tokens.
     pub fn add_totals(&self, totals: &UsageTotals) {
         self.slot.locked().totals.add(totals);
+    }
+}
+
+impl Drop for HeldHour {
+    fn drop(&mut self) {
+        self.0.ignore();
     }
 }
 

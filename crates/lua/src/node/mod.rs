@@ -82,7 +82,7 @@ pub trait LuaHost: Send + Sync {
 
 pub struct LuaNode {
     pub(super) options: LuaSharedOptions,
-    host: OnceLock<Box<dyn LuaHost>>,
+    host: Mutex<Option<Arc<dyn LuaHost>>>,
     pub(super) dicts: BTreeMap<String, Arc<Mutex<SharedDict>>>,
     /// `kong.cache`, `kong.core_cache`, and the cache that sandboxed code gets under both names.
     pub(super) caches: [Arc<NodeCache>; 3],
@@ -113,7 +113,7 @@ impl LuaNode {
             needs_entities: AtomicBool::new(false),
             has_entities: AtomicBool::new(false),
             options,
-            host: OnceLock::new(),
+            host: Mutex::default(),
         }
     }
 
@@ -127,9 +127,13 @@ impl LuaNode {
         INSTALLED.get().cloned().unwrap_or_else(|| DETACHED.with_borrow(Arc::clone))
     }
 
-    /// Connects the running node. Until then there are no entities, counters and peers.
+    /// Connects the running node, in place of an earlier one. Until then there are no entities, counters and peers.
     pub fn attach(&self, host: Box<dyn LuaHost>) {
-        let _ = self.host.set(host);
+        *self.host.locked() = Some(host.into());
+        if self.position.locked().take().is_some() {
+            self.follow_entities();
+            self.purge_caches();
+        }
     }
 
     /// Lets `follow_entities` index the entities if this code is likely to read them. Otherwise the first request that
@@ -176,8 +180,8 @@ impl LuaNode {
         self.caches.iter().for_each(|cache| self.purge(cache));
     }
 
-    pub(super) fn host(&self) -> Option<&dyn LuaHost> {
-        self.host.get().map(Box::as_ref)
+    pub(super) fn host(&self) -> Option<Arc<dyn LuaHost>> {
+        self.host.locked().clone()
     }
 
     pub(super) fn broadcast(&self, event: &LuaClusterEvent) {

@@ -1,6 +1,8 @@
 //! The module `tidegate.counters`: limits that hold for the whole cluster, on the counters of the rate limiting plugins.
 //! The node decides from what it knows, so no method waits.
 
+use std::sync::Arc;
+
 use mlua::{Lua, LuaString, Table, UserData, UserDataMethods, Value};
 use tidegate_base::clock::unix_ms;
 use tidegate_limits::counter::{AnyLimit, AnyPeriod, Charge, Consistency, CounterName, Counters};
@@ -9,7 +11,7 @@ use uuid::Uuid;
 use crate::engine::arguments::{LuaArguments, LuaResult, failure, one};
 use crate::engine::host_function::plain;
 use crate::engine::library::table_of;
-use crate::node::{LuaHost, LuaNode};
+use crate::node::LuaHost;
 use crate::shared::values::node;
 
 /// The namespace of the UUIDs that stand for the names of counters. Counts are stored and sent under these UUIDs.
@@ -58,8 +60,8 @@ fn whole(value: &Value, name: &str, max: u64) -> LuaResult<u64> {
     }
 }
 
-fn counters(node: &LuaNode) -> LuaResult<&Counters> {
-    node.host().map(LuaHost::counters).ok_or_else(|| failure("counters cannot be used before the node runs"))
+fn host(lua: &Lua) -> LuaResult<Arc<dyn LuaHost>> {
+    node(lua).host().ok_or_else(|| failure("counters cannot be used before the node runs"))
 }
 
 fn amount(value: &Value) -> LuaResult<u64> {
@@ -120,12 +122,12 @@ impl LuaCounter {
 impl UserData for LuaCounter {
     fn add_methods<M: UserDataMethods<Self>>(methods: &mut M) {
         methods.add_method("hit", |lua, counter, (of, by): (Value, Value)| {
-            Ok(counter.hit(counters(&node(lua))?, &key(lua, of)?, amount(&by)?))
+            Ok(counter.hit(host(lua)?.counters(), &key(lua, of)?, amount(&by)?))
         });
         methods.add_method("add", |lua, counter, (of, by): (Value, Value)| {
-            counter.add(counters(&node(lua))?, &key(lua, of)?, amount(&by)?);
+            counter.add(host(lua)?.counters(), &key(lua, of)?, amount(&by)?);
             Ok(())
         });
-        methods.add_method("count", |lua, counter, of: Value| Ok(counter.count(counters(&node(lua))?, &key(lua, of)?)));
+        methods.add_method("count", |lua, counter, of: Value| Ok(counter.count(host(lua)?.counters(), &key(lua, of)?)));
     }
 }

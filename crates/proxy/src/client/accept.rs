@@ -98,7 +98,7 @@ async fn serve_plain(
     let first_bytes = tokio::select! {
         biased;
         read = timeout(limit, read_first_bytes(&mut stream)) => read,
-        () = connection.worker.shutdown.requested() => return,
+        () = connection.worker.shutdown.closes_new_connections() => return,
     };
     match first_bytes {
         Ok(Ok(prefix)) if prefix.starts_with(HTTP2_PREFACE) => {

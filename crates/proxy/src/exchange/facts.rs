@@ -81,6 +81,6 @@ impl ExchangeFacts {
     pub fn is_last(&self) -> bool {
         self.fields.wants_close(self.version)
             || self.connection.has_reached_request_limit()
-            || self.connection.worker.shutdown.is_requested()
+            || self.connection.worker.shutdown.is_near()
     }
 }

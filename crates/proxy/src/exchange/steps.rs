@@ -337,6 +337,7 @@ pub(super) async fn wait_for_plugin<C: ClientExchange>(
     record: &ExchangeRecord,
     wait: LocalBoxFuture<'static, Resume>,
 ) -> Result<Resume, EarlyEnd> {
+    let _wait = record.facts.connection.worker.shutdown.begin_plugin_wait();
     if let Some(demand) = record.plugins.take::<BodyDemand>() {
         // Boxed, because this future is rarely needed and would enlarge that of every exchange.
         Box::pin(read_body(client, record, demand.bytes_max)).await?;

@@ -82,7 +82,8 @@ impl UdpListener {
         })
     }
 
-    /// Receives datagrams until the worker shuts down and all sessions have ended.
+    /// Receives datagrams until the worker shuts down and all sessions have ended. A successor gets all further
+    /// datagrams at once, because the kernel cannot tell the two processes apart.
     pub(crate) async fn serve(self: Rc<Self>) {
         let receiving = async {
             loop {
@@ -96,7 +97,7 @@ impl UdpListener {
         };
         let drained = async {
             self.context.worker.shutdown.requested().await;
-            while self.flows.borrow().len() > 0 {
+            while self.flows.borrow().len() > 0 && !self.context.worker.shutdown.has_successor() {
                 self.ended.notified().await;
             }
         };

@@ -171,6 +171,21 @@ fn draining_finishes_running_requests_and_accepts_no_connections() {
 }
 
 #[test]
+fn a_hand_over_closes_idle_connections_and_awaits_the_first_request_of_new_ones() {
+    let backend = TestBackend::responding(HELLO);
+    let gateway = Gateway::new(backend.address);
+    let mut new = gateway.connect();
+    let mut idle = gateway.connect();
+    idle.send(GET.as_bytes());
+    assert_eq!(idle.read_response("GET").status, 200);
+
+    gateway.hand_over();
+    assert!(idle.is_closed());
+    new.send(GET.as_bytes());
+    assert_eq!(new.read_response("GET").header("connection"), Some("close"));
+}
+
+#[test]
 fn draining_ends_at_its_time_limit() {
     let backend = TestBackend::start(|_, _| {
         std::thread::sleep(Duration::from_secs(3));

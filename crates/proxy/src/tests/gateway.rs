@@ -157,6 +157,10 @@ impl Gateway {
         text.lines().map(str::to_owned).collect()
     }
 
+    pub fn hand_over(&self) {
+        self.runtime.block_on(self.proxy.as_ref().unwrap().hand_over(Duration::from_secs(10)));
+    }
+
     /// Stops the proxy gracefully and returns the time taken.
     pub fn drain(&mut self, limit: Duration) -> Duration {
         let start = Instant::now();

@@ -118,6 +118,15 @@ impl Store for EmbeddedStore {
         Box::pin(run_job(self.jobs.clone(), move |file| file.remove_leftovers(erasures)))
     }
 
+    fn release(&self) -> BoxFuture<'_, ()> {
+        let close = |file: &mut DatabaseFile| {
+            file.open = Box::new(|| Err(redb::Error::DatabaseAlreadyOpen));
+            file.database = None;
+            Ok(())
+        };
+        Box::pin(async move { drop(run_job(self.jobs.clone(), close).await) })
+    }
+
     fn name(&self) -> &'static str {
         "embedded"
     }

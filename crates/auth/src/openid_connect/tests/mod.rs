@@ -14,7 +14,7 @@ mod provider;
 mod purposes;
 mod recipes;
 mod second_tokens;
-mod tabs;
 mod spelling_laws;
+mod tabs;
 mod tenants;
 mod tokens;

@@ -165,7 +165,8 @@ impl<S: Transport> Http1Client<S> {
         }
         if self.input.is_empty() {
             on_idle(cx);
-            if rarely(self.connection.worker.shutdown.is_requested()) {
+            let shutdown = &self.connection.worker.shutdown;
+            if rarely(shutdown.is_requested()) && (self.connection.requests() > 0 || !shutdown.has_successor()) {
                 return Poll::Ready(NextRequest::Close);
             }
             // An idle connection holds no buffer memory.

@@ -72,7 +72,7 @@ where
             Ok(Err(error)) => return tracing::debug!(%error, "HTTP/2 client connection failed"),
             Err(_) => return,
         },
-        () = worker.shutdown.requested() => return,
+        () = worker.shutdown.closes_new_connections() => return,
     };
     let activity = Rc::<ConnectionActivity>::default();
     let memory = ConnectionMemory::new(Rc::clone(&connection));

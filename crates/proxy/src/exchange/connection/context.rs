@@ -3,10 +3,9 @@
 //! Only the worker's thread uses this state, so it needs no locks, and tasks need not be `Send`. Tasks never move
 //! between threads: that would cost more per request, and all pools would have to be thread-safe.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::io;
 use std::net::IpAddr;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Instant;
@@ -18,7 +17,6 @@ use tidegate_core::traffic::Traffic;
 use tidegate_core::traffic::history::HistoryRecorder;
 use tidegate_limits::counter::Counters;
 use tidegate_snapshot::live::{LiveSnapshot, SnapshotHandle, SnapshotReader};
-use tokio::sync::Notify;
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -26,6 +24,7 @@ use tokio_util::task::TaskTracker;
 use crate::cache::detached::DetachedFills;
 use crate::exchange::connection::client_memory::ClientMemory;
 use crate::exchange::connection::open_connections::OpenConnections;
+use crate::exchange::connection::shutdown::WorkerShutdown;
 use crate::exchange::phase_state::PhaseStatePool;
 use crate::exchange::request::client_address::RealIp;
 use crate::exchange::request::fly_proxy;
@@ -115,35 +114,6 @@ pub struct Listener {
     pub http2: bool,
     /// Whether each connection begins with a PROXY protocol header.
     pub proxy_protocol: bool,
-}
-
-/// Shutdown signal for the tasks of one worker.
-#[derive(Default)]
-pub struct WorkerShutdown {
-    is_requested: Cell<bool>,
-    notify: Notify,
-}
-
-impl WorkerShutdown {
-    pub fn is_requested(&self) -> bool {
-        self.is_requested.get()
-    }
-
-    /// Returns once the shutdown is requested.
-    pub async fn requested(&self) {
-        let mut notified = pin!(self.notify.notified());
-        // Registers for the notification before the flag is read, so that a request in between is not missed.
-        notified.as_mut().enable();
-        if !self.is_requested() {
-            notified.await;
-        }
-    }
-
-    /// Requests the shutdown.
-    pub fn request(&self) {
-        self.is_requested.set(true);
-        self.notify.notify_waiters();
-    }
 }
 
 impl WorkerContext {

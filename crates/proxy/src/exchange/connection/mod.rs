@@ -3,6 +3,7 @@
 pub mod client_memory;
 pub mod context;
 pub mod open_connections;
+pub mod shutdown;
 
 use std::cell::Cell;
 use std::net::IpAddr;

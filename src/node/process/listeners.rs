@@ -9,9 +9,10 @@ use serde::{Deserialize, Serialize};
 use tidegate_base::durable_file;
 use tidegate_base::file_writer::FileWriter;
 use tidegate_base::write_watch::HANG_TIME;
+use tidegate_core::listen::held_sockets::NodeSocket;
 
-use crate::cli::ports::NodeSocket;
 use crate::node::process::pid_file;
+use crate::node::process::ports;
 use crate::settings::listen::{self, ListenEntry};
 use crate::settings::table::PROPERTIES;
 use crate::settings::{Settings, value};
@@ -45,7 +46,7 @@ impl LocalListeners {
         let pid = pid_file::running(prefix);
         // Another user's prefix cannot be read, but a node may run in it.
         if has_prefix_option && are_default && pid.is_none() && path(prefix).try_exists().is_ok() {
-            return Err(format!("tidegate is not running in {}", prefix.display()));
+            return Err(pid_file::not_running(prefix, "tidegate is not running in"));
         }
         let recorded = pid.and_then(|pid| recorded(prefix, pid)).map(|it| it.listeners);
         let named = Self::of(settings);
@@ -61,7 +62,7 @@ impl LocalListeners {
     /// Records the listeners of this process, which holds the lock of the prefix.
     pub(crate) fn record(settings: &Settings) -> std::io::Result<()> {
         let path = path(&settings.node.prefix);
-        let sockets = Some(NodeSocket::all(settings).into_iter().map(|(_, socket)| socket).collect());
+        let sockets = Some(ports::sockets(settings));
         let record = ListenerRecord { pid: std::process::id(), listeners: Self::of(settings), sockets };
         let content = serde_json::to_vec(&record)?;
         let pending = FileWriter::default().submit(path.clone(), move || durable_file::replace(&path, &content));

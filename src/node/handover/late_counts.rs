@@ -1,0 +1,94 @@
+//! Carries the batches of `tidegate_limits::keeper::late` as files, so that they reach whichever process has the node next.
+//!
+//! Each draining process holds a shared lock on the folder. Whoever removes a file adopts it, so none counts twice.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use tidegate_base::clock::unix_ms;
+use tidegate_base::durable_file;
+use tidegate_base::lock::Lock;
+use tidegate_base::supervisor::Supervisor;
+use tidegate_limits::counter::Counters;
+use tidegate_limits::keeper::late::{self, LateCounts};
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+use uuid::Uuid;
+
+const FOLDER: &str = "late-counts";
+/// Interval at which a draining process writes a batch.
+pub(crate) const SEND_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval at which the node looks for batches while a process drains.
+const RECEIVE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The end of a draining process.
+pub(crate) struct LateSender {
+    folder: PathBuf,
+    counts: Arc<Mutex<LateCounts>>,
+    _lock: File,
+}
+
+impl LateSender {
+    pub(crate) fn open(prefix: &Path, counts: LateCounts) -> io::Result<Self> {
+        let folder = prefix.join(FOLDER);
+        fs::create_dir_all(&folder)?;
+        let lock = File::open(&folder)?;
+        lock.lock_shared()?;
+        Ok(Self { folder, counts: Arc::new(Mutex::new(counts)), _lock: lock })
+    }
+
+    /// Writes what was counted since the last call.
+    pub(crate) async fn send(&self) {
+        let path = self.folder.join(Uuid::now_v7().to_string());
+        let counts = self.counts.clone();
+        let write =
+            move || counts.locked().take_batch(unix_ms()).map_or(Ok(()), |batch| durable_file::replace(&path, &batch));
+        if let Ok(Err(error)) = spawn_blocking(write).await {
+            tracing::error!(%error, "cannot write to {}: counts and usage of the last requests are lost", self.folder.display());
+        }
+    }
+}
+
+/// Adopts the present batches at once, and later ones as they come. The token is cancelled when no process drains any more.
+pub(crate) fn receive(prefix: &Path, counters: &Arc<Counters>, supervisor: &Supervisor) -> CancellationToken {
+    let complete = CancellationToken::new();
+    let guard = complete.clone().drop_guard();
+    let folder = prefix.join(FOLDER);
+    let owned = counters.clone();
+    let adopt = move || adopt_all(&folder, &owned);
+
+    if adopt() {
+        let open_hour = counters.meter().hold_hour(counters.cluster_ms(unix_ms()));
+        let stop = supervisor.stopping();
+        let following = async move {
+            let _held = (guard, open_hour);
+            while stop.run_until_cancelled(tokio::time::sleep(RECEIVE_INTERVAL)).await.is_some()
+                && spawn_blocking(adopt.clone()).await.unwrap_or(false)
+            {}
+        };
+        supervisor.spawn_once("late counts", following.boxed());
+    }
+    complete
+}
+
+/// Returns whether more batches may follow.
+fn adopt_all(folder: &Path, counters: &Counters) -> bool {
+    let has_senders = File::open(folder).is_ok_and(|lock| matches!(lock.try_lock(), Err(TryLockError::WouldBlock)));
+    let mut paths = Vec::from_iter(fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()));
+    paths.sort_unstable();
+
+    // A temporary file is in use, unless its writer has crashed.
+    for path in paths.iter().filter(|path| path.extension().is_none() || !has_senders) {
+        let batch = fs::read(path).and_then(|batch| fs::remove_file(path).map(|()| batch));
+        let adopted =
+            batch.map_err(|error| error.to_string()).and_then(|batch| late::adopt(&batch, counters, unix_ms()));
+        if let Err(error) = adopted {
+            tracing::error!(error, "cannot take the counts and the usage in {}", path.display());
+        }
+    }
+    has_senders
+}

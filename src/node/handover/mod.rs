@@ -1,0 +1,18 @@
+//! Replaces the process of a node without closing its ports.
+//!
+//! The files, the id and the rights of a node have one owner at a time. So the old process *releases* the node, and the
+//! successor starts it as after a regular stop. Meanwhile new connections wait in the kernel's queues, because the
+//! listening sockets stay open. Not two nodes at once: strict limits, sessions and the embedded store would each need a
+//! second protocol.
+//!
+//! 1. The `successor` checks its settings and does all that needs no node. The old process still serves.
+//! 2. The old process stops accepting, saves, and passes its `tenure`: the lock of the prefix, and the sockets.
+//! 3. The successor opens the proxy. If it fails instead, the old process starts the node again.
+//! 4. The running requests of the old process drain, and `late_counts` brings what they cost to the node.
+//! 5. The old process ends. If a supervisor would take that for the end of the node, it stays as a `stand_in`.
+
+pub(super) mod late_counts;
+pub(crate) mod protocol;
+pub(crate) mod stand_in;
+pub(super) mod successor;
+pub(crate) mod tenure;

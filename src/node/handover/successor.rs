@@ -1,0 +1,117 @@
+//! A successor, as the process that has the node sees it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use rustix::process::Signal;
+use tidegate_core::listen::held_sockets::NodeSocket;
+use tidegate_store::ledger::Ledger;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::node::handover::protocol::{Legacy, SUCCESSOR_ARGUMENTS, SuccessorNews};
+use crate::node::process::control::ControlConnection;
+use crate::node::process::other_process::OtherProcess;
+
+/// Time limit for each of the two parts of a successor's start: enough for a large configuration on a small machine.
+const STEP_MAX: Duration = Duration::from_secs(60);
+/// Time for a failed successor to end by itself.
+const EXIT_MAX: Duration = Duration::from_secs(2);
+
+pub(crate) struct Successor {
+    pub process: OtherProcess,
+    connection: ControlConnection,
+    /// `None` for the process of the command `restart`.
+    child: Option<Child>,
+}
+
+/// The sources of a successor's settings.
+pub(crate) struct SuccessorSources {
+    pub prefix: String,
+    pub file: Option<PathBuf>,
+    pub environment: BTreeMap<String, String>,
+}
+
+/// The request to release the node for a prepared successor.
+pub(crate) struct Takeover {
+    pub successor: Successor,
+    pub sockets: Vec<NodeSocket>,
+    pub legacy: Legacy,
+    /// Gets the result once either process serves.
+    pub result: oneshot::Sender<Result<(), String>>,
+}
+
+impl Successor {
+    pub(crate) fn connected(connection: ControlConnection, process: OtherProcess) -> Self {
+        Self { process, connection, child: None }
+    }
+
+    /// Starts a successor that writes to the same standard output and error.
+    pub(crate) fn spawn(program: &Path, sources: SuccessorSources) -> io::Result<Self> {
+        let (ours, theirs) = UnixStream::pair()?;
+        let connection = ControlConnection::from_socket(ours)?;
+        let mut command = Command::new(program);
+        command.args(SUCCESSOR_ARGUMENTS).arg("--prefix").arg(sources.prefix);
+        if let Some(file) = sources.file {
+            command.arg("--conf").arg(file);
+        }
+        let child =
+            command.env_clear().envs(sources.environment).stdin(OwnedFd::from(theirs)).process_group(0).spawn()?;
+        Ok(Self { process: OtherProcess::open(child.id())?, connection, child: Some(child) })
+    }
+
+    pub(crate) fn is_child(&self) -> bool {
+        self.child.is_some()
+    }
+
+    /// Waits until the successor needs the node, and returns the sockets that it wants. After an error, it has ended.
+    pub(crate) async fn prepared(&mut self, ledger: &Ledger) -> Result<Vec<NodeSocket>, String> {
+        let mut news = self.next_news().await;
+        if matches!(news, Ok(SuccessorNews::NoDatabase)) {
+            let _ = self.connection.send(&ledger.catch_up().await.is_ok()).await;
+            news = self.next_news().await;
+        }
+        match news {
+            Ok(SuccessorNews::Prepared { sockets }) => Ok(sockets),
+            other => Err(self.end(other).await),
+        }
+    }
+
+    /// Passes the released node on, and waits until the successor serves. After an error, it has ended.
+    pub(crate) async fn take_node(&mut self, legacy: Legacy, files: io::Result<Vec<OwnedFd>>) -> Result<(), String> {
+        let news = async {
+            self.connection.send_with_files(&legacy, &files?).await?;
+            self.next_news().await
+        };
+        match news.await {
+            Ok(SuccessorNews::Serving) => Ok(()),
+            other => Err(self.end(other).await),
+        }
+    }
+
+    async fn next_news(&mut self) -> io::Result<SuccessorNews> {
+        let late = |_| io::Error::other(format!("it has not started within {} s", STEP_MAX.as_secs()));
+        timeout(STEP_MAX, self.connection.receive()).await.map_err(late)?
+    }
+
+    /// Ends the process, which may have the node's files open. Returns why it has failed.
+    async fn end(&mut self, last_news: io::Result<SuccessorNews>) -> String {
+        let has_ended = timeout(EXIT_MAX, self.process.ended()).await.is_ok();
+        self.process.signal(Signal::KILL);
+        self.process.ended().await;
+        let status = self.child.as_mut().and_then(|child| child.wait().ok());
+
+        match (last_news, status) {
+            (Ok(SuccessorNews::Failed { reason }), _) => reason,
+            (Err(error), _) if !has_ended => error.to_string(),
+            (_, Some(status)) => format!("it has ended at its start ({status}): see the error log"),
+            (_, None) => "it has ended at its start".to_owned(),
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! What makes this process the node's: the lock of the prefix, the sockets, and the records by which commands find it.
+
+use std::io;
+use std::mem::ManuallyDrop;
+use std::os::fd::OwnedFd;
+
+use rustix::process::{Pid, getpid, getppid};
+use tidegate_core::listen::held_sockets::{self, NodeSocket};
+use tidegate_store::{StoreError, postgres};
+use uuid::Uuid;
+
+use crate::node::handover::protocol::{Legacy, SuccessorNews};
+use crate::node::process::control::{self, ControlConnection, RestartMethod};
+use crate::node::process::listeners::LocalListeners;
+use crate::node::process::pid_file::PrefixLock;
+use crate::node::process::{ports, systemd};
+use crate::node::stores;
+use crate::settings::Settings;
+use crate::settings::database::Database;
+
+/// How a process gets its node.
+pub(crate) enum NodeOrigin {
+    /// The node is a part of another program, which cannot be replaced.
+    Embedded,
+    /// No node was running. `sockets` are those from systemd.
+    Vacancy { lock: PrefixLock, sockets: Vec<OwnedFd> },
+    /// From the process at the other end of this socket.
+    Predecessor(OwnedFd),
+}
+
+pub(in crate::node) struct Tenure {
+    /// Lasts until the process ends or has handed over, because other threads may keep the store's file open until then.
+    lock: Option<ManuallyDrop<PrefixLock>>,
+    /// Until the proxy opens.
+    predecessor: Option<ControlConnection>,
+    pub legacy: Legacy,
+    /// The name of the socket for commands.
+    control: Option<Uuid>,
+    /// Whether the records in the prefix may name another process.
+    is_shared: bool,
+}
+
+impl Tenure {
+    /// `inherit` has to follow.
+    pub fn begin(origin: NodeOrigin, settings: &Settings, control: Option<Uuid>) -> io::Result<Self> {
+        let is_supervised = getpid().is_init() || getppid().is_some_and(Pid::is_init) || systemd::is_listening();
+        let legacy = Legacy { is_supervised, ..Legacy::default() };
+        let mut tenure = Self { lock: None, predecessor: None, legacy, control, is_shared: false };
+        match origin {
+            NodeOrigin::Embedded => {}
+            NodeOrigin::Vacancy { lock, sockets } => {
+                held_sockets::hold(sockets)?;
+                tenure.lock = Some(ManuallyDrop::new(lock));
+            }
+            NodeOrigin::Predecessor(socket) => tenure.predecessor = Some(ControlConnection::from_socket(socket)?),
+        }
+
+        if !tenure.is_on_trial() {
+            tenure.record_control(settings);
+        }
+        Ok(tenure)
+    }
+
+    /// Has the predecessor release the node, if there is one.
+    pub async fn inherit(&mut self, settings: &Settings) -> io::Result<()> {
+        let Some(predecessor) = &mut self.predecessor else { return Ok(()) };
+        if let Some(error) = database_error(settings).await {
+            predecessor.send(&SuccessorNews::NoDatabase).await?;
+            if predecessor.receive::<bool>().await? {
+                return Err(io::Error::other(format!("only the old settings reach the database: {error}")));
+            }
+        }
+
+        predecessor.send(&SuccessorNews::Prepared { sockets: ports::sockets(settings) }).await?;
+        let (legacy, files) = predecessor.receive_with_files::<Legacy>().await?;
+        let mut files = files.into_iter();
+        let lock = PrefixLock::from_shared(files.next().ok_or(io::ErrorKind::InvalidData)?);
+        held_sockets::hold(files.collect())?;
+        // A health check must not find the node unready in between.
+        held_sockets::set_paused(true);
+
+        self.lock = Some(ManuallyDrop::new(lock));
+        self.legacy = Legacy { is_supervised: legacy.is_supervised || self.legacy.is_supervised, ..legacy };
+        self.is_shared = true;
+        Ok(())
+    }
+
+    pub fn can_pass_on(&self) -> bool {
+        self.lock.is_some()
+    }
+
+    /// Whether the predecessor takes the node back if this process ends.
+    pub fn is_on_trial(&self) -> bool {
+        self.predecessor.is_some()
+    }
+
+    /// Reports to commands, systemd and the predecessor that the proxy of this process is open.
+    pub async fn confirm(&mut self, settings: &Settings) {
+        let Some(lock) = &self.lock else { return };
+        held_sockets::close_unused();
+        held_sockets::set_paused(false);
+        if std::mem::take(&mut self.is_shared) {
+            // The node reports a prefix that it cannot write.
+            self.record_control(settings);
+            let _ = LocalListeners::record(settings);
+            let _ = lock.record(&settings.node.prefix);
+        }
+
+        if self.legacy.stand_in.is_none() {
+            systemd::report_ready();
+        }
+        if let Some(mut predecessor) = self.predecessor.take() {
+            // Fails only if the predecessor has ended, and then nobody else has the node.
+            let _ = predecessor.send(&SuccessorNews::Serving).await;
+        }
+    }
+
+    /// Returns copies of the lock and of the `wanted` sockets.
+    pub fn share(&mut self, wanted: &[NodeSocket]) -> io::Result<Vec<OwnedFd>> {
+        self.is_shared = true;
+        let mut files = held_sockets::release(wanted)?;
+        files.insert(0, self.lock.as_ref().ok_or(io::ErrorKind::Unsupported)?.share()?);
+        Ok(files)
+    }
+
+    /// Leaves the lock and the sockets to the successor.
+    pub fn end(&mut self) {
+        held_sockets::close_all();
+        drop(self.lock.take().map(ManuallyDrop::into_inner));
+    }
+
+    fn record_control(&self, settings: &Settings) {
+        let restart = match (self.can_pass_on(), self.legacy.is_supervised) {
+            (false, _) => RestartMethod::StopAndStart,
+            (true, false) => RestartMethod::TakeOver,
+            (true, true) => RestartMethod::ByNode,
+        };
+        if let Some(name) = self.control {
+            control::record(&settings.node.prefix, name, restart);
+        }
+    }
+}
+
+async fn database_error(settings: &Settings) -> Option<StoreError> {
+    let Database::Postgres(database) = &settings.database else { return None };
+    postgres::status(stores::postgres_access(settings, database).ok()?).await.err()
+}

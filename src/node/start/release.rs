@@ -1,0 +1,86 @@
+//! Frees a node for another process, and drains its requests afterwards.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::future::{OptionFuture, join};
+use tidegate_base::supervisor::Supervisor;
+use tidegate_base::{file_writer, write_watch};
+use tidegate_cluster::core::view::MemberState;
+use tidegate_core::listen::held_sockets;
+use tidegate_proxy::Proxy;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::node::handover::late_counts::{LateSender, SEND_INTERVAL};
+use crate::node::start::running::{ADMIN_DRAIN_MAX, CLEANUP_TIMEOUT, Node, disk_timeout};
+
+/// Time for which the proxy still accepts connections, but keeps none alive.
+const NOTICE: Duration = Duration::from_millis(250);
+/// Time limit for giving the peers their last entries. The successor has them on the disk.
+const PEERS_MAX: Duration = Duration::from_millis(500);
+/// Time limit for saving everything.
+const SAVE_MAX: Duration = Duration::from_secs(30);
+const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(2);
+
+/// What remains of a released node: its running requests.
+pub(super) struct Remnant {
+    proxy: Option<Proxy>,
+    limit: Duration,
+    plugin_tasks: Supervisor,
+    late: Option<LateSender>,
+}
+
+impl Node {
+    /// Stops accepting connections, and saves everything in the prefix. After an error, this process may still write there.
+    pub(super) async fn release(self) -> (Remnant, io::Result<()>) {
+        let limit = self.settings.node.drain.timeout;
+        held_sockets::set_paused(true);
+        if let Some(proxy) = &self.proxy {
+            proxy.announce_successor();
+            sleep(NOTICE).await;
+        }
+        self.admin.drain(ADMIN_DRAIN_MAX.min(limit)).await;
+        if let Some(proxy) = &self.proxy {
+            proxy.hand_over(limit).await;
+        }
+
+        let had_peers = self.cluster.view().nodes.iter().skip(1).any(|peer| peer.state == MemberState::Alive);
+        let handed_over = timeout(PEERS_MAX, join(self.maps.hand_over(), self.rollouts.hand_over()));
+        let _ = join(self.strict.leave_on_disk(), handed_over).await;
+        let _ = timeout(CLEANUP_TIMEOUT, self.cluster.leave()).await;
+        self.calls.close();
+        self.supervisor.stop();
+
+        let mut late = None;
+        let saving = async {
+            self.supervisor.wait().await;
+            let (counts, ()) = join(self.counts.retire(had_peers), self.ledger.store().release()).await;
+            let counts = counts.ok_or_else(|| io::Error::other("the counts are not saved"))?;
+            late.insert(LateSender::open(&self.settings.node.prefix, counts)?).send().await;
+            while write_watch::is_writing() || !file_writer::are_all_done() {
+                sleep(WRITE_CHECK_INTERVAL).await;
+            }
+            Ok(())
+        };
+        let saved = timeout(SAVE_MAX, saving).await;
+        let saved = saved.unwrap_or_else(|_| Err(io::Error::other("the node cannot save its files: check the disk")));
+        (Remnant { proxy: self.proxy, limit, plugin_tasks: self.plugin_tasks, late }, saved)
+    }
+}
+
+impl Remnant {
+    /// Completes the running requests, unless `abort` is cancelled, and sends their counts to the node.
+    pub(super) async fn drain(self, abort: CancellationToken) {
+        let send = || OptionFuture::from(self.late.as_ref().map(LateSender::send));
+        let requests = OptionFuture::from(self.proxy.map(|proxy| proxy.drain(self.limit)));
+        let mut drained = std::pin::pin!(abort.run_until_cancelled(requests));
+        while timeout(SEND_INTERVAL, &mut drained).await.is_err() {
+            send().await;
+        }
+        send().await;
+
+        self.plugin_tasks.stop();
+        let _ = timeout(disk_timeout(), self.plugin_tasks.wait()).await;
+    }
+}
