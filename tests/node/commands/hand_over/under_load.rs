@@ -25,6 +25,8 @@ struct Size {
 
 const SMALL: Size = Size { restarts: 2, connections_per_s: 20, strict_limit: 20 };
 const LARGE: Size = Size { restarts: 20, connections_per_s: 200, strict_limit: 500 };
+/// Number of restarts that a connection outlasts: more than a count book waits before it folds a process.
+const DRAINING_MAX: usize = 5;
 
 /// Opens connections at a steady pace, whether or not earlier ones wait. Returns the route, status and time of each.
 fn load(proxy: SocketAddr, per_s: u32, is_over: &AtomicBool) -> Vec<(&'static str, u16, Duration)> {
@@ -41,6 +43,11 @@ fn load(proxy: SocketAddr, per_s: u32, is_over: &AtomicBool) -> Vec<(&'static st
     clients.into_iter().map(|client| client.join().unwrap()).collect()
 }
 
+fn complete((mut websocket, mut upload): (LineClient, LineClient)) {
+    assert_eq!(websocket.ask("still open"), "still open");
+    assert_eq!(upload.ask(""), "HTTP/1.1 200 OK");
+}
+
 /// Replaces the process by `reload` and `restart` in turn, each time with another number of workers.
 fn replace_under_load(node: &mut Node, size: Size) {
     let proxy = node.proxy;
@@ -51,6 +58,9 @@ fn replace_under_load(node: &mut Node, size: Size) {
         let end = OnDrop(|| is_over.store(true, Ordering::Relaxed));
         let clients = scope.spawn(|| load(proxy, size.connections_per_s, &is_over));
         for round in 0..size.restarts {
+            if held.len() == DRAINING_MAX {
+                complete(held.remove(0));
+            }
             held.push((websocket(node), upload(node)));
             let mut slow_head = LineClient::connect(proxy);
             slow_head.0.get_mut().write_all(b"GET /counted?apikey=ann HTTP/1.1\r\n").unwrap();
@@ -64,9 +74,8 @@ fn replace_under_load(node: &mut Node, size: Size) {
         drop(end);
         clients.join().unwrap()
     });
-    for (mut websocket, mut upload) in held {
-        assert_eq!(websocket.ask("still open"), "still open");
-        assert_eq!(upload.ask(""), "HTTP/1.1 200 OK");
+    for connections in held {
+        complete(connections);
     }
 
     let count = |route, status| answers.iter().filter(|answer| (answer.0, answer.1) == (route, status)).count();
@@ -97,9 +106,10 @@ fn alone(store: &str, size: Size) {
     replace_under_load(&mut node.into_ready(), size);
 }
 
-fn in_a_cluster(size: Size) {
+fn in_a_cluster(size: Size, one_way_ms: u64) {
     let database = Server::shared().create_database();
     let mut fleet = Fleet::new(2, |_| settings_of(&database));
+    fleet.relay.set_all(Link::delayed(one_way_ms));
     fleet.nodes[1].change_setting(LONG_DRAIN.0, LONG_DRAIN.1);
     import(&fleet.nodes[0], &configuration(&fleet.nodes[0], size.strict_limit));
     replace_under_load(&mut fleet.started().nodes[1], size);
@@ -117,7 +127,7 @@ fn nothing_is_lost_without_a_database() {
 
 #[test]
 fn nothing_is_lost_in_a_cluster_with_postgres() {
-    in_a_cluster(SMALL);
+    in_a_cluster(SMALL, 0);
 }
 
 #[test]
@@ -126,5 +136,5 @@ fn nothing_is_lost_in_twenty_restarts_on_each_store() {
     for store in ["embedded", "off", "postgres"] {
         alone(store, LARGE);
     }
-    in_a_cluster(LARGE);
+    in_a_cluster(LARGE, 75);
 }

@@ -45,7 +45,6 @@ fn each_request_arrives_once_through_any_chain_of_processes() {
         assert_eq!(processes[0].take_batch(NOW_MS), None);
     }
     let batch = processes[1].take_batch(NOW_MS).unwrap();
-    std::fs::write(SAMPLE, &batch).unwrap();
     adopt(&batch, &processes[2].counters, NOW_MS).unwrap();
     assert_has(&processes[2], 3);
 }
