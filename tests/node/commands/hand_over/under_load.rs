@@ -13,6 +13,7 @@ use crate::commands::hand_over::shop::{
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, OnDrop, START_LIMIT, settings_of};
+use crate::harness::relay::Link;
 use crate::harness::streams::LineClient;
 use crate::rate_limits::credits::import;
 
