@@ -58,10 +58,7 @@ impl AnswerCase {
         let mut config = json!({"route_type": "llm/v1/chat", "llm_format": format, "model": provider["model"]});
         config["model"]["name"] = "m".into();
         config["model"]["options"]["upstream_url"] = "http://127.0.0.1:9".into();
-        config["auth"] = match name {
-            "bedrock" => json!({"aws_access_key_id": "id", "aws_secret_access_key": SECRET}),
-            _ => json!({"header_name": "x-key", "header_value": SECRET}),
-        };
+        config["auth"] = json!({"header_name": "x-key", "header_value": SECRET});
 
         let is_stream = kind == "stream";
         let mut question =

@@ -43,8 +43,14 @@ fn a_request_keeps_its_question_or_is_refused_however_it_is_spelled() {
                 Ok((_, sent)) => assert!(sent.to_string().contains(QUESTION), "{body} became {sent}"),
                 Err(refusal) => assert!(refusal.starts_with("400 "), "{body}: {refusal}"),
             }
-            let respelled = format!("{body:#}").replace('m', r"\u006d").replace('o', r"\u006F");
-            assert_eq!(outcome(plugin, &respelled).ok(), result.ok(), "{body}");
+            assert_eq!(outcome(plugin, &respelled(&body)).ok(), result.ok(), "{body}");
         }
     }
+}
+
+/// Returns the same request with blanks and escapes. Its own names have none, because that is refused.
+fn respelled(body: &Value) -> String {
+    let escaped = |value: &Value| format!("{value:#}").replace('m', r"\u006d").replace('o', r"\u006F");
+    let members = body.as_object().unwrap().iter().map(|(name, value)| format!("{name:?} : {}", escaped(value)));
+    format!(" {{ {} }}\n", Vec::from_iter(members).join(" ,\n"))
 }
