@@ -101,11 +101,11 @@ async fn fetch_members(
 /// Makes the node leave the cluster. Waits until it has stopped if it runs in the prefix.
 async fn leave(node: &SelectedNode, timeout_s: u64) -> Result<(), String> {
     let admin = node.admin()?;
-    let running = node.prefix.as_deref().and_then(|prefix| Some((prefix, pid_file::running(prefix)?)));
+    let running = node.prefix.as_deref().filter(|prefix| pid_file::running(prefix).is_some());
     let node_id = node.ask_any_listener("/cluster").await?.read::<ClusterReport>()?.me;
     admin.post("/cluster/leave", "application/json", json!({ "node_id": node_id }).to_string()).await?.json()?;
-    if let Some((prefix, pid)) = running {
-        await_end(prefix, pid, timeout_s)?;
+    if let Some(prefix) = running {
+        await_end(prefix, timeout_s)?;
     }
     print(&match node.prefix {
         Some(_) => "The node left the cluster\n".to_owned(),

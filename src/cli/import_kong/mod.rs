@@ -164,7 +164,7 @@ impl<'a> Import<'a> {
             ));
         }
         if !flags.dry_run {
-            progress.print("import successful\nStart tidegate with the same settings\n");
+            progress.print("import successful\nNodes with the same settings use it\n");
         }
         Ok(())
     }

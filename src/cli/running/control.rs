@@ -39,7 +39,7 @@ pub(crate) async fn reload(global: &GlobalOptions, program: Option<PathBuf>) -> 
 
     let (prefix, pid) = running_node(global, given.text("prefix"))?;
     match connect(&prefix).await {
-        Ok(connection) => instruct(connection, &ControlRequest::Reload(request)).await,
+        Ok(connection) => instruct(&prefix, connection, &ControlRequest::Reload(request)).await,
         Err(error) => {
             pid_file::signal(pid, "HUP").map_err(|error| error.to_string())?;
             Err(format!(
@@ -56,7 +56,7 @@ pub(crate) async fn drain(global: &GlobalOptions) -> Result<(), String> {
     let connection = connect(&prefix).await.map_err(|error| {
         format!("{}: send status=draining to POST /status/ready of its status listener", out_of_reach(&prefix, &error))
     })?;
-    instruct(connection, &ControlRequest::Drain).await
+    instruct(&prefix, connection, &ControlRequest::Drain).await
 }
 
 /// Returns the prefix and the process id. The settings need not be valid if a node runs in the prefix that is named.
@@ -74,14 +74,27 @@ pub(super) async fn connect(prefix: &Path) -> io::Result<ControlConnection> {
     (|| ControlConnection::open(prefix)).retry(CONNECT_RETRIES).sleep(tokio::time::sleep).await
 }
 
-pub(super) async fn ask(connection: &mut ControlConnection, request: &ControlRequest) -> Result<ControlReport, String> {
-    let answer =
-        tokio::time::timeout(ANSWER_MAX, connection.ask(request)).await.unwrap_or_else(|late| Err(late.into()));
+/// Sends an instruction. If the node hands over before it has read it, `connection` changes to the successor.
+pub(super) async fn ask(
+    prefix: &Path,
+    connection: &mut ControlConnection,
+    request: &ControlRequest,
+) -> Result<ControlReport, String> {
+    let asking = async {
+        loop {
+            let asked = pid_file::running(prefix);
+            match connection.ask(request).await {
+                Err(_) if pid_file::running(prefix) != asked => *connection = connect(prefix).await?,
+                answer => return answer,
+            }
+        }
+    };
+    let answer = tokio::time::timeout(ANSWER_MAX, asking).await.unwrap_or_else(|late| Err(late.into()));
     answer.map_err(|error| format!("the node has not confirmed the command: {error}: see its error log"))
 }
 
-async fn instruct(mut connection: ControlConnection, request: &ControlRequest) -> Result<(), String> {
-    let report = ask(&mut connection, request).await?;
+async fn instruct(prefix: &Path, mut connection: ControlConnection, request: &ControlRequest) -> Result<(), String> {
+    let report = ask(prefix, &mut connection, request).await?;
     for sentence in &report.done {
         print(&format!("{sentence}\n"));
     }

@@ -1,7 +1,7 @@
 //! `tidegate start`, `stop` and `prepare`.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
@@ -64,27 +64,19 @@ pub(crate) fn prepare(prefix: &Path) -> Result<(), String> {
 
 /// Sends SIGTERM after `--wait` seconds, and waits until the node has stopped, for at most `--timeout` seconds.
 pub(crate) fn stop(prefix: &Path, options: &StopOptions) -> Result<(), String> {
-    let pid = pid_file::require_running(prefix, "tidegate is not running in")?;
-    if !ends_within(prefix, pid, options.wait) {
+    pid_file::require_running(prefix, "tidegate is not running in")?;
+    if !pid_file::becomes_free(prefix, Duration::from_secs(options.wait))
+        && let Some(pid) = pid_file::running(prefix)
+    {
         pid_file::signal(pid, "TERM").map_err(|error| error.to_string())?;
-        await_end(prefix, pid, options.timeout)?;
+        await_end(prefix, options.timeout)?;
     }
     print("Tidegate stopped\n");
     Ok(())
 }
 
-/// Waits until the process `pid` has released the prefix, for at most `seconds`.
-pub(crate) fn await_end(prefix: &Path, pid: u32, seconds: u64) -> Result<(), String> {
-    if ends_within(prefix, pid, seconds) { Ok(()) } else { Err(format!("still draining after {seconds} s")) }
-}
-
-fn ends_within(prefix: &Path, pid: u32, seconds: u64) -> bool {
-    let start = Instant::now();
-    while pid_file::running(prefix) == Some(pid) {
-        if start.elapsed() >= Duration::from_secs(seconds) {
-            return false;
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    true
+/// Waits until the node has released the prefix, for at most `seconds`.
+pub(crate) fn await_end(prefix: &Path, seconds: u64) -> Result<(), String> {
+    let is_free = pid_file::becomes_free(prefix, Duration::from_secs(seconds));
+    if is_free { Ok(()) } else { Err(format!("still draining after {seconds} s")) }
 }

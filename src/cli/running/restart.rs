@@ -82,7 +82,7 @@ async fn ask_for_node(prefix: &Path, method: RestartMethod) -> Result<Consent, S
     let Some(mut connection) = connection else {
         return Ok(Consent::Refused("the node is older than 0.3.0, or takes no commands".to_owned()));
     };
-    match control::ask(&mut connection, &ControlRequest::TakeOver).await?.failures.pop() {
+    match control::ask(prefix, &mut connection, &ControlRequest::TakeOver).await?.failures.pop() {
         Some(reason) => Ok(Consent::Refused(reason)),
         None => connection.into_socket().map(Consent::Given).map_err(|error| error.to_string()),
     }

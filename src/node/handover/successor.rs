@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 
 use rustix::process::Signal;
@@ -95,17 +95,22 @@ impl Successor {
         }
     }
 
+    /// Ends the process, which may have the node's files open.
+    pub(crate) async fn kill(&mut self) -> Option<ExitStatus> {
+        self.process.signal(Signal::KILL);
+        self.process.ended().await;
+        self.child.as_mut().and_then(|child| child.wait().ok())
+    }
+
     async fn next_news(&mut self) -> io::Result<SuccessorNews> {
         let late = |_| io::Error::other(format!("it has not started within {} s", STEP_MAX.as_secs()));
         timeout(STEP_MAX, self.connection.receive()).await.map_err(late)?
     }
 
-    /// Ends the process, which may have the node's files open. Returns why it has failed.
+    /// Ends the process, and returns why it has failed.
     async fn end(&mut self, last_news: io::Result<SuccessorNews>) -> String {
         let has_ended = timeout(EXIT_MAX, self.process.ended()).await.is_ok();
-        self.process.signal(Signal::KILL);
-        self.process.ended().await;
-        let status = self.child.as_mut().and_then(|child| child.wait().ok());
+        let status = self.kill().await;
 
         match (last_news, status) {
             (Ok(SuccessorNews::Failed { reason }), _) => reason,

@@ -10,7 +10,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
 use tidegate_base::file_writer::FileWriter;
@@ -81,6 +81,19 @@ pub fn running(prefix: &Path) -> Option<u32> {
 /// Whether it is certain that no process has the node.
 pub(crate) fn is_free(prefix: &Path) -> bool {
     File::open(pid_file(prefix)).is_ok_and(|file| file.try_lock_shared().is_ok())
+}
+
+/// Blocks until neither the node's process nor a successor has the prefix. Returns `false` after `limit`.
+pub(crate) fn becomes_free(prefix: &Path, limit: Duration) -> bool {
+    let Ok(file) = File::open(pid_file(prefix)) else { return true };
+    let (sender, receiver) = mpsc::channel();
+    // Not by polling, which would miss the moment before a supervisor starts the next node.
+    std::thread::spawn(move || {
+        let _ = file.lock_shared();
+        drop(file);
+        sender.send(())
+    });
+    receiver.recv_timeout(limit).is_ok()
 }
 
 /// Returns the id of the node's latest process, which may have ended.

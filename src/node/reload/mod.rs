@@ -12,6 +12,8 @@ use std::io;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::FutureExt;
+use rustix::process::Signal as SentSignal;
 use tidegate_base::pace;
 use tidegate_base::problem_codes;
 use tidegate_base::supervisor::Supervisor;
@@ -23,6 +25,7 @@ use crate::node::handover::protocol::Legacy;
 use crate::node::handover::successor::Takeover;
 use crate::node::handover::tenure::Tenure;
 use crate::node::process::control::{ControlConnection, ControlListener, ControlReport, ControlRequest, ReloadRequest};
+use crate::node::process::other_process::OtherProcess;
 use crate::node::reload::declarative::LoadedFile;
 use crate::node::reload::sources::{ReloadSources, RereadSettings};
 use crate::node::reload::succession::Succession;
@@ -97,7 +100,7 @@ impl ReloadTasks {
 
 impl Reloader {
     async fn run(&mut self, current: &CurrentTargets) {
-        while !self.succession.is_complete {
+        while self.succession.successor.is_none() {
             let targets = current.borrow().clone();
             tokio::select! {
                 Some(()) = self.hangup.recv() => {
@@ -116,6 +119,12 @@ impl Reloader {
             }
             // The loader of a node that has started again would not know.
             self.loaded.was_replaced |= targets.loader.is_replaced();
+        }
+
+        // The successor has read its settings and opened its logs before any signal that came during the hand-over.
+        if let Some(successor) = self.succession.successor.and_then(|id| OtherProcess::open(id).ok()) {
+            let is_reload_due = self.hangup.recv().now_or_never().is_some();
+            successor.signal(if is_reload_due { SentSignal::HUP } else { SentSignal::USR1 });
         }
     }
 

@@ -22,13 +22,13 @@ pub(super) struct Succession {
     program: PathBuf,
     /// `None` if the node is a part of another program.
     pub takeovers: Option<mpsc::Sender<Takeover>>,
-    /// Whether another process has the node.
-    pub is_complete: bool,
+    /// The process that has the node, once it is another one.
+    pub successor: Option<u32>,
 }
 
 impl Succession {
     pub(super) fn new(prefix: PathBuf) -> Self {
-        Self { prefix, program: std::env::current_exe().unwrap_or_default(), takeovers: None, is_complete: false }
+        Self { prefix, program: std::env::current_exe().unwrap_or_default(), takeovers: None, successor: None }
     }
 
     pub(super) fn has_new_program(&self) -> bool {
@@ -92,7 +92,7 @@ impl Succession {
         let takeovers = self.takeovers.as_ref().ok_or(STOPPING)?;
         takeovers.send(Takeover { successor, sockets, legacy, result }).await.map_err(|_| STOPPING)?;
         outcome.await.map_err(|_| STOPPING)?.map_err(failed)?;
-        self.is_complete = true;
+        self.successor = Some(id);
         Ok(id)
     }
 }

@@ -60,8 +60,8 @@ use crate::settings::database::Database;
 pub(super) struct ProcessParts {
     pub listener_resources: ListenerResources,
     pub identity: Option<Identity>,
-    /// Cancelled to make the node leave the cluster and stop, for example by the Admin API. A stop signal does not
-    /// cancel it.
+    /// Cancelled to make the node leave the cluster and stop, for example by the Admin API. A stop signal cancels
+    /// it only during a hand-over.
     pub leave: CancellationToken,
     pub telemetry: Telemetry,
 }

@@ -141,7 +141,13 @@ impl ProcessLife<'_> {
         }
         // A node that failed to start never received traffic, so load balancers need no time to remove it.
         let delay = if ended.is_ok() { self.settings.node.drain.delay } else { Duration::ZERO };
+        let has_served = node.proxy.is_some();
         node.stop(&mut self.signals, delay).await;
+        if !has_served {
+            // After a failed hand-over, requests may still drain. The next start takes their counts.
+            self.drains.close();
+            let _ = timeout(self.settings.node.drain.timeout, self.drains.wait()).await;
+        }
         ended.map(|()| Ending::Exit)
     }
 
@@ -155,7 +161,17 @@ impl ProcessLife<'_> {
 
         let (remnant, saved) = node.release().await;
         self.drains.spawn(remnant.drain(self.abort.clone()));
-        successor.take_node(*legacy, saved.and(self.tenure.share(sockets))).await
+        let stopped = async {
+            self.signals.next_stop().await;
+            self.parts.leave.cancel();
+            sleep(CLEANUP_TIMEOUT).await;
+        };
+        tokio::select! {
+            taken = successor.take_node(*legacy, saved.and(self.tenure.share(sockets))) => return taken,
+            () = stopped => {}
+        }
+        successor.kill().await;
+        Err("the node is stopping".to_owned())
     }
 
     /// Starts the node again after its successor has failed. `ledger` is that of the released node.

@@ -128,3 +128,29 @@ fn streams_continue_and_a_removed_port_closes() {
     talk();
     assert!(TcpStream::connect(tcp).is_err());
 }
+
+#[test]
+fn commands_and_signals_during_a_hand_over_reach_the_successor() {
+    let mut node = shop();
+    let file = node.prefix().join("kong.conf");
+    let set_days = |days: usize| fs::write(&file, format!("usage_retention_days = {days}")).unwrap();
+    set_days(11);
+    node.limits = Some(format!("set -- \"$@\" -c {}", file.display()));
+    let mut node = node.into_ready();
+    let begin_hand_over = |node: &mut Node, number: usize| {
+        set_days(11 + number);
+        signal::send(serving(node), Signal::HUP);
+        node.wait_for("no hand-over", START_LIMIT, |node| {
+            node.log().matches("handing the node over").count() >= number
+        });
+    };
+
+    begin_hand_over(&mut node, 1);
+    begin_hand_over(&mut node, 2);
+    check(&node, "reload", 0, "reloaded", "");
+    assert_eq!(node.admin_ok("GET", "/", &json!(null))["configuration"]["usage_retention_days"], 13);
+
+    begin_hand_over(&mut node, 3);
+    check(&node, "stop --timeout 600", 0, "stopped", "");
+    File::open(node.prefix().join("pids/tidegate.pid")).unwrap().try_lock_shared().unwrap();
+}
