@@ -125,7 +125,7 @@ async fn a_document_for_all_tenants_on_another_host_admits_only_listed_ones_and_
         for visit in [
             gateway.bearer(&token).await,
             gateway.bearer("opaque").await,
-            gateway.send(basic("ann:right")).await,
+            gateway.send(basic("job:secret-of-job")).await,
             TestBrowser::default().log_in(&gateway, "/").await,
         ] {
             visit.assert_refused(401, "issuers_allowed");
