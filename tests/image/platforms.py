@@ -20,7 +20,8 @@ KONG_ROWS = """
 INSERT INTO schema_meta VALUES ('schema_meta', 'core', NULL, '{024_380_to_390}', NULL);
 INSERT INTO services (id, host) VALUES (gen_random_uuid(), 'httpbin.org');
 INSERT INTO routes (id, paths, service_id) SELECT id, '{/shop}', id FROM services;
-INSERT INTO plugins (id, name, enabled, config) VALUES (gen_random_uuid(), 'key-auth', true, '{}');
+INSERT INTO plugins (id, name, enabled, config)
+    VALUES (gen_random_uuid(), 'key-auth', true, '{"hide_credentials": true}');
 INSERT INTO consumers (id, username) VALUES (gen_random_uuid(), 'ann');
 INSERT INTO keyauth_credentials (id, consumer_id, key) SELECT id, id, 'of-ann' FROM consumers;
 """

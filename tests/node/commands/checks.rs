@@ -9,7 +9,9 @@ use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
 #[test]
 fn settings_of_postgres_without_database_stop_only_a_first_start() {
     let mut node = Node::new([("pg_user", "kong"), ("pg_password", "hush"), ("pg_database", "kong")]);
-    for command in ["check", "migrations bootstrap", "migrations deploy", "config db_export -", "start", "start"] {
+    fs::write(node.prefix().join("kong.yml"), "_format_version: '3.0'").unwrap();
+    for command in ["check", "migrations bootstrap", "migrations deploy", "config db_import kong.yml", "start", "start"]
+    {
         check(&node, command, 1, "", "pg_user is set but database is not: set database = postgres");
     }
 

@@ -60,7 +60,7 @@ fn reset_refuses_the_tables_of_kong_and_other_stores() {
 
 #[test]
 fn vault_get_resolves_references_to_the_environment_and_to_stored_vaults() {
-    let node = Node::new([("pg_password", r#"{"user":"ann"}"#)]);
+    let node = Node::new([("database", "embedded"), ("pg_password", r#"{"user":"ann"}"#)]);
     check(&node, "vault get env/tidegate-pg-password", 0, "{\"user\":\"ann\"}\n", "");
     check(&node, "vault get {vault://env/tidegate-pg-password/user}", 0, "ann\n", "");
     check(&node, "vault get env/tidegate-missing", 1, "", "TIDEGATE_MISSING is not set");

@@ -33,7 +33,7 @@ fn edit(catalog: &mut Catalog, kind: Kind, number: u128, members: Value) {
         let entity = if kind == Kind::PLUGINS {
             Arc::new(Entity::from_doc(kind, &doc).unwrap())
         } else {
-            prepare_standalone(kind, doc, Intent::Copy, &Plugins::default(), 0).unwrap().into_entity()
+            prepare_standalone(kind, doc, Intent::Copy, &Plugins::default(), 1).unwrap().into_entity()
         };
         draft.apply(&[crate::Change { kind, id: id(number), entity: Some(entity) }]);
     } else {

@@ -43,6 +43,7 @@ fn older_plugin_configs_are_converted_with_warnings() {
         ("ai-proxy", ai, "/logging/log_statistics", json!(false)),
     ];
     database.sql(&cases.iter().map(|(name, config, ..)| plugin(name, config)).collect::<String>());
+    database.sql("UPDATE plugins SET route_id = NULL");
     database.sql("UPDATE schema_meta SET executed = '{015_270_to_280}'; UPDATE routes SET path_handling = 'v1'");
 
     prints(&node, "migrations import-kong -q", 0, &["routes 'all': path_handling v1 has no effect"]);
