@@ -86,12 +86,15 @@ impl MergePlan {
             } else if key.0 == Kind::ROUTES {
                 state.is_some() && scopes(entity).any(|scope| unguarded.contains(&scope))
             } else {
-                // Any missing plugin may be the successor of this one.
-                let outlives = |parent: &MergeKey| !self.deletes(parent);
+                // A missing plugin may be the successor of one that ends.
+                let has_successor = |plugin: &Entity| {
+                    let own = parents(plugin);
+                    !own.iter().any(|parent| self.deletes(parent))
+                        && unguarded.iter().any(|scope| overlaps(&own, *scope, kong))
+                };
                 key.0 == Kind::PLUGINS
-                    && !unguarded.is_empty()
-                    && current.as_deref().is_some_and(|it| is_enabled(it) && parents(it).iter().all(outlives))
                     && !state.is_some_and(is_enabled)
+                    && current.as_deref().is_some_and(|plugin| is_enabled(plugin) && has_successor(plugin))
             };
             is_exposed.then(|| "it could open access while a plugin is in conflict".to_owned())
         };
@@ -141,6 +144,14 @@ pub(super) fn parents(entity: &Entity) -> Vec<MergeKey> {
 /// Returns the scopes whose plugins run on a route.
 fn scopes(route: &Entity) -> impl Iterator<Item = Option<MergeKey>> {
     parents(route).into_iter().map(Some).chain([Some((route.kind(), route.id())), None])
+}
+
+/// Whether a plugin with the parents `own` and one of this scope apply to the same entity, or to a route and its service.
+fn overlaps(own: &[MergeKey], scope: Option<MergeKey>, kong: &Catalog) -> bool {
+    let Some(scope) = scope.filter(|_| !own.is_empty()) else { return true };
+    let is_below =
+        |(kind, id): MergeKey, parent: MergeKey| kong.get(kind, id).is_some_and(|it| parents(it).contains(&parent));
+    own.iter().any(|&parent| parent == scope || is_below(parent, scope) || is_below(scope, parent))
 }
 
 fn is_enabled(plugin: &Entity) -> bool {
