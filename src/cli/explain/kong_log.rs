@@ -70,7 +70,8 @@ struct JsonRequest {
 
 #[derive(Deserialize)]
 struct JsonResponse {
-    status: Option<u16>,
+    /// Log shippers may turn 200 into `"200"` or `200.0`.
+    status: Option<Value>,
 }
 
 /// Calls `receive` with each entry of a line. A batch of `http-log` has many. A prefix, such as the name of a container, is
@@ -126,7 +127,7 @@ fn json_entry(text: &str) -> ParsedEntry {
         return Err(LineFlaw::TooLong);
     }
     let entry: JsonEntry = serde_json::from_str(text).map_err(|_| LineFlaw::OtherJson)?;
-    let status = entry.response.and_then(|response| response.status);
+    let status = entry.response.and_then(JsonResponse::status);
     let Some(request) = entry.request else { return entry.session.map(|_| None).ok_or(LineFlaw::OtherJson) };
     let has_headers = request.headers.is_some();
     let Some(mut probe) = request.into_probe() else { return unroutable(status).ok_or(LineFlaw::OtherJson)? };
@@ -140,6 +141,12 @@ fn json_entry(text: &str) -> ParsedEntry {
         Some(_) | None => LoggedRoute::Unknown,
     };
     Ok(Some(LoggedRequest { probe, has_headers, route, status }))
+}
+
+impl JsonResponse {
+    fn status(self) -> Option<u16> {
+        self.status?.to_string().trim_matches('"').trim_end_matches(".0").parse().ok()
+    }
 }
 
 impl JsonRequest {
@@ -278,6 +285,13 @@ mod tests {
             json!([probe, "other_json", probe, "invalid_json"])
         );
         assert_eq!(entries(b"{\"request\":{\"method\":\"GET\",\"uri\":\"/\xe9\"}}")[0]["target"], "/%E9");
+    }
+
+    #[test]
+    fn a_status_may_have_another_type() {
+        for status in [json!(400), json!("400"), json!(400.0)] {
+            assert_eq!(JsonResponse { status: Some(status) }.status(), Some(400));
+        }
     }
 
     #[test]

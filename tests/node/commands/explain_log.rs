@@ -193,8 +193,8 @@ fn a_million_lines_take_at_most_64_mb() {
     assert!(memory_mb <= 64.0, "{memory_mb} MB");
 }
 
-/// All paths and routes of the log are distinct. Returns the peak memory of the command with its code, plus the growth of
-/// the node's peak.
+/// All paths and routes of the log are distinct. Returns the peak memory of the command, plus the growth of the node's peak.
+/// The command's code is left out: it shares those pages with the node, and a debug build maps over 50 MB of them when idle.
 fn check_long_log(lines: usize, longest_line: usize) -> f64 {
     let node = gateway(&Backend::responding_ok());
     let before_mb = node.memory_mb("VmHWM:");
@@ -222,7 +222,8 @@ fn check_long_log(lines: usize, longest_line: usize) -> f64 {
     let mut text = vec![0];
     output.read_exact(&mut text).unwrap();
     let status = fs::read_to_string(format!("/proc/{}/status", child.id())).unwrap();
-    let peak_kb = status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next()?.parse::<f64>().ok());
+    let kb = |field: &str| status.split(field).nth(1)?.split_whitespace().next()?.parse::<f64>().ok();
+    let peak_kb = kb("VmHWM:").zip(kb("RssFile:")).map(|(peak, code)| peak - code);
     output.read_to_end(&mut text).unwrap();
     assert_eq!(child.wait().unwrap().code(), Some(2));
 
