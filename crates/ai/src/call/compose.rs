@@ -241,7 +241,11 @@ impl Composition<'_> {
             newer.or(older).into_iter().for_each(|tokens| body.set_raw(name, tokens));
         }
         if request.is_stream && model.has_stream_options() {
-            let mut options = body.object("stream_options").unwrap_or_default();
+            let options = body.object("stream_options");
+            if options.is_none() && body.raw("stream_options").is_some_and(|text| &text[..] != b"null") {
+                self.dropped.add("stream_options");
+            }
+            let mut options = options.unwrap_or_default();
             options.set("include_usage", true);
             body.set_raw("stream_options", options.encode());
         } else if !request.is_preserved {

@@ -50,6 +50,7 @@ pub struct AnswerCase {
 struct Received {
     body: Vec<u8>,
     failure: Option<&'static str>,
+    /// Those of the prompt, and all that the provider has reported.
     tokens: Option<(u64, u64)>,
 }
 
@@ -151,7 +152,9 @@ impl AnswerCase {
         }
 
         let ModelCalls(calls) = exchange.extensions.remove().unwrap();
-        let tokens = calls.last().unwrap().finish(None).map(|call| (call.tokens.prompt, call.tokens.completion));
+        let invoiced = calls[0].finish(None).map(|call| calls[0].invoiced(&call));
+        // The estimate for an answer that broke off grows with the time.
+        let tokens = invoiced.map(|call| (call.tokens.prompt, call.tokens.total() - call.estimated_tokens));
         Received { body, failure: filter.failure(), tokens }
     }
 }

@@ -5,7 +5,7 @@ use tidegate_core::plugin::Plugin;
 use tidegate_core::testing::{replace_value, seeds};
 
 use crate::tests::reference::sample::samples;
-use crate::tests::{access, model, proxy, request, sent};
+use crate::tests::{access, forward, model, proxy, request, sent};
 
 const QUESTION: &str = "The last question";
 
@@ -48,9 +48,21 @@ fn a_request_keeps_its_question_or_is_refused_however_it_is_spelled() {
     }
 }
 
-/// Returns the same request with blanks and escapes. Its own names have none, because that is refused.
+#[test]
+fn ambiguous_options_of_a_stream_are_named_as_dropped() {
+    let options = json!({"include_usage": false, "Include_Usage": false});
+    let body = json!({"stream": true, "stream_options": options, "messages": [{"role": "user", "content": "Hi"}]});
+    let forwarded = forward(&*proxy(json!({})), &body).unwrap();
+    assert_eq!(forwarded.body["stream_options"], json!({"include_usage": true}));
+    assert_eq!(forwarded.dropped, "stream_options");
+}
+
+/// Returns the same request with blanks and escapes. Its own names and those in `stream_options` get none, because
+/// they would count as ambiguous.
 fn respelled(body: &Value) -> String {
-    let escaped = |value: &Value| format!("{value:#}").replace('m', r"\u006d").replace('o', r"\u006F");
-    let members = body.as_object().unwrap().iter().map(|(name, value)| format!("{name:?} : {}", escaped(value)));
+    let members = body.as_object().unwrap().iter().map(|(name, value)| match &**name {
+        "stream_options" => format!("{name:?} : {value:#}"),
+        _ => format!("{name:?} : {}", format!("{value:#}").replace('m', r"\u006d").replace('o', r"\u006F")),
+    });
     format!(" {{ {} }}\n", Vec::from_iter(members).join(" ,\n"))
 }
