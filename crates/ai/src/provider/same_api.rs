@@ -1,6 +1,7 @@
 //! Fits a chat for a provider that has the client's API. Such a request passes unchanged, unless it has members or a
 //! history of another provider, as it does after a failover. A search in its text finds out, so most are not decoded.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
@@ -19,6 +20,7 @@ static FOREIGN_MEMBERS: LazyLock<[Finder<'static>; 4]> =
 static OWN_SIGNATURES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(OWN_SIGNATURE));
 static CALL_ID: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"tool_call_id\""));
 static USE_ID: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("\"tool_use_id\""));
+static ESCAPE: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r"\u00"));
 
 /// Returns the body for the model `name`; `None` if it needs no change.
 pub(crate) fn fit(
@@ -58,8 +60,8 @@ pub(crate) fn fit(
 }
 
 fn may_need_changes(body: &JsonObject, sieve: &Sieve<'_>, model: &str) -> bool {
-    let text = |name| body.raw(name).map_or(&b""[..], |text| text);
-    let messages = text("messages");
+    let text = |name| searchable(body.raw(name).map_or(&b""[..], |text| text));
+    let messages = &*text("messages");
     match sieve.recipient {
         Recipient::Mistral => true,
         Recipient::Compatible => THINKING_BLOCKS.find(messages).is_some(),
@@ -68,7 +70,7 @@ fn may_need_changes(body: &JsonObject, sieve: &Sieve<'_>, model: &str) -> bool {
             body.members().any(|(name, _)| str::from_utf8(name).is_ok_and(is_foreign))
                 || FOREIGN_MEMBERS.iter().any(|member| member.find(messages).is_some())
                 || matches!(body.read::<Value>("stop", "JSON"), Ok(Some(texts)) if !stop::fits_openai(&texts, model))
-                || FOREIGN_MEMBERS[0].find(text("tools")).is_some()
+                || FOREIGN_MEMBERS[0].find(&text("tools")).is_some()
                 || values(&CALL_ID, messages).any(|id| !call_ids::fits(Recipient::OpenAi, id))
         }
         Recipient::Anthropic => {
@@ -78,6 +80,14 @@ fn may_need_changes(body: &JsonObject, sieve: &Sieve<'_>, model: &str) -> bool {
         }
         _ => false,
     }
+}
+
+/// Returns a JSON text without escaped letters and underscores, which would hide a name from the search.
+fn searchable(text: &[u8]) -> Cow<'_, [u8]> {
+    let has_escapes =
+        ESCAPE.find_iter(text).any(|at| matches!(text.get(at + ESCAPE.needle().len()), Some(b'4'..=b'7')));
+    let decoded = has_escapes.then(|| serde_json::from_slice::<Value>(text).ok()).flatten();
+    decoded.map_or(text.into(), |value| value.to_string().into_bytes().into())
 }
 
 /// Returns the strings that follow a name in a JSON text, up to their first quote.

@@ -57,6 +57,15 @@ fn ambiguous_options_of_a_stream_are_named_as_dropped() {
     assert_eq!(forwarded.dropped, "stream_options");
 }
 
+#[test]
+fn an_escape_hides_no_member_of_another_provider() {
+    let body =
+        r#"{"messages":[{"role":"user","content":[{"type":"tool_result","tool\u005fuse_id":"a.b"}]}],"max_tokens":9}"#;
+    let plugin = proxy(json!({"llm_format": "anthropic", "model": model("anthropic", "m")}));
+    let (_, sent) = outcome(&*plugin, body).unwrap();
+    assert!(!sent["messages"][0]["content"][0]["tool_use_id"].as_str().unwrap().contains('.'), "{sent}");
+}
+
 /// Returns the same request with blanks and escapes. Its own names and those in `stream_options` get none, because
 /// they would count as ambiguous.
 fn respelled(body: &Value) -> String {
