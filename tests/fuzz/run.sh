@@ -66,7 +66,8 @@ fuzz() {
 
 if [ "$*" = --lint ]; then
     in_package fmt --check
-    in_package clippy -- -D warnings
+    # Not `cargo clippy`, which would compile all libraries a second time.
+    RUSTC_WORKSPACE_WRAPPER=clippy-driver build
 elif [ "$#:${1:-}" = 3:--repeat ]; then
     require_targets "$2"
     [ -f "$3" ] || fail "'$3' is no file: name the input that a failed run has written"

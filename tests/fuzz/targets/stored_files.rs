@@ -7,7 +7,7 @@
 use std::io::Cursor;
 
 use tidegate_base::record::{self, PREFIX_LEN};
-use tidegate_core::plugin::tools::sessions::file::FILE_HEADER;
+use tidegate_core::plugin::tools::sessions::file::{FILE_HEADER, encode_record};
 use tidegate_core::plugin::tools::sessions::replica::{SessionOptions, SessionReplica};
 use tidegate_core::traffic::key_uses::{decode_file, encode_file};
 use tidegate_entity::{Doc, Entity, Kind};
@@ -104,12 +104,15 @@ fn shares(bytes: &[u8]) {
     assert_eq!(PersistedShares::from_text(&shares.to_text()), Some(shares));
 }
 
-/// A second reading adds nothing.
 fn sessions(bytes: &[u8]) {
-    let file = if bytes.starts_with(FILE_HEADER) { with_checksums(bytes) } else { bytes.to_vec() };
-    let replica = SessionReplica::new(SessionOptions::default(), None);
-    let restore = || (replica.restore(&file, NOW_S), replica.last_change());
-    assert_eq!(restore(), restore());
+    let rewrite = |file: &[u8]| {
+        let replica = SessionReplica::new(SessionOptions::default(), None);
+        let is_intact = replica.restore(file, NOW_S);
+        let records = Vec::from_iter(replica.changed_after(0).0.iter().flat_map(encode_record));
+        ([FILE_HEADER, &records].concat(), is_intact)
+    };
+    let (written, _) = rewrite(&if bytes.starts_with(FILE_HEADER) { with_checksums(bytes) } else { bytes.to_vec() });
+    assert_eq!(rewrite(&written), (written, true));
 }
 
 fn key_uses(bytes: &[u8]) {
