@@ -10,6 +10,7 @@ mod compat;
 pub mod counter;
 pub mod database_poll;
 pub mod keeper;
+pub mod late;
 pub mod meter;
 pub mod metering;
 mod node_name;

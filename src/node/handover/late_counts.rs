@@ -1,4 +1,4 @@
-//! Carries the batches of `tidegate_limits::keeper::late` as files, so that they reach whichever process has the node next.
+//! Carries the batches of `tidegate_limits::late` as files, so that they reach whichever process has the node next.
 //!
 //! Each draining process holds a shared lock on the folder. Whoever removes a file adopts it, so none counts twice.
 
@@ -14,7 +14,8 @@ use tidegate_base::durable_file;
 use tidegate_base::lock::Lock;
 use tidegate_base::supervisor::Supervisor;
 use tidegate_limits::counter::Counters;
-use tidegate_limits::keeper::late::{self, LateCounts};
+use tidegate_limits::keeper::increments::LateCounts;
+use tidegate_limits::late;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;

@@ -61,7 +61,8 @@ pub(crate) fn run_from(origin: NodeOrigin, settings: Settings, leave: Cancellati
         telemetry.flush(disk_timeout());
         let error = stand_in::start_afresh(&prefix);
         tracing::warn!(%error, "cannot free the memory of the replaced process");
-        std::process::exit(stand_in::reap(&prefix).into());
+        let status = stand_in::reap(&prefix);
+        return if status == 0 { Ok(()) } else { Err(format!("the node has ended with status {status}")) };
     }
     if let (Err(error), true) = (&ended, log_elsewhere) {
         tracing::error!("{error}");

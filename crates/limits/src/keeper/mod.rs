@@ -10,7 +10,7 @@
 mod database;
 mod digests;
 mod events;
-pub mod late;
+pub mod increments;
 mod peers;
 mod policies;
 mod replica;
@@ -31,6 +31,7 @@ use tidegate_proto::call::CallError;
 use crate::books::{CountBook, CountingProcess};
 use crate::database_poll::DatabasePoll;
 use crate::keeper::database::DatabaseExchange;
+use crate::keeper::increments::LateCounts;
 use crate::keeper::peers::PeerExchange;
 use crate::keeper::replica::{BookReplica, processes_of};
 use crate::rights::Now;
@@ -287,9 +288,9 @@ impl CountKeeper {
 
     /// Saves for the last time, and returns the collector of all later counts. No count may leave the process otherwise
     /// from now on. `had_peers`: whether a peer has the shared counts of short windows.
-    pub fn retire(&mut self, had_peers: bool, now: Now) -> late::LateCounts {
+    pub fn retire(&mut self, had_peers: bool, now: Now) -> LateCounts {
         self.stop(now);
-        late::LateCounts::after(&mut self.replica, had_peers, now.cluster_ms)
+        LateCounts::after(&mut self.replica, had_peers, now.cluster_ms)
     }
 
     fn on_answer(&mut self, node_id: &str, incarnation: u64, answer: Result<Vec<u8>, CallError>, now: Now) {

@@ -6,47 +6,16 @@
 //!
 //! A batch is `HEADER`, the record of a count book, and the record of a usage increment for each day.
 
-use std::collections::HashMap;
-use std::sync::Arc;
-
 use crate::books::recall::current_counts;
-use crate::books::{CountBook, CountingProcess, ProcessTable, Total};
-use crate::counter::{AnyWindow, ChangeMarks, Consistency, Counters};
-use crate::keeper::replica::{BookReplica, totals_of};
+use crate::books::{CountBook, ProcessTable};
+use crate::counter::{Consistency, Counters};
+use crate::keeper::increments::LateCounts;
 use crate::metering::head::{PartDetails, PartHead};
 use crate::metering::record::PartIncrement;
 
 const HEADER: &[u8] = b"tidegate late counts 1\n";
 
-/// Collects what a process counts beyond its stored totals.
-pub struct LateCounts {
-    counters: Arc<Counters>,
-    me: CountingProcess,
-    stored: Arc<CountBook>,
-    marks: ChangeMarks,
-    /// The counts that earlier batches or the peers have, by key and window.
-    passed: HashMap<(u64, AnyWindow), u64>,
-}
-
 impl LateCounts {
-    pub(super) fn after(replica: &mut BookReplica, had_peers: bool, now_ms: u64) -> Self {
-        let mut passed = HashMap::new();
-        let process = replica.me.id();
-        if had_peers {
-            replica.counters.visit_short(now_ms, |reading| {
-                let shared = totals_of(reading, process).filter(|total| !total.counter.is_local);
-                passed.extend(shared.map(|total| ((total.counter.key, total.counter.window), total.count)));
-            });
-        }
-        Self {
-            counters: replica.counters.clone(),
-            me: replica.me.clone(),
-            stored: replica.book.clone(),
-            marks: std::mem::take(&mut replica.marks),
-            passed,
-        }
-    }
-
     /// Returns what was counted since the last batch; `None` if that is nothing.
     pub fn take_batch(&mut self, unix_ms: u64) -> Option<Vec<u8>> {
         let now_ms = self.counters.cluster_ms(unix_ms);
@@ -66,25 +35,6 @@ impl LateCounts {
             batch.extend(PartIncrement { after: 0, head, details: PartDetails::default(), lines }.encode());
         }
         Some(batch)
-    }
-
-    fn take_increments(&mut self, now_ms: u64) -> Vec<Total> {
-        let me = self.me.id();
-        let mut totals = Vec::new();
-        self.counters.lasting_changes(&mut self.marks, now_ms, |reading| totals.extend(totals_of(reading, me)));
-        self.counters.visit_short(now_ms, |reading| totals.extend(totals_of(reading, me)));
-
-        totals.retain_mut(|Total { counter, count, .. }| {
-            let passed = self.passed.entry((counter.key, counter.window)).or_insert_with(|| {
-                let stored = self.stored.totals_at(counter.key);
-                let own = stored.iter().filter(|it| it.process == me && it.counter.window == counter.window);
-                own.map(|total| total.count).max().unwrap_or(0)
-            });
-            *count = count.saturating_sub(*passed);
-            *passed += *count;
-            *count > 0
-        });
-        totals
     }
 }
 

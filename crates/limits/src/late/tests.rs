@@ -1,4 +1,5 @@
 use super::*;
+use crate::books::CountingProcess;
 use crate::counter::{CounterOptions, Limit, Period};
 use crate::meter::MeteredStart;
 
@@ -9,13 +10,8 @@ const LIMITS: [Limit; 2] = [Limit { period: Period::Minute, limit: 1e6 }, Limit 
 const SUBJECTS: [(u64, Consistency); 2] = [(1 << 40, Consistency::Local), (2 << 40, Consistency::Cluster)];
 
 fn process() -> LateCounts {
-    LateCounts {
-        counters: Arc::new(Counters::new(CounterOptions { capacity: 1_024, ..CounterOptions::default() })),
-        me: CountingProcess::new("a", 1, NOW_MS),
-        stored: Arc::default(),
-        marks: ChangeMarks::default(),
-        passed: HashMap::new(),
-    }
+    let counters = Counters::new(CounterOptions { capacity: 1_024, ..CounterOptions::default() });
+    LateCounts::new(counters.into(), CountingProcess::new("a", 1, NOW_MS))
 }
 
 fn serve(process: &LateCounts) {
