@@ -85,7 +85,6 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
     }
     match command {
         ProgramCommand::Start(options) if options.as_successor => running::restart::succeed_parent(global)?,
-        ProgramCommand::Start(options) if options.as_stand_in => running::restart::stand_in(global)?,
         ProgramCommand::Start(options) | ProgramCommand::DockerStart(options) => {
             running::process::start(load(global)?, global, &options)?;
         }

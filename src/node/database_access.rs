@@ -2,7 +2,7 @@
 //! peer it writes. `tidegate_cluster::core::database_distance` decides, from the distances that the nodes publish.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -33,21 +33,23 @@ const JOIN_TIME: Duration = Duration::from_secs(3);
 const AVOID_TIME: Duration = Duration::from_secs(10);
 
 /// The access of one node.
-#[derive(Clone)]
 pub(super) struct DatabaseAccess {
     ledger: Arc<Ledger>,
     cluster: Arc<dyn Cluster>,
     /// By node id: the incarnation of the peer, and the end of the time in which it is avoided.
-    avoided: Arc<Mutex<HashMap<String, (u64, Instant)>>>,
+    avoided: Mutex<HashMap<String, (u64, Instant)>>,
 }
 
+/// The ledger's reference, which must not keep a released node in memory.
+struct WeakAccess(Weak<DatabaseAccess>);
+
 impl DatabaseAccess {
-    /// Lets the ledger forward its writes.
-    pub(super) fn new(ledger: Arc<Ledger>, cluster: Arc<dyn Cluster>) -> Self {
-        let access = Self { ledger, cluster, avoided: Arc::default() };
+    /// Lets the ledger forward its writes, for as long as the first access exists.
+    pub(super) fn new(ledger: Arc<Ledger>, cluster: Arc<dyn Cluster>) -> Arc<Self> {
+        let access = Arc::new(Self { ledger, cluster, avoided: Mutex::default() });
         let view = access.cluster.view();
         if view.has_mesh() {
-            access.ledger.forward_through(view.me, Box::new(access.clone()));
+            access.ledger.forward_through(view.me, Box::new(WeakAccess(Arc::downgrade(&access))));
         }
         access
     }
@@ -141,6 +143,25 @@ impl NearPeers for DatabaseAccess {
     fn avoid(&self, peer: &NearPeer) {
         if let Some(node) = self.cluster.view().nodes.into_iter().find(|node| node.node_id == peer.node_id) {
             self.avoided.locked().insert(node.node_id, (node.incarnation, Instant::now() + AVOID_TIME));
+        }
+    }
+}
+
+impl NearPeers for WeakAccess {
+    fn best(&self) -> Option<NearPeer> {
+        self.0.upgrade()?.best()
+    }
+
+    fn ask(&self, peer: &NearPeer, request: &Request) -> BoxFuture<'static, Result<Answer, CallError>> {
+        match self.0.upgrade() {
+            Some(access) => access.ask(peer, request),
+            None => Box::pin(async { Err(CallError::Lost) }),
+        }
+    }
+
+    fn avoid(&self, peer: &NearPeer) {
+        if let Some(access) = self.0.upgrade() {
+            access.avoid(peer);
         }
     }
 }

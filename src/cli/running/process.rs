@@ -25,7 +25,7 @@ pub(crate) fn start(
     let sockets = systemd::take_sockets(|| ports::sockets(&settings))?;
     apply_options(&mut settings, global, options)?;
     let lock = occupy_prefix(&settings)?;
-    Ok(run_node(NodeOrigin::Vacancy { lock, sockets }, settings)?)
+    exit_with(run_node(NodeOrigin::Vacancy { lock, sockets }, settings)?)
 }
 
 pub(super) fn apply_options(
@@ -43,7 +43,12 @@ pub(super) fn apply_options(
     Ok(())
 }
 
-pub(super) fn run_node(origin: NodeOrigin, settings: Settings) -> Result<(), String> {
+pub(super) fn exit_with(status: u8) -> Result<(), CommandFailure> {
+    if status == 0 { Ok(()) } else { Err(CommandFailure { message: String::new(), status }) }
+}
+
+/// Returns the exit status.
+pub(super) fn run_node(origin: NodeOrigin, settings: Settings) -> Result<u8, String> {
     let prefix = settings.node.prefix.clone();
     node::start::run_from(origin, settings, CancellationToken::new())
         .map_err(|error| ownership::explain(&prefix, error))

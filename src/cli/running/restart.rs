@@ -1,4 +1,4 @@
-//! `tidegate restart`, and the processes that a node starts for a hand-over.
+//! `tidegate restart`, and the process that a node starts for a hand-over.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
@@ -13,7 +13,6 @@ use crate::cli::load::load;
 use crate::cli::running::{control, process};
 use crate::cli::terminal::{print, print_error};
 use crate::node::handover::protocol::SuccessorNews;
-use crate::node::handover::stand_in;
 use crate::node::handover::tenure::NodeOrigin;
 use crate::node::process::control::{ControlConnection, ControlRequest, RestartMethod, restart_method};
 use crate::node::process::listeners::LocalListeners;
@@ -53,7 +52,7 @@ pub(crate) fn run(
             print_error(&format!("Warning: {reason}, so its ports close until the new process serves\n"));
             process::stop(&prefix, &StopOptions { wait: 0, ..*stop })?;
             let lock = process::occupy_prefix(&settings)?;
-            Ok(process::run_node(NodeOrigin::Vacancy { lock, sockets: Vec::new() }, settings)?)
+            process::exit_with(process::run_node(NodeOrigin::Vacancy { lock, sockets: Vec::new() }, settings)?)
         }
     }
 }
@@ -61,14 +60,6 @@ pub(crate) fn run(
 /// Runs the successor that a node has started.
 pub(crate) fn succeed_parent(global: &GlobalOptions) -> Result<(), CommandFailure> {
     succeed(&io::stdin(), load(global).and_then(|settings| check_start(&settings).map(|()| settings)))
-}
-
-pub(crate) fn stand_in(global: &GlobalOptions) -> Result<(), CommandFailure> {
-    let prefix = global.prefix.clone().unwrap_or_default();
-    match block_on(async { stand_in::run(prefix.into()).await.map_err(|error| error.to_string()) })? {
-        0 => Ok(()),
-        status => Err(CommandFailure { message: String::new(), status }),
-    }
 }
 
 /// Whether the running node hands over.
@@ -100,8 +91,9 @@ fn check_start(settings: &Settings) -> Result<(), String> {
 /// Takes the node and runs it. The predecessor gets the reason of a failure, if it still waits.
 fn succeed(predecessor: &impl AsFd, settings: Result<Settings, String>) -> Result<(), CommandFailure> {
     let socket = predecessor.as_fd().try_clone_to_owned().map_err(|error| error.to_string())?;
-    let Err(reason) = settings.and_then(|settings| process::run_node(NodeOrigin::Predecessor(socket), settings)) else {
-        return Ok(());
+    let reason = match settings.and_then(|settings| process::run_node(NodeOrigin::Predecessor(socket), settings)) {
+        Ok(status) => return process::exit_with(status),
+        Err(reason) => reason,
     };
     let news = SuccessorNews::Failed { reason: reason.clone() };
     let told = async { ControlConnection::from_socket(predecessor)?.send(&news).await };

@@ -23,7 +23,7 @@ pub(super) struct KeeperContext {
     pub live: Arc<LiveSnapshot>,
     pub counters: Arc<Counters>,
     /// `None` without a database.
-    pub access: Option<DatabaseAccess>,
+    pub access: Option<Arc<DatabaseAccess>>,
     /// The origin of the monotonic time.
     pub started: Instant,
     /// Whether the wait for the counts is over. Their key assigns the credits to customers.

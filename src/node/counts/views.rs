@@ -41,7 +41,7 @@ pub(super) async fn run(driver: &Arc<UsageDriver>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         driver.next_poll().await;
-        let has_nearer_peer = || context.access.as_ref().is_some_and(|access| access.best().is_some());
+        let has_nearer_peer = || context.access.as_deref().is_some_and(|access| access.best().is_some());
         if !context.database_reach().is_near && has_nearer_peer() {
             continue;
         }

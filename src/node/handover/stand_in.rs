@@ -2,14 +2,13 @@
 //!
 //! So a shell, a container and any supervisor keep seeing one process. Not systemd's `MAINPID`, which the others lack.
 
-use std::os::unix::process::CommandExt;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::{fs, io};
 
 use futures_util::future::select_all;
 use rustix::io::retry_on_intr;
 use rustix::process::{Signal, WaitOptions, getpid, kill_process, set_child_subreaper, wait};
+use tokio::runtime::{Builder, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::node::process::other_process::OtherProcess;
@@ -36,16 +35,12 @@ pub(in crate::node) fn begin(prefix: PathBuf) -> io::Result<()> {
     Ok(())
 }
 
-/// Continues this process with `run`, in a new image of its program, which frees all memory of the node.
-pub(in crate::node) fn start_afresh(prefix: &Path) -> io::Error {
-    Command::new("/proc/self/exe").arg0("tidegate").args(["start", "--as-stand-in", "--prefix"]).arg(prefix).exec()
-}
-
-/// Returns the exit status of the node; 0 if it has passed to a process outside this family.
-pub(crate) async fn run(prefix: PathBuf) -> io::Result<u8> {
-    begin(prefix.clone())?;
-    let _ = fs::write("/proc/self/comm", "tidegate");
-    Ok(tokio::task::spawn_blocking(move || reap(&prefix)).await?)
+/// Like `begin`, on a runtime of its own, so that the node's can end. Not in a new image of the program, which a signal
+/// would kill until it has its handlers.
+pub(in crate::node) fn move_to_own_runtime(prefix: PathBuf) -> io::Result<Runtime> {
+    let runtime = Builder::new_multi_thread().worker_threads(1).enable_io().build()?;
+    runtime.block_on(async { begin(prefix) })?;
+    Ok(runtime)
 }
 
 /// Stops this process when its stand-in was killed, because the supervisor then starts another node.
@@ -57,7 +52,7 @@ pub(in crate::node) async fn follow(stand_in: u32) {
     let _ = kill_process(getpid(), Signal::TERM);
 }
 
-/// Blocks until the node has ended, and returns the result of `run`.
+/// Blocks until the node has ended, and returns its exit status; 0 if it has passed to a process outside this family.
 pub(in crate::node) fn reap(prefix: &Path) -> u8 {
     while let Ok(Some((child, status))) = retry_on_intr(|| wait(WaitOptions::empty())) {
         let was_node = pid_file::recorded(prefix) == Some(child.as_raw_pid().unsigned_abs());

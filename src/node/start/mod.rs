@@ -14,7 +14,6 @@ use tidegate_core::listen::socket_budget::SOCKETS;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::node::cluster;
 use crate::node::handover::stand_in;
 use crate::node::handover::tenure::{NodeOrigin, Tenure};
 use crate::node::listener_resources::ListenerResources;
@@ -27,16 +26,17 @@ use crate::node::start::life::{Ending, ProcessLife};
 use crate::node::start::running::disk_timeout;
 use crate::node::tasks::failing_files;
 use crate::node::telemetry::{self, Telemetry};
+use crate::node::{cluster, lua};
 use crate::settings::Settings;
 
 /// Runs a node until a signal arrives or `leave` is cancelled. The error is the reason why it could not start, as a
 /// message for the user.
 pub fn run(settings: Settings, leave: CancellationToken) -> Result<(), String> {
-    run_from(NodeOrigin::Embedded, settings, leave)
+    run_from(NodeOrigin::Embedded, settings, leave).map(drop)
 }
 
-/// Like `run`. Also returns after a hand-over, unless the process continues as a stand-in.
-pub(crate) fn run_from(origin: NodeOrigin, settings: Settings, leave: CancellationToken) -> Result<(), String> {
+/// Like `run`. Also ends after a hand-over. Returns the exit status, which for a stand-in is that of the last successor.
+pub(crate) fn run_from(origin: NodeOrigin, settings: Settings, leave: CancellationToken) -> Result<u8, String> {
     let prefix = settings.node.prefix.clone();
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(settings.node.workers.clamp(1, 4))
@@ -58,18 +58,20 @@ pub(crate) fn run_from(origin: NodeOrigin, settings: Settings, leave: Cancellati
     let log_elsewhere = settings.logs.error != LogTarget::Stderr;
     let ended = runtime.block_on(run_node(origin, settings, leave, &telemetry));
     if ended == Ok(Ending::StandIn) {
+        let forwarding = stand_in::move_to_own_runtime(prefix.clone());
+        if forwarding.is_ok() {
+            runtime.shutdown_background();
+        }
+        lua::detach();
         telemetry.flush(disk_timeout());
-        let error = stand_in::start_afresh(&prefix);
-        tracing::warn!(%error, "cannot free the memory of the replaced process");
-        let status = stand_in::reap(&prefix);
-        return if status == 0 { Ok(()) } else { Err(format!("the node has ended with status {status}")) };
+        return Ok(stand_in::reap(&prefix));
     }
     if let (Err(error), true) = (&ended, log_elsewhere) {
         tracing::error!("{error}");
     }
     runtime.shutdown_timeout(disk_timeout());
     telemetry.flush(disk_timeout());
-    ended.map(drop)
+    ended.map(|_| 0)
 }
 
 async fn run_node(

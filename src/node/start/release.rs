@@ -1,6 +1,7 @@
 //! Frees a node for another process, and drains its requests afterwards.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::{OptionFuture, join};
@@ -9,6 +10,7 @@ use tidegate_base::{file_writer, write_watch};
 use tidegate_cluster::core::view::MemberState;
 use tidegate_core::listen::held_sockets;
 use tidegate_proxy::Proxy;
+use tidegate_snapshot::live::LiveSnapshot;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +29,7 @@ const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 pub(super) struct Remnant {
     proxy: Option<Proxy>,
     limit: Duration,
+    live: Arc<LiveSnapshot>,
     plugin_tasks: Supervisor,
     late: Option<LateSender>,
 }
@@ -65,7 +68,7 @@ impl Node {
         };
         let saved = timeout(SAVE_MAX, saving).await;
         let saved = saved.unwrap_or_else(|_| Err(io::Error::other("the node cannot save its files: check the disk")));
-        (Remnant { proxy: self.proxy, limit, plugin_tasks: self.plugin_tasks, late }, saved)
+        (Remnant { proxy: self.proxy, limit, live: self.live, plugin_tasks: self.plugin_tasks, late }, saved)
     }
 }
 
@@ -82,5 +85,6 @@ impl Remnant {
 
         self.plugin_tasks.stop();
         let _ = timeout(disk_timeout(), self.plugin_tasks.wait()).await;
+        self.live.clear();
     }
 }

@@ -101,6 +101,12 @@ impl LiveSnapshot {
         self.published.send_replace((revision, build_cpu_time));
     }
 
+    /// Drops all snapshots. Their plugins refer back to the node, so nothing else frees them.
+    pub fn clear(&self) {
+        self.current_snapshot.store(None);
+        self.previous.locked().clear();
+    }
+
     /// Returns a channel that changes with each published snapshot.
     pub fn publications(&self) -> watch::Receiver<(Revision, Duration)> {
         self.published.subscribe()

@@ -154,3 +154,18 @@ fn commands_and_signals_during_a_hand_over_reach_the_successor() {
     check(&node, "stop --timeout 600", 0, "stopped", "");
     File::open(node.prefix().join("pids/tidegate.pid")).unwrap().try_lock_shared().unwrap();
 }
+
+#[test]
+fn the_first_process_survives_signals_at_any_moment() {
+    let mut node = shop().into_ready();
+    node.change_setting("real_ip_recursive", "on");
+    let mut reload = Restarted(node.command("reload").spawn().unwrap());
+    let mut signals_after_drain = 0;
+    node.wait_for("the first process does not drain", START_LIMIT, |node| {
+        node.signal(Signal::USR1);
+        signals_after_drain += u32::from(node.log().contains("has drained"));
+        signals_after_drain == 50
+    });
+    assert!(reload.0.wait().unwrap().success());
+    assert_eq!(node.stop(START_LIMIT), Some(0));
+}
