@@ -179,7 +179,7 @@ const AUDIT_ENTRY: JsonShape = Named(
         member("time_ms", Integer, "The time of the change in Unix milliseconds."),
         member("node", Text, "The node that received the request."),
         member("client", Nullable(&Text), "The address of the client."),
-        member("actor", Nullable(&Text), "The name of the token; null from a node of an earlier release."),
+        optional("actor", Text, "The name of the token; missing from a node of an earlier release."),
         member("method", Text, "The method of the request."),
         member("path", Text, "The path of the request."),
         member("kind", Nullable(&Text), "The kind of the entity; null for other changes."),

@@ -39,6 +39,7 @@ pub(crate) struct AuditRow {
     #[serde(flatten)]
     pub entry: AuditEntry,
     /// As in the history; `None` from a node of an earlier release.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub actor: Option<String>,
 }
 
