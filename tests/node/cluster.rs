@@ -97,6 +97,7 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
 }
 
 #[test]
+#[cfg_attr(debug_assertions, ignore = "measures times, which needs a release build and a quiet machine")]
 fn a_write_reaches_all_nodes_after_one_network_delay() {
     let fleet = Fleet::start_delayed(5, 75);
     add_service(&fleet);
