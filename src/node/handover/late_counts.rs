@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tidegate_base::clock::unix_ms;
-use tidegate_base::durable_file;
 use tidegate_base::lock::Lock;
 use tidegate_base::supervisor::Supervisor;
+use tidegate_base::write_watch;
 use tidegate_limits::counter::Counters;
 use tidegate_limits::keeper::increments::LateCounts;
 use tidegate_limits::late;
@@ -28,9 +28,15 @@ const RECEIVE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The end of a draining process.
 pub(crate) struct LateSender {
-    folder: PathBuf,
-    counts: Arc<Mutex<LateCounts>>,
+    writer: Arc<Mutex<BatchWriter>>,
     _lock: File,
+}
+
+struct BatchWriter {
+    folder: PathBuf,
+    counts: LateCounts,
+    /// The batch whose write has failed, with its file. Later counts stay in the counters meanwhile.
+    unwritten: Option<(PathBuf, Vec<u8>)>,
 }
 
 impl LateSender {
@@ -39,18 +45,32 @@ impl LateSender {
         fs::create_dir_all(&folder)?;
         let lock = File::open(&folder)?;
         lock.lock_shared()?;
-        Ok(Self { folder, counts: Arc::new(Mutex::new(counts)), _lock: lock })
+        Ok(Self { writer: Arc::new(Mutex::new(BatchWriter { folder, counts, unwritten: None })), _lock: lock })
     }
 
-    /// Writes what was counted since the last call.
-    pub(crate) async fn send(&self) {
-        let path = self.folder.join(Uuid::now_v7().to_string());
-        let counts = self.counts.clone();
-        let write =
-            move || counts.locked().take_batch(unix_ms()).map_or(Ok(()), |batch| durable_file::replace(&path, &batch));
-        if let Ok(Err(error)) = spawn_blocking(write).await {
-            tracing::error!(%error, "cannot write to {}: counts and usage of the last requests are lost", self.folder.display());
+    /// Writes what was counted since the last call that has succeeded.
+    pub(crate) async fn send(&self) -> io::Result<()> {
+        let writer = self.writer.clone();
+        spawn_blocking(move || writer.locked().write_all()).await?
+    }
+}
+
+impl BatchWriter {
+    fn write_all(&mut self) -> io::Result<()> {
+        self.write_batch()?;
+        self.unwritten =
+            self.counts.take_batch(unix_ms()).map(|batch| (self.folder.join(Uuid::now_v7().to_string()), batch));
+        self.write_batch()
+    }
+
+    /// Not with `durable_file`, which can fail after the file has appeared. A retry would then count it twice.
+    fn write_batch(&mut self) -> io::Result<()> {
+        if let Some((path, batch)) = &self.unwritten {
+            let temporary = path.with_extension("new");
+            write_watch::watch(path, || fs::write(&temporary, batch).and_then(|()| fs::rename(&temporary, path)))?;
         }
+        self.unwritten = None;
+        Ok(())
     }
 }
 

@@ -81,7 +81,7 @@ async fn run_node(
     telemetry: &Telemetry,
 ) -> Result<Ending, String> {
     let signals = Signals::listen().map_err(|error| format!("cannot install signal handlers: {error}"))?;
-    let start_watch = failing_files::log_during_start(&settings.node.prefix);
+    let start_watch = failing_files::log_without_node(&settings.node.prefix);
     let reload = ReloadTasks::prepare(&settings)?;
     let mut tenure = Tenure::begin(origin, &settings, reload.socket_name())
         .map_err(|error| format!("cannot use an inherited socket: {error}"))?;

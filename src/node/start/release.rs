@@ -1,6 +1,7 @@
 //! Frees a node for another process, and drains its requests afterwards.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::node::handover::late_counts::{LateSender, SEND_INTERVAL};
 use crate::node::start::running::{ADMIN_DRAIN_MAX, CLEANUP_TIMEOUT, Node, disk_timeout};
+use crate::node::tasks::failing_files;
 
 /// Time for which the proxy still accepts connections, but keeps none alive.
 const NOTICE: Duration = Duration::from_millis(250);
@@ -28,6 +30,7 @@ const WRITE_CHECK_INTERVAL: Duration = Duration::from_millis(2);
 /// What remains of a released node: its running requests.
 pub(super) struct Remnant {
     proxy: Option<Proxy>,
+    prefix: PathBuf,
     limit: Duration,
     live: Arc<LiveSnapshot>,
     plugin_tasks: Supervisor,
@@ -60,7 +63,7 @@ impl Node {
             self.supervisor.wait().await;
             let (counts, ()) = join(self.counts.retire(had_peers), self.ledger.store().release()).await;
             let counts = counts.ok_or_else(|| io::Error::other("the counts are not saved"))?;
-            late.insert(LateSender::open(&self.settings.node.prefix, counts)?).send().await;
+            late.insert(LateSender::open(&self.settings.node.prefix, counts)?).send().await?;
             while write_watch::is_writing() || !file_writer::are_all_done() {
                 sleep(WRITE_CHECK_INTERVAL).await;
             }
@@ -68,20 +71,41 @@ impl Node {
         };
         let saved = timeout(SAVE_MAX, saving).await;
         let saved = saved.unwrap_or_else(|_| Err(io::Error::other("the node cannot save its files: check the disk")));
-        (Remnant { proxy: self.proxy, limit, live: self.live, plugin_tasks: self.plugin_tasks, late }, saved)
+        (
+            Remnant {
+                proxy: self.proxy,
+                prefix: self.settings.node.prefix,
+                limit,
+                live: self.live,
+                plugin_tasks: self.plugin_tasks,
+                late,
+            },
+            saved,
+        )
     }
 }
 
 impl Remnant {
     /// Completes the running requests, unless `abort` is cancelled, and sends their counts to the node.
     pub(super) async fn drain(self, abort: CancellationToken) {
+        let file_watch = failing_files::log_without_node(&self.prefix);
         let send = || OptionFuture::from(self.late.as_ref().map(LateSender::send));
         let requests = OptionFuture::from(self.proxy.map(|proxy| proxy.drain(self.limit)));
         let mut drained = std::pin::pin!(abort.run_until_cancelled(requests));
         while timeout(SEND_INTERVAL, &mut drained).await.is_err() {
-            send().await;
+            let _ = send().await;
         }
-        send().await;
+        let sent = async {
+            while let Some(Err(_)) = send().await {
+                sleep(SEND_INTERVAL).await;
+            }
+        };
+        if timeout(self.limit.max(SAVE_MAX), sent).await.is_err() {
+            tracing::error!(
+                "cannot write the counts and the usage of the last requests, so they are lost: check the disk"
+            );
+        }
+        file_watch.stop();
 
         self.plugin_tasks.stop();
         let _ = timeout(disk_timeout(), self.plugin_tasks.wait()).await;

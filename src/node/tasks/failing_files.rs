@@ -22,8 +22,9 @@ pub fn start(prefix: &Path, board: &Arc<ProblemBoard>, supervisor: &Supervisor) 
     });
 }
 
-/// Reports only to the log, until the returned supervisor is stopped. A start can hang before the node has its board.
-pub fn log_during_start(prefix: &Path) -> Supervisor {
+/// Reports only to the log, until the returned supervisor is stopped. A process has no board during its start, or after a
+/// hand-over.
+pub fn log_without_node(prefix: &Path) -> Supervisor {
     let board = Arc::<ProblemBoard>::default();
     let supervisor = Supervisor::new(Arc::clone(&board));
     start(prefix, &board, &supervisor);

@@ -7,7 +7,7 @@ pub mod command;
 pub mod demo;
 mod documentation;
 mod explain_log;
-mod hand_over;
+pub mod hand_over;
 mod import_kong;
 mod kong_commands;
 mod kong_files;

@@ -1,6 +1,6 @@
 //! A node passes to a new process while it serves.
 
 mod failures;
-mod shop;
+pub mod shop;
 mod supervisors;
 mod under_load;

@@ -88,12 +88,15 @@ impl<'a> FaultyDisk<'a> {
         self.assert_content_is_kept(node);
     }
 
-    /// Waits until the log of a node that cannot start names the selected file.
-    pub fn expect_failed_start(&self, node: &mut Node) {
-        let name = self.files[0].name;
+    /// Waits until the log names the selected file.
+    pub fn expect_log(&self, node: &mut Node) {
+        let name = self.files[0].name.trim_end_matches('*');
         let names_file = |line: &str| line.contains(name) && line.contains(self.fault.cause());
         wait(node, &format!("the log does not name {name}"), |node| node.log().lines().any(names_file));
+    }
 
+    pub fn expect_failed_start(&self, node: &mut Node) {
+        self.expect_log(node);
         if self.fault != Fault::Hanging {
             assert_eq!(node.wait_for_exit(START_LIMIT), Some(1));
         }

@@ -7,6 +7,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
+use crate::commands::hand_over::shop;
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::curl;
 use crate::harness::fleet::{Fleet, SECRET};
@@ -233,6 +234,24 @@ pub fn commands(disk: &mut FaultyDisk<'_>) {
     assert_eq!(fs::read_to_string(pid_file).unwrap(), format!("{}\n", node.pid()));
     let reloaded = node.command("reload").output().unwrap();
     assert!(reloaded.status.success(), "{reloaded:?}");
+}
+
+/// The process that writes the file has no status listener any more.
+pub fn request_after_a_hand_over(disk: &mut FaultyDisk<'_>) {
+    let mut node = disk.attach(Node::new([("database", "off"), shop::LONG_DRAIN]));
+    node.change_setting("declarative_config_string", &shop::configuration(&node, 1));
+    let mut node = node.into_ready();
+    let mut upload = shop::upload(&node);
+    node.change_setting("real_ip_recursive", "on");
+    let reloaded = node.command("reload").output().unwrap();
+    assert!(reloaded.status.success(), "{reloaded:?}");
+
+    disk.fail(&node);
+    assert_eq!(upload.ask(""), "HTTP/1.1 200 OK");
+    drop(upload);
+    disk.expect_log(&mut node);
+    disk.repair();
+    shop::assert_counted(&mut node, 1, 2);
 }
 
 pub fn next_incarnation(disk: &mut FaultyDisk<'_>) {
