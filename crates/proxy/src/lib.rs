@@ -305,10 +305,17 @@ async fn run_worker(
     });
     let start_result = worker.as_ref().map(|_| ()).map_err(|error| Error::new(error.kind(), error.to_string()));
     let (Ok(worker), Ok(())) = (worker, start_sender.send(start_result)) else { return };
-    tokio::task::spawn_local(Rc::clone(&worker).hand_over(has_successor));
-    // If the `Proxy` was dropped, the channel has no sender, and the time limit is 0.
-    let drain_limit =
-        async move { shutdown.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default() };
+    tokio::task::spawn_local(Rc::clone(&worker).hand_over(has_successor.clone()));
+    let draining = Rc::clone(&worker);
+    let drain_limit = async move {
+        // If the `Proxy` was dropped, the channel has no sender, and the time limit is 0.
+        let limit = shutdown.wait_for(Option::is_some).await.ok().and_then(|limit| *limit).unwrap_or_default();
+        // A busy worker may not have seen the announcement yet.
+        if *has_successor.borrow() {
+            draining.announce_successor();
+        }
+        limit
+    };
     worker.run(listeners(sockets.http), drain_limit).await;
     tidegate_lua::stop_worker().await;
 }

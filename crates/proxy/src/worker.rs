@@ -98,6 +98,10 @@ impl Worker {
         }
     }
 
+    pub(super) fn announce_successor(&self) {
+        self.context.shutdown.announce_successor();
+    }
+
     /// Follows a hand-over. Drops `has_successor` when the worker no longer accepts or admits anything.
     pub(super) async fn hand_over(self: Rc<Self>, mut has_successor: watch::Receiver<bool>) {
         if has_successor.wait_for(|has_successor| *has_successor).await.is_err() {
