@@ -131,7 +131,8 @@ fn requests_at_once_for_a_missing_response_cause_one_upstream_request() {
 
 #[test]
 fn stored_responses_stay_within_the_memory_of_the_cache() {
-    const BODY_LEN: usize = 100_000;
+    /// Near a size class of the allocator. The cache counts whole classes, but only written pages are resident.
+    const BODY_LEN: usize = 110_000;
     /// Twice as many as the cache can store.
     const RESPONSES: usize = 1_400;
     let backend = Backend::with_handler(|stream| {

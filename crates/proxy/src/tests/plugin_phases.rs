@@ -1,7 +1,8 @@
 //! Plugin phases with HTTP/1.0, HTTP/1.1 and HTTP/2 clients, using the plugins of `plugin::test_plugins`.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::Request;
@@ -168,39 +169,31 @@ fn plugin_state_survives_a_configuration_reload() {
 fn waiting_plugins_do_not_block_other_requests() {
     const WAITS: usize = 1_000;
     let backend = TestBackend::responding(HELLO);
-    let plugins = [("probe-waits", json!({"ms": 50}))];
-    let gateway = Gateway::with_entities(entities(&backend, &plugins), |_| {});
-    let plain = |count: usize| {
-        let mut client = gateway.connect();
-        let times = (0..count).map(|_| {
-            let begun = Instant::now();
-            client.send(b"GET /plain HTTP/1.1\r\nHost: a\r\n\r\n");
-            assert_eq!(client.read_response("GET").text(), "hello");
-            begun.elapsed()
-        });
-        let mut times: Vec<Duration> = times.collect();
-        times.sort_unstable();
-        times[times.len() / 2]
+    let waiting = |ms: u64| {
+        let gateway = Gateway::with_entities(entities(&backend, &[("probe-waits", json!({"ms": ms}))]), |_| {});
+        let begin = |_| {
+            let mut client = gateway.connect();
+            client.send(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n");
+            client
+        };
+        let clients = Vec::from_iter((0..WAITS).map(begin));
+        (gateway, clients)
     };
-    let alone = plain(200);
-    let mut clients: Vec<_> = (0..WAITS).map(|_| gateway.connect()).collect();
-    let begun = Instant::now();
-    for client in &mut clients {
-        client.send(b"GET / HTTP/1.1\r\nHost: a\r\n\r\n");
-    }
-    let beside = plain(20);
-    for client in &mut clients {
+
+    // These waits outlast the test.
+    let (gateway, clients) = waiting(600_000);
+    let mut plain = gateway.connect();
+    plain.send(b"GET /plain HTTP/1.1\r\nHost: a\r\n\r\n");
+    assert_eq!(plain.read_response("GET").text(), "hello");
+    assert!(until(|| gateway.traffic.writing.load(Relaxed) == WAITS as u64));
+    drop((gateway, clients));
+
+    let (_gateway, clients) = waiting(50);
+    for mut client in clients {
         assert_eq!(client.read_response("GET").text(), "hello");
     }
-    let whole = begun.elapsed();
-    assert!(whole < Duration::from_millis(50) * (WAITS as u32) / 4, "{whole:?}: the waits ran one after another");
-    // If the waits blocked other requests, each of these would take at least 50 ms.
-    let limit = Duration::from_millis(50).max(20 * alone);
-    assert!(beside < limit, "{beside:?} beside waits, {alone:?} alone");
-    assert_eq!(
-        backend.requests().iter().filter(|received| received.header("x-waited") == Some("twice")).count(),
-        WAITS
-    );
+    let resumed = backend.requests().iter().filter(|received| received.header("x-waited") == Some("twice")).count();
+    assert_eq!(resumed, WAITS);
 }
 
 #[test]
