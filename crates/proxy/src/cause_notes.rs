@@ -148,8 +148,8 @@ impl CauseNotes {
         self.answer(by, plugin, NotedReason::Incomplete(fault.to_string()));
     }
 
-    /// As `breaks_off`, for the fault of a plugin: one of `filtering`, or the one that has answered. The fault does not tell
-    /// which, so a plugin is named only if there is no other.
+    /// As `breaks_off`, when a plugin has broken the response body: one of `filtering`, or the plugin that has answered.
+    /// `fault` does not identify the plugin, so the note names it only if there is exactly one candidate.
     #[cold]
     pub(crate) fn plugin_breaks_off(&self, mut filtering: Vec<Selected>, fault: &dyn Display) {
         filtering.extend(self.answer.take().and_then(|answer| answer.plugin));

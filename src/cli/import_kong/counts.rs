@@ -44,8 +44,8 @@ impl EarlierCounts {
     ) -> Result<CountGrowth, StoreError> {
         let now_ms = unix_ms();
         let now_s = now_ms / 1_000;
-        // The oldest key wins. A new one is dated in seconds, so that it is older than the key that a failed start has
-        // left on the disk of a node.
+        // Nodes adopt the hash key with the smallest `created_ms`. A new key gets seconds there on purpose, so that it
+        // wins over any key that a node has stored in a failed start before the import.
         let key = self.key.unwrap_or_else(|| HashKey { created_ms: now_s, bytes: CounterOptions::default().key });
         let hasher = Counters::new(CounterOptions { capacity: 1, key: key.bytes });
         let limits = KongLimits::of(kong);

@@ -70,7 +70,7 @@ impl Successor {
         self.child.is_some()
     }
 
-    /// Waits until the successor needs the node, and returns the sockets that it wants. After an error, it has ended.
+    /// Waits until the successor has passed its checks, and returns its sockets. After an error, its process has ended.
     pub(crate) async fn prepared(&mut self, ledger: &Ledger) -> Result<Vec<NodeSocket>, String> {
         let mut news = self.next_news().await;
         if matches!(news, Ok(SuccessorNews::NoDatabase)) {
@@ -83,7 +83,7 @@ impl Successor {
         }
     }
 
-    /// Passes the released node on, and waits until the successor serves. After an error, it has ended.
+    /// Sends the lock and the sockets, and waits until the successor serves. After an error, its process has ended.
     pub(crate) async fn take_node(&mut self, legacy: Legacy, files: io::Result<Vec<OwnedFd>>) -> Result<(), String> {
         let news = async {
             self.connection.send_with_files(&legacy, &files?).await?;

@@ -100,7 +100,7 @@ impl Tenure {
         held_sockets::close_unused();
         held_sockets::set_paused(false);
         if std::mem::take(&mut self.is_shared) {
-            // The node reports a prefix that it cannot write.
+            // Errors are ignored here: `FileWriter` retries a failed write, and the status lists it as a problem.
             self.record_control(settings);
             let _ = LocalListeners::record(settings);
             let _ = lock.record(&settings.node.prefix);

@@ -1,4 +1,4 @@
-//! Which routes the changes of a rollout concern. An item of earlier releases: the program uses `plan`.
+//! Finds the routes that a rollout affects. Kept only for the released interface; the program uses the module `plan`.
 
 use std::collections::BTreeSet;
 

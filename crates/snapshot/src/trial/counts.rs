@@ -11,7 +11,7 @@ use tidegate_base::lock::Lock;
 use tidegate_proto::trial::{AGES_MS, Concern, TrialBatch, TrialCharge, TrialCohort, TrialOutcome, TrialSide};
 use uuid::Uuid;
 
-/// Number of tables of counts. Each thread uses one, so that workers rarely wait for each other.
+/// Number of shards of the counts. Each thread locks only its shard, so that workers rarely contend.
 const SHARDS: usize = 16;
 
 #[derive(Default)]

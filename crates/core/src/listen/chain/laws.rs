@@ -1,4 +1,4 @@
-//! What holds for any bytes in place of a chain. `tests/fuzz` includes this file.
+//! Properties of the verifier when a certificate chain consists of arbitrary bytes. `tests/fuzz` includes this file.
 
 use std::sync::LazyLock;
 
