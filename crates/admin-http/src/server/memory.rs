@@ -1,6 +1,6 @@
 //! Limits the memory that the heads and bodies of all requests to a listener take together.
 //!
-//! Each request has a [`MemoryLease`], which grows while the body arrives. When the budget is used up, the request with
+//! Each request has a `MemoryLease`, which grows while the body arrives. When the budget is used up, the request with
 //! the largest incomplete body is ended, so that large uploads cannot block small ones. The `Content-Length` is not
 //! reserved at the start, because a client that announces a large body and sends nothing would use up the budget.
 
