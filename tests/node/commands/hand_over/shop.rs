@@ -48,7 +48,7 @@ fn service() -> Backend {
 
 /// Returns the routes `/free`, `/counted` and `/strict`. The last one admits `strict_limit` requests.
 pub fn configuration(node: &Node, strict_limit: usize) -> String {
-    node.clock.reserve(HOUR / 6, HOUR / 2);
+    node.clock.reserve(HOUR / 12, HOUR / 2);
     let route = |name: &str, plugins| json!({"name": name, "paths": [format!("/{name}")], "plugins": plugins});
     let counting = json!([
         {"name": "metering"},
