@@ -47,6 +47,7 @@ keycloak_version=26.4.7
 progress_interval=30
 # Time limit of one job in seconds, about twice what the slowest needs on two cores.
 job_limit=3600
+[ -z "$long" ] || job_limit=7200
 
 # A fresh clone builds everything once, so the files for incremental builds would be written and never read. Without
 # line tables, panics still name their line, and backtraces their functions. Each further unit of a crate compiles
