@@ -95,7 +95,7 @@ pub type EntityList = Vec<Arc<Entity>>;
 
 impl Snapshot {
     /// Returns the route that a request matches.
-    #[inline]
+    #[inline(always)]
     pub fn find(&self, query: &RouteQuery<'_>) -> Option<MatchedRoute<'_>> {
         let found = self.router.find(query)?;
         Some(MatchedRoute { plan: self.plans.get(found.rule)?, found })

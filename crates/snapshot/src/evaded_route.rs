@@ -16,9 +16,20 @@ pub const REFUSAL: &str =
 
 impl Snapshot {
     /// Returns a route that matches another reading of the path, and has a plugin that `matched` would skip.
-    #[inline]
+    #[inline(always)]
     pub fn evaded_route(&self, query: &RouteQuery<'_>, matched: &MatchedRoute<'_>) -> Option<&RoutePlan> {
-        other_readings(query.path).iter().find_map(|path| {
+        let readings = other_readings(query.path);
+        if readings.is_empty() { None } else { self.first_evaded(&readings, query, matched) }
+    }
+
+    #[cold]
+    fn first_evaded(
+        &self,
+        readings: &[Vec<u8>],
+        query: &RouteQuery<'_>,
+        matched: &MatchedRoute<'_>,
+    ) -> Option<&RoutePlan> {
+        readings.iter().find_map(|path| {
             let other = self.find(&RouteQuery { path, ..*query })?;
             evades(matched, &other).then_some(&**other.plan)
         })

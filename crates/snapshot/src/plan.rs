@@ -39,6 +39,7 @@ pub struct RoutePlan {
 impl RoutePlan {
     /// Whether the part of the path that the route matched is removed. The path of a gRPC call names its method, so as
     /// in Kong it stays whole.
+    #[inline]
     pub fn strips_path(&self) -> bool {
         self.strip_path && self.service.as_ref().is_none_or(|service| !service.grpc)
     }

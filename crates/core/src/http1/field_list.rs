@@ -200,9 +200,15 @@ impl FieldList {
     }
 
     /// Returns the number of fields whose names have the same bit in Bloom filters as this one.
-    #[inline]
+    #[inline(always)]
     pub(super) fn count_similar(&self, name: &str) -> usize {
-        self.positions.iter().filter(|position| position.bloom_bit == bloom_bit(name.as_bytes())).count()
+        let bit = bloom_bit(name.as_bytes());
+        // A loop for the same reason as in `find`.
+        let mut count = 0;
+        for position in &self.positions {
+            count += usize::from(position.bloom_bit == bit);
+        }
+        count
     }
 
     /// Returns the name of the field with a number.

@@ -146,10 +146,11 @@ pub struct HopByHop {
 /// Request fields that are never forwarded as received. The gateway writes some of them itself. They include all that
 /// `RequestFields` reads.
 const HOP_BY_HOP: NameSet = NameSet::new(&[
+    // First, because every request has it.
+    "host",
     "connection",
     "content-length",
     "expect",
-    "host",
     "keep-alive",
     "proxy",
     "proxy-connection",

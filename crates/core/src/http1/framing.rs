@@ -6,7 +6,8 @@
 use http::header::{CONTENT_LENGTH, HeaderValue, TRANSFER_ENCODING};
 use http::{StatusCode, Version};
 
-use crate::http1::head_fields::HeadFieldsMut;
+use crate::http1::head_fields::{HeadFields, HeadFieldsMut};
+use crate::http1::hot_name::HotName;
 use crate::http1::parse_decimal;
 use crate::http1::response::ResponseHead;
 
@@ -31,37 +32,51 @@ impl Framing {
             return Ok(Self::None);
         }
         let fields = head.fields();
-        if let Some(coding) = fields.first(&TRANSFER_ENCODING) {
+        if let Some(coding) = fields.first_hot(HotName::TRANSFER_ENCODING) {
             let is_known = coding.eq_ignore_ascii_case(b"chunked")
                 && head.version > Version::HTTP_10
                 && !fields.is_repeated(&TRANSFER_ENCODING);
             return if is_known { Ok(Self::Chunked) } else { Err("unsupported Transfer-Encoding") };
         }
-        let mut length = None;
-        for text in fields.values(&CONTENT_LENGTH) {
-            let stated = parse_decimal(text).ok_or("invalid Content-Length")?;
-            if length.replace(stated).is_some_and(|before| before != stated) {
-                return Err("conflicting Content-Length");
-            }
+        let Some(text) = fields.first_hot(HotName::CONTENT_LENGTH) else { return Ok(Self::UntilClose) };
+        let length = parse_length(text)?;
+        if fields.repeats_hot(HotName::CONTENT_LENGTH) {
+            check_lengths(fields, length)?;
         }
-        Ok(length.map_or(Self::UntilClose, Self::Length))
+        Ok(Self::Length(length))
     }
 
     /// Makes `Content-Length` agree with this framing: removes the field if the length is not known in advance or the
     /// status forbids it, and replaces repeated fields by one.
-    #[inline]
+    #[inline(always)]
     pub fn correct_length_field(self, status: StatusCode, mut fields: HeadFieldsMut<'_>) {
         match self {
             Self::Chunked | Self::UntilClose => fields.remove(&CONTENT_LENGTH),
             Self::None if status == StatusCode::NO_CONTENT || status.is_informational() => {
                 fields.remove(&CONTENT_LENGTH)
             }
-            Self::Length(length) if fields.get().is_repeated(&CONTENT_LENGTH) => {
+            Self::Length(length) if fields.get().repeats_hot(HotName::CONTENT_LENGTH) => {
                 fields.set(&CONTENT_LENGTH, &HeaderValue::from(length));
             }
             Self::Length(_) | Self::None => {}
         }
     }
+}
+
+#[inline]
+fn parse_length(text: &[u8]) -> Result<u64, &'static str> {
+    parse_decimal(text).ok_or("invalid Content-Length")
+}
+
+/// Checks that each `Content-Length` states this length.
+#[cold]
+fn check_lengths(fields: HeadFields<'_>, length: u64) -> Result<(), &'static str> {
+    for text in fields.values(&CONTENT_LENGTH) {
+        if parse_length(text)? != length {
+            return Err("conflicting Content-Length");
+        }
+    }
+    Ok(())
 }
 
 /// Whether responses with this status never have a body (RFC 9110 §6.4.1).

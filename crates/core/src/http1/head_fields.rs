@@ -8,6 +8,7 @@ use smallvec::SmallVec;
 
 use crate::http1::field_list::{FieldLine, FieldList};
 use crate::http1::header_name::NameSet;
+use crate::http1::hot_name::HotName;
 
 /// The fields of a head.
 #[derive(Clone, Copy, Debug)]
@@ -76,14 +77,37 @@ impl<'a> HeadFields<'a> {
         self.first(name).is_some()
     }
 
+    /// As `first`, with fewer instructions.
+    #[inline(always)]
+    pub fn first_hot(self, name: HotName) -> Option<&'a [u8]> {
+        match self {
+            Self::Listed(list) => list.first(name.lower),
+            Self::Mapped(map) => first_in_map(map, &(name.header)()),
+        }
+    }
+
+    #[inline(always)]
+    pub fn has_hot(self, name: HotName) -> bool {
+        self.first_hot(name).is_some()
+    }
+
     /// Whether several fields have a name.
     #[inline(always)]
     pub fn is_repeated(self, name: &HeaderName) -> bool {
-        let may_repeat = match self {
-            Self::Listed(list) => list.count_similar(name.as_str()) > 1,
+        self.may_repeat(name.as_str()) && self.values(name).nth(1).is_some()
+    }
+
+    #[inline(always)]
+    pub(super) fn repeats_hot(self, name: HotName) -> bool {
+        self.may_repeat(name.lower) && self.values(&(name.header)()).nth(1).is_some()
+    }
+
+    #[inline(always)]
+    fn may_repeat(self, lower: &str) -> bool {
+        match self {
+            Self::Listed(list) => list.count_similar(lower) > 1,
             Self::Mapped(map) => map.len() > map.keys_len(),
-        };
-        may_repeat && self.values(name).nth(1).is_some()
+        }
     }
 
     /// Whether there may be a field with one of the names. `false` is certain.
@@ -124,6 +148,15 @@ impl HeadFieldsMut<'_> {
         match self {
             Self::Listed(list) => list.set_first(name.as_str(), value),
             Self::Mapped(map) => map.get_mut(name).into_iter().for_each(|old| *old = value.clone()),
+        }
+    }
+
+    /// As `set_first`, with fewer instructions.
+    #[inline(always)]
+    pub fn set_first_hot(&mut self, name: HotName, value: &HeaderValue) {
+        match self {
+            Self::Listed(list) => list.set_first(name.lower, value),
+            Self::Mapped(_) => self.set_first(&(name.header)(), value),
         }
     }
 

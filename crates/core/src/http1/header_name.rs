@@ -91,10 +91,14 @@ pub fn is_spelling_of(text: &[u8], lower: &[u8]) -> bool {
     if text.len() != lower.len() {
         false
     } else if let Some((text_end, lower_end)) = text.last_chunk().zip(lower.last_chunk()) {
-        // Without `zip`, which crates that are compiled for size do not inline.
+        // Without `zip` and `all`, which the compiler often does not inline.
         let text = text.as_chunks().0;
         let lower = lower.as_chunks().0;
-        is_equal(text_end, lower_end) && (0..text.len()).all(|at| is_equal(&text[at], &lower[at]))
+        let mut equal_words = 0;
+        while equal_words < lower.len() && is_equal(&text[equal_words], &lower[equal_words]) {
+            equal_words += 1;
+        }
+        equal_words == lower.len() && is_equal(text_end, lower_end)
     } else if let Some((text, lower)) = both_ends(text).zip(both_ends(lower)) {
         to_lowercase(text) == lower
     } else {

@@ -17,6 +17,7 @@ pub mod framing;
 pub mod head_fields;
 pub mod head_memory;
 pub mod header_name;
+pub mod hot_name;
 pub mod request;
 pub mod response;
 pub mod spelling;

@@ -5,12 +5,13 @@
 
 use std::time::{Duration, Instant};
 
-use http::header::{self, CONTENT_ENCODING, CONTENT_TYPE, HeaderName, HeaderValue};
+use http::header::{self, HeaderName, HeaderValue};
 use http::{StatusCode, Version};
 use tidegate_core::http1::added::{AddedHeaders, AddedValue, append_to_values};
 use tidegate_core::http1::fields::members;
 use tidegate_core::http1::head_fields::{HeadFields, HeadFieldsMut};
 use tidegate_core::http1::header_name::{NameSet, is_spelling_of};
+use tidegate_core::http1::hot_name::HotName;
 
 use crate::exchange::request::identity_headers::IdentityHeaders;
 use crate::header_names::{PROXY_LATENCY, RESPONSE_LATENCY, SERVER, UPSTREAM_LATENCY, UPSTREAM_STATUS, VIA};
@@ -59,14 +60,14 @@ pub fn add_charset(status: StatusCode, mut headers: HeadFieldsMut<'_>) {
         ("application/javascript", HeaderValue::from_static("application/javascript; charset=UTF-8")),
         ("application/rss+xml", HeaderValue::from_static("application/rss+xml; charset=UTF-8")),
     ];
-    let Some(stated) = headers.get().first(&CONTENT_TYPE) else { return };
+    let Some(stated) = headers.get().first_hot(HotName::CONTENT_TYPE) else { return };
     // A loop lets the compiler compare with constants. It does not inline `find` here.
     for (text, with_charset) in &TEXTS {
         if is_spelling_of(stated, text.as_bytes())
             && !matches!(status, StatusCode::MOVED_PERMANENTLY | StatusCode::FOUND)
-            && !headers.get().has(&CONTENT_ENCODING)
+            && !headers.get().has_hot(HotName::CONTENT_ENCODING)
         {
-            return headers.set_first(&CONTENT_TYPE, with_charset);
+            return headers.set_first_hot(HotName::CONTENT_TYPE, with_charset);
         }
     }
 }
@@ -94,9 +95,14 @@ pub fn add_proxied_headers<'a>(
 ) {
     let ProxiedResponse { version, started, timing, status } = response;
     if enabled.via {
-        added.push(&VIA, append_to_values(headers.values(&header::VIA), identity.via(*version)));
+        let own = identity.via(*version);
+        let via = match headers.has_hot(HotName::VIA) {
+            true => append_to_values(headers.values(&header::VIA), own),
+            false => AddedValue::Borrowed(own),
+        };
+        added.push(&VIA, via);
     }
-    if enabled.server && !headers.has(&header::SERVER) {
+    if enabled.server && !headers.has_hot(HotName::SERVER) {
         added.push(&SERVER, AddedValue::Borrowed(&identity.server));
     }
     if enabled.upstream_latency {

@@ -12,6 +12,7 @@ use http::{StatusCode, Version};
 use tidegate_core::http1::ParsedHead;
 use tidegate_core::http1::body::{BodyDecoder, Slices};
 use tidegate_core::http1::fields::has_member;
+use tidegate_core::http1::hot_name::HotName;
 use tidegate_core::http1::response::ResponseHead;
 use tokio::time::Instant;
 
@@ -379,6 +380,9 @@ fn switches_to_other_protocol(head: &ResponseHead) -> bool {
 /// Whether the upstream keeps the connection open after this response.
 #[inline(always)]
 fn keeps_alive(head: &ResponseHead) -> bool {
+    if !head.fields().has_hot(HotName::CONNECTION) {
+        return head.version > Version::HTTP_10;
+    }
     let has_option = |option| head.fields().values(&http::header::CONNECTION).any(|value| has_member(value, option));
     if head.version > Version::HTTP_10 { !has_option(b"close") } else { has_option(b"keep-alive") }
 }

@@ -173,6 +173,7 @@ impl SnapshotHandle {
 impl Deref for SnapshotHandle {
     type Target = Snapshot;
 
+    #[inline]
     fn deref(&self) -> &Snapshot {
         &self.0.0
     }

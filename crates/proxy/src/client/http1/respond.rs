@@ -4,10 +4,11 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::Context;
 
-use http::header::{CONNECTION, DATE};
+use http::header::CONNECTION;
 use http::{StatusCode, Version};
 use tidegate_core::http1::body::Segments;
 use tidegate_core::http1::framing::Framing;
+use tidegate_core::http1::hot_name::HotName;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::http1::write::{write_line, write_response_head};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -118,7 +119,7 @@ impl<S: Transport> ClientExchange for Http1Client<S> {
                 write_line(out, b"Connection", b"keep-alive");
             }
         }
-        if !head.fields().has(&DATE) {
+        if !head.fields().has_hot(HotName::DATE) {
             write_date(out, record.facts.now_ms / 1_000);
         }
         out.extend_from_slice(b"\r\n");
