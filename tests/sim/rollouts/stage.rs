@@ -267,3 +267,19 @@ fn no_change_that_fails_delays_or_opens_a_tenth_of_the_requests_commits() {
         }
     }
 }
+
+#[test]
+fn the_first_streams_of_a_route_raise_a_doubt_only_if_a_change_concerns_it() {
+    for (concern, has_doubt) in [(Concern::None, false), (Concern::Global, true), (Concern::Direct, true)] {
+        let mut batch = TrialBatch::default();
+        let streams = batch.tally(TrialCohort::Route(Some(Uuid::max())), concern, TrialSide::New);
+        streams.begun = 20;
+        for _ in 0..20 {
+            streams.count_aging(0, 40_000);
+        }
+
+        let mut guard = RolloutGuard::default();
+        guard.add(&batch, None, 40_000);
+        assert_eq!(guard.doubt().is_some(), has_doubt, "{concern:?}");
+    }
+}

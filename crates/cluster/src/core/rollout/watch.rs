@@ -197,6 +197,12 @@ impl CohortWatch {
         harm: Harm,
         threshold: f64,
     ) -> Option<(GuardVerdict, HarmFigures)> {
+        // Long durations may be usual on a route, as those of event streams are. Without a change, nothing says otherwise.
+        let is_unchanged_route = matches!(cohort, TrialCohort::Route(_)) && self.total.concern == Concern::None;
+        if is_unchanged_route && matches!(harm, Harm::Slowing(_)) && harm.sample(usual.old).requests == 0 {
+            return None;
+        }
+
         let latest = harm.sample(&self.latest);
         // The service may have been broken before the rollout, and mended since.
         let mostly_fails = !matches!(harm, Harm::Slowing(_))
