@@ -25,6 +25,9 @@ use crate::node::counts::plans::SnapshotPlans;
 
 /// Maximum time for which a report waits for the other copies. It then names those that it lacks.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
+/// Number of round trips to the database that it waits in addition. A far node opens a connection for each question,
+/// which takes about ten, and another question may be ahead.
+const REFRESH_ROUND_TRIPS: u32 = 20;
 /// Maximum time for which a report waits for the keeper, which reads all its files after a start.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -100,7 +103,7 @@ impl UsageArchive for UsageDriver {
     fn period(self: Arc<Self>, period: Range<u64>) -> Awaited<Option<UsagePeriod>> {
         let refreshed = async move {
             let refresh = self.change(move |keeper, now| keeper.refresh_exactly(period, now)).await?;
-            let _ = timeout(REFRESH_TIMEOUT, self.wait_for(|keeper| keeper.is_refreshed(&refresh))).await;
+            let _ = timeout(refresh_timeout(&self), self.wait_for(|keeper| keeper.is_refreshed(&refresh))).await;
             self.change(move |keeper, now| keeper.period(&refresh, now)).await
         };
         Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
@@ -110,7 +113,7 @@ impl UsageArchive for UsageDriver {
         let first_s = *times.start();
         let refreshed = async move {
             let refresh = self.change(move |keeper, now| keeper.refresh_statements(first_s, now)).await?;
-            let _ = timeout(REFRESH_TIMEOUT, self.wait_for(|keeper| keeper.is_refreshed(&refresh))).await;
+            let _ = timeout(refresh_timeout(&self), self.wait_for(|keeper| keeper.is_refreshed(&refresh))).await;
             self.change(move |keeper, now| keeper.statements(&refresh, times, now)).await
         };
         Box::pin(async move { timeout(REPORT_TIMEOUT, refreshed).await.ok()? })
@@ -144,6 +147,12 @@ impl UsageArchive for UsageDriver {
             let _ = timeout(DISK_TIMEOUT, self.change(|_, _| ())).await;
         })
     }
+}
+
+fn refresh_timeout(driver: &UsageDriver) -> Duration {
+    let ledger = &driver.context.ledger;
+    let round_trip = ledger.store().round_trip().filter(|_| ledger.reachable()).unwrap_or_default();
+    (REFRESH_TIMEOUT + REFRESH_ROUND_TRIPS * round_trip).min(3 * REFRESH_TIMEOUT)
 }
 
 async fn ask(driver: &UsageDriver, errand: &UsageErrand, question: UsageQuestion) -> Result<UsageAnswer, CallError> {

@@ -50,7 +50,8 @@ def rows_of(machine: Machine, month: Month) -> list[dict]:
     path = f"/usage/statements?at={as_text(month.start)}&size=1000"
     while path:
         page = read(machine, path)
-        rows += page["data"]
+        # The reasons explain a row that should be final.
+        rows += [row if row["final"] else row | {"pending": page["pending"]} for row in page["data"]]
         path = page["next"]
     return rows
 
