@@ -23,10 +23,10 @@ use uuid::Uuid;
 use crate::node::counts::driver::{DISK_TIMEOUT, Keeper, KeeperDriver, NextCalls, Surroundings};
 use crate::node::counts::plans::SnapshotPlans;
 
-/// Maximum time for which a report waits for the other copies. It then names those that it lacks.
+/// Time for which a report waits for the other copies if the database is near. It then names those that it lacks.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(3);
-/// Number of round trips to the database that it waits in addition. A far node opens a connection for each question,
-/// which takes about ten, and another question may be ahead.
+/// Number of round trips to the database that are added to `REFRESH_TIMEOUT`. A node far from the database connects for
+/// each query, which takes about ten round trips, and may have to finish another query first.
 const REFRESH_ROUND_TRIPS: u32 = 20;
 /// Maximum time for which a report waits for the keeper, which reads all its files after a start.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(60);

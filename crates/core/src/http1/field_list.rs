@@ -203,7 +203,7 @@ impl FieldList {
     #[inline(always)]
     pub(super) fn count_similar(&self, name: &str) -> usize {
         let bit = bloom_bit(name.as_bytes());
-        // A loop for the same reason as in `find`.
+        // A plain loop, because the compiler does not inline `Filter::count` here.
         let mut count = 0;
         for position in &self.positions {
             count += usize::from(position.bloom_bit == bit);

@@ -77,7 +77,7 @@ impl<'a> HeadFields<'a> {
         self.first(name).is_some()
     }
 
-    /// As `first`, with fewer instructions.
+    /// Returns the value of the first field with a constant name. Faster than `first`.
     #[inline(always)]
     pub fn first_hot(self, name: HotName) -> Option<&'a [u8]> {
         match self {
@@ -151,7 +151,7 @@ impl HeadFieldsMut<'_> {
         }
     }
 
-    /// As `set_first`, with fewer instructions.
+    /// Replaces the value of the first field with a constant name, if there is one. Faster than `set_first`.
     #[inline(always)]
     pub fn set_first_hot(&mut self, name: HotName, value: &HeaderValue) {
         match self {

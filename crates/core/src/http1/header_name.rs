@@ -91,7 +91,7 @@ pub fn is_spelling_of(text: &[u8], lower: &[u8]) -> bool {
     if text.len() != lower.len() {
         false
     } else if let Some((text_end, lower_end)) = text.last_chunk().zip(lower.last_chunk()) {
-        // Without `zip` and `all`, which the compiler often does not inline.
+        // A plain loop, because the compiler often does not inline `zip` and `all`.
         let text = text.as_chunks().0;
         let lower = lower.as_chunks().0;
         let mut equal_words = 0;

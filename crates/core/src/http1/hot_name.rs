@@ -9,7 +9,7 @@ use http::header::{self, HeaderName};
 #[derive(Clone, Copy, Debug)]
 pub struct HotName {
     pub(super) lower: &'static str,
-    /// A function, because a `HeaderName` is not `Copy`.
+    /// Returns the key for a `HeaderMap`. A `HeaderName` as a field would keep this type from being `Copy`.
     pub(super) header: fn() -> HeaderName,
 }
 
