@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::harness::distance::{Break, Distance};
@@ -268,6 +269,23 @@ fn only_three_nodes_keep_connections() {
     let keepers =
         |fleet: &Fleet| (0..6).map(|node| fleet.metric(node, "tidegate_database_keeps_connections")).sum::<f64>();
     fleet.until("not three nodes keep connections", |fleet| keepers(fleet) == 3.0 && (6..=9).contains(&connections()));
+}
+
+#[test]
+fn a_period_becomes_final_on_a_far_node_that_connects_for_each_report() {
+    let database = Server::shared().create_database();
+    // With the login, a query takes longer than a near node waits for it.
+    let distance = Distance::with_handshake(database.port, SYDNEY, Duration::from_secs(2));
+    let fleet = Fleet::start(4, |node| match node {
+        FAR => settings_through(&distance, &database),
+        _ => settings_of(&database),
+    });
+    fleet.nodes[NEAR].admin_ok("POST", "/plugins", &json!({"name": "metering"}));
+    fleet.until("the far node keeps connections", |it| it.metric(FAR, "tidegate_database_keeps_connections") == 0.0);
+
+    let today = Timestamp::now().strftime("%F");
+    let report = format!("/usage/report?from=0&to={today}");
+    fleet.until("the period is not final", |it| it.nodes[FAR].admin_ok("GET", &report, &Value::Null)["final"] == true);
 }
 
 #[test]
