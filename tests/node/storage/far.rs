@@ -274,7 +274,7 @@ fn only_three_nodes_keep_connections() {
 #[test]
 fn a_period_becomes_final_on_a_far_node_that_connects_for_each_report() {
     let database = Server::shared().create_database();
-    // With the login, a query takes longer than a near node waits for it.
+    // Connecting and logging in take over 3 s, which is all that a report waits on a node near the database.
     let distance = Distance::with_handshake(database.port, SYDNEY, Duration::from_secs(2));
     let fleet = Fleet::start(4, |node| match node {
         FAR => settings_through(&distance, &database),
