@@ -1,7 +1,6 @@
 //! Clusters of real processes: replication times, failure detection, partitions and outages of PostgreSQL.
 //!
-//! Time limits are those of a release build on an idle machine; `fleet::time_limit` extends them for debug builds and
-//! busy machines. All measured times are printed.
+//! The module `benchmark` has the time limits, which apply to a release build on an idle machine.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc;
@@ -10,12 +9,11 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::harness::fleet::{Fleet, PortForwarder, idle_time_limit, node_name, time_limit};
+use crate::harness::fleet::{Fleet, PortForwarder, node_name};
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, OnDrop, settings_of};
+use crate::harness::process::{Node, OnDrop, released_program, settings_of};
 use crate::harness::relay::Link;
 use crate::harness::signal::Signal;
-use crate::harness::time_limits::slowdown_of_process;
 use crate::scenario::client::Client;
 
 /// Maximum time for each wait.
@@ -97,40 +95,33 @@ fn percentile(sorted: &[Duration], percent: usize) -> Duration {
 }
 
 #[test]
-#[cfg_attr(debug_assertions, ignore = "measures times, which needs a release build and a quiet machine")]
-fn a_write_reaches_all_nodes_after_one_network_delay() {
-    let fleet = Fleet::start_delayed(5, 75);
-    add_service(&fleet);
-    let rounds = [("no loss", 0.0, 110, 200), ("1 % loss", 0.01, 110, 350)];
-    for (round, (network, loss, p50_ms, p99_ms)) in rounds.into_iter().enumerate() {
-        fleet.relay.set_all(Link { loss, ..Link::delayed(75) });
-        let times = replication_times(&fleet, round, 25);
-        let (p50, p99) = (percentile(&times, 50), percentile(&times, 99));
-        println!("replication of a write, 5 nodes, 150 ms round trip, {network}: p50 {p50:?} p99 {p99:?}");
-        assert!(p50 <= time_limit(p50_ms) && p99 <= time_limit(p99_ms), "{network}: p50 {p50:?} p99 {p99:?}");
-        assert!(times[0] >= Duration::from_millis(75), "faster than the network: {:?}", times[0]);
-    }
-    let rtt_ms = fleet.cluster_view(0)["nodes"][1]["rtt_ms"].as_f64().unwrap();
-    assert!((140.0..400.0).contains(&rtt_ms), "{rtt_ms}");
+fn nine_nodes_with_one_seed_become_one_cluster() {
+    start_nine_nodes();
 }
 
-#[test]
-fn nine_nodes_with_one_seed_become_one_cluster() {
+/// Returns the time until the nodes have formed one cluster.
+fn start_nine_nodes() -> Duration {
     let mut fleet = Fleet::new(9, no_extra_settings);
     let start = Instant::now();
     fleet.nodes.iter_mut().for_each(Node::start);
     fleet.until("the nine nodes do not form a cluster", |fleet| fleet.is_converged(9));
-    println!("nine processes, one seed: one cluster after {:?}", start.elapsed());
-    assert!(start.elapsed() <= time_limit(3_000));
+    let took = start.elapsed();
+    println!("nine processes, one seed: one cluster after {took:?}");
     assert_eq!(fleet.cluster_view(4)["self"], "node-4");
     let id = |fleet: &Fleet, node| fleet.cluster_view(node)["cluster_id"].as_str().map(str::to_owned);
     fleet.until("the nodes have different cluster ids", |fleet| (1..9).all(|node| id(fleet, node) == id(fleet, 0)));
     let status = fleet.admin(3, "GET", "/clustering/status", Value::Null).json().unwrap();
     assert_eq!(status.as_object().unwrap().len(), 9);
+    took
 }
 
 #[test]
 fn a_killed_node_is_detected_and_rejoins() {
+    kill_and_restart_a_node();
+}
+
+/// Returns the times until all peers have detected the kill, and the restart.
+fn kill_and_restart_a_node() -> (Duration, Duration) {
     let mut fleet = Fleet::start(3, no_extra_settings);
     add_service(&fleet);
     add_route(&fleet, 2, "/r");
@@ -141,7 +132,6 @@ fn a_killed_node_is_detected_and_rejoins() {
         (0..2).all(|node| matches!(fleet.member_state(node, 2).as_str(), "suspect" | "dead"))
     });
     println!("kill -9: suspect or dead everywhere after {detected:?}");
-    assert!(detected <= Duration::from_secs(8));
     add_route(&fleet, 0, "/meanwhile");
     let start = Instant::now();
     fleet.nodes[2].start();
@@ -149,11 +139,12 @@ fn a_killed_node_is_detected_and_rejoins() {
     fleet.until("the restarted node does not become alive", |fleet| {
         (0..2).all(|node| fleet.member_state(node, 2) == "alive")
     });
-    println!("restarted: ready after {ready:?}, alive everywhere after {:?}", start.elapsed());
-    assert!(start.elapsed() <= time_limit(1_000));
+    let rejoined = start.elapsed();
+    println!("restarted: ready after {ready:?}, alive everywhere after {rejoined:?}");
     fleet.until("the restarted node lacks a route that was added while it was down", |fleet| {
         has_route(fleet, 2, "/meanwhile")
     });
+    (detected, rejoined)
 }
 
 #[test]
@@ -218,17 +209,7 @@ fn partition(duration: Duration) -> Duration {
 
 #[test]
 fn both_sides_of_a_partition_converge() {
-    let took = partition(Duration::from_secs(10));
-    println!("a partition of 10 s: all nodes equal {took:?} after it healed");
-    assert!(took <= time_limit(1_000));
-}
-
-#[test]
-#[ignore = "takes more than a minute"]
-fn both_sides_of_a_one_minute_partition_converge() {
-    let took = partition(Duration::from_secs(60));
-    println!("a partition of 60 s: all nodes equal {took:?} after it healed");
-    assert!(took <= time_limit(1_000));
+    partition(Duration::from_secs(10));
 }
 
 #[test]
@@ -249,15 +230,20 @@ fn a_write_with_wait_all_names_the_missing_nodes() {
 }
 
 #[test]
-fn a_node_that_leaves_is_marked_left_within_a_second() {
+fn a_node_that_leaves_is_marked_left() {
+    leave();
+}
+
+/// Returns the time from the exit of a node until all peers have marked it `left`, which failure detection never does.
+fn leave() -> Duration {
     let mut fleet = Fleet::start(3, no_extra_settings);
     let response = fleet.admin(2, "POST", "/cluster/leave", json!({ "node_id": node_name(2) }));
     assert_eq!(response.status, 202, "{}", response.text());
     assert_eq!(fleet.nodes[2].wait_for_exit(WAIT_MAX), Some(0));
     let took =
         fleet.until("the departure is not detected", |fleet| (0..2).all(|node| fleet.member_state(node, 2) == "left"));
-    assert!(took <= Duration::from_secs(1), "detected {took:?} after the exit");
     assert_eq!(fleet.admin(0, "POST", "/consumers?wait=all&timeout_ms=5000", json!({ "username": "a" })).status, 201);
+    took
 }
 
 /// Whether `node` sees `other` as alive, but receives nothing from it.
@@ -270,6 +256,11 @@ pub fn is_reached_indirectly(fleet: &Fleet, node: usize, other: usize) -> bool {
 
 #[test]
 fn two_nodes_without_a_connection_know_each_other_through_a_third() {
+    write_and_leave_across_a_cut();
+}
+
+/// Returns the times that a change and a departure take to pass through the third node.
+fn write_and_leave_across_a_cut() -> (Duration, Duration) {
     let mut fleet = Fleet::start(3, no_extra_settings);
     add_service(&fleet);
     fleet.relay.cut(0, 2);
@@ -285,20 +276,25 @@ fn two_nodes_without_a_connection_know_each_other_through_a_third() {
     let start = Instant::now();
     add_route(&fleet, 0, "/indirect");
     fleet.until("the change does not arrive", |fleet| has_route(fleet, 2, "/indirect"));
-    println!("a change reached a node without a connection after {:?}", start.elapsed());
-    assert!(start.elapsed() <= time_limit(400));
+    let change = start.elapsed();
+    println!("a change reached a node without a connection after {change:?}");
     assert_eq!(fleet.admin(2, "POST", "/consumers?wait=all&timeout_ms=20000", json!({ "username": "a" })).status, 201);
 
     assert_eq!(fleet.admin(2, "POST", "/cluster/leave", json!({ "node_id": node_name(2) })).status, 202);
     assert_eq!(fleet.nodes[2].wait_for_exit(WAIT_MAX), Some(0));
-    let took =
+    let departure =
         fleet.until("the departure is not detected", |fleet| (0..2).all(|node| fleet.member_state(node, 2) == "left"));
-    println!("its departure was known everywhere after {took:?}");
-    assert!(took <= time_limit(2_000));
+    println!("its departure was known everywhere after {departure:?}");
+    (change, departure)
 }
 
 #[test]
 fn a_departure_right_after_a_cut_reaches_all_members() {
+    leave_right_after_a_cut();
+}
+
+/// Returns the time until all members have marked the node `left`.
+fn leave_right_after_a_cut() -> Duration {
     let fleet = Fleet::start(5, no_extra_settings);
     fleet.relay.set_all(Link::delayed(50));
     fleet.relay.cut(0, 4);
@@ -306,7 +302,7 @@ fn a_departure_right_after_a_cut_reaches_all_members() {
     let took =
         fleet.until("the departure is not detected", |fleet| (0..4).all(|node| fleet.member_state(node, 4) == "left"));
     println!("five nodes, one link cut: a departure was known everywhere after {took:?}");
-    assert!(took <= time_limit(2_000));
+    took
 }
 
 #[test]
@@ -390,47 +386,6 @@ fn a_node_with_another_secret_never_joins() {
 }
 
 #[test]
-fn a_joining_node_fetches_100_000_entities_from_a_peer() {
-    // Number of routes, and also of consumers. A debug build is too slow for 50,000.
-    let half = if cfg!(debug_assertions) { 10_000 } else { 50_000 };
-    let last = format!("/{half}");
-    let server = Server::start();
-    let database = server.create_database();
-    let mut fleet = Fleet::new(2, |_| settings_of(&database));
-    fleet.nodes[0].start();
-    fleet.nodes[0].wait_ready(WAIT_MAX);
-    assert_eq!(fleet.admin(0, "POST", "/services", json!({ "name": "s", "url": "http://127.0.0.1:1" })).status, 201);
-    add_route(&fleet, 0, "/0");
-    assert_eq!(fleet.admin(0, "POST", "/consumers", json!({ "username": "c0" })).status, 201);
-    fleet.nodes[0].kill();
-    // Writes copies of the entities directly, without rows for unique keys, which this test does not need.
-    database.sql(&format!(
-        "BEGIN; SET LOCAL tidegate.writer = 'on'; UPDATE revision SET number = number + 1;
-         INSERT INTO entities (kind, id, doc) SELECT kind, id, doc || jsonb_build_object('id', id)
-            || CASE kind WHEN 'routes' THEN jsonb_build_object('paths', jsonb_build_array('/' || n))
-               ELSE jsonb_build_object('username', 'c' || n) END
-         FROM (SELECT kind, doc, n, gen_random_uuid() AS id FROM entities, generate_series(1, {half}) AS n
-               WHERE kind IN ('routes', 'consumers')) AS copies;
-         DELETE FROM changes; COMMIT",
-    ));
-    fleet.nodes[0].start();
-    let minute = Duration::from_secs(60);
-    let loaded =
-        fleet.until_within(minute, "the first node does not load the entities", |fleet| has_route(fleet, 0, &last));
-    server.stop();
-    let start = Instant::now();
-    fleet.nodes[1].start();
-    fleet.until_within(minute, "the joining node does not become ready", |fleet| has_route(fleet, 1, &last));
-    let ready = start.elapsed();
-    println!(
-        "joined {} entities without the database: ready after {ready:?} (from the database: {loaded:?})",
-        2 * half
-    );
-    let limit = idle_time_limit(3_000) * slowdown_of_process(fleet.nodes[1].pid());
-    assert!(ready <= limit, "ready after {ready:?}, limit {limit:?}\n{}", fleet.nodes[1].log());
-}
-
-#[test]
 fn nodes_restart_and_serve_without_the_database() {
     let server = Server::start();
     let database = server.create_database();
@@ -456,6 +411,11 @@ fn nodes_restart_and_serve_without_the_database() {
 
 #[test]
 fn all_nodes_adopt_an_older_copy_of_the_database() {
+    replace_the_database_by_an_older_copy();
+}
+
+/// Returns the time until all nodes serve the older copy.
+fn replace_the_database_by_an_older_copy() -> Duration {
     let server = Server::start();
     let database = server.create_database();
     let mut fleet = Fleet::new(3, |_| settings_of(&database));
@@ -478,7 +438,6 @@ fn all_nodes_adopt_an_older_copy_of_the_database() {
         fleet.is_converged(3) && (0..3).all(|node| !has_route(fleet, node, "/new") && has_route(fleet, node, "/old"))
     });
     println!("PostgreSQL replaced by an older copy: adopted by all nodes after {took:?}");
-    assert!(took <= time_limit(5_000));
     for node in 0..3 {
         assert_eq!(fleet.metric(node, "tidegate_cluster_epochs_adopted_total"), 1.0, "node {node}");
         let notice = "adopted another history of the configuration";
@@ -487,10 +446,16 @@ fn all_nodes_adopt_an_older_copy_of_the_database() {
     }
     add_route(&fleet, 2, "/on");
     fleet.until("changes are not replicated", |fleet| (0..3).all(|node| has_route(fleet, node, "/on")));
+    took
 }
 
 #[test]
 fn the_side_without_the_database_catches_up_after_a_partition() {
+    partition_with_the_database_on_one_side();
+}
+
+/// Returns the time from the end of the partition until all nodes have the same entities.
+fn partition_with_the_database_on_one_side() -> Duration {
     let database = Server::shared().create_database();
     let forwarder = PortForwarder::to(database.port);
     let settings = |node: usize| {
@@ -519,5 +484,187 @@ fn the_side_without_the_database_catches_up_after_a_partition() {
         fleet.is_converged(4) && (0..4).all(|node| consumers(fleet, node) == expected)
     });
     println!("a partition of 5 s with PostgreSQL on one side: all nodes equal {took:?} after it healed");
-    assert!(took <= time_limit(1_000));
+    took
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures times"]
+    fn a_write_reaches_all_nodes_after_one_network_delay() {
+        let fleet = Fleet::start_delayed(5, 75);
+        add_service(&fleet);
+        let rounds = [("no loss", 0.0, 110, 200), ("1 % loss", 0.01, 110, 350)];
+        for (round, (network, loss, p50_ms, p99_ms)) in rounds.into_iter().enumerate() {
+            fleet.relay.set_all(Link { loss, ..Link::delayed(75) });
+            let times = replication_times(&fleet, round, 25);
+            let (p50, p99) = (percentile(&times, 50), percentile(&times, 99));
+            println!("replication of a write, 5 nodes, 150 ms round trip, {network}: p50 {p50:?} p99 {p99:?}");
+            assert!(p50 <= Duration::from_millis(p50_ms), "{network}: p50 {p50:?}");
+            assert!(p99 <= Duration::from_millis(p99_ms), "{network}: p99 {p99:?}");
+            assert!(times[0] >= Duration::from_millis(75), "faster than the network: {:?}", times[0]);
+        }
+        let rtt_ms = fleet.cluster_view(0)["nodes"][1]["rtt_ms"].as_f64().unwrap();
+        assert!((140.0..400.0).contains(&rtt_ms), "{rtt_ms}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn nine_nodes_become_one_cluster_within_3_s() {
+        let took = start_nine_nodes();
+        assert!(took <= Duration::from_secs(3), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn a_killed_node_is_detected_within_8_s_and_rejoins_within_a_second() {
+        let (detected, rejoined) = kill_and_restart_a_node();
+        assert!(detected <= Duration::from_secs(8), "{detected:?}");
+        assert!(rejoined <= Duration::from_secs(1), "{rejoined:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn both_sides_of_a_partition_converge_within_a_second() {
+        for length_s in [10, 60] {
+            let took = partition(Duration::from_secs(length_s));
+            println!("a partition of {length_s} s: all nodes equal {took:?} after it healed");
+            assert!(took <= Duration::from_secs(1));
+        }
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn a_node_that_leaves_is_marked_left_within_a_second() {
+        let took = leave();
+        assert!(took <= Duration::from_secs(1), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn a_third_node_relays_a_change_within_400_ms_and_a_departure_within_2_s() {
+        let (change, departure) = write_and_leave_across_a_cut();
+        assert!(change <= Duration::from_millis(400), "{change:?}");
+        assert!(departure <= Duration::from_secs(2), "{departure:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn a_departure_right_after_a_cut_reaches_all_members_within_2_s() {
+        let took = leave_right_after_a_cut();
+        assert!(took <= Duration::from_secs(2), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn all_nodes_adopt_an_older_copy_of_the_database_within_5_s() {
+        let took = replace_the_database_by_an_older_copy();
+        assert!(took <= Duration::from_secs(5), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn the_side_without_the_database_catches_up_within_a_second() {
+        let took = partition_with_the_database_on_one_side();
+        assert!(took <= Duration::from_secs(1), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn a_joining_node_fetches_100_000_entities_from_a_peer() {
+        // Number of routes, and also of consumers.
+        let half = 50_000;
+        let last = format!("/{half}");
+        let server = Server::start();
+        let database = server.create_database();
+        let mut fleet = Fleet::new(2, |_| settings_of(&database));
+        fleet.nodes[0].start();
+        fleet.nodes[0].wait_ready(WAIT_MAX);
+        assert_eq!(
+            fleet.admin(0, "POST", "/services", json!({ "name": "s", "url": "http://127.0.0.1:1" })).status,
+            201
+        );
+        add_route(&fleet, 0, "/0");
+        assert_eq!(fleet.admin(0, "POST", "/consumers", json!({ "username": "c0" })).status, 201);
+        fleet.nodes[0].kill();
+        // Writes copies of the entities directly, without rows for unique keys, which this test does not need.
+        database.sql(&format!(
+            "BEGIN; SET LOCAL tidegate.writer = 'on'; UPDATE revision SET number = number + 1;
+             INSERT INTO entities (kind, id, doc) SELECT kind, id, doc || jsonb_build_object('id', id)
+                || CASE kind WHEN 'routes' THEN jsonb_build_object('paths', jsonb_build_array('/' || n))
+                   ELSE jsonb_build_object('username', 'c' || n) END
+             FROM (SELECT kind, doc, n, gen_random_uuid() AS id FROM entities, generate_series(1, {half}) AS n
+                   WHERE kind IN ('routes', 'consumers')) AS copies;
+             DELETE FROM changes; COMMIT",
+        ));
+        fleet.nodes[0].start();
+        let minute = Duration::from_secs(60);
+        let loaded =
+            fleet.until_within(minute, "the first node does not load the entities", |fleet| has_route(fleet, 0, &last));
+        server.stop();
+        let start = Instant::now();
+        fleet.nodes[1].start();
+        fleet.until_within(minute, "the joining node does not become ready", |fleet| has_route(fleet, 1, &last));
+        let ready = start.elapsed();
+        println!(
+            "joined {} entities without the database: ready after {ready:?} (from the database: {loaded:?})",
+            2 * half
+        );
+        assert!(ready <= Duration::from_secs(3), "ready after {ready:?}\n{}", fleet.nodes[1].log());
+    }
+}
+
+mod upgrade {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the program of the previous release"]
+    fn changes_of_both_releases_reach_all_nodes_during_a_rolling_upgrade_on_postgres() {
+        let database = Server::shared().create_empty_database();
+        let mut fleet = Fleet::new(3, |_| settings_of(&database));
+        for node in &mut fleet.nodes {
+            node.program = Some(released_program());
+        }
+        run(&fleet.nodes[0], "migrations bootstrap");
+        let mut fleet = fleet.started();
+        add_service(&fleet);
+        add_route(&fleet, 0, "/before/");
+        let mut paths = vec!["/before/".to_owned()];
+
+        run(&Node::new(settings_of(&database)), "migrations up");
+        for upgraded in 0..3 {
+            let node = &mut fleet.nodes[upgraded];
+            assert_eq!(node.stop(WAIT_MAX), Some(0));
+            node.program = None;
+            node.start();
+            node.wait_ready(WAIT_MAX);
+            fleet.until("the members do not have the expected versions", |fleet| {
+                fleet.is_converged(3) && (0..3).all(|node| upgraded_members(fleet, node) == upgraded + 1)
+            });
+
+            for writer in 0..3 {
+                let path = format!("/{upgraded}-{writer}/");
+                let route = json!({ "paths": [&path] });
+                let added = fleet.admin(writer, "POST", "/services/s/routes?wait=all&timeout_ms=50000", route);
+                assert_eq!(added.status, 201, "{}", added.text());
+                paths.push(path);
+            }
+            for path in &paths {
+                assert_eq!([0, 1, 2].map(|node| has_route(&fleet, node, path)), [true; 3], "{path}");
+            }
+        }
+    }
+
+    fn run(node: &Node, words: &str) {
+        let output = node.command(words).output().unwrap();
+        assert!(output.status.success(), "{words}: {output:?}");
+    }
+
+    /// Returns the number of members that have the version under test, according to `node`.
+    fn upgraded_members(fleet: &Fleet, node: usize) -> usize {
+        let view = fleet.cluster_view(node);
+        let members = view["nodes"].as_array().unwrap();
+        members.iter().filter(|member| member["version"] == env!("CARGO_PKG_VERSION")).count()
+    }
 }

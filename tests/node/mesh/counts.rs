@@ -8,7 +8,6 @@ use tidegate_proto::frame::{Counts, CountsPull, Frame, Hello, RightsGrant, Right
 
 use crate::harness::process::free_addresses;
 use crate::harness::relay::{Link, Relay};
-use crate::harness::time_limits::in_time;
 use crate::mesh::hostile::{expect_close, hello};
 use crate::mesh::raw_peer::RawPeer;
 use crate::mesh::{Node, NodeOptions, SECRET, connect, gossip, heartbeat, kind_counts, secret, spans, start_connected};
@@ -124,6 +123,12 @@ async fn a_peer_of_the_previous_version_receives_no_counts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_peer_that_does_not_read_delays_no_other_peer() {
+    send_beside_a_peer_that_does_not_read().await;
+}
+
+/// Checks that one peer receives its batches while another one stays connected and reads nothing. Returns the time of
+/// the slowest round.
+async fn send_beside_a_peer_that_does_not_read() -> Duration {
     let (mut a, mut b) = start_connected(&NodeOptions::new("a"), &NodeOptions::new("b")).await;
     let _raw_peer = join(&mut a, VERSION, true).await;
     let both = ["raw".to_owned(), "b".to_owned()];
@@ -146,8 +151,8 @@ async fn a_peer_that_does_not_read_delays_no_other_peer() {
         "200 batches of {batch_len} bytes: {buffered} bytes buffered for a peer that never reads, slowest round {slowest:?}"
     );
     assert!(buffered <= (1 << 20) + (2 << 20), "at most 1 MiB in the queue and 2 MiB in QUIC's send window");
-    assert!(in_time(slowest, Duration::from_secs(1)), "{slowest:?}");
     assert!(a.mesh.send("b", &heartbeat(1)) && a.mesh.send("raw", &heartbeat(1)), "the peer must stay connected");
+    slowest
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -200,4 +205,15 @@ async fn a_flood_of_datagrams_uses_bounded_memory() {
     }
     let (_, received) = kind_counts(&a.mesh.stats(), "counts");
     println!("20,000 datagrams sent, {received} read");
+}
+
+mod benchmark {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "measures times"]
+    async fn a_peer_that_does_not_read_delays_no_batch_by_a_second() {
+        let took = send_beside_a_peer_that_does_not_read().await;
+        assert!(took < Duration::from_secs(1), "{took:?}");
+    }
 }

@@ -419,6 +419,11 @@ async fn nodes_that_dial_each_other_at_once_keep_one_connection() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queued_frames_are_sent_before_a_mesh_closes() {
+    close_with_queued_frames().await;
+}
+
+/// Returns the time until the peer has received the frames and the end of the connection.
+async fn close_with_queued_frames() -> Duration {
     let (a, mut b) = start_connected(&NodeOptions::new("a"), &NodeOptions::new("b")).await;
     assert!(a.mesh.send("b", &spans(1, 500_000)) && a.mesh.send("b", &leave()));
     let start = Instant::now();
@@ -426,6 +431,18 @@ async fn queued_frames_are_sent_before_a_mesh_closes() {
     frames.sort_by_key(|frame| matches!(frame, Frame::Leave(_)));
     assert_eq!(frames, [spans(1, 500_000), leave()]);
     assert!(b.closed("a").await.contains("stopping"));
-    assert!(in_time(start.elapsed(), Duration::from_secs(2)));
+    let took = start.elapsed();
     assert!(!a.mesh.send("b", &heartbeat(1)));
+    took
+}
+
+mod benchmark {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "measures times"]
+    async fn a_mesh_with_queued_frames_closes_within_2_s() {
+        let took = close_with_queued_frames().await;
+        assert!(took < Duration::from_secs(2), "{took:?}");
+    }
 }

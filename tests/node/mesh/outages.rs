@@ -13,7 +13,7 @@ use crate::harness::process::free_addresses;
 use crate::harness::relay::{Link, Relay};
 use crate::harness::time_limits::in_time;
 use crate::mesh::{
-    Node, NodeOptions, connect, heartbeat, heartbeat_with_echo_age, secret, spans, start_connected, until,
+    Node, NodeOptions, WAIT_MAX, connect, heartbeat, heartbeat_with_echo_age, secret, spans, start_connected, until,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,6 +41,11 @@ async fn a_secret_can_be_rotated_one_node_at_a_time() {
 /// The round trip is a few milliseconds. The restart is detected when the next packet reaches the new process.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_peer_is_detected_at_the_first_packet() {
+    restart_a_peer().await;
+}
+
+/// Returns the time from the first packet until the new process has reset the connection.
+async fn restart_a_peer() -> Duration {
     let addresses = free_addresses(2);
     let relay = Relay::new(&addresses, 1);
     relay.set_all(Link::delayed(5));
@@ -55,8 +60,8 @@ async fn a_restarted_peer_is_detected_at_the_first_packet() {
     let start = Instant::now();
     a.mesh.send("b", &heartbeat(1));
     let reason = a.closed("b").await;
-    assert!(in_time(start.elapsed(), Duration::from_secs(1)), "{reason} after {:?}", start.elapsed());
     assert!(reason.contains("process"), "{reason}");
+    start.elapsed()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -115,6 +120,11 @@ async fn next_heartbeat(node: &mut Node) -> tidegate_proto::frame::Frame {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_mtu_of_1280_bytes_is_enough() {
+    send_with_the_minimum_mtu().await;
+}
+
+/// Returns the time until five frames of 150 kB have arrived.
+async fn send_with_the_minimum_mtu() -> Duration {
     let addresses = free_addresses(2);
     let relay = Relay::new(&addresses, 1);
     // The IPv6 minimum MTU of 1,280 bytes, less the IPv6 and UDP headers. Longer packets are dropped silently.
@@ -128,7 +138,7 @@ async fn an_mtu_of_1280_bytes_is_enough() {
     for number in 1..=5 {
         assert_eq!(b.frame().await.1, spans(number, 150_000));
     }
-    assert!(in_time(start.elapsed(), Duration::from_secs(5)), "{:?}", start.elapsed());
+    start.elapsed()
 }
 
 /// The MTU decreases after the connection has measured a larger one.
@@ -148,6 +158,11 @@ async fn a_connection_survives_a_decreasing_mtu() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_in_one_direction_is_detected_on_both_sides() {
+    cut_one_direction().await;
+}
+
+/// Returns the time until both nodes have closed the connection.
+async fn cut_one_direction() -> Duration {
     let addresses = free_addresses(2);
     let relay = Relay::new(&addresses, 1);
     let plan = |id: &str, at: usize| NodeOptions::behind_relay(id, &relay, &addresses, at);
@@ -161,19 +176,26 @@ async fn a_cut_in_one_direction_is_detected_on_both_sides() {
         b.mesh.send("a", &heartbeat_with_echo_age(1, 0));
         for (end, node) in ends.iter_mut().zip([&mut a, &mut b]) {
             while let Ok(event) = node.events.try_recv() {
-                if matches!(event, MeshEvent::Closed { .. }) {
-                    *end = Some(start.elapsed());
+                if let MeshEvent::Closed { reason, .. } = event {
+                    *end = Some((start.elapsed(), reason));
                 }
             }
         }
-        assert!(in_time(start.elapsed(), Duration::from_secs(12)), "{ends:?}");
+        assert!(in_time(start.elapsed(), WAIT_MAX), "{ends:?}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    assert!(ends.iter().flatten().all(|end| *end < Duration::from_secs(9)), "{ends:?}");
+    let [(end_of_a, _), (end_of_b, reason)] = ends.map(Option::unwrap);
+    assert_ne!(reason, "idle timeout", "the node that still receives must not wait until its peer stops sending");
+    end_of_a.max(end_of_b)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_connects_soon_after_a_cut_heals() {
+async fn a_node_connects_after_a_cut_heals() {
+    dial_during_a_cut().await;
+}
+
+/// Returns the time from the end of the cut until the nodes are connected.
+async fn dial_during_a_cut() -> Duration {
     let addresses = free_addresses(2);
     let relay = Relay::new(&addresses, 1);
     relay.set_all(Link::delayed(20));
@@ -185,6 +207,7 @@ async fn a_node_connects_soon_after_a_cut_heals() {
         a.mesh.dial(b.address());
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
+    assert_eq!(a.mesh.rtt("b"), None);
     relay.heal();
     let healed = Instant::now();
     let dialling = async {
@@ -199,8 +222,9 @@ async fn a_node_connects_soon_after_a_cut_heals() {
         () = up => {}
         () = dialling => {}
     }
-    assert!(in_time(healed.elapsed(), Duration::from_millis(800)), "{:?}", healed.elapsed());
+    let took = healed.elapsed();
     a.connected("b").await;
+    took
 }
 
 /// A certificate authority that issues node certificates.
@@ -265,4 +289,36 @@ async fn a_certificate_for_another_node_id_is_rejected() {
         "a",
     );
     assert!(error.unwrap_err().to_string().contains("somebody"));
+}
+
+mod benchmark {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "measures times"]
+    async fn a_restarted_peer_is_detected_within_a_second() {
+        let took = restart_a_peer().await;
+        assert!(took < Duration::from_secs(1), "{took:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "measures times"]
+    async fn large_frames_pass_an_mtu_of_1280_bytes_within_5_s() {
+        let took = send_with_the_minimum_mtu().await;
+        assert!(took < Duration::from_secs(5), "{took:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "measures times"]
+    async fn a_cut_in_one_direction_is_detected_within_9_s() {
+        let took = cut_one_direction().await;
+        assert!(took < Duration::from_secs(9), "{took:?}");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "measures times"]
+    async fn a_node_connects_within_800_ms_after_a_cut_heals() {
+        let took = dial_during_a_cut().await;
+        assert!(took < Duration::from_millis(800), "{took:?}");
+    }
 }

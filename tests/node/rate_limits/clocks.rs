@@ -16,9 +16,6 @@ fn admitted(fleet: &Fleet, node: usize, requests: usize) -> u64 {
 
 /// Sets the clock of the last node back by a minute, into the previous window.
 fn a_clock_is_set_back(count: usize) {
-    if !Clock::is_movable() {
-        return;
-    }
     let (backend, mut fleet, last) = (Backend::responding_ok(), Fleet::new(count, |_| Vec::new()), count - 1);
     let offset = 2 * HOUR + Duration::from_secs(10) - Duration::from_secs(fleet.clock.now().as_secs() % 3_600);
     fleet.nodes[last].clock = Clock::default();

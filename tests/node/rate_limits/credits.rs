@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
-use crate::harness::clock::{Clock, HOUR};
+use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, settings_of};
@@ -94,7 +94,7 @@ fn a_key_credits_once_and_a_revocation_lasts(mut fleet: Fleet) -> Fleet {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "restarts a cluster several times with each store"]
 fn ended_credits_are_listed_with_both_stores() {
     let backend = Backend::responding_ok();
     for settings in [embedded(), settings_of(&Server::shared().create_database())] {
@@ -104,9 +104,6 @@ fn ended_credits_are_listed_with_both_stores() {
 }
 
 fn ended_credits_are_listed_as_long_as_the_usage(mut fleet: Fleet) {
-    if !Clock::is_movable() {
-        return;
-    }
     stop_all(&mut fleet.nodes);
     replace(&mut fleet.nodes[1]);
     fleet.clock.set_offset(HOUR * 24 * 399);
@@ -257,7 +254,7 @@ fn the_audit_log_has_the_client_of_a_correction_and_a_credit_outlasts_its_limit(
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "waits for the strict weights of five nodes"]
 fn a_credit_on_a_hard_plan_is_whole_after_a_move_to_a_strict_one_on_five_nodes() {
     let backend = Backend::responding_ok();
     let database = Server::shared().create_database();

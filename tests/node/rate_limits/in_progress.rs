@@ -1,7 +1,4 @@
 //! The plugin `concurrency-limiting`: every end of an exchange frees its place, and a cluster shares the places.
-//!
-//! The accuracy test prints its measurements:
-//! `cargo test --release --test node in_progress -- --include-ignored --nocapture`.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -167,46 +164,50 @@ async fn offer(proxy: SocketAddr, per_s: u32, offered: Arc<AtomicU64>) {
     }
 }
 
-#[test]
-#[ignore = "takes half a minute, and needs a release build"]
-fn five_nodes_with_ten_times_the_load_keep_100_requests_in_progress() {
-    const PHASE: Duration = Duration::from_secs(6);
-    let running = Arc::new(AtomicU64::new(0));
-    let counted = running.clone();
-    let backend = Backend::with_handler(move |mut stream| {
-        let mut reader = BufReader::new(stream.try_clone().unwrap());
-        while read_head(&mut reader).is_some() {
-            counted.fetch_add(1, Ordering::SeqCst);
-            // From 0.5 to 1.5 s.
-            thread::sleep(Duration::from_millis(500 + (uuid::Uuid::new_v4().as_u128() % 1_000) as u64));
-            counted.fetch_sub(1, Ordering::SeqCst);
-            let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
-        }
-    });
-    let mut fleet = Fleet::start_delayed(5, 75);
-    add_limit(&fleet.nodes[0], &backend.url(), json!({"limit": 100, "limit_by": "service", "policy": "cluster"}));
-    let (runtime, offered) = (tokio::runtime::Runtime::new().unwrap(), Arc::new(AtomicU64::new(0)));
-    fleet.nodes.iter().for_each(|node| drop(runtime.spawn(offer(node.proxy, 200, offered.clone()))));
-    // Returns the mean and the maximum of the requests at the backend.
-    let measure = |duration: Duration| {
-        let (start, mut samples) = (Instant::now(), Vec::new());
-        while start.elapsed() < duration {
-            samples.push(running.load(Ordering::SeqCst));
-            thread::sleep(Duration::from_millis(5));
-        }
-        (samples.iter().sum::<u64>() as f64 / samples.len() as f64, samples.into_iter().max().unwrap())
-    };
-    let (_, first_max) = measure(Duration::from_secs(3));
-    let before = offered.load(Ordering::Relaxed);
-    let (mean, max) = measure(PHASE);
-    let per_s = (offered.load(Ordering::Relaxed) - before) / PHASE.as_secs();
-    println!("limit 100, {per_s} offered: mean {mean:.1}, maximum {max}; maximum in the first 3 s {first_max}");
-    fleet.nodes[4].kill();
-    let killed = Instant::now();
-    measure(Duration::from_millis(1_500));
-    while measure(Duration::from_millis(250)).0 < 95.0 && killed.elapsed().as_secs() <= 15 {}
-    let (returned, (mean_after, _)) = (killed.elapsed(), measure(PHASE / 2));
-    println!("a node is killed: its places are back after {returned:.1?}; then mean {mean_after:.1}");
-    assert!([mean, mean_after].iter().all(|mean| (95.0..=105.0).contains(mean)));
-    assert!(returned <= Duration::from_secs(15));
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures times, and accuracy at 1,000 requests per second"]
+    fn five_nodes_with_ten_times_the_load_keep_100_requests_in_progress() {
+        const PHASE: Duration = Duration::from_secs(6);
+        let running = Arc::new(AtomicU64::new(0));
+        let counted = running.clone();
+        let backend = Backend::with_handler(move |mut stream| {
+            let mut reader = BufReader::new(stream.try_clone().unwrap());
+            while read_head(&mut reader).is_some() {
+                counted.fetch_add(1, Ordering::SeqCst);
+                // From 0.5 to 1.5 s.
+                thread::sleep(Duration::from_millis(500 + (uuid::Uuid::new_v4().as_u128() % 1_000) as u64));
+                counted.fetch_sub(1, Ordering::SeqCst);
+                let _ = stream.write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n");
+            }
+        });
+        let mut fleet = Fleet::start_delayed(5, 75);
+        add_limit(&fleet.nodes[0], &backend.url(), json!({"limit": 100, "limit_by": "service", "policy": "cluster"}));
+        let (runtime, offered) = (tokio::runtime::Runtime::new().unwrap(), Arc::new(AtomicU64::new(0)));
+        fleet.nodes.iter().for_each(|node| drop(runtime.spawn(offer(node.proxy, 200, offered.clone()))));
+        // Returns the mean and the maximum of the requests at the backend.
+        let measure = |duration: Duration| {
+            let (start, mut samples) = (Instant::now(), Vec::new());
+            while start.elapsed() < duration {
+                samples.push(running.load(Ordering::SeqCst));
+                thread::sleep(Duration::from_millis(5));
+            }
+            (samples.iter().sum::<u64>() as f64 / samples.len() as f64, samples.into_iter().max().unwrap())
+        };
+        let (_, first_max) = measure(Duration::from_secs(3));
+        let before = offered.load(Ordering::Relaxed);
+        let (mean, max) = measure(PHASE);
+        let per_s = (offered.load(Ordering::Relaxed) - before) / PHASE.as_secs();
+        println!("limit 100, {per_s} offered: mean {mean:.1}, maximum {max}; maximum in the first 3 s {first_max}");
+        fleet.nodes[4].kill();
+        let killed = Instant::now();
+        measure(Duration::from_millis(1_500));
+        while measure(Duration::from_millis(250)).0 < 95.0 && killed.elapsed().as_secs() <= 15 {}
+        let (returned, (mean_after, _)) = (killed.elapsed(), measure(PHASE / 2));
+        println!("a node is killed: its places are back after {returned:.1?}; then mean {mean_after:.1}");
+        assert!([mean, mean_after].iter().all(|mean| (95.0..=105.0).contains(mean)));
+        assert!(returned <= Duration::from_secs(15));
+    }
 }

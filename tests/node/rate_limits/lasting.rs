@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -10,17 +10,14 @@ use tidegate::cluster::core::count_book::{CountBook, MergeRules};
 
 use crate::harness::fleet::{Fleet, SECRET};
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, OnDrop, START_LIMIT, settings_of};
+use crate::harness::process::{Node, OnDrop, START_LIMIT, released_program, settings_of};
 use crate::harness::relay::Link;
-use crate::harness::skip;
 use crate::scenario::client::Client;
 
 pub const QUOTA: usize = 300;
 const OTHER_SECRET: &str = "0b7e1c54d9a2f6803e5d7c19b4a8f2067d3e9c51a6b0f48e2c7d5913a8e6f0b4";
 /// Delay of each link in ms, in one direction.
 const ONE_WAY_DELAY_MS: u64 = 60;
-/// Environment variable with the path of the program of the previous release.
-pub const RELEASED_PROGRAM: &str = "RELEASED_PROGRAM";
 
 /// Returns a configuration whose only route admits `quota` requests a year, and answers them itself.
 fn configuration(policy: &str, quota: usize) -> Value {
@@ -136,16 +133,24 @@ fn a_single_node_keeps_its_quota_with_every_policy() {
 
 #[test]
 fn a_killed_node_keeps_what_it_has_saved_although_the_file_ends_within_a_book() {
+    kill_a_node_after_it_has_saved();
+}
+
+/// Returns the time from the last admission until the counts are on the disk.
+fn kill_a_node_after_it_has_saved() -> Duration {
     let mut nodes = [Node::started([("database", "embedded")])];
     configure(&nodes[0], "local", QUOTA);
     assert_eq!(admitted(&nodes, 200), 200);
-    nodes[0].wait_for("the counts are not saved", Duration::from_secs(5), |node| sum_on_disk(node) == 200);
+    let start = Instant::now();
+    nodes[0].wait_for("the counts are not saved", START_LIMIT, |node| sum_on_disk(node) == 200);
+    let took = start.elapsed();
     nodes[0].kill();
     let file = nodes[0].prefix().join("counts");
     std::fs::write(&file, [std::fs::read(&file).unwrap(), vec![99, 0, 0]].concat()).unwrap();
     start_all(&mut nodes);
     nodes[0].wait_for_log("the record is incomplete");
     assert_eq!(admitted(&nodes, 120), 100);
+    took
 }
 
 #[test]
@@ -212,6 +217,11 @@ fn three_nodes_keep_a_quota_when_all_restart_and_when_new_nodes_get_a_new_secret
 /// With four nodes, one keeps no connection to the database.
 #[test]
 fn new_nodes_with_a_new_secret_continue_the_quota_of_stopped_and_of_killed_ones() {
+    replace_stopped_and_killed_nodes();
+}
+
+/// Returns the time from the last admission before the kill until the counts are in the database.
+fn replace_stopped_and_killed_nodes() -> Duration {
     let database = Server::shared().create_database();
     let mut fleet = fleet(4, &settings_of(&database));
     start_with_quota(&mut fleet, QUOTA);
@@ -220,8 +230,7 @@ fn new_nodes_with_a_new_secret_continue_the_quota_of_stopped_and_of_killed_ones(
     fleet.nodes.iter_mut().for_each(replace);
     start_all(&mut fleet.nodes);
     assert_eq!(admitted(&fleet.nodes, 100), 100);
-    let elapsed =
-        fleet.until_within(Duration::from_secs(5), "the counts are not stored", |_| sum_in_database(&database) == 200);
+    let elapsed = fleet.until("the counts are not stored", |_| sum_in_database(&database) == 200);
     println!("the last admission was in the database after {elapsed:?}");
     for node in &mut fleet.nodes {
         node.kill();
@@ -230,6 +239,7 @@ fn new_nodes_with_a_new_secret_continue_the_quota_of_stopped_and_of_killed_ones(
     }
     start_all(&mut fleet.nodes);
     assert_eq!(admitted(&fleet.nodes[3..], 120), 100);
+    elapsed
 }
 
 #[test]
@@ -269,38 +279,58 @@ fn admitted_while_rolling(fleet: &mut Fleet, change: impl Fn(&mut Node)) -> usiz
     })
 }
 
-#[test]
-#[ignore = "needs a machine that is not overloaded"]
-fn a_rolling_restart_under_load_admits_at_most_two_more() {
-    // The quota runs out before, during and after the restarts.
-    for quota in [30, 100, 600] {
-        let mut fleet = fleet(3, &[]);
-        start_with_quota(&mut fleet, quota);
-        let admitted = admitted_while_rolling(&mut fleet, |_| {});
-        println!("rolling restart: {admitted} of {quota} admitted");
-        assert!((quota * 95 / 100..=quota + 2).contains(&admitted), "{admitted} of {quota}");
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures times"]
+    fn counts_are_on_the_disk_within_5_s() {
+        let took = kill_a_node_after_it_has_saved();
+        assert!(took < Duration::from_secs(5), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn counts_are_in_the_database_within_5_s() {
+        let took = replace_stopped_and_killed_nodes();
+        assert!(took < Duration::from_secs(5), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "measures accuracy, which needs an idle machine"]
+    fn a_rolling_restart_under_load_admits_at_most_two_more() {
+        // The quota runs out before, during and after the restarts.
+        for quota in [30, 100, 600] {
+            let mut fleet = fleet(3, &[]);
+            start_with_quota(&mut fleet, quota);
+            let admitted = admitted_while_rolling(&mut fleet, |_| {});
+            println!("rolling restart: {admitted} of {quota} admitted");
+            assert!((quota * 95 / 100..=quota + 2).contains(&admitted), "{admitted} of {quota}");
+        }
     }
 }
 
-#[test]
-#[ignore = "needs the program of the previous release in RELEASED_PROGRAM"]
-fn nodes_of_the_previous_release_share_a_quota_and_pass_it_on() {
-    let Some(released) = std::env::var_os(RELEASED_PROGRAM) else {
-        return skip::without_outside_data("RELEASED_PROGRAM is not set");
-    };
-    let mut fleet = fleet(3, &[]);
-    fleet.nodes.iter_mut().for_each(|node| node.program = Some(released.clone()));
-    start_with_quota(&mut fleet, QUOTA);
-    for upgraded in 0..3 {
-        assert_eq!(admitted(&fleet.nodes, 60), 60);
-        let expected = 60 * (upgraded as u64 + 1);
-        fleet.until("the nodes count differently", |fleet| fleet.nodes.iter().all(|node| listed(node) == expected));
-        fleet.nodes[upgraded].stop(START_LIMIT);
-        fleet.nodes[upgraded].program = None;
-        start_all(&mut fleet.nodes[upgraded..=upgraded]);
-        fleet.until("the counts are not saved", |fleet| sum_on_disk(&fleet.nodes[upgraded]) == expected);
+mod upgrade {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the program of the previous release"]
+    fn nodes_of_the_previous_release_share_a_quota_and_pass_it_on() {
+        let released = released_program();
+        let mut fleet = fleet(3, &[]);
+        fleet.nodes.iter_mut().for_each(|node| node.program = Some(released.clone()));
+        start_with_quota(&mut fleet, QUOTA);
+        for upgraded in 0..3 {
+            assert_eq!(admitted(&fleet.nodes, 60), 60);
+            let expected = 60 * (upgraded as u64 + 1);
+            fleet.until("the nodes count differently", |fleet| fleet.nodes.iter().all(|node| listed(node) == expected));
+            fleet.nodes[upgraded].stop(START_LIMIT);
+            fleet.nodes[upgraded].program = None;
+            start_all(&mut fleet.nodes[upgraded..=upgraded]);
+            fleet.until("the counts are not saved", |fleet| sum_on_disk(&fleet.nodes[upgraded]) == expected);
+        }
+        stop_all(&mut fleet.nodes);
+        start_all(&mut fleet.nodes);
+        assert_eq!(admitted(&fleet.nodes[..1], 150), 120);
     }
-    stop_all(&mut fleet.nodes);
-    start_all(&mut fleet.nodes);
-    assert_eq!(admitted(&fleet.nodes[..1], 150), 120);
 }

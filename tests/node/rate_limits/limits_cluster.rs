@@ -1,7 +1,6 @@
 //! Rate limits shared by five nodes with a round trip of 150 ms: accuracy, partitions and crashes.
 //!
-//! The tests print their measurements: `cargo test --release --test node limits_cluster -- --nocapture`, with
-//! `--include-ignored` for the partition of one minute.
+//! The tests print their measurements.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,7 +12,7 @@ use serde_json::{Value, json};
 use crate::cluster::is_reached_indirectly;
 use crate::harness::backend::Backend;
 use crate::harness::clock::{HOUR, MINUTE};
-use crate::harness::fleet::{Fleet, node_name, time_limit};
+use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::process::OnDrop;
 use crate::harness::relay::Link;
 use crate::scenario::client::Client;
@@ -135,11 +134,15 @@ fn counts_bytes_sent(fleet: &Fleet) -> f64 {
 
 #[test]
 fn five_nodes_admit_600_per_minute_of_ten_times_as_many_requests() {
+    overload_a_limit_per_minute(Duration::from_secs(25));
+}
+
+/// Sends ten times the rate of the limit for `length` from the start of a window.
+fn overload_a_limit_per_minute(length: Duration) {
     let backend = Backend::responding_ok();
     let fleet = start_limited_fleet(NODES, &backend, limit_by_header("minute", 600));
     // Requests from the setup must not count in the window under test.
     let start = fleet.clock.next_window(MINUTE);
-    let length = Duration::from_secs(if cfg!(debug_assertions) { 25 } else { 58 });
     let results = send_load(&fleet, 20.0, start + length);
     let RequestCounts { admitted, refused, lost } = sum(&results);
     println!("minute=600, {admitted} of {} admitted on five nodes, 150 ms round trip", admitted + refused);
@@ -147,55 +150,11 @@ fn five_nodes_admit_600_per_minute_of_ten_times_as_many_requests() {
     assert!((594..=606).contains(&admitted), "{results:?}");
 }
 
-#[test]
-#[ignore = "takes more than a minute"]
-fn a_limit_holds_between_two_nodes_without_a_connection() {
-    let backend = Backend::responding_ok();
-    let fleet = start_limited_fleet(NODES, &backend, limit_by_header("minute", 600));
-    fleet.relay.cut(0, 2);
-    let are_indirect = |fleet: &Fleet| is_reached_indirectly(fleet, 0, 2) && is_reached_indirectly(fleet, 2, 0);
-    fleet.until("the cut is not detected", are_indirect);
-    let end = fleet.clock.next_window(MINUTE) + Duration::from_secs(58);
-    let results = thread::scope(|scope| {
-        let load = scope.spawn(|| send_load_to(&fleet, &[0, 2], "all", 50.0, end));
-        while !load.is_finished() {
-            assert!(are_indirect(&fleet), "{}\n{}", fleet.cluster_view(0), fleet.cluster_view(2));
-            thread::sleep(Duration::from_millis(100));
-        }
-        load.join().unwrap()
-    });
-    let RequestCounts { admitted, refused, lost } = sum(&results);
-    println!("minute=600 at both ends of a cut link: {admitted} of {} admitted", admitted + refused);
-    assert_eq!(lost, 0);
-    assert!((594..=606).contains(&admitted), "{results:?}");
-
-    let (start, other) = (Instant::now(), &fleet.nodes[2]);
-    let plugin = json!({ "name": "request-termination", "config": { "status_code": 418 } });
-    assert_eq!(fleet.admin(0, "POST", "/plugins", plugin).status, 201);
-    fleet.until("the change does not arrive", |_| other.get(other.proxy, "/").unwrap().status == 418);
-    println!("a write at one end was in effect at the other after {:?}", start.elapsed());
-    assert!(start.elapsed() <= time_limit(400));
-}
-
 /// Starts three nodes with a round trip of 100 ms and a limit per hour, in a window that lasts for another minute.
 fn start_hourly_fleet(backend: &Backend, limit: u64) -> Fleet {
     let fleet = with_limit(Fleet::start_delayed(3, 50), backend, limit_by_header("hour", limit));
     fleet.clock.reserve(MINUTE, HOUR);
     fleet
-}
-
-#[test]
-#[cfg_attr(debug_assertions, ignore = "needs a release build")]
-fn a_rush_on_three_nodes_hardly_exceeds_an_unused_limit() {
-    let backend = Backend::responding_ok();
-    let fleet = start_hourly_fleet(&backend, 100);
-    let rush = |run: usize| {
-        let end = fleet.clock.next_window(Duration::from_secs(2)) + Duration::from_millis(502);
-        sum(&send_load_to(&fleet, &[0, 1, 2], &format!("rush-{run}"), 200.0, end)).admitted
-    };
-    let admitted: Vec<u64> = (0..10).map(rush).collect();
-    println!("hour=100, 300 requests within 0.5 s at three nodes: admitted {admitted:?}");
-    assert!((970..=1_040).contains(&admitted.iter().sum::<u64>()) && admitted.iter().all(|count| *count <= 108));
 }
 
 #[test]
@@ -214,7 +173,12 @@ fn a_node_that_stops_reports_every_admitted_request() {
 }
 
 #[test]
-fn the_remaining_requests_are_right_on_other_nodes_within_a_second() {
+fn the_remaining_requests_are_right_on_other_nodes() {
+    count_on_another_node();
+}
+
+/// Returns the longest time until the requests of one node count on another one.
+fn count_on_another_node() -> Duration {
     let backend = Backend::responding_ok();
     let fleet = start_hourly_fleet(&backend, 100);
     let (mut client, mut counts) = (Client::new(fleet.nodes[0].proxy, false), RequestCounts::default());
@@ -227,29 +191,12 @@ fn the_remaining_requests_are_right_on_other_nodes_within_a_second() {
     let response = Client::new(fleet.nodes[1].proxy, false).request("GET", "/", &headers, b"", WAIT_MAX).unwrap();
     assert_eq!(response.header("ratelimit-remaining"), Some(&*(99 - counts.admitted).to_string()));
     println!("hour=100: 3 % of the limit were counted on another node after at most {slowest:?}");
-    assert!(slowest <= time_limit(1_000));
+    slowest
 }
 
-/// Ignored in debug builds: five of them cannot serve 2,000 requests per second on a small machine.
-#[test]
-#[cfg_attr(debug_assertions, ignore = "needs a release build")]
-fn five_nodes_admit_200_per_second_of_ten_times_as_many_requests() {
-    let backend = Backend::responding_ok();
-    let fleet = start_limited_fleet(NODES, &backend, limit_by_header("second", 200));
-    // Forecasts need one or two windows of history.
-    send_load(&fleet, 400.0, Instant::now() + Duration::from_secs(3));
-    let (start, windows) = (fleet.clock.next_window(Duration::from_secs(1)), 30);
-    let results = send_load(&fleet, 400.0, start + Duration::from_secs(windows));
-    let RequestCounts { admitted, refused, lost } = sum(&results);
-    let mean = admitted as f64 / windows as f64;
-    println!("second=200, mean of {windows} windows {mean:.1}, offered {:.0}", (admitted + refused) as f64 / 30.0);
-    assert_eq!(lost, 0);
-    assert!((180.0..=220.0).contains(&mean), "{results:?}");
-}
-
-/// Both sides of a partition count separately for `length`. Afterwards all nodes must have equal counts within a
-/// second, for at most twice the bytes of the state.
-fn partition(length: Duration) {
+/// Both sides of a partition count separately for `length`. Afterwards all nodes must have equal counts, for at
+/// most twice the bytes of the state. Returns the time until the counts are equal.
+fn partition(length: Duration) -> Duration {
     const NAMES: u64 = 100;
     const PER_NAME: u64 = 8;
     let backend = Backend::responding_ok();
@@ -290,19 +237,13 @@ fn partition(length: Duration) {
     println!(
         "partition of at least {length:?}: equal counts {took:?} after it healed, {sent} bytes sent, state of {state} bytes"
     );
-    assert!(took <= time_limit(1_000), "{took:?}");
     assert!(sent <= 2.0 * state, "{sent} bytes for a state of {state}");
+    took
 }
 
 #[test]
 fn counts_converge_after_a_partition() {
     partition(Duration::from_secs(9));
-}
-
-#[test]
-#[ignore = "takes more than a minute"]
-fn counts_converge_after_a_partition_of_one_minute() {
-    partition(Duration::from_secs(60));
 }
 
 #[test]
@@ -352,4 +293,90 @@ fn a_crash_within_a_window_counts_no_request_twice() {
     println!("crash: {admitted} admitted, {found} counted; peers had {counted_before_kill} at the time of the kill");
     // A request that was counted may have lost its response in the crash.
     assert!(found <= admitted + during.lost, "{found} counted, but {admitted} admitted");
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures accuracy for a minute"]
+    fn five_nodes_admit_600_in_a_whole_minute_of_ten_times_as_many_requests() {
+        overload_a_limit_per_minute(Duration::from_secs(58));
+    }
+
+    #[test]
+    #[ignore = "measures times, and accuracy for a minute"]
+    fn a_limit_holds_between_two_nodes_without_a_connection() {
+        let backend = Backend::responding_ok();
+        let fleet = start_limited_fleet(NODES, &backend, limit_by_header("minute", 600));
+        fleet.relay.cut(0, 2);
+        let are_indirect = |fleet: &Fleet| is_reached_indirectly(fleet, 0, 2) && is_reached_indirectly(fleet, 2, 0);
+        fleet.until("the cut is not detected", are_indirect);
+        let end = fleet.clock.next_window(MINUTE) + Duration::from_secs(58);
+        let results = thread::scope(|scope| {
+            let load = scope.spawn(|| send_load_to(&fleet, &[0, 2], "all", 50.0, end));
+            while !load.is_finished() {
+                assert!(are_indirect(&fleet), "{}\n{}", fleet.cluster_view(0), fleet.cluster_view(2));
+                thread::sleep(Duration::from_millis(100));
+            }
+            load.join().unwrap()
+        });
+        let RequestCounts { admitted, refused, lost } = sum(&results);
+        println!("minute=600 at both ends of a cut link: {admitted} of {} admitted", admitted + refused);
+        assert_eq!(lost, 0);
+        assert!((594..=606).contains(&admitted), "{results:?}");
+
+        let (start, other) = (Instant::now(), &fleet.nodes[2]);
+        let plugin = json!({ "name": "request-termination", "config": { "status_code": 418 } });
+        assert_eq!(fleet.admin(0, "POST", "/plugins", plugin).status, 201);
+        fleet.until("the change does not arrive", |_| other.get(other.proxy, "/").unwrap().status == 418);
+        println!("a write at one end was in effect at the other after {:?}", start.elapsed());
+        assert!(start.elapsed() <= Duration::from_millis(400));
+    }
+
+    #[test]
+    #[ignore = "measures accuracy at 600 requests per second"]
+    fn a_rush_on_three_nodes_hardly_exceeds_an_unused_limit() {
+        let backend = Backend::responding_ok();
+        let fleet = start_hourly_fleet(&backend, 100);
+        let rush = |run: usize| {
+            let end = fleet.clock.next_window(Duration::from_secs(2)) + Duration::from_millis(502);
+            sum(&send_load_to(&fleet, &[0, 1, 2], &format!("rush-{run}"), 200.0, end)).admitted
+        };
+        let admitted: Vec<u64> = (0..10).map(rush).collect();
+        println!("hour=100, 300 requests within 0.5 s at three nodes: admitted {admitted:?}");
+        assert!((970..=1_040).contains(&admitted.iter().sum::<u64>()) && admitted.iter().all(|count| *count <= 108));
+    }
+
+    #[test]
+    #[ignore = "measures accuracy at 2,000 requests per second"]
+    fn five_nodes_admit_200_per_second_of_ten_times_as_many_requests() {
+        let backend = Backend::responding_ok();
+        let fleet = start_limited_fleet(NODES, &backend, limit_by_header("second", 200));
+        // Forecasts need one or two windows of history.
+        send_load(&fleet, 400.0, Instant::now() + Duration::from_secs(3));
+        let (start, windows) = (fleet.clock.next_window(Duration::from_secs(1)), 30);
+        let results = send_load(&fleet, 400.0, start + Duration::from_secs(windows));
+        let RequestCounts { admitted, refused, lost } = sum(&results);
+        let mean = admitted as f64 / windows as f64;
+        println!("second=200, mean of {windows} windows {mean:.1}, offered {:.0}", (admitted + refused) as f64 / 30.0);
+        assert_eq!(lost, 0);
+        assert!((180.0..=220.0).contains(&mean), "{results:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn the_remaining_requests_are_right_on_other_nodes_within_a_second() {
+        let took = count_on_another_node();
+        assert!(took <= Duration::from_secs(1), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "measures times"]
+    fn counts_converge_within_a_second_after_a_partition() {
+        for length_s in [9, 60] {
+            let took = partition(Duration::from_secs(length_s));
+            assert!(took <= Duration::from_secs(1), "{took:?}");
+        }
+    }
 }

@@ -189,9 +189,6 @@ fn deploy_across_month_end(fleet: &mut Fleet, end: Duration) {
 
 #[test]
 fn both_months_equal_what_the_service_received_after_a_deployment_without_the_database() {
-    if !Clock::is_movable() {
-        return;
-    }
     let (database, (backend, received)) = (Server::shared().create_database(), service());
     let mut settings = settings_of(&database);
     let port = &mut settings.iter_mut().find(|(name, _)| name == "pg_port").unwrap().1;
@@ -243,9 +240,6 @@ fn both_months_equal_what_the_service_received_after_a_deployment_without_the_da
 
 #[test]
 fn a_killed_node_keeps_the_period_open_until_it_is_removed() {
-    if !Clock::is_movable() {
-        return;
-    }
     let ((backend, _), mut fleet) = (service(), fleet(2, &[]));
     let (_, months) = approach_month_end(&fleet.clock, 1_800);
     start_all(&mut fleet.nodes);

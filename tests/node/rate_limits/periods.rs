@@ -52,9 +52,6 @@ fn restart_on(node: &mut Node, month: i8, day: i8) {
 }
 
 fn writes_keep_the_periods(settings: &[(String, String)]) {
-    if !Clock::is_movable() {
-        return;
-    }
     let backend = Backend::responding_ok();
     let mut fleet = Fleet::new(2, |_| settings.to_vec());
     move_to(&fleet.clock, 3, 9);
@@ -120,9 +117,6 @@ fn writes_to_postgres_keep_the_periods() {
 
 #[test]
 fn restarts_reloads_and_new_nodes_without_a_store_keep_the_periods() {
-    if !Clock::is_movable() {
-        return;
-    }
     let backend = Backend::responding_ok();
     let files = ["billing-day:5", "billing-day:20"].map(|tag| file(&backend, tag));
     let mut fleet = Fleet::new(2, |node| without_store(&files[node]));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::clock::{Clock, HOUR};
+use crate::harness::clock::HOUR;
 use crate::harness::process::Node;
 use crate::scenario::client::Response;
 
@@ -94,14 +94,12 @@ fn plans_are_counted_shown_and_corrected() {
     assert_eq!(shop.usage("used"), [11, 4]);
     assert_eq!(shop.statuses(["/five", "/five", "/five"]), [200, 200, 429]);
 
-    if Clock::is_movable() {
-        let end_s = shop.usage("window_end")[0];
-        shop.0.clock.set_offset(Duration::from_secs(end_s + 1) - std::time::UNIX_EPOCH.elapsed().unwrap());
-        shop.0.wait_for("the next period admits nothing", WAIT_MAX, |node| {
-            node.get(node.proxy, "/five?apikey=ann").is_ok_and(|response| response.status == 200)
-        });
-        assert_eq!((shop.usage("window_start")[0], shop.usage("used")[0]), (end_s, 4));
-    }
+    let end_s = shop.usage("window_end")[0];
+    shop.0.clock.set_offset(Duration::from_secs(end_s + 1) - std::time::UNIX_EPOCH.elapsed().unwrap());
+    shop.0.wait_for("the next period admits nothing", WAIT_MAX, |node| {
+        node.get(node.proxy, "/five?apikey=ann").is_ok_and(|response| response.status == 200)
+    });
+    assert_eq!((shop.usage("window_start")[0], shop.usage("used")[0]), (end_s, 4));
 
     shop.0.admin_ok("DELETE", "/consumers/ann", &Value::Null);
     assert_eq!(shop.statuses(["/usage"]), [401]);

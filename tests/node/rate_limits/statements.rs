@@ -4,18 +4,24 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use jiff::Timestamp;
 use serde_json::{Value, json};
+use tidegate_limits::meter::entry::{DAY_S, UsageCounts, UsageKey, UsageNames};
+use tidegate_limits::meter::line::UsageLine;
+use tidegate_limits::metering::head::PartDetails;
+use tidegate_limits::metering::part::{PartHead, PartWriter};
+use uuid::Uuid;
 
 use crate::harness::backend::Backend;
 use crate::harness::clock::{Clock, HOUR};
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::{Database, Server};
-use crate::harness::process::{Node, START_LIMIT, settings_of};
+use crate::harness::process::{Node, START_LIMIT, released_program, settings_of};
 use crate::harness::relay::Link;
-use crate::harness::skip;
-use crate::rate_limits::lasting::{RELEASED_PROGRAM, fleet, replace, start_all, stop_all};
+use crate::rate_limits::lasting::{fleet, replace, start_all, stop_all};
 
 const COLUMNS: [&str; 10] =
     ["username", "plan", "limit_name", "starts_at", "ends_at", "included", "credited", "used", "excess", "final"];
+/// The start of the note about usage that was recorded without its limits.
+const WITHOUT_STATEMENTS: &str = "a release without statements";
 
 fn write(node: &Node, method: &str, path: &str, body: Value) -> Value {
     node.admin_ok(method, &format!("{path}?wait=all&timeout_ms=30000"), &body)
@@ -187,9 +193,6 @@ fn expect_folded(fleet: &Fleet, year: i16) {
 
 #[test]
 fn new_nodes_read_a_month_from_postgres_13_months_later() {
-    if !Clock::is_movable() {
-        return;
-    }
     let (database, backend, year) = (Server::shared().create_database(), Backend::responding_ok(), next_year());
     let mut fleet = fleet(2, &settings_of(&database));
     let expected = serve_june(&mut fleet, &backend, year);
@@ -213,9 +216,6 @@ fn new_nodes_read_a_month_from_postgres_13_months_later() {
 
 #[test]
 fn new_nodes_read_a_month_from_their_peers_13_months_later() {
-    if !Clock::is_movable() {
-        return;
-    }
     let (mut fleet, backend, year) = (fleet(2, &[]), Backend::responding_ok(), next_year());
     let expected = serve_june(&mut fleet, &backend, year);
     resume_at(&mut fleet, &format!("{}-07-31T12:00:00Z", year + 1));
@@ -293,9 +293,6 @@ fn operators_read_a_customer_by_its_present_custom_id_in_every_form() {
 
 #[test]
 fn a_month_that_has_partly_expired_is_not_exported() {
-    if !Clock::is_movable() {
-        return;
-    }
     let (backend, year) = (Backend::responding_ok(), next_year());
     let node = Node::new([("database", "embedded"), ("usage_retention_days", "7")]);
     set_time(&node.clock, &format!("{year}-01-10T12:00:00Z"));
@@ -318,38 +315,83 @@ fn a_month_that_has_partly_expired_is_not_exported() {
 }
 
 #[test]
-#[ignore = "needs the program of the previous release"]
-fn usage_and_credits_of_the_previous_release_count_in_the_running_period() {
-    let Some(released) = std::env::var_os(RELEASED_PROGRAM) else {
-        return skip::without_outside_data("RELEASED_PROGRAM is not set");
-    };
-    let (database, backend) = (Server::shared().create_database(), Backend::responding_ok());
-    for settings in [Vec::new(), settings_of(&database)] {
-        let mut fleet = fleet(2, &settings);
-        fleet.nodes.iter_mut().for_each(|node| node.program = Some(released.clone()));
-        start_all(&mut fleet.nodes);
-        fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
-        publish(&fleet.nodes[0], &backend);
-        add_plan(&fleet.nodes[0], "free", 5, "UTC", "calendar");
-        add_customer(&fleet.nodes[0], "ann", "free");
-        call(&fleet.nodes, "ann", 10, 2);
-        credit(&fleet.nodes[0], "ann", 7);
+fn usage_of_a_release_without_statements_counts_in_the_running_period() {
+    let backend = Backend::responding_ok();
+    let node = Node::new([("database", "embedded")]);
+    set_time(&node.clock, &format!("{}-01-10T12:00:00Z", next_year()));
+    let mut node = node.into_ready();
+    publish(&node, &backend);
+    add_plan(&node, "free", 5, "UTC", "calendar");
+    add_customer(&node, "ann", "free");
+    call(std::slice::from_ref(&node), "ann", 1, 2);
+    credit(&node, "ann", 7);
+    let consumer = read(&node, "/consumers/ann")["id"].as_str().unwrap().parse().unwrap();
 
-        for (upgraded, units) in [(0, 22), (1, 24)] {
-            fleet.nodes[upgraded].stop(START_LIMIT);
-            fleet.nodes[upgraded].program = None;
-            start_all(&mut fleet.nodes[upgraded..=upgraded]);
+    node.stop(START_LIMIT);
+    write_part_without_details(&node, consumer, 20);
+    let list = read(&node.into_ready(), "/usage/statements");
+    assert_eq!(json!([list["data"][0]["used"], list["data"][0]["credited"]]), json!([22, 7]), "{list}");
+    assert!(list["notes"].to_string().contains(WITHOUT_STATEMENTS), "{list}");
+}
+
+/// Adds usage of yesterday to the disk of a stopped node, as a release without statements records it.
+fn write_part_without_details(node: &Node, consumer: Uuid, units: u64) {
+    let key = UsageKey { consumer, credential: Uuid::nil(), service: Uuid::max() };
+    let mut line = UsageLine::new(key, None, UsageNames::default(), 0);
+    line.add(12, &UsageCounts { requests: 1, units, ..UsageCounts::default() }.into());
+    let mut writer = PartWriter::default();
+    writer.add_sorted([line]);
+
+    let today = node.clock.now().as_secs() / DAY_S;
+    let head = PartHead {
+        day: today as u32 - 1,
+        node_id: "older".to_owned(),
+        region: "fra".to_owned(),
+        version: 1,
+        closed_s: today * DAY_S,
+        has_ended: true,
+        ..PartHead::default()
+    };
+    let path = node.prefix().join("usage").join(head.id().file_name());
+    std::fs::write(path, writer.into_bytes(head, PartDetails::default())).unwrap();
+}
+
+mod upgrade {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the program of the previous release"]
+    fn usage_and_credits_of_the_previous_release_count_in_the_running_period() {
+        let released = released_program();
+        let (database, backend) = (Server::shared().create_database(), Backend::responding_ok());
+        for settings in [Vec::new(), settings_of(&database)] {
+            let mut fleet = fleet(2, &settings);
+            fleet.clock.reserve(HOUR / 20, HOUR);
+            fleet.nodes.iter_mut().for_each(|node| node.program = Some(released.clone()));
+            start_all(&mut fleet.nodes);
             fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
-            call(&fleet.nodes, "ann", 1, 2);
-            for node in &fleet.nodes {
-                assert_eq!(read(node, "/usage/report")["data"][0]["units"], units);
+            publish(&fleet.nodes[0], &backend);
+            add_plan(&fleet.nodes[0], "free", 5, "UTC", "calendar");
+            add_customer(&fleet.nodes[0], "ann", "free");
+            call(&fleet.nodes, "ann", 10, 2);
+            credit(&fleet.nodes[0], "ann", 7);
+
+            for (upgraded, units) in [(0, 22), (1, 24)] {
+                fleet.nodes[upgraded].stop(START_LIMIT);
+                fleet.nodes[upgraded].program = None;
+                start_all(&mut fleet.nodes[upgraded..=upgraded]);
+                fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+                call(&fleet.nodes, "ann", 1, 2);
+                for node in &fleet.nodes {
+                    assert_eq!(read(node, "/usage/report")["data"][0]["units"], units);
+                }
+                let list = read(&fleet.nodes[upgraded], "/usage/statements");
+                assert_eq!(json!([list["data"][0]["used"], list["data"][0]["credited"]]), json!([units, 7]), "{list}");
+                assert!(!list["notes"].to_string().contains(WITHOUT_STATEMENTS), "{list}");
             }
-            let list = read(&fleet.nodes[upgraded], "/usage/statements");
-            assert_eq!(json!([list["data"][0]["used"], list["data"][0]["credited"]]), json!([units, 7]), "{list}");
-            assert!(list["notes"].to_string().contains("a release without statements"), "{list}");
-        }
-        if !settings.is_empty() {
-            fleet.until("the view differs", |fleet| view(&database, "now") == statements(&fleet.nodes[0], "").0);
+            if !settings.is_empty() {
+                fleet.until("the view differs", |fleet| view(&database, "now") == statements(&fleet.nodes[0], "").0);
+            }
         }
     }
 }

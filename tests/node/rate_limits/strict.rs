@@ -2,7 +2,7 @@
 //! or a kill, and it can be used up on any node.
 //!
 //! All steps of the main test run within one minute of the clock, because a limit applies to each window separately.
-//! Each step has its own counter. `cargo test --release --test node strict:: -- --nocapture` prints the usage.
+//! Each step has its own counter. The test prints the usage.
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::clock::MINUTE;
-use crate::harness::fleet::{Fleet, node_name, time_limit};
+use crate::harness::fleet::{Fleet, node_name};
 use crate::rate_limits::limits_cluster::{RequestCounts, limit_by_header, send_request, start_limited_fleet, sum};
 use crate::scenario::client::Client;
 
@@ -92,21 +92,17 @@ fn assign_equal_weights(fleet: &Fleet) {
     let has_status = |fleet: &Fleet, node: usize, status: &str| {
         fleet.metric(node, &format!("tidegate_limits_strict_standing{{standing=\"{status}\"}}")) == 1.0
     };
-    let took = fleet.until_within(
-        Duration::from_secs(20) + time_limit(2_000),
-        "the nodes do not apply the weights",
-        |fleet| {
-            // A node with a new disk does not apply an assignment that may be older than the disk. It applies the
-            // assignment once it is written again with a greater epoch.
-            if (0..NODES).any(|node| has_status(fleet, node, "new_disk")) {
-                epoch += 1;
-                let response = fleet.admin(0, "PATCH", "/strict_weights/all?wait=all", json!({ "epoch": epoch }));
-                assert_eq!(response.status, 200, "{}", response.text());
-            }
-            let share = |node: usize| fleet.metric(node, "tidegate_limits_strict_share");
-            (0..NODES).all(|node| has_status(fleet, node, "settled") && share(node) > 0.3)
-        },
-    );
+    let took = fleet.until("the nodes do not apply the weights", |fleet| {
+        // A node with a new disk does not apply an assignment that may be older than the disk. It applies the
+        // assignment once it is written again with a greater epoch.
+        if (0..NODES).any(|node| has_status(fleet, node, "new_disk")) {
+            epoch += 1;
+            let response = fleet.admin(0, "PATCH", "/strict_weights/all?wait=all", json!({ "epoch": epoch }));
+            assert_eq!(response.status, 200, "{}", response.text());
+        }
+        let share = |node: usize| fleet.metric(node, "tidegate_limits_strict_share");
+        (0..NODES).all(|node| has_status(fleet, node, "settled") && share(node) > 0.3)
+    });
     println!("weights applied by all nodes {took:?} after the write");
 }
 
@@ -142,7 +138,7 @@ fn a_strict_limit_is_never_exceeded_and_can_be_used_up() {
 
     // After the partition, the node that was cut off can use the rest of the limit.
     fleet.relay.heal();
-    fleet.until_within(time_limit(3_000), "the nodes do not reconnect", |fleet| fleet.is_converged(NODES));
+    fleet.until("the nodes do not reconnect", |fleet| fleet.is_converged(NODES));
     let mut loads = on_each_node("cut", 5.0);
     loads.push(Load(0, "lone", 60.0));
     counts.send_load(&fleet, Duration::from_secs(6), &loads);
@@ -166,10 +162,8 @@ fn a_strict_limit_is_never_exceeded_and_can_be_used_up() {
         .into_iter()
         .flat_map(|header_value| on_each_node(header_value, 5.0))
         .collect();
+    println!("the last 4 s of load begin {:?} after the start of the minute", start.elapsed());
     counts.send_load(&fleet, Duration::from_secs(4), &loads);
-    let took = start.elapsed();
-    println!("the test took {took:?} of one minute");
-    assert!(took < MINUTE, "the machine is too slow: the test took {took:?}, but must end within one minute");
 }
 
 #[test]

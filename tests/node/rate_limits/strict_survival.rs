@@ -2,17 +2,15 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use std::{env, fs, thread};
+use std::{fs, thread};
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::{Fleet, node_name};
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, OnDrop, settings_of};
-use crate::harness::skip;
+use crate::harness::process::{Node, OnDrop, released_program, settings_of};
 use crate::rate_limits::credits::{embedded, keyed};
-use crate::rate_limits::lasting::RELEASED_PROGRAM;
 use crate::rate_limits::limits_cluster::{RequestCounts, send_request};
 use crate::rate_limits::strict_automatic::{WAIT_MAX, add_limit, admitted, problem, until_settled};
 use crate::scenario::client::Client;
@@ -121,50 +119,6 @@ fn a_new_customer_has_the_whole_quota_after_two_replacements_and_two_crashes() {
     assert!((386..=390).contains(&rest), "{rest}");
 }
 
-#[test]
-#[ignore = "needs the program of the previous release in RELEASED_PROGRAM"]
-fn nodes_of_the_previous_release_pass_a_strict_quota_on_under_load() {
-    let Some(released) = env::var_os(RELEASED_PROGRAM) else {
-        return skip::without_outside_data("RELEASED_PROGRAM is not set");
-    };
-    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
-    let mut fleet = Fleet::new(3, |_| settings_of(&database));
-    fleet.nodes.iter_mut().for_each(|node| node.program = Some(released.clone()));
-    start(&mut fleet, 0..3);
-    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(3));
-    add_limit(&fleet.nodes[0], &backend, "year", 1_000);
-    until_settled(&fleet, &[0, 1, 2]);
-    let mut served = 0;
-    for upgraded in 0..3 {
-        let is_done = AtomicBool::new(false);
-        let load = |proxy| {
-            let (mut client, mut counts) = (Client::new(proxy, false), RequestCounts::default());
-            while !is_done.load(Ordering::Relaxed) && counts.admitted < 150 {
-                send_request(&mut client, "ann", &mut counts);
-                thread::sleep(Duration::from_millis(20));
-            }
-            assert_eq!(counts.lost, 0);
-            counts.admitted
-        };
-        served += thread::scope(|scope| {
-            let others = [1, 2].map(|step| fleet.nodes[(upgraded + step) % 3].proxy);
-            let (clients, done) = (
-                others.map(|proxy| scope.spawn(move || load(proxy))),
-                OnDrop(|| is_done.store(true, Ordering::Relaxed)),
-            );
-            assert_eq!(fleet.nodes[upgraded].stop(WAIT_MAX), Some(0));
-            fleet.nodes[upgraded].program = None;
-            start(&mut fleet, upgraded..upgraded + 1);
-            until_settled(&fleet, &[0, 1, 2]);
-            drop(done);
-            clients.map(|client| client.join().unwrap()).iter().sum::<u64>()
-        });
-    }
-    assert!(served > 0);
-    assert_eq!(fleet.nodes.iter().map(|node| admitted(node, "ann", 1_000)).sum::<u64>(), 1_000 - served);
-    assert_eq!(admitted(&fleet.nodes[0], "bob", 1_010), 1_000);
-}
-
 fn remaining(node: &Node) -> Value {
     node.admin_ok("GET", "/usage?header=X-Who:ann", &Value::Null)["data"][0]["remaining"].clone()
 }
@@ -205,4 +159,50 @@ fn a_credit_that_several_nodes_receive_adds_its_rights_once() {
     };
     fleet.until("the nodes do not have the rights of one credit", |_| rights(0) + rights(1) == 50);
     assert_eq!((admitted(&fleet.nodes[1], "ann", 60), rights(0) + rights(1)), (50, 0));
+}
+
+mod upgrade {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the program of the previous release"]
+    fn nodes_of_the_previous_release_pass_a_strict_quota_on_under_load() {
+        let released = released_program();
+        let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+        let mut fleet = Fleet::new(3, |_| settings_of(&database));
+        fleet.nodes.iter_mut().for_each(|node| node.program = Some(released.clone()));
+        start(&mut fleet, 0..3);
+        fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(3));
+        add_limit(&fleet.nodes[0], &backend, "year", 1_000);
+        until_settled(&fleet, &[0, 1, 2]);
+        let mut served = 0;
+        for upgraded in 0..3 {
+            let is_done = AtomicBool::new(false);
+            let load = |proxy| {
+                let (mut client, mut counts) = (Client::new(proxy, false), RequestCounts::default());
+                while !is_done.load(Ordering::Relaxed) && counts.admitted < 150 {
+                    send_request(&mut client, "ann", &mut counts);
+                    thread::sleep(Duration::from_millis(20));
+                }
+                assert_eq!(counts.lost, 0);
+                counts.admitted
+            };
+            served += thread::scope(|scope| {
+                let others = [1, 2].map(|step| fleet.nodes[(upgraded + step) % 3].proxy);
+                let (clients, done) = (
+                    others.map(|proxy| scope.spawn(move || load(proxy))),
+                    OnDrop(|| is_done.store(true, Ordering::Relaxed)),
+                );
+                assert_eq!(fleet.nodes[upgraded].stop(WAIT_MAX), Some(0));
+                fleet.nodes[upgraded].program = None;
+                start(&mut fleet, upgraded..upgraded + 1);
+                until_settled(&fleet, &[0, 1, 2]);
+                drop(done);
+                clients.map(|client| client.join().unwrap()).iter().sum::<u64>()
+            });
+        }
+        assert!(served > 0);
+        assert_eq!(fleet.nodes.iter().map(|node| admitted(node, "ann", 1_000)).sum::<u64>(), 1_000 - served);
+        assert_eq!(admitted(&fleet.nodes[0], "bob", 1_010), 1_000);
+    }
 }

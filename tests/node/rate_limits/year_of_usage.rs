@@ -1,9 +1,6 @@
 //! The cost of 400 days of generated usage in 35 regions: its size on the disk and in PostgreSQL, a report, and statements.
 //!
-//!     cargo test --release --test node -- --include-ignored --nocapture year_of_usage::
-//!
-//! Each consumer is active every day in four hours of its region, and every fifth also in the next region. A debug build
-//! gets a hundredth of the consumers, and its figures are not checked.
+//! Each consumer is active every day in four hours of its region, and every fifth also in the next region.
 
 use std::path::Path;
 use std::process::Command;
@@ -21,7 +18,8 @@ use tidegate_limits::metering::part::{PartHead, PartWriter};
 use uuid::Uuid;
 
 use crate::harness::postgres::Server;
-use crate::harness::process::{Node, other_program, settings_of};
+use crate::harness::process::{Node, settings_of};
+use crate::harness::tools;
 
 const REGIONS: usize = 35;
 const DAYS: u32 = 400;
@@ -94,56 +92,10 @@ fn export(node: &Node, today: u32, by: &str) -> (Duration, u64) {
 /// Returns the time of a CSV, and the sum of a column, which is counted from the last.
 fn download(node: &Node, target: &str, column: usize) -> (Duration, u64) {
     let (url, started) = (format!("http://{}/usage/{target}", node.admin), Instant::now());
-    let output = Command::new("curl").args(["-sSf", &url]).output().unwrap();
+    let output = Command::new(tools::program("curl")).args(["-sSf", &url]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let (elapsed, text) = (started.elapsed(), String::from_utf8(output.stdout).unwrap());
     (elapsed, text.lines().skip(1).map(|line| line.rsplit(',').nth(column).unwrap().parse::<u64>().unwrap()).sum())
-}
-
-#[test]
-#[ignore = "takes minutes, and 3 GB of the disk"]
-fn a_month_of_100_000_consumers_streams_in_little_memory() {
-    let is_optimized = !cfg!(debug_assertions) || other_program().is_some();
-    let (most, today) =
-        (if is_optimized { 100_000 } else { 1_000 }, (UNIX_EPOCH.elapsed().unwrap().as_secs() / DAY_S) as u32);
-    for consumers in [most / 10, most] {
-        let node = Node::new([("database", "embedded")]);
-        let ((len, requests), node) = (generate(node.prefix(), consumers, today, DAYS), node.into_ready());
-        let before_mb = node.memory_mb("VmHWM:");
-        let [by_consumer, by_day] = ["consumer", "consumer,day"].map(|by| export(&node, today, by));
-        let growth_mb = node.memory_mb("VmHWM:") - before_mb;
-        println!(
-            "{consumers} consumers: {} MB on the disk, {} bytes per consumer and day; a month by consumer in {:.1?}, by \
-             consumer and day in {:.1?}, with {growth_mb:.0} MB more memory",
-            len / 1_000_000,
-            len / consumers / DAYS as usize,
-            by_consumer.0,
-            by_day.0
-        );
-        assert_eq!((by_consumer.1, by_day.1), (requests, requests));
-        assert!(growth_mb <= 64.0 || !is_optimized);
-    }
-}
-
-#[test]
-#[ignore = "takes minutes"]
-fn the_statements_of_100_000_customers_stream_in_little_memory() {
-    let is_optimized = !cfg!(debug_assertions) || other_program().is_some();
-    let most = if is_optimized { 100_000 } else { 1_000 };
-    let month_of = |unix_s| Window::<AnyPeriod>::at(Period::Month.into(), unix_s).start_s();
-    let to = month_of(UNIX_EPOCH.elapsed().unwrap().as_secs());
-    let from = month_of(to - 1);
-    for customers in [most / 10, most] {
-        let node = Node::new([("database", "embedded")]);
-        generate(node.prefix(), customers, (to / DAY_S) as u32, 31);
-        let node = node.into_ready();
-        let before_mb = node.memory_mb("VmHWM:");
-        let (time, used) = download(&node, &format!("statements?format=csv&at={from}"), 2);
-        let growth_mb = node.memory_mb("VmHWM:") - before_mb;
-        println!("the statements of {customers} customers in {time:.1?}, with {growth_mb:.0} MB more memory");
-        assert_eq!(used, download(&node, &format!("report?format=csv&from={from}&to={to}&by="), 3).1);
-        assert!(used > 0 && (growth_mb <= 64.0 || !is_optimized));
-    }
 }
 
 #[test]
@@ -169,4 +121,51 @@ fn postgres_gets_the_days_of_10_000_consumers_from_a_disk() {
             == serde_json::json!([])
     });
     assert_eq!(export(&other, today, "consumer").1, requests);
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures memory for minutes"]
+    fn a_month_of_100_000_consumers_streams_in_little_memory() {
+        let today = (UNIX_EPOCH.elapsed().unwrap().as_secs() / DAY_S) as u32;
+        // All days of 100,000 consumers would take 3 GB, of which the report reads only the month.
+        for (consumers, days) in [(10_000, DAYS), (100_000, MONTH_DAYS)] {
+            let node = Node::new([("database", "embedded")]);
+            let ((len, requests), node) = (generate(node.prefix(), consumers, today, days), node.into_ready());
+            let before_mb = node.memory_mb("VmHWM:");
+            let [by_consumer, by_day] = ["consumer", "consumer,day"].map(|by| export(&node, today, by));
+            let growth_mb = node.memory_mb("VmHWM:") - before_mb;
+            println!(
+                "{consumers} consumers: {} MB on the disk, {} bytes per consumer and day; a month by consumer in \
+                 {:.1?}, by consumer and day in {:.1?}, with {growth_mb:.0} MB more memory",
+                len / 1_000_000,
+                len / consumers / days as usize,
+                by_consumer.0,
+                by_day.0
+            );
+            assert_eq!((by_consumer.1, by_day.1), (requests, requests));
+            assert!(growth_mb <= 64.0);
+        }
+    }
+
+    #[test]
+    #[ignore = "measures memory for minutes"]
+    fn the_statements_of_100_000_customers_stream_in_little_memory() {
+        let month_of = |unix_s| Window::<AnyPeriod>::at(Period::Month.into(), unix_s).start_s();
+        let to = month_of(UNIX_EPOCH.elapsed().unwrap().as_secs());
+        let from = month_of(to - 1);
+        for customers in [10_000, 100_000] {
+            let node = Node::new([("database", "embedded")]);
+            generate(node.prefix(), customers, (to / DAY_S) as u32, 31);
+            let node = node.into_ready();
+            let before_mb = node.memory_mb("VmHWM:");
+            let (time, used) = download(&node, &format!("statements?format=csv&at={from}"), 2);
+            let growth_mb = node.memory_mb("VmHWM:") - before_mb;
+            println!("the statements of {customers} customers in {time:.1?}, with {growth_mb:.0} MB more memory");
+            assert_eq!(used, download(&node, &format!("report?format=csv&from={from}&to={to}&by="), 3).1);
+            assert!(used > 0 && growth_mb <= 64.0);
+        }
+    }
 }

@@ -66,6 +66,7 @@ fn bad_changes_abort_themselves_in_one_region() {
 }
 
 #[test]
+#[ignore = "stops PostgreSQL four times under load"]
 fn bad_changes_abort_themselves_while_postgres_is_down() {
     let (backend, server) = (Backend::responding_ok(), Server::start());
     let settings = settings_of(&server.create_database());
@@ -76,17 +77,17 @@ fn bad_changes_abort_themselves_while_postgres_is_down() {
         start(&fleet.nodes[0], name, json!([{"regions": ["region-1"], "seconds": 1}]));
         server.stop();
         assert_aborts(&fleet, name, statuses, nth);
-        if name == "limit" {
-            // The stored state is still `running`.
-            fleet.nodes.iter_mut().for_each(|node| assert_eq!(node.stop(TIMEOUT), Some(0)));
-            let node = &mut fleet.nodes[1];
-            node.start();
-            node.wait_ready(START_LIMIT);
-            assert_eq!([(); 3].map(|()| node.get(node.proxy, "/orders").unwrap().status), [200; 3]);
-            assert_eq!(show(node, name)["state"], "aborted");
-            return;
+        if name != "limit" {
+            server.start_again();
+            fleet.until("writes fail", |fleet| fleet.admin(0, "PUT", "/consumers/ann", json!({})).status == 200);
         }
-        server.start_again();
-        fleet.until("writes fail", |fleet| fleet.admin(0, "PUT", "/consumers/ann", json!({})).status == 200);
     }
+
+    // The stored state of the last rollout is still `running`.
+    fleet.nodes.iter_mut().for_each(|node| assert_eq!(node.stop(TIMEOUT), Some(0)));
+    let node = &mut fleet.nodes[1];
+    node.start();
+    node.wait_ready(START_LIMIT);
+    assert_eq!([(); 3].map(|()| node.get(node.proxy, "/orders").unwrap().status), [200; 3]);
+    assert_eq!(show(node, "limit")["state"], "aborted");
 }

@@ -1,10 +1,11 @@
 //! Rollouts on running nodes: the header, the stages, the guard, and decK.
 
-mod deck;
 mod evidence;
 mod guard;
 mod harms;
 mod header;
+mod interop;
+mod older_nodes;
 mod on_call;
 #[cfg(feature = "lua")]
 mod random_changes;

@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
-use crate::harness::process::{Node, START_LIMIT};
-use crate::harness::skip;
+use crate::harness::process::{Node, START_LIMIT, released_program};
 use crate::rollouts::{TIMEOUT, assert_error, fill, marking, publish, show, start, within};
 use crate::scenario::client::Client;
 
@@ -132,25 +131,6 @@ fn the_watching_command_tells_the_end_by_its_status() {
 }
 
 #[test]
-#[ignore = "needs a program without rollouts, such as build 6f5f7513, in RELEASED_PROGRAM"]
-fn a_rollout_starts_only_outside_the_regions_of_older_nodes() {
-    let Some(released) = std::env::var_os("RELEASED_PROGRAM") else {
-        return skip::without_outside_data("RELEASED_PROGRAM is not set");
-    };
-    let (backend, mut fleet) = (Backend::responding_ok(), Fleet::new(2, |_| Vec::new()));
-    fleet.nodes[1].program = Some(released);
-    let fleet = fleet.started();
-    publish(&fleet.nodes[0], &backend);
-    fill(&fleet.nodes[0], "next", &[marking()]);
-    assert_error(&fleet.admin(0, "POST", "/rollouts/next/start", json!({"stages": [{}]})), 409, "region-1 is too old");
-    start(&fleet.nodes[0], "next", json!([{"regions": ["region-0"], "seconds": 0}]));
-    fleet.until("the older node does not get the commit", |fleet| {
-        chosen(&fleet.nodes[0], 0..20);
-        chosen(&fleet.nodes[1], 0..1).len() == 1
-    });
-}
-
-#[test]
 fn a_new_strict_limit_is_committed_without_stages() {
     let node = Node::new([("region", "fra")]).into_ready();
     let config = json!({"year": 15, "policy": "cluster", "guarantee": "strict"});
@@ -162,48 +142,79 @@ fn a_new_strict_limit_is_committed_without_stages() {
     assert_eq!(answer.unwrap().status, 200, "a commit needs no body");
 }
 
-#[test]
-#[ignore = "measures memory, which is larger in a debug build"]
-fn a_rollout_adds_at_most_10_percent_of_data_or_15_if_it_changes_all_10_000_routes() {
-    let backend = Backend::responding_ok();
-    let (_, plugin) = marking();
-    let one_service = [("PATCH /services/s1", json!({"retries": 1})), ("POST /services/s1/plugins", plugin)];
-    // Both rollouts copy the index of the routes. With a global plugin, each route also needs a second plan of 140 bytes.
-    for (name, writes, ratio_max) in [("one-service", &one_service[..], 1.10), ("all-routes", &[marking()], 1.15)] {
-        // A new node for each rollout, because a rollout could reuse the memory that an earlier write has left.
-        let node = node_with_10_000_routes(&backend);
-        let before_mb = data_after_requests_mb(&node);
+mod benchmark {
+    use super::*;
 
-        fill(&node, name, writes);
-        start(&node, name, json!([{"seconds": 600}]));
-        let after_mb = data_after_requests_mb(&node);
+    #[test]
+    #[ignore = "measures memory, which is larger in a debug build"]
+    fn a_rollout_adds_at_most_10_percent_of_data_or_15_if_it_changes_all_10_000_routes() {
+        let backend = Backend::responding_ok();
+        let (_, plugin) = marking();
+        let one_service = [("PATCH /services/s1", json!({"retries": 1})), ("POST /services/s1/plugins", plugin)];
+        // Both rollouts copy the index of the routes. With a global plugin, each route also needs a second plan
+        // of 140 bytes.
+        for (name, writes, ratio_max) in [("one-service", &one_service[..], 1.10), ("all-routes", &[marking()], 1.15)] {
+            // A new node for each rollout, because a rollout could reuse the memory that an earlier write has left.
+            let node = node_with_10_000_routes(&backend);
+            let before_mb = data_after_requests_mb(&node);
 
-        println!("{name}: {before_mb:.1} MB without the rollout, {after_mb:.1} MB with it");
-        assert!(node.get(node.proxy, "/s1/r1").unwrap().header("x-new").is_some(), "{name} is not served");
-        assert!(after_mb <= before_mb * ratio_max, "{name}");
+            fill(&node, name, writes);
+            start(&node, name, json!([{"seconds": 600}]));
+            let after_mb = data_after_requests_mb(&node);
+
+            println!("{name}: {before_mb:.1} MB without the rollout, {after_mb:.1} MB with it");
+            assert!(node.get(node.proxy, "/s1/r1").unwrap().header("x-new").is_some(), "{name} is not served");
+            assert!(after_mb <= before_mb * ratio_max, "{name}");
+        }
+    }
+
+    fn node_with_10_000_routes(backend: &Backend) -> Node {
+        let mut node = Node::new([("region", "fra")]);
+        let service = |number| {
+            let routes =
+                (0..10).map(|at| json!({"name": format!("r{number}-{at}"), "paths": [format!("/s{number}/r{at}")]}));
+            json!({"name": format!("s{number}"), "url": backend.url(), "routes": Vec::from_iter(routes)})
+        };
+        let file = node.prefix().join("routes.json");
+        let services: Vec<_> = (0..1_000).map(service).collect();
+        std::fs::write(&file, json!({"_format_version": "3.0", "services": services}).to_string()).unwrap();
+        assert!(node.command(&format!("config db_import {}", file.display())).status().unwrap().success());
+
+        // The allocator then returns free pages at once.
+        node.limits = Some("export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0".to_owned());
+        node.into_ready()
+    }
+
+    fn data_after_requests_mb(node: &Node) -> f64 {
+        for number in 0..200 {
+            assert_eq!(node.get(node.proxy, &format!("/s{number}/r1")).unwrap().status, 200);
+        }
+        node.memory_mb("RssAnon:") + node.memory_mb("VmSwap:")
     }
 }
 
-fn node_with_10_000_routes(backend: &Backend) -> Node {
-    let mut node = Node::new([("region", "fra")]);
-    let service = |number| {
-        let routes =
-            (0..10).map(|at| json!({"name": format!("r{number}-{at}"), "paths": [format!("/s{number}/r{at}")]}));
-        json!({"name": format!("s{number}"), "url": backend.url(), "routes": Vec::from_iter(routes)})
-    };
-    let file = node.prefix().join("routes.json");
-    let services: Vec<_> = (0..1_000).map(service).collect();
-    std::fs::write(&file, json!({"_format_version": "3.0", "services": services}).to_string()).unwrap();
-    assert!(node.command(&format!("config db_import {}", file.display())).status().unwrap().success());
+mod upgrade {
+    use super::*;
 
-    // The allocator then returns free pages at once.
-    node.limits = Some("export MALLOC_CONF=dirty_decay_ms:0,muzzy_decay_ms:0".to_owned());
-    node.into_ready()
-}
+    #[test]
+    #[ignore = "needs the program of the previous release"]
+    fn each_release_serves_a_stage_that_the_other_has_started() {
+        let backend = Backend::responding_ok();
+        for older in 0..2 {
+            let mut fleet = Fleet::new(2, |_| Vec::new());
+            fleet.nodes[older].program = Some(released_program());
+            let fleet = fleet.started();
+            let [starting, staged] = &fleet.nodes[..] else { unreachable!() };
+            publish(starting, &backend);
+            fill(starting, "next", &[marking()]);
 
-fn data_after_requests_mb(node: &Node) -> f64 {
-    for number in 0..200 {
-        assert_eq!(node.get(node.proxy, &format!("/s{number}/r1")).unwrap().status, 200);
+            start(starting, "next", json!([{"regions": ["region-1"], "seconds": 0}]));
+            assert_eq!([starting, staged].map(|node| chosen(node, 0..5).len()), [0, 5], "node {older} is older");
+
+            fleet.until("the commit does not reach both nodes", |_| {
+                let is_committed = |node| chosen(node, 0..20).len() == 20 && show(node, "next")["state"] == "committed";
+                [staged, starting].map(is_committed) == [true; 2]
+            });
+        }
     }
-    node.memory_mb("RssAnon:") + node.memory_mb("VmSwap:")
 }

@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use crate::commands::command::check;
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, START_LIMIT};
-use crate::harness::skip;
+use crate::harness::tools;
 use crate::storage::connections::{check_like_psql, connect};
 
 /// Creates `NAME.crt` and `NAME.key`. Without extensions, OpenSSL before 3.2 issues certificates of version 1.
@@ -63,8 +63,8 @@ struct Site {
 }
 
 impl Site {
-    fn start() -> Option<Self> {
-        skip::program("openssl")?;
+    fn start() -> Self {
+        tools::require(&["openssl"]);
         let folder = tempfile::tempdir().unwrap();
         let made = Command::new("sh").args(["-c", CERTIFICATES]).current_dir(folder.path()).output().unwrap();
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
@@ -73,7 +73,7 @@ impl Site {
         database.sql("CREATE ROLE ann LOGIN SUPERUSER; CREATE ROLE secure LOGIN; CREATE ROLE plain LOGIN");
         let site = Self { server, database, folder };
         site.server.reconfigure(&[("pg_hba.conf", RULES), ("root.crt", &site.text("root.crt"))]);
-        Some(site)
+        site
     }
 
     fn path(&self, name: &str) -> String {
@@ -104,7 +104,7 @@ impl Site {
 
 #[test]
 fn certificates_are_accepted_and_refused_as_by_psql() {
-    let Some(site) = Site::start() else { return };
+    let site = Site::start();
     server_certificates(&site);
     rules_of_the_server(&site);
     client_certificate_of_a_node(&site);

@@ -10,6 +10,7 @@ use tidegate_proto::Revision;
 use crate::commands::command::check;
 use crate::harness::postgres::{Database, Server, psql_connects};
 use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
+use crate::harness::tools;
 
 /// Part of every password in these tests.
 const SECRET: &str = "hush";
@@ -146,7 +147,7 @@ async fn errors_of_an_open_connection_name_the_server() {
 fn a_session_that_the_server_ended_for_idleness_is_replaced() {
     let database = Server::shared().create_database();
     if database.try_sql("SHOW idle_session_timeout").is_err() {
-        return crate::harness::skip::without_tool("PostgreSQL is older than 14");
+        tools::missing("PostgreSQL 14 or later");
     }
     database.sql(&format!("ALTER DATABASE {} SET idle_session_timeout = 1000", database.name));
     let admin = Database { port: database.port, name: "postgres".to_owned() };

@@ -229,6 +229,11 @@ fn the_answer_to_a_write_is_true_if_the_connection_breaks_at_the_commit() {
 
 #[test]
 fn a_node_that_is_cut_off_within_a_write_does_not_block_the_others() {
+    cut_off_a_node_within_a_write();
+}
+
+/// Returns the time until another node has written.
+fn cut_off_a_node_within_a_write() -> Duration {
     let database = Server::shared().create_database();
     let distance = Distance::to(database.port, Duration::ZERO);
     let (cut_off, other) =
@@ -238,10 +243,12 @@ fn a_node_that_is_cut_off_within_a_write_does_not_block_the_others() {
     assert_eq!(cut_off.admin("POST", "/services", &json!({"host": "a.test"})).unwrap().status, 503);
     assert!(distance.has_broken());
     while other.admin("POST", "/services", &json!({"host": "b.test"})).unwrap().status != 201 {
-        assert!(in_time(start.elapsed(), Duration::from_secs(10)), "the lock is not released");
+        assert!(in_time(start.elapsed(), START_LIMIT), "the lock is not released");
     }
-    println!("a node is cut off within a write: another one writes after {:?}", start.elapsed());
+    let took = start.elapsed();
+    println!("a node is cut off within a write: another one writes after {took:?}");
     assert_eq!([stored(&database, "a.test"), stored(&database, "b.test")], ["0", "1"]);
+    took
 }
 
 /// Starts `count` nodes on a server with `max_connections`, and lets all write at once. Returns the fleet and a function
@@ -288,19 +295,30 @@ fn a_period_becomes_final_on_a_far_node_that_connects_for_each_report() {
     fleet.until("the period is not final", |it| it.nodes[FAR].admin_ok("GET", &report, &Value::Null)["final"] == true);
 }
 
-#[test]
-#[ignore = "runs 35 nodes"]
-fn a_cluster_of_35_nodes_needs_few_connections() {
-    let server = Server::start();
-    server.stop();
-    server.start_again_with(&["max_connections=20"]);
-    let (_fleet, connections) = all_nodes_write(&server, 35);
-    thread::sleep(Duration::from_secs(20));
-    let sample = |_| {
-        thread::sleep(Duration::from_millis(250));
-        connections()
-    };
-    let most = (0..160).map(sample).max().unwrap();
-    println!("35 nodes, max_connections 20: all have written, and have at most {most} connections at rest");
-    assert!(most <= 10);
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures times"]
+    fn a_node_that_is_cut_off_within_a_write_loses_the_lock_within_10_s() {
+        let took = cut_off_a_node_within_a_write();
+        assert!(took < Duration::from_secs(10), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "runs 35 nodes"]
+    fn a_cluster_of_35_nodes_needs_few_connections() {
+        let server = Server::start();
+        server.stop();
+        server.start_again_with(&["max_connections=20"]);
+        let (_fleet, connections) = all_nodes_write(&server, 35);
+        thread::sleep(Duration::from_secs(20));
+        let sample = |_| {
+            thread::sleep(Duration::from_millis(250));
+            connections()
+        };
+        let most = (0..160).map(sample).max().unwrap();
+        println!("35 nodes, max_connections 20: all have written, and have at most {most} connections at rest");
+        assert!(most <= 10);
+    }
 }

@@ -3,7 +3,7 @@
 //! again.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tidegate::entity::{Entity, Kind};
 use tidegate::store::embedded::EmbeddedStore;
@@ -284,11 +284,7 @@ async fn an_edit_by_sql_sends_a_notification() {
     let database = Server::shared().create_database();
     let ledger = ledger(&database);
     replace_services(&ledger, &[(1, "a")]).await;
-    let start = Instant::now();
-    let notified = async {
-        ledger.announced().await;
-        start.elapsed()
-    };
+    let notified = tokio::time::timeout(Duration::from_secs(60), ledger.announced());
     // Repeats the edit, because the connection that receives notifications may not be open yet.
     let editing = async {
         for number in 0.. {
@@ -299,8 +295,8 @@ async fn an_edit_by_sql_sends_a_notification() {
         }
     };
     tokio::select! {
-        after = notified => assert!(after < Duration::from_secs(10), "{after:?}"),
-        () = editing => {}
+        result = notified => assert!(result.is_ok(), "no notification"),
+        () = editing => unreachable!("the edits never end"),
     }
     assert!(ledger.catch_up().await.unwrap());
 }

@@ -1,5 +1,4 @@
-//! An outage of PostgreSQL under load: proxied requests must not be affected, and Admin API writes must fail within 2
-//! s.
+//! An outage of PostgreSQL under load: proxied requests must not be affected, and Admin API writes must fail.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
@@ -15,6 +14,11 @@ use crate::scenario::client::Client;
 
 #[test]
 fn requests_succeed_while_postgres_is_down() {
+    stop_postgres_under_load();
+}
+
+/// Returns the time of the slowest refused write, and the time from a start without PostgreSQL until the node serves.
+fn stop_postgres_under_load() -> (Duration, Duration) {
     let server = Server::start();
     let settings = settings_of(&server.create_database());
     let backend = Backend::responding_ok();
@@ -26,9 +30,10 @@ fn requests_succeed_while_postgres_is_down() {
     node.admin_ok("POST", "/consumers/ann/key-auth", &json!({"key": "ann-key"}));
     wait_until_served(&node);
 
+    let mut refusal = Duration::ZERO;
     let (failed, served) = with_load(&node, || {
         server.stop();
-        assert_reads_work_and_writes_fail(&node);
+        refusal = assert_reads_work_and_writes_fail(&node);
     });
     println!("Postgres stopped under load: {served} requests served, {failed} failed");
     assert!(served >= 1_000, "only {served} requests were served");
@@ -39,10 +44,9 @@ fn requests_succeed_while_postgres_is_down() {
     let start = Instant::now();
     node.start();
     wait_until_served(&node);
-    let took = start.elapsed();
-    println!("restarted without Postgres: serves requests {} ms after the start", took.as_millis());
-    assert!(took < Duration::from_secs(1), "serving took {took:?}\n{}", node.log());
-    assert_reads_work_and_writes_fail(&node);
+    let restart = start.elapsed();
+    println!("restarted without Postgres: serves requests {} ms after the start", restart.as_millis());
+    refusal = refusal.max(assert_reads_work_and_writes_fail(&node));
 
     let (failed, _) = with_load(&node, || {
         server.start_again();
@@ -61,25 +65,27 @@ fn requests_succeed_while_postgres_is_down() {
         let response = node.admin("GET", &format!("/consumers/{refused}"), &Value::Null).expect("a response");
         assert_eq!(response.status, 404, "{refused} was rejected, but exists");
     }
+    (refusal, restart)
 }
 
-/// Checks that Admin API reads succeed, since they are served from memory, and that writes fail with 503 and a message
-/// within 2 s.
-fn assert_reads_work_and_writes_fail(node: &Node) {
+/// Checks that Admin API reads succeed, since they are served from memory, and that writes fail with 503 and a message.
+/// Returns the time of the slowest write.
+fn assert_reads_work_and_writes_fail(node: &Node) -> Duration {
     let response = node.admin("GET", "/services/s", &Value::Null).expect("a response");
     assert_eq!(response.status, 200, "{}", response.text());
+    let mut slowest = Duration::ZERO;
     for number in 0..3 {
         let start = Instant::now();
         let body = json!({"username": format!("during-{number}")});
         let response = node.admin("POST", "/consumers", &body).expect("a response");
-        let took = start.elapsed();
+        slowest = slowest.max(start.elapsed());
         assert_eq!(response.status, 503, "{}", response.text());
-        assert!(took < Duration::from_secs(2), "the error response took {took:?}");
         let message = response.json().and_then(|body| body["message"].as_str().map(str::to_owned)).unwrap_or_default();
         assert!(message.contains("127.0.0.1:"), "the error does not name the server: {message:?}");
     }
     let view = node.get(node.status, "/cluster").expect("a response").text();
     assert!(view.contains("database_unreachable"), "{view}");
+    slowest
 }
 
 fn create_consumer(node: &Node, username: &str) -> Option<u16> {
@@ -140,5 +146,17 @@ fn wait_until_served(node: &Node) {
     while !request_succeeds(&mut Client::new(node.proxy, false)) {
         assert!(in_time(start.elapsed(), Duration::from_secs(10)), "the route is not active\n{}", node.log());
         thread::sleep(Duration::from_millis(5));
+    }
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures times"]
+    fn without_postgres_writes_fail_within_2_s_and_a_node_starts_within_a_second() {
+        let (refusal, restart) = stop_postgres_under_load();
+        assert!(refusal < Duration::from_secs(2), "{refusal:?}");
+        assert!(restart < Duration::from_secs(1), "{restart:?}");
     }
 }

@@ -11,7 +11,7 @@ use tempfile::TempDir;
 use crate::commands::command::check;
 use crate::harness::postgres::{Database, Server, run_as_postgres_user};
 use crate::harness::process::{Node, START_LIMIT, free_address};
-use crate::harness::skip;
+use crate::harness::tools;
 
 const NO_NOTIFICATIONS: &str = "a pooler in transaction mode delivers no notifications";
 
@@ -24,8 +24,8 @@ struct Pooler {
 }
 
 impl Pooler {
-    fn start(mode: &str) -> Option<Self> {
-        let mut command = Command::new(skip::program("pgbouncer")?);
+    fn start(mode: &str) -> Self {
+        let mut command = Command::new(tools::program("pgbouncer"));
         let direct = Server::shared().create_empty_database();
         let (folder, address, options) = (tempfile::tempdir().unwrap(), free_address(), direct.options());
         let (users, settings) = (folder.path().join("users"), folder.path().join("pgbouncer.ini"));
@@ -49,7 +49,7 @@ impl Pooler {
         node.wait_for("PgBouncer does not listen", START_LIMIT, |_| TcpStream::connect(address).is_ok());
         check(&node, "migrations bootstrap", 0, "Database is up-to-date", "");
         check(&node, "migrations up", 0, "already up-to-date", "");
-        Some(pooler)
+        pooler
     }
 
     fn node(&self) -> Node {
@@ -92,27 +92,32 @@ impl Drop for Pooler {
     }
 }
 
-#[test]
-fn nodes_listen_for_changes_in_session_mode() {
-    let Some(pooler) = Pooler::start("session") else { return };
-    let mut nodes = pooler.nodes();
-    // After 10 s, the last query of a listening session is its periodic check.
-    let listening = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND (query LIKE 'LISTEN%' \
-                     OR query LIKE 'SELECT pg_backend_pid()%' AND query_start - backend_start > '9 s')";
-    nodes[0].wait_for("no node listens", START_LIMIT, |_| pooler.direct.sql(listening) != "0");
-    pooler.exchange_writes(&mut nodes);
-    assert!(nodes.iter().all(|node| !node.log().contains(NO_NOTIFICATIONS)));
-}
+mod interop {
+    use super::*;
 
-#[test]
-fn nodes_poll_for_changes_in_transaction_mode() {
-    let Some(pooler) = Pooler::start("transaction") else { return };
-    let mut nodes = pooler.nodes();
-    for node in &mut nodes {
-        node.wait_for("the mode is not detected", START_LIMIT, |node| node.log().contains(NO_NOTIFICATIONS));
+    #[test]
+    fn nodes_listen_for_changes_in_session_mode() {
+        let pooler = Pooler::start("session");
+        let mut nodes = pooler.nodes();
+        // After 10 s, the last query of a listening session is its periodic check.
+        let listening = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() \
+                         AND (query LIKE 'LISTEN%' \
+                         OR query LIKE 'SELECT pg_backend_pid()%' AND query_start - backend_start > '9 s')";
+        nodes[0].wait_for("no node listens", START_LIMIT, |_| pooler.direct.sql(listening) != "0");
+        pooler.exchange_writes(&mut nodes);
+        assert!(nodes.iter().all(|node| !node.log().contains(NO_NOTIFICATIONS)));
     }
-    pooler.exchange_writes(&mut nodes);
-    let left = "SELECT current_setting('search_path'), current_setting('lock_timeout'), \
-                (SELECT count(*) FROM pg_listening_channels())";
-    assert_eq!(pooler.pooled.sql(left), "\"$user\", public|0|0", "other clients get the sessions unchanged");
+
+    #[test]
+    fn nodes_poll_for_changes_in_transaction_mode() {
+        let pooler = Pooler::start("transaction");
+        let mut nodes = pooler.nodes();
+        for node in &mut nodes {
+            node.wait_for("the mode is not detected", START_LIMIT, |node| node.log().contains(NO_NOTIFICATIONS));
+        }
+        pooler.exchange_writes(&mut nodes);
+        let left = "SELECT current_setting('search_path'), current_setting('lock_timeout'), \
+                    (SELECT count(*) FROM pg_listening_channels())";
+        assert_eq!(pooler.pooled.sql(left), "\"$user\", public|0|0", "other clients get the sessions unchanged");
+    }
 }

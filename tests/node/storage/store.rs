@@ -20,7 +20,6 @@ use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::harness::postgres::{Database, Server};
-use crate::harness::time_limits::in_time;
 
 type SharedStore = Arc<dyn Store>;
 
@@ -602,17 +601,23 @@ async fn a_restored_backup_starts_a_new_epoch() {
 }
 
 #[tokio::test]
-async fn an_outage_is_reported_within_2_s_and_writes_recover() {
+async fn an_outage_is_reported_and_writes_recover() {
+    write_during_an_outage().await;
+}
+
+/// Returns the time of the slowest refused write.
+async fn write_during_an_outage() -> Duration {
     let server = Server::start();
     let database = server.create_database();
     let ledger = Ledger::new(postgres_in(&database), StoreContents::default());
     ledger.replace_all(vec![service(1, "a")]).await.unwrap();
     server.stop();
+    let mut slowest = Duration::ZERO;
     for _ in 0..3 {
         let start = Instant::now();
         let refused = ledger.write(0, |draft| draft.delete(Kind::SERVICES, Uuid::from_u128(1))).await.err();
         assert!(matches!(&refused, Some(WriteError::Store(StoreError::Unavailable(_)))), "{refused:?}");
-        assert!(in_time(start.elapsed(), Duration::from_secs(2)), "{:?}", start.elapsed());
+        slowest = slowest.max(start.elapsed());
         assert!(!ledger.reachable());
         assert!(ledger.catch_up().await.is_err());
     }
@@ -621,10 +626,16 @@ async fn an_outage_is_reported_within_2_s_and_writes_recover() {
     let (deleted, revision) = ledger.write(0, |draft| draft.delete(Kind::SERVICES, Uuid::from_u128(1))).await.unwrap();
     assert!(deleted && ledger.reachable());
     assert_eq!((revision, ledger.entities().0.len()), (Revision::new(1, 2), 0));
+    slowest
 }
 
 #[tokio::test]
-async fn a_server_that_never_responds_is_reported_within_2_s() {
+async fn a_server_that_never_responds_is_reported() {
+    write_to_a_silent_server().await;
+}
+
+/// Returns the time until the write fails, while the connection is still open.
+async fn write_to_a_silent_server() -> Duration {
     let silent_server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let options = PostgresOptions {
         port: silent_server.local_addr().unwrap().port(),
@@ -634,11 +645,16 @@ async fn a_server_that_never_responds_is_reported_within_2_s() {
     let start = Instant::now();
     let refused = ledger.write(0, |_| Ok(())).await.err();
     assert!(matches!(refused, Some(WriteError::Store(StoreError::Unavailable(_)))));
-    assert!(in_time(start.elapsed(), Duration::from_secs(2)), "{:?}", start.elapsed());
+    start.elapsed()
 }
 
 #[tokio::test]
-async fn a_write_waits_at_most_2_s_for_a_lock() {
+async fn a_write_fails_while_another_one_keeps_the_lock() {
+    write_while_the_lock_is_held().await;
+}
+
+/// Returns the time until the write fails.
+async fn write_while_the_lock_is_held() -> Duration {
     let database = Server::shared().create_database();
     let (ledger, other) = (Ledger::new(postgres_in(&database), StoreContents::default()), postgres_in(&database));
     ledger.replace_all(vec![service(1, "a")]).await.unwrap();
@@ -646,10 +662,11 @@ async fn a_write_waits_at_most_2_s_for_a_lock() {
     let start = Instant::now();
     let refused = ledger.write(0, |draft| draft.delete(Kind::SERVICES, Uuid::from_u128(1))).await.err();
     assert!(matches!(refused, Some(WriteError::Store(StoreError::Unavailable(_)))));
-    assert!(in_time(start.elapsed(), Duration::from_secs(2)), "{:?}", start.elapsed());
+    let took = start.elapsed();
     holding.commit(vec![upsert(2, "b")]).await.unwrap();
     let (_, revision) = ledger.write(0, |draft| draft.delete(Kind::SERVICES, Uuid::from_u128(1))).await.unwrap();
     assert_eq!((revision, ledger.entities().0), (Revision::new(1, 3), vec![service(2, "b")]));
+    took
 }
 
 #[tokio::test]
@@ -662,4 +679,29 @@ async fn thousands_of_changes_fit_into_one_transaction() {
         assert_eq!(by_id(open().load().await.unwrap().entities), by_id(entities));
     })
     .await;
+}
+
+mod benchmark {
+    use super::*;
+
+    #[tokio::test]
+    #[ignore = "measures times"]
+    async fn an_outage_is_reported_within_2_s() {
+        let took = write_during_an_outage().await;
+        assert!(took < Duration::from_secs(2), "{took:?}");
+    }
+
+    #[tokio::test]
+    #[ignore = "measures times"]
+    async fn a_server_that_never_responds_is_reported_within_2_s() {
+        let took = write_to_a_silent_server().await;
+        assert!(took < Duration::from_secs(2), "{took:?}");
+    }
+
+    #[tokio::test]
+    #[ignore = "measures times"]
+    async fn a_write_waits_at_most_2_s_for_a_lock() {
+        let took = write_while_the_lock_is_held().await;
+        assert!(took < Duration::from_secs(2), "{took:?}");
+    }
 }

@@ -145,7 +145,7 @@ fn names_vanish_with_postgres() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "waits until two nodes have rewritten their files"]
 fn names_vanish_without_a_store_once_the_configuration_lacks_them() {
     let backend = Backend::responding_ok();
     let mut fleet = Fleet::new(2, |_| without_store(&shop(&backend, &[MARK])));
@@ -169,7 +169,7 @@ fn names_vanish_without_a_store_once_the_configuration_lacks_them() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "restores a database, and waits for an erasure"]
 fn a_replaced_configuration_loses_the_customer_and_can_still_be_imported() {
     let database = Server::shared().create_database();
     let node = Node::new(settings_of(&database));

@@ -6,7 +6,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
-use crate::harness::clock::Clock;
 use crate::harness::process::free_address;
 use crate::rate_limits::prices::shop::{Shop, WAIT_MAX, monthly};
 use crate::scenario::client::Client;
@@ -128,7 +127,7 @@ fn statuses_can_be_classes() {
 
 #[test]
 fn a_request_counts_in_the_period_of_its_admission_unless_that_may_be_final() {
-    for mode in ["hard", "strict"].into_iter().filter(|_| Clock::is_movable()) {
+    for mode in ["hard", "strict"] {
         let shop = Shop::open();
         let limits = json!([{"name": "calls", "limit": 10_000, "period": "month", "mode": mode}]);
         let config = json!({"limits": limits, "cost_header": "X-Cost", "strict_wait_ms": 10_000});

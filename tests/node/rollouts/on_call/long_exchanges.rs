@@ -52,7 +52,7 @@ fn open(node: &Node, path: &str, fields: &str) -> TcpStream {
 
 #[test]
 fn an_abort_closes_only_the_long_exchanges_that_have_met_its_changes() {
-    let Some(mut curl) = curl::command() else { return };
+    let mut curl = curl::command();
     let ((backend, connections), node) = (endless_backend(), Node::started([("region", "fra")]));
     let both = |path| [open(&node, path, UPGRADE), open(&node, path, "")];
     publish(&node, &backend);

@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
-use crate::harness::process::{Node, free_address};
-use crate::harness::skip;
+use crate::harness::process::{Node, free_address, released_program};
 use crate::rollouts::on_call::{aborts_of, assert_has, lasting, output_of};
 use crate::rollouts::{fill, publish, start};
 
@@ -105,28 +104,27 @@ fn an_abort_that_two_nodes_store_has_one_entry_which_a_restore_passes() {
     assert_eq!(node.admin_ok("GET", "/services/orders", &Value::Null)["retries"], 0);
 }
 
-#[test]
-#[ignore = "needs an earlier program in RELEASED_PROGRAM"]
-fn an_older_node_reads_an_abort_or_is_named_for_ignoring_the_header() {
-    let Some(released) = std::env::var_os("RELEASED_PROGRAM") else {
-        return skip::without_outside_data("RELEASED_PROGRAM is not set");
-    };
-    let (backend, mut fleet) = (Backend::responding_ok(), Fleet::new(2, |_| Vec::new()));
-    fleet.nodes[1].program = Some(released);
-    let fleet = fleet.started();
-    let (new, old) = (&fleet.nodes[0], &fleet.nodes[1]);
-    let has_rollouts = old.get(old.admin, "/rollouts").unwrap().status == 200;
-    assert_eq!(output_of(new, "rollout create first").contains("region-1 is too old for the header"), !has_rollouts);
-    if !has_rollouts {
-        return;
-    }
+mod upgrade {
+    use super::*;
 
-    publish(new, &backend);
-    fill(new, "next", &[("PATCH /services/orders", json!({"port": free_address().port()}))]);
-    start(new, "next", lasting());
-    assert_has(&tailed(new)[1], " 502 ");
-    assert_has(&output_of(old, "tail --failures"), " 502 ");
-    new.admin_ok("POST", "/rollouts/next/abort?wait=all", &json!({}));
-    assert_has(&output_of(old, "history"), "abort next");
-    assert_has(&output_of(old, "history restore --to 1h --yes"), "4 entities were changed");
+    #[test]
+    #[ignore = "needs the program of the previous release"]
+    fn a_node_of_the_previous_release_reads_an_abort() {
+        let released = released_program();
+        let (backend, mut fleet) = (Backend::responding_ok(), Fleet::new(2, |_| Vec::new()));
+        fleet.nodes[1].program = Some(released);
+        let fleet = fleet.started();
+        let (new, old) = (&fleet.nodes[0], &fleet.nodes[1]);
+        let created = output_of(new, "rollout create first");
+        assert!(!created.contains("too old"), "{created}");
+
+        publish(new, &backend);
+        fill(new, "next", &[("PATCH /services/orders", json!({"port": free_address().port()}))]);
+        start(new, "next", lasting());
+        assert_has(&tailed(new)[1], " 502 ");
+        assert_has(&output_of(old, "tail --failures"), " 502 ");
+        new.admin_ok("POST", "/rollouts/next/abort?wait=all", &json!({}));
+        assert_has(&output_of(old, "history"), "abort next");
+        assert_has(&output_of(old, "history restore --to 1h --yes"), "4 entities were changed");
+    }
 }

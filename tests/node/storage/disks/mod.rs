@@ -14,7 +14,7 @@ use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, settings_of};
-use crate::harness::skip;
+use crate::harness::tools;
 use crate::lua::plugin_folder::add_route;
 use crate::storage::disks::faulty_disk::{Fault, FaultyDisk, problems, wait};
 
@@ -53,20 +53,20 @@ const TABLE: &[Row] = &[
 ];
 
 /// Compiles `faults.c` in `folder`, and returns the library.
-fn build_library(folder: &Path) -> Option<PathBuf> {
-    let mut compiler = Command::new(skip::program("cc")?);
+fn build_library(folder: &Path) -> PathBuf {
+    let mut compiler = Command::new(tools::program("cc"));
     let library = folder.join("faults.so");
     let source = folder.join("faults.c");
     fs::write(&source, include_str!("faults.c")).unwrap();
     assert!(compiler.args(["-shared", "-fPIC", "-o"]).args([&library, &source]).status().unwrap().success());
-    Some(library)
+    library
 }
 
 /// Runs all rows at once, because they mainly wait.
 fn check(fault: Fault) {
-    let [Some(_), Some(_)] = ["curl", "openssl"].map(skip::program) else { return };
+    tools::require(&["curl", "openssl"]);
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let Some(library) = build_library(folder.path()) else { return };
+    let library = build_library(folder.path());
 
     thread::scope(|scope| {
         for (files, scene) in TABLE {
@@ -102,7 +102,7 @@ fn each_file_is_named_and_kept_on_a_hanging_disk() {
 #[test]
 fn a_node_whose_whole_disk_hangs_names_it_and_leaves_on_a_signal() {
     let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let Some(library) = build_library(folder.path()) else { return };
+    let library = build_library(folder.path());
     let names = Vec::from_iter(NODE_FILES.iter().map(|file| file.name));
     let mut disk = FaultyDisk::new(Fault::Hanging, &names, &library);
     let database = Server::shared().create_database();
@@ -133,31 +133,34 @@ fn a_node_whose_whole_disk_hangs_names_it_and_leaves_on_a_signal() {
     fleet.until("the node has not left", |fleet| fleet.member_state(0, 1) == "left");
 }
 
-/// The kernel's own fault: the prefix is a small tmpfs in a mount namespace of the node.
-#[test]
-fn a_volume_that_fills_up_is_a_problem_until_it_has_space() {
-    let mut node = scenes::without_database();
-    let mount = format!("mount -t tmpfs -o size=1m tmpfs {:?}", node.prefix());
-    if !Command::new("unshare").args(["-Urm", "sh", "-c", &mount]).status().is_ok_and(|status| status.success()) {
-        return skip::without_root();
+mod privileged {
+    use super::*;
+
+    /// The kernel's own fault: the prefix is a small tmpfs in a mount namespace of the node.
+    #[test]
+    fn a_volume_that_fills_up_is_a_problem_until_it_has_space() {
+        let mut node = scenes::without_database();
+        let mount = format!("mount -t tmpfs -o size=1m tmpfs {:?}", node.prefix());
+        let probe = Command::new(tools::program("unshare")).args(["-Urm", "sh", "-c", &mount]).output().unwrap();
+        assert!(probe.status.success(), "this test needs the right to mount in a user namespace: {probe:?}");
+        node.limits = Some(format!(r#"exec unshare -Urm sh -c '{mount} && exec "$0" "$@"' "$0" "$@""#));
+        let mut node = node.into_ready();
+
+        let volume = PathBuf::from(format!("/proc/{}/root{}", node.pid(), node.prefix().display()));
+        let snapshot = || fs::read(volume.join("declarative.snapshot")).unwrap();
+        let configuration = |name: &str| json!({"_format_version": "3.0", "consumers": [{"username": name}]});
+        node.admin_ok("POST", "/config", &configuration("ann"));
+        let earlier = snapshot();
+
+        let filled = fs::write(volume.join("filler"), vec![0; 2 << 20]);
+        assert_eq!(filled.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        node.admin_ok("POST", "/config", &configuration("bob"));
+        let is_named = |node: &Node| Value::from(problems(node)).to_string().contains("'declarative.snapshot'");
+        wait(&mut node, "no problem names the file", is_named);
+        assert_eq!(snapshot(), earlier);
+
+        fs::remove_file(volume.join("filler")).unwrap();
+        wait(&mut node, "the problem does not end", |node| !is_named(node));
+        assert_ne!(snapshot(), earlier);
     }
-    node.limits = Some(format!(r#"exec unshare -Urm sh -c '{mount} && exec "$0" "$@"' "$0" "$@""#));
-    let mut node = node.into_ready();
-
-    let volume = PathBuf::from(format!("/proc/{}/root{}", node.pid(), node.prefix().display()));
-    let snapshot = || fs::read(volume.join("declarative.snapshot")).unwrap();
-    let configuration = |name: &str| json!({"_format_version": "3.0", "consumers": [{"username": name}]});
-    node.admin_ok("POST", "/config", &configuration("ann"));
-    let earlier = snapshot();
-
-    let filled = fs::write(volume.join("filler"), vec![0; 2 << 20]);
-    assert_eq!(filled.unwrap_err().kind(), io::ErrorKind::StorageFull);
-    node.admin_ok("POST", "/config", &configuration("bob"));
-    let is_named = |node: &Node| Value::from(problems(node)).to_string().contains("'declarative.snapshot'");
-    wait(&mut node, "no problem names the file", is_named);
-    assert_eq!(snapshot(), earlier);
-
-    fs::remove_file(volume.join("filler")).unwrap();
-    wait(&mut node, "the problem does not end", |node| !is_named(node));
-    assert_ne!(snapshot(), earlier);
 }

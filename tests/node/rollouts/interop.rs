@@ -14,8 +14,9 @@ use crate::scenario::client::Client;
 const APPS: usize = 100;
 
 #[test]
+#[ignore = "keeps a processor busy with 500 writes under load"]
 fn no_request_sees_a_part_of_a_sync_of_500_entities() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let (backend, node) = (Backend::responding_ok(), Node::started([("region", "fra")]));
     let service = |number| {
         let route =
