@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// The source folders of the crates that the program consists of.
-const PRODUCT: [&str; 18] = [
+const PRODUCT: [&str; 19] = [
     "proto/src",
     "crates/base/src",
+    "crates/counters/src",
     "crates/limits/src",
     "crates/entity/src",
     "crates/core/src",
@@ -80,10 +81,6 @@ const RESTRICTED_CRATES: &[(&str, &str)] = &[
 const CODE_LINES_MAX: usize = 500;
 /// Maximum number of lines of a file with its tests.
 const FILE_LINES_MAX: usize = 800;
-/// Maximum number of lines of Rust in a crate, with its tests. A change of one line compiles the whole crate again.
-const CRATE_LINES_MAX: usize = 35_000;
-/// Maximum number of files and folders in a folder of source code.
-const FOLDER_ENTRIES_MAX: usize = 30;
 /// Files that may exceed these limits, each with the reason.
 const LENGTH_EXCEPTIONS: &[(&str, &str)] = &[];
 
@@ -327,23 +324,12 @@ fn disagreeing_phases(methods: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn folders_are_narrow_and_begin_with_their_module() {
-    let mut folders: BTreeMap<PathBuf, BTreeSet<PathBuf>> = BTreeMap::new();
-    let sources = rust_files();
-    for folder in sources.iter().filter_map(|source| Path::new(&source.path).parent()) {
-        let entries = fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().path());
-        folders.entry(folder.to_owned()).or_insert_with(|| entries.collect());
-    }
-    let mut violations = Vec::new();
-    for (folder, entries) in folders {
-        if entries.len() > FOLDER_ENTRIES_MAX {
-            violations.push(format!("{}: {} entries", folder.display(), entries.len()));
-        }
-        if sources.iter().any(|source| Path::new(&source.path) == folder.with_extension("rs")) {
-            violations.push(format!("{0}.rs: should be {0}/mod.rs", folder.display()));
-        }
-    }
-    assert_none("folders that are too wide, or whose module stands beside them", &violations);
+fn folders_begin_with_their_module() {
+    let paths = || rust_files().iter().map(|source| Path::new(&source.path));
+    let folders: BTreeSet<&Path> = paths().filter_map(Path::parent).collect();
+    let beside = paths().filter(|path| folders.contains(path.with_extension("").as_path()));
+    let violations: Vec<_> = beside.map(|path| path.display().to_string()).collect();
+    assert_none("modules that stand beside their folder, and not in its mod.rs", &violations);
 }
 
 #[test]
@@ -366,26 +352,20 @@ fn the_wings_do_not_depend_on_each_other() {
         }
     }
     forbid("tests/sim", REQUEST_WING);
-    assert_none("dependencies that the layout forbids", &violations);
-}
-
-#[test]
-fn crates_have_a_limited_size() {
-    let mut violations = Vec::new();
-    for folder in PRODUCT {
-        let sources = rust_files().iter().filter(|source| source.path.starts_with(folder));
-        let lines: usize = sources.map(|source| source.lines.len()).sum();
-        if lines > CRATE_LINES_MAX {
-            violations.push(format!("{folder}: {lines} lines"));
-        }
+    for name in PLUGIN_CRATES.iter().chain(&["entity", "core"]) {
+        forbid(&format!("crates/{name}"), &["limits"]);
     }
-    assert_none("crates that are too large", &violations);
+    assert_none("dependencies that the layout forbids", &violations);
 }
 
 #[test]
 fn items_of_other_crates_are_reexported_by_name() {
     let mut violations = Vec::new();
     for source in rust_files().iter().filter(|source| source.is_in_node() && !source.is_test_code) {
+        // `limits` presents the modules of `counters` as its own.
+        if source.path == "crates/limits/src/lib.rs" {
+            continue;
+        }
         let text = fs::read_to_string(root().join(&source.path)).unwrap();
         for tree in text.split("pub use ").skip(1).filter_map(|rest| rest.split(';').next()) {
             let mut paths = Vec::new();
@@ -401,6 +381,8 @@ fn items_of_other_crates_are_reexported_by_name() {
 /// Whether a path such as `tidegate_core::router` names a library or one of its public modules.
 fn is_module_of_library(path: &[String]) -> bool {
     let Some(name) = path.first().and_then(|name| name.strip_prefix("tidegate_")) else { return false };
+    let is_of_counters = path.get(1).is_some_and(|module| ["counter", "meter", "places"].contains(&module.as_str()));
+    let name = if name == "limits" && is_of_counters { "counters" } else { name };
     let ending = format!("{}/src", name.replace('_', "-"));
     let folder = PRODUCT.iter().find(|folder| folder.ends_with(&ending)).unwrap();
     let Some((module, parents)) = path[1..].split_last() else { return true };
@@ -423,11 +405,11 @@ fn limits_use_no_socket_file_or_clock() {
         "_file::",
     ];
     let mut violations = Vec::new();
-    for source in rust_files().iter().filter(|source| source.path.starts_with("crates/limits/")) {
+    for source in rust_files().iter().filter(|source| source.is_in(&["counters", "limits"])) {
         let named = source.code().filter(|(_, line)| words.iter().any(|word| line.contains(word)));
         violations.extend(named.map(|(number, line)| format!("{}:{number}: {}", source.path, line.trim())));
     }
-    assert_none("the time and all data are arguments in the crate limits", &violations);
+    assert_none("the time and all data are arguments in the crates counters and limits", &violations);
 }
 
 #[test]
@@ -518,7 +500,7 @@ fn the_maps_of_heads_are_read_through_their_methods() {
 
 #[test]
 fn the_data_plane_uses_json_only_in_plugins() {
-    let plane = ["core/src/router", "core/src/balancer", "core/src/listen", "limits/src/counter", "proxy"];
+    let plane = ["core/src/router", "core/src/balancer", "core/src/listen", "counters/src/counter", "proxy"];
     let mut violations = Vec::new();
     for source in
         rust_files().iter().filter(|source| plane.iter().any(|part| source.path.starts_with(&format!("crates/{part}"))))

@@ -1,35 +1,15 @@
 //! Items of earlier releases that the program no longer uses.
-//!
-//! Most of them are the forms for a `Period` of the calendar of functions that take any period.
 
 pub mod lock {
     pub use tidegate_base::lock::Lock;
 }
 
-pub mod usage {
-    pub use crate::counter::consumption::{CountQuery as UsageQuery, Meter, NodeCounts as NodeUsage};
-
-    pub mod credits {
-        pub use crate::counter::consumption::credits::{CREDITS_MAX, Credit, CreditRecord, Credits, WindowCredit};
-    }
-
-    pub mod thresholds {
-        pub use crate::counter::consumption::thresholds::{CHECK_MS, Crossing, Outbox, OutboxPoll, Threshold};
-    }
-}
-
-use std::collections::{BTreeMap, BTreeSet};
-
-use uuid::Uuid;
+use std::collections::BTreeSet;
 
 use crate::books::recall::current_counts;
 use crate::books::{CountBook, ProcessId, Total};
-use crate::counter::consumption::credits::{Credit, Credits};
 use crate::counter::strict::share::Share;
-use crate::counter::strict::{StrictCounters, StrictReading};
-use crate::counter::{
-    AnyLimit, AnyPeriod, AnyWindow, Charge, Consistency, CounterHandle, CounterReading, Counters, Limit, Period, Window,
-};
+use crate::counter::{AnyPeriod, Counters};
 use crate::report::{CounterSummary, of_calendar};
 use crate::rights::weights::StrictWeights;
 use crate::rights::{Now, Rights, ShareAssignment, StrictFacts};
@@ -61,87 +41,6 @@ impl CountBook {
         if let Some((last, window, counts)) = current_counts(others, u64::saturating_add, now_ms) {
             counters.restore_shared(last.counter.key, window, last.limit, counts, now_ms);
         }
-    }
-}
-
-#[doc(hidden)]
-impl Credits {
-    /// As `add`, for credits without a note.
-    pub fn merge(&self, credits: impl IntoIterator<Item = Credit>, node_id: &str, now_s: u64) {
-        self.add(credits.into_iter().map(Into::into), node_id, now_s);
-    }
-
-    /// Calls `read` with the credits of all `records` by id.
-    pub fn with_all<T>(&self, read: impl FnOnce(&BTreeMap<Uuid, Credit>) -> T) -> T {
-        read(&self.records().iter().map(|record| (record.credit.id, record.credit.clone())).collect())
-    }
-}
-
-#[doc(hidden)]
-impl Counters {
-    /// Like `raise_others`, and creates the counter if necessary.
-    pub fn restore_shared(&self, key: u64, window: AnyWindow, limit: u64, counts: [u64; 2], now_ms: u64) {
-        if let Some(handle) = (counts != [0; 2]).then(|| self.open(key, window.period, limit, now_ms)).flatten() {
-            self.raise_others(handle, window, counts, now_ms);
-        }
-    }
-
-    /// Like `charge` without the penalty.
-    pub fn add(&self, subject: u64, consistency: Consistency, limits: &[Limit], amount: u64, unix_ms: u64) -> bool {
-        self.charge(subject, consistency, limits, Charge { amount, ..Charge::ONE }, unix_ms)
-    }
-
-    /// Like `charge` with the penalty.
-    pub fn add_any(
-        &self,
-        subject: u64,
-        consistency: Consistency,
-        limits: &[AnyLimit],
-        amount: u64,
-        at_ms: u64,
-    ) -> bool {
-        self.charge(subject, consistency, limits, Charge::spent(amount), at_ms)
-    }
-
-    /// Like `read_any`, and `None` if the period is not one of the calendar.
-    pub fn read(&self, handle: CounterHandle, now_ms: u64) -> Option<CounterReading> {
-        let CounterReading { key, window, own, previous, refused, limit, consistency, has_refusals } =
-            self.read_any(handle, now_ms)?;
-        let window = window.calendar()?;
-        let previous = previous.and_then(|(window, count)| Some((window.calendar()?, count)));
-        Some(CounterReading { key, window, own, previous, refused, limit, consistency, has_refusals })
-    }
-}
-
-#[doc(hidden)]
-impl AnyWindow {
-    /// Returns the same window if its period is one of the calendar.
-    pub fn calendar(self) -> Option<Window> {
-        Some(Window { period: self.period.calendar()?, number: self.number })
-    }
-}
-
-#[doc(hidden)]
-impl StrictCounters {
-    /// Returns whether a request was refused since the last call because its window may not be opened yet.
-    pub fn take_refused_early(&self) -> bool {
-        self.take_early_length_s() > 0
-    }
-
-    /// Like `drain_changed_any`, and drops the counters whose period is not one of the calendar.
-    pub fn drain_changed(&self, into: &mut Vec<(u64, Period)>, max: usize) -> bool {
-        let mut changed = Vec::new();
-        let is_complete = self.drain_changed_any(&mut changed, max.saturating_sub(into.len()));
-        into.extend(changed.into_iter().filter_map(|(key, period)| Some((key, period.calendar()?))));
-        is_complete
-    }
-
-    /// Like `for_each_any`, for the counters whose period is one of the calendar.
-    pub fn for_each(&self, mut visit: impl FnMut(&StrictReading) -> bool) {
-        self.for_each_any(|reading| {
-            let period = reading.windows.first().and_then(|rights| rights.window.period.calendar());
-            period.is_none_or(|period| visit(&reading.clone().with_period(period)))
-        });
     }
 }
 
@@ -190,26 +89,5 @@ impl ShareAssignment {
     /// Whether the assignment lists a node, with a share or as gone.
     pub fn lists(&self, node: &str) -> bool {
         self.shares.contains_key(node) || self.gone.contains(node)
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_add_any_counts_in_a_reached_limit_and_read_skips_other_periods() {
-        let (counters, local, now_ms) = (Counters::default(), Consistency::Local, 1_800_000_000_000);
-        let minute = Limit { period: Period::Minute, limit: 2.0 };
-        let own = |period: AnyPeriod| {
-            counters.read(counters.find(Counters::key(1, period)).unwrap(), now_ms).map(|reading| reading.own)
-        };
-        assert!(counters.hit(1, local, &[minute], now_ms).admitted);
-        (0..2).for_each(|_| _ = counters.add(1, local, &[minute], 3, now_ms));
-        assert_eq!(own(Period::Minute.into()), Some(4));
-        let other = Limit { period: AnyPeriod::fixed(30).unwrap(), limit: 2.0 };
-        counters.add_any(1, local, &[minute.any(), other], 3, now_ms);
-        assert_eq!((own(Period::Minute.into()), own(other.period)), (Some(7), None));
     }
 }

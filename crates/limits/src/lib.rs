@@ -4,21 +4,22 @@
 //! `counter` decides on the request path. `tally` shares its counts with peers, `rights` does the same for strict limits,
 //! `books` is the stored form of counts, `keeper` stores and compares them, `places` counts requests in progress, and
 //! `metering` keeps the usage for invoices that `meter` counts. Both keepers time their calls with `pacing`.
+//!
+//! `counter`, `meter` and `places` are compiled in `tidegate-counters`, so that plugins do not depend on the protocols.
 
 pub mod books;
 mod compat;
-pub mod counter;
 pub mod database_poll;
 pub mod keeper;
 pub mod late;
-pub mod meter;
 pub mod metering;
 mod node_name;
 mod pacing;
-pub mod places;
 pub mod report;
 pub mod rights;
 pub mod tally;
+
+pub use tidegate_counters::{counter, meter, places};
 
 #[doc(hidden)]
 pub use crate::compat::lock;

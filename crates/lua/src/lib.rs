@@ -53,7 +53,7 @@ use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::lua_policy::LuaPolicy;
 use tidegate_core::plugin::{Exchange, Step};
-use tidegate_limits::counter::Consistency;
+use tidegate_counters::counter::Consistency;
 use uuid::Uuid;
 
 #[cfg(not(feature = "lua"))]

@@ -17,8 +17,8 @@ use tidegate_core::plugin::exchange::response_control::{BufferedResponse, Respon
 use tidegate_core::plugin::exchange::variables::{StoredVariables, VariableEdits, VariableSource};
 use tidegate_core::plugin::trace::recorder::TraceRecorder;
 use tidegate_core::router::compiled::PathCaptures;
+use tidegate_counters::counter::Counters;
 use tidegate_entity::{Doc, Entity};
-use tidegate_limits::counter::Counters;
 use tidegate_plugin_kit::identity::{VerifiedJwt, verified_jwt};
 
 use crate::context::LuaContext;
@@ -112,7 +112,7 @@ impl StoredExchange {
     #[cfg(feature = "lua")]
     pub(crate) fn of_request(request: http::Request<Bytes>, client: IpAddr) -> Option<Self> {
         use tidegate_core::http1::target::RequestTarget;
-        use tidegate_limits::counter::CounterOptions;
+        use tidegate_counters::counter::CounterOptions;
 
         let (head, body) = request.into_parts();
         let mut request = RequestHead::default();

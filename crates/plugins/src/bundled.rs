@@ -14,11 +14,11 @@ use tidegate_core::plugin::endpoint::PluginEndpoint;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildContext, PluginDefinition, Scope};
+use tidegate_counters::counter::strict::ConfiguredLimit;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_declaration::{PluginDeclaration, Plugins};
 use tidegate_entity::kinds::plugin::PluginInstance;
 use tidegate_entity::{Doc, Entity, Reference};
-use tidegate_limits::counter::strict::ConfiguredLimit;
 use tidegate_lua::{post_function, pre_function};
 
 use crate::inert;

@@ -13,7 +13,7 @@ use std::time::Instant;
 use serde::Deserialize;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
-use tidegate_limits::counter::consumption::Meter;
+use tidegate_counters::counter::consumption::Meter;
 use uuid::Uuid;
 
 use crate::ai_rate_limiting_advanced::config::BudgetConfig;

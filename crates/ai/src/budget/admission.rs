@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::traffic::models::TokenCounts;
-use tidegate_limits::counter::Consistency;
-use tidegate_limits::counter::budget::{BudgetBalance, BudgetClaim, BudgetShortage, Reservation};
-use tidegate_limits::counter::strict::ReservationWait;
+use tidegate_counters::counter::Consistency;
+use tidegate_counters::counter::budget::{BudgetBalance, BudgetClaim, BudgetShortage, Reservation};
+use tidegate_counters::counter::strict::ReservationWait;
 
 use crate::budget::policy::{CallNames, Measure};
 use crate::budget::refusal::{Exceeded, refusal};

@@ -6,10 +6,10 @@ use std::time::Duration;
 use http::StatusCode;
 use smallvec::SmallVec;
 use tidegate_core::plugin::{Exchange, Scope};
-use tidegate_limits::counter::budget::Budget;
-use tidegate_limits::counter::consumption::Meter;
-use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::{Consistency, CounterName};
+use tidegate_counters::counter::budget::Budget;
+use tidegate_counters::counter::consumption::Meter;
+use tidegate_counters::counter::strict::CounterFamily;
+use tidegate_counters::counter::{Consistency, CounterName};
 use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
 
 use crate::budget::policy::{CallNames, Partition, Policy, PolicyLimit, Property};

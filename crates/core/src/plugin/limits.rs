@@ -1,8 +1,8 @@
 //! What an instance of a plugin declares about its limits, so that the node keeps no list of such plugins.
 
-use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::{AnyLimit, Consistency};
-use tidegate_limits::keeper::PolicyPeriods;
+use tidegate_counters::counter::strict::CounterFamily;
+use tidegate_counters::counter::{AnyLimit, Consistency};
+use tidegate_counters::policies::PolicyPeriods;
 
 /// The result of `Plugin::limits`. The default is that of a plugin without limits.
 #[derive(Clone, Debug, Default)]

@@ -37,8 +37,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::LocalBoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::consumption::Meter;
+use tidegate_counters::counter::Counters;
+use tidegate_counters::counter::consumption::Meter;
 use uuid::Uuid;
 
 #[doc(hidden)]

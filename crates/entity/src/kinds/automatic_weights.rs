@@ -11,7 +11,7 @@ use crate::declare::fields::{CREATED_AT, ID};
 use crate::declare::{Check, Declaration, Field};
 
 #[doc(hidden)]
-pub use tidegate_limits::rights::weights::AutomaticWeights;
+pub use tidegate_counters::weights::AutomaticWeights;
 
 /// Id of the only entity.
 pub const ENTITY_ID: Uuid = Uuid::from_u128(0x7374_7269_6374_4000_8000_0000_0000_0001);

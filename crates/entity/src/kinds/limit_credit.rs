@@ -1,4 +1,4 @@
-//! The kind `limit_credits`: credits and resets of rate limits; see `tidegate_limits::counter::consumption::credits`.
+//! The kind `limit_credits`: credits and resets of rate limits; see `tidegate_counters::counter::consumption::credits`.
 //!
 //! Kong has no such entity, and only `/usage` of the Admin API writes the kind. An entity expires at `until`.
 

@@ -16,7 +16,7 @@ use crate::declare::{Check, Declaration, DocumentRule, EntityLookup, Field, Prop
 use crate::doc::Doc;
 
 #[doc(hidden)]
-pub use tidegate_limits::rights::weights::{NODES_MAX, StrictWeights};
+pub use tidegate_counters::weights::{NODES_MAX, StrictWeights};
 
 /// Maximum length of a node id in bytes.
 const NODE_LEN_MAX: usize = 64;

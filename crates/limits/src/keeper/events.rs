@@ -6,7 +6,7 @@ use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::BookDigests;
 
 use crate::books::{CountBook, MergeRules};
-use crate::keeper::policies::PolicyPeriods;
+use tidegate_counters::policies::PolicyPeriods;
 
 /// The disk and the tally of a node. Calls may block.
 pub trait KeeperHost: Send {

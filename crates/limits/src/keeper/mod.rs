@@ -12,14 +12,13 @@ mod digests;
 mod events;
 pub mod increments;
 mod peers;
-mod policies;
 mod replica;
 
 pub use crate::keeper::events::{
     BookQuestion, DatabaseReach, KeeperHost, KeeperInput, KeeperPeer, KeeperTask, PeerPresence, StartWait, StoredCounts,
 };
-pub use crate::keeper::policies::PolicyPeriods;
 pub use crate::keeper::replica::LoadedCounts;
+pub use tidegate_counters::policies::PolicyPeriods;
 
 #[doc(hidden)]
 pub use crate::keeper::CountKeeper as Keeper;

@@ -10,8 +10,8 @@ use crate::books::{
 use crate::counter::{AnyReading, AnyWindow, ChangeMarks, Consistency, CounterOptions, Counters};
 use crate::keeper::digests::Digests;
 use crate::keeper::events::{KeeperHost, KeeperPeer, PeerPresence};
-use crate::keeper::policies::PolicyPeriods;
 use crate::rights::Now;
+use tidegate_counters::policies::PolicyPeriods;
 
 /// Time in ms after its start, or after a long pause, from which a process has the last totals of the processes that ended before.
 const INFORMED_AFTER_MS: u64 = 600_000;

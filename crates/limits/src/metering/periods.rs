@@ -1,27 +1,9 @@
-//! Relates the periods of statements to the windows of counters.
+//! Keeps late usage out of the periods whose statements may be final.
 
 use std::sync::Arc;
 
-use crate::counter::{AnyPeriod, AnyWindow};
 use crate::meter::context::LimitPeriod;
-use crate::meter::entry::DAY_S;
 use crate::meter::line::UsageLine;
-
-impl LimitPeriod {
-    pub fn new(name: &str, window: AnyWindow) -> Self {
-        Self { start_s: window.start_s(), end_s: window.end_s(), name: name.to_owned(), code: window.period.code() }
-    }
-
-    /// Whether limits with this period have statements: a day and longer.
-    pub fn has_statements(period: AnyPeriod) -> bool {
-        period.length_s() >= DAY_S
-    }
-
-    /// Returns the window that the counters of this period have at a Unix time in seconds.
-    pub(super) fn window_at(&self, unix_s: u64) -> Option<AnyWindow> {
-        Some(AnyWindow::at(AnyPeriod::from_code(self.code)?, unix_s))
-    }
-}
 
 /// Takes a new line out of the periods that have closed by a Unix time in seconds, because their statements may be final.
 /// Its units count in the periods that follow.

@@ -189,7 +189,13 @@ impl LineMessage {
             (hour, UsageTotals { counts, doubts: self.doubts.get(at).copied().unwrap_or_default() })
         });
         let key = UsageKey { consumer, credential, service };
-        Some(UsageLine { key, context, hours: hours.collect(), names: self.names, as_of_ms: self.as_of_ms })
+        let mut line = UsageLine::default();
+        line.key = key;
+        line.context = context;
+        line.hours = hours.collect();
+        line.names = self.names;
+        line.as_of_ms = self.as_of_ms;
+        Some(line)
     }
 }
 

@@ -13,6 +13,7 @@ use foldhash::quality::FixedState;
 use uuid::Uuid;
 
 use crate::counter::Counters;
+pub use crate::meter::context::PlanCustomer;
 use crate::meter::context::{LimitPeriod, LimitTerms, UsageContext};
 use crate::meter::entry::{DAY_S, TOTAL_MAX, UsageKey, UsageNames};
 use crate::meter::line::UsageLine;
@@ -34,13 +35,6 @@ pub trait PlanSource: Send + Sync {
 
     /// Returns the subject of a customer's counter for the limits with this name.
     fn subject(&self, counters: &Counters, customer: Uuid, limit_name: &str) -> u64;
-}
-
-#[derive(Clone, Copy, Debug, Default, Hash)]
-pub struct PlanCustomer<'a> {
-    pub id: Uuid,
-    pub username: Option<&'a str>,
-    pub custom_id: Option<&'a str>,
 }
 
 /// The latest note of each customer in each period that this process has not closed.

@@ -19,10 +19,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_base::lock::Lock;
+use tidegate_counters::counter::Counters;
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_entity::catalog::journal::JournalPosition;
-use tidegate_limits::counter::Counters;
 
 use crate::node::cache::NodeCache;
 use crate::node::dict::SharedDict;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mlua::{Lua, LuaString, Table, UserData, UserDataMethods, Value};
 use tidegate_base::clock::unix_ms;
-use tidegate_limits::counter::{AnyLimit, AnyPeriod, Charge, Consistency, CounterName, Counters};
+use tidegate_counters::counter::{AnyLimit, AnyPeriod, Charge, Consistency, CounterName, Counters};
 use uuid::Uuid;
 
 use crate::engine::arguments::{LuaArguments, LuaResult, failure, one};

@@ -1,8 +1,8 @@
 //! Checks of the fields that several plugins with limits have.
 
 use serde_json::Value;
+use tidegate_counters::counter::AnyPeriod;
 use tidegate_entity::declare::{DescribedCheck, Literal, format};
-use tidegate_limits::counter::AnyPeriod;
 
 /// Minimum limit per second for `guarantee: strict`. A strict limit is divided among the nodes before requests arrive.
 /// With a lower limit, too large a part would be at nodes that receive no requests.

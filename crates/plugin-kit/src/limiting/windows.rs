@@ -6,9 +6,9 @@ use std::time::Duration;
 use tidegate_core::plugin::chain::held_counts::HeldCounts;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{Exchange, Step};
-use tidegate_limits::counter::attempt::{ReportWait, Ruling};
-use tidegate_limits::counter::strict::{CounterFamily, StrictSubject};
-use tidegate_limits::counter::{AnyLimit, Consistency, LimitHit};
+use tidegate_counters::counter::attempt::{ReportWait, Ruling};
+use tidegate_counters::counter::strict::{CounterFamily, StrictSubject};
+use tidegate_counters::counter::{AnyLimit, Consistency, LimitHit};
 use tokio::time::{Instant, sleep};
 
 use crate::steps::wait_then;

@@ -2,9 +2,9 @@
 
 pub mod moved;
 
+use tidegate_counters::counter::strict::ConfiguredLimit;
 use tidegate_entity::Entity;
 use tidegate_entity::declare::rules::value_at;
-use tidegate_limits::counter::strict::ConfiguredLimit;
 
 use crate::bundled;
 

@@ -12,13 +12,13 @@ use http::StatusCode;
 use serde::Deserialize;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Scope, Step};
+use tidegate_counters::counter::consumption::Meter;
+use tidegate_counters::counter::strict::CounterFamily;
+use tidegate_counters::counter::{Charge, Consistency, CounterName, Limit, LimitHit};
+use tidegate_counters::places::{PlaceLimit, PlaceOutcome};
 use tidegate_entity::declare::{Check, DocumentRule, Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::streams::STREAM_PROTOCOLS;
-use tidegate_limits::counter::consumption::Meter;
-use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit, LimitHit};
-use tidegate_limits::places::{PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
 #[doc(hidden)]

@@ -6,9 +6,9 @@
 use std::collections::HashMap;
 
 use serde_json::Value;
+use tidegate_counters::counter::{Counters, Period};
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::{Doc, Kind};
-use tidegate_limits::counter::{Counters, Period};
 use tidegate_plugin_kit::limiting::subject::{address_identifier, consumer_identifier, text_identifier};
 use uuid::Uuid;
 

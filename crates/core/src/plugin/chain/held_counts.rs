@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 use tidegate_base::clock::unix_ms;
-use tidegate_limits::counter::attempt::CountHold;
+use tidegate_counters::counter::attempt::CountHold;
 
 use crate::plugin::{Exchange, PluginResponse, Step};
 

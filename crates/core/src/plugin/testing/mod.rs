@@ -9,9 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::header::HeaderValue;
 use http::{HeaderName, Version};
+use tidegate_counters::counter::{CounterOptions, Counters};
 use tidegate_entity::kinds::consumer::Consumer;
 use tidegate_entity::{Doc, Entity, Kind};
-use tidegate_limits::counter::{CounterOptions, Counters};
 use uuid::Uuid;
 
 use crate::http1::header_name::StaticHeaderName;

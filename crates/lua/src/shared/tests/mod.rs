@@ -9,11 +9,11 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 use tidegate_base::lock::Lock;
+use tidegate_counters::counter::{CounterOptions, Counters};
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
 use tidegate_entity::catalog::journal::JournalPosition;
 use tidegate_entity::{Change, Entity, Kind};
-use tidegate_limits::counter::{CounterOptions, Counters};
 use uuid::Uuid;
 
 use crate::node::events::LuaClusterEvent;

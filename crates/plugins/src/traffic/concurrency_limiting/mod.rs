@@ -14,11 +14,11 @@ use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, PluginResponse, Step};
+use tidegate_counters::counter::Consistency;
+use tidegate_counters::counter::consumption::Meter;
+use tidegate_counters::places::{Place, PlaceLimit, PlaceOutcome};
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, format};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
-use tidegate_limits::counter::Consistency;
-use tidegate_limits::counter::consumption::Meter;
-use tidegate_limits::places::{Place, PlaceLimit, PlaceOutcome};
 use uuid::Uuid;
 
 #[doc(hidden)]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tidegate_limits::counter::Counters;
+use tidegate_counters::counter::Counters;
 
 use super::*;
 use crate::testing::{ExchangeFixture, build_validated, describe};

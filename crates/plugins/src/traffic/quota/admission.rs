@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use tidegate_core::plugin::{Exchange, Step};
-use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::quota::{QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
+use tidegate_counters::counter::Counters;
+use tidegate_counters::counter::quota::{QuotaLimit, QuotaMode, QuotaOutcome, QuotaRequest, QuotaUse, QuotaWait};
 use tidegate_plugin_kit::steps::wait_then;
 use tokio::time::{Instant, sleep, timeout};
 

@@ -18,11 +18,11 @@ use tidegate_core::plugin::body_filter::BodyFilter;
 use tidegate_core::plugin::exchange::model_calls::InvoicedCall;
 use tidegate_core::plugin::exchange::response_control::{BufferedTrailers, ResponseOverride};
 use tidegate_core::plugin::exchange::settlement::{SettledEnd, SettledHead, Settlement};
-use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::quota::QuotaLimit;
-use tidegate_limits::meter::entry::{COST_SCALE, UsageCounts};
-use tidegate_limits::meter::line::{UsageDoubts, UsageTotals};
-use tidegate_limits::meter::{MeteredRequest, UsageMeter};
+use tidegate_counters::counter::Counters;
+use tidegate_counters::counter::quota::QuotaLimit;
+use tidegate_counters::meter::entry::{COST_SCALE, UsageCounts};
+use tidegate_counters::meter::line::{UsageDoubts, UsageTotals};
+use tidegate_counters::meter::{MeteredRequest, UsageMeter};
 use tidegate_plugin_kit::limiting::units::{UnitRules, route_units, stated_units};
 use tokio::time::Instant;
 

@@ -10,11 +10,11 @@ use std::sync::{Arc, Weak};
 use foldhash::fast::FixedState;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use tidegate_counters::counter::consumption::anchors::{BillingAnchor, EarlierAnchors, RunningPeriod};
+use tidegate_counters::counter::{AnyPeriod, Period, Window};
 use tidegate_entity::Entity;
 use tidegate_entity::catalog::billing_dates::UNDATED_S;
 use tidegate_entity::syntax::excerpt::shorten;
-use tidegate_limits::counter::consumption::anchors::{BillingAnchor, EarlierAnchors, RunningPeriod};
-use tidegate_limits::counter::{AnyPeriod, Period, Window};
 
 /// Number of periods that a thread keeps, each in the one slot that its hash selects: about 300 KB.
 const SLOTS: usize = 4_096;

@@ -1,6 +1,6 @@
 //! The plugin `quota`: a plan with several limits, from which each request of a consumer takes its units.
 //!
-//! `tidegate_limits::counter::quota` decides. A counter belongs to the consumer and the name of its limit, not to an
+//! `tidegate_counters::counter::quota` decides. A counter belongs to the consumer and the name of its limit, not to an
 //! instance, so it outlasts a change of plan. A request without a consumer counts by its credential or its address.
 
 mod admission;
@@ -27,8 +27,8 @@ use crate::traffic::quota::plan::QuotaPlan;
 use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, PluginState, Step};
-use tidegate_limits::counter::consumption::Meter;
-use tidegate_limits::counter::quota::QuotaLimit;
+use tidegate_counters::counter::consumption::Meter;
+use tidegate_counters::counter::quota::QuotaLimit;
 use tidegate_plugin_kit::limiting::subject::LimitBy;
 use uuid::Uuid;
 

@@ -10,8 +10,8 @@ use tidegate_core::plugin::chain::Instance;
 use tidegate_core::plugin::chain::selection::InstanceSelection;
 use tidegate_core::plugin::directory::Directory;
 use tidegate_core::plugin::tools::outbound::Outbound;
-use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::consumption::thresholds::Crossing;
+use tidegate_counters::counter::Counters;
+use tidegate_counters::counter::consumption::thresholds::Crossing;
 use uuid::Uuid;
 
 use crate::traffic::quota::listed_plans::distinct;

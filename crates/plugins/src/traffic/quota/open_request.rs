@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use smallvec::SmallVec;
 use tidegate_core::plugin::Exchange;
+use tidegate_counters::counter::Counters;
+use tidegate_counters::counter::quota::{QuotaHold, QuotaLimit, QuotaUse};
+use tidegate_counters::meter::context::LimitPeriod;
 use tidegate_entity::Entity;
-use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::quota::{QuotaHold, QuotaLimit, QuotaUse};
-use tidegate_limits::meter::context::LimitPeriod;
 
 use crate::traffic::quota::messages::Addressee;
 use crate::traffic::quota::plan::{LimitSet, PayerLimits, QuotaPlan};

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use tidegate_core::plugin::Exchange;
+use tidegate_counters::counter::Counters;
+use tidegate_counters::counter::quota::QuotaLimit;
+use tidegate_counters::meter::context::LimitPeriod;
 use tidegate_entity::Entity;
-use tidegate_limits::counter::Counters;
-use tidegate_limits::counter::quota::QuotaLimit;
-use tidegate_limits::meter::context::LimitPeriod;
 use tidegate_plugin_kit::limiting::subject::LimitBy;
 use uuid::Uuid;
 

@@ -7,10 +7,10 @@ use foldhash::fast::FixedState;
 use serde_json::Value;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{ClaimedGroups, GroupList};
+use tidegate_counters::meter::context::{LimitPeriod, LimitTerms, UsageContext};
+use tidegate_counters::meter::entry::UsageKey;
+use tidegate_counters::meter::{MeteredRequest, MeteredStart};
 use tidegate_entity::Entity;
-use tidegate_limits::meter::context::{LimitPeriod, LimitTerms, UsageContext};
-use tidegate_limits::meter::entry::UsageKey;
-use tidegate_limits::meter::{MeteredRequest, MeteredStart};
 use tidegate_plugin_kit::identity::CREDENTIAL_IDENTIFIER;
 use uuid::Uuid;
 

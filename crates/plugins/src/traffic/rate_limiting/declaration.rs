@@ -4,11 +4,11 @@
 //! in. Here the nodes hold the counters, so the policy is accepted with every database setting.
 
 use serde_json::Value;
+use tidegate_counters::counter::Period;
 use tidegate_entity::Doc;
 use tidegate_entity::declare::format;
 use tidegate_entity::declare::{Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::{ConfigNotice, PluginDeclaration};
-use tidegate_limits::counter::Period;
 use tidegate_plugin_kit::fields::redis::{self};
 use tidegate_plugin_kit::limiting::checks::{PATH, STRICT_SECOND_MIN};
 use tidegate_plugin_kit::limiting::strict;

@@ -23,11 +23,11 @@ use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
+use tidegate_counters::counter::attempt::Ruling;
+use tidegate_counters::counter::consumption::Meter;
+use tidegate_counters::counter::strict::CounterFamily;
+use tidegate_counters::counter::{Charge, Consistency, CounterName, Limit, LimitHit, Period};
 use tidegate_entity::Doc;
-use tidegate_limits::counter::attempt::Ruling;
-use tidegate_limits::counter::consumption::Meter;
-use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::{Charge, Consistency, CounterName, Limit, LimitHit, Period};
 use uuid::Uuid;
 
 #[doc(hidden)]

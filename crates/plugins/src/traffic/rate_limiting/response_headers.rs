@@ -5,8 +5,8 @@ use http::HeaderValue;
 use smallvec::SmallVec;
 use tidegate_core::http1::header_name::{StaticHeaderName, header_name};
 use tidegate_core::plugin::values::short_value;
-use tidegate_limits::counter::attempt::Ruling;
-use tidegate_limits::counter::{Limit, Period, Window};
+use tidegate_counters::counter::attempt::Ruling;
+use tidegate_counters::counter::{Limit, Period, Window};
 
 pub(crate) static RATE_LIMIT_LIMIT: StaticHeaderName = header_name!("ratelimit-limit");
 pub(crate) static RATE_LIMIT_REMAINING: StaticHeaderName = header_name!("ratelimit-remaining");
@@ -95,7 +95,7 @@ pub(crate) fn names(period: Period) -> &'static [StaticHeaderName; 2] {
 
 #[cfg(test)]
 mod tests {
-    use tidegate_limits::counter::Verdict;
+    use tidegate_counters::counter::Verdict;
 
     use super::*;
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use serde_json::{Value, json};
 use tidegate_core::plugin::Scope;
 use tidegate_core::plugin::directory::CredentialRef;
-use tidegate_limits::counter::{AdmissionMode, Counters, PeerCounts, Window};
+use tidegate_counters::counter::{AdmissionMode, Counters, PeerCounts, Window};
 
 use super::*;
 use crate::testing::{ExchangeFixture, NOW_S, build, describe, directory, principal};

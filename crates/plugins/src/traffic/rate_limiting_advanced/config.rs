@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use smallvec::SmallVec;
 use tidegate_base::order::Order;
-use tidegate_limits::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
+use tidegate_counters::counter::{AnyLimit, AnyPeriod, Consistency, Limit};
 use tidegate_plugin_kit::limiting::identifier::SubjectSelector;
 use tidegate_plugin_kit::limiting::strict::namespace_id;
 use tidegate_plugin_kit::limiting::subject::LimitBy;

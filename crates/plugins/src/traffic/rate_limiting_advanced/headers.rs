@@ -3,7 +3,7 @@
 use http::{HeaderName, HeaderValue};
 use tidegate_core::http1::header_name::StaticHeaderName;
 use tidegate_core::plugin::values::short_value;
-use tidegate_limits::counter::{AnyLimit, Period};
+use tidegate_counters::counter::{AnyLimit, Period};
 use tidegate_plugin_kit::limiting::header_names;
 
 use crate::traffic::rate_limiting::response_headers::{self, RATE_LIMIT_LIMIT, RATE_LIMIT_REMAINING, RATE_LIMIT_RESET};

@@ -28,10 +28,10 @@ use tidegate_core::http1::response::ResponseHead;
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::values::short_value;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Scope, Step};
-use tidegate_limits::counter::attempt::Ruling;
-use tidegate_limits::counter::consumption::Meter;
-use tidegate_limits::counter::strict::CounterFamily;
-use tidegate_limits::counter::{AnyLimit, Charge, Consistency, CounterName, Counters, LimitHit, Verdict, Window};
+use tidegate_counters::counter::attempt::Ruling;
+use tidegate_counters::counter::consumption::Meter;
+use tidegate_counters::counter::strict::CounterFamily;
+use tidegate_counters::counter::{AnyLimit, Charge, Consistency, CounterName, Counters, LimitHit, Verdict, Window};
 use uuid::Uuid;
 
 #[doc(hidden)]

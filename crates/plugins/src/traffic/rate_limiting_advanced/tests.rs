@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use tidegate_core::plugin::directory::Principal;
 use tidegate_core::plugin::tools::Tools;
+use tidegate_counters::counter::{AdmissionMode, AnyPeriod, PeerCounts};
 use tidegate_entity::Kind;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{Intent, prepare_standalone};
-use tidegate_limits::counter::{AdmissionMode, AnyPeriod, PeerCounts};
 
 use super::*;
 use crate::bundled::{declarations, definition};

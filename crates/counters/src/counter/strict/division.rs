@@ -1,0 +1,107 @@
+//! Divides, counts and cancels the rights of a process that goes on running.
+
+use tidegate_base::lock::Lock;
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::AnyWindow;
+use crate::counter::strict::account::{STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::saved::{InheritedShare, SavedRights, SavedWindow};
+use crate::counter::strict::shard::inherited_rights;
+use crate::counter::strict::share::Share;
+use crate::counter::strict::{StrictCounters, by_shard};
+
+impl StrictCounters {
+    /// Replaces the inherited shares, and those of the schedule before `until_s`, with `kept`. Returns the shares
+    /// `given` with their part of each open window. The two must be disjoint parts of what they replace.
+    #[doc(hidden)]
+    pub fn divide(&self, until_s: u64, kept: &[InheritedShare], given: Vec<InheritedShare>) -> SavedRights {
+        let mut part = SavedRights { inherited: given, ..SavedRights::default() };
+        let given = &part.inherited;
+        for shard in &self.shards {
+            let mut shard = shard.locked();
+            shard.lose(until_s);
+            shard.inherited.extend_from_slice(kept);
+            part.ended_s = part.ended_s.max(shard.ended_s());
+
+            for (key, counter) in &mut shard.counters {
+                for rights in &mut counter.windows {
+                    let balance = given_balance(rights, kept, given);
+                    *rights = rights.plus(-balance);
+                    if balance != inherited_rights(given, rights.window, rights.limit) {
+                        part.windows.push(SavedWindow::with_balance(*key, rights.window, rights.limit, balance));
+                    }
+                }
+            }
+        }
+        part
+    }
+
+    /// Whether the table has room for all these windows.
+    #[doc(hidden)]
+    pub fn has_room_for(&self, saved: &SavedRights) -> bool {
+        let Some(windows) = by_shard(saved) else { return false };
+        self.shards.iter().zip(windows).all(|(shard, windows)| {
+            let shard = shard.locked();
+            let added = windows.iter().filter(|(key, _)| !shard.contains(*key)).count();
+            shard.counters.len() + added <= shard.capacity
+        })
+    }
+
+    /// Gives up the inherited shares, and all rights and debts in the windows that start before `until_s`.
+    #[doc(hidden)]
+    pub fn cancel(&self, until_s: u64) {
+        for shard in &self.shards {
+            let mut shard = shard.locked();
+            shard.lose(until_s);
+            let windows = shard.counters.values_mut().flat_map(|counter| &mut counter.windows);
+            for rights in windows.filter(|rights| rights.window.start_s() < until_s) {
+                *rights = rights.plus(-rights.balance());
+            }
+        }
+    }
+
+    /// Visits each open window with its key, the number of rights that it has less than `shares` give it, and its
+    /// admitted requests. Reserved rights count as unspent, because they may be returned.
+    #[doc(hidden)]
+    pub fn visit_deficits(&self, shares: &[InheritedShare], mut visit: impl FnMut(u64, AnyWindow, i64, u64)) {
+        for shard in &self.shards {
+            for (key, counter) in &shard.locked().counters {
+                for rights in &counter.windows {
+                    let reserved = counter.reserved.as_ref().map_or(0, |reserved| reserved.in_window(rights.window));
+                    let unspent = rights.balance() + reserved.cast_signed();
+                    let deficit = inherited_rights(shares, rights.window, rights.limit) - unspent;
+                    visit(*key, rights.window, deficit, rights.admitted.saturating_sub(reserved));
+                }
+            }
+        }
+    }
+}
+
+/// Returns the part of a window's balance that goes with the shares `given`.
+///
+/// A debt is divided so that both parts are paid by the same raise of the limit. Otherwise one node could spend what a
+/// raise gives it while the other still has a debt.
+fn given_balance(rights: &WindowRights<AnyPeriod>, kept: &[InheritedShare], given: &[InheritedShare]) -> i64 {
+    if given.iter().all(|share| share.in_window(rights.window) == Share::EMPTY) {
+        return 0;
+    }
+    let of_given = |limit| inherited_rights(given, rights.window, limit);
+    let of_both = |limit| of_given(limit) + inherited_rights(kept, rights.window, limit);
+    let full = of_both(rights.limit);
+    if rights.debt() == 0 {
+        let unspent = i128::from(rights.balance().min(full));
+        return (unspent * i128::from(of_given(rights.limit)) / i128::from(full.max(1))) as i64;
+    }
+
+    let mut too_low = rights.limit;
+    let mut paying = STRICT_LIMIT_MAX;
+    while too_low + 1 < paying {
+        let middle = too_low.midpoint(paying);
+        if of_both(middle) < full - rights.balance() {
+            too_low = middle;
+        } else {
+            paying = middle;
+        }
+    }
+    of_given(rights.limit) - of_given(paying)
+}

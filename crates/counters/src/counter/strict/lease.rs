@@ -1,0 +1,176 @@
+//! Leases: in windows of an hour and longer, a counter spends and gives only as many rights as the disk has recorded.
+//!
+//! A *record* is a `SavedWindow` in which the rights that this node expects to spend next, its *lease*, count as given.
+//! The next record is due when half of the lease is used, so steady requests do not wait for it. A window without a
+//! record spends nothing, and so loses nothing in a crash. `tidegate_limits::rights` has the records written.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tidegate_base::lock::Lock;
+use tokio::sync::Notify;
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::AnyWindow;
+use crate::counter::strict::StrictCounters;
+use crate::counter::strict::account::WindowRights;
+use crate::counter::strict::saved::{InheritedShare, LostWindows, SavedRights, SavedWindow};
+use crate::counter::strict::shard::{ShardLeases, StrictCounter, StrictShard, inherited_rights};
+
+/// A lease is the limit divided by this, and at least 1.
+const LEASE_DIVISOR: u64 = 100;
+
+impl StrictCounters {
+    /// Makes rights need records. Returns what is notified when one is due.
+    #[doc(hidden)]
+    pub fn require_records(&self) -> Arc<Notify> {
+        let wake = Arc::new(Notify::new());
+        for shard in &self.shards {
+            shard.locked().leases = ShardLeases { is_on: true, wake: wake.clone(), ..ShardLeases::default() };
+        }
+        wake
+    }
+
+    /// Returns the records that are due, or with `is_whole` those of all windows. Rights need records afterwards.
+    #[doc(hidden)]
+    pub fn take_records(&self, is_whole: bool) -> SavedRights {
+        let mut records = SavedRights::default();
+        self.shards.iter().for_each(|shard| shard.locked().take_records(is_whole, &mut records));
+        records
+    }
+
+    /// Lets the counters use the last result of `take_records`, which is on the disk.
+    #[doc(hidden)]
+    pub fn confirm_records(&self) {
+        for shard in &self.shards {
+            let mut shard = shard.locked();
+            for (key, window, recorded) in std::mem::take(&mut shard.leases.writing) {
+                if let Some((counter, at)) = shard.window_mut(key, window) {
+                    counter.lease.recorded[at] = recorded;
+                    counter.wake();
+                }
+            }
+        }
+    }
+
+    /// Lets the counters spend without records, because the disk has none from which a later process could continue.
+    #[doc(hidden)]
+    pub fn waive_records(&self) {
+        for shard in &self.shards {
+            let mut shard = shard.locked();
+            shard.leases.is_on = false;
+            shard.counters.values().for_each(StrictCounter::wake);
+        }
+    }
+
+    /// Whether the disk has recorded all that a window has spent and given, or need not.
+    #[doc(hidden)]
+    pub fn is_recorded(&self, key: u64, window: AnyWindow) -> bool {
+        self.shard_by(key, window.period).is_recorded(key, window, 0)
+    }
+}
+
+impl StrictShard {
+    /// Whether the disk permits a window to spend `more` rights.
+    pub(super) fn is_recorded(&self, key: u64, window: AnyWindow, more: u64) -> bool {
+        let permits = |counter: &StrictCounter| {
+            let mut windows = counter.windows.iter().zip(counter.lease.recorded);
+            windows.any(|(rights, recorded)| rights.window == window && used(rights) + more <= recorded)
+        };
+        !self.leases.is_on || !window.period.is_lasting() || self.counters.get(&key).is_some_and(permits)
+    }
+
+    /// Whether a record of a counter is due or being written.
+    pub(super) fn is_recording(&self, key: u64) -> bool {
+        let ShardLeases { is_on, due, writing, .. } = &self.leases;
+        *is_on && (due.contains(&key) || writing.iter().any(|(other, ..)| *other == key))
+    }
+
+    /// Has the next record of a window written if it is due.
+    pub(super) fn renew_lease(&mut self, key: u64, window: AnyWindow) {
+        if self.window_mut(key, window).is_some_and(|(counter, at)| counter.is_record_due(at)) {
+            self.request_record(key, window.period);
+        }
+    }
+
+    /// Has the next record of a counter written.
+    pub(super) fn request_record(&mut self, key: u64, period: AnyPeriod) {
+        let Some(counter) = self.counters.get_mut(&key).filter(|_| self.leases.is_on && period.is_lasting()) else {
+            return;
+        };
+        if !std::mem::replace(&mut counter.lease.is_due, true) {
+            self.leases.due.push(key);
+            self.leases.wake.notify_one();
+        }
+    }
+
+    fn take_records(&mut self, is_whole: bool, records: &mut SavedRights) {
+        let mut keys = std::mem::take(&mut self.leases.due);
+        if is_whole {
+            keys = self.counters.keys().copied().collect();
+            records.ended_s = records.ended_s.max(self.ended_s());
+        }
+        self.leases.is_on = true;
+        self.leases.writing.clear();
+        for key in keys {
+            let Some(counter) = self.counters.get_mut(&key) else { continue };
+            counter.lease.is_due = false;
+            for (at, rights) in counter.windows.iter().enumerate().filter(|(_, it)| it.window.period.is_lasting()) {
+                let record = WindowRights { given: rights.given + counter.lease_len(rights), ..*rights };
+                // Until the write is confirmed, the disk may have either record.
+                counter.lease.recorded[at] = counter.lease.recorded[at].min(used(&record));
+                self.leases.writing.push((key, rights.window, used(&record)));
+                records.windows.push(SavedWindow::new(key, &record));
+            }
+        }
+    }
+}
+
+impl StrictCounter {
+    /// Whether less than half of the lease of a window is left, or more than the whole.
+    pub(super) fn is_record_due(&self, at: usize) -> bool {
+        let rights = &self.windows[at];
+        rights.window.period.is_lasting() && !self.lease.is_due && {
+            let lease = self.lease_len(rights);
+            let used = used(rights);
+            !(used + lease.div_ceil(2)..=used + lease).contains(&self.lease.recorded[at])
+        }
+    }
+
+    /// Returns the lease of a window. It is greater than usual if one reservation, or the waiting requests, need more.
+    fn lease_len(&self, rights: &WindowRights<AnyPeriod>) -> u64 {
+        let awaited = self.reserved.as_ref().map_or(0, |reserved| reserved.awaited.load(Ordering::Relaxed));
+        let needed = self.lease.claim.max(self.waiting_count()).max(awaited).min(rights.spare());
+        if self.lease.claim == 0 { 0 } else { (rights.limit / LEASE_DIVISOR).max(needed).max(1) }
+    }
+}
+
+impl SavedRights {
+    /// Returns the rights that a process continues with, given the records of one that has crashed, oldest first. It
+    /// inherits the `own` shares of that process, and has none of the `unrecorded` windows. `None`: a record is invalid.
+    #[doc(hidden)]
+    pub fn after_crash(self, own: &[InheritedShare], unrecorded: LostWindows, now_s: u64) -> Option<Self> {
+        let mut latest = BTreeMap::new();
+        for record in &self.windows {
+            let (key, rights) = record.read()?;
+            latest.insert((key, rights.window), rights);
+        }
+        let inherited = self.inherited.iter().chain(own).flat_map(|share| share.without(unrecorded)).collect();
+        let mut left = SavedRights { ended_s: self.ended_s, inherited, windows: Vec::new() };
+        for ((key, window), rights) in latest.into_iter().filter(|((_, window), _)| window.period.is_lasting()) {
+            if window.end_s() <= now_s {
+                left.ended_s = left.ended_s.max(window.end_s());
+                continue;
+            }
+            // The share may have grown since the record.
+            let base = inherited_rights(own, window, rights.limit).max(rights.base.cast_signed());
+            left.windows.push(SavedWindow::new(key, &WindowRights { base: 0, ..rights }.plus(base)));
+        }
+        Some(left)
+    }
+}
+
+fn used(rights: &WindowRights<AnyPeriod>) -> u64 {
+    rights.admitted + rights.given
+}

@@ -1,0 +1,213 @@
+//! What requests call: finds their limits and counts, has their shard decide, and lets them wait.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use smallvec::SmallVec;
+use tidegate_base::lock::Lock;
+use tokio::time::Instant;
+
+use crate::counter::any_period::AnyPeriod;
+use crate::counter::calendar::{AnyWindow, Window};
+use crate::counter::keys::subject_of;
+use crate::counter::limit::{Limit, Verdict};
+use crate::counter::period::Consistency;
+use crate::counter::strict::StrictCounters;
+use crate::counter::strict::account::{RightProspect, STRICT_LIMIT_MAX, WindowRights};
+use crate::counter::strict::decision::{StrictHitOutcome, WindowLimit};
+use crate::counter::strict::family::StrictSubject;
+use crate::counter::strict::wait::{RECORD_WAIT, RightWait};
+
+impl StrictCounters {
+    /// Decides a request and spends its rights if it is admitted; see [`crate::counter::Counters::hit_any`].
+    pub fn hit<P: Copy + Into<AnyPeriod>>(&self, subject: StrictSubject, limits: &[Limit<P>], unix_ms: u64) -> Verdict {
+        self.hit_usual(subject, limits, false, unix_ms).unwrap_or_else(|| self.decide(subject, limits, false, unix_ms))
+    }
+
+    /// Admits a request that has one limit and a right to spend, with one lookup of its counter. `None`: nothing was
+    /// changed, and the general path has to decide.
+    #[inline]
+    fn hit_usual<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        is_held: bool,
+        unix_ms: u64,
+    ) -> Option<Verdict> {
+        let [limit] = limits else { return None };
+        let window = self.window_limit(subject, limit.period.into(), limit.max_requests(), unix_ms);
+        let verdict = self.shard_of(subject.hash).hit_usual(&window, self.cluster_ms(unix_ms))?;
+        if !is_held {
+            self.carryover.add(subject.hash, limits, 1, unix_ms);
+        }
+        Some(verdict)
+    }
+
+    #[inline(never)]
+    fn decide<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        is_held: bool,
+        unix_ms: u64,
+    ) -> Verdict {
+        let windows = self.window_limits(subject, limits, unix_ms);
+        let mut outcome = StrictHitOutcome::default();
+        let verdict = self.shard_of(subject.hash).hit(&windows, self.cluster_ms(unix_ms), &mut outcome);
+        if verdict.admitted && !is_held {
+            self.carryover.add(subject.hash, limits, 1, unix_ms);
+        }
+        self.report(outcome);
+        verdict
+    }
+
+    /// Decides a request like `hit`, unless it lacks a right that it may get soon.
+    pub fn hit_or_wait<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        unix_ms: u64,
+    ) -> Result<Verdict, Box<RightWait>> {
+        self.attempt(subject, limits, true, unix_ms)
+    }
+
+    /// Like `hit_or_wait`. Without `awaits_rights`, the request waits only if it has all rights, and the disk has not
+    /// recorded them yet.
+    pub fn attempt<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        awaits_rights: bool,
+        unix_ms: u64,
+    ) -> Result<Verdict, Box<RightWait>> {
+        self.try_hit(subject, limits, (awaits_rights, false), unix_ms)
+    }
+
+    /// Like `attempt`. With `is_held`, the caller passes an admitted request to `Counters::hold_rights`.
+    pub fn try_hit<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        (awaits_rights, is_held): (bool, bool),
+        unix_ms: u64,
+    ) -> Result<Verdict, Box<RightWait>> {
+        if let Some(verdict) = self.hit_usual(subject, limits, is_held, unix_ms) {
+            return Ok(verdict);
+        }
+        let windows = self.window_limits(subject, limits, unix_ms);
+        let mut outcome = StrictHitOutcome::default();
+        let mut shard = self.shard_of(subject.hash);
+        let changes = shard.changes_to_await(&windows, awaits_rights, &mut outcome);
+        let verdict = changes.is_empty().then(|| shard.hit(&windows, self.cluster_ms(unix_ms), &mut outcome));
+        drop(shard);
+        if verdict.as_ref().is_some_and(|verdict| verdict.admitted) && !is_held {
+            self.carryover.add(subject.hash, limits, 1, unix_ms);
+        }
+        self.report(outcome);
+        let limits = limits.iter().map(Limit::any);
+        verdict.ok_or_else(|| Box::new(RightWait { subject, limits: limits.collect(), is_held, unix_ms, changes }))
+    }
+
+    /// Decides a waiting request as soon as it has its rights or cannot get them, and after `timeout` at the latest. If
+    /// it has them then, it waits up to `RECORD_WAIT` longer for the disk.
+    pub async fn wait(&self, mut wait: Box<RightWait>, timeout: Duration) -> Verdict {
+        let began = Instant::now();
+        let arrival_ms = wait.unix_ms;
+        let mut end = timeout;
+        loop {
+            let _ = tokio::time::timeout_at(began + end, wait.changed()).await;
+            wait.changes.clear();
+            let waited = began.elapsed();
+            let unix_ms = arrival_ms.saturating_add(u64::try_from(waited.as_millis()).unwrap_or(u64::MAX));
+            let is_late = waited >= end;
+            end = if waited < timeout { timeout } else { timeout + RECORD_WAIT };
+            let attempt = match waited < end {
+                true => self.try_hit(wait.subject, &wait.limits, (waited < timeout, wait.is_held), unix_ms),
+                false => Ok(self.decide(wait.subject, &wait.limits, wait.is_held, unix_ms)),
+            };
+            match attempt {
+                Ok(verdict) => {
+                    let has_share = || self.shards.iter().any(|it| it.locked().prospect != RightProspect::FromShare);
+                    self.timed_out.fetch_add(u64::from(is_late && !verdict.admitted && has_share()), Ordering::Relaxed);
+                    return verdict;
+                }
+                Err(next) => wait = next,
+            }
+        }
+    }
+
+    /// Returns the rights that a request under this limit would find, and changes nothing.
+    pub(crate) fn available(
+        &self,
+        subject: StrictSubject,
+        period: AnyPeriod,
+        limit: u64,
+        unix_ms: u64,
+    ) -> WindowRights<AnyPeriod> {
+        let limit = self.window_limit(subject, period, limit, unix_ms);
+        self.shard_of(subject.hash).rights_with(limit.key(), limit.window, subject.family, limit.rights())
+    }
+
+    /// Returns how many requests the reported counts leave of the base rights of a counter, and of its credits.
+    #[doc(hidden)]
+    pub fn left(&self, key: u64, window: AnyWindow, base_rights: u64, now_ms: u64) -> u64 {
+        let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
+        let subject = subject_of(key, window.period);
+        let credit = self.carryover.amounts(subject, window, unix_ms).credit;
+        let counted = self.carryover.strict_count(subject, Consistency::Cluster, window.period, unix_ms);
+        base_rights.saturating_add(credit).saturating_sub(counted)
+    }
+
+    /// Returns the credits of a counter that have rights of their own.
+    #[doc(hidden)]
+    pub fn credit(&self, key: u64, window: AnyWindow, now_ms: u64) -> u64 {
+        let unix_ms = self.carryover.estimated.as_ref().map_or(now_ms, |it| it.parameters.unix_ms(now_ms));
+        self.carryover.amounts(subject_of(key, window.period), window, unix_ms).credit.min(STRICT_LIMIT_MAX)
+    }
+
+    pub(super) fn cluster_ms(&self, unix_ms: u64) -> u64 {
+        self.carryover.estimated.as_ref().map_or(unix_ms, |estimated| estimated.parameters.past_cluster_ms(unix_ms))
+    }
+
+    #[inline]
+    pub(super) fn window_limit(
+        &self,
+        subject: StrictSubject,
+        period: AnyPeriod,
+        limit: u64,
+        unix_ms: u64,
+    ) -> WindowLimit {
+        let window = Window::at(period, self.cluster_ms(unix_ms) / 1000);
+        let amounts = self.carryover.amounts(subject.hash, window, unix_ms);
+        let configured = limit.min(STRICT_LIMIT_MAX);
+        WindowLimit {
+            subject,
+            window,
+            configured,
+            carried: amounts.carried,
+            raised: amounts.raised.min(STRICT_LIMIT_MAX - configured),
+            credit: amounts.credit.min(STRICT_LIMIT_MAX),
+            counted: self.carryover.strict_count(subject.hash, Consistency::Cluster, period, unix_ms),
+        }
+    }
+
+    fn window_limits<P: Copy + Into<AnyPeriod>>(
+        &self,
+        subject: StrictSubject,
+        limits: &[Limit<P>],
+        unix_ms: u64,
+    ) -> SmallVec<[WindowLimit; 6]> {
+        limits.iter().map(|it| self.window_limit(subject, it.period.into(), it.max_requests(), unix_ms)).collect()
+    }
+
+    /// Reports the effects of a request to the task that exchanges rights with peers.
+    pub(super) fn report(&self, outcome: StrictHitOutcome) {
+        if outcome.early_length_s > 0 {
+            self.early_length_s.fetch_max(outcome.early_length_s, Ordering::AcqRel);
+        }
+        if outcome.newly_changed || outcome.early_length_s > 0 {
+            self.has_changes.store(true, Ordering::Release);
+            self.wake();
+        }
+    }
+}

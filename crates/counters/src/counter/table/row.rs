@@ -1,0 +1,29 @@
+//! A total in 16 bytes, for tables that store its window, process and limit once for a whole *group* of totals.
+
+use crate::counter::packed::COUNT_MAX;
+
+/// Number of the bits of a row's word that are its count.
+const COUNT_BITS: u32 = 40;
+/// Number of groups that rows can tell apart.
+pub const GROUPS_MAX: usize = 1 << (u64::BITS - COUNT_BITS);
+
+#[derive(Clone, Copy, Debug)]
+pub struct Row {
+    pub key: u64,
+    /// The index of the group, above the count.
+    word: u64,
+}
+
+impl Row {
+    pub fn new(key: u64, group: usize, count: u64) -> Self {
+        Self { key, word: (group as u64) << COUNT_BITS | count.min(COUNT_MAX) }
+    }
+
+    pub fn group(self) -> usize {
+        (self.word >> COUNT_BITS) as usize
+    }
+
+    pub fn count(self) -> u64 {
+        self.word & COUNT_MAX
+    }
+}
