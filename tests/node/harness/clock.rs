@@ -43,12 +43,18 @@ impl Clock {
     }
 
     /// Whether nodes follow `set_offset`.
-    pub fn is_movable() -> bool {
+    fn is_movable() -> bool {
         cfg!(debug_assertions) && other_program().is_none()
+    }
+
+    /// Fails the running test unless the clock of nodes can be moved.
+    pub fn require_movable() {
+        assert!(Self::is_movable(), "this test moves the clock: run it in a debug build, without NODE_PROGRAM");
     }
 
     /// Sets the difference from the real time.
     pub fn set_offset(&self, offset: Duration) {
+        Self::require_movable();
         self.offset.as_file().set_len(offset.as_millis() as u64).unwrap();
     }
 

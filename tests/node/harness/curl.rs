@@ -2,20 +2,20 @@
 
 use std::process::{Command, Stdio};
 
-use crate::harness::skip;
+use crate::harness::tools;
 use crate::scenario::client::{Response, add_header};
 
-/// Returns a command that runs curl without the settings and proxies of the environment, or skips the running test.
-pub fn command() -> Option<Command> {
-    let mut command = Command::new(skip::program("curl")?);
+/// Returns a command that runs curl without the settings and proxies of the environment.
+pub fn command() -> Command {
+    let mut command = Command::new(tools::program("curl"));
     command.args(["--disable", "--silent", "--show-error", "--insecure", "--noproxy", "*", "--max-time", "120"]);
     command.stdin(Stdio::null());
-    Some(command)
+    command
 }
 
-/// Runs curl, which must succeed, and returns the final response. Call it only after `command` has found curl.
+/// Runs curl, which must succeed, and returns the final response.
 pub fn fetch(url: &str, arguments: &[&str]) -> Response {
-    let mut command = command().unwrap();
+    let mut command = command();
     let output = command.arg("--include").args(arguments).arg(url).output().unwrap();
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     let mut rest = &output.stdout[..];

@@ -12,7 +12,7 @@ use serde_json::Value;
 use crate::harness::clock::Clock;
 use crate::harness::process::{Node, free_addresses};
 use crate::harness::relay::{Link, Relay};
-use crate::harness::time_limits::{in_time, scaled};
+use crate::harness::time_limits::in_time;
 use crate::scenario::client::{Client, Response};
 
 /// The cluster secret of the nodes. It has the form of 32 random bytes. From any other secret, each node would derive
@@ -217,16 +217,4 @@ fn send(mut client: Client, method: &str, target: &str, body: &Value) -> Result<
 
 pub fn node_name(node: usize) -> String {
     format!("node-{node}")
-}
-
-/// Returns the time limit for a measured time: `release_ms` for a release build on an idle machine, more for a debug
-/// build or a busy machine.
-pub fn time_limit(release_ms: u64) -> Duration {
-    scaled(idle_time_limit(release_ms))
-}
-
-/// Returns the time limit on an idle machine: `release_ms` for a release build, more for a debug build.
-pub fn idle_time_limit(release_ms: u64) -> Duration {
-    let factor = if cfg!(debug_assertions) { 6 } else { 1 };
-    Duration::from_millis(release_ms * factor)
 }

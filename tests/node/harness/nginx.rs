@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
 use crate::harness::process::{START_LIMIT, free_address};
-use crate::harness::skip;
 use crate::harness::time_limits::in_time;
+use crate::harness::tools;
 
 /// Directives of nginx: names and arguments.
 pub type Directives<'a> = &'a [(&'a str, &'a str)];
@@ -21,8 +21,8 @@ pub struct Nginx {
 }
 
 impl Nginx {
-    pub fn start(servers: &[SocketAddr], directives: Directives<'_>) -> Option<Self> {
-        let (program, folder, address) = (skip::program("nginx")?, tempfile::tempdir().unwrap(), free_address());
+    pub fn start(servers: &[SocketAddr], directives: Directives<'_>) -> Self {
+        let (program, folder, address) = (tools::program("nginx"), tempfile::tempdir().unwrap(), free_address());
         let directives: String = directives.iter().map(|(name, value)| format!("{name} {value};\n")).collect();
         let servers: String = servers.iter().map(|server| format!("server {server} max_fails=0;\n")).collect();
         let paths =
@@ -41,7 +41,7 @@ impl Nginx {
             assert!(nginx.child.try_wait().unwrap().is_none() && in_time(start.elapsed(), START_LIMIT), "no nginx");
             std::thread::sleep(Duration::from_millis(5));
         }
-        Some(nginx)
+        nginx
     }
 }
 

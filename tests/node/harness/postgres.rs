@@ -20,6 +20,7 @@ use tidegate::store::postgres::{self, PostgresOptions};
 
 use crate::harness::claim::Claim;
 use crate::harness::process::free_address;
+use crate::harness::tools;
 
 /// Name of the superuser on every test server.
 pub(super) const USER: &str = "kong";
@@ -282,8 +283,8 @@ fn initialize(data: &Path) {
 /// creates that one.
 fn copy_initialized(data: &Path) {
     let copy = |from: &Path, to: &Path| output(Command::new("cp").arg("-aT").arg(from).arg(to));
-    let version = binaries().parent().and_then(Path::file_name).unwrap().display();
-    let original = Path::new(env!("CARGO_TARGET_TMPDIR")).join(format!("postgres-{version}"));
+    let version = output(command("postgres").arg("--version")).replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    let original = Path::new(env!("CARGO_TARGET_TMPDIR")).join(version);
     let creating = Claim::wait_for("initdb");
     if original.exists() {
         drop(creating);
@@ -303,15 +304,22 @@ pub(super) fn output(command: &mut Command) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Returns the folder with the programs of the newest installed PostgreSQL version.
+/// Returns the folder with the programs of PostgreSQL: `PG_BIN`, that of `initdb` in `PATH`, or Debian's.
 fn binaries() -> &'static Path {
     static BINARIES: OnceLock<PathBuf> = OnceLock::new();
     BINARIES.get_or_init(|| {
-        let version = |path: &Path| path.file_name()?.to_str()?.parse::<u32>().ok();
-        let installed = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-        let newest = installed.map(|entry| entry.path()).max_by_key(|path| version(path));
-        newest.expect("PostgreSQL is not installed: ./tests/run.sh installs it").join("bin")
+        let named = std::env::var_os("PG_BIN").map(PathBuf::from);
+        let in_path = || Some(tools::find("initdb")?.canonicalize().ok()?.parent()?.to_owned());
+        let folder = named.or_else(in_path).or_else(newest_of_debian).filter(|folder| folder.join("initdb").is_file());
+        folder.unwrap_or_else(|| tools::missing("PostgreSQL's initdb, in PATH or in the folder PG_BIN"))
     })
+}
+
+fn newest_of_debian() -> Option<PathBuf> {
+    let version = |path: &Path| path.file_name()?.to_str()?.parse::<u32>().ok();
+    let installed = std::fs::read_dir("/usr/lib/postgresql").ok()?.flatten().map(|entry| entry.path());
+    let servers = installed.filter(|path| path.join("bin/initdb").is_file());
+    Some(servers.max_by_key(|path| version(path))?.join("bin"))
 }
 
 pub(super) fn command(program: &str) -> Command {
@@ -334,14 +342,15 @@ pub(super) fn give_to_postgres_user(path: &Path) {
     }
 }
 
-/// Returns user id and group id of the user `postgres`, or `None` if this process is not root.
+/// Returns user id and group id of the user `postgres`, or else of `nobody`. `None` if this process is not root.
 fn postgres_user() -> Option<(u32, u32)> {
     use std::os::unix::fs::MetadataExt;
     if std::fs::metadata("/proc/self").unwrap().uid() != 0 {
         return None;
     }
     let users = std::fs::read_to_string("/etc/passwd").unwrap();
-    let line = users.lines().find(|line| line.starts_with("postgres:")).expect("no user postgres");
+    let entry = |name: &str| users.lines().find(|line| line.starts_with(name));
+    let line = entry("postgres:").or_else(|| entry("nobody:")).expect("a user postgres or nobody");
     let mut fields = line.split(':').skip(2).map(|field| field.parse().unwrap());
     Some((fields.next()?, fields.next()?))
 }

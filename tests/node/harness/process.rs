@@ -35,6 +35,12 @@ pub fn program() -> OsString {
     other_program().or(option_env!("CARGO_BIN_EXE_tidegate").map(OsString::from)).expect("a program to run")
 }
 
+/// Returns the path of the last release's program.
+pub fn released_program() -> OsString {
+    std::env::var_os("RELEASED_PROGRAM")
+        .expect("RELEASED_PROGRAM is not set: `tests/run.sh upgrade` builds that program")
+}
+
 /// A node with its settings and ports. Its process may be stopped.
 pub struct Node {
     settings: Vec<(String, String)>,
@@ -126,7 +132,7 @@ impl Node {
         if let Some(limits) = &self.limits {
             command.args(["-c", &format!("{limits}; exec \"$0\" \"$@\"")]).arg(program);
         }
-        command.env_clear().envs(std::env::vars().filter(|(name, _)| !name.starts_with("KONG_")));
+        command.env_clear().envs(std::env::vars().filter(|(name, _)| !is_setting_of_machine(name)));
         command.envs([self.clock.variable()]).args(words.split(' ')).stdin(Stdio::null());
         let defaults = [
             ("prefix", self.prefix.path().display().to_string()),
@@ -265,6 +271,12 @@ impl Drop for Node {
     fn drop(&mut self) {
         self.kill();
     }
+}
+
+/// Whether a variable of the user's environment would change what a node does.
+fn is_setting_of_machine(name: &str) -> bool {
+    let prefixes = ["KONG_", "TIDEGATE_", "DATABASE_URL", "FLY_", "AWS_", "LUA_"];
+    prefixes.iter().any(|prefix| name.starts_with(prefix)) || name.to_lowercase().ends_with("_proxy")
 }
 
 /// Returns the settings of a node that uses this database.

@@ -19,13 +19,6 @@ pub fn scaled(limit: Duration) -> Duration {
     limit * slowdown()
 }
 
-/// Returns the slowdown of a process since its start: the time for which its threads were runnable, divided by their CPU
-/// time and rounded down. Unlike [`scaled`], this includes past load and threads of low priority.
-pub fn slowdown_of_process(pid: u32) -> u32 {
-    let (running, waiting) = scheduler_times(pid);
-    (1 + waiting.div_duration_f64(running) as u32).min(SLOWDOWN_MAX)
-}
-
 /// Returns the CPU time of the present threads of a process, and the time for which they have waited for a CPU.
 pub fn scheduler_times(pid: u32) -> (Duration, Duration) {
     let (mut running_ns, mut waiting_ns) = (0, 0);

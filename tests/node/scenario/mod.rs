@@ -1,5 +1,6 @@
 //! Plays recorded conversations with Kong (`tests/scenarios`) against a node.
 
+pub mod all;
 pub mod client;
 pub mod expectations;
 pub mod http2;
