@@ -20,7 +20,8 @@ def parse_options() -> Namespace:
     add = parser.add_argument
     add("program", nargs="?", type=Path, help="the program tidegate")
     add("--seed", type=int, default=1, help="seed of the first day (%(default)s)")
-    add("--days", type=int, default=1, help="number of days, with consecutive seeds (%(default)s)")
+    add("--days", type=int, help="number of days, with consecutive seeds (1, or unlimited with --minutes)")
+    add("--minutes", type=float, help="start no further day after this time; the running days go on to their end")
     add("--jobs", type=int, default=1, help="number of days that run at once (%(default)s)")
     add("--length", type=int, default=15, help="random moves of a day; the mend of a last fault follows (%(default)s)")
     add("--moves", help="these moves instead of random ones, such as crash:syd,bluegreen,remove_dead")
@@ -34,6 +35,10 @@ def parse_options() -> Namespace:
     add("--logs", type=Path, default=REPOSITORY / "target/days", help="folder for the logs; those of failed days stay")
 
     options = parser.parse_args()
+    if options.days is None:
+        options.days = 1 if options.minutes is None or options.plan else sys.maxsize
+    if options.days < 1 or options.jobs < 1:
+        parser.error("--days and --jobs must be at least 1")
     try:
         steps = steps_of(options, options.seed)
     except ValueError as error:

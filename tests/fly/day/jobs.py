@@ -1,6 +1,7 @@
 """Runs several days at once, each in namespaces and a cgroup of its own, and reports their results."""
 
 import contextlib
+import math
 import shlex
 import shutil
 import signal
@@ -9,6 +10,7 @@ import tempfile
 import threading
 import time
 from argparse import Namespace
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
@@ -30,6 +32,7 @@ class Jobs:
         self.options = options
         self.starting = threading.Lock()
         self.interrupted = threading.Event()
+        self.deadline = math.inf if options.minutes is None else time.monotonic() + 60 * options.minutes
 
     def run_all(self, seeds: range) -> bool:
         """Returns whether all days have passed."""
@@ -37,16 +40,31 @@ class Jobs:
             signal.signal(number, lambda *_: self.interrupted.set())
 
         print(f"each day writes its progress to {self.options.logs}/seed-*/day", flush=True)
+        remaining = iter(seeds)
         with ThreadPoolExecutor(self.options.jobs) as pool:
-            passed = sum(pool.map(self.run, seeds))
-        print(f"{passed} of {len(seeds)} days passed")
-        return passed == len(seeds)
+            jobs = [pool.submit(self.run_days, remaining) for _ in range(self.options.jobs)]
+        results = [has_passed for job in jobs for has_passed in job.result()]
+        print(f"{sum(results)} of {len(results)} days passed, from seed {seeds.start}")
+        return all(results) and not self.interrupted.is_set()
+
+    def run_days(self, seeds: Iterator[int]) -> list[bool]:
+        """Runs one day after another, and returns whether each has passed. All jobs share `seeds`."""
+        results = []
+        while (seed := self.next_seed(seeds)) is not None:
+            results.append(self.run(seed))
+        return results
+
+    def next_seed(self, seeds: Iterator[int]) -> int | None:
+        """Waits until another day may start. The first day starts whatever the deadline."""
+        with self.starting:
+            seed = next(seeds, None)
+            if seed in (None, self.options.seed):
+                return seed
+            if time.monotonic() + STAGGER_S > self.deadline or self.interrupted.wait(STAGGER_S):
+                return None
+            return seed
 
     def run(self, seed: int) -> bool:
-        with self.starting:
-            if self.interrupted.wait(0 if seed == self.options.seed else STAGGER_S):
-                return False
-
         logs = logs_of(self.options, seed)
         shutil.rmtree(logs, ignore_errors=True)
         logs.mkdir(parents=True)
