@@ -7,9 +7,9 @@
 //! other one fails the test.
 //!
 //! ```text
-//! cargo test --test http1                                     50,000 cases, half of them requests
-//! TIDEGATE_CASES=10000000 cargo test --release --test http1 -- --nocapture
-//! TIDEGATE_SEED=1 TIDEGATE_CASE=7 cargo test --test http1 requests       one case, as printed by a failure
+//! cargo test --test http1                          50,000 cases, half of them requests
+//! SEED=7 cargo test --test http1 requests          one case, as printed by a failure
+//! SEEDS=500000 cargo test --release --test http1   also checks that each deliberate difference occurs
 //! ```
 
 #![allow(clippy::unwrap_used, clippy::print_stderr, clippy::print_stdout)]
@@ -20,32 +20,29 @@ mod message;
 mod oracle;
 mod subject;
 
-use std::time::Instant;
+use std::ops::Range;
 
 use tidegate_base::random::Random;
+use tidegate_core::testing::search::Seeds;
 
 use crate::differences::{CHUNKED, DifferingCase, KnownDifference, REQUESTS, RESPONSES};
 use crate::generate::Case;
 use crate::message::{ReadResult, differences_between};
 use crate::oracle::Oracle;
 
-/// Total number of requests and responses if `TIDEGATE_CASES` is not set. A debug build reads them in less than 10 s.
-const CASES: u64 = 50_000;
-/// A run with at least this many requests, or responses, fails if a deliberate difference never occurs in it.
-const CASES_FOR_ALL_ROWS: u64 = 500_000;
+/// A run with these seeds fails if a deliberate difference never occurs in it.
+const SEEDS_FOR_ALL_ROWS: Range<u64> = 0..500_000;
 /// Maximum length in bytes of a case that is read byte by byte. Responses are parsed again with each byte, which takes
 /// quadratic time.
 const BYTEWISE_MAX: usize = 400;
-/// Number of cases between two progress lines.
-const PROGRESS: u64 = 250_000;
 
 #[test]
-fn requests_are_read_as_hyper_reads_them() {
+fn random_requests_are_read_as_hyper_reads_them() {
     run("request", generate::request, subject::read_request, Oracle::read_request, REQUESTS);
 }
 
 #[test]
-fn responses_are_read_as_hyper_reads_them() {
+fn random_responses_are_read_as_hyper_reads_them() {
     run("response", generate::response, subject::read_response, Oracle::read_response, RESPONSES);
 }
 
@@ -61,19 +58,16 @@ fn run(
     read_with_hyper: fn(&Oracle, &Case) -> ReadResult,
     known_differences: &[KnownDifference],
 ) {
-    let seed = variable("TIDEGATE_SEED").unwrap_or(1);
-    let cases = variable("TIDEGATE_CASES").unwrap_or(CASES) / 2;
-    let numbers = variable("TIDEGATE_CASE").map_or(0..cases, |number| number..number + 1);
+    let mut seeds = Seeds::search(0..25_000);
     let table: Vec<_> = known_differences.iter().chain(CHUNKED).collect();
-    let (oracle, start) = (Oracle::new(), Instant::now());
+    let oracle = Oracle::new();
     let (mut accepted, mut occurrences) = (0_u64, vec![0_u64; table.len()]);
-    for number in numbers.clone() {
-        let mut random = Random(seed.wrapping_mul(0x2545_f491_4f6c_dd1d) ^ number.wrapping_mul(0x9e6c_63d0_876a_3f6b));
+    for seed in &mut seeds {
+        let mut random = Random(0x2545_f491_4f6c_dd1d ^ seed.wrapping_mul(0x9e6c_63d0_876a_3f6b));
         let case = generate(&mut random);
         let fail = |what: &str, one: &ReadResult, other: &ReadResult| {
             panic!(
-                "{what}\nrepeat with TIDEGATE_SEED={seed} TIDEGATE_CASE={number} ({kind})\nlimits: {:?}, to HEAD: {}\n\
-                 bytes: {}\n  one: {one:?}\nother: {other:?}",
+                "{what}\nlimits: {:?}, to HEAD: {}\nbytes: {}\n  one: {one:?}\nother: {other:?}",
                 case.limits,
                 case.to_head,
                 case.bytes.escape_ascii()
@@ -109,14 +103,11 @@ fn run(
             }
         }
         accepted += u64::from(whole.is_ok());
-        if (number + 1) % PROGRESS == 0 {
-            eprintln!("{kind}: {} of {cases} cases, {accepted} accepted, {:.0?}", number + 1, start.elapsed());
-        }
     }
-    println!("{kind}: seed {seed}, cases {numbers:?}, {accepted} accepted, {:.1?}", start.elapsed());
+    println!("{kind}: {accepted} accepted");
     for (row, count) in table.iter().zip(&occurrences) {
         println!("{count:9} {:?}: {}", row.kind, row.reason);
-        let is_needed = *count > 0 || cases < CASES_FOR_ALL_ROWS || numbers.end - numbers.start < cases;
+        let is_needed = *count > 0 || !seeds.has_run(&SEEDS_FOR_ALL_ROWS);
         assert!(is_needed, "a deliberate difference never occurs: {}", row.reason);
     }
 }
@@ -136,8 +127,4 @@ fn piece_ends(random: &mut Random, length: usize) -> Vec<usize> {
     ends.push(length);
     ends.sort_unstable();
     ends
-}
-
-fn variable(name: &str) -> Option<u64> {
-    std::env::var(name).ok().map(|text| text.parse().unwrap())
 }

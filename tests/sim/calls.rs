@@ -17,7 +17,7 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use crate::connections::StreamItem;
 #[cfg(test)]
-use crate::random::some_seeds;
+use crate::random::Seeds;
 #[cfg(test)]
 use crate::replication::connected_cluster;
 use crate::world::{Timer, World};
@@ -200,19 +200,19 @@ fn results(seed: u64, calls: &[(usize, NumberedCall)], fault: impl Fn(&mut World
 #[test]
 fn a_call_tells_an_answer_from_an_unknown_topic_an_overload_and_a_failed_handler() {
     use CallError::{Busy, Lost, Unknown};
-    some_seeds(1..=3, 20, |seed| {
+    for seed in Seeds::fixed(20) {
         // The answer to the sixth call is empty, and the handler of the seventh fails.
         let calls = [(0, ROWS), (0, SINGLE), (3, SINGLE), (3, ROWS), (2, SINGLE), (2, ROWS), (2, ROWS)];
         assert_eq!(results(seed, &calls, |_| ()), [Ok(()), Ok(()), Err(Unknown), Ok(()), Ok(()), Ok(()), Err(Lost)]);
         let mut overloaded = results(seed, &[(0, ROWS); 3], |_| ());
         overloaded.sort_by_key(Result::is_err);
         assert_eq!(overloaded, [Ok(()), Ok(()), Err(Busy)]);
-    });
+    }
 }
 
 #[test]
 fn an_interrupted_answer_is_lost_and_a_delayed_one_is_whole() {
-    some_seeds(1..=3, 20, |seed| {
+    for seed in Seeds::fixed(20) {
         let after = |fault: fn(&mut World)| results(seed, &[(0, ROWS)], fault)[0];
         assert_eq!(after(|world| world.crash(0)), Err(CallError::Lost));
         assert_eq!(after(|world| world.start(0)), Err(CallError::Lost), "a restart");
@@ -222,5 +222,5 @@ fn an_interrupted_answer_is_lost_and_a_delayed_one_is_whole() {
             after(|world| (world.network.faults.duplication, world.network.faults.reordering_us) = (0.5, 400_000)),
             Ok(())
         );
-    });
+    }
 }

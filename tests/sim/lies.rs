@@ -7,7 +7,7 @@ use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityChange, Extensions, Frame, FullSyncRequired, Heartbeat, Pull, Span, Spans};
 
 use crate::node::EPOCH_MS;
-use crate::random::some_seeds;
+use crate::random::Seeds;
 use crate::replication::connected_cluster;
 use crate::world::World;
 
@@ -158,8 +158,10 @@ fn check(lie: &Lie, seed: u64) {
 }
 
 #[test]
-fn a_lying_member_cannot_suppress_or_revert_writes_of_others() {
-    for lie in LIES {
-        some_seeds(1..=2, 6, |seed| check(lie, seed));
+fn a_lie_at_a_random_time_cannot_suppress_or_revert_writes_of_others() {
+    for seed in Seeds::search(1..3) {
+        for lie in LIES {
+            check(lie, seed);
+        }
     }
 }

@@ -1,8 +1,9 @@
 //! Simulation of a whole cluster in one thread: the production state machines with a virtual clock, a simulated
 //! network, and faults determined by a seed.
 //!
-//! `SEED=7 cargo test --test sim NAME` repeats a run that a failure named. Slow searches run only some of their
-//! seeds, unless `ALL_SEEDS` is set.
+//! `SEED=7 cargo test --test sim NAME -- --include-ignored` repeats a run that a failure named. Tests with `random` in
+//! their path are searches, whose seeds [`random`] selects. Slow tests are ignored: the suite `sim-large` runs those in
+//! modules named `large` in a release build, and the suite `sim` runs the others.
 //!
 //! After each step the simulation checks that the applied revisions of each node never decrease, that each frame comes
 //! from the peer whose identity the connection proved, that calls obey their law, and that no node processes events in

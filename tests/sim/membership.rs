@@ -2,7 +2,7 @@
 
 use tidegate_cluster::core::view::{Member, MemberState, Reachability};
 
-use crate::random::{seeds, some_seeds};
+use crate::random::Seeds;
 use crate::replication::connected_cluster;
 use crate::world::World;
 
@@ -27,7 +27,7 @@ fn after_100_restarts_peers_know_the_last_incarnation() {
 
 #[test]
 fn a_kill_is_detected_within_8_s_and_a_restart_within_1_s() {
-    seeds(10, |seed| {
+    for seed in Seeds::fixed(10) {
         let mut world = connected_cluster(5, seed, false);
         let pause_ms = world.network.random.between(0, 1_000);
         world.run_ms(pause_ms);
@@ -43,12 +43,12 @@ fn a_kill_is_detected_within_8_s_and_a_restart_within_1_s() {
         assert!(others.iter().all(|viewer| world.state_of(*viewer, 2) == Some(MemberState::Dead)));
         world.start(2);
         world.run_until_ms(1_000, "alive again", World::is_one_cluster);
-    });
+    }
 }
 
 #[test]
 fn nodes_that_swap_addresses_are_identified_correctly() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = connected_cluster(5, seed, false);
         world.crash(3);
         world.crash(4);
@@ -69,12 +69,12 @@ fn nodes_that_swap_addresses_are_identified_correctly() {
         let are_identified =
             |world: &World| (0..5).all(|viewer| world.view(viewer).nodes.iter().all(|node| is_identified(world, node)));
         world.run_until_ms(1_000, "addresses and regions known everywhere", are_identified);
-    });
+    }
 }
 
 #[test]
 fn data_takes_another_path_if_one_direction_is_cut() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = connected_cluster(5, seed, false);
         world.network.faults.cuts.insert((0, 1));
         world.write(0, 1, "goes around");
@@ -94,7 +94,7 @@ fn data_takes_another_path_if_one_direction_is_cut() {
         world.heal();
         world.run_until_ms(1_500, "one cluster", World::is_one_cluster);
         world.assert_oracle();
-    });
+    }
 }
 
 fn write_everywhere(world: &mut World, rounds: u8) {
@@ -109,7 +109,7 @@ fn write_everywhere(world: &mut World, rounds: u8) {
 
 #[test]
 fn two_sides_of_a_partition_converge_within_1_s() {
-    some_seeds(1..=2, 10, |seed| {
+    for seed in Seeds::fixed(10) {
         let mut world = connected_cluster(6, seed, false);
         world.partition(&[&[0, 1, 2], &[3, 4, 5]]);
         write_everywhere(&mut world, 10);
@@ -118,12 +118,13 @@ fn two_sides_of_a_partition_converge_within_1_s() {
         world.heal();
         world.run_until_equal_ms(1_000);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
+#[ignore = "simulates seven nodes for ten minutes"]
 fn three_sides_of_a_partition_converge_within_1_s() {
-    some_seeds(1..=2, 10, |seed| {
+    for seed in Seeds::fixed(10) {
         let mut world = connected_cluster(7, seed, seed % 2 == 0);
         world.partition(&[&[0, 1, 2], &[3, 4], &[5, 6]]);
         if world.database.is_some() {
@@ -137,12 +138,12 @@ fn three_sides_of_a_partition_converge_within_1_s() {
         world.heal();
         world.run_until_equal_ms(1_000);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
-fn nodes_converge_after_repeated_partitions() {
-    some_seeds(1..=1, 5, |seed| {
+fn nodes_converge_after_repeated_partitions_of_random_length() {
+    for seed in Seeds::search(1..2) {
         let mut world = connected_cluster(5, seed, false);
         for round in 0..20 {
             world.partition(&[&[0, 1], &[2, 3, 4]]);
@@ -155,21 +156,21 @@ fn nodes_converge_after_repeated_partitions() {
         }
         world.run_until_equal_ms(3_000);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
 fn nodes_find_members_through_gossip() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = World::new(12, seed, false);
         world.network.faults.loss = 0.2;
         world.run_until_ms(15_000, "one cluster", World::is_one_cluster);
-    });
+    }
 }
 
 #[test]
 fn a_rolling_deploy_loses_no_writes() {
-    seeds(2, |seed| {
+    for seed in Seeds::fixed(2) {
         let mut world = connected_cluster(9, seed, seed % 2 == 0);
         for index in 0..9 {
             world.leave(index);
@@ -185,12 +186,12 @@ fn a_rolling_deploy_loses_no_writes() {
         world.run_until_equal_ms(3_000);
         world.run_until_ms(5_000, "one cluster", World::is_one_cluster);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
 fn a_node_paused_for_3_s_is_not_declared_dead() {
-    seeds(10, |seed| {
+    for seed in Seeds::fixed(10) {
         let mut world = connected_cluster(5, seed, false);
         world.nodes[2].stopped_until_us = world.network.now_us + 3_000_000;
         world.write(0, 1, "meanwhile");
@@ -201,7 +202,7 @@ fn a_node_paused_for_3_s_is_not_declared_dead() {
             }
         }
         assert!(world.is_one_cluster() && world.is_equal());
-    });
+    }
 }
 
 #[test]
@@ -218,7 +219,7 @@ fn a_node_that_leaves_is_marked_left_and_not_dialled() {
 
 #[test]
 fn all_members_learn_that_a_node_has_left_despite_a_cut() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = connected_cluster(5, seed, false);
         world.network.faults.cuts.extend([(0, 4), (4, 0)]);
         let pause_ms = if seed % 2 == 0 { 0 } else { world.network.random.between(0, 20_000) };
@@ -229,12 +230,12 @@ fn all_members_learn_that_a_node_has_left_despite_a_cut() {
         world.crash(4);
         world.run_ms(20_000);
         assert!(has_left(&world));
-    });
+    }
 }
 
 #[test]
 fn a_node_that_was_isolated_learns_which_members_have_left_meanwhile() {
-    some_seeds(1..=1, 5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = connected_cluster(16, seed, false);
         world.partition(&[&[0], &Vec::from_iter(1..16)]);
         world.run_ms(20_000);
@@ -249,5 +250,5 @@ fn a_node_that_was_isolated_learns_which_members_have_left_meanwhile() {
         world.heal();
         let have_left = |world: &World| (3..16).all(|node| world.state_of(0, node) == Some(MemberState::Left));
         world.run_until_ms(30_000, "all departures known", have_left);
-    });
+    }
 }

@@ -1,9 +1,11 @@
 //! Random sequences of faults, writes and calls, one per seed. After the faults have ended, all nodes converge.
 
+use std::ops::Range;
+
 use tidegate_proto::call::CallError;
 
 use crate::calls::{ROWS, SINGLE};
-use crate::random::some_seeds;
+use crate::random::Seeds;
 use crate::replication::connected_cluster;
 use crate::world::World;
 
@@ -48,7 +50,18 @@ fn make_random_calls(world: &mut World) {
     }
 }
 
-fn run(seed: u64, postgres: bool, with_lost_disks: bool) {
+fn search(defaults: Range<u64>, postgres: bool, with_lost_disks: bool) {
+    for seed in Seeds::search(defaults.clone()) {
+        let world = run(seed, postgres, with_lost_disks);
+        if defaults.contains(&seed) {
+            for result in [Ok(()), Err(CallError::Lost)] {
+                assert!(world.calls.results.contains(&Some(result)), "no call has ended with {result:?}");
+            }
+        }
+    }
+}
+
+fn run(seed: u64, postgres: bool, with_lost_disks: bool) -> World {
     let mut world = connected_cluster(5, seed, postgres);
     let mut backup = world.database.clone();
     for number in 0..120 {
@@ -74,14 +87,12 @@ fn run(seed: u64, postgres: bool, with_lost_disks: bool) {
     }
     world.run_until_ms(15_000, "one cluster", World::is_one_cluster);
     world.run_until_ms(10_000, "all calls end", World::have_calls_ended);
-    for result in [Ok(()), Err(CallError::Lost)] {
-        assert!(world.calls.results.contains(&Some(result)), "no call has ended with {result:?}");
-    }
     assert!(
         world.disconnected.is_empty(),
         "a node was disconnected although it followed the protocol: {:?}",
         world.disconnected
     );
+    world
 }
 
 pub fn end_faults(world: &mut World) {
@@ -103,15 +114,15 @@ pub fn end_faults(world: &mut World) {
 
 #[test]
 fn embedded_stores_converge_after_random_faults() {
-    some_seeds(1..=8, 40, |seed| run(seed, false, false));
+    search(1..9, false, false);
 }
 
 #[test]
 fn embedded_stores_converge_after_random_faults_and_lost_disks() {
-    some_seeds(9..=14, 30, |seed| run(seed, false, true));
+    search(9..15, false, true);
 }
 
 #[test]
 fn nodes_converge_after_random_faults_with_a_database_that_fails_and_is_restored() {
-    some_seeds(1..=8, 40, |seed| run(seed, true, false));
+    search(1..9, true, false);
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::random::{seeds, some_seeds};
+use crate::random::Seeds;
 use crate::world::World;
 
 /// Returns a cluster of `count` nodes that have all connected to each other.
@@ -15,7 +15,7 @@ pub fn connected_cluster(count: usize, seed: u64, postgres: bool) -> World {
 
 #[test]
 fn transactions_of_many_writers_are_applied_in_commit_order() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = connected_cluster(5, seed, true);
         (world.network.faults.loss, world.network.faults.reordering_us) = (0.05, 200_000);
         for number in 0..100u32 {
@@ -27,12 +27,12 @@ fn transactions_of_many_writers_are_applied_in_commit_order() {
         world.heal();
         world.run_until_equal_ms(5_000);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
 fn a_crash_after_a_write_loses_no_acknowledged_write() {
-    seeds(40, |seed| {
+    for seed in Seeds::fixed(40) {
         let mut world = connected_cluster(3, seed, false);
         world.write(0, 1, "first");
         let pause_ms = world.network.random.between(0, 150);
@@ -47,12 +47,12 @@ fn a_crash_after_a_write_loses_no_acknowledged_write() {
         world.start(0);
         world.run_until_equal_ms(3_000);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
 fn nodes_adopt_an_older_copy_of_the_database_within_5_s() {
-    seeds(10, |seed| {
+    for seed in Seeds::fixed(10) {
         let mut world = connected_cluster(5, seed, true);
         for id in 0..20 {
             world.write(usize::from(id) % 5, id, "kept");
@@ -72,12 +72,12 @@ fn nodes_adopt_an_older_copy_of_the_database_within_5_s() {
         assert!(world.write(3, 50, "goes on"));
         world.run_until_equal_ms(2_000);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
 fn a_node_that_cannot_apply_an_update_neither_reports_nor_forwards_it() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = connected_cluster(5, seed, false);
         world.nodes[1].disk_fails = true;
         world.nodes[2].disk_fails = true;
@@ -95,12 +95,12 @@ fn a_node_that_cannot_apply_an_update_neither_reports_nor_forwards_it() {
         world.nodes[2].disk_fails = false;
         world.run_until_equal_ms(10_000);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
 fn nodes_never_have_a_state_between_two_commits() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = connected_cluster(4, seed, true);
         (world.network.faults.loss, world.network.faults.reordering_us, world.network.faults.duplication) =
             (0.1, 300_000, 0.2);
@@ -126,12 +126,12 @@ fn nodes_never_have_a_state_between_two_commits() {
         }
         world.heal();
         world.run_until_equal_ms(5_000);
-    });
+    }
 }
 
 #[test]
 fn a_node_asks_the_next_peer_if_one_lies_or_does_not_respond() {
-    seeds(10, |seed| {
+    for seed in Seeds::fixed(10) {
         let mut world = connected_cluster(6, seed, false);
         let away = 5;
         world.partition(&[&[0, 1, 2, 3, 4], &[away]]);
@@ -145,12 +145,12 @@ fn a_node_asks_the_next_peer_if_one_lies_or_does_not_respond() {
         // In the worst case, the node asks a peer that never responds before each of the others.
         world.run_until_equal_ms(10_000);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
 fn a_node_offline_for_longer_than_tombstones_live_restores_no_deleted_entity() {
-    seeds(10, |seed| {
+    for seed in Seeds::fixed(10) {
         let mut world = connected_cluster(4, seed, false);
         for id in 0..20 {
             world.write(usize::from(id) % 4, id, "old");
@@ -189,12 +189,12 @@ fn a_node_offline_for_longer_than_tombstones_live_restores_no_deleted_entity() {
             node.disk.docs.retain(|(_, id), _| id[0] != 77);
         }
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
 fn nodes_start_without_the_database_from_disk_or_from_peers() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = connected_cluster(5, seed, true);
         for id in 0..30 {
             world.write(usize::from(id) % 5, id, "there");
@@ -215,12 +215,12 @@ fn nodes_start_without_the_database_from_disk_or_from_peers() {
         assert!(world.write(4, 1, "resumed"));
         world.run_until_equal_ms(2_000);
         world.assert_oracle();
-    });
+    }
 }
 
 #[test]
-fn concurrent_writes_converge_despite_skewed_and_stepping_clocks() {
-    some_seeds(1..=3, 10, |seed| {
+fn random_concurrent_writes_converge_despite_skewed_and_stepping_clocks() {
+    for seed in Seeds::search(1..4) {
         let mut world = connected_cluster(5, seed, false);
         for index in 0..5 {
             world.nodes[index].skew_ms = world.network.random.between(0, 8_000) as i64 - 4_000;
@@ -240,5 +240,5 @@ fn concurrent_writes_converge_despite_skewed_and_stepping_clocks() {
         world.write(1, 0, "last");
         world.run_until_equal_ms(3_000);
         assert_eq!(world.nodes[4].disk.docs[&("routes".to_owned(), [0; 16])], "last");
-    });
+    }
 }

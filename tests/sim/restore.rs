@@ -1,7 +1,7 @@
 //! Nodes whose disk was replaced by an older copy. No acknowledged write may be lost, except for those that no other
 //! node had received.
 
-use crate::random::seeds;
+use crate::random::Seeds;
 use crate::replication::connected_cluster;
 
 /// Writes on node 0 before the copy is made, after that, and after the copy was restored.
@@ -9,7 +9,7 @@ const WRITES: [(u8, &str); 3] = [(20, "before"), (15, "after the copy"), (40, "a
 
 #[test]
 fn an_older_copy_of_a_disk_loses_no_acknowledged_write() {
-    seeds(30, |seed| {
+    for seed in Seeds::fixed(30) {
         let mut world = connected_cluster(3, seed, false);
         let mut id = 0;
         let mut write = |world: &mut crate::world::World, round: usize, count: u8| {
@@ -45,12 +45,12 @@ fn an_older_copy_of_a_disk_loses_no_acknowledged_write() {
         world.assert_oracle();
         assert_eq!(world.outdated.len(), 1, "one report: {:?}", world.outdated);
         assert!(world.disconnected.is_empty() && world.liars.is_empty(), "{:?}", world.disconnected);
-    });
+    }
 }
 
 #[test]
 fn a_restart_with_the_same_disk_is_no_restore() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = connected_cluster(3, seed, false);
         for round in 0..6 {
             world.write(round % 3, round as u8, "kept");
@@ -61,5 +61,5 @@ fn a_restart_with_the_same_disk_is_no_restore() {
         world.run_until_equal_ms(5_000);
         world.assert_oracle();
         assert!(world.outdated.is_empty(), "{:?}", world.outdated);
-    });
+    }
 }

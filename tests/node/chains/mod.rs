@@ -4,7 +4,7 @@
 //! A seed determines one chain with its requests. To run one chain, or another range of seeds:
 //!
 //!     SEED=17 cargo test --test node chains::random
-//!     FIRST_SEED=5000 CHAINS=100000 NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node chains::random
+//!     FIRST_SEED=5000 SEARCH_SECONDS=60 NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node chains::random
 //!
 //! The chain of a seed changes with the table of plugins. So a failure prints its case as a line for `cases.jsonl`.
 
@@ -29,6 +29,7 @@ use std::ops::RangeInclusive;
 use std::sync::Mutex;
 
 use serde_json::Value;
+use tidegate_core::testing::search::Seeds;
 
 use crate::chains::bills::Charges;
 use crate::chains::chain::{Chain, Route};
@@ -44,24 +45,47 @@ use crate::scenario::client::Response;
 /// Number of chains by default. It suffices for each law on each protocol, and for each plugin.
 const CHAINS: u64 = 800;
 /// Number of chains in one configuration of a node.
-const BATCH: usize = bills::CUSTOMERS as usize;
+const BATCH: u64 = bills::CUSTOMERS;
 /// Number of nodes that run chains at the same time.
 const NODES: usize = 2;
 
 #[test]
 fn random_chains_obey_the_laws() {
-    let variable = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
-    let (first, count) = match variable("SEED") {
-        Some(seed) => (seed, 1),
-        None => (variable("FIRST_SEED").unwrap_or(0), variable("CHAINS").unwrap_or(CHAINS)),
+    let seeds = Mutex::new(Seeds::search(0..CHAINS));
+    let next_batch = || seeds.lock().unwrap().next_batch(BATCH);
+    let tally = Mutex::default();
+    let run_batches = || {
+        let mut node = None;
+        while let Some(batch) = next_batch() {
+            let (gateway, charges) = node.get_or_insert_with(|| (Gateway::start(), Charges::new()));
+            run_batch(&Vec::from_iter(batch.0.clone().map(Chain::generate)), gateway, charges, &tally);
+        }
+        if let Some((gateway, _)) = &node {
+            assert_no_panic(gateway);
+        }
     };
-    check((first..first + count).map(Chain::generate));
+    std::thread::scope(|scope| (0..NODES).for_each(|_| drop(scope.spawn(run_batches))));
+
+    let tally = tally.into_inner().unwrap();
+    println!("{tally}");
+    tally.assert_no_violations();
+    if seeds.into_inner().unwrap().is_representative() {
+        tally.assert_not_vacuous();
+    }
 }
 
 /// Each of these chains has found a fault.
 #[test]
 fn stored_chains_obey_the_laws() {
-    check(include_str!("cases.jsonl").lines().zip(1..).map(|(line, seed)| Chain { seed, ..stored::parse(line) }));
+    let lines = include_str!("cases.jsonl").lines().zip(1..);
+    let chains = Vec::from_iter(lines.map(|(line, seed)| Chain { seed, ..stored::parse(line) }));
+    let tally = Mutex::default();
+    for batch in chains.chunks(BATCH as usize) {
+        let mut gateway = Gateway::start();
+        run_batch(batch, &mut gateway, &mut Charges::new(), &tally);
+        assert_no_panic(&gateway);
+    }
+    tally.into_inner().unwrap().assert_no_violations();
 }
 
 #[test]
@@ -76,12 +100,6 @@ fn a_printed_case_is_read_as_the_same_chain() {
 }
 
 #[test]
-#[ignore = "takes more than a minute"]
-fn many_random_chains_obey_the_laws() {
-    check((CHAINS..50_000).map(Chain::generate));
-}
-
-#[test]
 fn the_table_has_every_bundled_plugin_in_the_order_of_execution() {
     let node = Node::started([("database", "embedded")]);
     let available = &node.admin_ok("GET", "/", &Value::Null)["plugins"]["available_on_server"];
@@ -91,36 +109,20 @@ fn the_table_has_every_bundled_plugin_in_the_order_of_execution() {
     assert!(TABLE.iter().map(|row| (available[row.0]["priority"].as_i64().unwrap(), row.0)).rev().is_sorted());
 }
 
-fn check(chains: impl Iterator<Item = Chain> + Send) {
-    let is_representative = chains.size_hint().0 as u64 >= CHAINS;
-    let chains = Mutex::new(chains);
-    let tally = Mutex::new(Tally::default());
-    let next_batch = || Some(Vec::from_iter(chains.lock().unwrap().by_ref().take(BATCH))).filter(|all| !all.is_empty());
-    let run_batches = || {
-        let Some(first) = next_batch() else { return };
-        let mut gateway = Gateway::start();
-        let mut charges = Charges::new();
-        for batch in std::iter::once(first).chain(std::iter::from_fn(&next_batch)) {
-            gateway.configure(&batch);
-            // First, so that the worker has ended these exchanges when the charges are read.
-            let billed = Vec::from_iter(batch.iter().map(|chain| run_billed(chain, &mut gateway)));
-            for chain in &batch {
-                run(chain, &mut gateway, &tally);
-            }
-            charges = check_bills(&batch, &billed, &charges, &gateway.node, &tally);
-            gateway.services.record(Style::default(), Outcome::Success, || run_crowds(&batch, &gateway.node, &tally));
-        }
-
-        let log = gateway.node.log();
-        assert_eq!(log.lines().find(|line| line.contains("panic")), None);
-    };
-    std::thread::scope(|scope| (0..NODES).for_each(|_| drop(scope.spawn(run_batches))));
-    let tally = tally.into_inner().unwrap();
-    println!("{tally}");
-    tally.assert_no_violations();
-    if is_representative {
-        tally.assert_not_vacuous();
+/// Runs chains in one configuration. `charges`: those of the earlier batches on this gateway.
+fn run_batch(batch: &[Chain], gateway: &mut Gateway, charges: &mut Charges, tally: &Mutex<Tally>) {
+    gateway.configure(batch);
+    // First, so that the worker has ended these exchanges when the charges are read.
+    let billed = Vec::from_iter(batch.iter().map(|chain| run_billed(chain, gateway)));
+    for chain in batch {
+        run(chain, gateway, tally);
     }
+    *charges = check_bills(batch, &billed, charges, &gateway.node, tally);
+    gateway.services.record(Style::default(), Outcome::Success, || run_crowds(batch, &gateway.node, tally));
+}
+
+fn assert_no_panic(gateway: &Gateway) {
+    assert_eq!(gateway.node.log().lines().find(|line| line.contains("panic")), None);
 }
 
 /// Sends the requests of a chain, and applies all laws to each.

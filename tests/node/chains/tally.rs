@@ -88,7 +88,7 @@ impl Tally {
             let case = serde_json::to_string(chain).unwrap();
             finding.rank = rank;
             finding.example = format!(
-                "seed or line {}\n{}to keep the case, add this line to tests/node/chains/cases.jsonl:\n{case}\n",
+                "SEED={} (or that line)\n{}to keep the case, add this line to tests/node/chains/cases.jsonl:\n{case}\n",
                 chain.seed,
                 describe()
             );

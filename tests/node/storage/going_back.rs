@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use tidegate_core::testing::search::Seeds;
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
@@ -248,18 +249,12 @@ fn all_nodes_of_the_embedded_store_have_the_same_history() {
 
 #[test]
 fn restores_after_random_writes_give_the_earlier_exports() {
-    restore_after_random_writes(60, 4);
+    Seeds::search(1..2).for_each(restore_after_random_writes);
 }
 
-#[test]
-#[ignore = "makes 2,000 writes and exports"]
-fn restores_after_1_000_random_writes_give_the_earlier_exports() {
-    restore_after_random_writes(1_000, 20);
-}
-
-/// `SEED` selects other writes.
-fn restore_after_random_writes(writes: usize, restores: usize) {
-    let seed = std::env::var("SEED").map_or(1, |seed| seed.parse().unwrap());
+/// Even seeds have a long history.
+fn restore_after_random_writes(seed: u64) {
+    let (writes, restores) = if seed.is_multiple_of(2) { (1_000, 20) } else { (60, 4) };
     let (database, backend) = (Server::shared().create_database(), Backend::responding_ok());
     for node in [Node::started([("database", "embedded")]), Node::started(settings_of(&database))] {
         let (mut random, mut points, mut keys, mut revoked) = (Random(seed), Vec::new(), Vec::new(), BTreeSet::new());
@@ -348,33 +343,37 @@ impl Random {
     }
 }
 
-#[test]
-#[ignore = "imports 100,000 consumers, and makes 30,000 writes"]
-fn the_history_stays_within_its_bound() {
-    let mut node = Node::new([("database", "embedded")]);
-    let consumers: Vec<_> = (0..100_000).map(|number| json!({"username": format!("consumer-{number}")})).collect();
-    let file = json!({"_format_version": "3.0", "consumers": consumers});
-    assert!(run(&node, "config db_import -", &file.to_string()).0);
-    node.start();
-    node.wait_ready(WAIT_MAX);
-    let bytes = |node: &Node| {
-        let page = get(node, "/history?size=1");
-        assert!(page["bytes"].as_u64().unwrap() <= page["bytes_max"].as_u64().unwrap(), "{}", page["bytes"]);
-        page["bytes"].as_u64().unwrap()
-    };
-    let import = entries(&node, "entity=consumer-77777").remove(0);
-    assert_eq!((&import["count"], &import["complete"]), (&json!(100_000), &json!(true)));
-    let (of_import, mut most) = (bytes(&node), 0);
-    for round in 0..30 {
-        std::thread::scope(|scope| {
-            for writer in 0..10 {
-                let (node, body) = (&node, move |step| json!({"host": "a.test", "port": round * 100 + step}));
-                let put = move |step| drop(node.admin_ok("PUT", &format!("/services/s{writer}"), &body(step)));
-                scope.spawn(move || (1..=100).for_each(put));
-            }
-        });
-        most = most.max(bytes(&node));
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "imports 100,000 consumers, and makes 30,000 writes"]
+    fn the_history_stays_within_its_bound() {
+        let mut node = Node::new([("database", "embedded")]);
+        let consumers: Vec<_> = (0..100_000).map(|number| json!({"username": format!("consumer-{number}")})).collect();
+        let file = json!({"_format_version": "3.0", "consumers": consumers});
+        assert!(run(&node, "config db_import -", &file.to_string()).0);
+        node.start();
+        node.wait_ready(WAIT_MAX);
+        let bytes = |node: &Node| {
+            let page = get(node, "/history?size=1");
+            assert!(page["bytes"].as_u64().unwrap() <= page["bytes_max"].as_u64().unwrap(), "{}", page["bytes"]);
+            page["bytes"].as_u64().unwrap()
+        };
+        let import = entries(&node, "entity=consumer-77777").remove(0);
+        assert_eq!((&import["count"], &import["complete"]), (&json!(100_000), &json!(true)));
+        let (of_import, mut most) = (bytes(&node), 0);
+        for round in 0..30 {
+            std::thread::scope(|scope| {
+                for writer in 0..10 {
+                    let (node, body) = (&node, move |step| json!({"host": "a.test", "port": round * 100 + step}));
+                    let put = move |step| drop(node.admin_ok("PUT", &format!("/services/s{writer}"), &body(step)));
+                    scope.spawn(move || (1..=100).for_each(put));
+                }
+            });
+            most = most.max(bytes(&node));
+        }
+        assert_eq!(go_back(&node, &import, "restore").0, 404, "the oldest entry was trimmed");
+        println!("the import takes {of_import} bytes; with 30,000 writes, at most {most}");
     }
-    assert_eq!(go_back(&node, &import, "restore").0, 404, "the oldest entry was trimmed");
-    println!("the import takes {of_import} bytes; with 30,000 writes, at most {most}");
 }

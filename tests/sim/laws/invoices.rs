@@ -1,8 +1,7 @@
 //! The laws of reports: they have what was served, and a final one never changes.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
 
 use tidegate_limits::counter::{Consistency, Period, Window};
 use tidegate_limits::meter::entry::{DAY_S, HOUR_S, UsageCounts};
@@ -17,8 +16,10 @@ use crate::laws::statements::StatementRecord;
 /// Number of rows on a page.
 const PAGE_ROWS: usize = 7;
 
-/// Number of rows in the final reports of all runs, which shows that their law had something to check.
-pub static FINAL_ROWS: AtomicUsize = AtomicUsize::new(0);
+thread_local! {
+    /// Number of rows in the final reports of a test's runs, which shows that their law had something to check.
+    pub static FINAL_ROWS: Cell<usize> = const { Cell::new(0) };
+}
 
 /// Requests, refused ones and units, by group.
 type Rows = BTreeMap<UsageGroup, [u64; 3]>;
@@ -138,7 +139,7 @@ impl LimitCluster {
             let added = exceeding(&shown, first).filter(|_| !self.invoices.may_final_usage_grow());
             self.oracle.require(added.is_none(), Law::FinalNeverChanges, || format!("node {node} adds {added:?}"));
         } else if standing.is_final {
-            FINAL_ROWS.fetch_add(shown.len(), Relaxed);
+            FINAL_ROWS.set(FINAL_ROWS.get() + shown.len());
             self.invoices.finals.insert(period.range.end, shown);
         }
     }

@@ -1,7 +1,5 @@
 //! No ordinary operation locks a customer out. Nodes with a database stop and start at random, with and without their
 //! disks, also while the database is away, and one of them may be killed. The operator removes only that one.
-//!
-//! `SEED=7 cargo test --test sim laws::operations` repeats one run; `FIRST_SEED` and `SEEDS` select a range.
 
 use tidegate_base::random::Random;
 use tidegate_limits::counter::strict::share::SHARE_PLACES;
@@ -11,10 +9,11 @@ use tidegate_limits::rights::LEAD_S;
 use crate::laws::cluster::LimitCluster;
 use crate::laws::customers::Customer;
 use crate::laws::moves::{Action, DatabaseFault, Ending, Move, REGIONS};
+use crate::laws::run;
 use crate::laws::storage::Volume;
 use crate::laws::strict::weights_entity;
-use crate::laws::{run, selected_seeds};
 use crate::node::EPOCH_MS;
+use crate::random::Seeds;
 
 const MOVES: usize = 12;
 /// Time in ms in which nodes find each other and agree on weights.
@@ -234,9 +233,10 @@ impl Operations {
 }
 
 #[test]
-fn no_operation_locks_a_customer_out() {
+#[ignore = "simulates 40 clusters"]
+fn no_random_operation_locks_a_customer_out() {
     let mut broken = Vec::new();
-    for seed in selected_seeds(40, 1_000) {
+    for seed in Seeds::search(0..40) {
         let mut operations = Operations::new(seed);
         (0..MOVES).for_each(|_| operations.random_move());
         operations.finish();

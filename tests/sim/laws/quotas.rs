@@ -16,10 +16,8 @@ use uuid::Uuid;
 use crate::laws::cluster::LimitCluster;
 use crate::laws::moves::{Action, Ending, Move, REGIONS, random_moves};
 use crate::node::EPOCH_MS;
+use crate::random::Seeds;
 
-/// Number of seeds, and the same with `ALL_SEEDS`.
-const SEEDS: u64 = 30;
-const ALL_SEEDS: u64 = 500;
 const PERCENTS: [u16; 2] = [50, 100];
 const FAMILY: CounterFamily = CounterFamily(77);
 const STRICT_LIMIT: u64 = 200;
@@ -277,11 +275,9 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn quotas_break_no_law() {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = if std::env::var_os("ALL_SEEDS").is_some() { ALL_SEEDS } else { SEEDS };
-    let first = number("SEED").or(number("FIRST_SEED")).unwrap_or(0);
-    (first..first + number("SEED").map(|_| 1).or(number("SEEDS")).unwrap_or(seeds)).for_each(run);
+#[ignore = "simulates 30 clusters"]
+fn quotas_break_no_law_under_random_moves() {
+    Seeds::search(0..30).for_each(run);
 }
 
 /// Returns runs with at least three nodes, in the middle of a month.

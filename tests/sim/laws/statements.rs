@@ -1,10 +1,9 @@
 //! The laws of statements: they have the units of the report and the last terms, and a final row never changes.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::Relaxed;
 
 use tidegate_limits::counter::{Counters, Window};
 use tidegate_limits::meter::context::{LimitPeriod, LimitTerms};
@@ -24,8 +23,10 @@ const PAGE_ROWS: usize = 2;
 /// Time in ms before the end of a period in which every running process is polled.
 const LAST_MS: u64 = 1_000;
 
-/// Number of final rows that all runs have read again, which shows that their law had something to check.
-pub static COMPARED_ROWS: AtomicUsize = AtomicUsize::new(0);
+thread_local! {
+    /// Number of final rows that a test's runs have read again, which shows that their law had something to check.
+    pub static COMPARED_ROWS: Cell<usize> = const { Cell::new(0) };
+}
 
 /// The included and the credited units.
 type Allowance = (u64, u64);
@@ -179,7 +180,7 @@ impl LimitCluster {
         // `Law::NothingLost` decides whether a part may be gone.
         let is_kept = |old: &PartVersion| parts.iter().any(|new| new.id() == old.id() && new.version >= old.version);
         if first_parts.iter().all(is_kept) && !self.invoices.may_final_usage_grow() {
-            COMPARED_ROWS.fetch_add(first.len(), Relaxed);
+            COMPARED_ROWS.set(COMPARED_ROWS.get() + first.len());
             self.oracle
                 .require(rows == *first, Law::FinalNeverChanges, || format!("node {node}: {first:?} is {rows:?}"));
         }

@@ -5,7 +5,7 @@ use tidegate_limits::counter::Period;
 use crate::limits::run::TrafficRun;
 use crate::limits::traffic::{Distribution, Phase, flash, steady};
 use crate::network::Delays;
-use crate::random::{seeds, some_seeds};
+use crate::random::Seeds;
 
 /// A node need not send a count that is at most this fraction of (limit / number of nodes).
 const WITHHELD: f64 = 0.02;
@@ -45,7 +45,7 @@ fn assert_equal(world: &mut TrafficRun, key: usize) {
 
 #[test]
 fn restarts_lose_and_duplicate_no_counts() {
-    seeds(2, |seed| {
+    for seed in Seeds::fixed(2) {
         let mut world = TrafficRun::new(5, seed);
         let key = world.add(Period::Minute, 3_000.0, &traffic_until(200.0, Distribution::Even, 12_000));
         world.run_ms(1_000);
@@ -59,12 +59,12 @@ fn restarts_lose_and_duplicate_no_counts() {
         }
         world.run_ms(16_000 - world.now_us() / 1_000);
         assert_equal(&mut world, key);
-    });
+    }
 }
 
 #[test]
 fn a_crash_loses_at_most_a_thirtieth_of_a_limit() {
-    seeds(3, |seed| {
+    for seed in Seeds::fixed(3) {
         let mut world = TrafficRun::with_delays(3, seed, Delays::Fixed { rtt_us: 120_000 });
         let phase = |from_ms: u64, per_s| Phase {
             from_us: from_ms * 1_000,
@@ -82,7 +82,7 @@ fn a_crash_loses_at_most_a_thirtieth_of_a_limit() {
         world.run_ms(12_000);
         let admitted = world.oracle.admitted((key as u16, world.window(key).number));
         assert!((600..=620).contains(&admitted), "{admitted}");
-    });
+    }
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn many_customers_below_their_limits_cause_few_frames() {
 
 #[test]
 fn counts_are_not_carried_into_the_next_window() {
-    seeds(2, |seed| {
+    for seed in Seeds::fixed(2) {
         let mut world = TrafficRun::with_delays(6, seed, Delays::Fixed { rtt_us: 300_000 });
         let key = world.add(Period::Second, 200.0, &steady(600.0, Distribution::Zipf));
         // Frames arrive up to 150 ms after the end of their window, so the counts are checked on both sides of the
@@ -130,7 +130,7 @@ fn counts_are_not_carried_into_the_next_window() {
             windows[1..windows.len() - 1].iter().all(|(_, totals)| used(totals)),
             "a window started with counts of the previous one"
         );
-    });
+    }
 }
 
 /// Runs six nodes, of which the last receives `speed` bytes per second (`None`: unlimited). Returns the number of bytes
@@ -161,7 +161,7 @@ fn run_with_peer_speed(speed: Option<u64>, seed: u64) -> (u64, u64, TrafficRun) 
 
 #[test]
 fn a_slow_peer_delays_no_other_peer_and_catches_up() {
-    seeds(1, |seed| {
+    for seed in Seeds::fixed(1) {
         let (bytes, lag, _) = run_with_peer_speed(None, seed);
         let (bytes_beside, lag_beside, mut world) = run_with_peer_speed(Some(2_000), seed);
         println!(
@@ -184,12 +184,12 @@ fn a_slow_peer_delays_no_other_peer_and_catches_up() {
             theirs += world.oracle.admitted((key, row.window_start_s as u32));
         }
         assert!(own * 10 >= theirs * 7, "the slow peer does not catch up: it shows {own} of {theirs}");
-    });
+    }
 }
 
 #[test]
 fn counts_converge_despite_lost_duplicated_and_reordered_frames() {
-    seeds(1, |seed| {
+    for seed in Seeds::fixed(1) {
         let mut world = TrafficRun::new(8, seed);
         world.keep_mirrors();
         world.network().faults.loss = 0.30;
@@ -208,12 +208,12 @@ fn counts_converge_despite_lost_duplicated_and_reordered_frames() {
         for key in keys {
             assert_equal(&mut world, key);
         }
-    });
+    }
 }
 
 #[test]
 fn counts_converge_within_1_s_after_a_partition() {
-    seeds(1, |seed| {
+    for seed in Seeds::fixed(1) {
         let mut world = TrafficRun::new(8, seed);
         let (one, other): (Vec<usize>, Vec<usize>) = (0..8).partition(|index| index % 2 == 0);
         let keys: Vec<usize> = (0..12)
@@ -233,7 +233,7 @@ fn counts_converge_within_1_s_after_a_partition() {
         );
         assert!(healed <= 1_000);
         assert!(most <= 2 * state, "{most} bytes for a state of {state}");
-    });
+    }
 }
 
 /// Returns the time in ms until all nodes have the counts of all keys. Panics if this takes longer than `most_ms`.
@@ -260,7 +260,7 @@ fn is_equal(world: &mut TrafficRun, key: usize) -> bool {
 
 #[test]
 fn windows_are_correct_despite_wrong_and_stepping_clocks() {
-    seeds(2, |seed| {
+    for seed in Seeds::fixed(2) {
         let mut world = TrafficRun::new(6, seed);
         for (index, skew_ms) in [-2_000, -700, 0, 40, 900, 2_000].into_iter().enumerate() {
             world.set_clock(index, skew_ms);
@@ -294,12 +294,12 @@ fn windows_are_correct_despite_wrong_and_stepping_clocks() {
             "{} requests counted in a wrong window",
             world.oracle.wrong_window_decisions
         );
-    });
+    }
 }
 
 #[test]
 fn a_joining_node_receives_at_most_twice_the_state() {
-    seeds(1, |seed| {
+    for seed in Seeds::fixed(1) {
         const COUNT: usize = 35;
         let mut world = TrafficRun::new(COUNT, seed);
         world.crash(COUNT - 1);
@@ -315,12 +315,12 @@ fn a_joining_node_receives_at_most_twice_the_state() {
         let state = world.oracle.state_len(world.window(0).number);
         println!("35 nodes, one joins: equal after {joined} ms, {got} bytes received, state of {state} bytes");
         assert!(got <= 2 * state, "{got} bytes for a state of {state}");
-    });
+    }
 }
 
 #[test]
 fn a_limit_that_changes_within_a_window_is_enforced() {
-    seeds(1, |seed| {
+    for seed in Seeds::fixed(1) {
         let mut world = TrafficRun::new(5, seed);
         let key = world.add(Period::Minute, 600.0, &steady(30.0, Distribution::Zipf));
         world.run_ms(10_000);
@@ -346,13 +346,13 @@ fn a_limit_that_changes_within_a_window_is_enforced() {
         // A limit that is deleted and created again uses the same counter.
         change(&mut world, 500.0);
         assert!(world.oracle.admitted(counter_window) <= 515);
-    });
+    }
 }
 
 #[test]
 fn traffic_near_the_limit_is_admitted_accurately() {
     for factor in [1.0, 1.1] {
-        seeds(1, |seed| {
+        for seed in Seeds::fixed(1) {
             let mut world = TrafficRun::new(8, seed);
             world.network().faults.loss = 0.01;
             let key = world.add(Period::Second, 1_000.0, &steady(factor * 1_000.0, Distribution::Zipf));
@@ -368,7 +368,7 @@ fn traffic_near_the_limit_is_admitted_accurately() {
             println!("{factor} of the limit: used {:.2} %, at most {most}", 100.0 * used / count);
             assert!(used / count >= 0.97, "used {:.2} %", 100.0 * used / count);
             assert!(most <= 1_060, "{most} admitted of 1,000");
-        });
+        }
     }
 }
 
@@ -380,7 +380,7 @@ fn run_to_next_window(world: &mut TrafficRun, key: usize) {
 
 #[test]
 fn a_limit_holds_between_two_nodes_without_a_connection() {
-    some_seeds(1..=1, 3, |seed| {
+    for seed in Seeds::fixed(3) {
         let mut world = TrafficRun::new(5, seed);
         let key = world.add(Period::Minute, 600.0, &[]);
         world.run_ms(2_000);
@@ -395,7 +395,7 @@ fn a_limit_holds_between_two_nodes_without_a_connection() {
         }
         let admitted = world.oracle.admitted(window);
         assert!((594..=606).contains(&admitted), "{admitted} admitted with a limit of 600");
-    });
+    }
 }
 
 #[test]
@@ -416,7 +416,7 @@ fn a_rush_on_several_nodes_hardly_exceeds_a_limit_that_nobody_has_used() {
 
 #[test]
 fn a_node_that_leaves_reports_all_its_counts() {
-    seeds(5, |seed| {
+    for seed in Seeds::fixed(5) {
         let mut world = TrafficRun::new(5, seed);
         let keys: Vec<usize> = (0..20).map(|_| world.add(Period::Minute, 3_000.0, &[])).collect();
         world.run_ms(2_000);
@@ -435,7 +435,7 @@ fn a_node_that_leaves_reports_all_its_counts() {
                 assert_eq!(shown, admitted, "node {index}, key {key}");
             }
         }
-    });
+    }
 }
 
 #[test]

@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use tidegate_limits::counter::{Consistency, CounterOptions, Counters, Limit, Period};
 use tidegate_limits::tally::{PartitionPolicy, Tally, TallyIdentity, TallyInput, TallyOptions};
 use tidegate_proto::frame::{COUNT_MAX, Counts, PERIODS, Slot, SlotGroup};
 
 use crate::limits::run::START_MS;
+use crate::random::Seeds;
 
 const CAPACITY: usize = 256;
 /// Maximum number of frames that one poll may return.
@@ -91,37 +93,42 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
-
-    #[test]
-    fn random_input_from_peers_causes_no_panic(steps in proptest::collection::vec(step(), 1..120)) {
-        let counters = Arc::new(Counters::new(CounterOptions { capacity: CAPACITY, key: [7; 16] }));
-        let me = TallyIdentity { node_id: "me".to_owned(), incarnation: 3 };
-        let options = TallyOptions { budget_per_s: 100_000, partition: PartitionPolicy::Redistribute };
-        let mut now_ms = START_MS;
-        let mut tally = Tally::new(me, counters.clone(), options, now_ms);
-        for step in steps {
-            match step {
-                Step::Input(input) => tally.on(input, now_ms),
-                Step::Time(ms) => now_ms = now_ms.saturating_add_signed(ms),
-                Step::Hit(subject, period) => {
-                    let limit = Limit { period: Period::ALL[usize::from(period)], limit: LIMIT };
-                    let verdict = counters.hit(subject, Consistency::Cluster, &[limit], now_ms);
-                    prop_assert_eq!(verdict.usage.len(), 1);
-                }
-                Step::Poll => {
-                    let outputs = tally.poll(now_ms);
-                    prop_assert!(outputs.len() <= OUTPUTS_MAX);
-                }
-            }
-            prop_assert!(tally.wake_ms() > 0);
-        }
-        prop_assert!(counters.stats().counters <= CAPACITY as u64);
-        prop_assert!(tally.most_used(16, now_ms).len() <= 16);
-        // The node must still count, in a window for which no peer has sent anything.
-        let later_ms = now_ms.saturating_add(7_200_000);
-        let limit = Limit { period: Period::Second, limit: LIMIT };
-        prop_assert!(counters.hit(99, Consistency::Cluster, &[limit], later_ms).admitted);
+#[test]
+fn random_input_from_peers_causes_no_panic() {
+    let steps = proptest::collection::vec(step(), 1..120);
+    for seed in Seeds::search(0..128) {
+        let rng_seed = RngSeed::Fixed(seed);
+        let config = ProptestConfig { cases: 1, rng_seed, failure_persistence: None, ..ProptestConfig::default() };
+        proptest!(config, |(steps in &steps)| check(steps));
     }
+}
+
+fn check(steps: Vec<Step>) {
+    let counters = Arc::new(Counters::new(CounterOptions { capacity: CAPACITY, key: [7; 16] }));
+    let me = TallyIdentity { node_id: "me".to_owned(), incarnation: 3 };
+    let options = TallyOptions { budget_per_s: 100_000, partition: PartitionPolicy::Redistribute };
+    let mut now_ms = START_MS;
+    let mut tally = Tally::new(me, counters.clone(), options, now_ms);
+    for step in steps {
+        match step {
+            Step::Input(input) => tally.on(input, now_ms),
+            Step::Time(ms) => now_ms = now_ms.saturating_add_signed(ms),
+            Step::Hit(subject, period) => {
+                let limit = Limit { period: Period::ALL[usize::from(period)], limit: LIMIT };
+                let verdict = counters.hit(subject, Consistency::Cluster, &[limit], now_ms);
+                assert_eq!(verdict.usage.len(), 1);
+            }
+            Step::Poll => {
+                let outputs = tally.poll(now_ms);
+                assert!(outputs.len() <= OUTPUTS_MAX);
+            }
+        }
+        assert!(tally.wake_ms() > 0);
+    }
+    assert!(counters.stats().counters <= CAPACITY as u64);
+    assert!(tally.most_used(16, now_ms).len() <= 16);
+    // The node must still count, in a window for which no peer has sent anything.
+    let later_ms = now_ms.saturating_add(7_200_000);
+    let limit = Limit { period: Period::Second, limit: LIMIT };
+    assert!(counters.hit(99, Consistency::Cluster, &[limit], later_ms).admitted);
 }

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use crate::limits::central::CentralCounter;
 use crate::limits::run::{START_MS, TrafficRun};
 use crate::limits::traffic::{Distribution, Phase};
-use crate::random::seeds;
+use crate::random::Seeds;
 
 /// Time at which the requests begin; the nodes have connected by then.
 const REQUESTS_FROM_MS: u64 = 2_000;
@@ -72,12 +72,12 @@ impl Run {
 
     /// Checks the mean error over the windows of several runs.
     fn check(&self, runs: u64, error_max: f64) {
-        seeds(1, |seed| {
+        for seed in Seeds::fixed(1) {
             let errors: Vec<f64> = (seed..seed + runs).flat_map(|seed| self.errors(seed)).collect();
             let mean = errors.iter().map(|error| error.abs()).sum::<f64>() / errors.len() as f64;
             println!("mean error {:.2} % in {} windows", mean * 100.0, errors.len());
             assert!(mean <= error_max, "{self:?}: mean error {mean}");
-        });
+        }
     }
 }
 
@@ -103,7 +103,7 @@ fn requests_at_one_node_are_decided_exactly() {
 
 #[test]
 fn restarted_nodes_get_the_previous_window() {
-    seeds(1, |seed| {
+    for seed in Seeds::fixed(1) {
         let mut world = Run { distribution: Distribution::One(0), factor: 0.0, ..SMALL }.start(seed);
         world.run_ms(8_000);
         for node in [0, 1] {
@@ -116,28 +116,7 @@ fn restarted_nodes_get_the_previous_window() {
         world.run_ms(4_000);
         // Half of the 50 requests of its predecessor count, and half of those of its peer.
         assert_eq!((0..200).filter(|_| world.decide_request(0, 0)).count(), 150);
-    });
-}
-
-#[test]
-#[cfg_attr(debug_assertions, ignore = "takes minutes in a debug build")]
-fn thirty_five_regions_are_within_one_percent_without_the_penalty() {
-    REGIONS.check(1, 0.01);
-    Run { distribution: Distribution::Zipf, ..REGIONS }.check(1, 0.01);
-}
-
-#[test]
-#[cfg_attr(debug_assertions, ignore = "takes minutes in a debug build")]
-fn thirty_five_regions_are_within_one_percent_with_the_penalty() {
-    let run = Run { has_penalty: true, windows: 2, ..REGIONS };
-    run.check(8, 0.01);
-    Run { distribution: Distribution::Zipf, ..run }.check(8, 0.01);
-}
-
-#[test]
-#[cfg_attr(debug_assertions, ignore = "takes minutes in a debug build")]
-fn requests_slightly_above_the_limit_use_nearly_all_of_it() {
-    Run { factor: 1.2, distribution: Distribution::Zipf, ..REGIONS }.check(1, 0.03);
+    }
 }
 
 /// Sends five requests of each identifier to a limit of two within a minute, on a node with one peer. Returns the bytes
@@ -177,14 +156,39 @@ fn the_penalty_causes_no_more_traffic_than_refusals() {
     assert!(with_penalty <= flood(Period::Minute.into(), 1_200, 512) * 11 / 10);
 }
 
-#[test]
-#[cfg_attr(debug_assertions, ignore = "takes minutes in a debug build")]
-fn ten_million_identifiers_with_the_penalty_stay_within_the_bounds() {
-    let bytes_per_s = flood(AnyPeriod::sliding(60).unwrap(), 10_000_000, CounterOptions::default().capacity);
-    let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
-    let resident_mb = resident.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1_024;
-    println!("resident {resident_mb} MB");
-    assert!(resident_mb <= 1_300, "the bound of `tidegate-bench-counters --flood`");
-    assert!(bytes_per_s <= 1_000_000, "the byte budget");
+mod large {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs a release build"]
+    fn thirty_five_regions_are_within_one_percent_without_the_penalty() {
+        REGIONS.check(1, 0.01);
+        Run { distribution: Distribution::Zipf, ..REGIONS }.check(1, 0.01);
+    }
+
+    #[test]
+    #[ignore = "needs a release build"]
+    fn thirty_five_regions_are_within_one_percent_with_the_penalty() {
+        let run = Run { has_penalty: true, windows: 2, ..REGIONS };
+        run.check(8, 0.01);
+        Run { distribution: Distribution::Zipf, ..run }.check(8, 0.01);
+    }
+
+    #[test]
+    #[ignore = "needs a release build"]
+    fn requests_slightly_above_the_limit_use_nearly_all_of_it() {
+        Run { factor: 1.2, distribution: Distribution::Zipf, ..REGIONS }.check(1, 0.03);
+    }
+
+    #[test]
+    #[ignore = "needs a release build"]
+    fn ten_million_identifiers_with_the_penalty_stay_within_the_bounds() {
+        let bytes_per_s = flood(AnyPeriod::sliding(60).unwrap(), 10_000_000, CounterOptions::default().capacity);
+        let status = std::fs::read_to_string("/proc/self/status").unwrap();
+        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+        let resident_mb = resident.trim().trim_end_matches(" kB").parse::<u64>().unwrap() / 1_024;
+        println!("resident {resident_mb} MB");
+        assert!(resident_mb <= 1_300, "the bound of `tidegate-bench-counters --flood`");
+        assert!(bytes_per_s <= 1_000_000, "the byte budget");
+    }
 }

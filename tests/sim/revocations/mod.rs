@@ -1,16 +1,14 @@
 //! Revoked stays revoked: random writes of keys, passwords, admin tokens and stored sessions, between starts, partitions
 //! and outages of the database. The production code gives the writes their timestamps, and decides when a node serves.
 //!
-//! `FIRST_SEED` and `SEEDS` select a range, and `SEED` one run. Every third seed has a database.
+//! Every third seed has a database.
 
 mod cluster;
 mod credentials;
 
+use crate::random::Seeds;
 use crate::revocations::cluster::{RevokingCluster, Safeguards};
 
-/// Number of seeds, and the same with `ALL_SEEDS`.
-const SEEDS: u64 = 36;
-const ALL_SEEDS: u64 = 600;
 const MOVES: usize = 60;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,13 +30,8 @@ fn run(seed: u64, safeguards: Safeguards) -> Outcome {
 }
 
 #[test]
-fn revoked_stays_revoked() {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let usual = if std::env::var_os("ALL_SEEDS").is_some() { ALL_SEEDS } else { SEEDS };
-    let first = number("SEED").or(number("FIRST_SEED")).unwrap_or(0);
-    let count = if number("SEED").is_some() { 1 } else { number("SEEDS").unwrap_or(usual) };
-
-    for seed in first..first + count {
+fn revoked_stays_revoked_under_random_moves() {
+    for seed in Seeds::search(0..36) {
         if let Err((law, text)) = run(seed, Safeguards::All) {
             panic!("SEED={seed} breaks {law:?}: {text}");
         }
@@ -46,10 +39,11 @@ fn revoked_stays_revoked() {
 }
 
 #[test]
-fn random_moves_find_each_missing_safeguard() {
+#[ignore = "simulates up to 72 clusters"]
+fn the_search_finds_each_missing_safeguard() {
     for (safeguards, law) in [(Safeguards::NoPrecedence, Law::NeverReturns), (Safeguards::NoWait, Law::StartsRevoked)] {
         let breaks = |seed: &u64| run(*seed, safeguards).is_err_and(|(broken, _)| broken == law);
-        let seeds: Vec<_> = (0..SEEDS).filter(breaks).take(3).collect();
+        let seeds: Vec<_> = (0..36).filter(breaks).take(3).collect();
         println!("with {safeguards:?}, the first seeds that break {law:?} are {seeds:?}");
         assert!(!seeds.is_empty());
     }

@@ -19,7 +19,7 @@ mod stage;
 use tidegate_proto::rollout::{RolloutCourse, RolloutEvent, RolloutStage, RolloutStart, RolloutState};
 use uuid::Uuid;
 
-use crate::random::some_seeds;
+use crate::random::Seeds;
 use crate::random_faults::{apply_random_fault, end_faults};
 use crate::replication::connected_cluster;
 use crate::rollouts::cluster::{BY_OPERATOR, RolloutCluster, TICK_MS, entity_of};
@@ -145,16 +145,16 @@ impl Run {
 
 #[test]
 fn rollouts_obey_their_laws_under_random_faults() {
-    some_seeds(1..=4, 300, |seed| {
+    for seed in Seeds::search(1..5) {
         let mut run = Run::new(seed, seed.is_multiple_of(2));
         (0..120).for_each(|_| run.random_move(true));
         run.finish();
-    });
+    }
 }
 
 #[test]
-fn rollouts_survive_restarts_and_are_never_committed_twice_or_after_an_abort() {
-    some_seeds(1..=2, 60, |seed| {
+fn rollouts_survive_random_restarts_and_are_never_committed_twice_or_after_an_abort() {
+    for seed in Seeds::search(1..3) {
         let mut run = Run::new(seed, seed.is_multiple_of(2));
         (0..120).for_each(|_| run.random_move(false));
         for (id, course) in run.finish() {
@@ -163,7 +163,7 @@ fn rollouts_survive_restarts_and_are_never_committed_twice_or_after_an_abort() {
             let is_harmless = !run.cluster.faults_ms.contains_key(&id);
             assert!(!is_harmless || course.abort.as_ref().is_none_or(|it| it.reason == BY_OPERATOR), "{course:?}");
         }
-    });
+    }
 }
 
 #[test]

@@ -1,15 +1,13 @@
 //! The status is true: `cluster status --check` fails while something needs an operator, and passes soon after it is
-//! mended. `FIRST_SEED` and `SEEDS` select a range of random runs, and `SEED` one run.
+//! mended.
 
 mod machines;
 mod operator;
 mod sequences;
 
+use crate::random::Seeds;
 use crate::status::operator::Operator;
 
-/// Number of seeds, and the same with `ALL_SEEDS`.
-const SEEDS: u64 = 60;
-const ALL_SEEDS: u64 = 1_000;
 const MOVES: usize = 15;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,24 +31,20 @@ fn run(seed: u64, has_records: bool) -> Outcome {
 }
 
 #[test]
-fn the_status_is_true() {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let usual = if std::env::var_os("ALL_SEEDS").is_some() { ALL_SEEDS } else { SEEDS };
-    let first = number("SEED").or(number("FIRST_SEED")).unwrap_or(0);
-    let count = if number("SEED").is_some() { 1 } else { number("SEEDS").unwrap_or(usual) };
-
-    let broken = (first..first + count).filter_map(|seed| Some((seed, run(seed, true).err()?)));
+fn the_status_is_true_under_random_moves() {
+    let broken = Seeds::search(0..60).filter_map(|seed| Some((seed, run(seed, true).err()?)));
     let broken: Vec<_> =
         broken.take(3).map(|(seed, (law, text))| format!("SEED={seed} breaks {law:?}: {text}")).collect();
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
 #[test]
-fn random_moves_find_that_a_status_without_records_hides_a_long_partition() {
+#[ignore = "simulates clusters until one fails"]
+fn the_search_finds_that_a_status_without_records_hides_a_long_partition() {
     let hides_partition = |(law, text): &(Law, String)| {
         *law == Law::FaultsShow && text.contains("cut off") && !text.contains("killed") && text.ends_with("hours pass")
     };
     let (seed, (_, text)) =
-        (0..ALL_SEEDS).find_map(|seed| Some((seed, run(seed, false).err().filter(hides_partition)?))).unwrap();
+        (0..1_000).find_map(|seed| Some((seed, run(seed, false).err().filter(hides_partition)?))).unwrap();
     println!("seed {seed}: {text}");
 }

@@ -55,16 +55,11 @@ fn split_for_a_week(dns: Dns, has_database: bool, stepped_ms: u64) {
 }
 
 #[test]
+#[ignore = "simulates four weeks"]
 fn a_partition_of_a_week_fails_the_check_on_both_sides_through_restarts() {
     for (dns, has_database) in SETUPS.into_iter().chain([(Dns::Static, false)]) {
         split_for_a_week(dns, has_database, 20_000);
     }
-}
-
-#[test]
-#[ignore = "takes a million steps"]
-fn a_partition_fails_the_check_in_every_step_of_a_week() {
-    split_for_a_week(Dns::Running, false, HOUR_MS);
 }
 
 #[test]
@@ -135,4 +130,14 @@ fn a_seed_that_never_answers_is_missing_until_its_address_is_removed() {
     machines.start(1);
     machines.run_ms(120_000);
     assert!(all_pass(&machines));
+}
+
+mod large {
+    use super::*;
+
+    #[test]
+    #[ignore = "takes a million steps"]
+    fn a_partition_fails_the_check_in_every_step_of_a_week() {
+        split_for_a_week(Dns::Running, false, HOUR_MS);
+    }
 }

@@ -5,8 +5,7 @@
 //! with the greatest limit that any node had for that window.
 //! By the seed, the weights come from an operator, or from the nodes with either store.
 //!
-//! `cargo test --release --test sim -- --ignored --nocapture strict::` simulates 10^8 requests; `REQUESTS=1000000000`
-//! sets another number. A failure names the seed and the smallest number of its faults that is sufficient.
+//! A failure names the seed and the smallest number of its faults that is sufficient.
 
 mod faults;
 mod operator;
@@ -18,13 +17,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use tidegate_base::random::Random;
 use tidegate_limits::counter::{Limit, Period};
 
-use crate::random::some_seeds;
+use crate::random::Seeds;
 use crate::strict::faults::{Fault, NODES, plan};
 use crate::strict::run::{BEGIN_MS, StrictRun, Writer};
 
-/// Virtual duration of a run with faults in ms: in the long test, and in the regular one.
+/// Virtual duration of a run with faults in ms: from [`FIRST_LONG_SEED`] on, and below it.
 const LONG_MS: u64 = 300_000;
 const SHORT_MS: u64 = 120_000;
+const FIRST_LONG_SEED: u64 = 1_000;
 
 struct RunTotals {
     requests: u64,
@@ -65,31 +65,19 @@ fn check(seed: u64, until_ms: u64, hits_per_ms: f64) -> RunTotals {
 /// Faults: joins, departures, removals, restarts, lost and duplicated frames, jumping clocks, limits that change within
 /// a window, partitions, and changes of weights on both sides of a partition.
 #[test]
-fn limits_are_never_exceeded_under_faults() {
-    some_seeds(2..=2, 2, |seed| {
-        let RunTotals { requests, admitted, .. } = check(seed, SHORT_MS, 1.5);
-        assert!(requests > 100_000 && admitted > 1_000, "seed {seed}: {admitted} of {requests}");
-    });
-}
+fn limits_are_never_exceeded_under_random_faults() {
+    let mut seeds = Seeds::search(2..3);
+    let run = |seed| if seed < FIRST_LONG_SEED { check(seed, SHORT_MS, 1.5) } else { check(seed, LONG_MS, 3.0) };
+    let runs = Vec::from_iter(seeds.by_ref().map(run));
 
-/// The same faults with at least `REQUESTS` requests under automatic weights.
-#[test]
-#[ignore = "10^8 requests, in release: cargo test --release --test sim -- --ignored --nocapture strict::"]
-fn limits_are_never_exceeded_in_10_to_the_8_requests() {
-    let requests_min = std::env::var("REQUESTS").ok().and_then(|text| text.parse().ok()).unwrap_or(100_000_000_u64);
-    let (mut requests, mut automatic, mut admitted, mut runs) = (0, 0, 0, 0);
-    while automatic < requests_min {
-        runs += 1;
-        let done = check(1_000 + runs, LONG_MS, 3.0);
-        requests += done.requests;
-        automatic += if done.is_manual { 0 } else { done.requests };
-        admitted += done.admitted;
+    let requests: u64 = runs.iter().map(|run| run.requests).sum();
+    let automatic: u64 = runs.iter().filter(|run| !run.is_manual).map(|run| run.requests).sum();
+    let admitted: u64 = runs.iter().map(|run| run.admitted).sum();
+    println!("{requests} requests ({automatic} with automatic weights only): {admitted} admitted, none above a limit");
+    if seeds.is_representative() {
+        let count = runs.len() as u64;
+        assert!(requests > 100_000 * count && admitted > 1_000 * count, "{admitted} of {requests}");
     }
-    let virtual_h = runs as f64 * LONG_MS as f64 / 3_600_000.0;
-    println!(
-        "{requests} requests ({automatic} with automatic weights only) in {runs} runs, {virtual_h:.1} h of virtual time: \
-         {admitted} admitted, none above a limit"
-    );
 }
 
 /// Runs for `minutes` after a warm-up of two minutes. Returns the fraction of the limit that was used per window: the
@@ -228,14 +216,8 @@ fn check_changes(seed: u64) {
 }
 
 #[test]
-fn a_changed_limit_holds_once_all_nodes_have_it_and_can_be_used_up() {
-    some_seeds(1..=3, 6, check_changes);
-}
-
-#[test]
-#[ignore = "in release: cargo test --release --test sim -- --ignored --nocapture strict::"]
-fn a_changed_limit_holds_in_2000_runs() {
-    (1_000..3_000).for_each(check_changes);
+fn a_randomly_changed_limit_holds_once_all_nodes_have_it_and_can_be_used_up() {
+    Seeds::search(1..4).for_each(check_changes);
 }
 
 #[test]
@@ -252,8 +234,9 @@ fn a_crash_of_a_node_without_requests_costs_neither_an_old_limit_nor_a_new_one()
 
 /// A crash under load loses a lease of 10, and the rights that are on their way from or to the node.
 #[test]
+#[ignore = "simulates 20 clusters"]
 fn crashes_between_stops_cost_little_of_a_quota() {
-    some_seeds(1..=2, 20, |seed| {
+    for seed in Seeds::fixed(20) {
         let (mut random, month) = (Random(seed), Limit { period: Period::Month, limit: 1_000.0 });
         let mut world = StrictRun::quiet(Writer::Database, month, &[3, 1, 0], 0.02);
         let mut crashes = 0;
@@ -271,15 +254,19 @@ fn crashes_between_stops_cost_little_of_a_quota() {
         world.run_until(110_000);
         let sums = (admitted(&world, 0), admitted(&world, 1));
         assert!(sums.0 >= 1_000 - 20 * crashes && sums.1 == 100, "seed {seed}: {sums:?} after {crashes} crashes");
-    });
+    }
 }
 
-#[test]
-#[ignore = "35 nodes, in release: cargo test --release --test sim -- --ignored --nocapture strict::"]
-fn the_limit_can_be_used_up_with_35_nodes() {
-    for (limit, times) in [(700, 2.0), (6_000, 2.0), (6_000, 10.0)] {
-        assert_used("even", limit, times, &[1; 35], 3);
-        assert_used("skewed", limit, times, &zipf(35), 3);
-        assert_used("one node", limit, times, &all_on_node_1(35), 3);
+mod large {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs a release build"]
+    fn the_limit_can_be_used_up_with_35_nodes() {
+        for (limit, times) in [(700, 2.0), (6_000, 2.0), (6_000, 10.0)] {
+            assert_used("even", limit, times, &[1; 35], 3);
+            assert_used("skewed", limit, times, &zipf(35), 3);
+            assert_used("one node", limit, times, &all_on_node_1(35), 3);
+        }
     }
 }

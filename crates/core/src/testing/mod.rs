@@ -1,18 +1,15 @@
-//! Inputs for the property tests of parsers. Every run has the same, unless `FIRST_SEED` and `SEEDS` select others.
+//! Seeds and inputs for random tests.
 
-use std::ops::Range;
+pub mod search;
 
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
 
-/// Yields a generator for each seed, and names the current seed if the test fails.
-struct SeedRange(Range<u64>);
+use crate::testing::search::Seeds;
 
 /// Returns a generator for each case of a test that usually has `count` of them.
 pub fn seeds(count: u64) -> impl Iterator<Item = Random> {
-    let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
-    let first = number("FIRST_SEED").unwrap_or(0);
-    SeedRange(first..first + number("SEEDS").unwrap_or(count))
+    Seeds::search(0..count).map(Random)
 }
 
 /// Returns up to `len_max` bytes of any value.
@@ -89,19 +86,32 @@ pub fn replace_value(random: &mut Random, document: &mut Value) {
     }
 }
 
-impl Iterator for SeedRange {
-    type Item = Random;
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-    fn next(&mut self) -> Option<Random> {
-        self.0.next().map(Random)
+    fn selected(variables: &[(&str, u64)]) -> Seeds {
+        Seeds::select(3..6, |name| variables.iter().find(|row| row.0 == name).map(|row| row.1))
     }
-}
 
-impl Drop for SeedRange {
-    #[allow(clippy::print_stderr)]
-    fn drop(&mut self) {
-        if std::thread::panicking() {
-            eprintln!("repeat this case with FIRST_SEED={} SEEDS=1", self.0.start.saturating_sub(1));
-        }
+    #[test]
+    fn variables_select_the_seeds() {
+        let check = |variables: &[(&str, u64)], expected: std::ops::Range<u64>, is_representative| {
+            let mut seeds = selected(variables);
+            assert_eq!(Vec::from_iter(seeds.by_ref().take(100)), Vec::from_iter(expected));
+            assert_eq!(seeds.is_representative(), is_representative, "{variables:?}");
+        };
+        check(&[], 3..6, true);
+        check(&[("SEEDS", 2)], 3..5, false);
+        check(&[("FIRST_SEED", 9), ("SEARCH_SECONDS", 0)], 9..12, false);
+        check(&[("FIRST_SEED", 2_000_000_000), ("SEARCH_SECONDS", 3_600)], 2_000_000_000..2_000_000_100, true);
+        check(&[("SEED", 7), ("FIRST_SEED", 9), ("SEEDS", 5), ("SEARCH_SECONDS", 3_600)], 7..8, false);
+    }
+
+    #[test]
+    fn the_last_batch_has_the_remaining_seeds() {
+        let mut seeds = selected(&[]);
+        let batches = std::iter::from_fn(|| seeds.next_batch(2)).map(|batch| batch.0.clone());
+        assert_eq!(Vec::from_iter(batches), [3..5, 5..6]);
     }
 }

@@ -12,7 +12,8 @@ use tidegate_core::plugin::exchange::details::ResponseSource;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::tools::outbound::OutboundError;
 use tidegate_core::plugin::{BuildContext, Exchange, Plugin, Scope, Step};
-use tidegate_core::testing::{any_bytes, any_json, damaged, pieces, seeds, text_of};
+use tidegate_core::testing::search::Seeds;
+use tidegate_core::testing::{any_bytes, any_json, damaged, pieces, text_of};
 use tidegate_entity::declare::{Check, Field, FieldType, RecordSchema};
 
 use super::prepare;
@@ -231,16 +232,24 @@ async fn run(name: &str, config_seed: u64, mut random: Random, is_divided: bool)
 }
 
 #[tokio::test(start_paused = true)]
-async fn any_config_and_any_request_have_a_result() {
+async fn random_configs_and_requests_have_a_result() {
     let no_tools = Tools::none();
-    let mut waits = 0;
+    let is_valid = |name, seed| build(name, seed, &no_tools).is_some();
+    let mut plugins = Vec::new();
     for definition in PLUGINS.iter().filter(|definition| definition.build.is_some()) {
         let name = definition.declaration.name;
-        let is_valid = |seed: &u64| build(name, *seed, &no_tools).is_some();
         // Few configs of some plugins are valid. This one stands in for the others, so that each request is served.
-        let usual = (0..10_000).find(is_valid).unwrap_or_else(|| panic!("no config of {name} is valid"));
-        for mut random in seeds(40) {
-            let config_seed = [(); 6].map(|()| random.next_u64()).into_iter().find(is_valid).unwrap_or(usual);
+        let usual = (0..10_000).find(|seed| is_valid(name, *seed));
+        plugins.push((name, usual.unwrap_or_else(|| panic!("no config of {name} is valid"))));
+    }
+
+    let mut seeds = Seeds::search(0..40);
+    let mut waits = 0;
+    for seed in &mut seeds {
+        for &(name, usual) in &plugins {
+            let mut random = Random(seed);
+            let candidates = [(); 6].map(|()| random.next_u64());
+            let config_seed = candidates.into_iter().find(|seed| is_valid(name, *seed)).unwrap_or(usual);
             let whole = run(name, config_seed, random.clone(), false).await;
             waits += whole.waits;
             if whole.filtered.is_some() {
@@ -248,5 +257,5 @@ async fn any_config_and_any_request_have_a_result() {
             }
         }
     }
-    assert!(waits > 0, "no plugin has waited");
+    assert!(waits > 0 || !seeds.is_representative(), "no plugin has waited");
 }

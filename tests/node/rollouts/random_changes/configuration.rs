@@ -117,11 +117,11 @@ impl Subject {
     pub fn of_seed(seed: u64) -> Self {
         let turn = seed as usize / 2;
         if seed.is_multiple_of(2) {
-            let mut plugins = FREQUENT_PLUGINS.iter().copied().chain(TABLE.iter().map(|row| row.0)).cycle();
-            return Self { kind: Kind::PLUGINS, plugin: plugins.nth(turn) };
+            let plugins = Vec::from_iter(FREQUENT_PLUGINS.iter().copied().chain(TABLE.iter().map(|row| row.0)));
+            return Self { kind: Kind::PLUGINS, plugin: Some(plugins[turn % plugins.len()]) };
         }
-        let mut kinds = KINDS.iter().flat_map(|row| std::iter::repeat_n(row.0, row.1)).cycle();
-        Self { kind: kinds.nth(turn).unwrap(), plugin: None }
+        let kinds = Vec::from_iter(KINDS.iter().flat_map(|row| std::iter::repeat_n(row.0, row.1)));
+        Self { kind: kinds[turn % kinds.len()], plugin: None }
     }
 
     pub fn cycle_len() -> usize {

@@ -5,8 +5,8 @@
 //! an ordinary write, and so finds its harm. Another node then runs it as a rollout. Both nodes are new, so that a case
 //! inherits no counter, cache or earlier traffic. To run one case, or another range of seeds:
 //!
-//!     SEED=17 cargo test --test node many_random_changes -- --ignored --nocapture
-//!     FIRST_SEED=500 CHANGES=100 NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node many_random_changes -- --ignored
+//!     SEED=17 cargo test --test node random_changes -- --nocapture
+//!     FIRST_SEED=500 SEARCH_SECONDS=600 NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node random_changes
 
 mod change;
 mod configuration;
@@ -22,6 +22,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use tidegate_base::random::Random;
+use tidegate_core::testing::search::Seeds;
 use tidegate_entity::Kind;
 
 use crate::rollouts::random_changes::configuration::{ABSENT_KINDS, KINDS, Subject};
@@ -32,20 +33,31 @@ use crate::rollouts::random_changes::tally::{Record, Tally};
 
 /// Number of cases that run at the same time. They mostly wait.
 const CONCURRENT_CASES: usize = 4;
+/// No request of these cases hangs, which would take 15 s.
+const DEFAULT_SEEDS: Range<u64> = 38..42;
+/// The sample for which the shares of harms and fates hold without a margin.
+const REFERENCE_SEEDS: Range<u64> = 0..500;
+/// Time for which a waiting rollout gets traffic. In it, half of the clients send 600 requests to the quietest route.
+const PATIENCE: Duration = Duration::from_secs(20);
+const DEFAULT_SEEDS_PATIENCE: Duration = Duration::from_secs(3);
 
 #[test]
-fn a_few_random_changes_commit_no_harm() {
-    // No request of these cases hangs, which would take 15 s.
-    check(seeds(38..42), Duration::from_secs(3)).assert_no_violations();
-}
+fn random_changes_commit_no_harm() {
+    let seeds = Mutex::new(Seeds::search(DEFAULT_SEEDS));
+    let next_seed = || seeds.lock().unwrap().next_batch(1);
+    let run_cases = || {
+        let servers = Servers::start();
+        Vec::from_iter(std::iter::from_fn(&next_seed).map(|running| run(running.0.start, &servers)))
+    };
+    let tally = std::thread::scope(|scope| {
+        let threads = [(); CONCURRENT_CASES].map(|()| scope.spawn(run_cases));
+        Tally::new(threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect())
+    });
 
-#[test]
-#[ignore = "takes about 20 minutes"]
-fn many_random_changes_commit_no_harm() {
-    // In this time, half of the clients send 600 requests to the quietest route.
-    let tally = check(seeds(0..500), Duration::from_secs(20));
+    println!("{tally}");
     tally.assert_no_violations();
-    tally.assert_not_vacuous();
+    let is_reference = seeds.into_inner().unwrap().has_run(&REFERENCE_SEEDS);
+    tally.assert_not_vacuous(if is_reference { 0.0 } else { 3.0 });
 }
 
 #[test]
@@ -56,32 +68,8 @@ fn each_kind_with_a_path_is_changed_or_has_a_reason() {
     }
 }
 
-fn seeds(default: Range<u64>) -> Range<u64> {
-    let variable = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
-    if let Some(seed) = variable("SEED") {
-        return seed..seed + 1;
-    }
-    let first = variable("FIRST_SEED").unwrap_or(default.start);
-    first..first + variable("CHANGES").unwrap_or(default.end - default.start)
-}
-
-/// Runs the cases of these seeds. `patience`: the time for which a waiting rollout gets traffic.
-fn check(seeds: Range<u64>, patience: Duration) -> Tally {
-    let seeds = Mutex::new(seeds);
-    let next_seed = || seeds.lock().unwrap().next();
-    let run_cases = || {
-        let servers = Servers::start();
-        Vec::from_iter(std::iter::from_fn(&next_seed).map(|seed| run(seed, &servers, patience)))
-    };
-    let tally = std::thread::scope(|scope| {
-        let threads = [(); CONCURRENT_CASES].map(|()| scope.spawn(run_cases));
-        Tally::new(threads.into_iter().flat_map(|thread| thread.join().unwrap()).collect())
-    });
-    println!("{tally}");
-    tally
-}
-
-fn run(seed: u64, servers: &Servers, patience: Duration) -> Record {
+fn run(seed: u64, servers: &Servers) -> Record {
+    let patience = if DEFAULT_SEEDS.contains(&seed) { DEFAULT_SEEDS_PATIENCE } else { PATIENCE };
     let random = &mut Random(Random(seed).next_u64());
     let subject = Subject::of_seed(seed);
     let stage = Stage::generate(random);

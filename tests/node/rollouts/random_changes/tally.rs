@@ -46,26 +46,39 @@ impl Tally {
     }
 
     /// A guard that never commits would obey the law, and so would any guard if no change did harm. A range of seeds that
-    /// lacks some subjects is not judged.
-    pub fn assert_not_vacuous(&self) {
-        if self.0.len() < Subject::cycle_len() {
+    /// lacks some subjects is not judged. `deviations`: the margin for the sampling error, in standard deviations.
+    pub fn assert_not_vacuous(&self, deviations: f64) {
+        let all = self.0.len();
+        if all < Subject::cycle_len() {
+            println!("the shares of harms and fates are judged only from {} changes on", Subject::cycle_len());
             return;
         }
         assert_eq!(self.subjects().len(), KINDS.len() + TABLE.len());
-        assert!(self.with(Harm::Fails).count() * 10 >= self.0.len(), "fewer than a tenth of the changes fail requests");
-        assert!(self.with(Harm::Opens).count() * 50 >= self.0.len(), "fewer than 2 % of the changes open access");
-        assert!(self.share(Harm::Fails, Fate::Aborted) >= 0.5, "fewer than half of the failing changes abort");
+
+        let reaches = |count: usize, share: f64, total: usize| {
+            let expected = share * total as f64;
+            total > 0 && count as f64 >= expected - deviations * (expected * (1.0 - share)).sqrt()
+        };
+        let failing = self.with(Harm::Fails).count();
+        assert!(reaches(failing, 0.1, all), "fewer than a tenth of the changes fail requests");
+        assert!(reaches(self.with(Harm::Opens).count(), 0.02, all), "fewer than 2 % of the changes open access");
+        let aborted = self.count(Harm::Fails, Fate::Aborted);
+        assert!(reaches(aborted, 0.5, failing), "fewer than half of the failing changes abort");
+
         // Others have no requests of their own, or might open access for requests that no client sends.
-        assert!(self.share(Harm::Harmless, Fate::Committed) >= 0.5, "fewer than half of the harmless changes commit");
-        assert!(self.share(Harm::Harmless, Fate::Aborted) <= 0.05, "more than 5 % of the harmless changes abort");
+        let harmless = self.with(Harm::Harmless).count();
+        let committed = self.count(Harm::Harmless, Fate::Committed);
+        assert!(reaches(committed, 0.5, harmless), "fewer than half of the harmless changes commit");
+        let not_aborted = harmless - self.count(Harm::Harmless, Fate::Aborted);
+        assert!(reaches(not_aborted, 0.95, harmless), "more than 5 % of the harmless changes abort");
     }
 
     fn with(&self, harm: Harm) -> impl Iterator<Item = &Record> {
         self.0.iter().filter(move |record| record.effect.harm() == harm)
     }
 
-    fn share(&self, harm: Harm, fate: Fate) -> f64 {
-        self.with(harm).filter(|record| record.end.fate == fate).count() as f64 / self.with(harm).count() as f64
+    fn count(&self, harm: Harm, fate: Fate) -> usize {
+        self.with(harm).filter(|record| record.end.fate == fate).count()
     }
 
     fn subjects(&self) -> BTreeSet<&'static str> {

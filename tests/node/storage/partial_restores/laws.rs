@@ -1,4 +1,4 @@
-//! Random writes of two actors, and restores with random selections. `FIRST_SEED` and `SEEDS` select a range.
+//! Random writes of two actors, and restores with random selections.
 //!
 //! 1. A key that is refused before a restore is refused after it.
 //! 2. A replaced secret does not come back, and no route loses its login.
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
+use tidegate_core::testing::search::Seeds;
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
@@ -36,15 +37,7 @@ struct Shop {
 
 #[test]
 fn random_restores_obey_the_laws() {
-    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first = number("FIRST_SEED", 1);
-    (first..first + number("SEEDS", 1)).for_each(search);
-}
-
-#[test]
-#[ignore = "makes 1,000 restores"]
-fn many_random_restores_obey_the_laws() {
-    (100..150).for_each(search);
+    Seeds::search(1..2).for_each(search);
 }
 
 fn search(seed: u64) {

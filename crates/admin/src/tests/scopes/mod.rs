@@ -1,6 +1,4 @@
 //! Two teams and an operator make random writes. No accepted write of a team may break the laws of `oracle`.
-//!
-//! `FIRST_SEED` and `SEEDS` select a range.
 
 mod oracle;
 mod size;
@@ -12,6 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use tidegate_base::random::Random;
+use tidegate_core::testing::search::Seeds;
 
 use crate::tests::scopes::oracle::Observer;
 use crate::tests::scopes::writes::{OPERATOR, Party, RandomWrites, SECOND_TEAMS, SHOP};
@@ -29,22 +28,11 @@ struct Findings {
 }
 
 #[tokio::test]
-async fn random_writes_of_teams_affect_nobody_else() {
-    search(4).await;
-}
-
-#[tokio::test]
-#[ignore = "makes 20,000 writes"]
-async fn many_random_writes_of_teams_affect_nobody_else() {
-    search(200).await;
-}
-
 #[allow(clippy::print_stdout)]
-async fn search(seeds: u64) {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let first = number("FIRST_SEED").unwrap_or(0);
+async fn random_writes_of_teams_affect_nobody_else() {
+    let mut seeds = Seeds::search(0..4);
     let mut findings = Findings::default();
-    for seed in first..first + number("SEEDS").unwrap_or(seeds) {
+    for seed in &mut seeds {
         play(seed, &mut findings).await;
     }
 
@@ -55,7 +43,9 @@ async fn search(seeds: u64) {
 
     let all: usize = statuses.values().sum();
     let accepted: usize = statuses.range(..300).map(|(_, count)| count).sum();
-    assert!(accepted * 2 >= all && statuses[&403] * 20 >= all && !statuses.contains_key(&500), "{statuses:?}");
+    if seeds.is_representative() {
+        assert!(accepted * 2 >= all && statuses[&403] * 20 >= all, "{statuses:?}");
+    }
 }
 
 async fn play(seed: u64, findings: &mut Findings) {
@@ -87,6 +77,7 @@ async fn play(seed: u64, findings: &mut Findings) {
         let at = writes.random.below(teams.len());
         let (line, body) = writes.next(teams[at]);
         let status = call_with(&node, &tokens[at], &line, &body).await.status;
+        assert_ne!(status, 500, "{line} {body}");
         *findings.statuses.entry(status).or_default() += 1;
         if status >= 300 {
             assert_eq!(writes.ledger.read(|catalog| catalog.revision()), before.snapshot.revision, "{line} {body}");
@@ -95,7 +86,7 @@ async fn play(seed: u64, findings: &mut Findings) {
 
         let after = observer.observe(writes.ledger);
         for (law, detail) in oracle::violations(teams[at], &before, &after) {
-            let case = format!("seed {seed}, write {step} by {}: {detail}, after {line} {body}", teams[at].tag);
+            let case = format!("SEED={seed}, write {step} by {}: {detail}, after {line} {body}", teams[at].tag);
             findings.broken.entry(law).or_insert((case, 0)).1 += 1;
         }
         before = after;

@@ -20,14 +20,18 @@ fn outcome(plugin: &dyn Plugin, body: &str) -> Result<(String, Value), String> {
 fn a_request_keeps_its_question_or_is_refused_however_it_is_spelled() {
     let names = include_str!("samples.txt").lines().filter_map(|line| Some(line.split_once(" {")?.0));
     let all = Vec::from_iter(names.flat_map(samples));
-    for format in ["openai", "anthropic"] {
+    let formats = ["openai", "anthropic"].map(|format| {
         let samples = Vec::from_iter(all.iter().filter(|sample| sample.format == format && sample.name != "prompt"));
         let plugins = ["openai", "anthropic", "gemini", "bedrock", "cohere", "ollama", "mistral"]
             .map(|provider| proxy(json!({"llm_format": format, "model": model(provider, "m")})));
-        for ref mut random in seeds(300) {
+        (samples, plugins)
+    });
+    for random in seeds(300) {
+        for (samples, plugins) in &formats {
+            let random = &mut random.clone();
             let mut body = json!({"max_tokens": 5_000, "messages": []});
             for _ in 0..=random.below(3) {
-                let mut members = random.pick(&samples).with.clone();
+                let mut members = random.pick(samples).with.clone();
                 if random.chance(0.5) {
                     replace_value(random, &mut members);
                 }

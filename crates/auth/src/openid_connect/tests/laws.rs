@@ -6,7 +6,7 @@
 //! 4. The cookies of a session leave half of a header line to others.
 //! 5. No file has a token, and no record with tokens outlasts its session by much.
 //!
-//! One node always runs, and at most three calls in a row are lost. `FIRST_SEED` and `SEEDS` select other sequences.
+//! One node always runs, and at most three calls in a row are lost.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use serde_json::{Value, json};
+use tidegate_core::testing::search::Seeds;
 use tokio::time::{sleep, timeout};
 
 use crate::openid_connect::tests::cluster::{NODES, SeededRandom, TestCluster};
@@ -43,10 +44,8 @@ struct TestUser {
 }
 
 #[test]
-fn sessions_obey_their_laws() {
-    let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
-    let first = number("FIRST_SEED", 0);
-    for seed in first..first + number("SEEDS", 12) {
+fn sessions_obey_their_laws_under_random_moves() {
+    for seed in Seeds::search(0..12) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         runtime.block_on(async { SessionWorld::new(seed).run().await });
     }

@@ -3,8 +3,6 @@
 //! 1. Revoked stays revoked. After a logout, no copy of the cookie passes on any route of a node that has received the
 //!    logout, is connected to such a node, or starts beside such nodes.
 //! 2. Bystanders are served. Until its logout or its timeout, the session of a user who sends no flood passes everywhere.
-//!
-//! `SEED=7 ./tests/run.sh session::simulation` repeats one run; `FIRST_SEED` and `SEEDS` select a range.
 
 mod cluster;
 
@@ -14,13 +12,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::Method;
 use tidegate_base::random::Random;
+use tidegate_core::testing::search::Seeds;
 use tokio::time::sleep;
 
 use crate::session::simulation::cluster::{DISCOVERY_MAX_MS, MARKS_MAX, NODES, RouteTimeouts, SessionCluster};
 
-/// Number of seeds, and the same with `ALL_SEEDS`.
-const SEEDS: u64 = 40;
-const ALL_SEEDS: u64 = 1_000;
 /// Below `MARKS_MAX`, so that only floods fill the memory.
 const MOVES: usize = 30;
 const DAY_S: u64 = 86_400;
@@ -52,12 +48,8 @@ struct TrackedSession {
 }
 
 #[test]
-fn revoked_stays_revoked_and_bystanders_are_served() {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let usual = if std::env::var_os("ALL_SEEDS").is_some() { ALL_SEEDS } else { SEEDS };
-    let first = number("SEED").or(number("FIRST_SEED")).unwrap_or(0);
-    let count = number("SEED").map_or(number("SEEDS").unwrap_or(usual), |_| 1);
-    for seed in first..first + count {
+fn revoked_stays_revoked_and_bystanders_are_served_under_random_moves() {
+    for seed in Seeds::search(0..40) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         runtime.block_on(run(seed));
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
 use tidegate_base::lock::Lock;
 use tidegate_proto::call::messages::{CachePurge, PurgeRecord};
 
@@ -14,6 +15,7 @@ use super::purge_marks::EntryOrigin;
 use super::statistics::BypassReason;
 use super::url::CachedUrl;
 use super::*;
+use crate::testing::search::Seeds;
 
 const NOW_S: u64 = 1_800_000_000;
 const NODES: usize = 3;
@@ -233,27 +235,30 @@ impl SimulatedCaches {
     }
 }
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(std::env::var("SEEDS").map_or(60, |seeds| seeds.parse().unwrap())))]
-
-    #[test]
-    fn no_response_is_served_after_a_younger_purge(
-        log_bytes in prop_oneof![Just(200_usize), Just(800), Just(1 << 20)],
-        moves in prop::collection::vec((0..100_u8, 0..NODES, 0..3_000_usize), 1..400),
-    ) {
-        let mut cluster = SimulatedCaches::new(log_bytes);
-        for (step, next) in (1..).zip(moves) {
-            cluster.run(step, next);
-            cluster.assert_no_older_response();
-        }
-
-        // Once the nodes agree, further comparisons purge nothing.
-        let mut round = || {
-            (0..NODES * NODES).for_each(|pair| cluster.pull(pair / NODES, pair % NODES));
-            cluster.assert_no_older_response();
-            cluster.caches.iter().map(ResponseCache::purges).sum::<u64>()
-        };
-        let purges = [(); 5].map(|()| round());
-        prop_assert_eq!(purges[3], purges[4]);
+#[test]
+fn no_response_is_served_after_a_younger_purge_among_random_moves() {
+    let log_bytes = prop_oneof![Just(200_usize), Just(800), Just(1 << 20)];
+    let moves = prop::collection::vec((0..100_u8, 0..NODES, 0..3_000_usize), 1..400);
+    for seed in Seeds::search(0..60) {
+        let rng_seed = RngSeed::Fixed(seed);
+        let config = ProptestConfig { cases: 1, rng_seed, failure_persistence: None, ..ProptestConfig::default() };
+        proptest!(config, |(log_bytes in &log_bytes, moves in &moves)| check_purges(log_bytes, moves));
     }
+}
+
+fn check_purges(log_bytes: usize, moves: Vec<(u8, usize, usize)>) {
+    let mut cluster = SimulatedCaches::new(log_bytes);
+    for (step, next) in (1..).zip(moves) {
+        cluster.run(step, next);
+        cluster.assert_no_older_response();
+    }
+
+    // Once the nodes agree, further comparisons purge nothing.
+    let mut round = || {
+        (0..NODES * NODES).for_each(|pair| cluster.pull(pair / NODES, pair % NODES));
+        cluster.assert_no_older_response();
+        cluster.caches.iter().map(ResponseCache::purges).sum::<u64>()
+    };
+    let purges = [(); 5].map(|()| round());
+    assert_eq!(purges[3], purges[4]);
 }
