@@ -14,6 +14,7 @@ use crate::postgres::error::{PostgresError, within};
 use crate::postgres::fingerprints::RevisionFingerprints;
 use crate::postgres::layout::locate;
 use crate::postgres::options::{PostgresAccess, PostgresOptions, quoted};
+use crate::postgres::restore::{DETECT_RESTORE, EXCLUDE_RESTORE};
 use crate::postgres::servers::PostgresServers;
 use crate::postgres::statement::Statement;
 
@@ -112,9 +113,21 @@ impl PostgresConnector {
         self.verified.store(false, Ordering::Relaxed);
     }
 
-    /// Returns the SQL that begins a transaction. `mode` is its isolation level, and may contain further statements.
-    /// All settings end with the transaction. `tidegate.writer` tells the triggers that this is not an edit in SQL.
+    /// Returns the SQL that begins a transaction, and fails it while a dump is being restored. `mode` is its isolation
+    /// level, and may contain further statements.
     pub fn prelude(&self, mode: &str) -> String {
+        format!("{}; {}", self.reading_prelude(mode), *EXCLUDE_RESTORE)
+    }
+
+    /// As `prelude`, for a transaction that locks the revision, which delays a restore too. So a lock on the usage
+    /// delays no change of the configuration.
+    pub(super) fn revision_prelude(&self, mode: &str) -> String {
+        format!("{}; {}", self.reading_prelude(mode), *DETECT_RESTORE)
+    }
+
+    /// As `prelude`, without the check for a restore. All settings end with the transaction. `tidegate.writer` tells
+    /// the triggers that this is not an edit in SQL.
+    pub(super) fn reading_prelude(&self, mode: &str) -> String {
         format!(
             "BEGIN {mode}; SET LOCAL search_path TO {}; SET LOCAL lock_timeout = 1500; \
              SET LOCAL idle_in_transaction_session_timeout = 15000; SET LOCAL tidegate.writer = 'on'",

@@ -160,10 +160,10 @@ fn from_server(error: &DbError) -> PostgresError {
     .contains(code);
     // Classes of errors that an operator or a retry can resolve: connection (08), authentication (28), unknown database
     // (3D), deadlock and serialization (40), resources (53), locks and timeouts (55, 57), I/O (58). Also a read-only
-    // standby (25006).
+    // standby (25006), and a statement that was sent together with a failed one, if its error is read first (25P02).
     let class = code.code().get(..2).unwrap_or_default();
     let outage = matches!(class, "08" | "28" | "3D" | "40" | "53" | "55" | "57" | "58")
-        || *code == SqlState::READ_ONLY_SQL_TRANSACTION;
+        || [SqlState::READ_ONLY_SQL_TRANSACTION, SqlState::IN_FAILED_SQL_TRANSACTION].contains(code);
     PostgresError {
         error: if outage { StoreError::Unavailable(text) } else { StoreError::Broken(text) },
         connection_lost,

@@ -23,6 +23,7 @@ mod outcome;
 mod pool;
 mod read;
 mod reset;
+mod restore;
 mod rows;
 mod schema;
 mod servers;

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::fingerprints::short_hash;
 use crate::postgres::pool::LeasedConnection;
+use crate::postgres::restore::HAS_CONFIGURATION;
 use crate::postgres::rows::{change, entity};
 use crate::{StoreContents, StoreUpdates};
 
@@ -24,12 +25,6 @@ const READING: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY";
 /// id in a table, because each copy has that, too.
 pub const SERVER_AND_DATABASE: &str = "(extract(epoch FROM pg_postmaster_start_time()) * 1000000)::bigint, \
      (SELECT oid FROM pg_database WHERE datname = current_database())";
-
-/// Whether no restore is running.
-///
-/// `pg_restore` and the scripts of `pg_dump` commit table by table, and add a primary key after the rows of its table.
-const IS_RESTORED: &str = "(SELECT count(*) = 4 FROM pg_index WHERE indisprimary \
-         AND indrelid IN ('revision'::regclass, 'entities'::regclass, 'changes'::regclass, 'marks'::regclass))";
 
 const LOGGED_CHANGES: &str = "SELECT kind, id, doc::text FROM changes WHERE number > $1 ORDER BY ordinal LIMIT $2";
 
@@ -100,7 +95,7 @@ pub async fn load(leased: LeasedConnection) -> Result<StoreContents, PostgresErr
 
 /// Reads what was committed after `seen`.
 pub async fn since(leased: LeasedConnection, seen: Revision) -> Result<SinceOutcome, PostgresError> {
-    let prelude = leased.connector.prelude(READING);
+    let prelude = leased.connector.reading_prelude(READING);
     let state = within(leased.timeout() * 2, read_revision(&leased, &prelude, "", seen)).await?;
     if state.forked {
         return Ok(SinceOutcome::Forked);
@@ -124,7 +119,7 @@ pub async fn read_revision(
     let parameters: [(&(dyn ToSql + Sync), Type); 2] = [(&after, Type::INT8), (&(CHANGES_MAX as i64 + 1), Type::INT8)];
     let revision = format!("SELECT epoch, number FROM revision {lock}");
     let instance = format!("concat_ws('/', {SERVER_AND_DATABASE}, 'revision'::regclass::oid)");
-    let database = format!("SELECT (SELECT min(number) FROM changes), {instance}, {IS_RESTORED}");
+    let database = format!("SELECT (SELECT min(number) FROM changes), {instance}, {HAS_CONFIGURATION}");
     // The futures are polled in this order, so the queries are sent in this order.
     let ((), revision, database, logged, fingerprints) = try_join5(
         client.batch_execute(prelude),

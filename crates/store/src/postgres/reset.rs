@@ -13,7 +13,7 @@ use crate::postgres::connect::PostgresConnector;
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::migrate::{LIMIT, begin};
 use crate::postgres::options::{PostgresAccess, PostgresOptions, quoted};
-use crate::postgres::schema::{ADDITIONS, MIGRATIONS, Migration, REQUIRED};
+use crate::postgres::schema::{ADDITIONS, MIGRATIONS, Migration, REQUIRED, created};
 
 const USAGE_VIEWS: [&str; 3] = ["usage", "usage_by_route", "usage_statements"];
 /// Selects the views of the current schema that read one of the tables `$1`.
@@ -64,12 +64,6 @@ async fn refuse_newer_additions(client: &Client) -> Result<(), PostgresError> {
         return Ok(());
     }
     Err(PostgresError::schema("the database has migrations of a newer tidegate: reset it with that version"))
-}
-
-/// Returns the names that follow `statement` at the beginning of a line.
-fn created(migrations: &[&Migration], statement: &str) -> Vec<&'static str> {
-    let lines = migrations.iter().flat_map(|migration| migration.sql.lines());
-    lines.filter_map(|line| line.strip_prefix(statement)?.split([' ', '(']).next()).collect()
 }
 
 /// Whether one of the migrations creates this view. They have its name in quotes.

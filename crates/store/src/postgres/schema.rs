@@ -165,6 +165,12 @@ impl Migration {
     }
 }
 
+/// Returns the names that follow `statement` at the beginning of a line.
+pub(super) fn created(migrations: &[&Migration], statement: &str) -> Vec<&'static str> {
+    let lines = migrations.iter().flat_map(|migration| migration.sql.lines());
+    lines.filter_map(|line| line.strip_prefix(statement)?.split([' ', '(']).next()).collect()
+}
+
 fn title(number: i32, name: &str) -> String {
     format!("{number:04}_{name}")
 }

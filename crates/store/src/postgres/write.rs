@@ -103,7 +103,7 @@ pub async fn begin(
     is_brief: bool,
 ) -> Result<BeginOutcome, PostgresError> {
     let client = &leased.connection.client;
-    let prelude = format!("{}; {}", leased.connector.prelude(WRITING), if is_brief { BRIEF } else { LONG });
+    let prelude = format!("{}; {}", leased.connector.revision_prelude(WRITING), if is_brief { BRIEF } else { LONG });
     let reading = try_join(read::read_revision(&leased, &prelude, "FOR UPDATE", seen), read_edited_in_sql(client));
     let (state, edited_in_sql) = within(leased.timeout() * 2, reading).await?;
     if state.forked {
@@ -124,7 +124,7 @@ pub async fn begin(
 
 /// Starts a new epoch, unless the database already has a later one than `seen`.
 pub async fn start_epoch(leased: LeasedConnection, seen: Revision) -> Result<(), PostgresError> {
-    let prelude = leased.connector.prelude(WRITING);
+    let prelude = leased.connector.revision_prelude(WRITING);
     let reading = read::read_revision(&leased, &prelude, "FOR UPDATE", Revision::default());
     let state = within(leased.timeout() * 2, reading).await?;
     if let Some(obstacle) = state.obstacle {

@@ -101,7 +101,7 @@ pub(super) async fn digest(client: &Client, schema: &str, names: &[&str]) -> Res
 
 async fn current_digest(leased: LeasedConnection, schema: &str, names: &[&str]) -> Result<String, PostgresError> {
     let client = &leased.connection.client;
-    let prelude = leased.connector.prelude("READ ONLY; SET LOCAL timezone TO 'UTC'");
+    let prelude = leased.connector.reading_prelude("READ ONLY; SET LOCAL timezone TO 'UTC'");
     within(leased.timeout(), client.batch_execute(&prelude)).await?;
     let digest = digest(client, &quoted(schema), names).await?;
     leased.end_reading().await?;
