@@ -101,6 +101,10 @@ const MODULES: &[Module] = &[
     Module::lua("tidegate.lpeg.captures", include_str!("lpeg/captures.lua")),
     Module::lua("tidegate.lpeg.matcher", include_str!("lpeg/matcher.lua")),
     Module::native("tidegate.native", native::open),
+    // Built-in modules use these names, so that an installed Penlight does not change their results.
+    Module::lua("tidegate.pl.stringx", include_str!("pl/stringx.lua")),
+    Module::lua("tidegate.pl.tablex", include_str!("pl/tablex.lua")),
+    Module::lua("tidegate.pl.utils", include_str!("pl/utils.lua")),
     Module::lua("tidegate.sandbox", include_str!("../sandbox/sandbox.lua")),
     Module::lua("tidegate.session_cookie", include_str!("tidegate/session_cookie.lua")),
     Module::lua("zlib", include_str!("others/zlib.lua")),

@@ -18,7 +18,7 @@ for name, follows_links in pairs { attributes = true, symlinkattributes = false 
     elseif type(wanted) == "string" then
       return found[wanted] or error("invalid attribute name '" .. wanted .. "'", 2)
     end
-    return require("pl.tablex").update(wanted or {}, found)
+    return require("tidegate.pl.tablex").update(wanted or {}, found)
   end
 end
 

@@ -39,7 +39,7 @@ function Date:clone()
 end
 
 function Date:normalise()
-  return require("pl.tablex").update(self, timetable.new_from_timestamp(self:timestamp()))
+  return require("tidegate.pl.tablex").update(self, timetable.new_from_timestamp(self:timestamp()))
 end
 
 Date.normalize = Date.normalise
@@ -76,7 +76,7 @@ function parse.rfc_3339(text)
   end
   local sign, hours, minutes = zone:match("^([+-])(%d%d):(%d%d)")
   local offset = sign and (sign .. "1") * (hours * 3600 + minutes * 60) or zone:find("^[Zz]") and 0 or nil
-  return timetable.new(unpack(require("pl.tablex").imap(tonumber, fields))), offset
+  return timetable.new(unpack(require("tidegate.pl.tablex").imap(tonumber, fields))), offset
 end
 
 function luatz.gmtime(seconds)

@@ -92,15 +92,16 @@ function Multipart:get_as_array(name)
 end
 
 function Multipart:get_all()
-  return require("pl.tablex").map(function(list) return list[1] end, self:get_all_as_arrays())
+  return require("tidegate.pl.tablex").map(function(list) return list[1] end, self:get_all_as_arrays())
 end
 
 function Multipart:get_all_with_arrays()
-  return require("pl.tablex").map(function(list) return list[2] and list or list[1] end, self:get_all_as_arrays())
+  local tablex = require "tidegate.pl.tablex"
+  return tablex.map(function(list) return list[2] and list or list[1] end, self:get_all_as_arrays())
 end
 
 function Multipart:delete(name)
-  self.parts = require("pl.tablex").filter(self.parts, function(part) return part.name ~= name end)
+  self.parts = require("tidegate.pl.tablex").filter(self.parts, function(part) return part.name ~= name end)
 end
 
 local function parameter(name, value)

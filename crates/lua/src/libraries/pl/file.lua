@@ -1,6 +1,6 @@
 -- Penlight's `pl.file`.
 
-local utils = require "pl.utils"
+local utils = require "tidegate.pl.utils"
 
 local file = { read = utils.readfile, write = utils.writefile }
 

@@ -11,7 +11,7 @@ end
 
 function pretty.dump(value, path)
   if path then
-    return require("pl.utils").writefile(path, pretty.write(value))
+    return require("tidegate.pl.utils").writefile(path, pretty.write(value))
   end
   print(pretty.write(value))
   return true

@@ -1,6 +1,6 @@
 -- Penlight's `pl.stringx`.
 
-local utils = require "pl.utils"
+local utils = require "tidegate.pl.utils"
 
 local stringx = {}
 

@@ -67,7 +67,7 @@ end
 
 function utils.readlines(path)
   local text, message = utils.readfile(path)
-  return text and require("pl.stringx").splitlines(text), message
+  return text and require("tidegate.pl.stringx").splitlines(text), message
 end
 
 function utils.assert_arg(position, value, expected)

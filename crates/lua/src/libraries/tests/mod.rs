@@ -2,6 +2,7 @@
 
 mod laws;
 
+use std::fs;
 use std::time::Duration;
 
 use serde_json::json;
@@ -25,6 +26,26 @@ fn every_module_loads() {
     for module in MODULES {
         check(&format!("type(require '{}')", module.name), json!("table"));
     }
+}
+
+#[test]
+fn an_installed_penlight_replaces_only_its_own_modules() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::create_dir(folder.path().join("pl")).unwrap();
+    for name in ["pretty", "stringx", "tablex", "template", "utils"] {
+        fs::write(folder.path().join(format!("pl/{name}.lua")), "uses_penlight = true return {}").unwrap();
+    }
+    let package_path = format!("{}/?.lua", folder.path().display());
+    worker::replace(LuaOptions { package_path, run_time_max: Duration::from_secs(600), ..LuaOptions::default() })
+        .unwrap();
+
+    for module in MODULES.iter().filter(|module| !module.name.starts_with("pl.")) {
+        check(&format!("require '{}' and uses_penlight", module.name), json!(null));
+    }
+    check("require('kong.tools.utils').split('a,b', ',')", json!(["a", "b"]));
+    check("require('kong.tools.utils').table_merge({ a = 1 }, { b = 2 })", json!({ "a": 1, "b": 2 }));
+    check("require('kong.tools.http').encode_args({ b = '2', a = '1' })", json!("a=1&b=2"));
+    check("require 'pl.tablex' and uses_penlight", json!(true));
 }
 
 #[test]

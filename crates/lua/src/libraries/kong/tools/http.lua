@@ -5,7 +5,7 @@ local escape = require("socket.url").escape
 local http = {}
 
 local function sorted_keys(values)
-  local keys = require("pl.tablex").keys(values)
+  local keys = require("tidegate.pl.tablex").keys(values)
   table.sort(keys, function(left, right)
     if type(left) ~= type(right) then
       return type(left) == "number"

@@ -81,7 +81,7 @@ local function process(is_stopping, queue)
 end
 
 function Queue.get_plugin_params(plugin_name, configuration, name)
-  local options = require("pl.tablex").copy(configuration.queue or {})
+  local options = require("tidegate.pl.tablex").copy(configuration.queue or {})
   options.name = options.name or name or configuration.__plugin_id or plugin_name
   options.log_tag = plugin_name .. " plugin"
   options.max_batch_size = tonumber(configuration.queue_size) or options.max_batch_size

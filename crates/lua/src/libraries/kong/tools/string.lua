@@ -1,6 +1,6 @@
 -- `kong.tools.string`.
 
-local stringx = require "pl.stringx"
+local stringx = require "tidegate.pl.stringx"
 
 local text_tools = { split = stringx.split, join = stringx.join }
 

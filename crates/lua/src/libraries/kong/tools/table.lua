@@ -1,6 +1,6 @@
 -- `kong.tools.table`.
 
-local tablex = require "pl.tablex"
+local tablex = require "tidegate.pl.tablex"
 
 local tables = { EMPTY = tablex.readonly {} }
 

@@ -3,7 +3,7 @@
 local utils = {}
 
 for _, module in ipairs { "http", "ip", "rand", "string", "table", "time", "uuid" } do
-  require("pl.tablex").update(utils, require("kong.tools." .. module))
+  require("tidegate.pl.tablex").update(utils, require("kong.tools." .. module))
 end
 
 return utils
