@@ -39,7 +39,7 @@ pub(crate) struct Model {
 
 impl Model {
     pub(crate) fn new(ModelConfig { provider, name, options }: ModelConfig) -> Result<Self, String> {
-        let from_environment = || AwsEnvironment { variable: &|name| std::env::var(name).ok() }.region();
+        let from_environment = || AwsEnvironment { variable: &environment_variable }.region();
         let region =
             (provider == Provider::Bedrock).then(|| options.bedrock.aws_region.clone().or_else(from_environment));
         let region = region.flatten();
@@ -279,3 +279,8 @@ fn default_host(provider: Provider, options: &ModelOptions, region: Option<&str>
 }
 
 pub(crate) const NO_REGION: &str = "set model.options.bedrock.aws_region, or AWS_REGION in the environment";
+
+/// Returns a variable of the process. Unit tests have none, so that they use no region or credentials of the machine.
+pub(super) fn environment_variable(name: &str) -> Option<String> {
+    if cfg!(test) { None } else { std::env::var(name).ok() }
+}

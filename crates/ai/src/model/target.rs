@@ -11,7 +11,7 @@ use tidegate_plugin_kit::fields::null_as_default;
 use crate::client::request::RouteType;
 use crate::model::auth::{Auth, AuthConfig};
 use crate::model::calibration::PromptCalibration;
-use crate::model::endpoint::Model;
+use crate::model::endpoint::{Model, environment_variable};
 use crate::model::name::ModelName;
 use crate::model::options::{ModelConfig, Prices};
 use crate::model::visibility::VisibilityTable;
@@ -65,7 +65,7 @@ impl ModelTarget {
     pub(crate) fn new(config: TargetConfig, tools: &Tools) -> Result<Self, String> {
         let model = ModelConfig::deserialize(&config.model).map_err(|error| error.to_string())?;
         let region = model.options.bedrock.aws_region.as_deref().filter(|region| !region.contains("$("));
-        let auth = Auth::new(config.auth, (model.provider, region), &tools.outbound, &|name| std::env::var(name).ok())?;
+        let auth = Auth::new(config.auth, (model.provider, region), &tools.outbound, &environment_variable)?;
         let alias = config.model["model_alias"].as_str().map(str::to_owned);
         let model = match config.model.to_string().contains("$(") {
             true => ModelSource::Templated(config.model),

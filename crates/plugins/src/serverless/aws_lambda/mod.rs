@@ -163,7 +163,8 @@ struct LambdaFunction {
 
 fn build(build: BuildContext<'_>) -> BuildResult {
     let config = Config::deserialize(build.config).map_err(|error| error.to_string())?;
-    let environment = AwsEnvironment { variable: &|name| std::env::var(name).ok() };
+    // Unit tests must not use the region or the credentials of the machine.
+    let environment = AwsEnvironment { variable: &|name| if cfg!(test) { None } else { std::env::var(name).ok() } };
     let region = config.aws_region.clone().or_else(|| environment.region()).ok_or("no region specified")?;
     let outbound = &build.tools.functions;
     let skips_large_bodies = config.skip_large_bodies != Some(false);

@@ -70,6 +70,14 @@ impl DnsClient {
             Err(error) if options.servers.is_empty() => return Err(error),
             system => system.unwrap_or_default(),
         };
+        Self::with_system(options, config, &system_options)
+    }
+
+    fn with_system(
+        options: &DnsOptions,
+        config: ResolverConfig,
+        system_options: &ResolverOpts,
+    ) -> Result<Self, NetError> {
         let (domain, search, system_servers) = config.into_parts();
         let search_domains = if search.is_empty() { domain.into_iter().collect() } else { search };
         let own_servers = options.servers.iter().copied().map(name_server);

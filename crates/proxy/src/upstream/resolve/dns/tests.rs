@@ -111,7 +111,8 @@ fn none() -> Reply {
 }
 
 fn client(servers: &[SocketAddr]) -> DnsClient {
-    DnsClient::new(&DnsOptions { servers: servers.to_vec(), ..DnsOptions::default() }).unwrap()
+    let options = DnsOptions { servers: servers.to_vec(), hosts_file: "/dev/null".into(), ..DnsOptions::default() };
+    DnsClient::with_system(&options, ResolverConfig::default(), &ResolverOpts::default()).unwrap()
 }
 
 /// Returns the addresses as in `10.0.0.1:80*5`, with port and weight from SRV records, or else the failure.
