@@ -4,7 +4,7 @@ const globals = require("globals");
 
 module.exports = [
   // attack.js is older than this check.
-  { ignores: ["**/target/", "tests/node/admin/browser/attack.js"] },
+  { ignores: ["**/target/", "tests/node/admin/other_sites/attack.js"] },
   js.configs.recommended,
   { files: ["**/*.js"], languageOptions: { globals: globals.browser } },
 ];

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
-use crate::harness::skip;
+use crate::harness::tools;
 
 /// The installed browser.
 pub struct Chromium(PathBuf);
@@ -18,9 +18,9 @@ pub struct OpenPage {
 }
 
 impl Chromium {
-    /// Finds the browser, or skips the running test.
-    pub fn installed() -> Option<Self> {
-        skip::program("chromium").map(Self)
+    /// Finds the browser, or fails the running test.
+    pub fn installed() -> Self {
+        Self(tools::program("chromium"))
     }
 
     /// Opens a page. The browser resolves all names in `.test` to 127.0.0.1 and no others, and accepts all certificates.

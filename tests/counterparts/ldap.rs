@@ -13,8 +13,8 @@ use tempfile::TempDir;
 
 use crate::harness::backend::Backend;
 use crate::harness::process::{Node, START_LIMIT, free_address};
-use crate::harness::skip;
 use crate::harness::time_limits::in_time;
+use crate::harness::tools;
 use crate::scenario::client::Client;
 
 /// A name with all characters that are special in a distinguished name.
@@ -36,9 +36,9 @@ struct Slapd {
 
 impl Slapd {
     /// Starts a server. `certificate`: the arguments of `openssl req -x509` for its certificate `server.pem`.
-    /// `directives`: further lines of its configuration. Returns `None` if the test is skipped.
-    fn started(certificate: &str, directives: &str) -> Option<Self> {
-        let (program, openssl) = (skip::program("slapd")?, skip::program("openssl")?);
+    /// `directives`: further lines of its configuration.
+    fn started(certificate: &str, directives: &str) -> Self {
+        let (program, openssl) = (tools::program("slapd"), tools::program("openssl"));
         let folder = tempfile::tempdir().unwrap();
         let mut slapd = Self { program, folder, ldap: free_address(), ldaps: free_address(), child: None };
         for (name, subject, more) in [("ca", "authority", ""), ("server", "localhost", certificate)] {
@@ -50,7 +50,7 @@ impl Slapd {
         slapd.configure("");
         slapd.run(&slapd.program, "-T add -f slapd.conf -l entries.ldif");
         slapd.restart(directives);
-        Some(slapd)
+        slapd
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -163,7 +163,7 @@ fn status(node: &Node, path: &str, login: &str) -> u16 {
 
 #[test]
 fn only_the_right_password_of_a_user_in_the_base_dn_is_accepted() {
-    let Some(mut slapd) = Slapd::started("", "") else { return };
+    let mut slapd = Slapd::started("", "");
     let (node, service) = slapd.node(None);
     assert_eq!(status(&node, "/plain", "ann:right"), 200, "{}", node.log());
     assert!(service.last_head().to_lowercase().contains("x-credential-identifier: ann\r\n"));
@@ -185,7 +185,7 @@ fn only_the_right_password_of_a_user_in_the_base_dn_is_accepted() {
 
 #[test]
 fn start_tls_and_ldaps_encrypt_the_bind_and_verify_the_server() {
-    let Some(slapd) = Slapd::started(&format!("{ISSUED} {NAMED}"), "security simple_bind=128") else { return };
+    let slapd = Slapd::started(&format!("{ISSUED} {NAMED}"), "security simple_bind=128");
     let (node, _) = slapd.node(Some("ca.pem"));
     for path in ["/start-tls", "/ldaps"] {
         assert_eq!(["ann:right", "ann:wrong"].map(|login| status(&node, path, login)), [200, 401], "{}", node.log());
@@ -200,7 +200,7 @@ fn start_tls_and_ldaps_encrypt_the_bind_and_verify_the_server() {
 
 #[test]
 fn a_refused_bind_is_logged_and_not_cached_as_a_wrong_password() {
-    let Some(mut slapd) = Slapd::started("", "restrict bind") else { return };
+    let mut slapd = Slapd::started("", "restrict bind");
     let (node, _) = slapd.node(None);
     assert_eq!(["/plain", "/invalid-base"].map(|path| status(&node, path, "ann:right")), [401, 401]);
     node.wait_for_log("result code 53 (unwillingToPerform): operation restricted");
@@ -214,7 +214,7 @@ fn a_refused_bind_is_logged_and_not_cached_as_a_wrong_password() {
 fn certificates_that_openssl_accepts_are_verified() {
     // Self-signed and marked as an authority; with the host only in the common name; and both.
     for (certificate, trusted) in [(NAMED, "server.pem"), (ISSUED, "ca.pem"), ("", "server.pem")] {
-        let Some(slapd) = Slapd::started(certificate, "") else { return };
+        let slapd = Slapd::started(certificate, "");
         let (node, _) = slapd.node(Some(trusted));
         let statuses = ["/ldaps", "/start-tls", "/other-name"].map(|path| status(&node, path, "ann:right"));
         assert_eq!(statuses, [200, 200, 500], "{certificate}: {}", node.log());

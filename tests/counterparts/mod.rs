@@ -11,6 +11,7 @@ mod console;
 mod grpc;
 mod ldap;
 mod lua_clients;
+mod npm;
 mod open_paths;
 mod openapi;
 mod openid;

@@ -8,7 +8,7 @@ const TOKEN: &str = "3f1c9a7e5b2d4086a1c3e5f7092b4d6f";
 
 #[test]
 fn all_operations_behave_as_described() {
-    let Some(mut script) = python::script("openapi.py") else { return };
+    let mut script = python::script("openapi.py");
     let mesh = free_address().to_string();
     let node = Node::started([("database", "embedded"), ("cluster_listen", mesh.as_str()), ("cluster_secret", SECRET)]);
     let mut declarative = Node::new([("database", "off"), ("admin_token", TOKEN)]);

@@ -16,18 +16,18 @@ const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00f067aa0ba902b7";
 const PROTOBUF: &str = "Content-Type: application/x-protobuf\r\n";
 
-/// Runs the script with `opentelemetry-proto`; `None` if the test is skipped.
-fn library(arguments: &[&str]) -> Option<Value> {
-    Some(python::json_output(python::script("otlp_messages.py")?.args(arguments)))
+/// Runs the script with `opentelemetry-proto`.
+fn library(arguments: &[&str]) -> Value {
+    python::json_output(python::script("otlp_messages.py").args(arguments))
 }
 
-fn decode(signal: &str, request: &RecordedRequest) -> Option<Value> {
+fn decode(signal: &str, request: &RecordedRequest) -> Value {
     assert!(request.head.contains(&PROTOBUF.to_lowercase()), "{}", request.head);
     library(&["decode", signal, &hex(&request.body)])
 }
 
-fn partial_success(signal: &str, count: &str, message: &str) -> Option<Vec<u8>> {
-    Some(serde_json::from_value(library(&["partial", signal, count, message])?).unwrap())
+fn partial_success(signal: &str, count: &str, message: &str) -> Vec<u8> {
+    serde_json::from_value(library(&["partial", signal, count, message])).unwrap()
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -85,11 +85,8 @@ fn the_library_decodes_spans() {
     let collector = Recorder::start();
     let (node, service) = start("traces", &collector, "balancer");
     assert_eq!(request(&node, "/a"), 200);
-    let (Some(root), Some(attempt)) =
-        (decode("traces", &collector.next_request()), decode("traces", &collector.next_request()))
-    else {
-        return;
-    };
+    let root = decode("traces", &collector.next_request());
+    let attempt = decode("traces", &collector.next_request());
     let resource = &root["resourceSpans"][0]["resource"];
     assert_eq!(attribute(resource, "service.name"), &json!({"stringValue": "kong"}));
     assert_eq!(attribute(resource, "zone"), &json!({"stringValue": "\u{e4}"}));
@@ -110,13 +107,13 @@ fn the_library_decodes_spans() {
 
 #[test]
 fn the_library_decodes_log_records_and_reports_rejected_ones() {
-    let Some(response) = partial_success("logs", "1", "too old") else { return };
+    let response = partial_success("logs", "1", "too old");
     let collector = Recorder::start();
     collector.respond(200, PROTOBUF, &response);
     let (node, _) = start("logs", &collector, "off");
     assert_eq!(request(&node, "/failing"), 500);
     let failure = std::iter::repeat_with(|| collector.next_request()).find(|it| it.body_contains("nobody")).unwrap();
-    let decoded = decode("logs", &failure).unwrap();
+    let decoded = decode("logs", &failure);
     let record = &decoded["resourceLogs"][0]["scopeLogs"][0]["logRecords"][0];
     assert_eq!([&record["severityNumber"], &record["severityText"]], ["SEVERITY_NUMBER_ERROR", "ERR"]);
     node.wait_for_log(&format!("[error] {}", record["body"]["stringValue"].as_str().unwrap()));
@@ -156,7 +153,7 @@ fn a_batch_is_sent_again_after_a_temporary_error_and_the_requested_pause() {
 fn a_partial_success_is_logged_and_counted() {
     let collector = Recorder::start();
     for (count, message) in [("0", ""), ("1", "no tenant"), ("0", "use gzip")] {
-        let Some(response) = partial_success("traces", count, message) else { return };
+        let response = partial_success("traces", count, message);
         collector.respond(200, PROTOBUF, &response);
     }
     let (mut node, _) = start("traces", &collector, "request");

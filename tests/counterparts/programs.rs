@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::harness::skip;
 use crate::harness::streams::WAIT_MAX;
 use crate::harness::time_limits::in_time;
+use crate::harness::tools;
 
 /// A folder in which programs run. The servers among them are killed when it is dropped.
 pub(super) struct Programs {
@@ -19,15 +19,15 @@ pub(super) struct Programs {
 }
 
 impl Programs {
-    /// Returns `None` if the test is skipped, because one of these programs is missing.
-    pub(super) fn with(names: &[&str]) -> Option<Self> {
-        let has_all = names.iter().all(|name| skip::program(name).is_some());
-        has_all.then(|| Self { folder: tempfile::tempdir().unwrap(), servers: Vec::new() })
+    /// Creates the folder. Fails the running test if one of these programs is missing.
+    pub(super) fn with(names: &[&str]) -> Self {
+        tools::require(names);
+        Self { folder: tempfile::tempdir().unwrap(), servers: Vec::new() }
     }
 
     fn command(&self, line: &str) -> Command {
         let mut words = line.split_whitespace();
-        let mut command = Command::new(skip::program(words.next().unwrap()).unwrap());
+        let mut command = Command::new(tools::program(words.next().unwrap()));
         command.args(words).current_dir(&self.folder);
         command
     }

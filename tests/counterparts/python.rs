@@ -5,19 +5,18 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::harness::skip;
+use crate::harness::tools;
 
-/// Returns a command that runs a script with the packages of `requirements.txt`, or skips the running test.
-pub fn script(name: &str) -> Option<Command> {
+/// Returns a command that runs a script with the packages of `requirements.txt`.
+pub fn script(name: &str) -> Command {
     let python = Path::new(env!("CARGO_TARGET_TMPDIR")).join("python/bin/python");
     if !python.is_file() {
-        skip::without_tool("the Python packages are not installed: tests/run.sh installs them");
-        return None;
+        tools::missing("the Python packages of tests/counterparts/requirements.txt");
     }
     let mut command = Command::new(python);
     command.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/counterparts").join(name));
     command.stdin(Stdio::null());
-    Some(command)
+    command
 }
 
 /// Runs a command that must succeed, and returns the JSON that it printed.

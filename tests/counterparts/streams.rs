@@ -16,7 +16,7 @@ fn tcp(address: SocketAddr) -> Value {
 
 #[test]
 fn psql_and_redis_cli_work_through_tcp_routes() {
-    let Some(mut programs) = Programs::with(&["redis-server", "redis-cli"]) else { return };
+    let mut programs = Programs::with(&["redis-server", "redis-cli"]);
     let [redis, to_redis, to_redis_by_tls, to_postgres] = std::array::from_fn(|_| free_address());
     let node = Node::started([("stream_listen", format!("{to_postgres}, {to_redis}, {to_redis_by_tls} ssl"))]);
 
@@ -39,7 +39,7 @@ fn psql_and_redis_cli_work_through_tcp_routes() {
 
 #[test]
 fn openssl_verifies_the_service_through_passthrough_and_the_gateway_otherwise() {
-    let Some(mut programs) = Programs::with(&["openssl"]) else { return };
+    let mut programs = Programs::with(&["openssl"]);
     let [server, listener] = std::array::from_fn(|_| free_address());
     let node = Node::started([("stream_listen", format!("{listener} ssl"))]);
     ["service", "gateway"].into_iter().for_each(|name| programs.create_certificate(name));
@@ -71,7 +71,7 @@ fn openssl_verifies_the_service_through_passthrough_and_the_gateway_otherwise() 
 
 #[test]
 fn dig_resolves_through_a_route_for_udp_and_tcp() {
-    let Some(mut programs) = Programs::with(&["dnsmasq", "dig"]) else { return };
+    let mut programs = Programs::with(&["dnsmasq", "dig"]);
     let [server, listener] = std::array::from_fn(|_| free_address());
     let port = listener.port();
     let node = Node::started([("stream_listen", format!("{listener} udp, 127.0.0.2:{port} udp, {listener}"))]);
@@ -90,7 +90,7 @@ fn dig_resolves_through_a_route_for_udp_and_tcp() {
 
 #[test]
 fn haproxy_sends_and_receives_both_versions_of_the_proxy_protocol() {
-    let Some(mut programs) = Programs::with(&["haproxy", "openssl"]) else { return };
+    let mut programs = Programs::with(&["haproxy", "openssl"]);
     let [sends_v1, sends_v2, untrusted, listener, reports, reports_by_tls] = std::array::from_fn(|_| free_address());
     programs.create_certificate("service");
     programs.write("both.pem", &(programs.read("service.pem") + &programs.read("service.key")));

@@ -25,7 +25,7 @@ fn node_with(plugin: &Value) -> (Node, Backend) {
 
 /// Checks tokens of each algorithm. `key_form`: the form of public keys, one of `KEY_FORMS` in the script.
 fn check_tokens(key_form: &str, algorithms: &[&str]) {
-    let Some(mut script) = python::script("jwt_tokens.py") else { return };
+    let mut script = python::script("jwt_tokens.py");
     let cases = python::json_output(script.arg(key_form).args(algorithms));
     let (node, backend) = node_with(&json!({"name": "jwt", "config": {"claims_to_verify": ["exp", "nbf"]}}));
     for case in cases.as_array().unwrap() {
@@ -70,7 +70,7 @@ fn authlib_obtains_uses_and_refreshes_tokens() {
             "redirect_uris": ["https://app.test/back"]});
         node.admin_ok("POST", "/consumers/app/oauth2", &client);
         for method in ["basic", "unencoded basic", "post"] {
-            let Some(mut script) = python::script("oauth2_client.py") else { return };
+            let mut script = python::script("oauth2_client.py");
             script.arg(format!("https://{}/api", node.proxytls)).args([id, secret, method, "provision"]);
             // RFC 6749 names the error `invalid_grant` for what is spent; Kong's clients expect `invalid_request`.
             let expected = json!({"client credentials": 200, "wrong secret": "invalid_client", "authorization code": 200,

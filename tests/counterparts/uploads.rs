@@ -50,10 +50,10 @@ impl Uploads {
         path
     }
 
-    /// Returns the status and the body of the response to an upload by Python, or skips the running test.
-    fn by_python(&self, url: &str, length: usize, framing: &str) -> Option<(u64, String)> {
-        let output = python::json_output(python::script("uploads.py")?.arg(url).arg(self.file(length)).arg(framing));
-        Some((output["status"].as_u64().unwrap(), output["body"].as_str().unwrap().to_owned()))
+    /// Returns the status and the body of the response to an upload by Python.
+    fn by_python(&self, url: &str, length: usize, framing: &str) -> (u64, String) {
+        let output = python::json_output(python::script("uploads.py").arg(url).arg(self.file(length)).arg(framing));
+        (output["status"].as_u64().unwrap(), output["body"].as_str().unwrap().to_owned())
     }
 
     /// Returns the status and the body of the response to an upload by curl, and the number of bytes that curl sent.
@@ -125,17 +125,16 @@ fn uploads_by_python_reach_the_service_with_their_length() {
     let uploads = Uploads::start(&[]);
     for url in uploads.urls("/") {
         for (length, framing) in [(LARGE_BYTES, "length"), (LARGE_BYTES, "chunked"), (500_000, "chunked")] {
-            let Some(response) = uploads.by_python(&url, length, framing) else { return };
+            let response = uploads.by_python(&url, length, framing);
             assert_eq!(response, (200, format!("length {length}")), "{url} {framing}");
         }
     }
     let response = uploads.by_python(&uploads.urls("/unbuffered")[0], 500_000, "chunked");
-    assert_eq!(response, Some((200, "chunked 500000".to_owned())));
+    assert_eq!(response, (200, "chunked 500000".to_owned()));
 }
 
 #[test]
 fn uploads_by_curl_without_a_length_reach_the_service_with_one() {
-    let Some(_) = curl::command() else { return };
     let uploads = Uploads::start(&[]);
     for version in ["--http1.1", "--http2"] {
         let upload = |path, length, more: &[&str]| {
@@ -166,7 +165,7 @@ fn python_gets_the_status_of_a_refused_upload() {
         (&limited, "/unbuffered", "chunked", 413),
     ] {
         for url in uploads.urls(path) {
-            let Some(response) = uploads.by_python(&url, LARGE_BYTES, framing) else { return };
+            let response = uploads.by_python(&url, LARGE_BYTES, framing);
             assert_eq!(response.0, status, "{url} {framing}");
         }
     }
@@ -178,13 +177,12 @@ fn python_gets_a_refusal_that_the_socket_buffers_cannot_hold() {
     let uploads = Uploads::start(&[]);
     let config = json!({"access": ["kong.response.exit(403, string.rep('x', 8000000))"]});
     uploads.node.admin_ok("POST", "/plugins", &json!({"name": "pre-function", "config": config}));
-    let Some((status, body)) = uploads.by_python(&uploads.urls("/")[0], LARGE_BYTES, "length") else { return };
+    let (status, body) = uploads.by_python(&uploads.urls("/")[0], LARGE_BYTES, "length");
     assert_eq!((status, body.len()), (403, 8_000_000));
 }
 
 #[test]
 fn curl_sends_its_body_only_after_100_continue() {
-    let Some(_) = curl::command() else { return };
     let uploads = Uploads::start(&[("client_max_body_size", "1m")]);
     let upload = |path, length, more: &[&str]| {
         uploads.by_curl(&uploads.urls(path)[0], length, &[&["-H", "Expect: 100-continue"], more].concat())
@@ -199,7 +197,6 @@ fn curl_sends_its_body_only_after_100_continue() {
 
 #[test]
 fn curl_gets_the_status_of_a_refused_upload() {
-    let Some(_) = curl::command() else { return };
     let uploads = Uploads::start(&[("client_max_body_size", "1m")]);
     for version in ["--http1.1", "--http2"] {
         for (path, status) in [("/locked", 401), ("/", 413)] {
@@ -232,7 +229,6 @@ fn a_temporary_file_has_no_name_and_ends_with_its_request() {
 
 #[test]
 fn proxy_buffer_size_raises_the_limit_of_response_heads() {
-    let Some(_) = curl::command() else { return };
     let backend = Backend::with_handler(|mut stream| {
         let Some(head) = read_head(&mut BufReader::new(stream.try_clone().unwrap())) else { return };
         let kilobytes: usize = head.text.split([' ', '/']).nth(2).unwrap().parse().unwrap();

@@ -23,14 +23,8 @@ const WAIT_MAX: Duration = Duration::from_secs(120);
 type Case = (String, Value);
 
 #[test]
-fn chromium_talks_over_websockets() {
-    let Some((chromium, gateway)) = Chromium::installed().zip(Gateway::start()) else { return };
-    gateway.check_in_browser(&chromium, "talk", &gateway.websocket_cases());
-}
-
-#[test]
 fn python_talks_over_websockets() {
-    let Some(gateway) = Gateway::start() else { return };
+    let gateway = Gateway::start();
     let mut cases = gateway.websocket_cases();
     let refused = json!({ "error": "server rejected WebSocket connection: HTTP 401" });
     cases.push((format!("ws://{}/ws-plugins/raw?apikey=wrong", gateway.node.proxy), refused));
@@ -38,14 +32,8 @@ fn python_talks_over_websockets() {
 }
 
 #[test]
-fn chromium_gets_events_one_by_one() {
-    let Some((chromium, gateway)) = Chromium::installed().zip(Gateway::start()) else { return };
-    gateway.check_in_browser(&chromium, "listen", &gateway.event_cases());
-}
-
-#[test]
 fn python_gets_events_one_by_one() {
-    let Some(gateway) = Gateway::start() else { return };
+    let gateway = Gateway::start();
     gateway.check_in_python("listen", &gateway.event_cases());
 }
 
@@ -64,8 +52,8 @@ struct Servers {
 }
 
 impl Gateway {
-    fn start() -> Option<Self> {
-        let servers = Servers::start()?;
+    fn start() -> Self {
+        let servers = Servers::start();
         let ports = servers.next_line();
         let node = Node::started([("database", "embedded")]);
         node.admin_ok("POST", "/consumers", &json!({ "username": "ann" }));
@@ -94,7 +82,7 @@ impl Gateway {
                 node.admin_ok("POST", &format!("/routes/{server}-plugins/plugins"), &plugin);
             }
         }
-        Some(Self { node, servers, site_port: ports["http"].clone() })
+        Self { node, servers, site_port: ports["http"].clone() }
     }
 
     /// Returns all combinations of TLS on either side, plugins and compression.
@@ -140,7 +128,7 @@ impl Gateway {
     }
 
     fn check_in_python(&self, action: &str, cases: &[Case]) {
-        let mut client = python::script(SCRIPT).unwrap();
+        let mut client = python::script(SCRIPT);
         self.check(cases, &python::json_output(client.arg(action).args(cases.iter().map(|(url, _)| url))));
     }
 
@@ -152,15 +140,15 @@ impl Gateway {
 }
 
 impl Servers {
-    fn start() -> Option<Self> {
+    fn start() -> Self {
         let pki = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scenarios/pki");
-        let mut command = python::script(SCRIPT)?;
+        let mut command = python::script(SCRIPT);
         command.arg("serve").arg(pki.join("server.pem")).arg(pki.join("server.key"));
         let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let lines = BufReader::new(process.stdout.take().unwrap()).lines();
         let (sender, printed) = mpsc::channel();
         thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Some(Self { process, printed })
+        Self { process, printed }
     }
 
     fn next_line(&self) -> Value {
@@ -173,5 +161,24 @@ impl Drop for Servers {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
+    }
+}
+
+mod browser {
+    use super::*;
+
+    #[test]
+    #[ignore = "keeps a processor busy for long; Python runs the same cases"]
+    fn chromium_talks_over_websockets() {
+        let chromium = Chromium::installed();
+        let gateway = Gateway::start();
+        gateway.check_in_browser(&chromium, "talk", &gateway.websocket_cases());
+    }
+
+    #[test]
+    fn chromium_gets_events_one_by_one() {
+        let chromium = Chromium::installed();
+        let gateway = Gateway::start();
+        gateway.check_in_browser(&chromium, "listen", &gateway.event_cases());
     }
 }

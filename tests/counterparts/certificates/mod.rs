@@ -9,7 +9,7 @@ use serde_json::json;
 
 use crate::counterparts::python;
 use crate::harness::process::{Node, free_address, program};
-use crate::harness::skip;
+use crate::harness::tools;
 
 #[test]
 fn all_uses_give_the_verdicts_of_openssl() {
@@ -25,7 +25,7 @@ fn all_uses_give_the_verdicts_of_openssl_for_500_chains() {
 #[test]
 fn future_and_delta_lists_admit_no_revoked_client() {
     let folder = tempfile::tempdir().unwrap();
-    let Some(mut lists) = script("lists.py", folder.path()) else { return };
+    let mut lists = script("lists.py", folder.path());
     let node = Node::started([("database", "embedded")]);
 
     assert_eq!(python::json_output(lists.envs(listeners(&node))), json!([]));
@@ -34,7 +34,7 @@ fn future_and_delta_lists_admit_no_revoked_client() {
 
 #[test]
 fn the_admin_api_resumes_no_session_of_a_verified_client() {
-    let Some(_) = skip::program("openssl") else { return };
+    tools::require(&["openssl"]);
     let folder = tempfile::tempdir().unwrap();
     let own = rcgen::generate_simple_self_signed(["ann".to_owned()]).unwrap();
     std::fs::write(folder.path().join("trusted.pem"), own.cert.pem() + &own.signing_key.serialize_pem()).unwrap();
@@ -55,12 +55,12 @@ fn the_admin_api_resumes_no_session_of_a_verified_client() {
 /// `SEED` selects other combinations. `variations.py` lists the reasons for which only tidegate may refuse a chain.
 fn compare_chains(count: &str) {
     let folder = tempfile::tempdir().unwrap();
-    let Some(mut write) = script("chains.py", folder.path()) else { return };
+    let mut write = script("chains.py", folder.path());
     let seed = std::env::var("SEED").unwrap_or_else(|_| "1".to_owned());
     python::json_output(write.args(["write", &seed, count]));
 
     let (node, admin_tls) = node_trusting(folder.path());
-    let mut compare = script("chains.py", folder.path()).unwrap();
+    let mut compare = script("chains.py", folder.path());
     compare.envs(listeners(&node)).env("NODE_ADMIN_TLS", admin_tls.to_string());
     let result = python::json_output(compare.arg("compare").arg(std::path::absolute(program()).unwrap()));
 
@@ -68,11 +68,11 @@ fn compare_chains(count: &str) {
     assert!(result["faults"] == json!([]), "{:#}", result["faults"]);
 }
 
-fn script(name: &str, folder: &Path) -> Option<Command> {
-    skip::program("openssl")?;
-    let mut command = python::script(&format!("certificates/{name}"))?;
+fn script(name: &str, folder: &Path) -> Command {
+    tools::require(&["openssl"]);
+    let mut command = python::script(&format!("certificates/{name}"));
     command.current_dir(folder);
-    Some(command)
+    command
 }
 
 /// Starts a node that trusts `trusted.pem`. Also returns the address at which its Admin API requires a certificate.

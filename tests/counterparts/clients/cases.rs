@@ -18,7 +18,7 @@ const COMMANDS: [&str; 4] = ["sync", "diff", "apply", "validate"];
 
 #[test]
 fn state_files_have_the_effect_that_deck_expects() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let node = Node::started(store_all("embedded"));
     let deck = deck.of(&node);
     let mut files: Vec<_> =

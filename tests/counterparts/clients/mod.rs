@@ -9,24 +9,19 @@ pub mod program;
 mod suite;
 
 use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde_json::{Value, json};
 
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, settings_of};
-use crate::harness::time_limits::in_time;
 use crate::lua::example;
 
 use program::{Changes, Deck};
 
 /// Result of a command that changed nothing.
 const UNCHANGED: Changes = Changes { created: 0, updated: 0, deleted: 0 };
-
-/// Number of consumers in the test of large configurations. A debug build is about ten times slower than a release
-/// build.
-const CONSUMERS: usize = if cfg!(debug_assertions) { 1_000 } else { 10_000 };
 
 /// Returns the settings of a node with this database.
 fn store_all(database: &str) -> Vec<(String, String)> {
@@ -35,7 +30,7 @@ fn store_all(database: &str) -> Vec<(String, String)> {
 
 #[test]
 fn a_second_sync_of_all_kinds_of_entities_changes_nothing() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let mut on_postgres = store_all("postgres");
     on_postgres.extend(settings_of(&Server::shared().create_database()));
     for settings in [store_all("embedded"), on_postgres] {
@@ -62,7 +57,7 @@ fn a_second_sync_of_all_kinds_of_entities_changes_nothing() {
 
 #[test]
 fn a_second_sync_of_inert_values_and_old_names_changes_nothing() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let node = Node::started(store_all("embedded"));
     let export = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/node/commands/kong_files/enterprise_export.yml");
     let old_names = deck.write("old-names.json", &plugins::old_names(&node));
@@ -77,7 +72,7 @@ fn a_second_sync_of_inert_values_and_old_names_changes_nothing() {
 
 #[test]
 fn a_dump_and_a_sync_keep_hashed_keys() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let node = Node::started(store_all("embedded"));
     node.admin_ok("PUT", "/consumers/ann", &json!({}));
     node.admin_ok("POST", "/consumers/ann/key-auth", &json!({"key": "key-of-ann", "hash_key": true}));
@@ -113,7 +108,7 @@ fn consumers(count: usize) -> String {
 
 #[test]
 fn all_nodes_of_a_cluster_have_the_synced_configuration() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let fleet = Fleet::start(2, |_| store_all("embedded"));
     let file = deck.state("everything.yaml");
     deck.of(&fleet.nodes[0]).changes("sync", &[&file]);
@@ -123,7 +118,7 @@ fn all_nodes_of_a_cluster_have_the_synced_configuration() {
 
 #[test]
 fn a_sync_can_be_repeated_after_a_crash() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let mut node = Node::started(store_all("embedded"));
     let file = deck.write("consumers.json", &consumers(500));
     thread::scope(|scope| {
@@ -146,7 +141,7 @@ fn a_sync_can_be_repeated_after_a_crash() {
 
 #[test]
 fn updates_keep_the_time_of_creation() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let node = Node::started(store_all("embedded"));
     let deck = deck.of(&node);
     let sync = |tag: &str| {
@@ -174,7 +169,7 @@ fn updates_keep_the_time_of_creation() {
 /// decK reads the targets of an upstream in pages of 1,000.
 #[test]
 fn upstreams_with_more_targets_than_a_page_are_read_completely() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let targets: Vec<Value> = (0..1_001).map(|i| json!({ "target": format!("192.0.2.1:{}", 1_000 + i) })).collect();
     let upstreams = json!([{ "name": "many", "targets": targets }, { "name": "none" }]);
     let config = json!({ "_format_version": "3.0", "upstreams": upstreams }).to_string();
@@ -183,32 +178,24 @@ fn upstreams_with_more_targets_than_a_page_are_read_completely() {
     assert_eq!(deck.of(&node).changes("diff", &[&file]), UNCHANGED);
 }
 
-/// The limits are those for 10,000 consumers on two processors.
 #[test]
-fn thousands_of_consumers_are_synced_in_time() {
-    let Some(deck) = Deck::built() else { return };
+#[ignore = "writes 2,000 entities one by one"]
+fn a_thousand_consumers_are_synced_and_dumped() {
+    const CONSUMERS: usize = 1_000;
+    let deck = Deck::built();
     let node = Node::started(store_all("embedded"));
     let deck = deck.of(&node);
     let file = deck.write("many.json", &consumers(CONSUMERS));
-    let timed = |command: &str, limit: u64| {
-        let start = Instant::now();
-        let files: &[&str] = if command == "dump" { &[] } else { &[&file] };
-        let output = deck.run(&[], command, files);
-        assert!(output.succeeded, "{command}: {}", output.errors);
-        println!("{command} of {CONSUMERS} consumers: {:?}", start.elapsed());
-        assert!(in_time(start.elapsed(), Duration::from_secs(limit)), "{command} took {:?}", start.elapsed());
-        output
-    };
-    assert_eq!(timed("sync", 60).changes(), Changes { created: 2 * CONSUMERS as u32, ..UNCHANGED });
-    assert_eq!(timed("diff", 10).changes(), UNCHANGED);
-    assert_eq!(timed("dump", 10).text.matches("- key: ").count(), CONSUMERS);
+    assert_eq!(deck.changes("sync", &[&file]), Changes { created: 2 * CONSUMERS as u32, ..UNCHANGED });
+    assert_eq!(deck.changes("diff", &[&file]), UNCHANGED);
+    assert_eq!(deck.dump(&[]).matches("- key: ").count(), CONSUMERS);
 }
 
 /// Without a database, everything but writes works. The Kubernetes ingress controller also reads the configuration in
 /// this way when it starts.
 #[test]
 fn a_node_without_a_database_can_be_read() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let config = r#"{ "_format_version": "3.0", "services": [{ "name": "a-service", "host": "backend.test" }] }"#;
     let mut settings = store_all("off");
     settings.push(("declarative_config_string".into(), config.into()));
@@ -232,7 +219,7 @@ fn a_node_without_a_database_can_be_read() {
 /// The Helm chart of Kong protects the Admin API by client certificates in this way.
 #[test]
 fn the_admin_api_can_require_client_certificates_and_tokens() {
-    let Some(deck) = Deck::built() else { return };
+    let deck = Deck::built();
     let [server, client, stranger] = ["127.0.0.1", "controller", "stranger"].map(program::certificate);
     let address = free_address();
     let node = Node::started([

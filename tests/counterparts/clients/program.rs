@@ -7,7 +7,7 @@ use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use tempfile::TempDir;
 
 use crate::harness::process::Node;
-use crate::harness::skip;
+use crate::harness::tools;
 
 /// The program that manages a gateway as decK does, and a folder for its state files.
 pub struct Deck {
@@ -44,12 +44,12 @@ pub struct Changes {
 }
 
 impl Deck {
-    /// Builds the program. Skips the running test if this machine cannot build it.
-    pub fn built() -> Option<Self> {
-        let program = built("deck")?;
+    /// Builds the program.
+    pub fn built() -> Self {
+        let program = built("deck");
         let [(certificate, key), (client, client_key)] = ["gateway.test", "client.test"].map(certificate);
         let public_key = KeyPair::from_pem(&key).unwrap().public_key_pem();
-        Some(Self {
+        Self {
             program,
             folder: tempfile::tempdir().unwrap(),
             certificates: vec![
@@ -60,7 +60,7 @@ impl Deck {
                 ("DECK_CLIENT_CERTIFICATE", client),
                 ("DECK_CLIENT_KEY", client_key),
             ],
-        })
+        }
     }
 
     /// Returns the path of a file in `tests/counterparts/go/states`.
@@ -130,19 +130,18 @@ impl Output {
     }
 }
 
-/// Returns the path of a file that `build.sh` creates, or skips the running test if Go cannot build the module.
-pub fn built(name: &str) -> Option<PathBuf> {
+/// Returns the path of a file that `build.sh` creates, or fails the running test if Go cannot build the module.
+pub fn built(name: &str) -> PathBuf {
     /// Exit status of the script if Go or the modules are not available.
     const UNAVAILABLE: i32 = 3;
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("go-programs");
     let build = Command::new(module().join("build.sh")).arg(&folder).output().unwrap();
     let errors = String::from_utf8_lossy(&build.stderr);
     if build.status.code() == Some(UNAVAILABLE) {
-        skip::without_tool(&format!("Go cannot build the clients: {}", errors.lines().last().unwrap_or_default()));
-        return None;
+        tools::missing(&format!("Go and the modules of the clients ({})", errors.lines().last().unwrap_or_default()));
     }
     assert!(build.status.success(), "build.sh failed: {errors}");
-    Some(folder.join(name))
+    folder.join(name)
 }
 
 /// Returns the folder of the Go module.

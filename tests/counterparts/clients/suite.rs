@@ -29,7 +29,7 @@ const RUNS: &[Run] = &[
 
 #[test]
 fn the_tests_of_go_kong_pass() {
-    let Some(program) = built("go-kong") else { return };
+    let program = built("go-kong");
     // The tests read files beside their source code.
     let folder = std::fs::read_to_string(program.with_extension("source")).unwrap();
     for run in RUNS {

@@ -17,16 +17,16 @@ const SCRIPT: &str = "grpc/peers.py";
 /// Maximum time until a condition holds.
 pub(super) const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// Builds the program with grpc-go, or skips the running test.
-pub(super) fn go_program() -> Option<PathBuf> {
-    let program = built("grpc")?;
+/// Builds the program with grpc-go.
+pub(super) fn go_program() -> PathBuf {
+    let program = built("grpc");
     let build = Command::new(module().join("build.sh")).arg(program.parent().unwrap()).arg("grpc").status();
     assert!(build.unwrap().success());
-    Some(program)
+    program
 }
 
 pub(super) fn script() -> Command {
-    python::script(SCRIPT).unwrap()
+    python::script(SCRIPT)
 }
 
 /// A node, and a folder with its certificate.
@@ -44,8 +44,7 @@ pub(super) struct Server {
 }
 
 impl Gateway {
-    pub(super) fn start() -> Option<Self> {
-        python::script(SCRIPT)?;
+    pub(super) fn start() -> Self {
         let stream = free_address();
         let listen = format!("{stream} ssl");
         let node = Node::new([("database", "embedded"), ("stream_listen", &listen), ("nginx_sproxy_ssl_alpn", "h2")]);
@@ -60,7 +59,7 @@ impl Gateway {
         }
         gateway.node.start();
         gateway.node.wait_ready(WAIT_MAX);
-        Some(gateway)
+        gateway
     }
 
     pub(super) fn file(&self, name: &str) -> String {

@@ -15,7 +15,7 @@ use crate::harness::streams::add_route;
 
 #[test]
 fn grpcio_observes_the_same_as_without_a_gateway() {
-    let Some(gateway) = Gateway::start() else { return };
+    let gateway = Gateway::start();
     let server = gateway.server();
     let expected = json!({
         "unary": ["hello", ""],
@@ -49,7 +49,7 @@ fn grpcio_observes_the_same_as_without_a_gateway() {
 
 #[test]
 fn a_stream_with_tls_selects_the_protocol_that_grpcio_demands_on_both_sides() {
-    let Some(gateway) = Gateway::start() else { return };
+    let gateway = Gateway::start();
     let server = gateway.server();
     for url in [format!("tcp://{}", server.address("grpc")), format!("tls://{}", server.address("grpcs"))] {
         add_route(&gateway.node, "calls", "tls", gateway.stream, json!({"url": url}));
@@ -60,7 +60,7 @@ fn a_stream_with_tls_selects_the_protocol_that_grpcio_demands_on_both_sides() {
 
 #[test]
 fn plugins_apply_to_calls_and_failed_calls_count_as_errors() {
-    let Some(mut gateway) = Gateway::start() else { return };
+    let mut gateway = Gateway::start();
     let server = gateway.server();
     let service = json!({"url": format!("grpc://{}", server.address("grpc"))});
     gateway.node.admin_ok("PUT", "/services/calls", &service);
@@ -93,7 +93,7 @@ fn plugins_apply_to_calls_and_failed_calls_count_as_errors() {
 
 #[test]
 fn calls_move_to_the_other_target_when_a_server_stops_gracefully() {
-    let Some(mut gateway) = Gateway::start() else { return };
+    let mut gateway = Gateway::start();
     let mut servers = [gateway.server(), gateway.server()];
     gateway.balance(&[servers[0].address("grpc"), servers[1].address("grpc")], "grpc", json!({}));
     let mut load = script();
@@ -115,7 +115,7 @@ fn calls_move_to_the_other_target_when_a_server_stops_gracefully() {
 
 #[test]
 fn active_checks_call_the_health_service() {
-    let Some(mut gateway) = Gateway::start() else { return };
+    let mut gateway = Gateway::start();
     let server = gateway.server();
     for protocol in ["grpc", "grpcs"] {
         let active = json!({
@@ -142,7 +142,8 @@ fn active_checks_call_the_health_service() {
 #[test]
 #[ignore = "building grpc-go takes minutes"]
 fn grpc_go_passes_its_interoperability_cases_and_loses_no_call_when_it_stops() {
-    let Some((program, gateway)) = go_program().zip(Gateway::start()) else { return };
+    let program = go_program();
+    let gateway = Gateway::start();
     let servers = [(); 2].map(|()| free_address().to_string());
     gateway.balance(&servers, "grpc", json!({}));
     let output = Command::new(program).arg(gateway.node.proxy.to_string()).args(servers).output().unwrap();

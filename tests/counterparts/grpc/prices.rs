@@ -7,7 +7,7 @@ use crate::counterparts::python;
 
 #[test]
 fn a_call_costs_what_its_trailers_say_unless_it_fails() {
-    let Some(gateway) = Gateway::start() else { return };
+    let gateway = Gateway::start();
     let server = gateway.server();
     gateway.route_to(json!({"url": format!("grpc://{}", server.address("grpc"))}));
     gateway.node.admin_ok("POST", "/consumers", &json!({"username": "guest"}));

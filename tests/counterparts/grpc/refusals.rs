@@ -39,7 +39,7 @@ const CASES: &[Case] = &[
 
 #[test]
 fn grpcio_and_web_clients_get_the_status_and_logs_the_http_status() {
-    let Some((mut gateway, _server)) = refusing_gateway() else { return };
+    let (mut gateway, _server) = refusing_gateway();
     let log = gateway.file("calls.log");
     gateway.node.admin_ok("POST", "/plugins", &json!({"name": "file-log", "config": {"path": log}}));
     check(script(), &gateway);
@@ -81,7 +81,8 @@ fn grpcio_and_web_clients_get_the_status_and_logs_the_http_status() {
 #[test]
 #[ignore = "building grpc-go takes minutes"]
 fn grpc_go_gets_the_status() {
-    let Some((program, (gateway, _server))) = go_program().zip(refusing_gateway()) else { return };
+    let program = go_program();
+    let (gateway, _server) = refusing_gateway();
     check(Command::new(program), &gateway);
 }
 
@@ -94,8 +95,8 @@ fn check(mut client: Command, gateway: &Gateway) {
 }
 
 /// Starts a gateway with a route for each case, which the header `x-case` selects.
-fn refusing_gateway() -> Option<(Gateway, Server)> {
-    let gateway = Gateway::start()?;
+fn refusing_gateway() -> (Gateway, Server) {
+    let gateway = Gateway::start();
     let (server, node) = (gateway.server(), &gateway.node);
     let add = |name: &str, service: &str, plugins: &[(&str, Value)]| {
         let route = json!({"name": name, "headers": {"x-case": [name]}});
@@ -145,5 +146,5 @@ fn refusing_gateway() -> Option<(Gateway, Server)> {
     // Uses up the limit.
     let headers = [("X-Case".to_owned(), "rate".to_owned())];
     Client::new(node.proxy, false).request("POST", "/", &headers, b"", WAIT_MAX).unwrap();
-    Some((gateway, server))
+    (gateway, server)
 }

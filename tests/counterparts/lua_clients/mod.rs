@@ -7,7 +7,7 @@ use crate::harness::process::{Node, free_address};
 
 #[test]
 fn lua_clients_work_with_nginx_and_redis() {
-    let Some(mut programs) = Programs::with(&["nginx", "redis-server", "openssl"]) else { return };
+    let mut programs = Programs::with(&["nginx", "redis-server", "openssl"]);
     let [plain, tls, redis] = std::array::from_fn(|_| free_address());
     ["server", "client"].into_iter().for_each(|name| programs.create_certificate(name));
     let temporary =

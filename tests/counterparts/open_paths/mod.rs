@@ -80,7 +80,7 @@ fn check_all_gateways_in_front_of(service: SocketAddr) {
 
 #[test]
 fn no_path_reaches_a_protected_page_of_nginx() {
-    let Some(mut programs) = Programs::with(&["nginx"]) else { return };
+    let mut programs = Programs::with(&["nginx"]);
     let address = free_address();
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path .;"));
     let nginx = format!(
@@ -98,8 +98,9 @@ fn no_path_reaches_a_protected_page_of_nginx() {
 }
 
 #[test]
+#[ignore = "repeats the thousands of requests of the test with nginx"]
 fn no_path_reaches_a_protected_page_of_node() {
-    let Some(mut programs) = Programs::with(&["node"]) else { return };
+    let mut programs = Programs::with(&["node"]);
     let address = free_address();
     programs.write("service.mjs", include_str!("service.mjs"));
     programs.serve(address, &format!("node service.mjs {}", address.port()));

@@ -35,13 +35,13 @@ fn guide(steps: Vec<(u64, String)>) -> (Backend, mpsc::Receiver<String>) {
 
 #[test]
 fn a_browser_logs_in_across_two_nodes_refreshes_and_logs_out() {
-    let Some(chromium) = Chromium::installed() else { return };
+    let chromium = Chromium::installed();
     let (address, nodes) =
         (free_address(), [(); 2].map(|()| Node::started([("database", "embedded"), ("log_level", "info")])));
     let plain = |node: usize, path: &str| format!("http://app.test:{}{path}", nodes[node].proxy.port());
     let secure = |node: usize, path: &str| format!("https://secure.test:{}{path}", nodes[node].proxytls.port());
     let returns = [plain(1, "/app/back"), secure(1, "/posted/back"), plain(1, "/old/back"), plain(0, "/bye")];
-    let Some(provider) = RealProvider::start(address, &returns) else { return };
+    let provider = RealProvider::start(address, &returns);
     let (backend, heads) = guide(vec![
         (0, plain(0, "/app/second")),
         // The access tokens of this route expire after 2 s.

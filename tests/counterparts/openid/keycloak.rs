@@ -1,4 +1,4 @@
-//! Keycloak itself, with the recipe of `docs/access/openid-connect.md`. `tests/run.sh --long` fetches its distribution.
+//! Keycloak itself, with the recipe of `docs/access/openid-connect.md`. `tests/run.sh` fetches its distribution.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,8 +14,8 @@ use crate::counterparts::programs::Programs;
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
 use crate::harness::process::{Node, free_address};
-use crate::harness::skip;
 use crate::harness::streams::WAIT_MAX;
+use crate::harness::tools;
 use crate::lua::plugin_folder::add_route;
 use crate::scenario::client::{Client, Response};
 
@@ -61,13 +61,12 @@ fn realm() -> Value {
     })
 }
 
-/// Starts Keycloak, or skips the running test.
-fn start(address: SocketAddr) -> Option<Keycloak> {
-    let programs = Programs::with(&["java", "tar"])?;
+/// Starts Keycloak.
+fn start(address: SocketAddr) -> Keycloak {
+    let programs = Programs::with(&["java", "tar"]);
     let archive = Path::new(env!("CARGO_TARGET_TMPDIR")).join("keycloak/keycloak-quarkus-dist.tar.gz");
     if !archive.is_file() {
-        skip::without_tool("Keycloak is not installed: tests/run.sh --long installs it");
-        return None;
+        tools::missing("the distribution of Keycloak");
     }
     std::os::unix::fs::symlink(archive, programs.path("archive")).unwrap();
     programs.run("tar --extract --gzip --strip-components 1 --file archive", "").unwrap();
@@ -80,7 +79,7 @@ fn start(address: SocketAddr) -> Option<Keycloak> {
     let line = format!("{keycloak} start --optimized --import-realm --cache local --hostname-strict false {listening}");
     let mut server = Keycloak(programs);
     server.0.serve_within(address, &line, 5 * WAIT_MAX);
-    Some(server)
+    server
 }
 
 /// Returns the page's config for Keycloak at this address, with further members.
@@ -106,9 +105,10 @@ fn log_in(visitor: &mut Visitor, at_keycloak: &mut Visitor, keycloak: SocketAddr
 }
 
 #[test]
+#[ignore = "builds and starts Keycloak, and waits until its tokens expire"]
 fn keycloak_works_with_its_recipe() {
     let (address, backend) = (free_address(), Backend::responding_ok());
-    let Some(_keycloak) = start(address) else { return };
+    let _keycloak = start(address);
     let fleet = Fleet::start(3, |_| Vec::new());
     let (nodes, discovery) = (&fleet.nodes, "/realms/shop/.well-known/openid-configuration");
     fleet.until("Keycloak has no realm", |_| Visitor::default().get(address, discovery).status == 200);

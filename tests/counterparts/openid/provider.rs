@@ -1,14 +1,13 @@
 //! Runs the npm package `oidc-provider`; `provider.mjs` has its configuration.
 
 use std::net::SocketAddr;
-use std::path::Path;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use crate::counterparts::npm;
 use crate::counterparts::programs::Programs;
-use crate::harness::skip;
 use crate::harness::streams::WAIT_MAX;
 use crate::scenario::client::Client;
 
@@ -19,19 +18,15 @@ pub(super) struct RealProvider {
 }
 
 impl RealProvider {
-    /// Starts a provider with a new key, or skips the running test. Browsers may return to `return_urls`.
-    pub(super) fn start(address: SocketAddr, return_urls: &[String]) -> Option<Self> {
-        let mut programs = Programs::with(&["node"])?;
-        let library = Path::new(env!("CARGO_TARGET_TMPDIR")).join("npm/node_modules/oidc-provider/lib/index.js");
-        if !library.is_file() {
-            skip::without_tool("the npm packages are not installed: tests/run.sh installs them");
-            return None;
-        }
+    /// Starts a provider with a new key. Browsers may return to `return_urls`.
+    pub(super) fn start(address: SocketAddr, return_urls: &[String]) -> Self {
+        let mut programs = Programs::with(&["node"]);
+        let library = npm::package("oidc-provider").join("lib/index.js");
         programs.write("provider.mjs", include_str!("provider.mjs"));
         std::os::unix::fs::symlink(library, programs.path("library.js")).unwrap();
         let urls = format!("http://app.test/unused {}", return_urls.join(" "));
         programs.serve(address, &format!("node provider.mjs ./library.js {} {urls}", address.port()));
-        Some(Self { programs, address })
+        Self { programs, address }
     }
 
     /// Obtains an access token of the client `job`: a signed one for `resource`, or else an opaque one.

@@ -7,7 +7,6 @@ use serde_json::json;
 use crate::counterparts::openid::provider::{RealProvider, config, secret_of};
 use crate::counterparts::openid::visitor::{Visitor, location};
 use crate::harness::backend::Backend;
-use crate::harness::clock::Clock;
 use crate::harness::fleet::Fleet;
 use crate::harness::process::{Node, free_address};
 use crate::harness::streams::WAIT_MAX;
@@ -24,12 +23,9 @@ fn log_in(provider: &RealProvider, node: &Node, path: &str) -> Visitor {
 
 #[test]
 fn a_user_with_200_groups_stays_logged_in_through_a_refresh_and_a_deployment() {
-    if !Clock::is_movable() {
-        return;
-    }
     let (address, backend) = (free_address(), Backend::responding_ok());
     let returns = ["large", "small"].map(|name| format!("http://app.test/{name}/back"));
-    let Some(provider) = RealProvider::start(address, &returns) else { return };
+    let provider = RealProvider::start(address, &returns);
     let mut fleet = Fleet::start(3, |_| Vec::new());
     let large = json!({
         "client_id": ["staff"], "client_secret": [secret_of("staff")], "redirect_uri": [returns[0]],
@@ -71,7 +67,7 @@ fn a_user_with_200_groups_stays_logged_in_through_a_refresh_and_a_deployment() {
 #[test]
 fn a_single_node_keeps_sessions_and_logouts_across_a_restart() {
     let (address, backend, back) = (free_address(), Backend::responding_ok(), "http://app.test/app/back".to_owned());
-    let Some(provider) = RealProvider::start(address, std::slice::from_ref(&back)) else { return };
+    let provider = RealProvider::start(address, std::slice::from_ref(&back));
     let mut node = Node::started([("database", "embedded")]);
     let further = json!({
         "redirect_uri": [back], "scopes": ["openid", "email"], "session_storage": "redis", "logout_uri_suffix": "/logout",

@@ -50,7 +50,7 @@ fn tokens_of_a_real_provider_pass_through_its_outages_and_a_new_key() {
     let log_file = node.prefix().join("requests.log");
     node.admin_ok("POST", "/plugins", &json!({"name": "file-log", "config": {"path": log_file}}));
 
-    let Some(provider) = RealProvider::start(address, &[]) else { return };
+    let provider = RealProvider::start(address, &[]);
     let (signed, opaque) = (provider.token(API), provider.token(None));
     assert_eq!(status(&node, "/api", &signed), 200, "{}", node.log());
     let head = backend.last_head().to_ascii_lowercase();
@@ -97,7 +97,7 @@ fn tokens_of_a_real_provider_pass_through_its_outages_and_a_new_key() {
     drop(provider);
     node.restart_with("log_level", "debug");
     assert_eq!([status(&node, "/api", &signed), status(&node, "/opaque", &opaque)], [200, 500]);
-    let provider = RealProvider::start(address, &[]).unwrap();
+    let provider = RealProvider::start(address, &[]);
     assert_eq!([status(&node, "/api", &provider.token(API)), status(&node, "/api", &signed)], [200, 401]);
     assert_eq!(provider.count("GET /jwks"), 1);
 
@@ -123,7 +123,7 @@ fn a_custom_plugin_named_oidc_replaces_the_bundled_one() {
 #[ignore = "takes half a minute"]
 fn a_user_of_the_provider_has_one_limit_in_three_regions() {
     let (address, backend) = (free_address(), Backend::responding_ok());
-    let Some(provider) = RealProvider::start(address, &[]) else { return };
+    let provider = RealProvider::start(address, &[]);
     let fleet = Fleet::start_delayed(3, 75);
     let limit = json!({"minute": 100, "policy": "cluster", "limit_by": "credential"});
     let plugins = [("openid-connect", config(address, &json!({"auth_methods": ["bearer"]}))), ("rate-limiting", limit)];

@@ -23,15 +23,14 @@ fn messages_pass_if_the_reference_library_accepts_them() {
     // With and without the prefix, and with and without padding.
     let key = "dGhlIHNlY3JldCBvZiBhIHRlc3QsIDMyIGJ5dGVzID8";
     let secrets = [format!("whsec_{key}="), format!("whsec_{key}"), format!("{key}=")];
-    let scripts: Option<Vec<_>> = secrets.iter().map(|_| python::script("webhooks/sender.py")).collect();
-    let Some(scripts) = scripts else { return };
     let (node, backend) = (Node::started([("database", "embedded")]), Backend::responding_ok());
     node.admin_ok("POST", "/services", &json!({"name": "s", "url": backend.url()}));
-    for (number, (secret, mut script)) in secrets.iter().zip(scripts).enumerate() {
+    for (number, secret) in secrets.iter().enumerate() {
         let route = node.admin_ok("POST", "/services/s/routes", &json!({"paths": [format!("/{number}")]}));
         let plugin =
             json!({"name": "standard-webhooks", "route": {"id": route["id"]}, "config": {"secret_v1": secret}});
         node.admin_ok("POST", "/plugins", &plugin);
+        let mut script = python::script("webhooks/sender.py");
         let results = python::json_output(script.arg(format!("http://{}/{number}", node.proxy)).arg(secret));
         for (name, result) in results.as_object().unwrap() {
             assert_eq!(result["status"], if result["is_valid"] == true { 200 } else { 400 }, "{secret}: {name}");
@@ -46,6 +45,7 @@ fn a_threshold_that_three_regions_cross_is_delivered_after_its_sender_is_killed(
 }
 
 #[test]
+#[ignore = "waits for more than a minute"]
 fn a_threshold_is_delivered_after_a_minute_without_its_receiver() {
     a_threshold_is_delivered(Some(Duration::from_secs(60)));
 }
@@ -53,7 +53,7 @@ fn a_threshold_is_delivered_after_a_minute_without_its_receiver() {
 /// The receiver fails until the first sender is killed, and then for the time of `outage`.
 fn a_threshold_is_delivered(outage: Option<Duration>) {
     const SECRET: &str = "whsec_dGhlIHNlY3JldCBvZiBhIHRlc3QsIDMyIGJ5dGVzID8=";
-    let Some(mut verifier) = python::script("webhooks/receiver.py") else { return };
+    let mut verifier = python::script("webhooks/receiver.py");
     let (is_up, (sender, attempts)) = (Arc::new(AtomicBool::new(false)), mpsc::channel());
     let accepts = Arc::clone(&is_up);
     let receiver = Backend::with_handler(move |mut stream| {

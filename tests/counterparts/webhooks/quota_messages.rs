@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::counterparts::python;
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::clock::{Clock, HOUR};
+use crate::harness::clock::HOUR;
 use crate::harness::process::Node;
 use crate::rate_limits::usage::{WAIT_MAX, admitted, lines, usage};
 use crate::scenario::client::{Client, Response};
@@ -134,9 +134,6 @@ fn the_message_of_an_aborted_rollout_does_not_replace_the_true_one() {
 
 #[test]
 fn a_message_outlasts_its_window_and_its_process_and_the_next_period_follows_on() {
-    if !Clock::is_movable() {
-        return;
-    }
     let mut shop = Shop::with_keys();
     *shop.answer.lock().unwrap() = "503 X\r\nRetry-After: 3600";
     shop.node.admin_ok("PATCH", "/consumers/ann", &json!({"tags": ["billing-day:5"]}));
@@ -164,7 +161,7 @@ fn a_message_outlasts_its_window_and_its_process_and_the_next_period_follows_on(
 
 #[test]
 fn a_reference_without_a_valid_value_fails_no_request_and_a_short_secret_still_signs() {
-    let Some(mut verifier) = python::script("webhooks/receiver.py") else { return };
+    let mut verifier = python::script("webhooks/receiver.py");
     let mut shop = Shop::with_keys();
     for (limit, field, variable, problem) in
         [(1, "secret", "quota-secret", "QUOTA_SECRET is not set"), (2, "url", "tidegate-database", "notify.url refers")]

@@ -7,7 +7,6 @@ const TOKEN: &str = "3f1c9a7e5b2d4086a1c3e5f7092b4d6f";
 
 #[test]
 fn a_listener_for_other_machines_opens_only_with_a_token() {
-    let Some(_) = curl::command() else { return };
     let (open, tls) = (free_address(), free_address());
     let mut node = Node::started([("admin_gui_listen", format!("0.0.0.0:{}, {tls} ssl http2", open.port()))]);
     let closed = curl::fetch(&format!("http://{open}/"), &[]);

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use crate::harness::process::Node;
-use crate::harness::time_limits::scaled;
 use crate::scenario::client::Client;
 
 /// Length of each body in bytes.
@@ -17,8 +16,7 @@ const REQUEST_MB_MAX: f64 = 64.0;
 /// Upper bound in MB of the resident memory of an idle release build.
 const IDLE_MB: f64 = 30.0;
 
-/// Time limit for a response. A debug build needs up to 20 s of CPU time for a configuration, on a thread of low priority.
-/// Beside one busy thread that takes ten times as long, and `scaled` sees neither the priority nor later load.
+/// Time limit for a response. A configuration is parsed on a thread of low priority.
 const RESPONSE_LIMIT: Duration = Duration::from_secs(600);
 
 const JSON: &str = "application/json";
@@ -139,7 +137,7 @@ fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
         let before = memory_mb(node, "VmRSS");
         let headers = [("Content-Type".to_owned(), (*media).to_owned())];
         let mut client = Client::new(node.admin, false);
-        let response = client.request(method, path, &headers, body.as_bytes(), scaled(RESPONSE_LIMIT)).unwrap();
+        let response = client.request(method, path, &headers, body.as_bytes(), RESPONSE_LIMIT).unwrap();
         let taken = memory_mb(node, "VmHWM") - before;
         let name = format!("{line} with {media} {}", body[..60].escape_debug());
         println!("{taken:5.1} MB, status {}: {name}", response.status);
@@ -149,40 +147,47 @@ fn check(node: &Node, line: &str, bodies: &[(&'static str, String)]) {
     }
 }
 
-#[test]
-fn a_refused_configuration_of_the_largest_size_fits_a_small_machine() {
-    let list =
-        |start: &str, element: &str, end: &str| format!("{start}{}{end}", element.repeat(9_000_000 / element.len()));
-    let json = |member: &str, element: &str| {
-        (JSON, list(&format!("{{\"_format_version\":\"3.0\",\"{member}\":["), &format!("{element},"), "0]}"))
-    };
-    for (media, body) in [
-        json("services", "[]"),
-        json("services", "{}"),
-        json("services", r#"{"name":"no-host-in-here"}"#),
-        json("unknown", "[]    "),
-        (YAML, list("_format_version: '3.0'\nservices: &a\n", "- []\n", "")),
-    ] {
-        let node = start("off");
-        let before = memory_mb(&node, "VmHWM");
-        let headers = [("Content-Type".to_owned(), media.to_owned())];
-        let limit = scaled(RESPONSE_LIMIT);
-        let response =
-            Client::new(node.admin, false).request("POST", "/config", &headers, body.as_bytes(), limit).unwrap();
-        // The code of a debug build is larger than all that an idle release build holds.
-        let peak = memory_mb(&node, "VmHWM") - before + IDLE_MB;
-        println!("{peak:5.1} MB: {}", body[..60].escape_debug());
-        assert!(response.status == 400 && peak <= 160.0, "status {}, {peak} MB: {}", response.status, &body[..60]);
-    }
-}
+mod benchmark {
+    use super::*;
 
-#[test]
-fn large_bodies_take_little_memory() {
-    let node = start("off");
-    check(&node, "POST /config?flatten_errors=1", &config_bodies());
-    let node = start("embedded");
-    check(&node, "POST /services", &entity_bodies());
-    let operations = ["0", r#"{"method":"DELETE","path":"/a"}"#];
-    let batches = operations.map(|operation| (JSON, repeated(&format!("[{operation}"), &format!(",{operation}"), "]")));
-    check(&node, "POST /batch", &batches);
+    #[test]
+    #[ignore = "measures the memory of the release program"]
+    fn a_refused_configuration_of_the_largest_size_fits_a_small_machine() {
+        let list = |start: &str, element: &str, end: &str| {
+            format!("{start}{}{end}", element.repeat(9_000_000 / element.len()))
+        };
+        let json = |member: &str, element: &str| {
+            (JSON, list(&format!("{{\"_format_version\":\"3.0\",\"{member}\":["), &format!("{element},"), "0]}"))
+        };
+        for (media, body) in [
+            json("services", "[]"),
+            json("services", "{}"),
+            json("services", r#"{"name":"no-host-in-here"}"#),
+            json("unknown", "[]    "),
+            (YAML, list("_format_version: '3.0'\nservices: &a\n", "- []\n", "")),
+        ] {
+            let node = start("off");
+            let before = memory_mb(&node, "VmHWM");
+            let headers = [("Content-Type".to_owned(), media.to_owned())];
+            let response = Client::new(node.admin, false)
+                .request("POST", "/config", &headers, body.as_bytes(), RESPONSE_LIMIT)
+                .unwrap();
+            let peak = memory_mb(&node, "VmHWM") - before + IDLE_MB;
+            println!("{peak:5.1} MB: {}", body[..60].escape_debug());
+            assert!(response.status == 400 && peak <= 160.0, "status {}, {peak} MB: {}", response.status, &body[..60]);
+        }
+    }
+
+    #[test]
+    #[ignore = "measures the memory of the release program"]
+    fn large_bodies_take_little_memory() {
+        let node = start("off");
+        check(&node, "POST /config?flatten_errors=1", &config_bodies());
+        let node = start("embedded");
+        check(&node, "POST /services", &entity_bodies());
+        let operations = ["0", r#"{"method":"DELETE","path":"/a"}"#];
+        let batches =
+            operations.map(|operation| (JSON, repeated(&format!("[{operation}"), &format!(",{operation}"), "]")));
+        check(&node, "POST /batch", &batches);
+    }
 }

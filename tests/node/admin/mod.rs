@@ -1,10 +1,10 @@
 //! The Admin API.
 
-mod browser;
 mod console;
 mod explain;
 mod forms;
 mod memory;
 mod observe;
+mod other_sites;
 pub mod tokens;
 mod unsupported_plugins;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
-use crate::harness::fleet::{Fleet, time_limit};
+use crate::harness::fleet::Fleet;
 use crate::harness::relay::Link;
 use crate::scenario::client::Client;
 
@@ -60,9 +60,8 @@ fn get(fleet: &Fleet, node: usize, target: &str) -> Value {
     response.json().unwrap()
 }
 
-#[test]
-fn any_node_shows_the_traffic_and_the_changes_of_all() {
-    let backend = Backend::responding_ok();
+/// Starts the nodes, each of which writes one entity: a service, and the routes `shop` and `other`.
+fn start_fleet(backend: &Backend) -> Fleet {
     let fleet = Fleet::start(NODES, |_| Vec::new());
     fleet.relay.set_all(Link::delayed(ONE_WAY_DELAY_MS));
     let add = |node: usize, path: &str, document: Value| {
@@ -72,6 +71,13 @@ fn any_node_shows_the_traffic_and_the_changes_of_all() {
     add(0, "/services", json!({ "name": "s", "url": backend.url() }));
     add(1, "/services/s/routes", json!({ "name": "shop", "paths": ["/shop"] }));
     add(2, "/services/s/routes", json!({ "name": "other", "paths": ["/other"] }));
+    fleet
+}
+
+#[test]
+fn any_node_shows_the_traffic_and_the_changes_of_all() {
+    let backend = Backend::responding_ok();
+    let fleet = start_fleet(&backend);
 
     tail_shows_the_requests_of_all_nodes(&fleet);
     traffic_is_added_up(&fleet);
@@ -84,7 +90,8 @@ fn any_node_shows_the_traffic_and_the_changes_of_all() {
     assert!(!audit.to_string().contains(&backend.url()), "the audit log shows a value: {audit:#}");
 }
 
-fn tail_shows_the_requests_of_all_nodes(fleet: &Fleet) {
+/// Returns the longest time from a request to its event.
+fn tail_shows_the_requests_of_all_nodes(fleet: &Fleet) -> Duration {
     let mut tail = EventStream::open(fleet, 0, "/cluster/tail?route=shop");
     // The peers begin to send after one trip. Until then, requests are not shown.
     for node in 0..NODES {
@@ -103,6 +110,7 @@ fn tail_shows_the_requests_of_all_nodes(fleet: &Fleet) {
         });
     }
     tail.reader.get_ref().set_read_timeout(Some(WAIT_MAX)).unwrap();
+    let mut slowest = Duration::ZERO;
     for node in 0..NODES {
         assert_eq!(send(fleet, node, "/other"), 200);
         let start = Instant::now();
@@ -120,8 +128,9 @@ fn tail_shows_the_requests_of_all_nodes(fleet: &Fleet) {
         assert_eq!(event["uri"], format!("/shop?token=***&n={node}"));
         assert_eq!((&event["node"], &event["status"]), (&json!(format!("node-{node}")), &json!(200)));
         assert_eq!((&event["answered_by"], &event["tries"][0]["status"]), (&json!("service"), &json!(200)));
-        assert!(took <= time_limit(ONE_WAY_DELAY_MS + 200), "node {node}: {took:?}");
+        slowest = slowest.max(took);
     }
+    slowest
 }
 
 fn failures_are_collected(fleet: &Fleet) {
@@ -151,4 +160,16 @@ fn traffic_is_added_up(fleet: &Fleet) {
     let top = fleet.nodes[1].command("top --once --window 900").output().unwrap();
     let table = String::from_utf8(top.stdout).unwrap();
     assert!(table.contains("shop") && table.contains("region-2"), "{table}");
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures a duration of the release program"]
+    fn the_tail_shows_a_request_within_one_trip_and_200_ms() {
+        let backend = Backend::responding_ok();
+        let slowest = tail_shows_the_requests_of_all_nodes(&start_fleet(&backend));
+        assert!(slowest <= Duration::from_millis(ONE_WAY_DELAY_MS + 200), "{slowest:?}");
+    }
 }

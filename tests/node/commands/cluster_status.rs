@@ -11,7 +11,6 @@ use crate::commands::command::check;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::{Database, Server};
 use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
-use crate::harness::skip;
 
 /// Pause between two looks at the nodes, because most waits take seconds.
 const LOOK_PAUSE: Duration = Duration::from_millis(100);
@@ -210,18 +209,21 @@ fn the_stored_sample_of_the_members_opens() {
     assert!(silent["last_heard_ms"].as_u64() > Some(24 * 3_600_000), "{silent}");
 }
 
-#[test]
-fn the_status_listener_of_the_file_for_fly_answers_by_ipv4_and_ipv6() {
-    let line = include_str!("../../../fly.toml").lines().find(|line| line.contains("TIDEGATE_STATUS_LISTEN")).unwrap();
-    let listen = line.split('"').nth(1).unwrap();
-    assert_eq!(listen, "0.0.0.0:8007, [::]:8007");
+mod privileged {
+    use super::*;
 
-    if TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_err() {
-        return skip::without_ipv6();
+    #[test]
+    fn the_status_listener_of_the_file_for_fly_answers_by_ipv4_and_ipv6() {
+        let line =
+            include_str!("../../../fly.toml").lines().find(|line| line.contains("TIDEGATE_STATUS_LISTEN")).unwrap();
+        let listen = line.split('"').nth(1).unwrap();
+        assert_eq!(listen, "0.0.0.0:8007, [::]:8007");
+
+        assert!(TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok(), "this test needs IPv6");
+        let mut node = Node::new([("database", "embedded")]);
+        let port = node.status.port();
+        node.change_setting("status_listen", &listen.replace("8007", &port.to_string()));
+        let node = node.into_ready();
+        assert_eq!(node.get(SocketAddr::from((Ipv6Addr::LOCALHOST, port)), "/cluster").unwrap().status, 200);
     }
-    let mut node = Node::new([("database", "embedded")]);
-    let port = node.status.port();
-    node.change_setting("status_listen", &listen.replace("8007", &port.to_string()));
-    let node = node.into_ready();
-    assert_eq!(node.get(SocketAddr::from((Ipv6Addr::LOCALHOST, port)), "/cluster").unwrap().status, 200);
 }

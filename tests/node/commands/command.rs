@@ -4,7 +4,7 @@ use std::process::{Command, Output, Stdio};
 
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, program, settings_of};
-use crate::harness::skip;
+use crate::harness::tools;
 
 const NO_SETTINGS: [(&str, &str); 0] = [];
 
@@ -64,7 +64,7 @@ fn output_to_a_closed_pipe_is_no_error() {
 
 #[test]
 fn bash_completes_subcommands_and_options() {
-    let Some(bash) = skip::program("bash") else { return };
+    let bash = tools::program("bash");
     for (line, expected) in
         [("clu", "cluster"), ("config db_e", "db_export"), ("migrations import-kong --pa", "--partial")]
     {

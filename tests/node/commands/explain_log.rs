@@ -186,13 +186,6 @@ fn a_long_log_with_broken_lines_is_counted_exactly() {
     check_long_log(10_000, 9 << 20);
 }
 
-#[test]
-#[ignore = "a million lines"]
-fn a_million_lines_take_at_most_64_mb() {
-    let memory_mb = check_long_log(1_000_000, 100 << 20);
-    assert!(memory_mb <= 64.0, "{memory_mb} MB");
-}
-
 /// All paths and routes of the log are distinct. Returns the peak memory of the command, plus the growth of the node's peak.
 /// The command's code is left out: it shares those pages with the node, and a debug build maps over 50 MB of them when idle.
 fn check_long_log(lines: usize, longest_line: usize) -> f64 {
@@ -241,4 +234,15 @@ fn check_long_log(lines: usize, longest_line: usize) -> f64 {
     let node_mb = node.memory_mb("VmHWM:") - before_mb;
     println!("{lines} lines in {:.1?}: command {command_mb:.1} MB, node +{node_mb:.1} MB", began.elapsed());
     command_mb + node_mb
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures the memory of the release program"]
+    fn a_million_lines_take_at_most_64_mb() {
+        let memory_mb = check_long_log(1_000_000, 100 << 20);
+        assert!(memory_mb <= 64.0, "{memory_mb} MB");
+    }
 }

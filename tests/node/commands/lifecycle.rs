@@ -4,7 +4,7 @@ use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Stdio;
 use std::sync::{Mutex, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -12,7 +12,6 @@ use crate::harness::backend::{Backend, read_head};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, settings_of};
 use crate::harness::signal::{self, Signal};
-use crate::harness::time_limits::in_time;
 
 /// Maximum time for each wait.
 const WAIT_MAX: Duration = Duration::from_secs(60);
@@ -205,14 +204,13 @@ fn a_declarative_configuration_survives_a_restart() {
 #[test]
 fn the_proxy_stays_closed_without_a_configuration() {
     let unused_port = free_address().port().to_string();
-    let mut node = Node::new([("database", "postgres"), ("pg_port", &unused_port)]);
+    // With a timeout of an hour, a write that waited for the database would get no response.
+    let mut node = Node::new([("database", "postgres"), ("pg_port", &unused_port), ("pg_timeout", "3600000")]);
     node.start();
     node.wait_for("the log does not name the reason", WAIT_MAX, |node| node.log().contains("the database is away"));
     assert_eq!(status(&node, node.status, "/status/ready"), Some(503));
     assert!(connect(node.proxy).is_err());
-    let start = Instant::now();
     assert_eq!(node.admin("POST", "/consumers", &json!({"username": "a"})).unwrap().status, 503);
-    assert!(in_time(start.elapsed(), Duration::from_secs(2)));
     assert_eq!(node.stop(WAIT_MAX), Some(0));
 }
 

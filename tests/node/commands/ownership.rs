@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::commands::command::check;
 use crate::harness::process::Node;
-use crate::harness::skip;
+use crate::harness::tools;
 
 /// A user without a name.
 const USER: u32 = 54_321;
@@ -24,43 +24,45 @@ fn refusal(node: &Node, arguments: &str) -> String {
     text
 }
 
-#[test]
-fn errors_name_the_owner_the_user_and_the_way_out() {
-    let mut node = Node::new([("database", "embedded")]);
-    let prefix = node.prefix().to_owned();
-    if fs::metadata(&prefix).unwrap().uid() != 0 {
-        return skip::without_root();
-    }
-    let Some(_) = skip::program("setpriv") else { return };
-    let names = |node: &Node, arguments: &str, file: &Path, way_out: &str| {
-        let (text, file) = (refusal(node, arguments), file.display());
-        let sentence =
-            format!("{file} belongs to user 0 (root), but tidegate runs as user {USER}: run '{way_out}' as root");
-        assert!(text.split("Error: ").nth(1).is_some_and(|error| error.contains(&sentence)), "{arguments}: {text}");
-    };
-    let chown_all = format!("chown -R {USER} {}", prefix.display());
+mod privileged {
+    use super::*;
 
-    fs::set_permissions(&prefix, Permissions::from_mode(0o700)).unwrap();
-    for arguments in ["start", "health", "stop", "reload", "config db_export -"] {
-        names(&node, arguments, &prefix, &chown_all);
-    }
-    fs::set_permissions(&prefix, Permissions::from_mode(0o755)).unwrap();
-    names(&node, "start", &prefix, &chown_all);
-    let inner = prefix.join("inner").display().to_string();
-    names(&node, &format!("prepare -p {inner}"), &prefix, &format!("install -d -o {USER} {inner}"));
+    #[test]
+    fn errors_name_the_owner_the_user_and_the_way_out() {
+        let mut node = Node::new([("database", "embedded")]);
+        let prefix = node.prefix().to_owned();
+        assert_eq!(fs::metadata(&prefix).unwrap().uid(), 0, "this test needs root");
+        tools::require(&["setpriv"]);
+        let names = |node: &Node, arguments: &str, file: &Path, way_out: &str| {
+            let (text, file) = (refusal(node, arguments), file.display());
+            let sentence =
+                format!("{file} belongs to user 0 (root), but tidegate runs as user {USER}: run '{way_out}' as root");
+            assert!(text.split("Error: ").nth(1).is_some_and(|error| error.contains(&sentence)), "{arguments}: {text}");
+        };
+        let chown_all = format!("chown -R {USER} {}", prefix.display());
 
-    let checked = refusal(&node, &format!("check -p {inner}"));
-    assert!(checked.contains(&format!("install -d -o {USER} {inner}")), "{checked}");
+        fs::set_permissions(&prefix, Permissions::from_mode(0o700)).unwrap();
+        for arguments in ["start", "health", "stop", "reload", "config db_export -"] {
+            names(&node, arguments, &prefix, &chown_all);
+        }
+        fs::set_permissions(&prefix, Permissions::from_mode(0o755)).unwrap();
+        names(&node, "start", &prefix, &chown_all);
+        let inner = prefix.join("inner").display().to_string();
+        names(&node, &format!("prepare -p {inner}"), &prefix, &format!("install -d -o {USER} {inner}"));
 
-    chown(&prefix, Some(USER), None).unwrap();
-    let file = prefix.join("kong.yml");
-    fs::write(&file, "_format_version: '3.0'").unwrap();
-    let warning = format!("tidegate runs as root, but the prefix {} belongs to user {USER}", prefix.display());
-    check(&node, "config db_import kong.yml", 0, "import successful", &warning);
-    fs::remove_file(file).unwrap();
-    for arguments in ["start", "config db_export -"] {
-        names(&node, arguments, &prefix.join("tidegate.redb"), &chown_all);
+        let checked = refusal(&node, &format!("check -p {inner}"));
+        assert!(checked.contains(&format!("install -d -o {USER} {inner}")), "{checked}");
+
+        chown(&prefix, Some(USER), None).unwrap();
+        let file = prefix.join("kong.yml");
+        fs::write(&file, "_format_version: '3.0'").unwrap();
+        let warning = format!("tidegate runs as root, but the prefix {} belongs to user {USER}", prefix.display());
+        check(&node, "config db_import kong.yml", 0, "import successful", &warning);
+        fs::remove_file(file).unwrap();
+        for arguments in ["start", "config db_export -"] {
+            names(&node, arguments, &prefix.join("tidegate.redb"), &chown_all);
+        }
+        node.start();
+        node.wait_for_log(&warning);
     }
-    node.start();
-    node.wait_for_log(&warning);
 }

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use crate::harness::process::{Node, START_LIMIT, program};
 use crate::harness::signal::{self, Signal};
-use crate::harness::skip;
+use crate::harness::tools;
 
 const NO_SETTINGS: [(&str, &str); 0] = [];
 /// Leaves the alternate screen, and shows the cursor.
@@ -20,14 +20,14 @@ struct TerminalSession {
 }
 
 impl TerminalSession {
-    fn start(node: &Node, line: &str) -> Option<Self> {
+    fn start(node: &Node, line: &str) -> Self {
         let output = node.prefix().join("terminal");
-        let mut command = Command::new(skip::program("script")?);
+        let mut command = Command::new(tools::program("script"));
         command.envs(node.command("").get_envs().filter_map(|(name, value)| Some((name, value?))));
         command.envs([("TERM", "xterm"), ("SHELL", "/bin/sh")]).env("PROGRAM", program()).current_dir(node.prefix());
         command.args(["-qefc", &format!("stty cols 80 rows 24; {line}; echo status $?; stty -a"), "/dev/null"]);
         let script = command.stdin(Stdio::piped()).stdout(File::create(&output).unwrap()).spawn().unwrap();
-        Some(Self { script, output })
+        Self { script, output }
     }
 
     /// Waits until the terminal has received `text`, and returns all that it has received.
@@ -50,7 +50,7 @@ fn top_restores_the_terminal_after_q_and_after_signals() {
     let mut node = Node::started(NO_SETTINGS);
     for ending in [None, Some(Signal::TERM), Some(Signal::HUP)] {
         let line = r#"sh -c 'echo $$ > top.pid; exec "$PROGRAM" top --window 900'"#;
-        let Some(mut session) = TerminalSession::start(&node, line) else { return };
+        let mut session = TerminalSession::start(&node, line);
         session.wait_for(&mut node, "REQ/S▼");
         node.get(node.proxy, "/").unwrap();
         session.wait_for(&mut node, "route)");
@@ -71,7 +71,7 @@ fn an_import_shows_its_progress_only_on_a_terminal() {
     std::fs::write(node.prefix().join("a.yml"), "_format_version: '3.0'\nconsumers: [{username: ann}]\n").unwrap();
     let output = node.command("config db_import a.yml").current_dir(node.prefix()).output().unwrap();
     assert!(output.stderr.starts_with(b"Imported 1 entities"), "{output:?}");
-    let Some(session) = TerminalSession::start(&node, r#""$PROGRAM" config db_import a.yml"#) else { return };
+    let session = TerminalSession::start(&node, r#""$PROGRAM" config db_import a.yml"#);
     let received = session.wait_for(&mut node, "status ");
     assert!(received.contains("writing 1 entities") && received.contains("status 0"), "{received:?}");
 }

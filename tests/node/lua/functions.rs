@@ -156,12 +156,10 @@ fn the_body_is_received_on_demand(gateway: &Gateway) {
     let body = format!(r#"{{"list":[],"padding":"{}"}}"#, "x".repeat(200_000));
     assert!(gateway.post("/bodies", &json, &body).text().ends_with("\r\n\r\n{\"list\":[]}"));
     assert!(gateway.post("/bodies?keep=1", &json, &body).text().ends_with(&body));
-    if curl::command().is_some() {
-        let url = format!("https://{}/bodies", gateway.node.proxytls);
-        let sent = curl::fetch(&url, &["-k", "--http2", "-F", "a=1", "-F", "padding=2"]);
-        let sent = sent.text();
-        assert!(sent.contains("name=\"a\"\r\n\r\n1\r\n") && !sent.contains("padding"), "{sent}");
-    }
+    let url = format!("https://{}/bodies", gateway.node.proxytls);
+    let sent = curl::fetch(&url, &["-k", "--http2", "-F", "a=1", "-F", "padding=2"]);
+    let sent = sent.text();
+    assert!(sent.contains("name=\"a\"\r\n\r\n1\r\n") && !sent.contains("padding"), "{sent}");
 }
 
 fn header_filter_replaces_a_buffered_response(gateway: &Gateway) {

@@ -21,7 +21,7 @@ use crate::harness::backend::{Backend, read_head};
 use crate::harness::fleet::{Fleet, PortForwarder, node_name};
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
-use crate::harness::{curl, skip};
+use crate::harness::{curl, tools};
 use crate::scenario::client::Client;
 
 const NAME: &str = "shop.test";
@@ -62,29 +62,25 @@ impl ValidationPort {
 }
 
 impl Pebble {
-    /// Starts an authority whose certificates are valid for `life_s`. Returns `None` if the test is skipped.
-    fn started(life_s: u64) -> Option<Self> {
-        Self::start(skip::program("pebble")?, life_s)
+    /// Starts an authority whose certificates are valid for `life_s`.
+    fn started(life_s: u64) -> Self {
+        Self::start(tools::program("pebble"), life_s)
     }
 
     /// Builds and starts a release with renewal information, and with the profile `shortlived`.
-    fn recent() -> Option<Self> {
+    fn recent() -> Self {
         let temporary = Path::new(env!("CARGO_TARGET_TMPDIR"));
         let (program, toolchain) = (temporary.join("pebble"), temporary.join("go-toolchain/bin/go"));
-        let mut build = Command::new(if toolchain.exists() { toolchain } else { skip::program("go")? });
+        let mut build = Command::new(if toolchain.exists() { toolchain } else { tools::program("go") });
         build.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/counterparts/go/pebble"));
         build.args(["build", "-buildvcs=false", "-o"]).arg(&program).arg("github.com/letsencrypt/pebble/v2/cmd/pebble");
         let built = build.output().unwrap();
-        if !built.status.success() {
-            skip::without_tool(&format!("Go cannot build Pebble: {}", String::from_utf8_lossy(&built.stderr)));
-            return None;
-        }
+        assert!(built.status.success(), "Go cannot build Pebble: {}", String::from_utf8_lossy(&built.stderr));
         Self::start(program, DAYS_90_S)
     }
 
-    fn start(program: PathBuf, life_s: u64) -> Option<Self> {
-        let dns_program = skip::program("pebble-challtestsrv")?;
-        curl::command()?;
+    fn start(program: PathBuf, life_s: u64) -> Self {
+        let dns_program = tools::program("pebble-challtestsrv");
         let (folder, port_80) = (tempfile::tempdir().unwrap(), Arc::<ValidationPort>::default());
         let port = port_80.clone();
         let forwarder = Backend::with_handler(move |client| _ = port.forward(client));
@@ -132,7 +128,7 @@ impl Pebble {
         }
         let root = curl::fetch(&format!("https://{management}/roots/0"), &[]);
         fs::write(pebble.folder.path().join("root.pem"), root.body).unwrap();
-        Some(pebble)
+        pebble
     }
 
     /// Returns the setting with which a node trusts Pebble's API.
@@ -159,7 +155,7 @@ impl Pebble {
 
     /// Whether curl accepts the certificate that a node serves for `name`, with Pebble's root alone.
     fn is_trusted(&self, node: &Node, name: &str) -> bool {
-        let (mut command, port) = (curl::command().unwrap(), node.proxytls.port());
+        let (mut command, port) = (curl::command(), node.proxytls.port());
         command.args([
             "--no-insecure",
             "--resolve",
@@ -235,101 +231,6 @@ fn five_nodes_make_one_order(pebble: &Pebble, settings: &[(String, String)], con
 const DAYS_90_S: u64 = 90 * 86_400;
 const SHORT_LIFE_S: u64 = 160 * 3_600;
 
-#[test]
-#[ignore = "waits until the nodes have lost the killed one"]
-fn five_nodes_without_a_shared_store_make_one_order() {
-    let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
-    five_nodes_make_one_order(&pebble, &[], |node| store_plugin(node, &pebble.plugin()));
-}
-
-#[test]
-#[ignore = "repeats the test with five nodes for another store"]
-fn five_nodes_with_postgres_make_one_order() {
-    let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
-    let settings = settings_of(&Server::shared().create_database());
-    five_nodes_make_one_order(&pebble, &settings, |node| store_plugin(node, &pebble.plugin()));
-}
-
-#[test]
-#[ignore = "repeats the test with five nodes for another store"]
-fn five_nodes_that_start_with_a_file_make_one_order() {
-    let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
-    let file = json!({"_format_version": "3.0", "plugins": [pebble.plugin()]}).to_string();
-    let settings = [("database".to_owned(), "off".to_owned()), ("declarative_config_string".to_owned(), file)];
-    five_nodes_make_one_order(&pebble, &settings, |_| {});
-}
-
-#[test]
-fn a_request_for_an_order_fails_only_during_an_outage_of_the_database() {
-    let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
-    let database = Server::shared().create_database();
-    let forwarder = PortForwarder::to(database.port);
-    let own = [("pg_port".to_owned(), forwarder.port.to_string()), pebble.trust()];
-    let mut node = Node::started([settings_of(&database), own.into()].concat());
-    pebble.port_80.lead_to([node.proxy]);
-    let mut plugin = pebble.plugin();
-    plugin["config"]["domains"] = json!(["*.test"]);
-    store_plugin(&node, &plugin);
-    forwarder.close();
-    let (status, text) = order(&node, NAME);
-    assert!(status == 500 && text.contains("database"), "{status}: {text}");
-    forwarder.open();
-    node.wait_for("the database stays unreachable", START_LIMIT, |node| {
-        node.admin_ok("GET", "/status", &Value::Null)["database"]["reachable"] == true
-    });
-    let target = format!("/acme?host={NAME}");
-    let response = Client::new(node.admin, false).request("POST", &target, &[], b"", START_LIMIT).unwrap();
-    assert_eq!(response.status, 201, "{}", response.text());
-}
-
-#[test]
-fn a_failure_is_reported_and_its_pause_survives_a_restart() {
-    let Some(pebble) = Pebble::started(DAYS_90_S) else { return };
-    let (mut node, stranger) = (Node::started([pebble.trust()]), Backend::responding_ok());
-    let get = |node: &Node, path: &str| node.get(node.admin, path).unwrap();
-    assert_eq!((get(&node, "/acme/certificates").status, order(&node, NAME).0), (404, 404));
-    pebble.port_80.lead_to([node.status]);
-    let plugin = node.admin_ok("POST", "/plugins", &pebble.plugin());
-    node.wait_for("the order does not fail", START_LIMIT, |node| state(node, NAME)["state"] == "failing");
-    let failed = state(&node, NAME);
-    assert!(failed["last_error"].as_str().unwrap().contains("Non-200 status"), "{failed}");
-    assert!(
-        get(&node, "/metrics")
-            .text()
-            .contains(&format!("tidegate_acme_failures{{host=\"{NAME}\",domain=\"{NAME}\"}} 1"))
-    );
-    assert!(get(&node, "/console/config/certificates").text().contains("the authority reports"));
-
-    node.restart_with("log_level", "info");
-    pebble.port_80.lead_to([node.proxy]);
-    assert_eq!(state(&node, NAME), failed);
-    let (status, text) = order(&node, NAME);
-    assert!(status == 500 && text.contains("please try again in"), "{text}");
-    assert_eq!([order(&node, "other.test").0, order(&node, "shop.test:80").0], [400, 400]);
-
-    // The failing name delays no other, and a certificate of the operator is left alone.
-    let own = rcgen::generate_simple_self_signed(["own.shop.test".to_owned()]).unwrap();
-    let own = json!({"cert": own.cert.pem(), "key": own.signing_key.serialize_pem(), "snis": ["own.shop.test"]});
-    node.admin_ok("POST", "/certificates", &own);
-    let hosts = ["api.shop.test", "own.shop.test", "*.wild.shop.test", "other.test"];
-    node.admin_ok("POST", "/services", &json!({"name": "s", "url": stranger.url()}));
-    node.admin_ok("POST", "/services/s/routes", &json!({"hosts": hosts}));
-    node.wait_for("the route gets no certificate", START_LIMIT, |node| pebble.is_trusted(node, hosts[0]));
-    assert_eq!((&state(&node, hosts[1])["state"], order(&node, hosts[1]).0), (&json!("own_certificate"), 400));
-    assert_eq!(pebble.totals(), (1, 2));
-
-    let config = json!({"config": {"fail_backoff_minutes": 0, "cert_type": "rsa", "rsa_key_size": 2048}});
-    node.admin_ok("PATCH", &format!("/plugins/{}", plugin["id"].as_str().unwrap()), &config);
-    node.wait_for("the name is not tried again", START_LIMIT, |node| pebble.is_trusted(node, NAME));
-    let shown = get(&node, &format!("/acme/certificates/{NAME}")).json().unwrap()["data"].take();
-    assert_eq!(
-        [&shown["pubkey_type"], &shown["valid"], &shown["last_error"]],
-        [&json!("rsaEncryption"), &json!(true), &Value::Null]
-    );
-    assert_eq!(get(&node, "/acme/certificates?invalid_only=true").json().unwrap(), json!({"data": []}));
-    assert_eq!(get(&node, &format!("/snis/{NAME}")).json().unwrap()["tags"], json!(["managed-by-acme"]));
-}
-
 /// Nothing in the sample is due, so the node does not call the authority that it names.
 #[test]
 fn accounts_orders_and_certificates_of_the_first_format_are_read() {
@@ -362,46 +263,150 @@ fn accounts_orders_and_certificates_of_the_first_format_are_read() {
     assert_eq!(node.get(node.proxy, &format!("/.well-known/acme-challenge/{token}")).unwrap().text(), value(key));
 }
 
-#[test]
-#[ignore = "builds Pebble"]
-fn orders_have_the_profile_and_advice_renews_beyond_the_weekly_limit() {
-    let Some(pebble) = Pebble::recent() else { return };
-    let (mut node, mut plugin) = (Node::started([pebble.trust()]), pebble.plugin());
-    pebble.port_80.lead_to([node.proxy]);
-    (plugin["config"]["profile"], plugin["config"]["fail_backoff_minutes"]) = (json!("short"), json!(0));
-    store_plugin(&node, &plugin);
-    let unknown = "the authority does not offer the profile \"short\": set profile to one of default, shortlived";
-    node.wait_for("the profile is not refused", START_LIMIT, |node| state(node, NAME)["last_error"] == unknown);
-    plugin["config"]["profile"] = json!("shortlived");
-    store_plugin(&node, &plugin);
-    while pebble.totals().1 < 4 {
-        order(&node, NAME);
+mod interop {
+    use super::*;
+
+    #[test]
+    #[ignore = "waits until the nodes have lost the killed one"]
+    fn five_nodes_without_a_shared_store_make_one_order() {
+        let pebble = Pebble::started(DAYS_90_S);
+        five_nodes_make_one_order(&pebble, &[], |node| store_plugin(node, &pebble.plugin()));
     }
-    let stored = |node: &Node| node.admin_ok("GET", "/certificates", &Value::Null)["data"][0]["cert"].take();
-    let fourth = stored(&node);
-    let read = ManagedCertificate::read(fourth.as_str().unwrap()).unwrap();
-    assert!((read.not_after_s - read.not_before_s).unsigned_abs().abs_diff(SHORT_LIFE_S) <= 1);
 
-    let window = json!({"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}});
-    let advice = json!({"Certificate": fourth, "ARIResponse": window.to_string()}).to_string();
-    assert_eq!(curl::fetch(&format!("https://{}/set-renewal-info/", pebble.management), &["-d", &advice]).status, 200);
-    node.admin_ok("PATCH", "/acme", &Value::Null);
-    node.wait_for("there is no renewal", START_LIMIT, |node| stored(node) != fourth);
-    assert_eq!(pebble.totals(), (1, 5));
-    assert!(pebble.log().contains("is a replacement of"), "{}", pebble.log());
-}
+    #[test]
+    #[ignore = "repeats the test with five nodes for another store"]
+    fn five_nodes_with_postgres_make_one_order() {
+        let pebble = Pebble::started(DAYS_90_S);
+        let settings = settings_of(&Server::shared().create_database());
+        five_nodes_make_one_order(&pebble, &settings, |node| store_plugin(node, &pebble.plugin()));
+    }
 
-#[test]
-#[ignore = "waits until half of a certificate's life has passed"]
-fn a_certificate_is_renewed_in_place_before_it_expires() {
-    let Some(pebble) = Pebble::started(20) else { return };
-    let mut node = Node::started([pebble.trust()]);
-    pebble.port_80.lead_to([node.proxy]);
-    node.admin_ok("POST", "/plugins", &pebble.plugin());
-    node.wait_for("there is no certificate", START_LIMIT, |node| state(node, NAME)["state"] == "valid");
-    let first = state(&node, NAME);
-    assert!(first["next_attempt_at"].as_i64() < first["expires_at"].as_i64(), "{first}");
-    node.wait_for("there is no renewal", START_LIMIT, |node| state(node, NAME)["expires_at"] != first["expires_at"]);
-    assert_eq!(node.admin_ok("GET", "/certificates", &Value::Null)["data"].as_array().unwrap().len(), 1);
-    assert_eq!(pebble.totals(), (1, 2));
+    #[test]
+    #[ignore = "repeats the test with five nodes for another store"]
+    fn five_nodes_that_start_with_a_file_make_one_order() {
+        let pebble = Pebble::started(DAYS_90_S);
+        let file = json!({"_format_version": "3.0", "plugins": [pebble.plugin()]}).to_string();
+        let settings = [("database".to_owned(), "off".to_owned()), ("declarative_config_string".to_owned(), file)];
+        five_nodes_make_one_order(&pebble, &settings, |_| {});
+    }
+
+    #[test]
+    fn a_request_for_an_order_fails_only_during_an_outage_of_the_database() {
+        let pebble = Pebble::started(DAYS_90_S);
+        let database = Server::shared().create_database();
+        let forwarder = PortForwarder::to(database.port);
+        let own = [("pg_port".to_owned(), forwarder.port.to_string()), pebble.trust()];
+        let mut node = Node::started([settings_of(&database), own.into()].concat());
+        pebble.port_80.lead_to([node.proxy]);
+        let mut plugin = pebble.plugin();
+        plugin["config"]["domains"] = json!(["*.test"]);
+        store_plugin(&node, &plugin);
+        forwarder.close();
+        let (status, text) = order(&node, NAME);
+        assert!(status == 500 && text.contains("database"), "{status}: {text}");
+        forwarder.open();
+        node.wait_for("the database stays unreachable", START_LIMIT, |node| {
+            node.admin_ok("GET", "/status", &Value::Null)["database"]["reachable"] == true
+        });
+        let target = format!("/acme?host={NAME}");
+        let response = Client::new(node.admin, false).request("POST", &target, &[], b"", START_LIMIT).unwrap();
+        assert_eq!(response.status, 201, "{}", response.text());
+    }
+
+    #[test]
+    fn a_failure_is_reported_and_its_pause_survives_a_restart() {
+        let pebble = Pebble::started(DAYS_90_S);
+        let (mut node, stranger) = (Node::started([pebble.trust()]), Backend::responding_ok());
+        let get = |node: &Node, path: &str| node.get(node.admin, path).unwrap();
+        assert_eq!((get(&node, "/acme/certificates").status, order(&node, NAME).0), (404, 404));
+        pebble.port_80.lead_to([node.status]);
+        let plugin = node.admin_ok("POST", "/plugins", &pebble.plugin());
+        node.wait_for("the order does not fail", START_LIMIT, |node| state(node, NAME)["state"] == "failing");
+        let failed = state(&node, NAME);
+        assert!(failed["last_error"].as_str().unwrap().contains("Non-200 status"), "{failed}");
+        assert!(
+            get(&node, "/metrics")
+                .text()
+                .contains(&format!("tidegate_acme_failures{{host=\"{NAME}\",domain=\"{NAME}\"}} 1"))
+        );
+        assert!(get(&node, "/console/config/certificates").text().contains("the authority reports"));
+
+        node.restart_with("log_level", "info");
+        pebble.port_80.lead_to([node.proxy]);
+        assert_eq!(state(&node, NAME), failed);
+        let (status, text) = order(&node, NAME);
+        assert!(status == 500 && text.contains("please try again in"), "{text}");
+        assert_eq!([order(&node, "other.test").0, order(&node, "shop.test:80").0], [400, 400]);
+
+        // The failing name delays no other, and a certificate of the operator is left alone.
+        let own = rcgen::generate_simple_self_signed(["own.shop.test".to_owned()]).unwrap();
+        let own = json!({"cert": own.cert.pem(), "key": own.signing_key.serialize_pem(), "snis": ["own.shop.test"]});
+        node.admin_ok("POST", "/certificates", &own);
+        let hosts = ["api.shop.test", "own.shop.test", "*.wild.shop.test", "other.test"];
+        node.admin_ok("POST", "/services", &json!({"name": "s", "url": stranger.url()}));
+        node.admin_ok("POST", "/services/s/routes", &json!({"hosts": hosts}));
+        node.wait_for("the route gets no certificate", START_LIMIT, |node| pebble.is_trusted(node, hosts[0]));
+        assert_eq!((&state(&node, hosts[1])["state"], order(&node, hosts[1]).0), (&json!("own_certificate"), 400));
+        assert_eq!(pebble.totals(), (1, 2));
+
+        let config = json!({"config": {"fail_backoff_minutes": 0, "cert_type": "rsa", "rsa_key_size": 2048}});
+        node.admin_ok("PATCH", &format!("/plugins/{}", plugin["id"].as_str().unwrap()), &config);
+        node.wait_for("the name is not tried again", START_LIMIT, |node| pebble.is_trusted(node, NAME));
+        let shown = get(&node, &format!("/acme/certificates/{NAME}")).json().unwrap()["data"].take();
+        assert_eq!(
+            [&shown["pubkey_type"], &shown["valid"], &shown["last_error"]],
+            [&json!("rsaEncryption"), &json!(true), &Value::Null]
+        );
+        assert_eq!(get(&node, "/acme/certificates?invalid_only=true").json().unwrap(), json!({"data": []}));
+        assert_eq!(get(&node, &format!("/snis/{NAME}")).json().unwrap()["tags"], json!(["managed-by-acme"]));
+    }
+
+    #[test]
+    #[ignore = "builds Pebble"]
+    fn orders_have_the_profile_and_advice_renews_beyond_the_weekly_limit() {
+        let pebble = Pebble::recent();
+        let (mut node, mut plugin) = (Node::started([pebble.trust()]), pebble.plugin());
+        pebble.port_80.lead_to([node.proxy]);
+        (plugin["config"]["profile"], plugin["config"]["fail_backoff_minutes"]) = (json!("short"), json!(0));
+        store_plugin(&node, &plugin);
+        let unknown = "the authority does not offer the profile \"short\": set profile to one of default, shortlived";
+        node.wait_for("the profile is not refused", START_LIMIT, |node| state(node, NAME)["last_error"] == unknown);
+        plugin["config"]["profile"] = json!("shortlived");
+        store_plugin(&node, &plugin);
+        while pebble.totals().1 < 4 {
+            order(&node, NAME);
+        }
+        let stored = |node: &Node| node.admin_ok("GET", "/certificates", &Value::Null)["data"][0]["cert"].take();
+        let fourth = stored(&node);
+        let read = ManagedCertificate::read(fourth.as_str().unwrap()).unwrap();
+        assert!((read.not_after_s - read.not_before_s).unsigned_abs().abs_diff(SHORT_LIFE_S) <= 1);
+
+        let window = json!({"suggestedWindow": {"start": "2020-01-01T00:00:00Z", "end": "2020-01-02T00:00:00Z"}});
+        let advice = json!({"Certificate": fourth, "ARIResponse": window.to_string()}).to_string();
+        assert_eq!(
+            curl::fetch(&format!("https://{}/set-renewal-info/", pebble.management), &["-d", &advice]).status,
+            200
+        );
+        node.admin_ok("PATCH", "/acme", &Value::Null);
+        node.wait_for("there is no renewal", START_LIMIT, |node| stored(node) != fourth);
+        assert_eq!(pebble.totals(), (1, 5));
+        assert!(pebble.log().contains("is a replacement of"), "{}", pebble.log());
+    }
+
+    #[test]
+    #[ignore = "waits until half of a certificate's life has passed"]
+    fn a_certificate_is_renewed_in_place_before_it_expires() {
+        let pebble = Pebble::started(20);
+        let mut node = Node::started([pebble.trust()]);
+        pebble.port_80.lead_to([node.proxy]);
+        node.admin_ok("POST", "/plugins", &pebble.plugin());
+        node.wait_for("there is no certificate", START_LIMIT, |node| state(node, NAME)["state"] == "valid");
+        let first = state(&node, NAME);
+        assert!(first["next_attempt_at"].as_i64() < first["expires_at"].as_i64(), "{first}");
+        node.wait_for("there is no renewal", START_LIMIT, |node| {
+            state(node, NAME)["expires_at"] != first["expires_at"]
+        });
+        assert_eq!(node.admin_ok("GET", "/certificates", &Value::Null)["data"].as_array().unwrap().len(), 1);
+        assert_eq!(pebble.totals(), (1, 2));
+    }
 }

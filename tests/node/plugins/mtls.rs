@@ -10,11 +10,12 @@ use rcgen::{CertificateParams, DnType, DnValue, KeyPair};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 use tidegate_core::plugin::exchange::client_certificate::ClientCertificate;
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::process::{Node, START_LIMIT};
-use crate::harness::{curl, skip};
+use crate::harness::{curl, tools};
 use crate::scenario::client::Response;
 
 const MISSING: &str = "No required TLS certificate was sent";
@@ -173,7 +174,7 @@ fn assert_refused(response: &Response, status: u16, message: &str) {
 
 #[test]
 fn clients_are_identified_by_their_certificates() {
-    let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
+    tools::require(&["openssl"]);
     let (temporary, service) = (tempfile::tempdir().unwrap(), Backend::responding_ok());
     let (folder, list) = (temporary.path(), temporary.path().join("list.pem"));
     let hold = Arc::new(Mutex::new(()));
@@ -259,18 +260,30 @@ fn clients_are_identified_by_their_certificates() {
 
 #[test]
 fn chains_get_the_verdicts_of_openssl() {
-    compare_verdicts(CHAINS);
+    let service = Backend::responding_ok();
+    let (node, temporary) = compare_verdicts(CHAINS, &service);
+    let folder = temporary.path();
+
+    // The node can also present such a certificate.
+    let number = CHAINS.iter().position(|(_, _, extensions, _)| *extensions == CRITICAL_POLICY).unwrap();
+    let [cert, key] =
+        ["pem", "key"].map(|end| std::fs::read_to_string(folder.join(format!("{number}.{end}"))).unwrap());
+    node.admin_ok("POST", "/certificates", &json!({"cert": cert, "key": key, "snis": ["own.test"]}));
+    let clients = TlsClients { node: &node, folder };
+    assert!(clients.openssl("own.test", "").contains(&format!("{number}-1")));
+    assert_eq!(clients.curl("own.test", &number.to_string(), &["--tls-max", "1.2"]).status, 200);
 }
 
 #[test]
 #[ignore = "makes more than a hundred certificates"]
 fn rare_chains_get_the_verdicts_of_openssl() {
-    compare_verdicts(RARE_CHAINS);
+    compare_verdicts(RARE_CHAINS, &Backend::responding_ok());
 }
 
-fn compare_verdicts(chains: &[Chain]) {
-    let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
-    let (temporary, service) = (tempfile::tempdir().unwrap(), Backend::responding_ok());
+/// Returns the node, and the folder with the files `NUMBER.pem` and `NUMBER.key` of each chain.
+fn compare_verdicts(chains: &[Chain], service: &Backend) -> (Node, TempDir) {
+    tools::require(&["openssl"]);
+    let temporary = tempfile::tempdir().unwrap();
     let (folder, node) = (temporary.path(), Node::started([("database", "embedded")]));
     let mut roots = Vec::new();
     for (number, (authorities, subject, extensions, _)) in chains.iter().enumerate() {
@@ -289,7 +302,7 @@ fn compare_verdicts(chains: &[Chain]) {
         roots.push(store_authority(&node, &folder.join(format!("{number}-0.pem"))));
     }
     let config = json!({"ca_certificates": roots, "skip_consumer_lookup": true});
-    protect(&node, &service, &config);
+    protect(&node, service, &config);
     for (number, case @ (.., is_valid)) in chains.iter().enumerate() {
         let arguments =
             format!("verify -purpose sslclient -CAfile {number}-0.pem -untrusted {number}.pem {number}.pem");
@@ -298,19 +311,12 @@ fn compare_verdicts(chains: &[Chain]) {
         let status = TlsClients { node: &node, folder }.curl("a.test", &number.to_string(), &version).status;
         assert_eq!((verified.status.success(), status), (*is_valid, if *is_valid { 200 } else { 401 }), "{case:?}");
     }
-    // The node can also present such a certificate.
-    let Some(number) = chains.iter().position(|(_, _, extensions, _)| *extensions == CRITICAL_POLICY) else { return };
-    let [cert, key] =
-        ["pem", "key"].map(|end| std::fs::read_to_string(folder.join(format!("{number}.{end}"))).unwrap());
-    node.admin_ok("POST", "/certificates", &json!({"cert": cert, "key": key, "snis": ["own.test"]}));
-    let clients = TlsClients { node: &node, folder };
-    assert!(clients.openssl("own.test", "").contains(&format!("{number}-1")));
-    assert_eq!(clients.curl("own.test", &number.to_string(), &["--tls-max", "1.2"]).status, 200);
+    (node, temporary)
 }
 
 #[test]
 fn names_are_printed_as_by_openssl() {
-    let Some(_) = skip::program("openssl") else { return };
+    tools::require(&["openssl"]);
     let (temporary, mut params) = (tempfile::tempdir().unwrap(), CertificateParams::default());
     let values = [
         DnValue::Utf8String("#Ä, +\"\\<>;=/\n\x7f ".to_owned()),
@@ -367,7 +373,7 @@ printf '[delta]\n2.5.29.27=critical,ASN1:INTEGER:1\n' >> ca.cnf
 touch index
 list() { openssl ca -config ca.cnf -gencrl -crldays 1 -md $1; }
 "#;
-    let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
+    tools::require(&["openssl"]);
     let (temporary, service) = (tempfile::tempdir().unwrap(), Backend::responding_ok());
     let (folder, files) = (temporary.path(), temporary.path().to_owned());
     let lists = Backend::with_handler(move |mut stream| {
@@ -407,7 +413,7 @@ list() { openssl ca -config ca.cnf -gencrl -crldays 1 -crl_lastupdate $(date -u 
 list '2 hours' ahead.pem; list '1 hour ago' once-ahead.pem
 openssl ca -config ca.cnf -revoke ann.pem; list '2 hours ago' revoking.pem
 "#;
-    let (Some(_), Some(_)) = (curl::command(), skip::program("openssl")) else { return };
+    tools::require(&["openssl"]);
     let temporary = tempfile::tempdir().unwrap();
     let folder = temporary.path();
     let served = folder.join("list.pem");

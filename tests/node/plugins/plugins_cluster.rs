@@ -4,12 +4,12 @@
 use std::io::{BufReader, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::fleet::{Fleet, time_limit};
+use crate::harness::fleet::Fleet;
 use crate::harness::relay::Link;
 use crate::scenario::client::{Client, Response};
 
@@ -43,17 +43,13 @@ fn send(fleet: &Fleet, node: usize, method: &str, target: &str, headers: &[(&str
     client.request(method, target, &headers, body.as_bytes(), WAIT_MAX).unwrap_or_else(|error| panic!("{}", error.text))
 }
 
-/// Waits until a request to node 1 succeeds, and checks that this took at most `ACTIVE_MS_MAX`.
-fn assert_soon_active(fleet: &Fleet, what: &str, mut succeeds: impl FnMut() -> bool) {
-    let start = Instant::now();
-    fleet.until_within(WAIT_MAX, what, |_| succeeds());
-    let took = start.elapsed();
-    println!("{what}: active on the other node after {took:?}");
-    assert!(took <= time_limit(ACTIVE_MS_MAX), "{what}: {took:?}");
-}
-
 #[test]
 fn tokens_and_sessions_of_one_node_are_valid_on_the_others() {
+    share_a_token_and_a_session();
+}
+
+/// Returns the times until an access token and a session of one node are valid on another.
+fn share_a_token_and_a_session() -> [Duration; 2] {
     let backend = Backend::responding_ok();
     let anonymous = json!({"username": "nobody", "id": "5f0cbb13-6b5c-4e0a-9d1e-0d7b1f2a7f10"});
     let fleet = start_fleet(
@@ -97,14 +93,17 @@ fn tokens_and_sessions_of_one_node_are_valid_on_the_others() {
         client.request("POST", "/oauth2/token", &form, body, WAIT_MAX).unwrap_or_else(|error| panic!("{}", error.text));
     assert_eq!(issued.status, 200, "{}", issued.text());
     let authorization = format!("Bearer {}", issued.json().unwrap()["access_token"].as_str().unwrap());
-    assert_soon_active(&fleet, "an access token", || {
+    let token_took = fleet.until("the other node refuses the access token", |_| {
         consumer_on_node_1(("Authorization", &authorization)).as_deref() == Some("ann")
     });
 
     let started = send(&fleet, 0, "GET", "/", &[("apikey", "key-of-ann")], "");
     let cookie = started.header("set-cookie").expect("a session cookie").split(';').next().unwrap().to_owned();
-    assert_soon_active(&fleet, "a session", || consumer_on_node_1(("Cookie", &cookie)).as_deref() == Some("ann"));
+    let session_took = fleet.until("the other node refuses the session", |_| {
+        consumer_on_node_1(("Cookie", &cookie)).as_deref() == Some("ann")
+    });
     assert_eq!(consumer_on_node_1(("Cookie", "session=forged")).as_deref(), Some("nobody"));
+    [token_took, session_took]
 }
 
 #[test]
@@ -146,4 +145,16 @@ fn a_response_limit_holds_for_five_nodes_together() {
     println!("response-ratelimiting, day={LIMIT}: {admitted} admitted on {NODES} nodes with a round trip of 150 ms");
     // Some requests were admitted while the fleet started.
     assert!((LIMIT - LIMIT / 100 - SETUP_REQUESTS_MAX..=LIMIT + LIMIT / 100).contains(&admitted), "{admitted}");
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures a duration of the release program"]
+    fn tokens_and_sessions_are_valid_on_another_node_within_one_trip_and_100_ms() {
+        let times = share_a_token_and_a_session();
+        println!("an access token and a session are valid on the other node after {times:?}");
+        assert!(times.iter().all(|took| *took <= Duration::from_millis(ACTIVE_MS_MAX)), "{times:?}");
+    }
 }

@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::fleet::{Fleet, time_limit};
-use crate::harness::process::{Node, free_address, other_program};
-use crate::harness::skip;
+use crate::harness::fleet::Fleet;
+use crate::harness::process::{Node, free_address};
 use crate::harness::time_limits::in_time;
+use crate::harness::tools;
 use crate::scenario::client::Client;
 
 const NODES: usize = 2;
@@ -45,12 +45,12 @@ impl Prometheus {
         });
         let file = folder.path().join("prometheus.yml");
         fs::write(&file, config.to_string()).unwrap();
-        let mut command = Command::new("prometheus");
+        let mut command = Command::new(tools::program("prometheus"));
         command.arg(format!("--config.file={}", file.display()));
         command.arg(format!("--storage.tsdb.path={}", folder.path().join("data").display()));
         command.arg(format!("--web.listen-address={address}"));
         command.args(["--enable-feature=exemplar-storage", "--log.level=error"]).stdin(Stdio::null());
-        let child = command.spawn().expect("the Debian package `prometheus` is installed");
+        let child = command.spawn().unwrap();
         Self { child, client: Client::new(address, false), _folder: folder }
     }
 
@@ -161,56 +161,6 @@ fn configure(fleet: &Fleet, backend: &Backend) {
     }
 }
 
-#[test]
-fn the_alert_rules_are_valid_and_pass_their_tests() {
-    let Some(promtool) = skip::program("promtool") else { return };
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/prometheus");
-    for arguments in [["check", "rules", "alerts.yml"], ["test", "rules", "alerts_test.yml"]] {
-        let output = Command::new(&promtool).args(arguments).current_dir(&folder).output().unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(output.status.success() && !text.contains("FAILED"), "promtool {arguments:?}: {text}");
-    }
-}
-
-#[test]
-fn all_queries_of_the_dashboards_have_results() {
-    let backend = Backend::responding_ok();
-    let settings = [("tracing_instrumentations", "all"), ("tracing_sampling_rate", "1")];
-    let fleet =
-        Fleet::start(NODES, |_| settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect());
-    configure(&fleet, &backend);
-    let mut prometheus = Prometheus::start(&fleet);
-    let mut clients: Vec<_> = fleet.nodes.iter().map(|node| Client::new(node.proxy, false)).collect();
-    let mut queries = [queries_of_kong(), queries_of_dashboards()].concat();
-    if let Ok(file) = std::env::var(QUERIES) {
-        queries.extend(fs::read_to_string(file).unwrap().lines().map(str::to_owned));
-    }
-    let count = queries.len();
-    let (start, mut next_query) = (Instant::now(), Duration::ZERO);
-    while !queries.is_empty() {
-        assert!(in_time(start.elapsed(), WAIT_MAX), "no results of {queries:#?}");
-        let key = [("apikey".to_owned(), "secret".to_owned())];
-        for client in &mut clients {
-            let response = client.request("GET", "/", &key, b"", WAIT_MAX).unwrap();
-            assert!(matches!(response.status, 200 | 429), "{}: {}", response.status, response.text());
-        }
-        // Answers change only once per second.
-        if start.elapsed() >= next_query {
-            queries.retain(|query| !prometheus.has_data(query));
-            next_query = start.elapsed() + Duration::from_secs(1);
-        }
-        thread::sleep(Duration::from_millis(5));
-    }
-    println!("{count} queries have results");
-
-    let mut exemplars = Value::Null;
-    fleet.until_within(WAIT_MAX, "there are no trace ids", |_| {
-        let arguments = [("query", "kong_request_latency_ms_bucket"), ("start", "0"), ("end", "9999999999")];
-        exemplars = prometheus.get("/api/v1/query_exemplars", &arguments);
-        exemplars[0]["exemplars"][0]["labels"]["trace_id"].as_str().is_some_and(|id| id.len() == 32)
-    });
-}
-
 /// Starts a backend that responds with the status at the end of the path.
 fn backend_with_statuses() -> Backend {
     Backend::with_handler(|mut stream| {
@@ -226,10 +176,13 @@ fn backend_with_statuses() -> Backend {
 }
 
 #[test]
-fn many_series_are_read_quickly_and_with_little_memory() {
+fn many_series_are_read_with_little_memory() {
+    read_many_series(200);
+}
+
+/// Checks the number of series and the memory for their page. Returns the time that reading the page took.
+fn read_many_series(routes: usize) -> Duration {
     const CLIENTS: usize = 8;
-    // A debug build would need minutes for all routes.
-    let routes = if other_program().is_some() { 10_000 } else { 200 };
     let backend = backend_with_statuses();
     let flags = json!({ "per_consumer": true, "status_code_metrics": true });
     let route = |number| json!({ "name": format!("route-{number}"), "paths": [format!("/{number}/")] });
@@ -263,5 +216,71 @@ fn many_series_are_read_quickly_and_with_little_memory() {
     let series = page.text().lines().filter(|line| line.starts_with("kong_http_requests_total{")).count();
     println!("{series} series, {} bytes, {took:?}, {grown:.0} MB more", page.body.len());
     assert_eq!(series, routes * STATUSES);
-    assert!(took <= time_limit(300) && grown <= 40.0, "{took:?}, {grown} MB more");
+    assert!(grown <= 40.0, "{grown} MB more");
+    took
+}
+
+mod interop {
+    use super::*;
+
+    #[test]
+    fn the_alert_rules_are_valid_and_pass_their_tests() {
+        let promtool = tools::program("promtool");
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/prometheus");
+        for arguments in [["check", "rules", "alerts.yml"], ["test", "rules", "alerts_test.yml"]] {
+            let output = Command::new(&promtool).args(arguments).current_dir(&folder).output().unwrap();
+            let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+            assert!(output.status.success() && !text.contains("FAILED"), "promtool {arguments:?}: {text}");
+        }
+    }
+
+    #[test]
+    fn all_queries_of_the_dashboards_have_results() {
+        let backend = Backend::responding_ok();
+        let settings = [("tracing_instrumentations", "all"), ("tracing_sampling_rate", "1")];
+        let fleet =
+            Fleet::start(NODES, |_| settings.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect());
+        configure(&fleet, &backend);
+        let mut prometheus = Prometheus::start(&fleet);
+        let mut clients: Vec<_> = fleet.nodes.iter().map(|node| Client::new(node.proxy, false)).collect();
+        let mut queries = [queries_of_kong(), queries_of_dashboards()].concat();
+        if let Ok(file) = std::env::var(QUERIES) {
+            queries.extend(fs::read_to_string(file).unwrap().lines().map(str::to_owned));
+        }
+        let count = queries.len();
+        let (start, mut next_query) = (Instant::now(), Duration::ZERO);
+        while !queries.is_empty() {
+            assert!(in_time(start.elapsed(), WAIT_MAX), "no results of {queries:#?}");
+            let key = [("apikey".to_owned(), "secret".to_owned())];
+            for client in &mut clients {
+                let response = client.request("GET", "/", &key, b"", WAIT_MAX).unwrap();
+                assert!(matches!(response.status, 200 | 429), "{}: {}", response.status, response.text());
+            }
+            // Answers change only once per second.
+            if start.elapsed() >= next_query {
+                queries.retain(|query| !prometheus.has_data(query));
+                next_query = start.elapsed() + Duration::from_secs(1);
+            }
+            thread::sleep(Duration::from_millis(5));
+        }
+        println!("{count} queries have results");
+
+        let mut exemplars = Value::Null;
+        fleet.until_within(WAIT_MAX, "there are no trace ids", |_| {
+            let arguments = [("query", "kong_request_latency_ms_bucket"), ("start", "0"), ("end", "9999999999")];
+            exemplars = prometheus.get("/api/v1/query_exemplars", &arguments);
+            exemplars[0]["exemplars"][0]["labels"]["trace_id"].as_str().is_some_and(|id| id.len() == 32)
+        });
+    }
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures a duration of the release program"]
+    fn the_series_of_10_000_routes_are_read_within_300_ms() {
+        let took = read_many_series(10_000);
+        assert!(took <= Duration::from_millis(300), "{took:?}");
+    }
 }

@@ -45,7 +45,6 @@ fn caching_node(backend: &Backend) -> (Node, SocketAddr) {
 
 #[test]
 fn a_stored_response_equals_that_of_the_service_behind_other_plugins() {
-    let Some(_) = curl::command() else { return };
     let backend = Backend::with_handler(|mut stream| {
         let Some(request) = read_head(&mut BufReader::new(stream.try_clone().unwrap())) else { return };
         let seen: Vec<_> =

@@ -132,7 +132,6 @@ fn variables_of_the_request_and_its_connection() {
     let third = check(&node, "proxied", &json!({"proxy_protocol_addr": "192.0.2.3", "pipe": "."}));
     assert_ne!(third["connection"], first["connection"]);
 
-    let Some(_) = curl::command() else { return };
     let (port, cipher) = (tls.port(), "TLS_AES_128_GCM_SHA256");
     let arguments = ["--http2", "--tls13-ciphers", cipher, "--resolve", &format!("a.test:{port}:127.0.0.1")];
     curl::fetch(&format!("https://a.test:{port}/?case=tls"), &arguments);
@@ -204,7 +203,6 @@ fn variables_of_forwarding_and_completion() {
     cut.write_all(get("/api?case=cut", "").as_bytes()).unwrap();
     check(&node, "cut", &json!({"request_completion": ""}));
 
-    let Some(_) = curl::command() else { return };
     for (case, method) in [("tls", "--get"), ("head", "--head")] {
         curl::fetch(&format!("https://{}/api?case={case}", node.proxytls), &["--http2", method]);
         check(&node, case, &json!({"request_completion": "OK", "ssl_client_verify": "NONE", "ssl_client_s_dn": ""}));
@@ -243,7 +241,7 @@ fn status_444_of_a_plugin_is_logged_and_not_sent() {
     assert_eq!(send(node.proxy, "GET /api?case=closed HTTP/1.1\r\nHost: a\r\n\r\n"), b"");
     check(&node, "closed", &json!({"status": "444", "bytes_sent": "0"}));
 
-    let Some(mut curl) = curl::command() else { return };
+    let mut curl = curl::command();
     let output = curl.args(["--http2", "--include", &format!("https://{}/api", node.proxytls)]).output().unwrap();
     assert!(!output.status.success() && output.stdout.is_empty(), "{output:?}");
 }

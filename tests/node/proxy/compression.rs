@@ -68,143 +68,9 @@ fn is_compressed(response: &Response) -> bool {
     response.header("content-encoding") == Some("gzip")
 }
 
-/// Checks that the node and nginx respond alike to each request, and whether the response is compressed.
-fn check(directives: Directives<'_>, cases: &[(&[&str], bool)]) {
-    let backend = backend();
-    let Some(nginx) = curl::command().and_then(|_| Nginx::start(&[backend.address], directives)) else { return };
-    let node = node(&backend, directives, &[]);
-    for (items, expected) in cases {
-        let [ours, theirs] = [node.proxy, nginx.address].map(|address| fetch(&format!("http://{address}/"), items));
-        for name in ["content-encoding", "content-length", "vary", "etag", "accept-ranges"] {
-            let members = |response: &Response| -> BTreeSet<String> {
-                response.header(name).into_iter().flat_map(|list| list.split(", ")).map(str::to_owned).collect()
-            };
-            assert_eq!(members(&ours), members(&theirs), "{name} of {items:?}");
-        }
-        assert_eq!((ours.status, is_compressed(&ours)), (theirs.status, *expected), "{items:?}");
-        assert!(ours.body == theirs.body, "{items:?}");
-    }
-}
-
-#[test]
-fn compression_is_off_by_default() {
-    check(&[("gzip_types", "*"), ("gzip_vary", "on")], &[(&[], false)]);
-}
-
-#[test]
-fn the_defaults_are_those_of_nginx() {
-    check(
-        &[("gzip", "on")],
-        &[
-            (&[], true),
-            (&["--head"], true),
-            (&["--head", "X-Length: 19"], false),
-            (&["--http1.0"], false),
-            (&["Via: 1.1 other"], false),
-            (&["X-Length: 19"], false),
-            (&["X-Length: 20"], true),
-            (&["X-Length: 1", "X-Unframed: 1"], true),
-            (&["X-Length: 0", "X-Unframed: 1"], true),
-            (&["X-Length: 3000000"], true),
-            (&["X-Status: 403"], true),
-            (&["X-Status: 404"], true),
-            (&["X-Status: 201"], false),
-            (&["X-Status: 204", "X-Unframed: 1"], false),
-            (&["X-Status: 206"], false),
-            (&["X-Status: 304", "X-Unframed: 1"], false),
-            (&["X-Status: 500"], false),
-            (&["X-Head: Content-Type: TEXT/html; charset=utf-8"], true),
-            (&["X-Head: Content-Type: application/json"], false),
-            (&["X-Head: X-No-Type: 1"], false),
-            (&["X-Head: Content-Type: text/html|Content-Encoding: identity"], false),
-            (&["X-Head: Content-Type: text/html|ETag: \"a\"|Accept-Ranges: bytes"], true),
-            (&["X-Head: Content-Type: text/html|ETag: W/\"a\""], true),
-            (&["X-Head: Content-Type: text/html|ETag: a"], true),
-            (&["X-Head: Content-Type: text/html|ETag: \"a\"|Accept-Ranges: bytes", "Accept-Encoding:"], false),
-        ],
-    );
-}
-
-#[test]
-fn accept_encoding_is_read_as_nginx_reads_it() {
-    check(
-        &[("gzip", "on"), ("gzip_vary", "on")],
-        &[
-            (&["Accept-Encoding:"], false),
-            (&["Accept-Encoding: br, GZip , deflate"], true),
-            (&["Accept-Encoding: br;q=0,gzip"], true),
-            (&["Accept-Encoding: gzip;q=0.001"], true),
-            (&["Accept-Encoding: gzip ; Q=1.000, br"], true),
-            (&["Accept-Encoding: gzip;q=1"], true),
-            (&["Accept-Encoding: gzip;q=0"], false),
-            (&["Accept-Encoding: gzip;q=0.000, br"], false),
-            (&["Accept-Encoding: gzip;q=1.5"], false),
-            (&["Accept-Encoding: gzip;q=0.0001"], false),
-            (&["Accept-Encoding: gzip;level=1"], false),
-            (&["Accept-Encoding: x-gzip, gzipped"], false),
-            (&["Accept-Encoding: *"], false),
-            (&["X-Head: Content-Type: text/html|Vary: Origin"], true),
-            (&["X-Head: Content-Type: image/png"], false),
-        ],
-    );
-}
-
-#[test]
-fn the_directives_select_types_lengths_versions_and_clients() {
-    check(
-        &[
-            ("gzip", "on"),
-            ("gzip_types", "text/css Application/JSON"),
-            ("gzip_comp_level", "9"),
-            ("gzip_min_length", "512"),
-            ("gzip_http_version", "1.0"),
-            ("gzip_proxied", "any"),
-            ("gzip_disable", r#"msie6 "old client [1-3]\.(?!.*patched)""#),
-        ],
-        &[
-            (&[], true),
-            (&["X-Head: Content-Type: application/json"], true),
-            (&["X-Head: Content-Type: application/json-seq"], false),
-            (&["X-Length: 511"], false),
-            (&["--http1.0"], true),
-            (&["Via: 1.1 other"], true),
-            (&["User-Agent: Old Client 2.0"], false),
-            (&["User-Agent: Old Client 2.0 patched"], true),
-            (&["User-Agent: Mozilla/4.0 (compatible; MSIE 6.0; Windows NT 5.1)"], false),
-            (&["User-Agent: Mozilla/4.0 (compatible; MSIE 6.0; Windows NT 5.1; SV1)"], true),
-        ],
-    );
-}
-
-#[test]
-fn a_quoted_pattern_with_a_blank_stays_one_pattern() {
-    check(
-        &[("gzip", "on"), ("gzip_disable", r#""MSIE [1-6]\.""#)],
-        &[(&["User-Agent: Mozilla/5.0 Firefox/130.0"], true), (&["User-Agent: Mozilla/4.0 (MSIE 6.0)"], false)],
-    );
-}
-
-#[test]
-fn requests_through_proxies_follow_gzip_proxied() {
-    const VIA: &str = "Via: 1.1 other";
-    check(
-        &[("gzip", "on"), ("gzip_types", "*"), ("gzip_proxied", "expired no-store private auth no_etag")],
-        &[
-            (&[VIA, "X-Head: X-No-Type: 1"], true),
-            (&[VIA, "X-Head: ETag: \"a\""], false),
-            (&[VIA, "X-Head: ETag: \"a\"", "Authorization: Bearer a"], true),
-            (&[VIA, "X-Head: Cache-Control: max-age=1, Private"], true),
-            (&[VIA, "X-Head: Cache-Control: no-cache"], false),
-            (&[VIA, "X-Head: Expires: Thu, 01 Jan 2004 00:00:00 GMT|Date: Sat, 01 Jan 2005 00:00:00 GMT"], true),
-            (&[VIA, "X-Head: Expires: Thu, 01 Jan 2004 00:00:00 GMT|Date: Wed, 01 Jan 2003 00:00:00 GMT"], false),
-            (&[VIA, "X-Head: Expires: 0|Cache-Control: private"], false),
-        ],
-    );
-}
-
 #[test]
 fn responses_of_plugins_and_of_the_cache_are_compressed_for_each_client() {
-    let (Some(_), backend) = (curl::command(), backend()) else { return };
+    let backend = backend();
     let node = node(&backend, &[("gzip", "on"), ("gzip_types", "application/json"), ("gzip_vary", "on")], &[]);
     let message = "a message that is long enough";
     for (path, name, config) in [
@@ -261,7 +127,7 @@ fn a_compressed_stream_arrives_event_by_event() {
     let (backend, events) = event_backend();
     let node = node(&backend, &[("gzip", "on"), ("gzip_types", "text/event-stream")], &[]);
     for version in ["--http1.1", "--http2"] {
-        let Some(mut command) = curl::command() else { return };
+        let mut command = curl::command();
         command.args([version, "--compressed", "--no-buffer", "--write-out", "%header{content-encoding}"]);
         let mut child = command.arg(format!("https://{}/", node.proxytls)).stdout(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
@@ -295,7 +161,6 @@ fn responses_stay_uncompressed_while_compressors_use_their_part_of_the_memory() 
 
 #[test]
 fn a_changed_body_loses_the_fields_that_describe_its_bytes() {
-    let Some(_) = curl::command() else { return };
     let backend = backend();
     let node = node(&backend, &[("gzip", "on")], &[]);
     let names = ["content-digest", "repr-digest", "digest", "content-md5", "accept-ranges"];
@@ -361,6 +226,144 @@ fn invalid_directives_are_named() {
         assert!(
             !output.status.success() && message.contains(&format!("{name} has an invalid value: '{value}'")),
             "{message}"
+        );
+    }
+}
+
+mod interop {
+    use super::*;
+
+    /// Checks that the node and nginx respond alike to each request, and whether the response is compressed.
+    fn check(directives: Directives<'_>, cases: &[(&[&str], bool)]) {
+        let backend = backend();
+        let nginx = Nginx::start(&[backend.address], directives);
+        let node = node(&backend, directives, &[]);
+        for (items, expected) in cases {
+            let [ours, theirs] = [node.proxy, nginx.address].map(|address| fetch(&format!("http://{address}/"), items));
+            for name in ["content-encoding", "content-length", "vary", "etag", "accept-ranges"] {
+                let members = |response: &Response| -> BTreeSet<String> {
+                    response.header(name).into_iter().flat_map(|list| list.split(", ")).map(str::to_owned).collect()
+                };
+                assert_eq!(members(&ours), members(&theirs), "{name} of {items:?}");
+            }
+            assert_eq!((ours.status, is_compressed(&ours)), (theirs.status, *expected), "{items:?}");
+            assert!(ours.body == theirs.body, "{items:?}");
+        }
+    }
+
+    #[test]
+    fn compression_is_off_by_default() {
+        check(&[("gzip_types", "*"), ("gzip_vary", "on")], &[(&[], false)]);
+    }
+
+    #[test]
+    fn the_defaults_are_those_of_nginx() {
+        check(
+            &[("gzip", "on")],
+            &[
+                (&[], true),
+                (&["--head"], true),
+                (&["--head", "X-Length: 19"], false),
+                (&["--http1.0"], false),
+                (&["Via: 1.1 other"], false),
+                (&["X-Length: 19"], false),
+                (&["X-Length: 20"], true),
+                (&["X-Length: 1", "X-Unframed: 1"], true),
+                (&["X-Length: 0", "X-Unframed: 1"], true),
+                (&["X-Length: 3000000"], true),
+                (&["X-Status: 403"], true),
+                (&["X-Status: 404"], true),
+                (&["X-Status: 201"], false),
+                (&["X-Status: 204", "X-Unframed: 1"], false),
+                (&["X-Status: 206"], false),
+                (&["X-Status: 304", "X-Unframed: 1"], false),
+                (&["X-Status: 500"], false),
+                (&["X-Head: Content-Type: TEXT/html; charset=utf-8"], true),
+                (&["X-Head: Content-Type: application/json"], false),
+                (&["X-Head: X-No-Type: 1"], false),
+                (&["X-Head: Content-Type: text/html|Content-Encoding: identity"], false),
+                (&["X-Head: Content-Type: text/html|ETag: \"a\"|Accept-Ranges: bytes"], true),
+                (&["X-Head: Content-Type: text/html|ETag: W/\"a\""], true),
+                (&["X-Head: Content-Type: text/html|ETag: a"], true),
+                (&["X-Head: Content-Type: text/html|ETag: \"a\"|Accept-Ranges: bytes", "Accept-Encoding:"], false),
+            ],
+        );
+    }
+
+    #[test]
+    fn accept_encoding_is_read_as_nginx_reads_it() {
+        check(
+            &[("gzip", "on"), ("gzip_vary", "on")],
+            &[
+                (&["Accept-Encoding:"], false),
+                (&["Accept-Encoding: br, GZip , deflate"], true),
+                (&["Accept-Encoding: br;q=0,gzip"], true),
+                (&["Accept-Encoding: gzip;q=0.001"], true),
+                (&["Accept-Encoding: gzip ; Q=1.000, br"], true),
+                (&["Accept-Encoding: gzip;q=1"], true),
+                (&["Accept-Encoding: gzip;q=0"], false),
+                (&["Accept-Encoding: gzip;q=0.000, br"], false),
+                (&["Accept-Encoding: gzip;q=1.5"], false),
+                (&["Accept-Encoding: gzip;q=0.0001"], false),
+                (&["Accept-Encoding: gzip;level=1"], false),
+                (&["Accept-Encoding: x-gzip, gzipped"], false),
+                (&["Accept-Encoding: *"], false),
+                (&["X-Head: Content-Type: text/html|Vary: Origin"], true),
+                (&["X-Head: Content-Type: image/png"], false),
+            ],
+        );
+    }
+
+    #[test]
+    fn the_directives_select_types_lengths_versions_and_clients() {
+        check(
+            &[
+                ("gzip", "on"),
+                ("gzip_types", "text/css Application/JSON"),
+                ("gzip_comp_level", "9"),
+                ("gzip_min_length", "512"),
+                ("gzip_http_version", "1.0"),
+                ("gzip_proxied", "any"),
+                ("gzip_disable", r#"msie6 "old client [1-3]\.(?!.*patched)""#),
+            ],
+            &[
+                (&[], true),
+                (&["X-Head: Content-Type: application/json"], true),
+                (&["X-Head: Content-Type: application/json-seq"], false),
+                (&["X-Length: 511"], false),
+                (&["--http1.0"], true),
+                (&["Via: 1.1 other"], true),
+                (&["User-Agent: Old Client 2.0"], false),
+                (&["User-Agent: Old Client 2.0 patched"], true),
+                (&["User-Agent: Mozilla/4.0 (compatible; MSIE 6.0; Windows NT 5.1)"], false),
+                (&["User-Agent: Mozilla/4.0 (compatible; MSIE 6.0; Windows NT 5.1; SV1)"], true),
+            ],
+        );
+    }
+
+    #[test]
+    fn a_quoted_pattern_with_a_blank_stays_one_pattern() {
+        check(
+            &[("gzip", "on"), ("gzip_disable", r#""MSIE [1-6]\.""#)],
+            &[(&["User-Agent: Mozilla/5.0 Firefox/130.0"], true), (&["User-Agent: Mozilla/4.0 (MSIE 6.0)"], false)],
+        );
+    }
+
+    #[test]
+    fn requests_through_proxies_follow_gzip_proxied() {
+        const VIA: &str = "Via: 1.1 other";
+        check(
+            &[("gzip", "on"), ("gzip_types", "*"), ("gzip_proxied", "expired no-store private auth no_etag")],
+            &[
+                (&[VIA, "X-Head: X-No-Type: 1"], true),
+                (&[VIA, "X-Head: ETag: \"a\""], false),
+                (&[VIA, "X-Head: ETag: \"a\"", "Authorization: Bearer a"], true),
+                (&[VIA, "X-Head: Cache-Control: max-age=1, Private"], true),
+                (&[VIA, "X-Head: Cache-Control: no-cache"], false),
+                (&[VIA, "X-Head: Expires: Thu, 01 Jan 2004 00:00:00 GMT|Date: Sat, 01 Jan 2005 00:00:00 GMT"], true),
+                (&[VIA, "X-Head: Expires: Thu, 01 Jan 2004 00:00:00 GMT|Date: Wed, 01 Jan 2003 00:00:00 GMT"], false),
+                (&[VIA, "X-Head: Expires: 0|Cache-Control: private"], false),
+            ],
         );
     }
 }

@@ -1,12 +1,11 @@
 //! The router flavor `expressions` on a running node, and the configurations of Kong's ingress controller for it.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::process::Node;
-use crate::harness::skip;
 
 /// Lists of the entities that the configurations of the ingress controller contain.
 const ENTITIES: [&str; 7] = ["/services", "/routes", "/upstreams", "/plugins", "/consumers", "/certificates", "/snis"];
@@ -68,40 +67,43 @@ fn lua_code_gets_the_whole_match_as_capture_0() {
     assert_eq!(node.get(node.proxy, "/a/7/x").unwrap().json(), Some(json!({ "whole": "/a/7", "all": ["7"] })));
 }
 
-/// The configurations are not in the repository. The environment variable `INGRESS_CONFIGURATIONS` names their folder;
-/// without a folder the test is skipped.
-#[test]
-fn configurations_of_the_ingress_controller_load() {
-    let folder = std::env::var_os("INGRESS_CONFIGURATIONS")
-        .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../shared/kic"), PathBuf::from);
-    let Ok(entries) = std::fs::read_dir(&folder) else {
-        return skip::without_outside_data("INGRESS_CONFIGURATIONS names no folder with configurations");
-    };
-    let files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
-    let is_for_expressions = |path: &PathBuf| path.to_string_lossy().ends_with("expression-routes-on.yaml");
-    let is_configuration = |path: &&PathBuf| path.extension().is_some_and(|extension| extension == "yaml");
-    let (expressions, others): (Vec<_>, Vec<_>) =
-        files.iter().filter(is_configuration).partition(|path| is_for_expressions(path));
-    for (flavor, files) in [("expressions", expressions), ("traditional_compatible", others)] {
-        assert!(!files.is_empty(), "{} has no configurations for {flavor}", folder.display());
-        let node = Node::started([
-            ("database", "off"),
-            ("declarative_config_string", "{_format_version: '3.0', consumers: [{username: first}]}"),
-            ("router_flavor", flavor),
-        ]);
-        for path in files {
-            let body = json!({ "config": std::fs::read_to_string(path).expect("a readable file") });
-            let post = || {
-                let response = node.admin("POST", "/config?flatten_errors=1", &body).expect("the Admin API responds");
-                assert_eq!(response.status, 201, "{}: {}", path.display(), response.text());
-                ENTITIES.map(|path| ids(&node, path))
-            };
-            assert_eq!(post(), post(), "{}: the ids differ", path.display());
+mod manual {
+    use super::*;
+
+    /// The configurations are not in the repository. The variable `INGRESS_CONFIGURATIONS` names their folder.
+    #[test]
+    #[ignore = "needs a folder with configurations in INGRESS_CONFIGURATIONS"]
+    fn configurations_of_the_ingress_controller_load() {
+        let folder = std::env::var_os("INGRESS_CONFIGURATIONS").map(PathBuf::from);
+        let folder = folder.expect("this test needs a folder with configurations in INGRESS_CONFIGURATIONS");
+        let entries = std::fs::read_dir(&folder).expect("INGRESS_CONFIGURATIONS names a folder");
+        let files: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+        let is_for_expressions = |path: &PathBuf| path.to_string_lossy().ends_with("expression-routes-on.yaml");
+        let is_configuration = |path: &&PathBuf| path.extension().is_some_and(|extension| extension == "yaml");
+        let (expressions, others): (Vec<_>, Vec<_>) =
+            files.iter().filter(is_configuration).partition(|path| is_for_expressions(path));
+        for (flavor, files) in [("expressions", expressions), ("traditional_compatible", others)] {
+            assert!(!files.is_empty(), "{} has no configurations for {flavor}", folder.display());
+            let node = Node::started([
+                ("database", "off"),
+                ("declarative_config_string", "{_format_version: '3.0', consumers: [{username: first}]}"),
+                ("router_flavor", flavor),
+            ]);
+            for path in files {
+                let body = json!({ "config": std::fs::read_to_string(path).expect("a readable file") });
+                let post = || {
+                    let response =
+                        node.admin("POST", "/config?flatten_errors=1", &body).expect("the Admin API responds");
+                    assert_eq!(response.status, 201, "{}: {}", path.display(), response.text());
+                    ENTITIES.map(|path| ids(&node, path))
+                };
+                assert_eq!(post(), post(), "{}: the ids differ", path.display());
+            }
         }
     }
-}
 
-fn ids(node: &Node, path: &str) -> Vec<Value> {
-    let list = node.admin_ok("GET", path, &Value::Null);
-    list["data"].as_array().into_iter().flatten().map(|entity| entity["id"].clone()).collect()
+    fn ids(node: &Node, path: &str) -> Vec<Value> {
+        let list = node.admin_ok("GET", path, &Value::Null);
+        list["data"].as_array().into_iter().flatten().map(|entity| entity["id"].clone()).collect()
+    }
 }

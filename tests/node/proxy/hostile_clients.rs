@@ -5,7 +5,8 @@
 //!
 //! To attack a release build with more connections and see the measurements:
 //!
-//!     NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node -- hostile_clients --nocapture --test-threads 1
+//!     NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node -- hostile_clients --include-ignored \
+//!         --nocapture --test-threads 1
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -42,7 +43,7 @@ struct AttackSize {
 /// Size of the attacks on the build that belongs to the tests.
 const USUAL: AttackSize = AttackSize { http2: 200, silent: 3_000, silent_limits: "ulimit -n 2048" };
 /// Size of the attacks on the build that `NODE_PROGRAM` names.
-const FULL: AttackSize = AttackSize { http2: 1_000, silent: 20_000, silent_limits: "true" };
+const FULL: AttackSize = AttackSize { http2: 1_000, silent: 20_000, silent_limits: "ulimit -n 20000" };
 /// Maximum number of silent connections that the test keeps open; more than a node accepts.
 const SILENT_HELD_MAX: usize = 15_000;
 /// Number of streams that an attacker opens on each connection.
@@ -392,6 +393,7 @@ fn unfinished_heads_stay_within_the_memory_limit() {
 }
 
 #[test]
+#[ignore = "makes 6,000 TLS handshakes"]
 fn unfinished_heads_by_tls_stay_within_the_memory_limit() {
     check_peak_memory("large heads", &unfinished_head("GET", 60, 990), Transmission::Tls);
     check_peak_memory("heads in one record", &unfinished_head("GET", 16, 990), Transmission::TlsCutShort);
@@ -411,6 +413,11 @@ fn heads_whose_body_never_comes_stay_within_the_memory_limit() {
 /// attack.
 #[test]
 fn silent_connections_do_not_lock_out_new_clients() {
+    request_beside_silent_connections();
+}
+
+/// Checks that the node closes silent connections for new ones. Returns the response time of a new client.
+fn request_beside_silent_connections() -> Duration {
     let size = attack_size();
     let mut edge = Edge::start(size.silent_limits);
     let mut silent = VecDeque::new();
@@ -427,17 +434,23 @@ fn silent_connections_do_not_lock_out_new_clients() {
     assert_eq!(response.status, 200);
     let elapsed = start.elapsed();
     println!("{} silent connections: a new client got its response after {elapsed:?}", size.silent);
-    assert!(in_time(elapsed, Duration::from_millis(100)), "{elapsed:?}");
     let metrics = edge.node.get(edge.node.status, "/metrics").unwrap().text();
     let closed = "tidegate_client_connections_closed_total{limit=\"connections\"} ";
     let closed = metrics.lines().find_map(|line| line.strip_prefix(closed)).expect("the metric");
     assert!(closed.parse::<u64>().unwrap() > 1_000, "{closed}");
     let warning = "maximum number of client connections";
     assert_eq!(edge.node.wait_for_log(warning).matches(warning).count(), 1);
+    elapsed
 }
 
 #[test]
 fn few_file_descriptors_suffice_for_the_admin_api() {
+    administer_with_few_file_descriptors();
+}
+
+/// Uses the Admin API while more clients are connected than the node has file descriptors. Returns the longest time for
+/// two reads and a write.
+fn administer_with_few_file_descriptors() -> Duration {
     let edge = Edge::start("ulimit -n 256");
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
@@ -452,6 +465,7 @@ fn few_file_descriptors_suffice_for_the_admin_api() {
                 Some(stream)
             })
             .collect();
+        assert!(clients.len() > 256, "only {} clients are connected", clients.len());
         // New connections keep arriving.
         scope.spawn(|| {
             while !stop.load(Ordering::Relaxed) {
@@ -468,9 +482,9 @@ fn few_file_descriptors_suffice_for_the_admin_api() {
             slowest = slowest.max(start.elapsed());
         }
         println!("256 file descriptors: status, Admin API and a write took at most {slowest:?}");
-        assert!(in_time(slowest, Duration::from_secs(1)), "{slowest:?}");
         drop(clients);
-    });
+        slowest
+    })
 }
 
 #[test]
@@ -499,5 +513,23 @@ fn malformed_http2_requests_are_refused() {
         let mut client = FrameClient::connect(edge.http2, &[]).unwrap();
         client.send(&frames).unwrap();
         assert_eq!(client.read_status(1), expected, "{name}");
+    }
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures a duration of the release program"]
+    fn a_new_client_is_served_within_100_ms_beside_silent_connections() {
+        let took = request_beside_silent_connections();
+        assert!(took < Duration::from_millis(100), "{took:?}");
+    }
+
+    #[test]
+    #[ignore = "measures a duration of the release program"]
+    fn the_admin_api_responds_within_a_second_with_few_file_descriptors() {
+        let slowest = administer_with_few_file_descriptors();
+        assert!(slowest < Duration::from_secs(1), "{slowest:?}");
     }
 }

@@ -29,9 +29,6 @@ fn add_service(node: &Node, name: &str, url: &str, tags: Value) {
 
 #[test]
 fn interim_responses_reach_the_clients_that_bear_them() {
-    if curl::command().is_none() {
-        return;
-    }
     let node = Node::started([("database", "embedded")]);
     let gateway = format!("https://{}", node.proxytls);
     let url = answering(format!("{INTERIM}{FINAL}")).url();
@@ -60,7 +57,7 @@ fn interim_responses_reach_the_clients_that_bear_them() {
         // The second request uses the same connection.
         let url = format!("{gateway}/{path}");
         let alpn = if version == "--http2" { "--alpn" } else { "--no-alpn" };
-        let output = curl::command().unwrap().args(["--include", version, alpn, &url, &url]).output().unwrap();
+        let output = curl::command().args(["--include", version, alpn, &url, &url]).output().unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
         let lines = text.lines().filter(|line| line.starts_with("HTTP/") || line.starts_with("link: <"));
         let seen = Vec::from_iter(lines.filter_map(|line| line.split(' ').nth(1)));

@@ -11,7 +11,6 @@ use crate::harness::backend::Backend;
 use crate::harness::name_server::{NameServer, TTL_S};
 use crate::harness::process::{Node, free_address};
 use crate::harness::streams::{LineClient, WAIT_MAX, add_route, line_service};
-use crate::harness::time_limits::in_time;
 
 /// Time for which names do not exist.
 const MISSING: Duration = Duration::from_secs(3);
@@ -27,9 +26,16 @@ fn status(node: &Node, path: &str) -> u16 {
 }
 
 #[test]
-fn requests_succeed_within_two_seconds_after_a_missing_name_appears() {
+fn requests_succeed_after_a_missing_name_appears() {
+    add_a_missing_name();
+}
+
+/// Returns the time from the new record until both a service and a target with that name are reached.
+fn add_a_missing_name() -> Duration {
     let (server, backend) = (NameServer::start(), Backend::responding_ok());
-    let (node, port) = (server.node(), backend.address.port());
+    // With a TTL of an hour, only the early repetitions of the query can find the name.
+    let mut node = Node::started([("dns_resolver", &*server.address.to_string()), ("dns_not_found_ttl", "3600")]);
+    let port = backend.address.port();
     add_service(&node, "new", "new.test", port);
     node.admin_ok("POST", "/upstreams", &json!({"name": "app"}));
     node.admin_ok("POST", "/upstreams/app/targets", &json!({"target": format!("new.test:{port}")}));
@@ -41,13 +47,10 @@ fn requests_succeed_within_two_seconds_after_a_missing_name_appears() {
     }
     server.add("new.test");
     let start = Instant::now();
-    for path in ["/new", "/group"] {
-        while status(&node, path) != 200 {
-            assert!(in_time(start.elapsed(), Duration::from_secs(2)), "{path}: {:?}", start.elapsed());
-            thread::sleep(Duration::from_millis(5));
-        }
-        println!("{path}: first response {:?} after the name server has the name", start.elapsed());
-    }
+    node.wait_for("the name stays missing", WAIT_MAX, |node| {
+        ["/new", "/group"].map(|path| status(node, path)) == [200, 200]
+    });
+    start.elapsed()
 }
 
 #[test]
@@ -112,5 +115,17 @@ fn requests_have_the_host_name_of_an_srv_record_if_the_upstream_asks_for_it() {
         assert!(head.contains(&format!("\r\nhost: {expected}:{port}\r\n")), "{name}: {head}");
         let health = node.admin_ok("GET", &format!("/upstreams/{name}/health"), &json!(null));
         assert_eq!(health["data"][0]["data"]["dns"], "SRV");
+    }
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures a duration of the release program"]
+    fn requests_succeed_within_two_seconds_after_a_missing_name_appears() {
+        let took = add_a_missing_name();
+        println!("first responses {took:?} after the name server has the name");
+        assert!(took < Duration::from_secs(2), "{took:?}");
     }
 }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::harness::backend::{Backend, read_head};
-use crate::harness::fleet::{Fleet, PortForwarder, time_limit};
+use crate::harness::fleet::{Fleet, PortForwarder};
 use crate::harness::process::{Node, OnDrop};
 use crate::scenario::client::Client;
 
@@ -70,6 +70,11 @@ fn send_while(fleet: &Fleet, during: impl FnOnce()) -> (usize, usize) {
 
 #[test]
 fn requests_stay_in_their_region_until_its_target_fails() {
+    fail_over_and_return();
+}
+
+/// Stops and restores the target of a region under traffic. Returns the time until it serves the requests again.
+fn fail_over_and_return() -> Duration {
     let (fleet, backends, forwarders) = start_regions();
     let counts = || -> Vec<usize> { backends.iter().map(Backend::request_count).collect() };
     let wait = |complaint: &str, condition: &dyn Fn(&[usize], &[usize]) -> bool| {
@@ -98,7 +103,7 @@ fn requests_stay_in_their_region_until_its_target_fails() {
     });
     println!("{sent} requests, {failed} failed; another region took over after {took_over:?}, returned {returned:?}");
     assert_eq!(failed, 0, "of {sent} requests");
-    assert!(returned <= time_limit(30_000), "{returned:?}");
+    returned
 }
 
 #[test]
@@ -125,4 +130,15 @@ fn retries_do_not_multiply_the_load_of_a_failing_service() {
     // The node may send one retry per five requests, and 100 more in each ten seconds.
     let windows = start.elapsed().as_secs() as usize / 10 + 1;
     assert!(attempts <= REQUESTS + REQUESTS / 5 + 100 * windows, "{attempts} in {windows} windows");
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures a duration of the release program"]
+    fn requests_return_to_their_region_within_30_s() {
+        let took = fail_over_and_return();
+        assert!(took <= Duration::from_secs(30), "{took:?}");
+    }
 }

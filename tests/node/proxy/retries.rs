@@ -195,34 +195,6 @@ fn a_request_replaces_a_closed_connection_only_once() {
 }
 
 #[test]
-fn proxy_next_upstream_has_the_effect_that_it_has_in_nginx() {
-    let table: [Directives<'_>; 6] = [
-        &[],
-        &[("proxy_next_upstream", "off")],
-        &[("proxy_next_upstream", "timeout http_502 http_404")],
-        &[("proxy_next_upstream", "error invalid_header http_503 non_idempotent")],
-        &[("proxy_next_upstream", "error http_429"), ("proxy_next_upstream_tries", "2")],
-        &[("proxy_next_upstream", "http_504"), ("proxy_next_upstream_timeout", "10ms")],
-    ];
-    let received = Arc::default();
-    let targets: Vec<_> = (0..3).map(|_| scripted(&received)).collect();
-    for directives in table {
-        let Some(nginx) = Nginx::start(&targets, directives) else { return };
-        let settings = directives.iter().map(|(name, value)| (format!("nginx_proxy_{name}"), *value));
-        let node = Node::started(settings.chain([("upstream_keepalive_pool_size".to_owned(), "0")]));
-        add_pool(&node, "app", &targets);
-        add_service(&node, "app", json!({"host": "app", "retries": 2}));
-
-        for method in ["DELETE", "POST"] {
-            for script in ["200", "404", "429", "502", "503", "504", "close", "invalid"] {
-                let outcome = |proxy| (status_of(proxy, method, &format!("/app/{script}")), received.swap(0, SeqCst));
-                assert_eq!(outcome(node.proxy), outcome(nginx.address), "{method} {script} with {directives:?}");
-            }
-        }
-    }
-}
-
-#[test]
 #[ignore = "takes more than a minute"]
 fn stopped_targets_fail_no_request_of_steady_traffic() {
     let node = Node::started([("nginx_worker_processes", "2")]);
@@ -302,4 +274,37 @@ fn add_upstream(node: &Node, name: &str, upstream: &Value, targets: &[Value]) {
 /// Adds or replaces a service with the route `/NAME`.
 fn add_service(node: &Node, name: &str, service: Value) {
     add_route_with(node, name, json!({"paths": [format!("/{name}")]}), service);
+}
+
+mod interop {
+    use super::*;
+
+    #[test]
+    fn proxy_next_upstream_has_the_effect_that_it_has_in_nginx() {
+        let table: [Directives<'_>; 6] = [
+            &[],
+            &[("proxy_next_upstream", "off")],
+            &[("proxy_next_upstream", "timeout http_502 http_404")],
+            &[("proxy_next_upstream", "error invalid_header http_503 non_idempotent")],
+            &[("proxy_next_upstream", "error http_429"), ("proxy_next_upstream_tries", "2")],
+            &[("proxy_next_upstream", "http_504"), ("proxy_next_upstream_timeout", "10ms")],
+        ];
+        let received = Arc::default();
+        let targets: Vec<_> = (0..3).map(|_| scripted(&received)).collect();
+        for directives in table {
+            let nginx = Nginx::start(&targets, directives);
+            let settings = directives.iter().map(|(name, value)| (format!("nginx_proxy_{name}"), *value));
+            let node = Node::started(settings.chain([("upstream_keepalive_pool_size".to_owned(), "0")]));
+            add_pool(&node, "app", &targets);
+            add_service(&node, "app", json!({"host": "app", "retries": 2}));
+
+            for method in ["DELETE", "POST"] {
+                for script in ["200", "404", "429", "502", "503", "504", "close", "invalid"] {
+                    let outcome =
+                        |proxy| (status_of(proxy, method, &format!("/app/{script}")), received.swap(0, SeqCst));
+                    assert_eq!(outcome(node.proxy), outcome(nginx.address), "{method} {script} with {directives:?}");
+                }
+            }
+        }
+    }
 }

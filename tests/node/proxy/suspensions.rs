@@ -44,7 +44,6 @@ fn a_node_whose_peers_gave_it_up_refuses_a_revoked_key_once_it_says_that_it_has_
 
 /// Only the wall clock of a Machine that Fly.io has suspended shows it.
 #[test]
-#[cfg_attr(not(debug_assertions), ignore = "only debug builds have a clock that tests can move")]
 fn after_a_jump_of_the_clock_nothing_from_before_is_trusted() {
     let (app, database) = (FlyApp::start(), Server::shared().create_database());
     let (writer, mut node) = (Node::started(settings_of(&database)), app.node());

@@ -1,8 +1,4 @@
 //! TLS of clients in a cluster: certificates by server name, and sessions that are resumed on other nodes.
-//!
-//! To change one of 10,000 certificates on nodes of a release build:
-//!
-//!     NODE_PROGRAM=$PWD/target/release/tidegate cargo test --test node -- tls::a_changed_certificate --nocapture
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -14,8 +10,7 @@ use rustls::{ClientConfig, ClientConnection, HandshakeKind, StreamOwned};
 use serde_json::{Value, json};
 use tidegate::listen::no_verification::NoCertificateVerification;
 
-use crate::harness::fleet::{Fleet, time_limit};
-use crate::harness::process::other_program;
+use crate::harness::fleet::Fleet;
 use crate::harness::relay::Link;
 
 const NAME: &str = "tls.test";
@@ -69,11 +64,14 @@ fn create_certificates(fleet: &Fleet, count: usize) {
     }
 }
 
-/// The limit applies to the median of five changes.
 #[test]
-fn a_changed_certificate_is_live_on_all_nodes_within_250_ms() {
+fn a_changed_certificate_is_live_on_all_nodes() {
+    change_a_certificate(99);
+}
+
+/// Changes a certificate five times beside `others` further ones. Returns the median time until all nodes serve it.
+fn change_a_certificate(others: usize) -> Duration {
     let fleet = Fleet::start(3, |_| Vec::new());
-    let others = if other_program().is_some() { 9_999 } else { 99 };
     create_certificates(&fleet, others);
     fleet.relay.set_all(Link::delayed(75));
     // A new client each time: a resumed session has the certificate with which it began.
@@ -95,7 +93,7 @@ fn a_changed_certificate_is_live_on_all_nodes_within_250_ms() {
     }
     times.sort();
     println!("one of {} certificates changed, 3 nodes, 150 ms round trip: {times:?}", others + 1);
-    assert!(times[2] <= time_limit(250), "{times:?}");
+    times[2]
 }
 
 #[test]
@@ -107,4 +105,15 @@ fn a_session_of_one_node_is_resumed_on_another() {
         assert_eq!(connect(fleet.nodes[0].proxytls, &config).0, HandshakeKind::Full);
         connect(fleet.nodes[1].proxytls, &config).0 == HandshakeKind::Resumed
     });
+}
+
+mod benchmark {
+    use super::*;
+
+    #[test]
+    #[ignore = "measures a duration of the release program"]
+    fn a_changed_certificate_is_live_on_all_nodes_within_250_ms() {
+        let median = change_a_certificate(9_999);
+        assert!(median <= Duration::from_millis(250), "{median:?}");
+    }
 }

@@ -96,27 +96,6 @@ fn no_kind_of_write_takes_requests_away_from_the_login_of_an_operator() {
 }
 
 #[test]
-fn deck_syncs_beside_the_plugins_of_an_operator_but_cannot_rename_their_service() {
-    let Some(deck) = Deck::built() else { return };
-    let shop = TeamShop::open();
-    shop.root.expect(201, "POST /plugins", &secret_header());
-    shop.root.expect(201, "POST /plugins", &json!({"name": "prometheus"}));
-    let sync = |service: &str, route: &str| {
-        let route = json!({"name": route, "hosts": ["api.a.test"], "paths": ["/shop"], "plugins": [{"name": "cors"}]});
-        let service = json!({"name": service, "url": shop.backend.url(), "routes": [route]});
-        let file = deck.write("state.json", &json!({"_format_version": "3.0", "services": [service]}).to_string());
-        deck.of(&shop.node).run(&["-token", &shop.team.token, "-select-tag", "own"], "sync", &[&file])
-    };
-    assert_eq!(sync("store", "shop").changes(), Changes { created: 2, updated: 1, deleted: 2 });
-
-    shop.root.expect(201, "POST /services/store/plugins", &json!({"name": "key-auth"}));
-    assert_eq!(sync("store", "front").changes(), Changes { created: 2, updated: 0, deleted: 2 });
-    let renamed = sync("market", "front");
-    assert_eq!(shop.status("/shop"), 401);
-    assert!(renamed.errors.contains(NO_LOGIN), "{renamed:?}");
-}
-
-#[test]
 fn a_plugin_replaces_that_of_an_operator_only_if_the_operator_has_created_it() {
     let shop = TeamShop::open();
     let TeamShop { root, team, .. } = &shop;
@@ -259,4 +238,30 @@ fn the_role_consumers_deletes_no_plan_with_its_group() {
     support.is_refused("DELETE /consumer_groups/free", &Value::Null, "deleted with its consumer group");
     support.expect(204, "DELETE /consumer_groups/unused", &Value::Null);
     root.issue("ci", "write", Value::Null).expect(204, "DELETE /consumer_groups/free", &Value::Null);
+}
+
+mod interop {
+    use super::*;
+
+    #[test]
+    fn deck_syncs_beside_the_plugins_of_an_operator_but_cannot_rename_their_service() {
+        let deck = Deck::built();
+        let shop = TeamShop::open();
+        shop.root.expect(201, "POST /plugins", &secret_header());
+        shop.root.expect(201, "POST /plugins", &json!({"name": "prometheus"}));
+        let sync = |service: &str, route: &str| {
+            let route =
+                json!({"name": route, "hosts": ["api.a.test"], "paths": ["/shop"], "plugins": [{"name": "cors"}]});
+            let service = json!({"name": service, "url": shop.backend.url(), "routes": [route]});
+            let file = deck.write("state.json", &json!({"_format_version": "3.0", "services": [service]}).to_string());
+            deck.of(&shop.node).run(&["-token", &shop.team.token, "-select-tag", "own"], "sync", &[&file])
+        };
+        assert_eq!(sync("store", "shop").changes(), Changes { created: 2, updated: 1, deleted: 2 });
+
+        shop.root.expect(201, "POST /services/store/plugins", &json!({"name": "key-auth"}));
+        assert_eq!(sync("store", "front").changes(), Changes { created: 2, updated: 0, deleted: 2 });
+        let renamed = sync("market", "front");
+        assert_eq!(shop.status("/shop"), 401);
+        assert!(renamed.errors.contains(NO_LOGIN), "{renamed:?}");
+    }
 }

@@ -13,7 +13,6 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::admin::tokens::gateway::{ROOT, TokenClient, WAIT_MAX, guarded, guarded_node, open_stream};
-use crate::harness::clock::Clock;
 use crate::harness::fleet::Fleet;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, free_address, settings_of};
@@ -53,12 +52,10 @@ fn a_token_is_valid_on_all_nodes_until_it_is_deleted_or_expires() {
         }
         root.expect(404, "DELETE /admin_tokens/ci", &Value::Null);
 
-        if Clock::is_movable() {
-            brief.read("/services");
-            fleet.clock.set_offset(Duration::from_secs(601));
-            fleet.until("the token does not expire", |_| brief.call("GET /services", &Value::Null).status == 401);
-            assert_eq!(root.read("/admin_tokens")["data"], json!([]));
-        }
+        brief.read("/services");
+        fleet.clock.set_offset(Duration::from_secs(601));
+        fleet.until("the token does not expire", |_| brief.call("GET /services", &Value::Null).status == 401);
+        assert_eq!(root.read("/admin_tokens")["data"], json!([]));
         assert!(!fleet.nodes[1].log().contains(secret));
     }
 }

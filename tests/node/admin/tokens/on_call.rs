@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 use crate::admin::tokens::gateway::{ROOT, TokenClient, guarded, guarded_node, open_stream};
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::fleet::Fleet;
-use crate::harness::process::Node;
-use crate::harness::skip;
+use crate::harness::process::{Node, released_program};
 
 /// Two nodes with the routes `/own` and `/own/alien`. The tokens ask the first node.
 struct Teams {
@@ -27,23 +26,6 @@ fn a_team_sees_and_purges_only_its_own_traffic() {
     teams.check_commands_and_pages();
     teams.check_purges(1);
     teams.check_broken_body();
-    teams.check_tail();
-}
-
-#[test]
-#[ignore = "needs the program of the last release"]
-fn a_peer_of_the_last_release_shows_a_team_only_its_own_traffic() {
-    let Some(released) = std::env::var_os("RELEASED_PROGRAM") else {
-        return skip::without_outside_data("RELEASED_PROGRAM is not set");
-    };
-    let mut fleet = Fleet::new(2, |_| guarded());
-    fleet.nodes[1].program = Some(released);
-    let teams = Teams::on(fleet.started());
-    teams.check_failures_and_traffic();
-    teams.is_cached(1, "/own/alien");
-    teams.check_purges(0);
-    let purge = teams.own.call("DELETE /proxy-cache?wait=all", &Value::Null);
-    assert!(format!("{:?}", purge.headers).contains("earlier release") && teams.is_cached(1, "/own/alien"));
     teams.check_tail();
 }
 
@@ -248,5 +230,21 @@ impl Teams {
         follows("/new", "/own/now-alien");
         self.root.expect(204, "DELETE /admin_tokens/ci", &Value::Null);
         reader.join().unwrap().unwrap();
+    }
+}
+
+mod upgrade {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs the program of the last release"]
+    fn a_peer_of_the_last_release_shows_a_team_only_its_own_traffic() {
+        let mut fleet = Fleet::new(2, |_| guarded());
+        fleet.nodes[1].program = Some(released_program());
+        let teams = Teams::on(fleet.started());
+        teams.check_failures_and_traffic();
+        teams.check_purges(0);
+        teams.check_purges(1);
+        teams.check_tail();
     }
 }

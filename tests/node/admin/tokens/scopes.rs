@@ -281,38 +281,43 @@ fn a_token_runs_the_rollouts_of_its_scope_and_sees_no_others() {
     );
 }
 
-#[test]
-fn deck_manages_the_entities_of_a_scope() {
-    let Some(deck) = Deck::built() else { return };
-    let node = guarded_node();
-    let root = TokenClient::of(&node, ROOT);
-    root.plant(&entities_of("alien", ALIEN));
-    let (before, client) = (root.read("/config?export=true"), root.issue("ci", "write", own_scope()));
-    let (cert, key) = certificate("own.test");
-    let state = |paths: &[&str]| {
-        let route = json!({"name": "orders", "hosts": ["own.test"], "paths": paths, "plugins": [{"name": "key-auth"}]});
-        let limit = json!({"name": "rate-limiting", "config": {"minute": 5}});
-        let state = json!({
-            "_format_version": "3.0",
-            "services": [{"name": "orders", "host": "pool", "routes": [route], "plugins": [limit]}],
-            "upstreams": [{"name": "pool", "targets": [{"target": "127.0.0.1:9"}]}],
-            "certificates": [{"id": format!("{OWN}-0000-4000-8000-000000000004"), "cert": cert, "key": key, "snis": [{"name": "own.test"}]}],
-            "consumers": [{"username": "ann", "keyauth_credentials": [{"key": "k"}], "acls": [{"group": "a"}]}],
-        });
-        deck.write("state.json", &state.to_string())
-    };
-    let (program, options) = (deck.of(&node), ["-token", &client.token, "-select-tag", "own"]);
-    let run = |command: &str, files: &[&str]| {
-        let output = program.run(&options, command, files);
-        assert!(output.succeeded && !output.text.contains("alien"), "{command}: {output:?}");
-        output
-    };
-    run("ping", &[]);
-    assert_eq!(run("sync", &[&state(&["/own"])]).changes(), Changes { created: 11, updated: 0, deleted: 0 });
-    assert_eq!(run("sync", &[&state(&["/own"])]).changes(), Changes::default());
-    assert_eq!(run("sync", &[&state(&["/own/v2", "~/own/\\d+"])]).changes().updated, 1);
-    assert!(run("dump", &[]).text.contains("/own/v2"));
-    assert!(program.run(&options, "sync", &[&state(&["/alien"])]).errors.contains("HTTP status 403"));
-    assert_eq!(run("reset", &[]).changes().deleted, 11);
-    assert_eq!(root.read("/config?export=true"), before);
+mod interop {
+    use super::*;
+
+    #[test]
+    fn deck_manages_the_entities_of_a_scope() {
+        let deck = Deck::built();
+        let node = guarded_node();
+        let root = TokenClient::of(&node, ROOT);
+        root.plant(&entities_of("alien", ALIEN));
+        let (before, client) = (root.read("/config?export=true"), root.issue("ci", "write", own_scope()));
+        let (cert, key) = certificate("own.test");
+        let state = |paths: &[&str]| {
+            let route =
+                json!({"name": "orders", "hosts": ["own.test"], "paths": paths, "plugins": [{"name": "key-auth"}]});
+            let limit = json!({"name": "rate-limiting", "config": {"minute": 5}});
+            let state = json!({
+                "_format_version": "3.0",
+                "services": [{"name": "orders", "host": "pool", "routes": [route], "plugins": [limit]}],
+                "upstreams": [{"name": "pool", "targets": [{"target": "127.0.0.1:9"}]}],
+                "certificates": [{"id": format!("{OWN}-0000-4000-8000-000000000004"), "cert": cert, "key": key, "snis": [{"name": "own.test"}]}],
+                "consumers": [{"username": "ann", "keyauth_credentials": [{"key": "k"}], "acls": [{"group": "a"}]}],
+            });
+            deck.write("state.json", &state.to_string())
+        };
+        let (program, options) = (deck.of(&node), ["-token", &client.token, "-select-tag", "own"]);
+        let run = |command: &str, files: &[&str]| {
+            let output = program.run(&options, command, files);
+            assert!(output.succeeded && !output.text.contains("alien"), "{command}: {output:?}");
+            output
+        };
+        run("ping", &[]);
+        assert_eq!(run("sync", &[&state(&["/own"])]).changes(), Changes { created: 11, updated: 0, deleted: 0 });
+        assert_eq!(run("sync", &[&state(&["/own"])]).changes(), Changes::default());
+        assert_eq!(run("sync", &[&state(&["/own/v2", "~/own/\\d+"])]).changes().updated, 1);
+        assert!(run("dump", &[]).text.contains("/own/v2"));
+        assert!(program.run(&options, "sync", &[&state(&["/alien"])]).errors.contains("HTTP status 403"));
+        assert_eq!(run("reset", &[]).changes().deleted, 11);
+        assert_eq!(root.read("/config?export=true"), before);
+    }
 }

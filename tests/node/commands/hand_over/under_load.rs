@@ -132,7 +132,7 @@ fn nothing_is_lost_in_a_cluster_with_postgres() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "restarts a node 80 times under load"]
 fn nothing_is_lost_in_twenty_restarts_on_each_store() {
     for store in ["embedded", "off", "postgres"] {
         alone(store, LARGE);

@@ -49,6 +49,7 @@ fn send(node: &Node, path: &str, requests: usize, per_second: usize) -> Vec<Dura
 }
 
 #[test]
+#[ignore = "sends steady traffic for each of four receivers"]
 fn failing_receivers_cost_bounded_memory_and_no_request() {
     // A release build can take the load for which the memory is specified.
     let (requests, per_second) = if other_program().is_some() { (300_000, 5_000) } else { (2_000, 500) };

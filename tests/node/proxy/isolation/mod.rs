@@ -261,32 +261,36 @@ async fn streams_that_cannot_connect_leave_sockets_for_requests() {
     node.wait_for_log(r#"service="database""#);
 }
 
-/// Checks a node with the workers and the memory for clients that the Machine of `fly.toml` has.
-async fn check_small_node(case: Case) {
-    let (node, _) = check(Case { workers: "2", memory: "64m", rounds: 400, ..case }).await;
-    let peak = node.memory_mb("VmHWM:") - node.memory_mb("RssFile:");
-    println!("{:?}, {} a second, HTTP/2 clients: {}: {peak:.0} MB", case.hung, case.rate, case.is_http2);
-    assert!(peak < 3.0 * 64.0, "{peak} MB");
-}
+mod benchmark {
+    use super::*;
 
-#[tokio::test]
-#[ignore = "takes two minutes, and 10,000 open files"]
-async fn a_small_node_serves_others_while_a_service_hangs() {
-    for rate in [1_000, 100] {
-        for is_http2 in [false, true] {
-            check_small_node(Case { rate, is_http2, ..MEMORY }).await;
+    /// Checks a node with the workers and the memory for clients that the Machine of `fly.toml` has.
+    async fn check_small_node(case: Case) {
+        let (node, _) = check(Case { workers: "2", memory: "64m", rounds: 400, ..case }).await;
+        let peak = node.memory_mb("VmHWM:") - node.memory_mb("RssFile:");
+        println!("{:?}, {} a second, HTTP/2 clients: {}: {peak:.0} MB", case.hung, case.rate, case.is_http2);
+        assert!(peak < 3.0 * 64.0, "{peak} MB");
+    }
+
+    #[tokio::test]
+    #[ignore = "measures the memory of the release program for two minutes, with 10,000 open files"]
+    async fn a_small_node_serves_others_while_a_service_hangs() {
+        for rate in [1_000, 100] {
+            for is_http2 in [false, true] {
+                check_small_node(Case { rate, is_http2, ..MEMORY }).await;
+            }
         }
     }
-}
 
-#[tokio::test]
-#[ignore = "takes two minutes, and 10,000 open files"]
-async fn a_small_node_serves_others_however_a_service_hangs() {
-    for is_http2 in [false, true] {
-        let case = Case { is_http2, ..MEMORY };
-        check_small_node(Case { hung: Server::NeverAccepts, ..case }).await;
-        check_small_node(Case { hung: Server::NeverAnswersHttp2, ..case }).await;
-        check_small_node(Case { upload_bytes: 60_000, rate: 200, ..case }).await;
-        check_small_node(Case { hung_plugin: Some(lambda), healthy_plugin: Some(lambda), ..case }).await;
+    #[tokio::test]
+    #[ignore = "measures the memory of the release program for two minutes, with 10,000 open files"]
+    async fn a_small_node_serves_others_however_a_service_hangs() {
+        for is_http2 in [false, true] {
+            let case = Case { is_http2, ..MEMORY };
+            check_small_node(Case { hung: Server::NeverAccepts, ..case }).await;
+            check_small_node(Case { hung: Server::NeverAnswersHttp2, ..case }).await;
+            check_small_node(Case { upload_bytes: 60_000, rate: 200, ..case }).await;
+            check_small_node(Case { hung_plugin: Some(lambda), healthy_plugin: Some(lambda), ..case }).await;
+        }
     }
 }

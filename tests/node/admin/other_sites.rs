@@ -84,32 +84,6 @@ fn pages_of_other_sites_cannot_use_the_admin_api() {
     }
 }
 
-/// Runs `attack.js` from three pages: of another site, of a sandboxed frame, and of a domain whose DNS record was
-/// changed to the address of the Admin API. To show that the attack works at all, it must succeed on a node whose
-/// `admin_gui_url` names the site.
-#[test]
-fn pages_in_chromium_cannot_use_the_admin_api() {
-    let Some(chromium) = Chromium::installed() else { return };
-    let node = Node::started([("database", "embedded")]);
-    node.admin_ok("POST", "/consumers", &json!({ "username": "ann" }));
-    let site = AttackingSite::start(node.admin, &node_id(&node));
-    assert_eq!(site.visit(&chromium), json!([]), "reads that showed a page something");
-    assert_eq!(names(&node.admin_ok("GET", "/consumers", &Value::Null)), ["ann"]);
-
-    let admin = free_address();
-    let site = AttackingSite::start(admin, "another-node");
-    let mut open = Node::new([("admin_gui_url", site.origin())]);
-    open.admin = admin;
-    open.start();
-    open.wait_ready(scaled(WAIT_MAX));
-    open.admin_ok("POST", "/consumers", &json!({ "username": "ann" }));
-    let shown = site.visit(&chromium);
-    assert_eq!(shown, json!(["evil reads", "evil reads with credentials", "evil reads the browser's cache"]));
-    let mut written = names(&open.admin_ok("GET", "/consumers", &Value::Null));
-    written.sort();
-    assert_eq!(written, ["evil-fetch", "evil-form", "evil-json", "evil-multipart", "evil-put"]);
-}
-
 fn raw(admin: SocketAddr, request: &str) -> Response {
     Client::new(admin, false).raw(request, WAIT_MAX).unwrap()
 }
@@ -160,7 +134,7 @@ impl AttackingSite {
             let mut reader = BufReader::new(stream);
             let Some(head) = read_head(&mut reader) else { return };
             let (media, text) = match head.text.split(' ').nth(1) {
-                Some("/attack.js") => ("text/javascript", include_str!("browser/attack.js")),
+                Some("/attack.js") => ("text/javascript", include_str!("other_sites/attack.js")),
                 Some("/") => ("text/html", page.as_str()),
                 _ => ("text/plain", ""),
             };
@@ -220,4 +194,34 @@ fn respond(stream: &mut TcpStream, media: &str, text: &str) {
     // Read to the end, because closing a socket with unread bytes can discard the response.
     let _ = stream.shutdown(Shutdown::Write);
     let _ = stream.read_to_end(&mut Vec::new());
+}
+
+mod browser {
+    use super::*;
+
+    /// Runs `attack.js` from three pages: of another site, of a sandboxed frame, and of a domain whose DNS record was
+    /// changed to the address of the Admin API. To show that the attack works at all, it must succeed on a node whose
+    /// `admin_gui_url` names the site.
+    #[test]
+    fn pages_in_chromium_cannot_use_the_admin_api() {
+        let chromium = Chromium::installed();
+        let node = Node::started([("database", "embedded")]);
+        node.admin_ok("POST", "/consumers", &json!({ "username": "ann" }));
+        let site = AttackingSite::start(node.admin, &node_id(&node));
+        assert_eq!(site.visit(&chromium), json!([]), "reads that showed a page something");
+        assert_eq!(names(&node.admin_ok("GET", "/consumers", &Value::Null)), ["ann"]);
+
+        let admin = free_address();
+        let site = AttackingSite::start(admin, "another-node");
+        let mut open = Node::new([("admin_gui_url", site.origin())]);
+        open.admin = admin;
+        open.start();
+        open.wait_ready(scaled(WAIT_MAX));
+        open.admin_ok("POST", "/consumers", &json!({ "username": "ann" }));
+        let shown = site.visit(&chromium);
+        assert_eq!(shown, json!(["evil reads", "evil reads with credentials", "evil reads the browser's cache"]));
+        let mut written = names(&open.admin_ok("GET", "/consumers", &Value::Null));
+        written.sort();
+        assert_eq!(written, ["evil-fetch", "evil-form", "evil-json", "evil-multipart", "evil-put"]);
+    }
 }
