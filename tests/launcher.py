@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import socket
 import subprocess
 import time
@@ -75,6 +76,18 @@ def start_node(program: str | Path, settings: Mapping[str, object], *words: obje
 def environment(settings: Mapping[str, object]) -> dict[str, str]:
     """Returns the settings of a node as environment variables."""
     return {f"TIDEGATE_{name.upper()}": str(value) for name, value in settings.items()}
+
+
+def postgres_programs() -> Path:
+    """Returns the folder of PostgreSQL's programs: `PG_BIN`, that of `initdb` in `PATH`, or Debian's newest."""
+    if folder := os.environ.get("PG_BIN"):
+        return Path(folder).resolve()
+    if initdb := shutil.which("initdb"):
+        return Path(initdb).resolve().parent
+
+    installed = list(Path("/usr/lib/postgresql").glob("*/bin/initdb"))
+    assert installed, "PostgreSQL is missing: install it, or set PG_BIN to the folder of initdb"
+    return max(installed, key=lambda path: float(path.parts[-3])).parent
 
 
 def free_port(kind: socket.SocketKind = socket.SOCK_STREAM) -> int:

@@ -549,3 +549,5 @@ mod cc4bbc6f {
         pub use tidegate_core::*;
     }
 }
+
+paths_of!(eb3eec13, tidegate, "releases/eb3eec13/paths/tidegate.rs.in");

@@ -7,13 +7,14 @@ import http.client
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
 
-from launcher import WAIT_S, environment, free_port, start_node, wait_until
+from launcher import WAIT_S, environment, free_port, postgres_programs, start_node, wait_until
 
 HERE = Path(__file__).resolve().parent
 PKI = HERE.parent / "scenarios" / "pki"
@@ -224,7 +225,7 @@ def compress(file, folder):
 @contextlib.contextmanager
 def postgres(work):
     """Runs a new PostgreSQL server with the database `kong`, and yields the folder of its programs."""
-    programs = max(Path("/usr/lib/postgresql").iterdir(), key=lambda path: int(path.name)) / "bin"
+    programs = postgres_programs()
     data, user = work / "data", "postgres" if os.geteuid() == 0 else None
     data.mkdir()
     if user:
@@ -276,6 +277,8 @@ def record_postgres(program, work, folder):
 def dump(programs, work, folder):
     command = [programs / "pg_dump", "-h", PG_HOST, "-p", PG_PORT, "-U", "kong", "--no-owner", "kong"]
     sql = subprocess.run(command, check=True, capture_output=True).stdout.splitlines(keepends=True)
+    # The history names the host on which a command has run.
+    sql = [line.replace(f"command@{socket.gethostname()}".encode(), b"command@host") for line in sql]
     # Older versions of psql lack these two commands.
     (work / "postgres.sql").write_bytes(b"".join(x for x in sql if not x.startswith((b"\\restrict", b"\\unrestrict"))))
     compress(work / "postgres.sql", folder)

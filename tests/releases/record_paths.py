@@ -1,4 +1,4 @@
-"""Writes the public Rust paths of a release as source code that tests/released_paths.rs compiles.
+"""Writes the public Rust paths of the crate `tidegate` in a release as source code that tests/released_paths.rs compiles.
 
 The script reads the text of the crates, and relies on the layout that rustfmt gives it.
 """
@@ -6,6 +6,8 @@ The script reads the text of the crates, and relies on the layout that rustfmt g
 import re
 import subprocess
 import sys
+import tempfile
+import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,9 +15,9 @@ HERE = Path(__file__).resolve().parent
 LUA = '#[cfg(feature = "lua")]\n'
 ATTRIBUTES = r"((?:^ *(?:#\[|///).*\n)*)"
 ITEM = re.compile(
-    ATTRIBUTES + r"^pub (?:(?:const |async )*fn|const|enum|(mod)|static|struct|trait|type) (\w+)", re.MULTILINE
+    ATTRIBUTES + r"^pub (?:(?:const |async )*fn|const|enum|mod|static|struct|trait|type) (\w+)", re.MULTILINE
 )
-MODULE = re.compile(ATTRIBUTES + r"^(?:pub\S* )?mod (\w+);", re.MULTILINE)
+MODULE = re.compile(ATTRIBUTES + r"^(?:pub\S* )?mod (\w+)(?:;| \{\}| \{\n([\s\S]*?)^\})", re.MULTILINE)
 GENERIC_TYPE = re.compile(r"^pub \w+ (\w+)<[^>]*\b[A-Z]", re.MULTILINE)
 PRIVATE_TYPE = re.compile(r"^(?:pub\(\w+\) )?(?:struct|enum) (\w+)", re.MULTILINE)
 REEXPORT = re.compile(ATTRIBUTES + r"^pub use ([^;]+);", re.MULTILINE)
@@ -23,93 +25,128 @@ INHERENT_BLOCK = re.compile(ATTRIBUTES + r"^impl(?:<'\w+>)? (\w+)(?:<'\w+>)? \{\
 # A generic method cannot be named without its arguments.
 METHOD = re.compile(ATTRIBUTES + r"^    pub (?:const |async )*fn (\w+)(?:<'\w+(?:, '\w+)*>)?\(([^{]*)\{", re.MULTILINE)
 
-# The names of methods, by their type and their condition.
-Methods = dict[str, dict[str, list[str]]]
+# The segments of a Rust path, beginning with a crate.
+RustPath = tuple[str, ...]
 
 
-def crates(release: str) -> dict[str, str]:
-    """Returns the source folder of each crate of a release."""
-    command = ["git", "ls-tree", "--full-tree", "-d", "--name-only", f"{release}:crates"]
-    libraries = subprocess.check_output(command, text=True).split()
-    return {"tidegate": "src", "proto": "proto/src"} | {name: f"crates/{name}/src" for name in libraries}
+class Workspace:
+    """The modules of all crates of a release."""
 
+    def __init__(self, root: Path) -> None:
+        self.texts: dict[RustPath, str] = {}
+        self.reexports: dict[RustPath, RustPath] = {}
+        # The public names of each module, with their conditions.
+        self.names: dict[RustPath, dict[str, str]] = {}
+        # The names of methods, by crate and type, and by condition. The names of public types are unique.
+        self.methods: dict[RustPath, dict[str, list[str]]] = {}
 
-def source(release: str, module: str) -> str:
-    """Returns the text of a module, given its path without an extension."""
-    for name in (f"{module}.rs", f"{module}/mod.rs", f"{module}/lib.rs"):
-        shown = subprocess.run(["git", "show", f"{release}:{name}"], capture_output=True, text=True, check=False)
-        if shown.returncode == 0:
-            return shown.stdout
-    return ""
+        libraries = {f"tidegate_{it.name.replace('-', '_')}": it for it in [root / "proto", *root.glob("crates/*")]}
+        for name, folder in ({"tidegate": root} | libraries).items():
+            self.add_module((name,), folder / "src", source(folder / "src"), "")
 
+    def add_module(self, module: RustPath, place: Path, text: str, outer: str) -> None:
+        self.texts[module] = text
+        self.add_methods(module[0], text, outer)
 
-def condition(attributes: str, outer: str) -> str | None:
-    """Returns the attribute under which an item exists; None if it exists only in tests or without Lua."""
-    if re.search(r'cfg\((test|not|any\(test|all\(test|feature = "testing")', attributes):
-        return None
-    return LUA if 'feature = "lua"' in attributes else outer
+        names = ITEM.findall(text)
+        for attributes, tree in REEXPORT.findall(text):
+            for name, target in leaves(tree):
+                names.append((attributes, name))
+                if target != (name,):
+                    self.reexports[*module, name] = absolute(module, target)
+        self.names[module] = {name: cfg for attributes, name in names if (cfg := condition(attributes, "")) is not None}
 
+        for attributes, name, body in MODULE.findall(text):
+            if (cfg := condition(attributes, outer)) is not None:
+                self.add_module((*module, name), place / name, textwrap.dedent(body) or source(place / name), cfg)
 
-def texts(release: str, module: str, outer: str) -> Iterator[tuple[str, str]]:
-    """Yields the text and the condition of a module and of all modules below it, also the private ones."""
-    text = source(release, module)
-    yield text, outer
-    for attributes, name in MODULE.findall(text):
-        if (cfg := condition(attributes, outer)) is not None:
-            yield from texts(release, f"{module}/{name}", cfg)
-
-
-def public_methods(release: str, crate: str) -> Methods:
-    """Returns the methods of the types of a crate, from all files. The names of public types are unique."""
-    modules = list(texts(release, crate, ""))
-    generic = {name for text, _ in modules for name in GENERIC_TYPE.findall(text)}
-    methods: Methods = {}
-    for text, outer in modules:
+    def add_methods(self, crate: str, text: str, outer: str) -> None:
         for block_attributes, name, block in INHERENT_BLOCK.findall(text):
-            if name in generic or name in PRIVATE_TYPE.findall(text):
+            if name in PRIVATE_TYPE.findall(text):
                 continue
             for attributes, method, signature in METHOD.findall(block):
                 cfg = condition(block_attributes + attributes, outer)
                 if cfg is not None and "impl " not in signature.split(") ->")[0]:
-                    methods.setdefault(name, {}).setdefault(cfg, []).append(method)
-    return methods
+                    self.methods.setdefault((crate, name), {}).setdefault(cfg, []).append(method)
 
+    def resolve(self, path: RustPath) -> RustPath:
+        """Returns the path at which an item is defined."""
+        found: RustPath = ()
+        for remaining, name in zip(reversed(range(len(path))), path, strict=True):
+            found = (*found, name)
+            # A function can have the name of the module that it is taken from.
+            if found in self.reexports and not (remaining and found in self.texts):
+                found = self.resolve(self.reexports[found])
+        return found
 
-def statements(release: str, module: str, path: str, outer: str, methods: Methods) -> Iterator[str]:
-    """Yields statements that name a module, its items and those of its public modules. Consumes `methods`."""
-    text = source(release, module)
-    names: dict[str, list[str]] = {outer: ["self"]}
-    children = []
-    for attributes, is_module, name in ITEM.findall(text):
-        if (cfg := condition(attributes, outer)) is None:
-            continue
-        if is_module:
-            children.append((name, cfg))
-        else:
+    def statements(self, module: RustPath, path: str, outer: str) -> Iterator[str]:
+        """Yields statements that name a module and all that is public below it. Each method is named once."""
+        names = {outer: ["self"]}
+        below: list[str] = []
+        for name, own in self.names[module].items():
+            cfg = own or outer
+            item = self.resolve((*module, name))
+            text = self.texts.get(item[:-1], "")
+            if item in self.texts and not re.search(rf"^pub (async )?fn {name}\b", text, re.MULTILINE):
+                below += self.statements(item, f"{path}::{name}", cfg)
+                continue
+
             names.setdefault(cfg, []).append(name)
-    for attributes, tree in REEXPORT.findall(text):
-        if (cfg := condition(attributes, outer)) is not None:
-            leaves = re.findall(r"(\w+)(?:::\{self\b(?! as)|\s*(?:[,}]|$))", tree)
-            names.setdefault(cfg, []).extend(leaf for leaf in leaves if leaf != "self")
-    for cfg, items in names.items():
-        yield f"{cfg}use {path}::{{{', '.join(f'{name} as _' for name in dict.fromkeys(items))}}};"
-    for name in names[outer]:
-        for cfg, of_type in methods.pop(name, {}).items():
-            yield f"{cfg or outer}methods!({path}::{name}: {' '.join(of_type)});"
-    for name, cfg in children:
-        yield from statements(release, f"{module}/{name}", f"{path}::{name}", cfg, methods)
+            if item[-1] not in GENERIC_TYPE.findall(text):
+                for inner, methods in self.methods.pop((item[0], item[-1]), {}).items():
+                    below.append(f"{inner or cfg}methods!({path}::{name}: {' '.join(methods)});")
+
+        for cfg, items in names.items():
+            yield f"{cfg}use {path}::{{{', '.join(f'{name} as _' for name in items)}}};"
+        yield from below
+
+
+def source(module: Path) -> str:
+    """Returns the text of a module, given its path without an extension."""
+    files = (module.with_suffix(".rs"), module / "mod.rs", module / "lib.rs")
+    return next((file.read_text() for file in files if file.is_file()), "")
+
+
+def condition(attributes: str, outer: str) -> str | None:
+    """Returns the attribute under which an item exists; None if it exists only in tests or without Lua."""
+    if re.search(r'cfg\((test|not|any\(test|all\(test|feature = "(testing|snapshot)")', attributes):
+        return None
+    return LUA if 'feature = "lua"' in attributes else outer
+
+
+def leaves(tree: str) -> Iterator[tuple[str, RustPath]]:
+    """Yields the names that the tree of a `use` defines, each with its target."""
+    prefixes = [""]
+    for path, alias, end in re.findall(r"([\w:]*)(?: as (\w+))?\s*([{},])", tree + ","):
+        if end == "{":
+            prefixes.append(prefixes[-1] + path)
+        elif path:
+            target = tuple((prefixes[-1] + path).removesuffix("::self").split("::"))
+            yield alias or target[-1], target
+        if end == "}":
+            prefixes.pop()
+
+
+def absolute(module: RustPath, path: RustPath) -> RustPath:
+    if path[0].startswith("tidegate_"):
+        return path
+    starts = {"crate": module[:1], "self": module, "super": module[:-1]}
+    return starts.get(path[0], (*module, path[0])) + path[1:]
 
 
 def main() -> None:
     if len(sys.argv) != 2:
         sys.exit("usage: record_paths.py RELEASE")
     release = sys.argv[1]
-    folder = HERE / release / "paths"
-    folder.mkdir(parents=True, exist_ok=True)
-    for crate, module in crates(release).items():
-        lines = "\n".join(statements(release, module, "released", "", public_methods(release, module))) + "\n"
-        (folder / f"{crate}.rs.in").write_text(lines)
-        subprocess.run(["rustfmt", "--edition", "2024", folder / f"{crate}.rs.in"], check=True)
+    with tempfile.TemporaryDirectory() as root:
+        archive = subprocess.check_output(["git", "archive", release, "src", "proto", "crates"], cwd=HERE.parents[1])
+        subprocess.run(["tar", "-x", "-C", root], input=archive, check=True)
+        workspace = Workspace(Path(root))
+
+    file = HERE / release / "paths" / "tidegate.rs.in"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text("\n".join(workspace.statements(("tidegate",), "released", "")) + "\n")
+    subprocess.run(["rustfmt", "--edition", "2024", file], check=True)
 
 
 if __name__ == "__main__":

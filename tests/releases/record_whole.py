@@ -5,6 +5,7 @@ import contextlib
 import http.client
 import http.server
 import json
+import socket
 import subprocess
 import sys
 import tempfile
@@ -13,16 +14,29 @@ import time
 from pathlib import Path
 from urllib.parse import parse_qsl, urlsplit
 
-from launcher import WAIT_S, free_port
+from launcher import WAIT_S, Process, environment, free_port
 from record import HERE, PG_HOST, PG_PORT, Node, call, compress, dump, postgres
 
 # tests/node/storage/releases/whole.rs has the same address.
 PROVIDER = (PG_HOST, 15433)
+SERVICE = (PG_HOST, 15434)
 ISSUER = f"http://{PROVIDER[0]}:{PROVIDER[1]}"
 SETTINGS = {"region": "fra", "cluster_secret": "the secret of the samples of releases"}
 DAY_S = 86_400
 # A crash may lose the counts and the usage of the last 5 s.
 SAVED_WITHIN_S = 8
+ID = "6b1f1f6c-0c5e-4a0e-9d5e-2f6f0b7c9a01"
+# The route has no service, so an admitted request gets status 503.
+KONG_ROWS = f"""
+INSERT INTO schema_meta VALUES ('schema_meta', 'core', NULL, '{{024_380_to_390}}', NULL);
+INSERT INTO workspaces (id, name) VALUES ('{ID}', 'default');
+INSERT INTO services (id, name, host, port, retries) VALUES ('{ID}', 'shop', '127.0.0.1', 9, 5);
+INSERT INTO routes (id, name, paths, path_handling, regex_priority) VALUES ('{ID}', 'shop', '{{/shop}}', 'v0', 0);
+INSERT INTO plugins (id, name, enabled, route_id, config)
+    VALUES ('{ID}', 'rate-limiting', true, '{ID}', '{{"month": 10, "policy": "cluster", "limit_by": "ip"}}');
+INSERT INTO ratelimiting_metrics
+    VALUES ('127.0.0.1', 'month', date_trunc('month', now(), 'UTC'), '00000000-0000-0000-0000-000000000000', '{ID}', 5);
+"""
 
 
 def encode(data):
@@ -114,6 +128,17 @@ def create_plans(node):
     node.create("/consumers/ann/usage/credit", route="hard", unit="hard", amount=4)
 
 
+def create_customer_records(node):
+    """Changes a billing day, and erases a customer."""
+    node.create("/consumers", username="bob", tags=["billing-day:5"])
+    plan = {"limits": [{"name": "anchored", "limit": 7, "period": "month"}], "anchor": "consumer"}
+    node.create("/consumers/bob/plugins", name="quota", config=plan)
+    assert call(node.admin, "PATCH", "/consumers/bob", {"tags": ["billing-day:20"]})[0] == 200
+
+    node.create("/consumers", username="erased")
+    node.create("/erasures", consumer="erased")
+
+
 def use_plans(node):
     for route in ("/hard", "/strict"):
         for key in ("hashed", "hashed", "clear"):
@@ -163,8 +188,24 @@ class Conversation:
         self.steps.append(request | {"status": status, "answer": kept, "needs_prefix": needs_prefix})
         return answer
 
-    def read(self, path, *members, needs_prefix=False):
-        return self.ask("admin", f"GET {path}", 200, members=members, needs_prefix=needs_prefix)
+    def read(self, path, *members):
+        return self.ask("admin", f"GET {path}", 200, members=members)
+
+    def save(self, folder, **more):
+        steps = ",\n".join(json.dumps(step, ensure_ascii=False) for step in self.steps)
+        head = json.dumps({"recorded_at": int(time.time()), "settings": SETTINGS} | more).removesuffix("}")
+        (folder / "answers.json").write_text(f'{head}, "steps": [\n{steps}\n]}}\n')
+
+
+def save_prefix(node, folder, *expected):
+    """Saves all files of a node. Each pattern in `expected` must match one."""
+    for pattern in expected:
+        assert any(node.prefix.glob(pattern)), pattern
+    for file in node.prefix.rglob("*"):
+        if file.is_file():
+            below = folder / "prefix" / file.parent.relative_to(node.prefix)
+            below.mkdir(parents=True, exist_ok=True)
+            compress(file, below)
 
 
 def ask_about_usage(talk, has_crashed):
@@ -172,6 +213,11 @@ def ask_about_usage(talk, has_crashed):
     rows = talk.read("/usage/report?by=credential,region,hour", "data")["data"]
     assert sum(row["units"] for row in rows) == 24, rows
     assert len(talk.read("/consumers/ann/usage/credits", "data")["data"]) == 1
+    assert len(talk.read("/usage/report?by=route", "data")["data"]) == 2
+    assert talk.read("/usage/statements?consumer=ann", "data")["data"]
+    # The running period of this consumer has its earlier billing day.
+    assert "-05T" in talk.read("/usage/statements?limit=anchored", "data")["data"][0]["starts_at"]
+    talk.ask("admin", "POST /erasures", 404, body={"consumer": "erased"})
 
     talk.ask("proxy", "GET /hard", 401, headers={"apikey": "revoked"})
     for key in ("hashed", "clear", "converted") * 2:
@@ -194,23 +240,21 @@ def ask_about_changes(talk, tokens):
         talk.ask("admin", "POST /services", status, headers=tokens[name], body={"host": "a.test", "tags": [tag]})
 
 
-def ask_about_rollouts(talk, has_crashed):
+def ask_about_rollouts(talk):
+    # Not the state: a crash aborts the running rollout soon after the next start, and so does a restored database.
     talk.read("/rollouts/running", "id", "changes", "stages")
-    # A crash aborts the running rollout, soon after the next start. So does a new node on a restored database.
-    still_open = ["draft"] if has_crashed else ["running", "draft"]
-    for name in ("committed", "aborted", *still_open):
-        shown = talk.read(f"/rollouts/{name}", "id", "state", "changes", "stages", needs_prefix=name == "running")
-        assert shown["state"] == name
+    for name in ("committed", "aborted", "draft"):
+        assert talk.read(f"/rollouts/{name}", "id", "state", "changes", "stages")["state"] == name
     talk.ask("admin", "POST /rollouts/aborted/commit", 409)
-    for name in still_open:
-        talk.ask("admin", f"POST /rollouts/{name}/commit", 200, needs_prefix=name == "running")
-        talk.read(f"/routes/{name}", "id", "paths", needs_prefix=name == "running")
+    talk.ask("admin", "POST /rollouts/draft/commit", 200)
+    talk.read("/routes/draft", "id", "paths")
 
 
 def record(node, work, folder, save_database, *, crashes):
     key = work / "provider.key"
     with provider(key), node.serving():
         create_plans(node)
+        create_customer_records(node)
         use_plans(node)
         kept, ended = create_sessions(node)
         tokens = create_tokens(node)
@@ -224,11 +268,7 @@ def record(node, work, folder, save_database, *, crashes):
         if crashes:
             process.kill()
 
-    for file in node.prefix.rglob("*"):
-        if file.is_file():
-            below = folder / "prefix" / file.parent.relative_to(node.prefix)
-            below.mkdir(parents=True, exist_ok=True)
-            compress(file, below)
+    save_prefix(node, folder)
     save_database()
 
     talk = Conversation(node)
@@ -238,11 +278,140 @@ def record(node, work, folder, save_database, *, crashes):
         for headers, status in [({"Cookie": kept}, 503), ({"Cookie": ended}, 302), (bearer, 503)]:
             talk.ask("proxy", "GET /app", status, headers=headers, needs_prefix=True)
         ask_about_changes(talk, tokens)
-        ask_about_rollouts(talk, crashes)
+        ask_about_rollouts(talk)
 
-    steps = ",\n".join(json.dumps(step, ensure_ascii=False) for step in talk.steps)
-    head = f'"recorded_at": {int(time.time())}, "settings": {json.dumps(SETTINGS)}'
-    (folder / "answers.json").write_text(f'{{{head}, "steps": [\n{steps}\n]}}\n')
+    talk.save(folder)
+
+
+def plan_with_billing_day(day):
+    """Returns a declarative configuration whose quota sends a message at the third request."""
+    notify = {"url": ISSUER, "secret": "whsec_" + "a2V5" * 8, "at": [30]}
+    quota = {"limits": [{"name": "calls", "limit": 10, "period": "month"}], "anchor": "consumer", "notify": notify}
+    # With this option, the response decides about the price.
+    quota["cost_header"] = "Cost"
+    plugins = [{"name": "key-auth"}, {"name": "metering"}, {"name": "quota", "config": quota}]
+    consumer = {"username": "ann", "created_at": 1_700_000_000, "tags": [f"billing-day:{day}"]}
+    config = {
+        "_format_version": "3.0",
+        "services": [{"name": "shop", "url": f"http://{SERVICE[0]}:{SERVICE[1]}"}],
+        "routes": [{"name": "shop", "paths": ["/shop"], "service": "shop", "plugins": plugins}],
+        "consumers": [consumer | {"keyauth_credentials": [{"key": "ann"}]}],
+    }
+    return json.dumps(config)
+
+
+@contextlib.contextmanager
+def request_in_progress(node, service):
+    """Sends a request, to which the service responds at the end of the block."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", node.proxy, timeout=WAIT_S)) as client:
+        client.request("GET", "/shop", headers={"apikey": "ann"})
+        with receive_request(service) as (connection, _):
+            yield
+            connection.sendall(b"HTTP/1.1 204 No Content\r\nConnection: close\r\n\r\n")
+        assert client.getresponse().status == 204
+
+
+@contextlib.contextmanager
+def receive_request(listener):
+    """Yields the next connection, and the body of its request."""
+    listener.settimeout(WAIT_S)
+    with listener.accept()[0] as connection, connection.makefile("rb") as reader:
+        reader.readline()
+        yield connection, reader.read(int(http.client.parse_headers(reader).get("Content-Length", 0)))
+
+
+def record_hand_over(node, folder):
+    """Records a node without a database, whose successor crashes before the old process has finished a request."""
+    with socket.create_server(SERVICE) as service, node.running() as old:
+        node.create("/config", config=plan_with_billing_day(5))
+        old.wait_for_port(node.proxy)
+        node.create("/consumers/ann/usage/credit", amount=1)
+        for _ in range(4):
+            with request_in_progress(node, service):
+                pass
+        node.create("/config", config=plan_with_billing_day(20))
+        old.wait_until((node.prefix / "quota-messages.json").exists, "the message is saved")
+
+        restart = [node.program, "restart"]
+        with request_in_progress(node, service), Process(restart, env=environment(node.settings)) as new:
+            pid_file = node.prefix / "pids/tidegate.pid"
+            new.wait_until(lambda: str(new.pid) in pid_file.read_text().split(), "the successor serves")
+            time.sleep(SAVED_WITHIN_S)
+            new.kill()
+        old.wait(WAIT_S)
+    save_prefix(node, folder, "late-counts/*", "billing-anchors.json", "quota-messages.json", "credits.json")
+
+    talk = Conversation(node)
+    with socket.create_server(PROVIDER) as receiver, node.serving():
+        with receive_request(receiver) as (_, body):
+            message = json.loads(body)
+        assert talk.read("/usage/report?from=0&by=route", "data")["data"][0]["requests"] == 5
+        assert "-05T" in talk.read("/usage/statements", "data")["data"][0]["starts_at"]
+        talk.read("/consumers/ann/usage/credits", "data")
+    talk.save(folder, message=message)
+
+
+def record_outage(node, work, folder):
+    """Records a node that has crashed with changes beside its snapshot, and starts without its database."""
+    with postgres(work):
+        node.run("migrations", "bootstrap")
+        with node.serving():
+            node.create("/consumers", username="deleted")
+            node.create("/consumers", username="ann")
+        with node.serving() as process:
+            # The first save of a process writes all entities.
+            node.create("/consumers", username="saved")
+            time.sleep(SAVED_WITHIN_S)
+            node.create("/consumers", username="bob")
+            assert call(node.admin, "PATCH", "/consumers/ann", {"custom_id": "zoë"})[0] == 200
+            assert call(node.admin, "DELETE", "/consumers/deleted")[0] == 204
+            time.sleep(SAVED_WITHIN_S)
+            process.kill()
+    save_prefix(node, folder, "postgres.changes")
+
+    talk = Conversation(node)
+    with node.serving():
+        assert {row["username"] for row in talk.read("/consumers", "data")["data"]} == {"ann", "bob", "saved"}
+    talk.save(folder)
+
+
+def record_import(node, work, folder):
+    """Records a database after an import from Kong and changes on both sides, which the next import merges."""
+    folder.mkdir()
+    command = "migrations import-kong"
+    with postgres(work) as programs:
+        sql(programs, (HERE.parent / "node/kong_3_9.sql").read_text() + KONG_ROWS)
+        node.run(*command.split())
+        with node.serving():
+            assert call(node.admin, "PATCH", "/services/shop", {"retries": 1})[0] == 200
+        sql(programs, "UPDATE services SET port = 10; UPDATE ratelimiting_metrics SET value = value + 2")
+        dump(programs, work, folder)
+
+        node.run(*command.split())
+        talk = Conversation(node)
+        with node.serving():
+            service = talk.read("/services/shop", "port", "retries")
+            assert (service["port"], service["retries"]) == (10, 1)
+            for status in [503] * 3 + [429]:
+                talk.ask("proxy", "GET /shop", status)
+    talk.save(folder, command=command)
+
+
+def sql(programs, statements):
+    psql = [programs / "psql", "-XqAt", "-h", PG_HOST, "-p", PG_PORT, "-U", "kong", "-c", statements]
+    return subprocess.check_output(psql, text=True).strip()
+
+
+def record_database(node, work, folder):
+    with postgres(work) as programs:
+
+        def save_database():
+            for table in ("strict_deposits WHERE parcel IS NOT NULL", "cluster_members", "usage_erasures"):
+                assert sql(programs, f"SELECT count(*) FROM {table}") != "0", table
+            dump(programs, work, folder)
+
+        node.run("migrations", "bootstrap")
+        record(node, work, folder, save_database, crashes=False)
 
 
 def main():
@@ -253,12 +422,15 @@ def main():
     folder.mkdir()
     settings = SETTINGS | {"cluster_listen": f"127.0.0.1:{free_port()}"}
 
-    with tempfile.TemporaryDirectory() as name, postgres(work := Path(name)) as programs:
+    with tempfile.TemporaryDirectory() as name:
+        work = Path(name)
         record(Node(program, work / "embedded", **settings), work, folder / "embedded", lambda: None, crashes=True)
+        record_hand_over(Node(program, work / "off", database="off", drain_timeout=WAIT_S, **settings), folder / "off")
 
-        node = Node(program, work / "postgres", database="postgres", pg_host=PG_HOST, pg_port=PG_PORT, **settings)
-        node.run("migrations", "bootstrap")
-        record(node, work, folder / "postgres", lambda: dump(programs, work, folder / "postgres"), crashes=False)
+    settings |= {"database": "postgres", "pg_host": PG_HOST, "pg_port": PG_PORT}
+    for sample, record_sample in {"postgres": record_database, "outage": record_outage, "kong": record_import}.items():
+        with tempfile.TemporaryDirectory() as name:
+            record_sample(Node(program, Path(name) / "prefix", **settings), Path(name), folder / sample)
 
 
 if __name__ == "__main__":

@@ -71,6 +71,7 @@ impl Interface {
         interface.add_reads(&fleet);
         interface.add_metrics(node);
         interface.add_conflicts(&fleet);
+        interface.add_records(node);
         interface
     }
 
@@ -216,6 +217,26 @@ impl Interface {
             self.add_members("admin GET /cluster/conflicts", &found);
             is_complete
         });
+    }
+
+    /// Adds the members of credits, counters, the history and rollouts.
+    fn add_records(&mut self, node: &Node) {
+        for (method, target, body) in [
+            ("POST", "/consumers/payer/usage/credit", json!({ "amount": 1, "unit": "year" })),
+            ("GET", "/usage/credits?consumer=payer", Value::Null),
+            ("GET", "/usage?consumer=payer", Value::Null),
+            ("GET", "/history?entity=orders", Value::Null),
+            ("POST", "/rollouts", json!({ "name": "next" })),
+            ("GET", "/rollouts", Value::Null),
+        ] {
+            let path = target.split('?').next().unwrap().replace("payer", "{consumers}");
+            let mut answer = node.admin_ok(method, target, &body);
+            // These have whole entities, or depend on the timing of the peer.
+            for name in ["changes", "nodes", "missing"] {
+                remove_members(&mut answer, name);
+            }
+            self.add_members(&format!("admin {method} {path}"), &answer);
+        }
     }
 
     fn add_members(&mut self, request: &str, response: &Value) {

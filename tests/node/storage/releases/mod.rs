@@ -263,7 +263,7 @@ fn bind_recorded(address: (&str, u16)) -> TcpListener {
     let start = Instant::now();
     loop {
         match TcpListener::bind(address) {
-            Err(error) if error.kind() == ErrorKind::AddrInUse && start.elapsed() < START_LIMIT => {}
+            Err(error) if error.kind() == ErrorKind::AddrInUse && start.elapsed() < 10 * START_LIMIT => {}
             bound => return bound.unwrap_or_else(|error| panic!("cannot listen on {address:?}: {error}")),
         }
         thread::sleep(Duration::from_millis(50));

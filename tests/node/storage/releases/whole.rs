@@ -2,20 +2,22 @@
 //! usage, keys, sessions, counts, credits and leases. Its clock shows the time of the recording, so nothing expires.
 
 use std::fs;
+use std::io::{BufReader, Read};
+use std::net::TcpListener;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use serde_json::Value;
 
+use crate::harness::backend::read_head;
 use crate::harness::clock::Clock;
 use crate::harness::postgres::Server;
 use crate::harness::process::{Node, START_LIMIT, free_address, settings_of};
-use crate::harness::skip;
 use crate::scenario::client::Client;
-use crate::storage::releases::{Release, bind_recorded, now_s, remove_new_members, run};
+use crate::storage::releases::{RECORDED_DATABASE, Release, bind_recorded, now_s, remove_new_members, run};
 
-/// Address of the provider of OpenID Connect in the samples.
+/// Address of the provider of OpenID Connect in the samples, and of the receiver of messages. It never responds.
 const RECORDED_PROVIDER: (&str, u16) = ("127.0.9.9", 15433);
 /// Number of units that the consumer of the samples has used.
 const RECORDED_UNITS: u64 = 24;
@@ -31,20 +33,45 @@ fn the_whole_prefix_of_an_embedded_store_gives_the_answers_of_its_release() {
 fn a_whole_database_gives_the_answers_of_its_release_with_its_prefix_and_on_a_new_disk() {
     for sample in Release::samples("whole/postgres") {
         for has_prefix in [true, false] {
-            let database = Server::shared().create_empty_database();
-            database.sql(&String::from_utf8(sample.unpack("postgres.sql")).unwrap());
-            let node = Node::new(settings_of(&database));
-            run(&node, &["migrations", "up"]);
-            check(&sample, node, has_prefix);
+            check(&sample, node_with_database(&sample), has_prefix);
         }
     }
 }
 
-fn check(sample: &Release, mut node: Node, has_prefix: bool) {
-    if !Clock::is_movable() {
-        return skip::without_tool("only a debug build can go back to the time of the samples");
+#[test]
+fn a_prefix_after_a_crash_during_a_hand_over_gives_the_answers_of_its_release() {
+    for sample in Release::samples("whole/off") {
+        check(&sample, Node::new([("database", "off")]), true);
     }
-    let _silent_provider = bind_recorded(RECORDED_PROVIDER);
+}
+
+#[test]
+fn the_changes_beside_a_local_snapshot_give_the_answers_of_their_release() {
+    let _silent_database = bind_recorded(RECORDED_DATABASE);
+    let (host, port) = RECORDED_DATABASE;
+    for sample in Release::samples("whole/outage") {
+        check(&sample, Node::new([("database", "postgres"), ("pg_host", host), ("pg_port", &port.to_string())]), true);
+    }
+}
+
+#[test]
+fn an_import_from_kong_continues_that_of_a_release() {
+    for sample in Release::samples("whole/kong") {
+        check(&sample, node_with_database(&sample), false);
+    }
+}
+
+fn node_with_database(sample: &Release) -> Node {
+    let database = Server::shared().create_empty_database();
+    database.sql(&String::from_utf8(sample.unpack("postgres.sql")).unwrap());
+    let node = Node::new(settings_of(&database));
+    run(&node, &["migrations", "up"]);
+    node
+}
+
+fn check(sample: &Release, mut node: Node, has_prefix: bool) {
+    Clock::require_movable();
+    let provider = bind_recorded(RECORDED_PROVIDER);
     let recorded: Value = serde_json::from_slice(&fs::read(sample.folder.join("answers.json")).unwrap()).unwrap();
     for (name, value) in recorded["settings"].as_object().unwrap() {
         node.change_setting(name, value.as_str().unwrap());
@@ -60,8 +87,14 @@ fn check(sample: &Release, mut node: Node, has_prefix: bool) {
         0.. => node.limits = Some(format!("export DEBUG_CLOCK_LAG_S={age_s}")),
         _ => node.clock.set_offset(Duration::from_secs(age_s.unsigned_abs())),
     }
+    if let Some(command) = recorded["command"].as_str() {
+        run(&node, &[command]);
+    }
     let mut node = node.into_ready();
-    if !has_prefix {
+    if recorded["message"].is_object() {
+        assert_eq!(receive_message(&mut node, &provider), recorded["message"]);
+    }
+    if !has_prefix && sample.folder.ends_with("postgres") {
         wait_for_usage(&mut node);
     }
 
@@ -79,6 +112,20 @@ fn wait_for_usage(node: &mut Node) {
         keys["data"].as_array().unwrap().iter().any(|key| key["last_used_at"].is_number())
             && report["data"][0]["units"] == RECORDED_UNITS
     });
+}
+
+/// Returns the body of the first request that the node sends to `receiver`.
+fn receive_message(node: &mut Node, receiver: &TcpListener) -> Value {
+    receiver.set_nonblocking(true).unwrap();
+    let mut accepted = None;
+    node.wait_for("the node does not send the stored message", 3 * START_LIMIT, |_| {
+        accepted = receiver.accept().ok();
+        accepted.is_some()
+    });
+
+    let mut reader = BufReader::new(accepted.unwrap().0);
+    let length = read_head(&mut reader).unwrap().length;
+    serde_json::from_reader(reader.take(length)).unwrap()
 }
 
 fn check_step(node: &Node, step: &Value) {
