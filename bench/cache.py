@@ -17,7 +17,7 @@ from tempfile import TemporaryDirectory
 
 from caches import cpu
 from caches.fleet import NODES, Cell, Cluster, Fleet
-from caches.programs import HOSTS, Programs, is_installed
+from caches.programs import HOSTS, Programs, require
 from caches.relay import Relay
 from caches.rows import CPU, OF_THE_CLUSTER, SIDE_BY_SIDE, TITLES
 from caches.service import Service
@@ -50,7 +50,8 @@ async def measure(
     options: argparse.Namespace, programs: Programs, service: Service
 ) -> AsyncIterator[tuple[str, dict[str, Cell]]]:
     """Yields the name and the cells of each row. All caches go through a row at the same time."""
-    if CPU in options.only and is_installed("nginx") and is_installed("h2load"):
+    if CPU in options.only:
+        require("nginx", "h2load")
         yield CPU, await asyncio.to_thread(cpu.compare, programs, service.add(route="near"))
     if options.only == [CPU]:
         return
@@ -60,7 +61,8 @@ async def measure(
     fleets: dict[str, Fleet] = {"tidegate": cluster}
     compared = [row for row in SIDE_BY_SIDE if row.__name__ in options.only]
     for name, program, start in [("nginx", "nginx", programs.nginx), ("Varnish", "varnishd", programs.varnish)]:
-        if compared and not options.alone and is_installed(program):
+        if compared and not options.alone:
+            require(program)
             fleets[name] = Fleet([await asyncio.to_thread(start) for _ in range(NODES)], service)
 
     for row in compared:

@@ -125,11 +125,10 @@ class Programs:
         return Instance(host, process)
 
 
-def is_installed(program: str) -> bool:
-    is_found = shutil.which(program, path=PATH) is not None
-    if not is_found:
-        print(f"SKIPPED: {program} is not installed: see bench/README.md for the installation")
-    return is_found
+def require(*programs: str) -> None:
+    for program in programs:
+        if shutil.which(program, path=PATH) is None:
+            raise SystemExit(f"{program} is not installed: see bench/README.md, or omit its rows with --skip or --alone")
 
 
 def await_connections(nodes: list[Instance]) -> None:

@@ -5,6 +5,7 @@ import signal
 from pathlib import Path
 
 from host import IS_ROOT, give, run, start, wait_for
+from launcher import postgres_programs
 from network import Network
 
 PASSWORD = "p@ss/word"
@@ -12,7 +13,7 @@ AS_POSTGRES = {"user": "postgres", "group": "postgres", "extra_groups": [], "cwd
 
 
 def program(name: str) -> Path:
-    return max(Path("/usr/lib/postgresql").glob(f"*/bin/{name}"), key=lambda path: float(path.parts[-3]))
+    return postgres_programs() / name
 
 
 class Database:

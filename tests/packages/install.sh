@@ -115,14 +115,12 @@ install_deb() {
     "$program" check -c "$root/etc/tidegate/tidegate.conf" -p "$work/prefix"
     file=$(find "$root" -name tidegate.service)
     [ -n "$file" ] || fail "the package lacks the systemd unit"
-    if type -P systemd-analyze >/dev/null; then
-        sed "s|=/usr/bin/|=$root/usr/bin/|" "$file" >"$work/tidegate.service"
-        systemd-analyze verify --man=no "$work/tidegate.service"
-    fi
+    sed "s|=/usr/bin/|=$root/usr/bin/|" "$file" >"$work/tidegate.service"
+    systemd-analyze verify --man=no "$work/tidegate.service"
 }
 
 try_program() {
-    local tests=(cargo test --workspace --no-default-features --locked --test node --)
+    local tests=(cargo test --locked --test node --)
     [ -z "${NODE_TESTS:-}" ] || tests=("$NODE_TESTS")
     "$program" version | grep -F "$version"
     ! grep -q jent_entropy_init "$program" || fail "the program seeds its random numbers from CPU jitter"

@@ -3,7 +3,7 @@
 //!
 //! `SEED=7 cargo test --test sim NAME -- --include-ignored` repeats a run that a failure named. Tests with `random` in
 //! their path are searches, whose seeds [`random`] selects. Slow tests are ignored: the suite `sim-large` runs those in
-//! modules named `large` in a release build, and the suite `sim` runs the others.
+//! modules named `large`, and the suite `sim` runs the others.
 //!
 //! After each step the simulation checks that the applied revisions of each node never decrease, that each frame comes
 //! from the peer whose identity the connection proved, that calls obey their law, and that no node processes events in
