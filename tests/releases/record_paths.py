@@ -66,6 +66,9 @@ class Workspace:
                 continue
             for attributes, method, signature in METHOD.findall(block):
                 cfg = condition(block_attributes + attributes, outer)
+                # A hidden method is either for another crate of the workspace, or recorded with an earlier release.
+                if "#[doc(hidden)]" in attributes:
+                    continue
                 if cfg is not None and "impl " not in signature.split(") ->")[0]:
                     self.methods.setdefault((crate, name), {}).setdefault(cfg, []).append(method)
 

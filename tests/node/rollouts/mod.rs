@@ -5,7 +5,6 @@ mod guard;
 mod harms;
 mod header;
 mod interop;
-mod older_nodes;
 mod on_call;
 #[cfg(feature = "lua")]
 mod random_changes;

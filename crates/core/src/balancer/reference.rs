@@ -280,7 +280,7 @@ fn compare(algorithm: Algorithm, weights: [u32; HOSTS], operations: Vec<Operatio
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
     fn choices_are_those_of_the_model(

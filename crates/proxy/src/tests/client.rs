@@ -107,8 +107,8 @@ impl TestClient {
 
     /// Whether the proxy closes or resets the connection without sending more bytes.
     pub fn is_closed(&mut self) -> bool {
-        let mut byte = [0];
-        self.buffer.is_empty() && !matches!(self.stream.read(&mut byte), Ok(1..))
+        let mut read = || self.stream.read(&mut [0]).map_err(|error| error.kind());
+        self.buffer.is_empty() && !matches!(read(), Ok(1..) | Err(std::io::ErrorKind::WouldBlock))
     }
 
     /// Reads until `buffer` contains `mark`. Returns the position after the mark.

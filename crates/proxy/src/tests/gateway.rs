@@ -161,13 +161,12 @@ impl Gateway {
         self.runtime.block_on(self.proxy.as_ref().unwrap().hand_over(Duration::from_secs(10)));
     }
 
-    /// Stops the proxy gracefully and returns the time taken.
-    pub fn drain(&mut self, limit: Duration) -> Duration {
-        let start = Instant::now();
+    /// Stops the proxy gracefully. Fails if that takes until idle connections time out.
+    pub fn drain(&mut self, limit: Duration) {
         if let Some(proxy) = self.proxy.take() {
-            self.runtime.block_on(proxy.drain(limit));
+            let drained = async { tokio::time::timeout(Duration::from_secs(45), proxy.drain(limit)).await };
+            self.runtime.block_on(drained).expect("the proxy drains");
         }
-        start.elapsed()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, StatusCode};
@@ -36,7 +36,9 @@ fn a_websocket_is_tunnelled_and_logged_when_it_closes() {
         stream.write_all(b"pong:").unwrap();
         stream.write_all(&ping).unwrap();
     });
-    let gateway = Gateway::new(backend);
+    // No timeout ends the tunnel before the client stops waiting.
+    let timeouts = json!({"read_timeout": 3_600_000, "write_timeout": 3_600_000});
+    let gateway = Gateway::with(backend, timeouts, json!({}), |_| {});
     let mut client = gateway.connect();
     client.send(UPGRADE);
     let head = client.read_head();
@@ -44,9 +46,8 @@ fn a_websocket_is_tunnelled_and_logged_when_it_closes() {
     assert!(head.contains("\r\nConnection: upgrade\r\n"), "{head}");
     assert_eq!(gateway.log_lines().len(), 0);
     client.send(b"ping");
-    let start = Instant::now();
     assert_eq!(client.read_to_end(), b"pong:ping");
-    assert!(start.elapsed() < Duration::from_secs(30), "the client got the end only after the idle timeout");
+    assert!(client.is_closed());
     drop(client);
     assert!(gateway.becomes_idle());
     let lines = gateway.log_lines();

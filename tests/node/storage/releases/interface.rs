@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 
 use crate::harness::backend::Backend;
 use crate::harness::fleet::Fleet;
+use crate::harness::manual;
 use crate::harness::process::{Node, START_LIMIT};
 use crate::scenario::client::Client;
 
@@ -29,6 +30,8 @@ const ADMIN_READS: &[&str] = &[
     "/usage/report?by=credential,service,route,region,hour",
     "/usage/statements",
 ];
+/// Beginnings of the paths whose members are also recorded from the OpenAPI description.
+const DESCRIBED_PATHS: &[&str] = &["/api-keys", "/cluster/", "/history", "/rollouts", "/usage"];
 /// Paths of the status listener.
 const STATUS_PATHS: &[&str] = &["/status", "/status/ready", "/status/dns", "/metrics", "/cluster", "/cluster/limits"];
 
@@ -72,6 +75,7 @@ impl Interface {
         interface.add_metrics(node);
         interface.add_conflicts(&fleet);
         interface.add_records(node);
+        interface.add_described_members(node);
         interface
     }
 
@@ -193,7 +197,10 @@ impl Interface {
     fn add_metrics(&mut self, node: &Node) {
         let page = node.get(node.status, "/metrics").unwrap().text();
         let names = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
-        self.0.extend(names.map(|name| format!("metric {name}")));
+        // The generated reference also has the metrics that appear only with certain traffic.
+        let reference = manual::read("docs/reference/metrics.md");
+        let described = reference.lines().filter_map(|row| row.strip_prefix("| `")?.split('`').next());
+        self.0.extend(names.chain(described).map(|name| format!("metric {name}")));
     }
 
     /// Makes contradicting writes on both sides of a partition.
@@ -236,6 +243,32 @@ impl Interface {
                 remove_members(&mut answer, name);
             }
             self.add_members(&format!("admin {method} {path}"), &answer);
+        }
+    }
+
+    /// Adds the members that responses have only in certain states.
+    fn add_described_members(&mut self, node: &Node) {
+        let description = node.admin_ok("GET", "/openapi.json", &Value::Null);
+        let paths = description["paths"].as_object().unwrap().iter();
+        for (path, methods) in paths.filter(|(path, _)| DESCRIBED_PATHS.iter().any(|start| path.starts_with(start))) {
+            let schema = &methods["get"]["responses"]["200"]["content"]["application/json"]["schema"];
+            self.add_schema(&format!("member admin GET {path} "), schema, &description);
+        }
+    }
+
+    fn add_schema(&mut self, entry: &str, schema: &Value, description: &Value) {
+        let referenced = schema["$ref"].as_str().map(|pointer| description.pointer(&pointer[1..]).unwrap());
+        let variants = ["allOf", "anyOf", "oneOf"].into_iter().filter_map(|name| schema[name].as_array()).flatten();
+        for part in variants.chain(referenced) {
+            self.add_schema(entry, part, description);
+        }
+        if let Some(items) = schema.get("items") {
+            self.add_schema(&format!("{entry}[]"), items, description);
+        }
+        for (name, member) in schema["properties"].as_object().into_iter().flatten() {
+            let entry = format!("{entry}.{name}");
+            self.add_schema(&entry, member, description);
+            self.0.insert(entry);
         }
     }
 

@@ -20,5 +20,7 @@ pub mod guard;
 mod harm;
 pub mod judgement;
 pub mod node;
+#[cfg(test)]
+mod older_nodes;
 pub mod survey;
 mod watch;

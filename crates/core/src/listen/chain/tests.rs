@@ -63,8 +63,11 @@ fn an_issuer_that_leads_nowhere_does_not_hide_its_valid_twin() {
 }
 
 #[test]
+#[ignore = "needs the package ca-certificates"]
 fn the_roots_of_the_system_can_end_a_chain() {
-    for der in rustls_native_certs::load_native_certs().certs {
+    let roots = rustls_native_certs::load_native_certs().certs;
+    assert!(!roots.is_empty(), "this test needs the package ca-certificates");
+    for der in roots {
         let link = ChainLink::read(&der, true).unwrap();
         if link.is_self_issued() && link.certificate.is_ca() {
             assert!(link.is_root(), "{}", link.certificate.subject());

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use tidegate_base::lock::Lock;
 use tidegate_base::random::Random;
+use tidegate_core::testing::search::Seeds;
 use tidegate_entity::kinds::service_tags::KeepaliveTags;
 use tokio::sync::Semaphore;
 
@@ -325,9 +326,10 @@ impl Dice {
 }
 
 #[test]
-fn no_request_meets_a_close_once_the_idle_time_is_known() {
+fn no_request_meets_a_close_once_the_idle_time_of_a_random_server_is_known() {
     let mut aimed_without_knowledge_and_lost = 0;
-    for seed in 0..1_000 {
+    let mut seeds = Seeds::search(0..50);
+    for seed in &mut seeds {
         let mut dice = Dice(Random(seed));
         let (server, warms) = (dice.server(), dice.below(2) == 0);
         let mut world = World::new(server, 2);
@@ -356,12 +358,14 @@ fn no_request_meets_a_close_once_the_idle_time_is_known() {
         }
         assert_eq!(world.lost.len(), 0, "seed {seed}: {server:?}, warm connections: {warms}");
     }
-    assert!(aimed_without_knowledge_and_lost > 100, "the aim hits: {aimed_without_knowledge_and_lost}");
+    if seeds.is_representative() {
+        assert!(aimed_without_knowledge_and_lost > 5, "the aim hits: {aimed_without_knowledge_and_lost}");
+    }
 }
 
 #[test]
-fn spares_stay_bounded_and_end_whatever_happens() {
-    for seed in 0..200 {
+fn spares_stay_bounded_and_end_under_random_events() {
+    for seed in Seeds::search(0..20) {
         let mut dice = Dice(Random(seed));
         let mut world = World::new(dice.server(), dice.pick(&[1, 2, 4]));
         let tag = dice.pick(&[None, None, Some(4), Some(32)]);

@@ -1,11 +1,12 @@
 //! A member of a release without rollouts, which answers each call about them with `CallError::Unknown`.
 
-use tidegate::cluster::core::rollout::survey::{RolloutSurvey, StageProgress};
-use tidegate::cluster::core::view::{ClusterView, Member, MemberState, Reachability};
 use tidegate_proto::call::CallError;
 use tidegate_proto::rollout::{RolloutCourse, RolloutReport, RolloutStage, RolloutStart};
 use tidegate_proto::{Revision, VersionVector};
 use uuid::Uuid;
+
+use crate::core::rollout::survey::{RolloutSurvey, StageProgress};
+use crate::core::view::{ClusterView, Member, MemberState, Reachability};
 
 #[test]
 fn a_rollout_starts_only_outside_the_regions_of_older_nodes() {
