@@ -107,7 +107,7 @@ fn a_node_with_an_empty_store_file_does_not_start_and_names_the_choices() {
     });
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_written_between_any_two_steps_of_a_restore() {
     let database = Server::shared().create_database();
     let backend = Backend::responding_ok();
@@ -149,7 +149,7 @@ async fn nothing_is_written_between_any_two_steps_of_a_restore() {
     assert_eq!(remaining(&on_new_disk.into_ready()), "97");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn other_missing_objects_stop_writes_only_while_pg_restore_is_connected() {
     for (damage, is_complete) in [
         ("", true),
@@ -178,13 +178,15 @@ async fn other_missing_objects_stop_writes_only_while_pg_restore_is_connected() 
 
 /// Tries a write to each group of tables, and returns the names of those that succeed.
 async fn accepted_writes(store: &dyn Store) -> Vec<&'static str> {
+    // In a statement of its own, so that its transaction ends before the next one waits for the connection.
+    let can_begin = store.begin(Revision::default()).await.is_ok();
     let results: [_; WRITES] = [
+        ("configuration", can_begin),
         ("counts", store.count_table().unwrap().append(&CountBook::default().encode()).await.is_ok()),
         ("deposits", store.deposit_table().unwrap().prune().await.is_ok()),
         ("members", store.member_table().unwrap().write(&[]).await.is_ok()),
         ("key uses", store.key_use_table().unwrap().write(&[(Uuid::nil(), 1)]).await.is_ok()),
         ("usage", store.usage_table().unwrap().erase(&[]).await.is_ok()),
-        ("configuration", store.begin(Revision::default()).await.is_ok()),
         ("epoch", store.start_epoch(Revision::default()).await.is_ok()),
     ];
     results.into_iter().filter(|(_, is_accepted)| *is_accepted).map(|(name, _)| name).collect()
