@@ -128,7 +128,9 @@ class Programs:
 def require(*programs: str) -> None:
     for program in programs:
         if shutil.which(program, path=PATH) is None:
-            raise SystemExit(f"{program} is not installed: see bench/README.md, or omit its rows with --skip or --alone")
+            raise SystemExit(
+                f"{program} is not installed: see bench/README.md, or omit its rows with --skip or --alone"
+            )
 
 
 def await_connections(nodes: list[Instance]) -> None:
