@@ -97,6 +97,8 @@ run_browser() { check node_tests "${tests_of[browser]}"; }
 
 run_privileged() { check node_tests "${tests_of[privileged]}" --run-ignored all; }
 
+run_bench_unit() { check cargo test --locked --package tidegate-bench --package tidegate-features --tests; }
+
 # ---- At night -------------------------------------------------------------------------------------------------------
 
 run_slow() {
@@ -132,6 +134,7 @@ run_fuzz() { check tests/fuzz/run.sh "${SEARCH_SECONDS:-60}"; }
 run_load() { NODE_PROGRAM=$release check node_tests "${tests_of[load]}" --run-ignored all --no-capture; }
 
 run_bench() {
+    run_bench_unit
     check bench/check.sh "$target/release"
     check python3 -B bench/link_order.py --check "$release"
 }
