@@ -315,7 +315,7 @@ async fn a_node_that_left_gets_the_full_configuration_when_it_returns() {
     let back = Node::start("n2", 2, unused_addresses(1)[0], &addresses[..1]).await;
     wait_until("the node has the full configuration", || back.storage.vector() == vector).await;
     assert_eq!(back.storage.text(49), nodes[0].storage.text(49));
-    assert!(back.cluster.stats().full_transfers > 0);
+    wait_until("the transfer is counted", || back.cluster.stats().full_transfers > 0).await;
     nodes.push(back);
     wait_until("all nodes are alive", || nodes.iter().all(|node| node.count_members(MemberState::Alive) == 3)).await;
 }
