@@ -54,7 +54,8 @@ impl Default for LuaOptions {
         Self {
             package_path: String::new(),
             policy: Arc::default(),
-            run_time_max: Duration::from_secs(1),
+            // A busy machine must not end the code of a unit test.
+            run_time_max: Duration::from_secs(if cfg!(test) { 60 } else { 1 }),
             memory_bytes_max: 128 << 20,
             socket_pool_size: 256,
             trusted_certificates: Vec::new(),

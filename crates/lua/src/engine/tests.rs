@@ -26,8 +26,7 @@ fn with_low_limits() {
 }
 
 fn with_little_memory() {
-    let run_time_max = Duration::from_secs(60);
-    worker::replace(LuaOptions { memory_bytes_max: 16 << 20, run_time_max, ..LuaOptions::default() }).unwrap();
+    worker::replace(LuaOptions { memory_bytes_max: 16 << 20, ..LuaOptions::default() }).unwrap();
 }
 
 #[track_caller]
@@ -264,6 +263,7 @@ fn semaphores_count_resources_and_waiters() {
 
 #[test]
 fn timers_run_apart_from_the_request() {
+    worker::replace(LuaOptions { run_time_max: Duration::from_secs(1), ..LuaOptions::default() }).unwrap();
     let code = "local done, seen = require('ngx.semaphore').new(), nil
         ngx.timer.at(0, function() while true do end end)
         ngx.timer.at(0, function(...) ngx.sleep(0)
@@ -277,7 +277,6 @@ fn timers_run_apart_from_the_request() {
 
 #[test]
 fn timers_are_bounded_and_run_early_at_the_stop() {
-    worker::replace(LuaOptions { run_time_max: Duration::from_secs(60), ..LuaOptions::default() }).unwrap();
     let leak = "early = 0 local function note(is_premature) early = early + (is_premature and 1 or 0) end
         while true do local ok, problem = ngx.timer.at(600, note) if not ok then return problem end end";
     (0..4).for_each(|_| check_error(leak, "test.lua:2: the code starts more than 4096 timers"));

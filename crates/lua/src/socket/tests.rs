@@ -261,7 +261,6 @@ fn luasocket_works_in_the_phases_that_cannot_wait() {
             (&stream).write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok").unwrap();
         }
     });
-    worker::replace(LuaOptions { run_time_max: std::time::Duration::from_secs(60), ..LuaOptions::default() }).unwrap();
     let lua = worker::state(&Tools::none()).unwrap();
     let (code, mut received) = (lua.load(code).into_function().unwrap(), [0; 5]);
     for phase in phases {

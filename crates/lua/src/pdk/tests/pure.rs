@@ -77,7 +77,6 @@ fn groups_keep_their_numbers_before_a_final_line_break() {
 
 #[test]
 fn large_patterns_and_long_texts_are_searched() {
-    worker::replace(LuaOptions { run_time_max: Duration::from_secs(60), ..LuaOptions::default() }).unwrap();
     check("{ngx.re.find('Mozilla bot7/1', ('bot%d/.?|'):rep(400) .. 'bot7')}", json!([9, 12]));
     check(
         "{ngx.re.find(('harmless é '):rep(2e3) .. 'a<script <script', '(?<![a-z])<script')}",
@@ -119,10 +118,15 @@ fn invalid_patterns_are_results_and_unsupported_ones_are_errors() {
     check("select(2, ngx.re.match('a', '('))", json!("pcre2_compile() failed: invalid pattern \"(\""));
     check("select(3, ngx.re.gsub('a', 'a', '$x'))", json!("failed to compile the replacement template"));
     check("select(2, ngx.re.match('a', 'a)(?=b'))", json!("pcre2_compile() failed: invalid pattern \"a)(?=b\""));
-    check_error("ngx.re.match(('1'):rep(2e5), '1[01]{600}x')", "split the pattern, or raise lua_time_limit");
     check_error("ngx.re.match('a', 'a', 'z')", "unknown flag \"z\"");
     check_error(r"ngx.re.match('a', [[\X]])", "is not supported");
     check_error("ngx.re.match(('a'):rep(40) .. ('c'):rep(3e4), '^(a+(?=a))+(a|aa)+\\\\1b')", "takes too long");
+}
+
+#[test]
+fn a_search_ends_at_the_time_limit() {
+    worker::replace(LuaOptions { run_time_max: Duration::from_secs(1), ..LuaOptions::default() }).unwrap();
+    check_error("ngx.re.match(('1'):rep(2e5), '1[01]{600}x')", "split the pattern, or raise lua_time_limit");
 }
 
 #[test]

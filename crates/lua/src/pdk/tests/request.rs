@@ -216,10 +216,6 @@ fn forwarded_and_declared_variables_are_set() {
 
 #[test]
 fn no_argument_causes_a_panic() {
-    // Thousands of errors can take longer than the default limit on a busy machine.
-    let mut options = crate::options::LuaOptions::default();
-    options.run_time_max *= 600;
-    crate::worker::replace(options).unwrap();
     // `exit` and `error` would end the loop.
     let code = r"
         local values = {1, -1, 1e300, 0/0, 'a', '\0\255', {}, {1, a = {}}, type, true}
