@@ -14,6 +14,8 @@ ulimit -Sn hard
 # A module in the path of a test of tests/node names its suite.
 in_module() { echo "test(/(^|::)($1)::/)"; }
 apart='manual|upgrade|benchmark|privileged'
+# The ignored tests that move the clock of nodes.
+moves_clock='test(/^(rate_limits::(credits|erasures)|counterparts::webhooks)::/)'
 declare -A tests_of=(
     [upgrade]=$(in_module upgrade)
     [load]=$(in_module benchmark)
@@ -78,7 +80,7 @@ run_lints() {
     check is_go_formatted
 }
 
-run_sim() { check sim_tests "not $(in_module large)" --run-ignored all; }
+run_sim() { check sim_tests "not $(in_module large)" --run-ignored only; }
 
 # The day has a deployment and an outage of the database, and no move that waits for the next minute.
 run_day() {
@@ -101,12 +103,18 @@ run_bench_unit() { check cargo test --locked --package tidegate-bench --package 
 
 # ---- At night -------------------------------------------------------------------------------------------------------
 
+# ignored_node_tests FILTER: an unoptimized node cannot carry their loads, and only a debug build can move its clock.
+ignored_node_tests() {
+    NODE_PROGRAM=$release check node_tests "($1) - $moves_clock" --run-ignored only
+    check node_tests "($1) & $moves_clock" --run-ignored only
+}
+
 run_slow() {
-    check node_tests "${tests_of[node]}" --run-ignored only
+    ignored_node_tests "${tests_of[node]}"
     check cargo nextest run --locked --profile computing --run-ignored only --filterset 'not binary(sim)'
 }
 
-run_slow_interop() { check node_tests "${tests_of[slow-interop]}" --run-ignored only; }
+run_slow_interop() { ignored_node_tests "${tests_of[slow-interop]}"; }
 
 run_upgrade() { RELEASED_PROGRAM=$released_program check node_tests "${tests_of[upgrade]}" --run-ignored all; }
 

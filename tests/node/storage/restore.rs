@@ -41,6 +41,7 @@ fn consumers(fleet: &Fleet, node: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "keeps a processor busy for most of a minute"]
 fn a_node_with_an_older_copy_of_its_store_loses_no_acknowledged_write() {
     let mut fleet = Fleet::start(3, |_| Vec::new());
     let file = fleet.nodes[1].prefix().join("tidegate.redb");

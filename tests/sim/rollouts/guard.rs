@@ -72,18 +72,6 @@ fn harmless(seed: u64) -> Scenario {
 }
 
 #[test]
-#[ignore = "simulates 1,100 rollouts"]
-fn at_most_one_percent_of_harmless_changes_abort() {
-    for share in [0.02, 0.3] {
-        let scenario = |seed| Scenario { errors: (share, harmless(seed).errors.1), ..harmless(seed) };
-        let runs = if share < 0.1 { 1_000 } else { 100 };
-        let aborted = (0..runs).filter(|seed| scenario(*seed).run(*seed).is_some()).count() as u64;
-        println!("{aborted} of {runs} harmless changes abort under a share of {share} of random errors");
-        assert!(aborted * 100 <= runs, "{aborted} of {runs}");
-    }
-}
-
-#[test]
 #[ignore = "simulates 240 rollouts"]
 fn a_bad_change_is_found_after_at_most_200_failed_requests() {
     let mut most = 0;
@@ -117,4 +105,20 @@ fn an_outage_under_both_configurations_is_no_rise_and_an_earlier_one_hides_none(
     assert_eq!(verdict(of(502, 1_000), &[only_new]), Some(GuardVerdict::NeedsOld));
     assert_eq!(verdict(of(502, 1_000), &[only_new, only_old(502)]), None);
     assert_eq!(verdict(of(502, 1_000), &[only_new, only_old(200)]), Some(GuardVerdict::Rise));
+}
+
+mod large {
+    use super::*;
+
+    #[test]
+    #[ignore = "simulates 1,100 rollouts"]
+    fn at_most_one_percent_of_harmless_changes_abort() {
+        for share in [0.02, 0.3] {
+            let scenario = |seed| Scenario { errors: (share, harmless(seed).errors.1), ..harmless(seed) };
+            let runs = if share < 0.1 { 1_000 } else { 100 };
+            let aborted = (0..runs).filter(|seed| scenario(*seed).run(*seed).is_some()).count() as u64;
+            println!("{aborted} of {runs} harmless changes abort under a share of {share} of random errors");
+            assert!(aborted * 100 <= runs, "{aborted} of {runs}");
+        }
+    }
 }
