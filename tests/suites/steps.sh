@@ -80,7 +80,7 @@ run_lints() {
     check is_go_formatted
 }
 
-run_sim() { check sim_tests "not $(in_module large)" --run-ignored only; }
+run_sim() { check sim_tests "not $(in_module large)" --run-ignored all; }
 
 # The day has a deployment and an outage of the database, and no move that waits for the next minute.
 run_day() {
@@ -103,7 +103,8 @@ run_bench_unit() { check cargo test --locked --package tidegate-bench --package 
 
 # ---- At night -------------------------------------------------------------------------------------------------------
 
-# ignored_node_tests FILTER: an unoptimized node cannot carry their loads, and only a debug build can move its clock.
+# ignored_node_tests FILTER: runs these ignored tests on the release build, because a debug build is too slow for their
+# loads. Tests that move the clock run on the debug build, because only that has a movable clock.
 ignored_node_tests() {
     NODE_PROGRAM=$release check node_tests "($1) - $moves_clock" --run-ignored only
     check node_tests "($1) & $moves_clock" --run-ignored only
