@@ -179,7 +179,7 @@ async fn other_missing_objects_stop_writes_only_while_pg_restore_is_connected() 
 
 /// Tries a write to each group of tables, and returns the names of those that succeed.
 async fn accepted_writes(store: &dyn Store) -> Vec<&'static str> {
-    // In a statement of its own, so that its transaction ends before the next one waits for the connection.
+    // Inside the array, this transaction would stay open, and `start_epoch` would wait for it forever.
     let can_begin = store.begin(Revision::default()).await.is_ok();
     let results: [_; WRITES] = [
         ("configuration", can_begin),
