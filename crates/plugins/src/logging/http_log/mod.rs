@@ -194,9 +194,14 @@ impl Sink<Arc<LogEntry>> for HttpSink {
     }
 }
 
+/// Writes the documents into one buffer: each attempt does so again, and the allocator keeps freed copies for a second.
 fn body(batch: &[Arc<LogEntry>], sends_list: bool) -> String {
-    let documents = batch.iter().map(|entry| entry.to_json()).collect::<Vec<_>>().join(",");
-    if sends_list { format!("[{documents}]") } else { documents }
+    let entries: Vec<&LogEntry> = batch.iter().map(Arc::as_ref).collect();
+    match entries[..] {
+        [entry] if !sends_list => entry.to_json(),
+        // Like `to_json`, this cannot fail.
+        _ => serde_json::to_string(&entries).unwrap_or_default(),
+    }
 }
 
 /// Returns the outcome for the response of the log server to `call`.
