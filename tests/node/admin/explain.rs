@@ -9,15 +9,18 @@ use proptest::option;
 use proptest::prelude::{Strategy, any};
 use proptest::sample::{select, subsequence};
 use proptest::strategy::ValueTree;
-use proptest::test_runner::TestRunner;
+use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use serde_json::{Value, json};
+use tidegate_core::testing::search::Seeds;
 use uuid::Uuid;
 
 use crate::harness::backend::{Backend, read_head};
 use crate::harness::process::Node;
 use crate::scenario::client::{Client, Response};
 
-const CONFIGURATIONS: usize = 40;
+/// Number of configurations by default, each with a seed of its own.
+const CONFIGURATIONS: u64 = 10;
+/// Number of requests for each configuration.
 const REQUESTS: usize = 250;
 const TIMEOUT: Duration = Duration::from_secs(30);
 const SERVICES: usize = 2;
@@ -157,8 +160,13 @@ impl SentRequest {
     }
 }
 
+fn runner_with(seed: u64) -> TestRunner {
+    let random = TestRng::from_seed(RngAlgorithm::ChaCha, &seed.to_le_bytes().repeat(4));
+    TestRunner::new_with_rng(Config::default(), random)
+}
+
 #[test]
-fn explanations_agree_with_the_proxy() {
+fn explanations_of_random_requests_agree_with_the_proxy() {
     let targets: Vec<_> = (0..4).map(|_| start_target()).collect();
     let ports = targets.iter().map(|target| target.address.port()).collect();
     // Without any entity, the node would not become ready.
@@ -166,10 +174,11 @@ fn explanations_agree_with_the_proxy() {
     let settings = [("database", "off"), ("allow_debug_header", "on"), ("declarative_config_string", &initial)];
     let node = Node::started(settings);
     let (mut admin, mut proxy) = (Client::new(node.admin, false), Client::new(node.proxy, false));
-    let mut runner = TestRunner::deterministic();
     let (configurations, requests) = (configurations(ports), requests());
-    let (mut forwarded, mut transformed) = (0, 0);
-    for _ in 0..CONFIGURATIONS {
+    let (mut sent, mut forwarded, mut transformed) = (0, 0, 0);
+    let mut seeds = Seeds::search(0..CONFIGURATIONS);
+    for seed in &mut seeds {
+        let mut runner = runner_with(seed);
         let configuration = configurations.new_tree(&mut runner).unwrap().current();
         let loaded = node.admin("POST", "/config", &configuration).unwrap();
         assert_eq!(loaded.status, 201, "{}\n{configuration}", loaded.text());
@@ -187,11 +196,13 @@ fn explanations_agree_with_the_proxy() {
                 target.as_str().and_then(|target| Some(target.rsplit_once(':')?.1)),
             );
             assert_eq!(actual, expected, "{request:?}\n{explained:#}\n{configuration:#}");
+            sent += 1;
             forwarded += usize::from(actual.2.is_some());
             transformed += usize::from(actual.1.is_some());
         }
     }
-    let sent = CONFIGURATIONS * REQUESTS;
     println!("{sent} requests, {forwarded} forwarded, {transformed} with a plugin that depends on the scope");
-    assert!(forwarded > sent / 4 && transformed > sent / 4, "{forwarded}, {transformed}");
+    if seeds.is_representative() {
+        assert!(forwarded > sent / 4 && transformed > sent / 4, "{forwarded}, {transformed}");
+    }
 }

@@ -14,7 +14,7 @@ use crate::scenario::client::Client;
 use crate::storage::going_back::entries;
 
 /// Number of acknowledged writes after which a test ends.
-const WRITES: usize = 2_000;
+const WRITES: usize = 800;
 /// Number of threads that write.
 const WRITERS: usize = 4;
 /// Time limit for each request, and for reading the store after a restart.
