@@ -61,6 +61,8 @@ const BODY_MAX: usize = 1 << 20;
 pub(super) const COOKIE_AGE_MAX_S: f64 = 400.0 * 86_400.0;
 /// Longest time in seconds for which a record stands in for the entity of a session. A write ends much earlier.
 const STAND_IN_S: u64 = 60;
+/// Time for which the record outlasts the write. Running requests and peers still have a snapshot without the entity.
+const STAND_IN_OVERLAP: Duration = Duration::from_secs(1);
 /// A logout waits this many times this long for the write of its session.
 const WRITE_WAIT_STEPS: usize = 250;
 const WRITE_WAIT_STEP: Duration = Duration::from_millis(20);
@@ -373,15 +375,15 @@ impl Session {
         let write = async move {
             let replace = |id, ttl_s| writer.replace(SESSIONS.kind, id, session_doc(id, ttl_s, now_s));
             let written = replace(id, ttl_s).await;
-            let ended = replica.end(stand_in(id), now_s + STAND_IN_S, now_s);
             let written = match (written, stale) {
                 (Ok(_), Some((id, ttl_s))) => replace(id, ttl_s).await,
                 (written, _) => written,
             };
-            if let Err(error) = written {
-                tracing::warn!("a session was not stored: {error}");
+            match written {
+                Ok(_) => tokio::time::sleep(STAND_IN_OVERLAP).await,
+                Err(error) => tracing::warn!("a session was not stored: {error}"),
             }
-            ended.await;
+            replica.end(stand_in(id), now_s + STAND_IN_S, now_s).await;
         };
         let write = async move { _ = join(sent, write).await };
         if self.tools.tasks.spawn("session", Box::new(|_| Box::pin(write))).is_err() {

@@ -177,15 +177,17 @@ fn a_remembered_session_continues_in_a_new_browser_window() {
     assert_eq!(browser.consumer(), None);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stored_session_is_valid_as_long_as_its_entity_exists() {
     let mut browser = Browser::new(json!({"storage": "kong"}));
     browser.request("/", Some("ann"));
     assert_eq!((browser.consumer().as_deref(), browser.tools.calls().len()), (Some("ann"), 0), "before the write");
-    browser.tools.stop().await;
+    tokio::time::sleep(STAND_IN_OVERLAP / 2).await;
     let [ToolCall::Replace(kind, id, doc)] = &browser.tools.calls()[..] else { panic!("{:?}", browser.tools.calls()) };
     assert_eq!((*kind, &doc["ttl"]), (Kind::SESSIONS, &json!(3_600)));
-    assert_eq!(browser.consumer(), None, "after the write, only the entity counts");
+    assert_eq!(browser.consumer().as_deref(), Some("ann"), "with a snapshot from before the write");
+    browser.tools.stop().await;
+    assert_eq!(browser.consumer(), None, "later, only the entity counts");
     let data = TicketData { keys: vec![id.simple().to_string().into()], expires_at_s: None, content: Arc::new(()) };
     let mut tickets = TicketIndex::default();
     tickets.insert(Kind::SESSIONS, &data);
