@@ -76,7 +76,7 @@ run_lints() {
     NODE_PATH=$modules check "$modules/.bin/eslint" --max-warnings 0
     check on_files 'crates/.*\.js' "$modules/.bin/tsc" \
         --noEmit --allowJs --checkJs --strict --target es2022 --moduleDetection force
-    check go -C "$go_module" vet ./...
+    check "$go_module/build.sh" "$tmp/go-programs" vet
     check is_go_formatted
 }
 
