@@ -144,7 +144,8 @@ case $#:${1:-} in
     0:) run_usual_suites ;;
     1:--long) run_all_suites ;;
     1:--list) cat "$table" ;;
-    [12]:--names) names "${2:-}" ;;
+    1:--names) names ;;
+    2:--names) names "$2" | grep . || { echo "no suite runs at '$2': use push or night" >&2 && exit 2; } ;;
     1:--help | 1:-h) echo "$usage" ;;
     *:--install) require_suites "${@:2}" && with_needs install "${@:2}" ;;
     1:[!-]*) run_word "$1" ;;

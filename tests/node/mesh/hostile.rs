@@ -260,7 +260,7 @@ async fn replayed_packets_are_ignored() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn random_datagrams_do_not_disturb_connections() {
+async fn meaningless_datagrams_do_not_disturb_connections() {
     let (mut a, mut b) = start_connected(&NodeOptions::new("a"), &NodeOptions::new("b")).await;
     let target: SocketAddr = a.address();
     let flood = tokio::task::spawn_blocking(move || {
