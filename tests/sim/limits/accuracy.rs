@@ -61,32 +61,32 @@ mod large {
     use super::*;
 
     #[test]
-    #[ignore = "needs a release build"]
+    #[ignore = "a large simulation"]
     fn requests_of_ten_times_the_limit_exceed_it_only_slightly() {
         check("zipf-10x", 6);
     }
 
     #[test]
-    #[ignore = "needs a release build"]
+    #[ignore = "a large simulation"]
     fn requests_at_one_node_are_admitted_exactly_up_to_the_limit() {
         check("one-node", 3);
     }
 
     #[test]
-    #[ignore = "needs a release build"]
+    #[ignore = "a large simulation"]
     fn requests_slightly_above_the_limit_use_nearly_all_of_it() {
         check("zipf-1.1x", 4);
     }
 
     #[test]
-    #[ignore = "needs a release build"]
+    #[ignore = "a large simulation"]
     fn flash_crowds_exceed_the_limit_by_at_most_10_percent_on_average() {
         check("flash-even", 3);
     }
 
     /// The bound is the overshoot of a cluster in which no request waits for reports.
     #[test]
-    #[ignore = "needs a release build"]
+    #[ignore = "a large simulation"]
     fn waiting_requests_add_no_overshoot_to_the_windows_of_flash_crowds() {
         let sums = Scenario { windows: 15, ..scenario("flash-zipf") }.run(1).summed_overshoot;
         assert!(sums.iter().sum::<f64>() / 15.0 <= 0.0876, "{sums:?}");

@@ -261,7 +261,7 @@ mod large {
     use super::*;
 
     #[test]
-    #[ignore = "needs a release build"]
+    #[ignore = "a large simulation"]
     fn the_limit_can_be_used_up_with_35_nodes() {
         for (limit, times) in [(700, 2.0), (6_000, 2.0), (6_000, 10.0)] {
             assert_used("even", limit, times, &[1; 35], 3);
