@@ -18,7 +18,7 @@ use crate::harness::backend::{Backend, read_head};
 use crate::harness::process::Node;
 use crate::scenario::client::{Client, Response};
 
-/// Number of configurations by default, each with a seed of its own.
+/// Default number of random configurations. Each is generated from one seed.
 const CONFIGURATIONS: u64 = 10;
 /// Number of requests for each configuration.
 const REQUESTS: usize = 250;

@@ -179,7 +179,8 @@ async fn other_missing_objects_stop_writes_only_while_pg_restore_is_connected() 
 
 /// Tries a write to each group of tables, and returns the names of those that succeed.
 async fn accepted_writes(store: &dyn Store) -> Vec<&'static str> {
-    // Inside the array, this transaction would stay open, and `start_epoch` would wait for it forever.
+    // A separate statement, so that the transaction is dropped here. As a temporary in the array below, it would stay
+    // open and block `start_epoch`.
     let can_begin = store.begin(Revision::default()).await.is_ok();
     let results: [_; WRITES] = [
         ("configuration", can_begin),

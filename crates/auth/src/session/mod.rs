@@ -61,7 +61,8 @@ const BODY_MAX: usize = 1 << 20;
 pub(super) const COOKIE_AGE_MAX_S: f64 = 400.0 * 86_400.0;
 /// Longest time in seconds for which a record stands in for the entity of a session. A write ends much earlier.
 const STAND_IN_S: u64 = 60;
-/// Time for which the record outlasts the write. Running requests and peers still have a snapshot without the entity.
+/// How long the stand-in record stays valid after the session's entity is written. Requests in progress and other nodes
+/// may still use an older snapshot, which lacks the entity.
 const STAND_IN_OVERLAP: Duration = Duration::from_secs(1);
 /// A logout waits this many times this long for the write of its session.
 const WRITE_WAIT_STEPS: usize = 250;

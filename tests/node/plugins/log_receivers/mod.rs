@@ -78,7 +78,7 @@ fn failing_receivers_cost_bounded_memory_and_no_request() {
             ] }],
         });
         let mut node = Node::new([("database", "off"), ("declarative_config_string", &configuration.to_string())]);
-        // The allocator keeps freed pages for a second, which is a large part of the load of a debug build.
+        // Makes the allocator return freed memory at once. In the short debug run, that memory would look like growth.
         node.limits = other_program().is_none().then(|| "export MALLOC_CONF=dirty_decay_ms:0".to_owned());
         node.start();
         node.wait_ready(WAIT_MAX);

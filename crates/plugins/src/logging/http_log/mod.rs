@@ -194,12 +194,13 @@ impl Sink<Arc<LogEntry>> for HttpSink {
     }
 }
 
-/// Writes the documents into one buffer: each attempt does so again, and the allocator keeps freed copies for a second.
+/// Returns the request body for a batch. It makes no intermediate copies: every retry serializes the batch again, and
+/// the allocator holds freed memory for a second, so copies would pile up.
 fn body(batch: &[Arc<LogEntry>], sends_list: bool) -> String {
     let entries: Vec<&LogEntry> = batch.iter().map(Arc::as_ref).collect();
     match entries[..] {
         [entry] if !sends_list => entry.to_json(),
-        // Like `to_json`, this cannot fail.
+        // Serializing cannot fail, because log entries have only string keys.
         _ => serde_json::to_string(&entries).unwrap_or_default(),
     }
 }
