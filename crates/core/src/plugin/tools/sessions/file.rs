@@ -49,8 +49,13 @@ pub(super) fn read(file: &[u8]) -> (Vec<StoredSession<'_>>, bool) {
     loop {
         match split_record(unread) {
             Ok((record, rest)) => {
-                records.push(record);
-                unread = rest;
+                if let Some(next) = find_overlapped(unread, rest) {
+                    is_intact = false;
+                    unread = next;
+                } else {
+                    records.push(record);
+                    unread = rest;
+                }
             }
             // A record that has lost bytes can claim all that follows it.
             Err(RecordDefect::Incomplete) => {
@@ -68,6 +73,17 @@ pub(super) fn read(file: &[u8]) -> (Vec<StoredSession<'_>>, bool) {
         }
     }
     (records, is_intact)
+}
+
+/// A record that has lost its end can pass its checksums with the first bytes of the next one, for example with a head
+/// in place of a content of the same length. Returns `bytes` from that next record on, if the first record, which ends
+/// before `rest`, is such a one.
+fn find_overlapped<'a>(bytes: &'a [u8], rest: &[u8]) -> Option<&'a [u8]> {
+    if rest.is_empty() || split_record(rest).is_ok() {
+        return None;
+    }
+    let ends_in_rest = |inner: &&[u8]| split_record(inner).is_ok_and(|(_, behind)| behind.len() < rest.len());
+    (1..bytes.len() - rest.len()).map(|at| &bytes[at..]).find(ends_in_rest)
 }
 
 /// Returns the first record, and the bytes behind it.

@@ -38,8 +38,13 @@ fn damage_invents_no_record_and_costs_no_other() {
 
 #[test]
 fn a_logout_behind_a_shortened_record_is_read() {
-    let long = KeptSession { content: vec![7; 400].into(), ..session(&mut Random(1)) };
     let logout = KeptSession { content: Vec::new().into(), ..session(&mut Random(2)) };
-    let file = [FILE_HEADER, &encode_record(&long)[..60], &encode_record(&logout)].concat();
-    assert_eq!(read(&file), (vec![(logout.head, &[][..])], false));
+    // 36 is the length of a head, and so the first byte of each record.
+    for content in [vec![7; 400], vec![7; 36], vec![36; 10]] {
+        let record = encode_record(&KeptSession { content: content.into(), ..session(&mut Random(1)) });
+        for len in 1..record.len() {
+            let file = [FILE_HEADER, &record[..len], &encode_record(&logout)].concat();
+            assert_eq!(read(&file), (vec![(logout.head, &[][..])], false), "{len} of {}", record.len());
+        }
+    }
 }
