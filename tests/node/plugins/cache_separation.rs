@@ -32,9 +32,13 @@ fn personal_responses_are_not_shared() {
     for (cache_control, with_cookie, expected) in [(true, NOT_STORED, NOT_STORED), (false, NOT_REUSED, SEPARATE)] {
         node.admin_ok("PATCH", "/plugins/cache", &json!({"config": {"cache_control": cache_control}}));
         check(&node, "Set-Cookie: sid=1", ["A: 1"; 2], with_cookie);
-        check(&node, "Cache-Control: public", users, SHARED);
+        check(&node, "Cache-Control: public, max-age=60", users, SHARED);
         for sign in signs {
             check(&node, sign, users, expected);
+        }
+        for stale in ["Cache-Control: public, max-age=0", "Cache-Control: s-maxage=0"] {
+            check(&node, stale, users, expected);
+            check(&node, stale, ["Cookie: sid=ann", "Accept: */*"], expected);
         }
     }
 

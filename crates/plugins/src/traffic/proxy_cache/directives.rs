@@ -109,6 +109,14 @@ pub(super) fn lifetime_s(directives: &CacheDirectives, headers: &HeaderMap, now_
     stated.or_else(|| Some(expiry_s(headers)?.saturating_sub(made_s()))).unwrap_or(0)
 }
 
+/// Whether a response has `public` or a lifetime, and is not fresh when it arrives. Frameworks mark files as
+/// `public, max-age=0`, also those for one user, and rely on being asked before each reuse (RFC 9111 §4.2.4).
+pub(super) fn arrives_stale(headers: &HeaderMap, now_s: u64) -> bool {
+    let directives = CacheDirectives::of_response(headers);
+    let has_lifetime = directives.max_age.or(directives.shared_max_age).is_some() || headers.contains_key(EXPIRES);
+    (directives.public || has_lifetime) && lifetime_s(&directives, headers, now_s) <= received_age_s(headers)
+}
+
 /// Returns the number of seconds that a response has spent in other caches. Not derived from `Date`, because a service
 /// whose clock is slow would then have no response stored.
 pub(super) fn received_age_s(headers: &HeaderMap) -> u64 {

@@ -26,7 +26,7 @@ use tidegate_core::plugin::{BodyFilter, Exchange};
 use tidegate_plugin_kit::decode::content_coding::ContentCoding;
 use tidegate_plugin_kit::unfiltered_headers::UnfilteredHeaders;
 
-use crate::traffic::proxy_cache::directives::{CacheDirectives, lifetime_s, received_age_s};
+use crate::traffic::proxy_cache::directives::{CacheDirectives, arrives_stale, lifetime_s, received_age_s};
 use crate::traffic::proxy_cache::key_rules::{derived_key, variant};
 use crate::traffic::proxy_cache::outcome::{is_complete, is_without_result};
 use crate::traffic::proxy_cache::pending::PendingResponse;
@@ -195,8 +195,11 @@ impl EntryPlace {
         if pending.heads(headers).any(has_session) {
             return Err(BypassReason::Cookie);
         }
-        let vary = varying_names(pending.heads(headers)).ok_or(BypassReason::Vary)?;
-        let is_public = CacheDirectives::of_response(headers).is_public() && !pending.heads(headers).any(is_personal);
+        let outlives_directives =
+            |head| !pending.rules.obeys_directives && arrives_stale(head, pending.now_ms() / 1_000);
+        let is_for_one = pending.heads(headers).any(|head| is_personal(head) || outlives_directives(head));
+        let vary = varying_names(pending.heads(headers), is_for_one).ok_or(BypassReason::Vary)?;
+        let is_public = !is_for_one && CacheDirectives::of_response(headers).is_public();
         let base = if is_public { pending.keys.public } else { pending.keys.own };
         let key = if vary.is_empty() { base } else { variant(base, &vary, exchange) };
         Ok(Self { is_public, base, vary, key })
@@ -299,12 +302,9 @@ impl BodyFilter for CopyFilter {
 
 /// Returns the request headers on which a response with these heads depends, sorted. Returns `None` if `Vary` is `*`,
 /// is invalid or has more than `VARY_MAX` names.
-fn varying_names<'h>(heads: impl Iterator<Item = &'h HeaderMap>) -> Option<Arc<[HeaderName]>> {
-    let mut names = Vec::new();
+fn varying_names<'h>(heads: impl Iterator<Item = &'h HeaderMap>, is_for_one: bool) -> Option<Arc<[HeaderName]>> {
+    let mut names = Vec::from_iter(is_for_one.then(|| WHOLE_REQUEST.clone()));
     for head in heads {
-        if is_personal(head) {
-            names.push(WHOLE_REQUEST.clone());
-        }
         for value in head.get_all(VARY) {
             for name in value.to_str().ok()?.split(',').map(str::trim).filter(|name| !name.is_empty()) {
                 names.push(HeaderName::try_from(name).ok().filter(|_| name != "*")?);

@@ -201,10 +201,14 @@ fn cookies_separate_responses_that_are_not_public() {
         });
         assert_eq!(statuses, expected, "{headers:?}");
     };
-    let (separate, public) = (["Miss", "Miss", "Miss", "Hit", "Miss"], ("cache-control", "public"));
+    let (separate, public) = (["Miss", "Miss", "Miss", "Hit", "Miss"], ("cache-control", "public, max-age=60"));
     check(&[], separate);
     check(&[public, ("vary", "cookie")], separate);
-    check(&[("cache-control", "public, private")], separate);
+    for control in ["public, private, max-age=60", "public", "public, max-age=0", "public, max-age=60, s-maxage=0"] {
+        check(&[("cache-control", control)], separate);
+    }
+    check(&[public, ("age", "60")], separate);
+    check(&[("cache-control", "public"), ("expires", "0")], separate);
     check(&[public], ["Miss", "Hit", "Hit", "Hit", "Hit"]);
     check(&[public, ("set-cookie", "sid=new")], ["Miss"; 5]);
 }
