@@ -366,6 +366,11 @@ fn a_fill_yields_only_to_purges_that_select_it() {
         assert_eq!(purge(&format!("/proxy-cache{invalid}")), 400, "{invalid}");
     }
     assert_eq!(service.node.admin("DELETE", "/proxy-cache", &json!({"url": "/b"})).unwrap().status, 400);
+    let login = json!({"name": "key-auth", "enabled": false, "config": {"key_names": ["pass"]}});
+    service.node.admin_ok("POST", "/plugins", &login);
+    for credential in ["apikey", "jwt", "access_token", "pass"] {
+        assert_eq!(purge(&format!("/proxy-cache?url=/b&{credential}=x")), 204, "{credential}");
+    }
     assert_eq!(service.send("GET /a", &[]), "200 Hit new");
 }
 

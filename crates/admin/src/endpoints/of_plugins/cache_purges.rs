@@ -11,10 +11,11 @@ use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_core::plugin::tools::response_cache::purge_entity;
 use tidegate_core::plugin::tools::response_cache::url::CachedUrl;
+use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kinds::cache_purge;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_entity::syntax::path_readings::request_path;
-use tidegate_entity::{Doc, Kind};
+use tidegate_entity::{Doc, Entity, Kind};
 use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{CachePurge, OfRoutes, PurgeRecord, UrlPattern, UrlRange};
 use tidegate_proto::call::topics::PURGE;
@@ -27,6 +28,10 @@ use crate::team::TeamView;
 
 /// Maximum length of a URL in bytes, as that of a request line by default.
 const URL_BYTES_MAX: usize = 8 << 10;
+/// The arguments of every write, and the default ones of `key-auth`, `jwt`, `oauth2` and `openid-connect`.
+const IGNORED: [&str; 5] = ["wait", "timeout_ms", "apikey", "jwt", "access_token"];
+/// The options with which plugins name other arguments for credentials.
+const CREDENTIAL_OPTIONS: [&str; 2] = ["config.key_names", "config.uri_param_names"];
 
 /// `DELETE /proxy-cache`.
 pub(crate) async fn respond(
@@ -40,7 +45,7 @@ pub(crate) async fn respond(
     if !matches!(body.trim_ascii(), b"" | b"{}" | b"null") {
         return refuse("a purge has no body: put url or prefix into the query, as curl -G does");
     }
-    match (parse(query), TeamView::of(caller, &handles.ledger)) {
+    match (parse(&own_arguments(handles, query)), TeamView::of(caller, &handles.ledger)) {
         (Ok(selected), None) => purge(handles, selected, now_s).await,
         (Ok(selected), Some(team)) => purge(handles, of_routes(selected, team.routes()), now_s).await,
         (Err(reason), _) => refuse(&reason),
@@ -51,9 +56,19 @@ pub(super) fn refuse(reason: &str) -> Reply {
     reply::bad_request(&format!("nothing was purged: {}", shorten(reason)))
 }
 
-/// Whether every write of the Admin API accepts this argument.
-pub(super) fn is_general(name: &str) -> bool {
-    ["wait", "timeout_ms"].contains(&name)
+/// Returns the arguments without those that every write accepts, and those by which a route in front of the Admin API
+/// has authenticated the caller.
+pub(super) fn own_arguments<'q>(handles: &AdminHandles, query: &'q QueryArguments) -> Vec<&'q (String, String)> {
+    let names_credential = |name: &str| {
+        let is_read_by = |plugin: &Entity| {
+            let members = plugin.members(&["config"]);
+            let mut lists = CREDENTIAL_OPTIONS.into_iter().filter_map(|path| value_at(&members, path).as_array());
+            lists.any(|names| names.iter().any(|other| other == name))
+        };
+        handles.ledger.read(|catalog| catalog.all(Kind::PLUGINS).any(|it| it.contains(name) && is_read_by(it)))
+    };
+    let is_own = |name: &str| ["url", "prefix"].contains(&name) || !(IGNORED.contains(&name) || names_credential(name));
+    query.pairs().iter().filter(|(name, _)| is_own(name)).collect()
 }
 
 pub(super) async fn purge(handles: &AdminHandles, purge: CachePurge, now_s: i64) -> Reply {
@@ -111,9 +126,9 @@ fn entity(record: &PurgeRecord, has_older_peer: bool) -> Doc {
     Doc::from_iter(members.map(|(name, value)| (name.into(), value)))
 }
 
-fn parse(query: &QueryArguments) -> Result<CachePurge, String> {
+fn parse(arguments: &[&(String, String)]) -> Result<CachePurge, String> {
     let mut selected = None;
-    for (name, value) in query.pairs().iter().filter(|(name, _)| !is_general(name)) {
+    for (name, value) in arguments {
         let invalid = |reason: &str| format!("{name} {reason}; it is '{value}'");
         let purge = match name.as_str() {
             "url" | "prefix" if value.ends_with('*') => {

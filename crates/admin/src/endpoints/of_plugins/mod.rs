@@ -28,8 +28,8 @@ pub(crate) async fn respond(
         EndpointOutcome::Show(document) => reply::ok(&document),
         EndpointOutcome::NotFound => reply::nginx_not_found(),
         EndpointOutcome::Announce(kind, doc) if kind == Kind::CACHE_PURGES => {
-            match request.query.pairs().iter().map(|(name, _)| name).find(|name| !cache_purges::is_general(name)) {
-                Some(name) => cache_purges::refuse(&format!("a purge by key has no argument '{name}'")),
+            match cache_purges::own_arguments(handles, &request.query).first() {
+                Some((name, _)) => cache_purges::refuse(&format!("a purge by key has no argument '{name}'")),
                 None => cache_purges::purge(handles, purge_entity::read(doc.get("key")), now_s).await,
             }
         }
