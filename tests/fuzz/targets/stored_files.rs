@@ -112,10 +112,7 @@ fn sessions(bytes: &[u8]) {
         ([FILE_HEADER, &records].concat(), is_intact)
     };
     let (written, _) = rewrite(&if bytes.starts_with(FILE_HEADER) { with_checksums(bytes) } else { bytes.to_vec() });
-    // An end that has taken over the later expiry of its session gets a stamp at the next start.
-    let (stamped, is_intact) = rewrite(&written);
-    assert!(is_intact, "a written file counts as damaged");
-    assert_eq!(rewrite(&stamped), (stamped, true));
+    assert_eq!(rewrite(&written), (written, true));
 }
 
 fn key_uses(bytes: &[u8]) {

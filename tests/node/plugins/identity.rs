@@ -189,3 +189,28 @@ fn a_stored_response_reaches_only_its_user() {
     let responses = [0, 100].map(|age_s| gateway.send("GET", "/signed", &signature(age_s)));
     assert_eq!(responses[1].header("x-cache-status"), Some("Hit"), "a signature does not separate responses");
 }
+
+#[test]
+#[cfg(feature = "lua")]
+fn a_session_keeps_the_groups_of_its_login() {
+    let gateway = Gateway::start();
+    let login = "if kong.request.get_header('apikey') then ngx.ctx.authenticated_groups = {'staff', 'eu'} end";
+    let report = "kong.service.request.set_header('Seen-By-Lua', table.concat(ngx.ctx.authenticated_groups, '+'))";
+    for (route, list) in [("allowing", "allow"), ("denying", "deny")] {
+        let plugins = json!({
+            "pre-function": {"access": [login]},
+            "session": {"secret": "secret"},
+            "key-auth": {"anonymous": "guest"},
+            "acl": {list: ["staff"], "always_use_authenticated_groups": true},
+            "post-function": {"access": [report]},
+        });
+        gateway.route(route, &plugins);
+    }
+
+    let first = gateway.send("GET", "/allowing", &header("apikey", "key"));
+    let cookie = header("Cookie", first.header("set-cookie").unwrap().split(';').next().unwrap());
+    let head = gateway.send("GET", "/allowing", &cookie).text().to_lowercase();
+    assert!(head.contains("x-authenticated-groups: eu, staff") && head.contains("seen-by-lua: eu+staff"), "{head}");
+    let denied = Client::new(gateway.0.proxy, false).request("GET", "/denying", &cookie, b"", Duration::from_secs(30));
+    assert_eq!(denied.unwrap().status, 403);
+}

@@ -3,13 +3,14 @@
 //! `access` runs before the authentication plugins. With a valid cookie it sets the consumer, so that plugins with the
 //! option `anonymous` are skipped. When one of them has identified a consumer, `header_filter` starts a session.
 //!
-//! The cookie contains the encrypted ticket of the session. Its format differs from Kong's, so sessions that Kong
-//! started are not accepted. A logout leaves a mark in the cluster's sessions, which ends every copy of the cookie.
+//! The cookie contains the encrypted ticket and the groups of the login. Its format differs from Kong's, so sessions that
+//! Kong started are not accepted. A logout leaves a mark in the cluster's sessions, which ends every copy of the cookie.
 //! With `storage: kong`, a session also needs an entity of the kind `sessions`, so that a logout reaches nodes without a
 //! mesh. No response waits for that entity: until it is written, a record in the cluster's sessions stands in for it.
 
 pub(super) mod cookie;
 mod declaration;
+mod groups;
 pub(super) mod property;
 pub(super) mod seal;
 pub mod secret;
@@ -44,6 +45,7 @@ use crate::authentication::set_identity;
 use crate::digest::digest_id;
 use crate::session::cookie::{CookieOptions, CookieTemplate};
 use crate::session::declaration::DECLARATION;
+use crate::session::groups::LoginGroups;
 use crate::session::property::{SessionFacts, SessionProperty};
 use crate::session::seal::Sealer;
 use crate::session::ticket::{SessionTicket, SessionUse, Timeouts};
@@ -123,10 +125,18 @@ struct Session {
     replica: Arc<SessionReplica>,
 }
 
+/// The valid session in the cookies of a request.
+struct OpenedSession {
+    ticket: SessionTicket,
+    groups: LoginGroups,
+    session_use: SessionUse,
+}
+
 /// The session of an exchange, passed from `access` to `header_filter`.
 enum SessionState {
     Active {
         ticket: SessionTicket,
+        groups: LoginGroups,
         /// Whether the client needs a new cookie.
         is_changed: bool,
     },
@@ -213,26 +223,26 @@ impl Session {
             exchange.request_edits.headers.set_trusted(&property.header(), None);
         }
 
-        let Some((ticket, session_use)) = self.open(exchange) else { return Step::Continue };
+        let Some(opened) = self.open(exchange) else { return Step::Continue };
         if self.is_logout(exchange) {
             exchange.extensions.insert(SessionState::Ended);
-            return self.end(ticket, exchange.now_s);
+            return self.end(opened.ticket, exchange.now_s);
         }
 
-        match self.replica.standing(&ticket.login(), exchange.now_s) {
-            SessionStanding::Open => self.resume(exchange, ticket, session_use),
+        match self.replica.standing(&opened.ticket.login(), exchange.now_s) {
+            SessionStanding::Open => self.resume(exchange, opened),
             SessionStanding::Ended => Step::Continue,
-            SessionStanding::InDoubt => Arc::clone(self).resume_after_asking(ticket, session_use, exchange.now_s),
+            SessionStanding::InDoubt => Arc::clone(self).resume_after_asking(opened, exchange.now_s),
         }
     }
 
-    fn resume_after_asking(self: Arc<Self>, ticket: SessionTicket, session_use: SessionUse, now_s: u64) -> Step {
+    fn resume_after_asking(self: Arc<Self>, opened: OpenedSession, now_s: u64) -> Step {
         Step::Wait(Box::pin(async move {
-            let login = ticket.login();
+            let login = opened.ticket.login();
             let asked = self.replica.ask_for_logout(&login, now_s).await;
             let resume: Resume = Box::new(move |exchange| match asked {
                 Ok(()) if self.replica.standing(&login, now_s) == SessionStanding::Ended => Step::Continue,
-                Ok(()) => self.resume(exchange, ticket, session_use),
+                Ok(()) => self.resume(exchange, opened),
                 Err(PeerUnreachable) => Step::Respond(PluginResponse::Error {
                     status: StatusCode::SERVICE_UNAVAILABLE,
                     message: "The node that has the session does not answer".into(),
@@ -244,7 +254,8 @@ impl Session {
     }
 
     /// Gives the exchange the identity of a valid session.
-    fn resume(&self, exchange: &mut Exchange<'_>, ticket: SessionTicket, session_use: SessionUse) -> Step {
+    fn resume(&self, exchange: &mut Exchange<'_>, opened: OpenedSession) -> Step {
+        let OpenedSession { ticket, groups, session_use } = opened;
         let Some(consumer) = exchange.directory.consumers.get(&ticket.consumer).map(Arc::as_ref) else {
             exchange.extensions.insert(SessionState::Ended);
             return Step::Continue;
@@ -261,9 +272,10 @@ impl Session {
         self.set_request_headers(exchange, &current, consumer);
         let credential = CredentialRef { id: current.credential };
         set_identity(exchange, Some(consumer), credential, Some(uuid_header(current.credential)));
+        groups.restore(exchange);
         accept_token(exchange, current.id.as_bytes()[..].into());
         let is_changed = session_use != SessionUse::Unchanged;
-        exchange.extensions.insert(SessionState::Active { ticket: current, is_changed });
+        exchange.extensions.insert(SessionState::Active { ticket: current, groups, is_changed });
         Step::Continue
     }
 
@@ -271,7 +283,7 @@ impl Session {
     fn update_client(&self, exchange: &mut Exchange<'_>, head: &mut ResponseHead) {
         let state = exchange.extensions.find::<SessionState>();
         let known = match state {
-            Some(SessionState::Active { ticket, is_changed }) => Some((*ticket, *is_changed)),
+            Some(SessionState::Active { ticket, groups, is_changed }) => Some((*ticket, groups, *is_changed)),
             Some(SessionState::Ended) | None => None,
         };
         let (Some(consumer), Some(credential)) = (exchange.consumer, exchange.credential) else {
@@ -280,15 +292,18 @@ impl Session {
             }
             return;
         };
-        let same = known.filter(|(ticket, _)| ticket.consumer == consumer.id && ticket.credential == credential.id);
-        let (ticket, is_changed) = same.unwrap_or_else(|| {
+        let same = known.filter(|(ticket, ..)| ticket.consumer == consumer.id && ticket.credential == credential.id);
+        let ticket = if let Some((ticket, groups, is_changed)) = same {
+            if is_changed {
+                self.set_cookies(&mut head.headers, &ticket, groups, exchange.now_s);
+            }
+            ticket
+        } else {
             let ticket = SessionTicket::new(consumer.id, credential.id, exchange.now_s);
-            self.store(&ticket, known.map(|(old, _)| old.id), exchange.now_s);
-            (ticket, true)
-        });
-        if is_changed {
-            self.set_cookies(&mut head.headers, &ticket, exchange.now_s);
-        }
+            self.store(&ticket, known.map(|(old, ..)| old.id), exchange.now_s);
+            self.set_cookies(&mut head.headers, &ticket, &LoginGroups::of(exchange), exchange.now_s);
+            ticket
+        };
         for property in &self.response_headers {
             if let Some(value) = self.property(*property, &ticket, consumer, exchange.now_s) {
                 head.headers.insert(property.header(), value);
@@ -297,16 +312,16 @@ impl Session {
     }
 
     /// Returns the session of the request's cookie, or else that of the cookie `remember`, which has to be renewed.
-    fn open(&self, exchange: &Exchange<'_>) -> Option<(SessionTicket, SessionUse)> {
+    fn open(&self, exchange: &Exchange<'_>) -> Option<OpenedSession> {
         let open = |purpose, cookie: &CookieTemplate, timeouts: &Timeouts| {
             let text = cookie_value(exchange.request.header_map(), &cookie.name)?;
-            let ticket = SessionTicket::decode(&self.sealer.open(purpose, text)?)?;
+            let (ticket, groups) = LoginGroups::decode_with_ticket(&self.sealer.open(purpose, text)?)?;
             let session_use = timeouts.check(&ticket, exchange.now_s)?;
-            self.is_known(&ticket, exchange).then_some((ticket, session_use))
+            self.is_known(&ticket, exchange).then_some(OpenedSession { ticket, groups, session_use })
         };
         open(SESSION, &self.cookie, &self.timeouts).or_else(|| {
             let (cookie, timeouts) = self.remember.as_ref()?;
-            open(REMEMBER, cookie, timeouts).map(|(ticket, _)| (ticket, SessionUse::Renewed))
+            open(REMEMBER, cookie, timeouts).map(|opened| OpenedSession { session_use: SessionUse::Renewed, ..opened })
         })
     }
 
@@ -392,8 +407,8 @@ impl Session {
         }
     }
 
-    fn set_cookies(&self, headers: &mut HeaderMap, ticket: &SessionTicket, now_s: u64) {
-        let seal = |purpose| self.sealer.seal(purpose, &ticket.encode());
+    fn set_cookies(&self, headers: &mut HeaderMap, ticket: &SessionTicket, groups: &LoginGroups, now_s: u64) {
+        let seal = |purpose| self.sealer.seal(purpose, &groups.encode_after(ticket)?);
         let session = seal(SESSION).and_then(|text| self.cookie.set(&text, None));
         let remembered = self.remember.as_ref().and_then(|(cookie, timeouts)| {
             let max_age_s = timeouts.rolling.or(timeouts.absolute).unwrap_or(COOKIE_AGE_MAX_S).min(COOKIE_AGE_MAX_S);

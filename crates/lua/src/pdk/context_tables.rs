@@ -27,6 +27,12 @@ pub(super) const FUNCTIONS: &[HostFunction] = &[
     }),
     plain("internal.timing", |lua, _| REQUEST.with(|call| one(lua, timing(lua, call.exchange)?))),
     plain("internal.destination", |lua, _| REQUEST.with(|call| one(lua, destination(lua, call.exchange)?))),
+    plain("internal.authenticated_groups", |lua, _| {
+        REQUEST.with(|call| {
+            let groups = call.exchange.extensions.find::<AuthenticatedGroups>();
+            one(lua, groups.map(|groups| lua.create_sequence_from(groups.0.names())).transpose()?)
+        })
+    }),
     plain("internal.is_buffered", |lua, _| {
         REQUEST.with(|call| one(lua, ResponseBuffering::is_enabled(call.exchange.extensions)))
     }),

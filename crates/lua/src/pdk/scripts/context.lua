@@ -180,6 +180,12 @@ local READERS = {
   authenticated_jwt_token = function()
     return (select(2, current()))
   end,
+  -- Stored in the table, so that code can add a group to the list.
+  authenticated_groups = function()
+    local groups = internal.authenticated_groups()
+    rawset(current().ngx, "authenticated_groups", groups)
+    return groups
+  end,
   route = route_entity,
   service = service_entity,
   router_matches = once("router_matches", router_matches),

@@ -98,7 +98,7 @@ impl SessionTable {
 
         let content = if head.version == SessionHead::ENDED { Some(&[][..]) } else { content };
         let known = self.find(head.id, now_s);
-        let expires_s = known.map_or(0, |known| known.head.expires_s).max(head.expires_s);
+        let expires_s = known.map_or(head.expires_s, |known| merged_expiry_s(known.head, head));
         let merged = match (known.filter(|known| known.head.version >= head.version), content) {
             (Some(known), _) if known.head.expires_s == expires_s => return true,
             (Some(known), _) => KeptSession { head: SessionHead { expires_s, ..known.head }, ..known.clone() },
@@ -212,6 +212,13 @@ impl SessionTable {
     }
 }
 
+/// Returns the later expiry of two heads of one record. An end keeps its own: with that of its session, `with_stamp`
+/// would take it for a logout.
+fn merged_expiry_s(one: SessionHead, other: SessionHead) -> u64 {
+    let rank = |head: SessionHead| (head.version == SessionHead::ENDED, head.expires_s);
+    rank(one).max(rank(other)).1
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -231,6 +238,18 @@ mod tests {
             let found = table.find(old.0.id, 89).map(|record| (record.head, &*record.content));
             assert_eq!(found, Some((head(1, 2, 90), &b"new"[..])));
             assert!(table.find(old.0.id, 90).is_none());
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_long_session_becomes_no_logout() {
+        let session = head(1, 1, 9_000);
+        let end = head(1, SessionHead::ENDED, 60);
+        for heads in [[session, end], [end, session]] {
+            let mut table = SessionTable::default();
+            assert!(heads.into_iter().all(|head| table.merge(head, Some(b""), false, 0)));
+            let merged = table.find(end.id, 0).map(|record| SessionTable::default().with_stamp(record.head, 0));
+            assert_eq!(merged, Some(end));
         }
     }
 
