@@ -107,8 +107,9 @@ def mtls(number, authorities):
 def verdicts(number, case, port, program):
     """Yields each use with the verdicts of OpenSSL and of the node, and the reason that allows a refusal."""
     name_option = "-verify_ip" if case["host"][0].isdigit() else "-verify_hostname"
-    as_server = openssl(number, "trusted", "-purpose", "sslserver", name_option, case["host"])
-    as_client = openssl(number, "trusted", "-purpose", "sslclient")
+    as_server = openssl(number, "trusted", "-partial_chain", "-purpose", "sslserver", name_option, case["host"])
+    as_client = openssl(number, "trusted", "-partial_chain", "-purpose", "sslclient")
+    from_root = openssl(number, "trusted", "-purpose", "sslclient")
     reason = variations.stricter_reason(case["titles"])
 
     replies = [gateway.post("/ca_certificates", cert=pem) for pem in case["trusted"]]
@@ -119,9 +120,9 @@ def verdicts(number, case, port, program):
     yield "upstream", as_server, upstream(number, case, port, stored if is_stored else None), reason
     yield "PostgreSQL", as_server, postgres(number, case, port, program), reason
     yield "Admin API", as_client, admin(number), reason
-    yield "mtls-auth", as_client, mtls(number, stored), reason if is_stored else NOT_STORED
+    yield "mtls-auth", from_root, mtls(number, stored), reason if is_stored else NOT_STORED
     yield "Lua sslhandshake", as_server, is_served("/lua", host=case["host"], port=port), reason
-    yield "Lua verify_trust", openssl(number, "bundle"), is_served("/lua", **files), reason
+    yield "Lua verify_trust", openssl(number, "bundle", "-partial_chain"), is_served("/lua", **files), reason
 
 
 def compare(program):

@@ -133,7 +133,6 @@ fn server_certificates(site: &Site) {
         ("modern", "1.3", "other", FULL, misnamed),
         ("modern", "1.3", "other", AUTHORITY, Ok(())),
         ("chained", "1.3", "localhost", FULL, Ok(())),
-        ("chained", "1.3", "localhost", "sslmode=verify-ca&sslrootcert=~middle.crt", Err("trust its root too")),
         ("member", "1.3", "localhost", FULL, Ok(())),
         ("member", "1.3", "db.test", FULL, misnamed),
         ("foreign", "1.3", "localhost", FULL, Err("invalid peer certificate")),
@@ -151,6 +150,10 @@ fn server_certificates(site: &Site) {
         println!("{certificate} with TLS {version}");
         check_like_psql(&site.url(&format!("secure@{host}"), query), expected);
     }
+
+    // psql would also need the root.
+    site.present("chained", "1.3");
+    assert_eq!(connect(&site.url("secure@localhost", "sslmode=verify-ca&sslrootcert=~middle.crt")), Ok(()));
 }
 
 fn rules_of_the_server(site: &Site) {

@@ -298,7 +298,7 @@ impl<'a> PathRules<'a> {
         leaf: &'a CertificateDer<'a>,
         intermediates: &[&'a CertificateDer<'a>],
     ) -> Result<Vec<X509Certificate<'a>>, &'static str> {
-        let rules = ChainRules::new(Some(self.purpose), self.algorithms, self.now_s).with_partial_chain(true);
+        let rules = ChainRules::new(Some(self.purpose), self.algorithms, self.now_s);
         rules.path(leaf, intermediates, self.trusted).map_err(ChainFault::message)
     }
 }

@@ -58,7 +58,7 @@ impl PeerVerifier {
 
         // The authority may be an intermediate one: to trust its root would make all certificates of a company members.
         let rules = ChainRules::new(Some(ChainPurpose::Server), self.algorithms.all, now.as_secs().cast_signed());
-        rules.with_partial_chain(true).verify(leaf, intermediates, &self.trusted)?;
+        rules.verify(leaf, intermediates, &self.trusted)?;
 
         let is_member = self.credentials.exchange_keys.is_empty()
             || name.cluster.is_some_and(|cluster| self.credentials.cluster_ids.contains(&cluster));

@@ -1,4 +1,4 @@
-//! The verifier of all chains of certificates, with the verdicts of `openssl verify`. Its entry is [`path::ChainRules`].
+//! The verifier of all chains of certificates, with the verdicts of `openssl verify -partial_chain`. Its entry is [`path::ChainRules`].
 //!
 //! Not webpki, which implements the profile of the public web: it refuses version 1, critical policies, and name
 //! constraints on e-mail addresses, URIs and directory names, all of which the authorities of companies use. It also

@@ -43,13 +43,13 @@ struct PathSearch<'s, 'a> {
 }
 
 impl<'r> ChainRules<'r> {
-    /// Returns the rules for a chain that ends at a root. `purpose` is `None` outside of TLS; `now_s` is a Unix time.
+    /// Returns the rules for a chain that ends at any trusted certificate. `purpose` is `None` outside of TLS; `now_s` is a Unix time.
     pub fn new(
         purpose: Option<ChainPurpose>,
         algorithms: &'r [&'r dyn SignatureVerificationAlgorithm],
         now_s: i64,
     ) -> Self {
-        Self { purpose, algorithms, now_s, depth: usize::MAX, allows_partial_chain: false }
+        Self { purpose, algorithms, now_s, depth: usize::MAX, allows_partial_chain: true }
     }
 
     /// Sets whether a path can end at any trusted certificate, and not only at a root.

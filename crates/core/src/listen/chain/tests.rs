@@ -49,8 +49,23 @@ fn the_depth_counts_the_authorities_of_the_path_that_are_not_listed() {
     assert_eq!(verify(&chain, &[&ROOT], 1), Ok(()));
     assert!(verify(&chain, &[&ROOT], 0).unwrap_err().message().contains("tls_verify_depth"));
     assert_eq!(verify(&chain, &[&ROOT, &middle], 0), Ok(()));
-    assert_eq!(verify(&chain, &[&middle], 9), Err(ChainFault::NoRoot));
-    assert_eq!(verify(&chain, &[&leaf], 9), Err(ChainFault::NoRoot));
+}
+
+#[test]
+fn a_trusted_intermediate_is_an_anchor_and_is_checked_as_an_issuer() {
+    let verdict = |params: CertificateParams| {
+        let middle = issue(params, &ROOT);
+        verify(&[issue(self::params("leaf"), &middle).der().clone()], &[&middle], 0)
+    };
+    assert_eq!(verdict(params("middle")), Ok(()));
+
+    let mut expired = params("middle");
+    expired.not_after = rcgen::date_time_ymd(2020, 1, 1);
+    assert_eq!(verdict(expired), Err(ChainFault::Expired));
+
+    let mut no_authority = params("middle");
+    no_authority.is_ca = IsCa::ExplicitNoCa;
+    assert!(verdict(no_authority).is_err());
 }
 
 #[test]

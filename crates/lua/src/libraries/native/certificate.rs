@@ -22,7 +22,7 @@ pub(super) fn read(text: BString) -> Result<Vec<LuaCertificate>, String> {
     pem::certificates(&text)?.iter().map(|der| checked(der)).collect()
 }
 
-/// Checks that the certificates of a PEM text form a valid path from a certificate to a root, for any purpose.
+/// Checks that a valid path leads from a certificate to one of those in a PEM text, for any purpose.
 pub(super) fn verify((der, trusted): (BString, BString)) -> Result<bool, String> {
     let trusted = pem::certificates(&trusted)?;
     let rules = ChainRules::new(None, ALL_VERIFICATION_ALGS, clock::unix_s());
