@@ -7,5 +7,6 @@ pub(super) mod body;
 pub(super) mod error;
 pub(super) mod model_list;
 pub(super) mod openai;
+mod operations;
 pub(super) mod prompt;
 pub(super) mod request;

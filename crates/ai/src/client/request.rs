@@ -8,6 +8,7 @@ use tidegate_plugin_kit::decode::json_object::{JsonObject, elements};
 
 use crate::client::billing;
 use crate::client::error::ClientFormat;
+use crate::client::operations;
 
 const NO_PROMPTS: &str = "request body doesn't contain valid prompts";
 const AMBIGUOUS_NAMES: &str = "the request body must have at most 200 members, with different names in ASCII and without escapes: remove the others";
@@ -178,9 +179,19 @@ impl ReceivedBody {
         self.addressed == Api::Free && self.object.is_some()
     }
 
-    /// Returns the operation of Gemini or Bedrock in the path, unless it is a chat or counts tokens. Its body may look
-    /// like that of a chat.
+    /// Returns the operation in the path, unless it is a chat or counts tokens in a way that routes for chats forward. Its
+    /// body may look like that of a chat.
     fn other_operation(&self, format: ClientFormat) -> Option<&str> {
+        match format {
+            ClientFormat::OpenAi if self.counts_tokens() && !self.is_read => {
+                return self.path.rsplit(['/', ':']).next();
+            }
+            ClientFormat::OpenAi | ClientFormat::Anthropic => {
+                return operations::of_path(&self.path, self.object.as_ref());
+            }
+            ClientFormat::Gemini | ClientFormat::Bedrock => {}
+        }
+
         let (start, last) = self.path.rsplit_once('/').filter(|_| self.addressed == Api::Unknown)?;
         let is_other = match format {
             ClientFormat::Gemini if start.ends_with("/models") => return Some(last.rsplit_once(':')?.1),

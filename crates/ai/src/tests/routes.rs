@@ -56,6 +56,20 @@ fn the_path_selects_between_targets_for_responses_and_for_embeddings() {
 }
 
 #[test]
+fn another_operation_is_refused_by_name_although_its_body_is_a_prompt() {
+    let chat = r#"{"messages":[{"role":"user","content":"Hi"}]}"#;
+    for (route_type, path, body, name) in [
+        ("llm/v1/responses", "/v1/responses/input_tokens", INPUT, "responses/input_tokens"),
+        ("llm/v1/responses", "/v1/responses/compact", INPUT, "responses/compact"),
+        ("llm/v1/responses", "/v1/responses/resp_1/cancel", "", "responses/resp_1/cancel"),
+        ("llm/v1/chat", "/v1/messages/count_tokens", chat, "count_tokens"),
+    ] {
+        let answer = access_at(path, &*proxy(json!({"route_type": route_type})), &mut request(body));
+        assert!(answer.starts_with("400 ") && answer.contains(&format!("the operation '{name}'")), "{path}: {answer}");
+    }
+}
+
+#[test]
 fn the_library_of_anthropic_gets_its_own_format_on_a_route_for_chats() {
     let (plugin, body) = (proxy(json!({})), r#"{"system":"Be brief","messages":[{"role":"user","content":"Hi"}]}"#);
     let of_library = || request(body).with_header("anthropic-version", "2023-06-01");
