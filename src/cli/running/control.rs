@@ -33,7 +33,6 @@ pub(crate) async fn reload(global: &GlobalOptions, program: Option<PathBuf>) -> 
         working_directory: std::env::current_dir().unwrap_or_default(),
         file: sources.file,
         environment: sources.environment,
-        names_configuration: given.text("declarative_config").or(given.text("declarative_config_string")).is_some(),
         program,
     };
 

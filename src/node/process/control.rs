@@ -52,8 +52,6 @@ pub(crate) struct ReloadRequest {
     /// The value of `--conf`.
     pub file: Option<PathBuf>,
     pub environment: BTreeMap<String, String>,
-    /// Whether the command's own settings name a declarative configuration.
-    pub names_configuration: bool,
     /// For `restart`: the program of a successor that the node starts even if nothing has changed.
     pub program: Option<PathBuf>,
 }

@@ -34,12 +34,11 @@ impl LoadedFile {
 
     /// Loads the configuration, and returns a sentence about it when requests use it.
     ///
-    /// An unchanged text is not loaded again, because each `ttl` would begin anew. As in Kong, it replaces a configuration
-    /// from `POST /config` only if it `is_named` in the command's own settings.
+    /// An unchanged text is not loaded again, because each `ttl` would begin anew, and a key that `POST /config` has
+    /// replaced would work again.
     pub(super) async fn reload(
         &mut self,
         settings: DeclarativeSettings,
-        is_named: bool,
         loader: &ConfigFileLoader,
     ) -> Result<String, String> {
         let kept = |error: String| format!("{}\nThe node keeps its configuration", error.trim_end());
@@ -50,10 +49,10 @@ impl LoadedFile {
 
         let is_changed = self.hash.as_ref() != Some(&hash);
         let is_replaced = self.is_replaced(loader);
-        if is_replaced && !is_changed && !is_named {
+        if is_replaced && !is_changed {
             return Ok(format!("{name} has not changed, so the node keeps the configuration from POST /config"));
         }
-        if is_changed || is_replaced {
+        if is_changed {
             let loaded = loader.load(content).await;
             loaded.map_err(|report| kept(format!("error parsing declarative config file {name}:\n{report}")))?;
             *self = Self { hash: Some(hash), was_replaced: false };

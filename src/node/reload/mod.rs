@@ -187,14 +187,13 @@ impl Reloader {
             return Ok(());
         }
 
-        let is_named = request.names_configuration;
         let reader = self.sources.clone();
         let read = pace::run_in_background(move || reader.read(&request)).await;
         let RereadSettings { declarative, mut changes, next } =
             read.map_err(|error| format!("cannot read the settings: {error}"))??;
 
         let loaded = match declarative {
-            Some(declarative) => self.loaded.reload(declarative, is_named, &targets.loader).await.map(Some),
+            Some(declarative) => self.loaded.reload(declarative, &targets.loader).await.map(Some),
             None => Ok(None),
         };
         let legacy = Legacy {

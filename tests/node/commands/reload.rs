@@ -179,7 +179,7 @@ fn a_named_file_of_settings_replaces_the_variables_of_earlier_reloads() {
 }
 
 #[test]
-fn a_posted_configuration_stays_until_the_file_is_changed_or_named() {
+fn a_posted_configuration_stays_until_the_file_is_changed() {
     let node = declarative_node().into_ready();
     node.admin_ok("POST", "/config", &accepting("posted"));
     reload(&node, &[]).unwrap();
@@ -187,10 +187,9 @@ fn a_posted_configuration_stays_until_the_file_is_changed_or_named() {
     reload(&node, &[("KONG_REAL_IP_RECURSIVE", "on")]).unwrap();
     assert_eq!(accepted_keys(&node), ["posted"]);
 
-    check(&node, "reload", 0, "in place of the last POST /config", "");
-    assert_eq!(accepted_keys(&node), ["old"]);
+    check(&node, "reload", 0, "keeps the configuration from POST /config", "");
+    assert_eq!(accepted_keys(&node), ["posted"]);
 
-    node.admin_ok("POST", "/config", &accepting("posted"));
     write(&node, "kong.yml", accepting("new"));
     reload(&node, &[]).unwrap();
     assert_eq!(accepted_keys(&node), ["new"]);
