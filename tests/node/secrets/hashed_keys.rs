@@ -30,6 +30,23 @@ fn hashed_keys_appear_nowhere_with_postgres() {
 }
 
 #[test]
+fn postgres_compiles_no_statement_of_a_write() {
+    let database = Server::shared().create_database();
+    database.sql(&format!(
+        "ALTER DATABASE {} SET jit = on;
+         CREATE TABLE seen (jit text);
+         CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql
+             AS $$ BEGIN INSERT INTO seen VALUES (current_setting('jit')); RETURN NULL; END $$;
+         CREATE TRIGGER note AFTER UPDATE ON changes EXECUTE FUNCTION note()",
+        database.name
+    ));
+    let node = Node::started(settings_of(&database));
+    node.admin_ok("POST", "/consumers", &json!({"username": "ann"}));
+    node.admin_ok("POST", KEYS, &json!({"hash_key": true}));
+    assert_eq!(database.sql("SELECT DISTINCT jit FROM seen"), "off");
+}
+
+#[test]
 fn the_samples_of_a_hashed_key_and_its_use_open() {
     let (database, backend) = (Server::shared().create_database(), Backend::responding_ok());
     let text = include_str!("../../releases/hashed-key-1.json");

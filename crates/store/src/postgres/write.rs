@@ -27,7 +27,7 @@ use crate::{StoreError, StoreUpdates, Transaction};
 const LOG_MAX: i64 = 100_000;
 
 /// Mode of writing transactions. The server probes a silent connection, because all other writers wait for it.
-const WRITING: &str = "ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 60000; \
+const WRITING: &str = "ISOLATION LEVEL READ COMMITTED; SET LOCAL statement_timeout = 60000; SET LOCAL jit = off; \
     SET LOCAL tcp_keepalives_idle = 2; SET LOCAL tcp_keepalives_interval = 1; SET LOCAL tcp_keepalives_count = 2";
 
 /// Makes the server end the transaction of a writer that is silent for 4 s, also behind a proxy that answers the probes.
