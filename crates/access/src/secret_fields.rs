@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use tidegate_entity::declare::rules::is_vault_reference;
-use tidegate_entity::declare::{Auto, Field, FieldType};
+use tidegate_entity::declare::{Auto, Field, FieldType, RecordSchema, Replacement};
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::{Doc, Entity, Kind};
 
@@ -68,7 +68,7 @@ pub fn masked(kind: Kind, mut doc: Doc, plugins: &Plugins) -> Doc {
     let plugin = names.and_then(|names| plugins.named(doc.get(names.name)?.as_str()?));
     for (name, value) in &mut doc {
         match (names.is_some_and(|names| names.config == name), plugin, kind.field(name)) {
-            (true, Some(plugin), _) => mask_record(None, plugin.config.fields, value),
+            (true, Some(plugin), _) => mask_record(None, &plugin.config, value),
             (true, None, _) => mask(value),
             (false, _, Some(field)) => mask_field(Some(kind), field, name, value),
             (false, _, None) if is_secret_of(kind, name) => mask(value),
@@ -95,19 +95,35 @@ fn add_hidden(clear: &Value, shown: &Value, found: &mut Vec<Value>) {
     }
 }
 
-fn mask_record(kind: Option<Kind>, fields: &[Field], record: &mut Value) {
+fn mask_record(kind: Option<Kind>, schema: &RecordSchema, record: &mut Value) {
     let Value::Object(members) = record else { return mask(record) };
     for (name, value) in members {
-        match fields.iter().find(|field| field.name == name) {
-            Some(field) => mask_field(kind, field, name, value),
+        let shorthand = schema.shorthands.iter().find(|shorthand| shorthand.name == name);
+        let field = match shorthand.map(|shorthand| &shorthand.replacement) {
+            Some(Replacement::Alias { path, .. }) => field_at(schema, path),
+            Some(Replacement::Renamed { name, .. }) => field_at(schema, &[name]),
+            Some(Replacement::Expand(_)) | None => field_at(schema, &[name]),
+        };
+        match field {
+            Some(field) => mask_field(kind, field, field.name, value),
+            None if shorthand.is_some() && (value.is_number() || value.is_boolean()) => {}
             None => mask(value),
         }
     }
 }
 
+fn field_at(schema: &RecordSchema, path: &[&str]) -> Option<&'static Field> {
+    let (name, rest) = path.split_first()?;
+    let field = schema.fields.iter().find(|field| field.name == *name)?;
+    match field.field_type {
+        FieldType::Record(inner) if !rest.is_empty() => field_at(inner, rest),
+        _ => Some(field),
+    }
+}
+
 fn mask_field(kind: Option<Kind>, field: &Field, name: &str, value: &mut Value) {
     match (field.field_type, value) {
-        (FieldType::Record(record), value) => mask_record(kind, record.fields, value),
+        (FieldType::Record(record), value) => mask_record(kind, record, value),
         (FieldType::Array(element) | FieldType::Set(element), Value::Array(elements)) if !field.encrypted => {
             elements.iter_mut().for_each(|value| mask_field(kind, element, name, value));
         }
@@ -123,5 +139,23 @@ fn mask_field(kind: Option<Kind>, field: &Field, name: &str, value: &mut Value) 
 fn mask(value: &mut Value) {
     if !value.is_null() && !is_vault_reference(value) {
         *value = MASKED.into();
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use serde_json::json;
+    use tidegate_plugins::installed;
+
+    use super::*;
+
+    #[test]
+    fn an_old_name_is_masked_as_its_field_is() {
+        let config = json!({"redis_host": "a.test", "redis_port": 6379, "redis_ssl": false, "redis_password": "hush"});
+        let doc = json!({"name": "rate-limiting", "config": config}).as_object().unwrap().clone();
+        let expected =
+            json!({"redis_host": "a.test", "redis_port": 6379, "redis_ssl": false, "redis_password": MASKED});
+        assert_eq!(masked(Kind::PLUGINS, doc, &installed::declarations())["config"], expected);
     }
 }
