@@ -1,9 +1,13 @@
 //! The tables about the requests of a rollout. Each is empty if it has nothing to show, or begins with an empty line.
 
 use tidegate_admin::answers::rollouts::{ChangeEvidence, RolloutView};
+use tidegate_cluster::core::rollout::judgement::ChangeVerdict;
 use tidegate_proto::rollout::{OutcomeCounts, RolloutState};
 
 use crate::cli::terminal::{printable, table};
+
+/// Maximum number of changes that `awaited` names.
+const AWAITED_MAX: usize = 5;
 
 pub(super) fn figures(rollout: &RolloutView) -> String {
     let row = |outcome: &str, old: u64, new: u64| [printable(outcome), old.to_string(), new.to_string()];
@@ -47,6 +51,31 @@ pub(super) fn of_changes(rollout: &RolloutView) -> String {
         }
     }
     text
+}
+
+/// Returns what a rollout that has just started waits for beside its time, and how to commit it without that.
+pub(super) fn awaited(rollout: &RolloutView) -> String {
+    let is_awaited = |it: &&ChangeEvidence| it.caution().is_some() || it.verdict == ChangeVerdict::Untried;
+    let awaited = Vec::from_iter(rollout.evidence.iter().filter(is_awaited));
+    let Some(first) = awaited.first() else { return String::new() };
+
+    let mut text = String::new();
+    for change in awaited.iter().take(AWAITED_MAX) {
+        text += &match change.caution() {
+            Some(caution) => format!("Waits for a commit by hand: {}.\n", printable(caution)),
+            None => format!("Waits for good requests with the change of {}.\n", printable(&change.label)),
+        };
+    }
+    let name = printable(&rollout.summary.name);
+    if awaited.len() > AWAITED_MAX {
+        text += &format!("'tidegate rollout show {name}' lists all {} such changes.\n", awaited.len());
+    }
+    format!(
+        "{text}To commit without waiting, run 'tidegate rollout commit {name}'. A job can accept a change at the start, \
+         as in '--accept {}/{}'.\n",
+        printable(&first.kind),
+        first.id
+    )
 }
 
 /// Returns the units that an abort does not take back.

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use crate::cli::arguments::GlobalOptions;
 use crate::cli::arguments::rollout::{NamedRollout, RolloutCommand, RolloutOptions};
 use crate::cli::changes::difference;
-use crate::cli::changes::evidence::{charged, figures, of_changes};
+use crate::cli::changes::evidence::{awaited, charged, figures, of_changes};
 use crate::cli::client::{NodeClient, NodeResponse, RESPONSE_BYTES_MAX};
 use crate::cli::failure::CommandFailure;
 use crate::cli::selected_node::SelectedNode;
@@ -133,13 +133,18 @@ async fn watch(
     let begun = Instant::now();
     let mut answered_at = begun;
     let mut printed_at = begun;
-    let mut printed_stage = None;
+    let mut printed_step = None;
 
     let mut rollout: RolloutView = latest.read()?;
+    if rollout.summary.state == RolloutState::Running {
+        let output = if is_json { print_error } else { print };
+        output(&awaited(&rollout));
+    }
     while rollout.summary.state == RolloutState::Running {
-        if !is_json && (rollout.summary.stage != printed_stage || printed_at.elapsed() >= LINE_INTERVAL) {
+        let step = Some((rollout.summary.stage, rollout.waiting));
+        if !is_json && (step != printed_step || printed_at.elapsed() >= LINE_INTERVAL) {
             print(&progress(&rollout));
-            printed_stage = rollout.summary.stage;
+            printed_step = step;
             printed_at = Instant::now();
         }
         sleep(WATCH_INTERVAL).await;

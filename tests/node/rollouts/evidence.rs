@@ -47,7 +47,7 @@ fn the_requests_of_one_change_are_no_evidence_for_another() {
     let target = format!("targets '{closed}': untried");
     assert_eq!(
         verdicts(&shown),
-        ["services 'orders': doubtful", "routes 'new': untried", &target, "services 'shop': passed"]
+        ["services 'orders': doubtful", &target, "routes 'new': accepted", "services 'shop': passed"]
     );
     assert_eq!(verdicts(&abort(&node, "next")), verdicts(&shown));
 
@@ -168,14 +168,57 @@ fn a_change_that_may_open_access_waits_although_all_clients_have_keys() {
 }
 
 #[test]
-fn code_that_stops_refusing_strangers_waits() {
+fn a_change_of_code_that_may_be_a_login_waits_although_only_valid_clients_call() {
     let (node, _backend) = shop();
     let check = "if not kong.request.get_query_arg('key') then return kong.response.exit(401) end";
     let plugin = json!({"name": "pre-function", "instance_name": "check", "config": {"access": [check]}});
-    node.admin_ok("POST", "/routes/orders/plugins", &plugin);
+    node.admin_ok("POST", "/services/orders/plugins", &plugin);
+    let traffic = || drop(send(&node, &["/orders/1?key=1"], 20));
 
-    try_out(&node, "next", &[("PATCH /plugins/check", json!({"config": {"access": ["local _ = 1"]}}))], &[]);
-    until(&node, "next", "may open access: 0 of", || drop(send(&node, &["/orders?key=1", "/orders"], 10)));
+    let harmless = json!({"name": "pre-function", "config": {"access": ["local _ = 1"]}});
+    for (name, write, how) in [
+        ("deleted", ("DELETE /plugins/check", Value::Null), "it ends a login"),
+        ("edited", ("PATCH /plugins/check", harmless.clone()), "it changes config.access"),
+        ("replaced", ("POST /routes/orders/plugins", harmless), "it replaces a plugin"),
+        ("longer", ("POST /services/shop/routes", json!({"paths": ["/orders/1"]})), "it takes requests away"),
+    ] {
+        try_out(&node, name, &[write], &["untried"]);
+        until(&node, name, &format!("may open access: {how}"), traffic);
+        abort(&node, name);
+    }
+
+    try_out(&node, "log", &[("PATCH /plugins/check", json!({"config": {"log": ["local _ = 1"]}}))], &[]);
+    until(&node, "log", "committed", traffic);
+}
+
+#[test]
+fn additions_that_no_client_meets_need_no_requests() {
+    let (node, backend) = shop();
+    let additions = [
+        ("POST /consumers", json!({"username": "ann"})),
+        ("POST /consumers/ann/key-auth", json!({})),
+        ("POST /services/shop/routes", json!({"paths": ["/more"]})),
+        ("POST /upstreams", json!({"name": "pool"})),
+        ("POST /upstreams/pool/targets", json!({"target": backend.address})),
+        ("POST /services", json!({"name": "new", "host": "pool"})),
+        ("POST /services/new/routes", json!({"name": "new", "paths": ["/new"]})),
+        ("POST /routes/new/plugins", json!({"name": "key-auth", "config": {"anonymous": "guest"}})),
+    ];
+    assert_eq!(try_out(&node, "additions", &additions, &[]), "");
+    until(&node, "additions", "committed", || {});
+
+    let route = |path: &str| json!({"name": "next", "paths": [path]});
+    let twin = ("POST /services", json!({"name": "twin", "host": "pool"}));
+    for (name, writes, verdict) in [
+        ("taking", vec![("POST /services/shop/routes", route("/shop/1"))], "routes 'next': untried"),
+        ("evading", vec![("POST /services/new/routes", route("/back"))], "routes 'next': untried"),
+        ("twin", vec![twin, ("POST /services/twin/routes", route("/back"))], "routes 'next': untried"),
+        ("guest", vec![("POST /consumers", json!({"username": "guest"}))], ": opening"),
+    ] {
+        try_out(&node, name, &writes, &[]);
+        let verdicts = verdicts(&abort(&node, name));
+        assert!(verdicts.iter().any(|line| line.ends_with(verdict)), "{name}: {verdicts:?}");
+    }
 }
 
 #[test]

@@ -126,6 +126,8 @@ fn the_watching_command_tells_the_end_by_its_status() {
         status == Some(0) && text.contains("100% of the clients in fra") && text.contains("is committed"),
         "{text}"
     );
+    assert!(text.starts_with("Waits for good requests with the change of services 'shop'"), "{text}");
+    assert!(text.contains("'tidegate rollout commit good'"), "{text}");
     let (status, text) = watch("crossed", &|| drop(node.admin_ok("PATCH", "/services/shop", &json!({"retries": 2}))));
     assert!(status == Some(2) && text.contains("services 'shop' was written outside of the rollout"), "{text}");
 }

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use tidegate_access::effects::opened_routes;
 use tidegate_entity::catalog::draft::{Draft, EntityEdit};
+use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::rollout::changes::CHANGES_MAX;
 use tidegate_entity::rollout::plan;
 use tidegate_entity::syntax::excerpt::shorten;
@@ -28,11 +29,16 @@ pub(super) fn parse(body: &Doc) -> Result<Vec<&str>, String> {
 /// Returns the plan of a rollout. `draft` lacks its `edits`.
 ///
 /// A word or a kind may match nothing, so that a job can always pass it. A name that matches nothing is a mistake.
-pub(super) fn plan(draft: &Draft<'_>, edits: &[EntityEdit], accepted: &[&str]) -> Result<Vec<PlannedChange>, String> {
-    let mut plan = plan::of(draft, edits);
-    let mut opened = opened_routes::of(draft, edits);
+pub(super) fn plan(
+    draft: &Draft<'_>,
+    edits: &[EntityEdit],
+    plugins: &Plugins,
+    accepted: &[&str],
+) -> Result<Vec<PlannedChange>, String> {
+    let mut routes = opened_routes::of(draft, edits, plugins);
+    let mut plan = plan::of(draft, edits, plugins, &routes.separate);
     for (change, edit) in plan.iter_mut().zip(edits) {
-        change.opening = change.opening.take().or(opened.remove(&(edit.kind, edit.id)));
+        change.opening = change.opening.take().or(routes.opened.remove(&(edit.kind, edit.id)));
     }
 
     let keys = Vec::from_iter(edits.iter().map(plan::keys));

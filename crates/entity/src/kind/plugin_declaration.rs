@@ -223,6 +223,11 @@ impl Plugins {
         self.programs.iter().find(|(other, _)| *other == name).map(|(_, program)| *program)
     }
 
+    /// Whether the plugin with this name is custom or unknown, so that nothing is known about its code.
+    pub(crate) fn is_opaque(&self, name: &str) -> bool {
+        self.program(name).is_some() || self.named(name).is_none()
+    }
+
     /// Returns the warnings about a valid config that depend on the settings of the node.
     pub fn review(&self, name: &str, config: &Doc) -> Vec<String> {
         self.config_reviews.iter().flat_map(|review| review.warnings(name, config)).collect()

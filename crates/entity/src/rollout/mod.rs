@@ -4,6 +4,7 @@
 //! forwarded writes and local snapshots need no code for them, and a commit is one ordinary transaction.
 //! `tidegate_cluster::core::rollout` decides when the events happen.
 
+mod additions;
 pub mod changes;
 #[doc(hidden)]
 pub mod concerned;

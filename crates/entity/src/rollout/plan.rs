@@ -1,5 +1,7 @@
 //! Decides for each change of a rollout which requests can try it. A kind that is not listed here has no such requests.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use tidegate_proto::trial::{Concern, PlannedChange};
 use uuid::Uuid;
@@ -9,9 +11,10 @@ use crate::declare::rules::value_at;
 use crate::history::lines::name_of;
 use crate::history::states::is_same;
 use crate::kind::Kind;
+use crate::kind::plugin_declaration::Plugins;
 use crate::kinds::streams::STREAM_PROTOCOLS;
-use crate::rollout::changes;
 use crate::rollout::openings::AccessReview;
+use crate::rollout::{additions, changes};
 use crate::syntax::excerpt::shorten;
 use crate::validate::foreign_id;
 
@@ -29,15 +32,23 @@ pub struct TriedChange {
 }
 
 /// Returns the plan of each edit, in their order, before an operator accepts any. `draft` lacks the edits.
-pub fn of(draft: &Draft<'_>, edits: &[EntityEdit]) -> Vec<PlannedChange> {
-    let review = AccessReview::new(draft, edits);
+/// `separate_routes`: the new routes that take no request from another, and evade no protection.
+pub fn of(
+    draft: &Draft<'_>,
+    edits: &[EntityEdit],
+    plugins: &Plugins,
+    separate_routes: &BTreeSet<Uuid>,
+) -> Vec<PlannedChange> {
+    let review = AccessReview::new(draft, edits, plugins);
+    let additions = additions::of(draft, edits, separate_routes);
     let plan = |edit: &EntityEdit| {
         let mut planned = PlannedChange::default();
         planned.id = change_id(edit.kind, edit.id);
         planned.label = label(draft, edit);
         planned.is_triable = tried(edit).is_some();
-        planned.accepts_untried = changes_only_labels(edit);
-        planned.opening = review.opening(edit).filter(|_| !planned.accepts_untried);
+        let is_without_effect = changes_only_labels(edit);
+        planned.accepts_untried = is_without_effect || additions.contains(&(edit.kind, edit.id));
+        planned.opening = review.opening(edit).filter(|_| !is_without_effect);
         planned
     };
     edits.iter().map(plan).collect()
