@@ -30,7 +30,6 @@ use tidegate_entity::catalog::{CatalogPage, ListFilter};
 use tidegate_entity::declare::Nesting;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT, is_hashed};
-use tidegate_entity::stored::checked::expired;
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::child_list;
 use tidegate_entity::write::present;
@@ -208,14 +207,11 @@ impl<'a> EntityApi<'a> {
         reply::page(found.iter().map(|entity| self.show(entity)).collect(), None)
     }
 
-    /// Converts a page to JSON. Expired entities are left out, so a page may be shorter than requested.
     fn show_all(&self, entities: &[Arc<Entity>]) -> Vec<Value> {
-        let is_valid = |entity: &&Arc<Entity>| !entity.kind().ttl || !expired(entity.kind(), &entity.doc(), self.now_s);
-        let valid = entities.iter().filter(is_valid);
         if entities.first().is_some_and(|first| !first.kind().child_lists.is_empty()) {
-            return self.read(|draft| valid.map(|entity| self.show_in(entity, draft)).collect());
+            return self.read(|draft| entities.iter().map(|entity| self.show_in(entity, draft)).collect());
         }
-        valid.map(|entity| self.show(entity)).collect()
+        entities.iter().map(|entity| self.show(entity)).collect()
     }
 
     /// Converts an entity to JSON, with its current child entities.
