@@ -68,10 +68,6 @@ pub fn check_written(token: &NamedToken, entity: &Entity, draft: &Draft<'_>) -> 
 
     let edits = draft.edits();
     let is_new = |id| edits.iter().any(|edit| (edit.kind, edit.id) == (Kind::SERVICES, id) && edit.before.is_none());
-    // A later write of the batch can give a new service its route, so only `check` can judge it.
-    if entity.kind() == Kind::SERVICES && is_new(entity.id()) {
-        return Ok(());
-    }
     let is_only_route = |id| !is_new(id) && draft.children(Kind::ROUTES, "service", id).len() == 1;
     if entity.kind() == Kind::ROUTES && service_of(entity).is_some_and(is_only_route) {
         check_service_was_own(token, ScopeView { scope, draft: &draft.without(&edits), states: None }, entity)?;

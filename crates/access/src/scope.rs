@@ -2,7 +2,8 @@
 //!
 //! An entity needs all tags of the scope, and its owners must be in the scope, too: the entities with which it is deleted.
 //! A part of another entity, such as a credential or a target, may have no tags at all instead. A scope without tags has
-//! only its routes, the services that have some of these and no other, and the plugins of both.
+//! only its routes, the services that have some of these and no other, and the plugins of both. A service without routes
+//! belongs to the scope that has last written it or its routes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,11 +12,12 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::references;
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::declare::{Field, FieldType, OnDelete};
+use tidegate_entity::history::last_writer::{self, LastWriter};
 use tidegate_entity::{Doc, Entity, Kind};
 use uuid::Uuid;
 
 use crate::area::{RouteArea, has_host, strings};
-use crate::token::TokenScope;
+use crate::token::{NamedToken, TokenScope};
 
 /// States of entities that take the place of those in a draft. `None`: the entity does not exist.
 pub type EntityStates = BTreeMap<(Kind, Uuid), Option<Arc<Entity>>>;
@@ -82,9 +84,25 @@ impl ScopeView<'_> {
         match entity.kind() {
             kind if kind == Kind::SERVICES => {
                 let routes = self.routes_of(entity.id());
-                !routes.is_empty() && routes.iter().all(|route| self.contains(route))
+                if routes.is_empty() {
+                    self.was_last_writer(entity.id())
+                } else {
+                    routes.iter().all(|route| self.contains(route))
+                }
             }
             kind => kind == Kind::ROUTES || (kind == Kind::PLUGINS && has_owner),
+        }
+    }
+
+    fn was_last_writer(&self, service: Uuid) -> bool {
+        match last_writer::of_service(self.draft, service) {
+            LastWriter::Draft => true,
+            LastWriter::Unknown => false,
+            LastWriter::Actor(name) => {
+                let token =
+                    self.draft.by_key(Kind::ADMIN_TOKENS, "name", &name).and_then(|it| NamedToken::of(&it).ok());
+                token.is_some_and(|token| token.scope.as_ref() == Some(self.scope))
+            }
         }
     }
 
@@ -106,8 +124,7 @@ impl Outside {
         match self {
             Self::Tags => format!("it lacks a tag of the scope: give it the tags {}", scope.tags.join(", ")),
             Self::Unrelated => {
-                "a scope without tags has only routes, their services and their plugins: create a service and \
-                its first route in one POST /batch, or use a token with tags"
+                "a scope without tags has only routes, their services and their plugins: use a token with tags"
                     .to_owned()
             }
             Self::Reference(field) => format!("its {field} is outside the scope: name one that is in it"),

@@ -24,7 +24,7 @@ pub enum Role {
 
 /// The limits of a token. An empty list sets no limit. A later version may add a limit, so a token with an unknown
 /// member is not valid.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TokenScope {
     #[serde(deserialize_with = "list_or_null")]

@@ -166,6 +166,11 @@ impl<'a> Draft<'a> {
         *self = Self { lookups: self.lookups, ..Self::following(self.catalog, self.earlier, self.now_s) };
     }
 
+    /// Whether the catalog has the entity, whatever the draft has written.
+    pub(crate) fn is_committed(&self, kind: Kind, id: Uuid) -> bool {
+        self.catalog.get(kind, id).is_some()
+    }
+
     pub fn get(&self, kind: Kind, id: Uuid) -> Option<Arc<Entity>> {
         self.stored(kind, id).filter(|entity| !self.is_expired(entity)).cloned()
     }

@@ -181,6 +181,11 @@ impl StoredHistory {
     }
 }
 
+/// Whether the changes of a stored entry can have this text. Reads no JSON.
+pub(super) fn may_contain(entry: &Entity, text: &str) -> bool {
+    entry.contains(text) || entry.contains(COMPRESSED.encode_utf8(&mut [0; 4]))
+}
+
 impl EntryWriter {
     pub(super) fn new(bytes_max: usize) -> Self {
         Self { chunks: Vec::new(), open: String::new(), count: 0, room: Some(bytes_max) }

@@ -9,6 +9,7 @@
 
 pub mod format;
 pub mod going_back;
+pub mod last_writer;
 pub mod lines;
 pub mod retention;
 pub(crate) mod states;

@@ -198,7 +198,7 @@ fn a_route_takes_requests_only_from_a_default_for_its_scope() {
 }
 
 #[test]
-fn a_scope_without_tags_has_no_service_without_routes() {
+fn a_scope_without_tags_has_only_its_own_services_without_routes() {
     let shop = TeamShop::open();
     let TeamShop { root, backend, .. } = &shop;
     let client = root.issue("by-path", "write", json!({"paths": ["/x"]}));
@@ -214,7 +214,14 @@ fn a_scope_without_tags_has_no_service_without_routes() {
     assert_eq!(client.read("/history")["data"], json!([]));
 
     let service = json!({"name": "x", "url": backend.url()});
-    client.is_refused("POST /services", &service, "in one POST /batch");
+    let other = root.issue("other", "write", json!({"paths": ["/y"]}));
+    client.expect(201, "POST /services", &service);
+    other.expect(404, "POST /services/x/routes", &json!({"paths": ["/y"]}));
+    client.expect(201, "POST /services/x/routes", &json!({"name": "x", "paths": ["/x"]}));
+    client.expect(204, "DELETE /routes/x", &Value::Null);
+    other.expect(404, "DELETE /services/x", &Value::Null);
+    client.expect(204, "DELETE /services/x", &Value::Null);
+
     client.expect(200, "POST /batch", &json!([step("POST /services", &service), to("x")]));
     client.expect(201, "POST /services/x/plugins", &json!({"name": "cors"}));
     client.expect(200, "PATCH /routes/x", &json!({"strip_path": false}));
