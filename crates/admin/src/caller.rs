@@ -19,6 +19,7 @@ use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
 use crate::access::identity::Identity;
+use crate::customer_name::{self, AmbiguousName};
 
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
@@ -80,14 +81,12 @@ impl Caller {
         role != Role::Read && Right::of_kind(kind).admits(role, true)
     }
 
-    /// Returns the id of the consumer with this `custom_id`, if the caller sees it. An id or a username takes precedence.
-    pub(crate) fn consumer_by_custom_id(&self, ledger: &Ledger, key: &str) -> Option<Uuid> {
+    /// Returns the id of the consumer with this id, username or `custom_id`, if the caller sees it.
+    pub(crate) fn find_consumer(&self, ledger: &Ledger, key: &str) -> Result<Option<Uuid>, AmbiguousName> {
         ledger.read(|catalog| {
             let draft = Draft::new(catalog, unix_s());
-            let by_id = key.parse().ok().and_then(|id| draft.get(Kind::CONSUMERS, id));
-            let named = by_id.or_else(|| draft.by_key(Kind::CONSUMERS, "username", key));
-            let consumer = draft.by_key(Kind::CONSUMERS, "custom_id", key)?;
-            (named.is_none() && self.sees(&consumer, &draft)).then(|| consumer.id())
+            let is_seen = |id: &Uuid| draft.get(Kind::CONSUMERS, *id).is_some_and(|it| self.sees(&it, &draft));
+            Ok(customer_name::find(&draft, key)?.filter(is_seen))
         })
     }
 

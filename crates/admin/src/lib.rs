@@ -13,6 +13,7 @@ mod compat;
 pub mod config_file;
 mod console;
 mod contract;
+mod customer_name;
 pub mod endpoints;
 mod entities;
 pub mod handles;

@@ -315,6 +315,59 @@ fn a_month_that_has_partly_expired_is_not_exported() {
 }
 
 #[test]
+fn a_quota_that_is_older_than_all_usage_has_a_note() {
+    let backend = Backend::responding_ok();
+    let node = Node::new([("database", "embedded")]);
+    set_time(&node.clock, &format!("{}-01-10T12:00:00Z", next_year()));
+    let mut node = node.into_ready();
+    publish(&node, &backend);
+    add_plan(&node, "free", 5, "UTC", "calendar");
+    add_customer(&node, "ann", "free");
+    call(std::slice::from_ref(&node), "ann", 1, 2);
+    assert_eq!(read(&node, "/usage/statements")["notes"], json!([]));
+
+    // A quota without `metering` left no usage before version 0.3.
+    node.stop(START_LIMIT);
+    std::fs::remove_dir_all(node.prefix().join("usage")).unwrap();
+    set_time(&node.clock, &format!("{}-01-10T13:00:00Z", next_year()));
+    let node = node.into_ready();
+    call(std::slice::from_ref(&node), "ann", 1, 1);
+    let list = read(&node, "/usage/statements");
+    assert!(list["notes"].to_string().contains("`used` lacks what a quota has counted"), "{list}");
+}
+
+#[test]
+fn all_views_find_a_customer_by_the_same_names() {
+    const LIKE_AN_ID: &str = "5ec2e75e-c2e7-45ec-a2e7-5ec2e75ec2e7";
+    let (backend, node) = (Backend::responding_ok(), Node::started([("database", "embedded")]));
+    publish(&node, &backend);
+    add_plan(&node, "free", 5, "UTC", "calendar");
+    add_customer(&node, "ann", "free");
+    call(std::slice::from_ref(&node), "ann", 1, 3);
+    write(&node, "PATCH", "/consumers/ann", json!({"username": LIKE_AN_ID, "custom_id": "1042"}));
+    write(&node, "POST", "/consumers", json!({"username": "1042"}));
+
+    for path in ["/usage/report", "/usage/statements", "/usage"] {
+        assert_ne!(read(&node, &format!("{path}?consumer={LIKE_AN_ID}"))["data"], json!([]), "{path}");
+    }
+    let credit = |name: &str| {
+        node.admin("POST", "/usage/credit", &json!({"consumer": name, "unit": "calls", "amount": 1})).unwrap().status
+    };
+    assert_eq!([credit(LIKE_AN_ID), credit("1042")], [200, 409]);
+    for path in [
+        "/usage/report?",
+        "/usage/statements?",
+        "/usage?",
+        "/usage/credits?",
+        "/cluster/failures?",
+        "/debug/match?url=/&",
+    ] {
+        assert_eq!(node.get(node.admin, &format!("{path}consumer=1042")).unwrap().status, 409, "{path}");
+    }
+    read(&node, "/consumers/1042/usage");
+}
+
+#[test]
 fn usage_of_a_release_without_statements_counts_in_the_running_period() {
     let backend = Backend::responding_ok();
     let node = Node::new([("database", "embedded")]);

@@ -21,6 +21,7 @@ use tidegate_admin_http::typed::InvalidArgument;
 use tidegate_core::traffic::requests::{ROUTE_WATCHERS_MAX, RequestFilter, WATCHERS_MAX};
 
 use crate::caller::Caller;
+use crate::customer_name::AmbiguousName;
 use crate::handles::AdminHandles;
 use crate::request_feed;
 use crate::rollouts::notice;
@@ -32,7 +33,7 @@ const COMMENT_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) fn follow(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> Reply {
     let filter = match filter(handles, caller, query) {
         Ok(filter) => filter,
-        Err(invalid) => return invalid.reply(),
+        Err(refusal) => return refusal,
     };
     let region = query.first("region").map(str::to_owned);
     let Some(events) = request_feed::open(handles, caller, filter) else {
@@ -63,12 +64,8 @@ pub(crate) fn follow(handles: &AdminHandles, caller: &Caller, query: &QueryArgum
 }
 
 /// Reads the arguments that select requests on their node.
-pub(super) fn filter(
-    handles: &AdminHandles,
-    caller: &Caller,
-    query: &QueryArguments,
-) -> Result<RequestFilter, InvalidArgument> {
-    let invalid = |name, expected| InvalidArgument { name, message: format!("{name} must be {expected}") };
+pub(super) fn filter(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> Result<RequestFilter, Reply> {
+    let invalid = |name, expected| InvalidArgument { name, message: format!("{name} must be {expected}") }.reply();
     let text = |name: &str| query.first(name).map(str::to_owned);
     let status = text("status");
     if status.as_deref().is_some_and(|status| status.strip_suffix("xx").unwrap_or(status).parse::<u16>().is_err()) {
@@ -76,7 +73,8 @@ pub(super) fn filter(
     }
     let latency = text("min_latency_ms").map(|text| time::count(&text, time::MILLISECOND).ok_or(()));
     let sample = text("sample").map(|text| text.parse::<f64>());
-    let customer = query.first("consumer").and_then(|key| caller.consumer_by_custom_id(&handles.ledger, key));
+    let customer = query.first("consumer").map(|key| caller.find_consumer(&handles.ledger, key));
+    let customer = customer.transpose().map_err(AmbiguousName::reply)?.flatten();
     Ok(RequestFilter {
         route: text("route"),
         service: text("service"),

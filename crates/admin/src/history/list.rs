@@ -151,7 +151,7 @@ impl ChangeReader {
     /// Adds the present and the former consumers to the filter whose `custom_id` it names, if the caller sees them.
     fn resolve_custom_ids(&mut self) {
         let Some(filter) = self.filter.entity.as_mut().filter(|it| it.custom_ids().next().is_some()) else { return };
-        let present = filter.custom_ids().filter_map(|key| self.caller.consumer_by_custom_id(&self.ledger, key));
+        let present = filter.custom_ids().filter_map(|key| self.caller.find_consumer(&self.ledger, key).ok()?);
         filter.consumers = present.collect();
 
         for entry in self.history.newest_first(None).filter(|entry| entry.at_ms >= self.filter.since_ms) {

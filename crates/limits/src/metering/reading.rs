@@ -37,6 +37,7 @@ pub struct UsagePeriod {
 
 pub(super) struct ListedPart {
     pub id: PartId,
+    pub incarnation: u64,
     pub version: u64,
     pub is_folded: bool,
     pub details: PartDetails,

@@ -100,6 +100,16 @@ impl StatementSheet {
         self.parts().any(|part| !part.details.are_complete)
     }
 
+    /// Returns the start of the first process that has recorded usage, in Unix milliseconds, if the cluster has no usage
+    /// from before the periods, and one of them began earlier.
+    pub fn recorded_since_ms(&self) -> Option<u64> {
+        let first_day = self.parts().map(|part| part.id.day).min()?;
+        let has_older_usage = self.parts().any(|part| part.details.first_day.is_some_and(|day| day < first_day));
+        let since_ms = self.parts().map(|part| part.incarnation).min()?;
+        let began_earlier = self.periods.keys().any(|period| period.start_s < since_ms / 1_000);
+        (began_earlier && !has_older_usage).then_some(since_ms)
+    }
+
     fn parts(&self) -> impl Iterator<Item = &ListedPart> {
         let first = self.periods.keys().map(|period| day_of(period.start_s)).min().unwrap_or(u32::MAX);
         let last = self.periods.keys().map(|period| day_of(period.end_s - 1)).max().unwrap_or(0);

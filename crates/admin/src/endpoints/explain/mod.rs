@@ -54,8 +54,10 @@ pub(crate) async fn explain(handles: &AdminHandles, caller: &Caller, arguments: 
         Ok(request) => request,
         Err(invalid) => return invalid.reply(),
     };
-    if let Some(id) = request.consumer.as_ref().and_then(|key| caller.consumer_by_custom_id(&handles.ledger, key)) {
-        request.consumer = Some(id.to_string());
+    match request.consumer.as_ref().map(|key| caller.find_consumer(&handles.ledger, key)) {
+        Some(Ok(Some(id))) => request.consumer = Some(id.to_string()),
+        Some(Err(ambiguous)) => return ambiguous.reply(),
+        Some(Ok(None)) | None => {}
     }
     let (snapshot, ledger) = match configuration(handles, caller, arguments).await {
         Ok(configuration) => configuration,

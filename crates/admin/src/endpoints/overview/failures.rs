@@ -34,7 +34,7 @@ const OF_TEAM: RoutesCall<FailureQuery, Vec<WithRollout<ReportedRequest>>> = Rou
 pub(crate) async fn list(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> ReplyResult {
     let filter = match tail::filter(handles, caller, query) {
         Ok(filter) => RequestFilter { sample: None, ..filter },
-        Err(invalid) => return Ok(invalid.reply()),
+        Err(refusal) => return Ok(refusal),
     };
     let size = query.size()?;
     let wanted_region = query.first("region");

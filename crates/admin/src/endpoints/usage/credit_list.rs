@@ -35,7 +35,7 @@ async fn page(
     let query = request.query.clone();
     let size = query.size().map_err(reply::rejected)?;
     let after = query.offset::<(u64, Uuid)>().map_err(reply::rejected)?;
-    let arguments = ConsumptionArguments::new(request, consumer, &PAGING)?;
+    let arguments = ConsumptionArguments::new(&handles.ledger, request, consumer, &PAGING)?;
     let is_all = arguments.0.iter().all(|(name, _)| PAGING.contains(&name.as_str()));
     let meters = if is_all { Vec::new() } else { probe::search(handles, &arguments).await? };
     let by_key = meters.iter().filter_map(|it| Some((Counters::key(it.meter.subject, it.meter.period?), it)));

@@ -72,7 +72,8 @@ async fn execute(
     request: AdminRequest<'_>,
 ) -> Result<Reply, ConsumptionError> {
     let is_credit = action == ConsumptionAction::Credit;
-    let arguments = ConsumptionArguments::new(request, consumer, if is_credit { &["amount"] } else { &[] })?;
+    let arguments =
+        ConsumptionArguments::new(&handles.ledger, request, consumer, if is_credit { &["amount"] } else { &[] })?;
     let amount = is_credit.then(|| amount(arguments.first("amount"))).transpose()?;
     let key = if action == ConsumptionAction::Show { None } else { IdempotencyKey::of(headers, &arguments)? };
     if let Some(key) = key

@@ -12,10 +12,11 @@ use tidegate_entity::syntax::path;
 use tidegate_entity::validate::foreign_id;
 use tidegate_limits::counter::{AnyPeriod, Period};
 use tidegate_plugins::bundled;
+use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
+use crate::customer_name::{self, AmbiguousName};
 use crate::entities::AdminRequest;
-use crate::entities::address::EntityAddress;
 
 /// The arguments that identify counters; at least one is required.
 pub(crate) const IDENTIFIERS: [&str; 7] = ["consumer", "credential", "ip", "header", "path", "service", "route"];
@@ -82,13 +83,17 @@ impl ConsumptionArguments {
     /// Rejects unknown and repeated arguments, because a correction would otherwise apply to other counters than were
     /// meant. `consumer` is from the path, and `extra` names the further arguments of the endpoint.
     pub(super) fn new(
+        ledger: &Ledger,
         request: AdminRequest<'_>,
         consumer: Option<&str>,
         extra: &[&str],
     ) -> Result<Self, ConsumptionError> {
+        // As in all paths, a username takes precedence over a `custom_id`.
+        let addressed = |key: &str| ledger.read(|catalog| find_named(Kind::CONSUMERS, key, &Draft::new(catalog, 0)));
+        let consumer = consumer.map(|key| addressed(key).map_or_else(|| key.to_owned(), |id| id.to_string()));
         let mut pairs = request.query.pairs().to_vec();
         pairs.retain(|(name, _)| !GENERAL.contains(&name.as_str()));
-        pairs.extend(consumer.map(|consumer| ("consumer".to_owned(), consumer.to_owned())));
+        pairs.extend(consumer.map(|consumer| ("consumer".to_owned(), consumer)));
         for (name, value) in request.body.into_doc() {
             let values = if let Value::Array(values) = value { values } else { vec![value] };
             for value in values {
@@ -123,18 +128,19 @@ impl ConsumptionArguments {
         if !IDENTIFIERS.iter().any(|name| self.first(name).is_some()) {
             return Err(ConsumptionError::Invalid(format!("name at least one of: {}", IDENTIFIERS.join(", "))));
         }
-        let find = |kind: Kind, key: &str| {
-            let named = EntityAddress::parse(kind, key).ok().and_then(|address| address.find(kind, draft));
-            let by_custom_id = || (kind == Kind::CONSUMERS).then(|| draft.by_key(kind, "custom_id", key)).flatten();
-            named.or_else(by_custom_id).map(|entity| entity.id())
-        };
         let entity = |kind: Kind, name: &str| {
-            self.first(name).map(|key| find(kind, key).ok_or_else(|| ConsumptionError::unknown(name, key))).transpose()
+            self.first(name)
+                .map(|key| find_named(kind, key, draft).ok_or_else(|| ConsumptionError::unknown(name, key)))
+                .transpose()
         };
         let invalid_ip = |text: &str| ConsumptionError::Invalid(format!("ip: '{text}' is not an IP address"));
-        let is_user = |key: &&str| find(Kind::CONSUMERS, key).is_none() && self.first("credential").is_none();
-        let user = self.first("consumer").filter(is_user);
-        let consumer = if user.is_some() { None } else { entity(Kind::CONSUMERS, "consumer")? };
+        let key = self.first("consumer");
+        let consumer =
+            key.map(|key| customer_name::find(draft, key)).transpose().map_err(AmbiguousName::reply)?.flatten();
+        let user = key.filter(|_| consumer.is_none());
+        if let Some(unknown) = user.filter(|_| self.first("credential").is_some()) {
+            return Err(ConsumptionError::unknown("consumer", unknown));
+        }
         let (consumer, credentials) = self.identity(consumer, draft)?;
         let plugin = match self.first("plugin") {
             Some(name) if bundled::definition(name).is_some() => Some(name.to_owned()),
@@ -229,4 +235,10 @@ fn header(line: &str) -> Result<(HeaderName, HeaderValue), ConsumptionError> {
         Some((HeaderName::try_from(name.trim()).ok()?, HeaderValue::try_from(value.trim()).ok()?))
     });
     parsed.ok_or_else(|| ConsumptionError::Invalid("header: expected NAME:VALUE, as in X-Tenant:acme".into()))
+}
+
+/// Returns the id of the entity with this id or name. A name may have the form of an id.
+pub(super) fn find_named(kind: Kind, key: &str, draft: &Draft<'_>) -> Option<Uuid> {
+    let by_id = key.parse().ok().and_then(|id| draft.get(kind, id));
+    by_id.or_else(|| draft.by_key(kind, kind.endpoint_key?, key)).map(|entity| entity.id())
 }

@@ -200,7 +200,7 @@ impl UsageKeeper {
         let days = kept.days();
         let parts = shelf.heads(*days.start()).take_while(|(id, _)| days.contains(&id.day)).map(|(id, head)| {
             let details = shelf.details(id).cloned().unwrap_or_default();
-            ListedPart { id, version: head.version, is_folded: head.is_folded, details }
+            ListedPart { id, incarnation: head.incarnation, version: head.version, is_folded: head.is_folded, details }
         });
 
         let had_usage = shelf.index.first_day.is_some_and(|day| day <= first_day);

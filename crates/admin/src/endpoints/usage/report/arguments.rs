@@ -14,9 +14,10 @@ use tidegate_limits::meter::entry::{DAY_S, HOUR_S};
 use tidegate_limits::metering::report::{ReportQuery, ReportSelection};
 use uuid::Uuid;
 
+use crate::customer_name::{self, AmbiguousName};
 use crate::endpoints::usage::report::csv::CsvText;
 use crate::endpoints::usage::report::customers::CustomerFilter;
-use crate::entities::address::EntityAddress;
+use crate::endpoints::usage::selection::find_named;
 
 const REPORT_NAMES: &[&str] =
     &["from", "to", "by", "consumer", "service", "route", "sort", "format", "text", "columns", "size", "offset"];
@@ -52,7 +53,12 @@ pub(super) struct StatementArguments {
 }
 
 impl ReportArguments {
-    pub(super) fn parse(arguments: &QueryArguments, draft: &Draft<'_>, now_s: u64) -> Result<Self, InvalidArgument> {
+    pub(super) fn parse(
+        arguments: &QueryArguments,
+        customer: Option<CustomerFilter>,
+        draft: &Draft<'_>,
+        now_s: u64,
+    ) -> Result<Self, InvalidArgument> {
         check_names(arguments, REPORT_NAMES)?;
         let selection = selection(arguments, draft)?;
         let is_ranked = choice(arguments, "sort", &[("id", false), ("units", true)])?;
@@ -61,7 +67,6 @@ impl ReportArguments {
             reject(arguments, if csv.is_some() { &["sort"] } else { &["offset"] }, "sort=units has one page of JSON")?;
         }
         let has_all_columns = choice(arguments, "columns", &[("basic", false), ("all", true)])?;
-        let customer = customer(arguments, draft);
         Ok(Self { period: period(arguments, now_s)?, selection, customer, is_ranked, csv, has_all_columns })
     }
 }
@@ -72,7 +77,12 @@ impl StatementArguments {
         self.ended_after_s.unwrap_or(self.at_s)
     }
 
-    pub(super) fn parse(arguments: &QueryArguments, draft: &Draft<'_>, now_s: u64) -> Result<Self, InvalidArgument> {
+    pub(super) fn parse(
+        arguments: &QueryArguments,
+        customer: Option<CustomerFilter>,
+        draft: &Draft<'_>,
+        now_s: u64,
+    ) -> Result<Self, InvalidArgument> {
         check_names(arguments, STATEMENT_NAMES)?;
         let [plan, limit] = ["plan", "limit"].map(|name| arguments.first(name).map(str::to_owned));
         let at_s = time(arguments, "at", now_s)?.unwrap_or(now_s);
@@ -82,7 +92,6 @@ impl StatementArguments {
         }
         let is_plan_unknown =
             plan.as_ref().is_some_and(|name| draft.by_key(Kind::CONSUMER_GROUPS, "name", name).is_none());
-        let customer = customer(arguments, draft);
         Ok(Self { at_s, ended_after_s, customer, plan, is_plan_unknown, limit, csv: csv(arguments)? })
     }
 }
@@ -193,21 +202,16 @@ fn entity(
     kind: Kind,
     draft: &Draft<'_>,
 ) -> Result<Option<Uuid>, InvalidArgument> {
-    let id = |key| find(kind, key, draft).or(key.parse().ok()).ok_or_else(|| unknown_name(name, key));
+    let id = |key| find_named(kind, key, draft).or(key.parse().ok()).ok_or_else(|| unknown_name(name, key));
     arguments.first(name).map(id).transpose()
 }
 
-fn customer(arguments: &QueryArguments, draft: &Draft<'_>) -> Option<CustomerFilter> {
-    let key = arguments.first("consumer")?;
-    let found = find(Kind::CONSUMERS, key, draft);
+/// Returns the filter for the argument `consumer`.
+pub(super) fn customer(arguments: &QueryArguments, draft: &Draft<'_>) -> Result<Option<CustomerFilter>, AmbiguousName> {
+    let Some(key) = arguments.first("consumer") else { return Ok(None) };
+    let found = customer_name::find(draft, key)?;
     let may_be_custom_id = found == draft.by_key(Kind::CONSUMERS, "custom_id", key).map(|consumer| consumer.id());
-    Some(CustomerFilter { key: key.to_owned(), id: found.or(key.parse().ok()), may_be_custom_id })
-}
-
-fn find(kind: Kind, key: &str, draft: &Draft<'_>) -> Option<Uuid> {
-    let found = EntityAddress::parse(kind, key).ok().and_then(|address| address.find(kind, draft));
-    let found = found.or_else(|| kind.lookup.iter().find_map(|field| draft.by_key(kind, field, key)));
-    found.map(|entity| entity.id())
+    Ok(Some(CustomerFilter { key: key.to_owned(), id: found.or(key.parse().ok()), may_be_custom_id }))
 }
 
 pub(super) fn unknown_name(name: &'static str, key: &str) -> InvalidArgument {

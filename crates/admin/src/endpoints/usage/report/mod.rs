@@ -22,6 +22,8 @@ use tidegate_limits::metering::standing::UsageStanding;
 
 use crate::answers::usage_report::{MissingProcess, UsageReport};
 use crate::caller::Caller;
+use crate::customer_name::AmbiguousName;
+use crate::endpoints::usage::report::arguments::customer;
 use crate::endpoints::usage::report::arguments::{ReportArguments, empty_period, timestamp, unknown_name};
 use crate::endpoints::usage::report::customers::PresentConsumers;
 use crate::endpoints::usage::report::listing::{RowSource, download, next_link, summing};
@@ -40,11 +42,15 @@ struct ReportRequest<'a> {
 
 pub(crate) async fn respond(handles: &AdminHandles, caller: &Caller, query: &QueryArguments) -> ReplyResult {
     let now_s = standing::cluster_s(handles);
-    let mut arguments =
-        match handles.ledger.read(|catalog| ReportArguments::parse(query, &Draft::new(catalog, unix_s()), now_s)) {
-            Ok(arguments) => arguments,
-            Err(invalid) => return Ok(invalid.reply()),
-        };
+    let parsed = handles.ledger.read(|catalog| {
+        let draft = Draft::new(catalog, unix_s());
+        let customer = customer(query, &draft).map_err(AmbiguousName::reply)?;
+        ReportArguments::parse(query, customer, &draft, now_s).map_err(|invalid| invalid.reply())
+    });
+    let mut arguments = match parsed {
+        Ok(arguments) => arguments,
+        Err(refusal) => return Ok(refusal),
+    };
     arguments.selection.scope = TeamView::of(caller, &handles.ledger).map(|team| team.usage());
     let request = ReportRequest { query, arguments, size: query.size()?, offset: query.offset()? };
     Ok(standing::or_unavailable(request.answer(handles).await))

@@ -7,10 +7,14 @@ use tidegate_admin_http::reply::{self, Reply, ReplyResult};
 use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_s;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::declare::rules::value_at;
+use tidegate_entity::{Entity, Kind};
 use tidegate_limits::metering::statements::{Statement, StatementPlace, StatementSheet};
 use uuid::Uuid;
 
 use crate::answers::usage_report::{MissingProcess, StatementList, StatementRow};
+use crate::customer_name::AmbiguousName;
+use crate::endpoints::usage::report::arguments::customer;
 use crate::endpoints::usage::report::arguments::{StatementArguments, invalid, timestamp, unknown_name};
 use crate::endpoints::usage::report::csv::{CsvFields, CsvText};
 use crate::endpoints::usage::report::customers::PresentConsumers;
@@ -34,15 +38,21 @@ struct StatementRows {
     consumers: PresentConsumers,
     customers: Option<BTreeSet<Uuid>>,
     plan: Option<String>,
+    /// The result of `unrecorded_time`.
+    unrecorded: Option<String>,
 }
 
 pub(crate) async fn respond(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
     let now_s = standing::cluster_s(handles);
-    let arguments =
-        match handles.ledger.read(|catalog| StatementArguments::parse(query, &Draft::new(catalog, unix_s()), now_s)) {
-            Ok(arguments) => arguments,
-            Err(invalid) => return Ok(invalid.reply()),
-        };
+    let parsed = handles.ledger.read(|catalog| {
+        let draft = Draft::new(catalog, unix_s());
+        let customer = customer(query, &draft).map_err(AmbiguousName::reply)?;
+        StatementArguments::parse(query, customer, &draft, now_s).map_err(|invalid| invalid.reply())
+    });
+    let arguments = match parsed {
+        Ok(arguments) => arguments,
+        Err(refusal) => return Ok(refusal),
+    };
     let request = StatementRequest { query, arguments, size: query.size()?, offset: query.offset()? };
     Ok(standing::or_unavailable(request.answer(handles).await))
 }
@@ -62,7 +72,8 @@ impl StatementRequest<'_> {
         }
 
         let consumers = PresentConsumers::of(handles);
-        let mut rows = StatementRows { sheet, consumers, customers: None, plan: plan.clone() };
+        let unrecorded = unrecorded_time(handles, &sheet);
+        let mut rows = StatementRows { sheet, consumers, customers: None, plan: plan.clone(), unrecorded };
         if let Some(name) = plan.as_ref().filter(|_| *is_plan_unknown) {
             let first;
             (first, rows) = summing(move || Ok((rows.page(None, 1)?, rows))).await?;
@@ -105,6 +116,7 @@ impl StatementRequest<'_> {
         let (after, was_final) = offset.unzip();
         let (is_final, rows) = summing(move || Ok((was_final.map_or_else(|| rows.are_final(), Ok)?, rows))).await?;
         let mut list = rows.empty_list(&arguments, is_final);
+        list.notes.extend(rows.unrecorded.clone());
         if let Some(text) = arguments.csv {
             let name = format!("statements-{}", timestamp(arguments.at_s).strftime("%F"));
             return Ok(reply::with_notices(download(rows, text, &name, is_final).await?, &list.warnings()));
@@ -159,6 +171,21 @@ impl RowSource for StatementRows {
             ("final", row.is_final.to_string()),
         ]
     }
+}
+
+/// Returns a note if a quota is older than all usage. Before release 0.3.0, a quota without `metering` recorded none.
+fn unrecorded_time(handles: &AdminHandles, sheet: &StatementSheet) -> Option<String> {
+    let since_s = sheet.recorded_since_ms()? / 1_000;
+    let is_older_quota = |plugin: &Entity| {
+        *value_at(&plugin.indexed_members(), "name") == "quota"
+            && plugin.created_s().is_some_and(|created_s| created_s < since_s.cast_signed())
+    };
+    handles.ledger.read(|catalog| catalog.all(Kind::PLUGINS).any(|plugin| is_older_quota(plugin))).then(|| {
+        format!(
+            "no usage is recorded before {}: `used` lacks what a quota has counted under a release without statements",
+            timestamp(since_s)
+        )
+    })
 }
 
 impl StatementRows {
