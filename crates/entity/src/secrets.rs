@@ -1,10 +1,10 @@
-//! Resolves references to secrets in the configs of plugins, in certificates and in settings.
+//! Resolves references to secrets in the configs of plugins, in certificates, in credentials and in settings.
 //!
 //! A reference has the form `{vault://VAULT/RESOURCE}`, or `{vault://VAULT/RESOURCE/MEMBER}` for a member of a JSON
 //! object. VAULT is `env`, the environment of the process, or the prefix of an entity of the kind `vaults`. The option
 //! `?prefix=…` replaces the config of the vault.
 //!
-//! References are resolved when the data plane's snapshot is built. Only the built plugins and certificates contain the
+//! References are resolved when the data plane's snapshot is built. Only what is built from an entity contains the
 //! secrets; entities, responses and exports contain the references. Kong uses an empty string for a missing secret.
 //! Here it is an error, because an empty password could give access to a service.
 
@@ -16,12 +16,26 @@ use std::sync::Arc;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use crate::declare::rules::is_vault_reference;
+use crate::declare::rules::{is_reference, is_vault_reference};
 use crate::declare::{Field, FieldType};
 use crate::doc::Doc;
+use crate::kind::Kind;
 
 /// The vault that needs no entity.
 const ENVIRONMENT: &str = "env";
+/// The fields of credentials and tokens by which a client authenticates. They are not `referenceable`, because the schemas
+/// are those of Kong.
+const CREDENTIAL_FIELDS: [&str; 9] = [
+    "key",
+    "username",
+    "client_id",
+    "secret",
+    "password",
+    "client_secret",
+    "rsa_public_key",
+    "access_token",
+    "refresh_token",
+];
 
 /// The secrets that references can be resolved to: environment variables, which each vault finds by a prefix.
 #[derive(Clone, Default)]
@@ -92,6 +106,30 @@ impl Secrets {
             if let Some(value) = doc.get_mut(field.name) {
                 self.resolve_field(field, value).map_err(|error| format!("{}{error}", field.name))?;
             }
+        }
+        Ok(())
+    }
+
+    /// As `resolve`, for a secret that admits clients. Everybody knows an empty one, and the text of a reference.
+    pub fn resolve_credential(&self, reference: &str) -> Result<String, String> {
+        let secret = self.resolve(reference).map_err(|error| format!("cannot resolve '{reference}': {error}"))?;
+        if secret.is_empty() || is_reference(secret.as_bytes()) {
+            return Err(format!("'{reference}' is empty or another reference: set its variable to the secret"));
+        }
+        Ok(secret)
+    }
+
+    /// Turns the document of a credential into the one that a write of its secrets would have stored.
+    pub fn resolve_credential_fields(&self, kind: Kind, doc: &mut Doc) -> Result<(), String> {
+        let mut resolved = Vec::new();
+        for name in CREDENTIAL_FIELDS {
+            if let Some(Value::String(text)) = doc.get_mut(name).filter(|value| is_vault_reference(value)) {
+                *text = self.resolve_credential(text).map_err(|error| format!("{name}: {error}"))?;
+                resolved.push(name);
+            }
+        }
+        if let Some(hash_secrets) = kind.hash_secrets {
+            hash_secrets(doc, &|name| resolved.contains(&name));
         }
         Ok(())
     }

@@ -229,9 +229,10 @@ pub(crate) fn consumer(entity: &Arc<Entity>, _: Option<&Arc<Principal>>, _: &Too
 /// has several lists with room for each compiled form.
 pub(crate) fn credential(
     entity: &Arc<Entity>,
+    tools: &Tools,
     read: fn(&Entity) -> Result<CredentialData, Box<str>>,
 ) -> CompileOutput<Box<CompiledCredential>> {
-    match read(entity) {
+    match secrets::read_credential(entity, &tools.secrets, read) {
         Ok(data) => (Some(Box::new(CompiledCredential { id: entity.id(), data })), None),
         Err(reason) => (None, Some(reason)),
     }

@@ -1,4 +1,4 @@
-//! Replaces the references to secrets before plugins and certificates are built.
+//! Replaces the references to secrets before plugins, certificates and credentials are built.
 
 use std::sync::Arc;
 
@@ -35,6 +35,20 @@ pub(crate) fn read_resolved<T: DeserializeOwned>(entity: &Entity, secrets: &Secr
     let mut doc = entity.doc();
     secrets.resolve_fields(entity.kind().declaration().fields, &mut doc)?;
     serde_json::from_value(Value::Object(doc)).map_err(|_| "a secret has the wrong type".into())
+}
+
+/// Reads a credential or a token with all secrets. The error does not contain secrets.
+pub(crate) fn read_credential<T>(
+    entity: &Entity,
+    secrets: &Secrets,
+    read: fn(&Entity) -> Result<T, Box<str>>,
+) -> Result<T, Box<str>> {
+    if !has_references(entity) {
+        return read(entity);
+    }
+    let mut doc = entity.doc();
+    secrets.resolve_credential_fields(entity.kind(), &mut doc)?;
+    read(&Entity::from_doc(entity.kind(), &doc).ok_or("the entity has no id")?)
 }
 
 /// Returns the config of a plugin with all secrets, or `None` if it contains no references. The error does not contain

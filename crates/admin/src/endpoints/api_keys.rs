@@ -8,6 +8,7 @@ use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::pace;
 use tidegate_cluster::core::plugin_lists::lacking_hashes;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::declare::rules::is_vault_reference;
 use tidegate_entity::kinds::credentials::keyauth_credential::{HASH_KEY, is_hashed};
 use tidegate_entity::rollout::{self, StoredRollout};
 use tidegate_entity::validate::rejection::Rejection;
@@ -35,7 +36,7 @@ pub(super) async fn hash_all(handles: &AdminHandles, entities: EntityApi<'_>, is
         return reply::message(StatusCode::CONFLICT, &text);
     }
     let keys: Vec<_> = ledger.read(|catalog| catalog.all(KEYS).cloned().collect());
-    let clear = move || Vec::from_iter(keys.iter().filter(|key| !is_hashed(&key.doc())).map(|key| key.id()));
+    let clear = move || Vec::from_iter(keys.iter().filter(|key| has_clear_key(&key.doc())).map(|key| key.id()));
     let ids = match pace::run_in_background(clear).await {
         Ok(ids) => ids,
         Err(error) => return reply::unexpected(&error),
@@ -102,4 +103,8 @@ fn hash(entities: EntityApi<'_>, ids: &[Uuid], draft: &mut Draft<'_>) -> (usize,
 /// Hashes the keys in the rollout with this id, and returns the number of those that only the rollout has.
 fn hash_staged(id: Uuid, draft: &mut Draft<'_>) -> usize {
     StoredRollout::by_id(draft, id).map_or(0, |stored| rollout::keys::hash_all(draft, stored))
+}
+
+fn has_clear_key(doc: &Doc) -> bool {
+    !is_hashed(doc) && !doc.get("key").is_some_and(is_vault_reference)
 }

@@ -7,6 +7,7 @@ use http::HeaderValue;
 use serde::Deserialize;
 use tidegate_core::plugin::directory::{Credential, CredentialData, CredentialKind};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::declare::{Field, Literal, RecordSchema};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::kinds::credentials::basicauth_credential::{BasicauthCredential, password_digest};
@@ -118,7 +119,7 @@ impl BasicAuth {
 
 fn has_password(credential: &Credential, password: &[u8]) -> bool {
     let consumer_id = credential.consumer.id_header.to_str().unwrap_or_default();
-    credential.verification::<PasswordDigest>().is_some_and(|expected| {
+    credential.verification::<PasswordDigest>().filter(|_| !is_reference(password)).is_some_and(|expected| {
         verify_slices_are_equal(password_digest(password, consumer_id).as_ref(), &expected.0).is_ok()
     })
 }

@@ -15,6 +15,7 @@ use tidegate_core::plugin::directory::{
     Credential, CredentialData, CredentialIndex, CredentialKind, VerificationData, uuid_header,
 };
 use tidegate_core::traffic::key_uses::UseMark;
+use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::kinds::credentials::keyauth_credential::KeyauthCredential;
 use tidegate_entity::syntax::key_hash::{hash, is_stored_form};
 use tidegate_entity::{Entity, Kind};
@@ -59,7 +60,7 @@ fn find_hashed<'a>(index: &'a CredentialIndex, key: &str) -> Option<FoundKey<'a>
         let hinted = hints.get(&fingerprint).and_then(|stored| by_stored_form(stored));
         hinted.filter(|(_, hashed)| hashed.verified.get().is_some_and(|verified| **verified == *key)).or_else(|| {
             let stored = hash(key);
-            let (credential, hashed) = by_stored_form(&stored)?;
+            let (credential, hashed) = by_stored_form(&stored).filter(|_| !is_reference(key.as_bytes()))?;
             hashed.verified.get_or_init(|| key.into());
             hints.put(fingerprint, stored.into());
             Some((credential, hashed))

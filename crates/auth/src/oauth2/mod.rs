@@ -22,6 +22,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tidegate_core::plugin::directory::CredentialKind;
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
+use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::declare::{Auto, Check, DocumentRule, Field, FieldMatch, Literal, RecordSchema, Violation};
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::{Doc, Kind};
@@ -78,7 +79,11 @@ static DECLARATION: PluginDeclaration = PluginDeclaration {
 const BODY_MAX: usize = 1 << 20;
 
 fn build(build: BuildContext<'_>) -> BuildResult {
-    let config = Oauth2Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    let mut config = Oauth2Config::deserialize(build.config).map_err(|error| error.to_string())?;
+    if is_reference(config.provision_key.as_bytes()) {
+        let key = build.tools.secrets.resolve_credential(&config.provision_key);
+        config.provision_key = key.map_err(|error| format!("config.provision_key: {error}"))?.into();
+    }
     let header_name = config.auth_header_name.as_deref().unwrap_or("authorization");
     let header_name: HeaderName =
         header_name.parse().map_err(|_| format!("auth_header_name {header_name:?} cannot name a header"))?;

@@ -48,7 +48,13 @@ pub fn value_at<'a>(doc: &'a Doc, path: &str) -> &'a Value {
 
 /// Whether the value has the form `{vault://…}`: a reference to a secret that is resolved later.
 pub fn is_vault_reference(value: &Value) -> bool {
-    value.as_str().is_some_and(|text| text.starts_with("{vault://") && text.ends_with('}'))
+    value.as_str().is_some_and(|text| is_reference(text.as_bytes()))
+}
+
+/// As `is_vault_reference`, for a text. One that a client sends must not be compared with hashes: earlier releases stored
+/// those of references.
+pub fn is_reference(text: &[u8]) -> bool {
+    text.starts_with(b"{vault://") && text.ends_with(b"}")
 }
 
 /// Returns the dotted paths of the fields that a rule reads.

@@ -3,6 +3,7 @@
 use serde_json::Value;
 use uuid::Uuid;
 
+use crate::declare::rules::is_vault_reference;
 use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::stored::Entity;
@@ -19,7 +20,7 @@ const ABSENT: &str = "-";
 pub(super) fn state_of(entity: &Entity) -> Doc {
     let mut doc = entity.doc();
     if entity.kind().has_hashable_key()
-        && let Some(Value::String(key)) = doc.get_mut("key")
+        && let Some(Value::String(key)) = doc.get_mut("key").filter(|key| !is_vault_reference(key))
     {
         *key = stored_form(key).into_owned();
     }

@@ -1,4 +1,5 @@
 //! The option `hash_key` of writes of API keys. A credential that is hashed stays so, also when it gets a new key.
+//! A reference to a vault is no secret, and is stored as it is.
 //!
 //! Build 6f5f7513 compares clear text, so it would accept the stored form as a key. Therefore the internal member
 //! `expires_at` of a hashed key is a list with one element. That version stores and replicates such an entity, but cannot
@@ -6,6 +7,7 @@
 
 use serde_json::{Value, json};
 
+use crate::declare::rules::is_reference;
 use crate::declare::violations::Violations;
 use crate::doc::Doc;
 use crate::kinds::credentials::keyauth_credential::{HASH_KEY, LAST_USED_AT, is_hashed, key_of};
@@ -40,6 +42,9 @@ impl KeyHashing {
     /// Gives a complete document its stored form. Returns the clear key if it was hashed and the entity did not have it.
     pub(super) fn apply(self, doc: &mut Doc) -> Option<Box<str>> {
         let key = key_of(doc).filter(|key| self.is_requested || is_stored_form(key))?.to_owned();
+        if is_reference(key.as_bytes()) {
+            return None;
+        }
         let stored = stored_form(&key).into_owned();
         let is_new = stored != key && self.previous.is_none_or(|previous| stored_form(&previous) != stored);
         hash_in(doc);
@@ -49,6 +54,9 @@ impl KeyHashing {
 
 /// Turns the complete document of an API key into that of the hashed key.
 pub(crate) fn hash_in(doc: &mut Doc) {
+    if key_of(doc).is_some_and(|key| is_reference(key.as_bytes())) {
+        return;
+    }
     if let Some(Value::String(key)) = doc.get_mut("key") {
         *key = stored_form(key).into_owned();
     }

@@ -32,10 +32,10 @@ pub(crate) fn contains_deck_template(value: &Value) -> bool {
 pub(crate) fn warnings(kind: Kind, doc: &Doc) -> impl Iterator<Item = String> {
     let fields = SECRET_FIELDS.into_iter().filter(move |_| kind.plugin.is_some());
     fields.filter_map(move |name| {
-        let text = doc.get(name)?.as_str()?;
-        let is_resolved = text.starts_with("{vault://") && kind.field(name)?.referenceable;
-        let mistake = mistake(text).filter(|_| !is_resolved)?;
-        Some(format!("{name} {mistake}, but clients authenticate with exactly this text"))
+        let mistake = mistake(doc.get(name)?.as_str()?)?;
+        Some(format!(
+            "{name} {mistake}, but clients authenticate with exactly this text; {{vault://env/NAME}} reads a variable"
+        ))
     })
 }
 
@@ -56,8 +56,6 @@ fn mistake(text: &str) -> Option<&'static str> {
         Some("is a template of decK that 'deck file render' has not replaced")
     } else if is_placeholder(text) {
         Some("looks like a variable that was not replaced")
-    } else if is_enclosed("{vault://", "}") {
-        Some("cannot refer to a vault")
     } else if is_enclosed("“", "”") || is_enclosed("‘", "’") {
         Some("is enclosed in typographic quotation marks")
     } else {
@@ -74,11 +72,10 @@ mod tests {
         for text in [r#"${{ env "DECK_KEY" }}"#, r#"a${{- (env "A") | trim }}"#] {
             assert!(has_deck_template(text), "{text}");
         }
-        for text in ["${KEY}", "$KEY_2", "$(KEY)", "%KEY%", "<key>", "{{ .Values.key }}", "{vault://env/key}", "“key”"]
-        {
+        for text in ["${KEY}", "$KEY_2", "$(KEY)", "%KEY%", "<key>", "{{ .Values.key }}", "“key”"] {
             assert!(!has_deck_template(text) && mistake(text).is_some(), "{text}");
         }
-        for text in ["secret", "$2y$10$abc", "$A", "$ecret", "a${{b"] {
+        for text in ["secret", "$2y$10$abc", "$A", "$ecret", "a${{b", "{vault://env/key}"] {
             assert_eq!(mistake(text), None, "{text}");
         }
     }

@@ -8,6 +8,7 @@ use tidegate_base::clock::unix_s;
 use tidegate_core::plugin::entry::WORKSPACE;
 use tidegate_core::plugin::tools::entity_writer::{EntityWriteError, EntityWriter};
 use tidegate_entity::catalog::{Catalog, ListFilter, TagFilter};
+use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::declare::{Field, FieldType};
 use tidegate_entity::history::format::HistoryAuthor;
 use tidegate_entity::kind::plugin_declaration::Plugins;
@@ -115,6 +116,8 @@ fn select_one(
         }
         // The catalog also finds a clear key by its hash, which must not authenticate a client.
         Some((searched, key)) if searched.contains(&hash(key)) => return one(lua, Value::Nil),
+        // Nor must the text of a reference.
+        Some((_, key)) if is_reference(key.as_bytes()) => return one(lua, Value::Nil),
         _ => {}
     }
     one(lua, doc.map(|doc| row(lua, kind, doc, nulls)).transpose()?)
@@ -140,8 +143,10 @@ fn page(lua: &Lua, arguments: &LuaArguments) -> LuaResult {
         (field, id) => field.map(|field| field.name).zip(id),
     };
     let filter = ListFilter { parent, tags: tags(arguments)? };
-    let page = node(lua).read_entities(|catalog| catalog.page(kind, &filter, after, size as usize));
-    let docs = page.entities.iter().filter_map(|entity| unexpired(entity));
+    let page = node(lua).read_entities(|catalog| {
+        catalog.unexpired_page(kind, &filter, after, size as usize, tidegate_base::clock::unix_s())
+    });
+    let docs = page.entities.iter().map(|entity| entity.doc());
     let rows = lua.create_table()?;
     for doc in docs {
         rows.raw_push(row(lua, kind, doc, nulls)?)?;

@@ -123,12 +123,15 @@ impl SnapshotBuilder {
     /// Creates a builder. `tools` are passed to the plugin instances; with `default` all their calls fail.
     pub fn new(tools: Tools, unsupported: UnsupportedPlugins) -> Self {
         let credentials = bundled::PLUGINS.iter().filter_map(|plugin| plugin.credentials).map(|credential| {
-            let compile = move |entity: &_, _: Option<&_>, _: &_| compile::credential(entity, credential.read);
+            let compile =
+                move |entity: &_, _: Option<&_>, tools: &_| compile::credential(entity, tools, credential.read);
             (CompiledKind::new(credential.kind, compile), ByConsumer::default())
         });
-        let tickets = bundled::TICKETS
-            .iter()
-            .map(|ticket| CompiledKind::new(ticket.kind, move |entity, _, _| compile_output((ticket.read)(entity))));
+        let tickets = bundled::TICKETS.iter().map(|ticket| {
+            CompiledKind::new(ticket.kind, move |entity, _, tools| {
+                compile_output(secrets::read_credential(entity, &tools.secrets, ticket.read))
+            })
+        });
         let parsed = ParsedCertificates::default();
         Self {
             plugin_names: Arc::default(),
@@ -276,7 +279,7 @@ impl SnapshotBuilder {
         (snapshot, self.errors())
     }
 
-    /// Compiles the vaults. If they changed, all plugins and certificates with references to secrets are built again.
+    /// Compiles the vaults. If they changed, all entities with references to secrets are built again.
     fn refresh_vaults(&mut self, updates: &mut UpdatesByKind) {
         self.vaults.refresh(updates, &self.tools);
         if self.vaults.changed() {
@@ -285,6 +288,8 @@ impl SnapshotBuilder {
             self.tools.secrets = Arc::new(self.tools.secrets.with_vaults(vaults));
             self.plugins.invalidate(secrets::has_references);
             self.certificates.invalidate(secrets::has_references);
+            self.credentials.iter_mut().for_each(|(kind, _)| kind.invalidate(secrets::has_references));
+            self.tickets.iter_mut().for_each(|kind| kind.invalidate(secrets::has_references));
         }
     }
 

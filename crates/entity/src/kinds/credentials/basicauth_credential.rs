@@ -8,7 +8,7 @@ use aws_lc_rs::digest::{self, Digest};
 use tidegate_base::hex::hex;
 
 use crate::declare::fields::{CREATED_AT, ID, TAGS};
-use crate::declare::rules::value_at;
+use crate::declare::rules::{is_vault_reference, value_at};
 use crate::declare::violations::Violations;
 use crate::declare::{Declaration, DocumentRule, Field, OnDelete, Violation};
 use crate::doc::{Doc, Reference};
@@ -33,7 +33,7 @@ pub static DECLARATION: Declaration = Declaration {
     cache_key: &["username"],
     rewrite: Some(require_consumer),
     hash_secrets: Some(|doc, is_new| {
-        if is_new("password") {
+        if is_new("password") && !is_vault_reference(value_at(doc, "password")) {
             let hash = password_hash(text(doc, "password"), text(doc, "consumer.id"));
             doc.insert("password".to_owned(), hash.into());
         }

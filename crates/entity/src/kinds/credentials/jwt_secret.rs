@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::declare::fields::{CREATED_AT, ID, TAGS};
-use crate::declare::rules::value_at;
+use crate::declare::rules::{is_vault_reference, value_at};
 use crate::declare::{Auto, Check, Declaration, DocumentRule, Field, FieldMatch, Literal, OnDelete};
 use crate::doc::{Doc, Reference};
 use crate::syntax::jwk;
@@ -63,7 +63,8 @@ pub fn public_key(text: &str) -> Option<PublicKeyValue> {
 }
 
 fn check_key(value: &Value) -> Result<(), String> {
-    value.as_str().and_then(public_key).map(drop).ok_or_else(|| "invalid key".to_owned())
+    let is_valid = is_vault_reference(value) || value.as_str().and_then(public_key).is_some();
+    if is_valid { Ok(()) } else { Err("invalid key".to_owned()) }
 }
 
 /// Warns of a credential that Kong accepts although its key cannot verify any token.
@@ -71,6 +72,7 @@ fn notices(doc: &Doc) -> Vec<&'static str> {
     let algorithm = value_at(doc, "algorithm").as_str().unwrap_or("HS256");
     let key = || value_at(doc, "rsa_public_key").as_str().and_then(public_key);
     let is_usable = algorithm.starts_with("HS")
+        || is_vault_reference(value_at(doc, "rsa_public_key"))
         || match (algorithm, key()) {
             (_, Some(PublicKeyValue::Rsa { modulus, .. })) => {
                 algorithm.starts_with(['R', 'P']) && modulus.len() >= RSA_BYTES_MIN

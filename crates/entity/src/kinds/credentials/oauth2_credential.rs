@@ -12,7 +12,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::declare::fields::{CREATED_AT, ID, TAGS};
-use crate::declare::rules::value_at;
+use crate::declare::rules::{is_reference, is_vault_reference, value_at};
 use crate::declare::violations::Violations;
 use crate::declare::{Auto, Check, Declaration, Field, Literal, OnDelete};
 use crate::doc::{Doc, Reference};
@@ -46,7 +46,8 @@ pub static DECLARATION: Declaration = Declaration {
     cache_key: &["client_id"],
     rewrite: Some(require_both),
     hash_secrets: Some(|doc, is_new| {
-        if *value_at(doc, "hash_secret") == true && is_new("client_secret") {
+        let is_clear = is_new("client_secret") && !is_vault_reference(value_at(doc, "client_secret"));
+        if *value_at(doc, "hash_secret") == true && is_clear {
             let hash = secret_hash(value_at(doc, "client_secret").as_str().unwrap_or_default());
             doc.insert("client_secret".to_owned(), hash.into());
         }
@@ -103,7 +104,8 @@ fn secret_hash(secret: &str) -> String {
 /// Whether a stored hash is that of `secret`. Takes about 10 ms.
 pub fn verify_secret(secret: &str, stored: &str) -> bool {
     let Some((iterations, salt, hash)) = parse_hash(stored) else { return false };
-    pbkdf2::verify(pbkdf2::PBKDF2_HMAC_SHA512, iterations, &salt, secret.as_bytes(), &hash).is_ok()
+    !is_reference(secret.as_bytes())
+        && pbkdf2::verify(pbkdf2::PBKDF2_HMAC_SHA512, iterations, &salt, secret.as_bytes(), &hash).is_ok()
 }
 
 /// Returns the iterations, the salt and the hash of a stored secret.
