@@ -111,8 +111,9 @@ impl Claimant {
             }
             after = id;
             let Some(mut parcel) = Parcel::from_bytes(&packed) else { continue };
-            let prepared =
-                self.context.until(FIRST_WRITES, |rights, _| rights.prepare_claim(&mut parcel).then_some(()));
+            let prepared = self.context.until(FIRST_WRITES, |rights, now| {
+                (rights.drop_if_held(&mut parcel, now) && rights.prepare_claim(&mut parcel)).then_some(())
+            });
             if prepared.await.is_some() {
                 self.unanswered = Some((id, parcel));
                 self.claim(table).await?;

@@ -6,7 +6,6 @@ use std::sync::atomic::Ordering;
 use futures_util::future::join_all;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::lock::Lock;
-use tidegate_cluster::core::databases::DatabaseRelation;
 use tidegate_cluster::core::view::{Member, MemberState, Reachability};
 use tidegate_limits::counter::strict::InheritedShare;
 use tidegate_limits::rights::weights::NODES_MAX;
@@ -28,10 +27,10 @@ pub(super) struct PeerShares {
     unfit: Vec<String>,
 }
 
-/// Passes the peers to `Rights`, and publishes the state of this node.
+/// Passes the peers to `Rights`, and publishes the state of this node. A peer with another database gets no share from
+/// this node's weights, but may hold the rights that this node needs while the cluster moves.
 pub(super) fn exchange(context: &StrictContext) {
     let standings = context.cluster.published(STANDING);
-    let databases = context.cluster.database_relations();
     let described = |(peer, facts): (Member, Option<StrictFacts>)| RightsPeer {
         incarnation: peer.incarnation,
         is_direct: peer.reachable == Reachability::Direct,
@@ -40,8 +39,7 @@ pub(super) fn exchange(context: &StrictContext) {
         standing: standings.get(&peer.node_id).and_then(|text| serde_json::from_str(text).ok()),
         node_id: peer.node_id,
     };
-    let mut peers: Vec<RightsPeer> = context.peers().into_iter().map(described).collect();
-    peers.retain(|peer| databases.get(&peer.node_id) != Some(&DatabaseRelation::Other));
+    let peers: Vec<RightsPeer> = context.peers().into_iter().map(described).collect();
 
     let (mut facts, standing) = context.rights.change(|rights, now| {
         rights.set_peers(peers, now);

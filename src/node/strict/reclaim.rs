@@ -29,7 +29,11 @@ pub(super) struct NodeReclaimer {
 
 impl Reclaimer for NodeReclaimer {
     fn reclaim(self: Arc<Self>) -> BoxFuture<'static, Result<Reclaimed, ReclaimError>> {
-        async move { self.run().await }.boxed()
+        async move {
+            self.remove_strangers();
+            self.run().await
+        }
+        .boxed()
     }
 }
 
@@ -40,7 +44,20 @@ pub(super) async fn holdings(context: Arc<StrictContext>, query: HoldingsQuery) 
 }
 
 impl NodeReclaimer {
-    async fn run(&self) -> Result<Reclaimed, ReclaimError> {
+    /// Removes the nodes that the weights list although they never were members: those of the database that this one is a
+    /// copy of.
+    fn remove_strangers(&self) {
+        let context = &self.context;
+        let Some(weights) = context.stored_weights().automatic.filter(|_| context.has_database()) else { return };
+        let members = context.cluster.attendance().view.nodes;
+        for node in weights.listed.nodes.keys().filter(|node| members.iter().all(|member| member.node_id != **node)) {
+            if context.cluster.remove(node).is_ok() {
+                tracing::info!(node, "removed a node of another cluster from the weights of strict limits");
+            }
+        }
+    }
+
+    pub(super) async fn run(&self) -> Result<Reclaimed, ReclaimError> {
         let context = &self.context;
         let deadline = Instant::now() + SETTLING;
         let query = loop {

@@ -85,6 +85,10 @@ async fn is_store_reachable(context: &StrictContext) -> bool {
 
 /// Gives all rights to the first heir that takes them, or else to the database. Otherwise they stay with this node.
 async fn give_away(context: &StrictContext, last_offer: Instant) {
+    if !context.has_mesh {
+        return leave_copy(context).await;
+    }
+
     let heirs = heirs(context);
     let has_sound_disk = context.rights.read(|rights, now| rights.held_shares(now).is_some());
     let table = if has_sound_disk && heirs.is_empty() { deposits::open(context).await } else { None };
@@ -102,6 +106,15 @@ async fn give_away(context: &StrictContext, last_offer: Instant) {
     }
     tracing::warn!("no peer has taken the rights of strict limits: they stay on this node's disk");
     context.rights.change(|rights, _| rights.keep_parcel(parcel));
+}
+
+/// A node without a cluster keeps its rights on its disk, which works with any database and release. The database gets a
+/// copy, in case the next process has another disk.
+async fn leave_copy(context: &StrictContext) {
+    let Some(table) = deposits::open(context).await else { return };
+    if let Some(packed) = context.rights.change(Rights::copy_for_new_disk).and_then(|parcel| parcel.to_bytes()) {
+        deposits::leave(table, &packed).await;
+    }
 }
 
 /// Returns whether an heir or the database may have taken the parcel. `table`: the result of an earlier `deposits::open`.
@@ -123,12 +136,14 @@ async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn Deposi
     false
 }
 
-/// Returns the peers that can take all rights of this node, in the order in which they are asked.
+/// Returns the peers that can take all rights of this node, in the order in which they are asked. Those with another
+/// database come last, but before this node's own: during a move, nobody returns to it.
 fn heirs(context: &StrictContext) -> Vec<String> {
     let me = context.cluster.view().me;
     let databases = context.cluster.database_relations();
     let (stopping, staying): (Vec<_>, Vec<_>) = context.peers().into_iter().partition(|(peer, _)| peer.draining);
     let staying = staying.into_iter().filter_map(|(peer, facts)| Some((peer.node_id, facts?)));
-    let staying = staying.filter(|(peer, _)| databases.get(peer) != Some(&DatabaseRelation::Other));
-    StrictFacts::heirs(staying.collect(), stopping.iter().filter(|(peer, _)| peer.node_id < me).count())
+    let (moved, others) = staying.partition(|(peer, _)| databases.get(peer) == Some(&DatabaseRelation::Other));
+    let rank = stopping.iter().filter(|(peer, _)| peer.node_id < me).count();
+    [StrictFacts::heirs(others, rank), StrictFacts::heirs(moved, rank)].concat()
 }

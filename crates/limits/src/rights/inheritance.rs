@@ -70,6 +70,29 @@ impl Rights {
         self.can_accept(deposit)
     }
 
+    /// Drops the rights in the deposit of a node without peers if that node's disk has brought them already. Returns
+    /// whether this is known now.
+    pub fn drop_if_held(&self, deposit: &mut Parcel, now: Now) -> bool {
+        if deposit.unused_from_s.is_none() {
+            return true;
+        }
+        let Some(places) =
+            self.places_by_period(now).filter(|_| self.is_holding() && self.transfers.history.limits.is_some())
+        else {
+            return false;
+        };
+
+        let is_held = |&(period, own, at_peers): &(AnyPeriod, u32, u32)| {
+            let window = Window::at(period, now.cluster_ms / 1_000);
+            let copied = deposit.rights.inherited.iter().map(|share| share.in_window(window).places());
+            copied.fold(0, u32::saturating_add) <= own.saturating_add(at_peers)
+        };
+        if places.iter().any(|(_, own, at_peers)| *own > 0 || *at_peers > 0) && places.iter().all(is_held) {
+            *deposit = self.parcel_of(SavedRights::default());
+        }
+        true
+    }
+
     /// Whether the rights of this process are in its counters, and it is known not to have been removed.
     pub(super) fn is_holding(&self) -> bool {
         !self.is_closed && !self.shares.has_old_rights() && self.shares.is_confirmed()

@@ -6,7 +6,8 @@
 //!    without the node. If it cannot, whoever gets the rights does that (`seats`).
 //! 2. If `StrictFacts::heirs` names a peer, or the database takes writes, `give_up` closes the counters. `last_parcel`
 //!    then returns all rights for the first heir that takes them, or else for the database. So they remain if the node
-//!    never returns. Otherwise `hand_over` gives the unspent rights of the open counters to peers.
+//!    never returns. Otherwise `hand_over` gives the unspent rights of the open counters to peers. A node without
+//!    a cluster keeps its rights, and leaves `copy_for_new_disk` in the database.
 //! 3. `save` writes the remaining rights to the disk for the next process.
 
 use crate::counter::strict::InheritedShare;
@@ -63,6 +64,27 @@ impl Rights {
         let persisted = self.shares.persisted();
         let unused_from_s = persisted.standalone.then_some(persisted.until_s);
         Some(Parcel { unused_from_s, settled: self.shares.settled(), ..self.with_custody(estate) })
+    }
+
+    /// Closes the counters of a node without peers, and returns a copy of all that `save` will write. `None` if the rights
+    /// are still those on the disk, or the disk fails.
+    pub fn copy_for_new_disk(&mut self, now: Now) -> Option<Parcel> {
+        let has_rights = !self.is_closed && !self.shares.has_old_rights() && self.held_shares(now).is_some();
+        if !has_rights || !self.shares.persisted().standalone {
+            return None;
+        }
+
+        let lost = self.lost_windows();
+        self.close();
+        let persisted = self.shares.persisted();
+        let mut rights = self.estate.as_ref()?.rights.clone();
+        rights.inherited.extend(persisted.to_inherited(persisted.until_s, lost));
+        self.drop_unneeded(&mut rights.inherited, now);
+        Some(Parcel {
+            unused_from_s: Some(persisted.until_s),
+            settled: self.shares.settled(),
+            ..self.parcel_of(rights)
+        })
     }
 
     /// Takes the `last_parcel` back, so that `save` writes it.
