@@ -24,6 +24,8 @@ pub(super) struct Merging<'a> {
     pub kong: &'a KongContents,
     pub plugins: &'a Plugins,
     pub policy: ConflictPolicy,
+    /// See `KongMerge::skips_watched`.
+    pub skips_watched: bool,
     pub progress: &'a StepProgress,
 }
 
@@ -122,8 +124,8 @@ impl Merging<'_> {
 
     fn merge(&self, target: &Target, draft: &mut Draft<'_>) -> Merged {
         let KongContents { entities: kong, refused, .. } = self.kong;
-        let report =
-            KongMerge { kong, refused, bases: &target.bases, plugins: self.plugins, policy: self.policy }.run(draft);
+        let Self { plugins, policy, skips_watched, .. } = *self;
+        let report = KongMerge { kong, refused, bases: &target.bases, plugins, policy, skips_watched }.run(draft);
         Merged { report, edits: draft.take_edits() }
     }
 }

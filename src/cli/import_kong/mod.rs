@@ -11,16 +11,19 @@ mod reading;
 
 use std::time::Duration;
 
+use tidegate_core::router::flavor::RouterFlavor;
+use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::kong_merge::ConflictPolicy;
 use tidegate_plugins::installed;
-use tidegate_store::StoreError;
-use tidegate_store::postgres::{self, ImportLock, ImportSurvey, PostgresAccess};
+use tidegate_store::postgres::{self, ImportLock, ImportSurvey, PostgresAccess, PostgresStore};
+use tidegate_store::{KongDrift, Store, StoreError};
 use tokio::time::timeout;
 
 use crate::cli::arguments::MigrationOptions;
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
 use crate::cli::import_kong::merging::Merging;
+use crate::cli::import_kong::reading::KongContents;
 use crate::cli::progress::StepProgress;
 use crate::cli::terminal::{listed, printable};
 use crate::settings::Settings;
@@ -82,6 +85,41 @@ pub(crate) fn run_if_first(
     })
 }
 
+/// Merges what Kong has written since the last import, as long as its tables exist. The schema must be up to date.
+pub(crate) fn run_again(
+    flags: &MigrationOptions,
+    settings: &Settings,
+    access: &PostgresAccess,
+) -> Result<(), CommandFailure> {
+    let has_source = |survey: &ImportSurvey| {
+        survey.is_imported() && survey.source.as_ref().is_some_and(|source| survey.kongs.contains(source))
+    };
+    if !has_source(&database::block_on(async { ImportSurvey::of(access.clone()).await.map_err(text) })?) {
+        return Ok(());
+    }
+
+    let mut import = Import::new(flags, settings, access)?;
+    database::block_on(async {
+        let (_lock, survey) = import.take_turn().await?;
+        let store = PostgresStore::new(access.clone()).map_err(text)?;
+        if store.kong_drift().await.map_err(text)? == KongDrift::Settled {
+            import.progress = StepProgress::new(true);
+        }
+
+        let source = &access.with_schema(Some(import.source(&survey)?.to_owned()));
+        let kong = &import.read(source).await?;
+        let is_unchanged = store.import_records().last_digest().await.map_err(text)?.as_ref() == Some(&kong.digest);
+        if !is_unchanged && kong.entities.everything().next().is_none() {
+            return Err(
+                "Kong's tables are empty, so a merge would delete all that was imported: drop these tables, or \
+                        confirm it with `tidegate migrations import-kong`"
+                    .to_owned(),
+            );
+        }
+        import.merge(&survey, source, kong, is_unchanged).await
+    })
+}
+
 impl<'a> Import<'a> {
     fn new(flags: &'a MigrationOptions, settings: &'a Settings, access: &'a PostgresAccess) -> Result<Self, String> {
         settings.load_plugins().map_err(|problems| problems.join("\n"))?;
@@ -119,12 +157,36 @@ impl<'a> Import<'a> {
     }
 
     async fn run(&self, survey: &ImportSurvey, source: &str) -> Result<(), String> {
-        let Self { flags, progress, .. } = self;
         self.check_target(survey)?;
         let source = &self.access.with_schema(Some(source.to_owned()));
-        let plugins = &installed::declarations().with_policy(self.settings.node.unsupported_plugins);
-        let kong = &reading::contents(source, plugins, progress).await.map_err(text)?;
-        if !kong.refused.is_empty() && !flags.partial {
+        self.merge(survey, source, &self.read(source).await?, false).await
+    }
+
+    async fn read(&self, source: &PostgresAccess) -> Result<KongContents, String> {
+        reading::contents(source, &self.declarations(), &self.progress).await.map_err(text)
+    }
+
+    /// With any router flavor, a route may have the regular expressions that Kong's older routers accept.
+    fn declarations(&self) -> Plugins {
+        let node = &self.settings.node;
+        let plugins = installed::declarations().with_policy(node.unsupported_plugins);
+        match node.router_flavor {
+            RouterFlavor::Expressions => plugins.with_kind(node.router_flavor.route_kind()),
+            RouterFlavor::TraditionalCompatible => plugins,
+        }
+    }
+
+    /// `is_unchanged`: whether Kong's configuration is that of the last import, so that only tokens and counts are new.
+    async fn merge(
+        &self,
+        survey: &ImportSurvey,
+        source: &PostgresAccess,
+        kong: &KongContents,
+        is_unchanged: bool,
+    ) -> Result<(), String> {
+        let Self { flags, progress, .. } = self;
+        let plugins = &self.declarations();
+        if !kong.refused.is_empty() && !flags.partial && !is_unchanged {
             return Err("nothing was imported: change these rows in Kong, or leave them out with --partial".to_owned());
         }
 
@@ -145,7 +207,7 @@ impl<'a> Import<'a> {
         }
 
         progress.step("comparing the entities with the database".to_owned());
-        let merging = Merging { source, kong, plugins, policy: self.policy(), progress };
+        let merging = Merging { source, kong, plugins, policy: self.policy(), skips_watched: is_unchanged, progress };
         let target = merging.load(access, has_tables).await.map_err(text)?;
         let mut merged = match flags.dry_run {
             true => merging.rehearse(&target),
@@ -159,7 +221,7 @@ impl<'a> Import<'a> {
         if merging.has_open_conflicts(&merged) {
             return Err(format!(
                 "all changes except the conflicts {} imported: make these entities equal in both gateways and import \
-                 again, or drop Kong's side of them with --keep-ours",
+                 again, or drop Kong's side of them with `tidegate migrations import-kong --keep-ours`",
                 if flags.dry_run { "would be" } else { "were" }
             ));
         }

@@ -3,19 +3,19 @@
 //! Each row becomes an input document and passes the same validation as a write of the Admin API. Unique keys and
 //! references are checked between the imported rows, in a draft of their own.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 
 use jiff::Timestamp;
-use serde_json::{Value, json};
+use serde_json::Value;
 use uuid::Uuid;
 
 use crate::catalog::Catalog;
 use crate::catalog::draft::Draft;
+use crate::declarative::kong_rows::{self, unix_time};
 use crate::declarative::warnings;
-use crate::declare::{FieldType, Nesting};
+use crate::declare::Nesting;
 use crate::doc::Doc;
 use crate::history::lines::name_of;
 use crate::kind::Kind;
@@ -108,7 +108,13 @@ impl<'a> KongImport<'a> {
             self.skipped.of_other_workspaces += 1;
             return;
         }
-        let mut input = input_of(kind, &mut row);
+        let declared = self.plugins.declared(kind);
+        if declared.field("expression").is_none() && text(&row, "expression").is_some() {
+            let reason = "it has an expression: set router_flavor = expressions, as in Kong".to_owned();
+            self.refused.push(RefusedRow { kind, id, name, reason });
+            return;
+        }
+        let mut input = kong_rows::input_of(declared, &mut row, self.plugins);
         if kind.ttl
             && let Some(end_s) = row.get(TTL).and_then(unix_time).map(Timestamp::as_second)
         {
@@ -163,34 +169,6 @@ fn text(row: &Doc, column: &str) -> Option<String> {
     row.get(column)?.as_str().map(str::to_owned)
 }
 
-/// Takes the fields of `kind` from a row. Derived columns such as `cache_key` remain in the row.
-fn input_of(kind: Kind, row: &mut Doc) -> Doc {
-    let mut input = Doc::new();
-    for field in kind.fields {
-        let is_foreign_key = matches!(field.field_type, FieldType::Foreign { .. });
-        let column = if is_foreign_key { Cow::Owned(format!("{}_id", field.name)) } else { field.name.into() };
-        let value = match row.remove(&*column) {
-            // The column is missing, or null because the row is older than the column. The field gets its default.
-            None => continue,
-            Some(Value::Null) if field.required => continue,
-            Some(value) => value,
-        };
-        let value = match field.field_type {
-            FieldType::Foreign { .. } if !value.is_null() => json!({ "id": value }),
-            FieldType::Integer => unix_time(&value).map_or(value, |time| time.as_second().into()),
-            FieldType::Number => unix_time(&value).map_or(value, |time| (time.as_millisecond() as f64 / 1000.0).into()),
-            _ => value,
-        };
-        input.insert(field.name.to_owned(), value);
-    }
-    input
-}
-
-/// Parses a time in the form in which PostgreSQL writes it to JSON, such as `2026-12-01T10:00:00.5+00:00`.
-fn unix_time(value: &Value) -> Option<Timestamp> {
-    value.as_str()?.parse().ok()
-}
-
 impl fmt::Display for RefusedRow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { kind, id, name, reason } = self;
@@ -203,6 +181,7 @@ impl fmt::Display for RefusedRow {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
     use tidegate_proto::Revision;
 
     use super::*;

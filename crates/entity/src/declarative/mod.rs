@@ -13,6 +13,7 @@ mod export;
 mod group_members;
 mod ids;
 pub mod kong_import;
+mod kong_rows;
 mod outline;
 mod places;
 mod report;

@@ -35,6 +35,8 @@ impl FieldDigests {
     pub(super) fn of(entity: &Entity) -> Self {
         let mut doc = entity.doc();
         doc.retain(|name, _| !IGNORED.contains(&name.as_str()));
+        // Whether a route has its default `priority` depends on the router flavor.
+        doc.retain(|name, value| name != "priority" || *value != 0);
         doc.insert(EXPIRES_AT.to_owned(), expires_at(&doc).into());
         if entity.kind().has_hashable_key()
             && let Some(Value::String(key)) = doc.get_mut("key")

@@ -36,6 +36,9 @@ pub struct KongMerge<'a> {
     pub bases: &'a ImportBases,
     pub plugins: &'a Plugins,
     pub policy: ConflictPolicy,
+    /// Whether the rows of the `watched_kinds` are those of the last import, and are left out. They can still read
+    /// differently, because a key has expired or a release has another default.
+    pub skips_watched: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +93,11 @@ pub fn merged_kinds() -> impl Iterator<Item = Kind> {
 
 /// Returns the kinds among `merged_kinds` that the traffic of a running Kong does not change.
 pub fn watched_kinds() -> impl Iterator<Item = Kind> {
-    merged_kinds().filter(|kind| !ISSUED.contains(kind) && *kind != Kind::ACME_STORAGE)
+    merged_kinds().filter(|kind| is_watched(*kind))
+}
+
+fn is_watched(kind: Kind) -> bool {
+    !ISSUED.contains(&kind) && kind != Kind::ACME_STORAGE
 }
 
 impl KongMerge<'_> {
@@ -120,6 +127,7 @@ impl KongMerge<'_> {
             }
         }
 
+        plan.writes.extend(self.copies_of_revoked(draft).into_iter().map(|key| (key, None)));
         plan.write(draft, self.kong);
         undone.retain(|row| row.key().is_some_and(|key| plan.writes.contains_key(&key)));
         report.undone = undone;
@@ -137,6 +145,9 @@ impl KongMerge<'_> {
             for refused in self.refused.iter().filter_map(RefusedRow::key) {
                 keys.remove(&refused);
             }
+        }
+        if self.skips_watched {
+            keys.retain(|(kind, _)| !is_watched(*kind));
         }
         let is_erased = |key: &MergeKey| self.bases.get(key).is_some_and(|base| base.digests.is_none());
         keys.retain(|key| !is_erased(key) || draft.get(key.0, key.1).is_some());
@@ -159,6 +170,29 @@ impl KongMerge<'_> {
             base.fields().login().filter(|login| current.as_ref() != Some(login))
         });
         revoked.collect()
+    }
+
+    /// Returns the credentials that tidegate has created again under its own id, and whose login Kong has revoked.
+    fn copies_of_revoked(&self, draft: &Draft<'_>) -> Vec<MergeKey> {
+        let login = |entity: &Entity| FieldDigests::of(entity).login();
+        let refused = BTreeSet::from_iter(self.refused.iter().filter_map(RefusedRow::key));
+        let bases = self.bases.iter().filter(|(key, _)| key.0.is_credential() && !refused.contains(*key));
+        let ended = bases.filter(|_| !self.skips_watched).filter_map(|(&(kind, id), base)| {
+            let current = self.kong.get(kind, id).and_then(|entity| login(entity));
+            base.fields().login().filter(|login| current.as_ref() != Some(login))
+        });
+        let mut revoked = BTreeSet::from_iter(ended);
+        if revoked.is_empty() {
+            return Vec::new();
+        }
+
+        for kept in self.kong.everything().filter(|it| it.kind().is_credential()).filter_map(|it| login(it)) {
+            revoked.remove(&kept);
+        }
+        let credentials = merged_kinds().filter(|kind| kind.is_credential()).flat_map(|kind| draft.visible(kind));
+        let own = credentials.filter(|entity| self.kong.get(entity.kind(), entity.id()).is_none());
+        let copies = own.filter(|entity| login(entity).is_some_and(|login| revoked.contains(&login)));
+        copies.map(|entity| (entity.kind(), entity.id())).collect()
     }
 
     /// The error is the reason of a conflict.

@@ -71,7 +71,8 @@ impl Pair {
     fn merge(&mut self, policy: ConflictPolicy) -> KongMergeReport {
         let Self { kong, ours, bases, refused } = self;
         let mut draft = Draft::new(ours, 0);
-        let report = KongMerge { kong, refused, bases, plugins: &Plugins::default(), policy }.run(&mut draft);
+        let report = KongMerge { kong, refused, bases, plugins: &Plugins::default(), policy, skips_watched: false }
+            .run(&mut draft);
         let changes = draft.into_changes();
         ours.apply(&changes, Revision::default());
         for (kind, id, base) in report.bases.clone() {
@@ -181,4 +182,17 @@ fn a_refused_row_is_no_deletion() {
     edit(&mut pair.kong, Kind::PLUGINS, 1, Value::Null);
     pair.check(&[]);
     assert_eq!(pair.own(Kind::PLUGINS, 1)["name"], "login");
+}
+
+#[test]
+fn a_key_that_kong_revokes_ends_also_under_another_id() {
+    let mut pair = Pair::new();
+    edit(&mut pair.ours, KEYS, 1, Value::Null);
+    edit(&mut pair.ours, KEYS, 2, json!({"key": "k1", "consumer": to(1)}));
+    pair.check(&[]);
+    assert!(pair.ours.get(KEYS, id(2)).is_some());
+
+    edit(&mut pair.kong, KEYS, 1, Value::Null);
+    pair.check(&[]);
+    assert!(pair.ours.get(KEYS, id(2)).is_none());
 }

@@ -34,7 +34,7 @@ mod usage;
 mod write;
 
 pub use kong::record::{ImportRecord, ImportRecords, ImportedCounts};
-pub use kong::site::{ImportLock, ImportSurvey};
+pub use kong::site::{ImportLock, ImportSurvey, has_configuration};
 pub use kong::tables::{KongRelease, KongTables};
 pub use migrate::{bootstrap, status, up};
 pub use options::{ConnectionParameters, ServerAddress};

@@ -66,3 +66,23 @@ fn rows_of_other_workspaces_are_refused() {
     prints(&node, "migrations deploy -q", 1, &named);
     prints(&node, "migrations deploy -q --partial", 0, &named);
 }
+
+#[test]
+fn rows_are_read_as_kong_reads_them() {
+    let (database, mut node) = shop("public");
+    let log = json!({"http_endpoint": "http://127.0.0.1:1", "queue": null});
+    database.sql(&format!(
+        "UPDATE routes SET paths = NULL, expression = 'http.path ^= \"/e\"', priority = 5;
+         UPDATE services SET path = ''; {} {} {}",
+        plugin("correlation-id", &json!({"generator": null})),
+        plugin("http-log", &log),
+        plugin("rate-limiting", &json!({"minute": 9, "redis": null, "header_name": ""})),
+    ));
+    prints(&node, "migrations deploy", 1, &["set router_flavor = expressions"]);
+
+    node.change_setting("router_flavor", "expressions");
+    prints(&node, "migrations deploy", 0, &[]);
+    let node = node.into_ready();
+    assert_eq!(["/e?apikey=k1", "/e", "/f"].map(|path| node.get(node.proxy, path).unwrap().status), [200, 401, 404]);
+    assert_eq!(node.admin_ok("GET", "/routes/all", &Value::Null)["priority"], 5);
+}

@@ -1,9 +1,11 @@
 //! Tidegate takes the place of Kong with Kong's settings, and never starts empty without saying so.
 
+use serde_json::{Value, json};
+
 use std::thread;
 
-use crate::commands::import_kong::contents;
 use crate::commands::import_kong::shop::{add_shop, await_keys, await_problem, key, prints, shop};
+use crate::commands::import_kong::{ID, contents};
 
 /// Returns the arguments of the release command in `fly.toml`.
 fn release_command() -> &'static str {
@@ -12,10 +14,10 @@ fn release_command() -> &'static str {
 }
 
 #[test]
-fn the_release_command_imports_once_and_then_only_migrates() {
+fn the_release_command_imports_and_then_merges_or_names_the_conflict() {
     let (database, node) = shop("public");
     let before = contents(&database);
-    prints(&node, "check", 1, &["the schema 'public' has the tables of Kong"]);
+    prints(&node, "check --strict", 1, &["the schema 'public' has the tables of Kong"]);
     let outputs = thread::scope(|scope| {
         [(); 3].map(|()| scope.spawn(|| prints(&node, release_command(), 0, &[]))).map(|run| run.join().unwrap())
     });
@@ -25,15 +27,48 @@ fn the_release_command_imports_once_and_then_only_migrates() {
     await_keys(&mut node, &["k1", "k2"]);
     assert_eq!(contents(&database), before);
 
-    database.sql(&key("k3"));
+    node.admin_ok("DELETE", "/consumers/ann/key-auth/k1", &Value::Null);
+    database.sql(&format!("DELETE FROM keyauth_credentials WHERE key = 'k2'; {}", key("k3")));
     database.sql("DROP TABLE tidegate.strict_deposits; DELETE FROM tidegate.tidegate_additions WHERE number = 12");
-    prints(&node, release_command(), 0, &["0012_strict_deposits", "have changes that are not imported"]);
-    assert_eq!(database.sql("SELECT number FROM tidegate.kong_import"), "1");
+    prints(&node, release_command(), 0, &["0012_strict_deposits", "Changes: 2"]);
+    await_keys(&mut node, &["k3"]);
+
+    node.admin_ok("PATCH", "/services/shop", &json!({"port": 2}));
+    database.sql("UPDATE services SET port = 3");
+    for _ in 0..2 {
+        prints(&node, release_command(), 1, &["services 'shop'", "both have changed port"]);
+    }
+    prints(&node, "migrations import-kong --keep-ours", 0, &[]);
+    assert_eq!(prints(&node, release_command(), 0, &[]), "Database already bootstrapped\n");
+
+    database.sql("TRUNCATE services, routes, plugins, consumers, keyauth_credentials");
+    prints(&node, release_command(), 1, &["Kong's tables are empty"]);
+    await_keys(&mut node, &["k3"]);
 
     let before = contents(&database);
     prints(&node, "migrations reset --yes", 0, &[]);
     assert_eq!(contents(&database), before);
-    prints(&node, "check", 1, &["has the tables of Kong"]);
+    prints(&node, "check --strict", 1, &["has the tables of Kong"]);
+}
+
+#[test]
+fn a_deployment_imports_tokens_and_their_revocation_although_it_left_rows_out() {
+    let (database, node) = shop("public");
+    database.sql(&format!(
+        "INSERT INTO services (id, name, host) VALUES (gen_random_uuid(), 'bad', 'a b');
+         INSERT INTO oauth2_credentials (id, name, consumer_id, client_id) VALUES ('{ID}', 'app', '{ID}', 'app')"
+    ));
+    prints(&node, "migrations deploy --partial", 0, &[]);
+
+    let token = format!(
+        "INSERT INTO oauth2_tokens (id, credential_id, access_token, token_type, expires_in)
+         VALUES ('{ID}', '{ID}', 't', 'bearer', 0)"
+    );
+    for (statement, tokens) in [(token.as_str(), "1"), ("DELETE FROM oauth2_tokens", "0")] {
+        database.sql(statement);
+        prints(&node, "migrations deploy", 0, &[]);
+        assert_eq!(database.sql("SELECT count(*) FROM tidegate.entities WHERE kind = 'oauth2_tokens'"), tokens);
+    }
 }
 
 #[test]
@@ -53,7 +88,7 @@ fn each_kong_of_a_database_gets_its_own_schema() {
     prints(&node, "migrations deploy", 0, &["into the schema 'tidegate'"]);
     add_shop(&database, r#""It's""#);
     node.change_setting("pg_schema", "It's");
-    prints(&node, "check", 1, &["has the tables of Kong"]);
+    prints(&node, "check --strict", 1, &["has the tables of Kong"]);
     prints(&node, "migrations deploy", 0, &["into the schema 'tidegate_It's'"]);
     assert!(!prints(&node, "check", 0, &[]).contains("Kong"));
 

@@ -63,6 +63,12 @@ impl ImportRecords<'_> {
         Ok(numbers.first().copied().unwrap_or(0))
     }
 
+    /// Returns the `digest` of the last import.
+    pub async fn last_digest(&self) -> Result<Option<String>, StoreError> {
+        let mut digests: Vec<String> = self.select("SELECT digest FROM kong_import", |row| row.try_get(0)).await?;
+        Ok(digests.pop())
+    }
+
     pub async fn bases(&self) -> Result<ImportBases, StoreError> {
         self.select("SELECT kind, id, customer, digests FROM kong_bases", |row| {
             let id: Uuid = row.try_get(1)?;

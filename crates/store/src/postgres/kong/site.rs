@@ -8,7 +8,7 @@ use tokio_postgres::types::Type;
 use crate::StoreError;
 use crate::postgres::connect::{PostgresConnection, PostgresConnector};
 use crate::postgres::error::{PostgresError, within};
-use crate::postgres::kong::drift::merged_names;
+use crate::postgres::kong::drift::{merged_names, watched_tables};
 use crate::postgres::layout::{SchemaLayout, locate};
 use crate::postgres::migrate::{LIMIT, check_bootstrap};
 use crate::postgres::options::{PostgresAccess, PostgresOptions, quoted};
@@ -104,4 +104,27 @@ impl ImportSurvey {
     pub fn is_imported(&self) -> bool {
         self.imports.iter().any(|(_, schema)| *schema == self.target)
     }
+}
+
+/// Whether a node with these settings would find entities: in tidegate's tables, or in those of a Kong.
+pub async fn has_configuration(access: PostgresAccess) -> Result<bool, StoreError> {
+    let connector = PostgresConnector::new(access)?;
+    let connection = connector.connect().await?;
+    Ok(within(LIMIT, read_has_configuration(&connection.client, &connector.options)).await?)
+}
+
+async fn read_has_configuration(client: &Client, options: &PostgresOptions) -> Result<bool, PostgresError> {
+    let (schema, status) = locate(client, options).await?;
+    let mut conditions = vec!["false".to_owned()];
+    if status.is_bootstrapped() {
+        conditions.push(format!("EXISTS (SELECT FROM {}.entities WHERE kind = ANY ($1))", quoted(&schema)));
+    }
+    let kongs = SchemaLayout::read(client, options).await?.kongs;
+    let tables = "SELECT format('%I.%I', schemaname, tablename) FROM pg_tables \
+        WHERE schemaname::text = ANY ($1) AND tablename::text = ANY ($2)";
+    for row in client.query_typed(tables, &[(&kongs, Type::TEXT_ARRAY), (&watched_tables(), Type::TEXT_ARRAY)]).await? {
+        conditions.push(format!("EXISTS (SELECT FROM {})", row.try_get::<_, &str>(0)?));
+    }
+    let query = format!("SELECT {}", conditions.join(" OR "));
+    Ok(client.query_typed_one(&query, &[(&merged_names(), Type::TEXT_ARRAY)]).await?.try_get(0)?)
 }
