@@ -120,6 +120,9 @@ impl AdminService for AdminApi {
 
     async fn answer(&self, request: Request<Bytes>) -> Reply {
         let (mut head, body) = request.into_parts();
+        if TokenAuth::has_named_token(&head.headers) {
+            self.handles.live.wake_gate.opened().await;
+        }
         let path = head.uri.path().to_owned();
         let fixed = table::find(&path).map(|(endpoint, keys)| Target::Fixed(endpoint, keys));
         let target = fixed.or_else(|| paths::find(&path, &self.handles.plugins).map(Target::Entities));

@@ -19,6 +19,7 @@ use tidegate_admin_http::body::{MediaType, ParsedBody};
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::server::service::{self, AdminHeaderOptions, AdminService};
+use tidegate_base::clock;
 use tidegate_base::lock::Lock;
 
 use crate::access::token_auth::TokenAuth;
@@ -144,6 +145,9 @@ impl StatusApi {
         let declarative = !self.handles.ledger.store().writable();
         if self.handles.draining.is_cancelled() || self.readiness.is_drain_requested.load(Ordering::Relaxed) {
             return Some("draining".to_owned());
+        }
+        if self.handles.live.wake_gate.is_closed(clock::now()) {
+            return Some("catching up after a suspension".to_owned());
         }
         // Read first: the obstacle is set before the proxy opens.
         let is_proxy_open = self.handles.is_proxy_open.load(Ordering::Acquire);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use uuid::Uuid;
 
+use crate::VersionVector;
 use crate::call::format::{Format, Message};
 use crate::call::messages::{
     AcmeQuery, AcmeValue, AcmeValues, BequestPart, BookDigests, BookQuery, BookReceipt, CounterRow, EventBatch, KeyUse,
@@ -91,6 +92,13 @@ pub const fn billing_anchors<Anchors: Message>() -> Call<(), Anchors> {
     let topic = finite("billing_anchors", 64 * MIB, 10_000, Priority::Normal);
     Call { topic, request: Format::NOTHING, response: Format::BINCODE }
 }
+
+/// Returns the transactions that the peer has, and whether it has caught up after its own start or suspension.
+pub const PROGRESS: Call<(), (VersionVector, bool)> = Call {
+    topic: finite("progress", MIB, 1_000, Priority::Urgent),
+    request: Format::NOTHING,
+    response: Format::BINCODE,
+};
 
 /// Returns the JSON text of the credit with this id, if the peer has it.
 pub const CREDIT: Call<Uuid, Option<String>> =

@@ -18,6 +18,7 @@ const CHECKS: &[fn(&[u8])] = &[
     |bytes| call(topics::COUNT_BOOK, bytes),
     |bytes| call(topics::COUNT_PARTS, bytes),
     |bytes| call(topics::CREDIT, bytes),
+    |bytes| call(topics::PROGRESS, bytes),
     |bytes| call(topics::FULLEST_COUNTERS, bytes),
     |bytes| call(topics::IN_PROGRESS, bytes),
     |bytes| call(topics::KEY_USES, bytes),

@@ -42,6 +42,11 @@ impl TokenAuth {
         self.full.is_none() && self.readonly.is_none()
     }
 
+    /// Whether a request presents a token that can be revoked.
+    pub(crate) fn has_named_token(headers: &HeaderMap) -> bool {
+        presented(headers).and_then(TokenSecret::parse).is_some()
+    }
+
     /// Whether a request has a valid token with which it may read what needs `right`.
     pub(crate) fn accepts_token(&self, headers: &HeaderMap, right: Right) -> bool {
         self.identify(headers).is_ok_and(|it| !matches!(it, Identity::Anonymous) && it.has(right, false))

@@ -61,6 +61,7 @@ fn every_call_has_a_sample_and_a_specification() {
         check(topics::IN_PROGRESS),
         check(topics::credits::<CreditRecord>()),
         check(topics::CREDIT),
+        check(topics::PROGRESS),
         check(topics::billing_anchors::<AnchorSightings>()),
         check(USAGE),
         check(topics::ACME),

@@ -131,6 +131,19 @@ impl CountKeeper {
         }
     }
 
+    /// Fetches what the other nodes have counted while this one was suspended.
+    pub fn resume(&mut self) {
+        self.peers.ask_again();
+        if let Some(database) = &mut self.database {
+            database.compare_soon();
+        }
+    }
+
+    /// Whether the books of the peers that can be reached are merged.
+    pub fn has_peer_books(&self) -> bool {
+        self.peers.have_answered() == Some(true) && self.answers.is_empty()
+    }
+
     /// Applies an event. `poll` has to follow.
     pub fn on(&mut self, input: KeeperInput, now: Now) {
         match (input, &mut self.database) {

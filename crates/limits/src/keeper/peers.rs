@@ -84,6 +84,15 @@ impl PeerExchange {
         has_lost_peer
     }
 
+    /// Asks each process for its book as at the start.
+    pub(super) fn ask_again(&mut self) {
+        for peer in &self.list {
+            let mut queries = PeerQueries::new(peer.incarnation);
+            queries.on_presence(peer.presence);
+            self.queries.insert(peer.node_id.clone(), queries);
+        }
+    }
+
     /// Plans eager rounds. `is_invited`: whether the reason is that a peer has more.
     pub(super) fn compare_soon(&mut self, is_invited: bool) {
         self.rounds.hurry(ROUNDS_AFTER_NEWS);

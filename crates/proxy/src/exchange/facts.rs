@@ -45,9 +45,13 @@ pub struct ExchangeFacts {
 impl ExchangeFacts {
     /// `fields`: the parsed fields of `head`.
     #[inline(always)]
-    pub fn new(connection: Rc<ClientConnection>, head: &RequestHead, fields: RequestFields) -> Self {
+    pub fn new(
+        connection: Rc<ClientConnection>,
+        head: &RequestHead,
+        fields: RequestFields,
+        started_at: SystemTime,
+    ) -> Self {
         let started = Instant::now();
-        let started_at = tidegate_base::clock::now();
         let worker = &connection.worker;
         Self {
             id: worker.request_ids.next(),

@@ -39,6 +39,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Instant;
 
+use tidegate_base::clock;
 use tidegate_core::http1::fields::RequestFields;
 use tidegate_core::http1::request::RequestHead;
 
@@ -60,6 +61,11 @@ pub struct ReceivedRequest {
 
 /// Runs the exchange for one request.
 pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConnection>, request: ReceivedRequest) {
+    let mut started_at = clock::now();
+    if rarely(connection.worker.wake_gate.is_closed(started_at)) {
+        Box::pin(connection.worker.wake_gate.opened()).await;
+        started_at = clock::now();
+    }
     let Some(snapshot) = connection.worker.snapshot_for(|| client_ip(connection, &request.head)) else {
         // Not expected: listeners open after the first snapshot is published.
         return tracing::error!("cannot serve request: no configuration snapshot is published");
@@ -69,7 +75,7 @@ pub async fn serve<C: ClientExchange>(client: &mut C, connection: &Rc<ClientConn
         Ok(fields) => (None, fields),
         Err(reason) => (Some(reason), RequestFields { close: true, ..RequestFields::default() }),
     };
-    let mut slot = Some(ExchangeRecord::start(connection, head, fields, snapshot));
+    let mut slot = Some(ExchangeRecord::start(connection, head, fields, snapshot, started_at));
     let Some(record) = &mut slot else { return };
     let mut outcome = match invalid {
         Some(reason) => Err(steps::refuse_invalid(record, reason)),

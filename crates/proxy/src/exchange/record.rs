@@ -7,6 +7,7 @@
 use std::borrow::Cow;
 use std::hint::cold_path;
 use std::rc::Rc;
+use std::time::SystemTime;
 
 use http::{HeaderValue, StatusCode};
 use tidegate_core::balancer::selector::TargetLease;
@@ -77,6 +78,7 @@ impl ExchangeRecord {
         mut head: Rc<RequestHead>,
         mut fields: RequestFields,
         snapshot: SnapshotHandle,
+        started_at: SystemTime,
     ) -> Self {
         connection.begin_exchange();
         // Copies nothing, because this is the only reference.
@@ -88,7 +90,7 @@ impl ExchangeRecord {
             own.fill_map();
         }
         Self {
-            facts: ExchangeFacts::new(Rc::clone(connection), &head, fields),
+            facts: ExchangeFacts::new(Rc::clone(connection), &head, fields, started_at),
             changed_path: match request_path(head.target.path()) {
                 Cow::Borrowed(_) => None,
                 Cow::Owned(path) => {

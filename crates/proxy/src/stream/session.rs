@@ -122,6 +122,9 @@ impl StreamRecord {
     /// Runs the plugins and finds the route.
     pub(super) async fn admit(&mut self) -> Result<Dispatch, Refused> {
         let worker = Rc::clone(&self.context.worker);
+        if worker.wake_gate.is_closed(self.clock.started_at) {
+            Box::pin(worker.wake_gate.opened()).await;
+        }
         let step = self.phases.rewrite(&worker, &self.facts).await;
         self.check(step)?;
         let StreamFacts { protocol, client: source, local: destination, .. } = self.facts;

@@ -3,6 +3,7 @@
 pub mod service_version;
 mod serving;
 pub mod trial_exchanges;
+pub mod wake_gate;
 
 use std::net::IpAddr;
 use std::ops::Deref;
@@ -21,6 +22,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::acme::AcmeLink;
 use crate::compiled::Snapshot;
+use crate::live::wake_gate::WakeGate;
 use crate::trial::RolloutMember;
 
 /// Holds the current snapshot; empty until the first configuration was built.
@@ -34,6 +36,8 @@ pub struct LiveSnapshot {
     published: watch::Sender<(Revision, Duration)>,
     /// Notified when a snapshot with other upstreams or targets is published.
     upstreams_changed: watch::Sender<()>,
+    /// Closed while the snapshot and the counts may be from before a suspension.
+    pub wake_gate: Arc<WakeGate>,
     /// What the plugin `acme` keeps apart from the configuration.
     pub acme: AcmeLink,
     /// The usage that the plugin `metering` has recorded.

@@ -16,6 +16,7 @@ use tidegate_core::listen::access_log::AccessLog;
 use tidegate_core::traffic::Traffic;
 use tidegate_core::traffic::history::HistoryRecorder;
 use tidegate_limits::counter::Counters;
+use tidegate_snapshot::live::wake_gate::WakeGate;
 use tidegate_snapshot::live::{LiveSnapshot, SnapshotHandle, SnapshotReader};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
@@ -86,6 +87,7 @@ pub struct WorkerContext {
     /// `None`: responses are not compressed.
     pub gzip: Option<Arc<GzipOptions>>,
     reader: RefCell<SnapshotReader>,
+    pub(crate) wake_gate: Arc<WakeGate>,
 }
 
 /// The resources for clients, their bodies and the connections to upstreams that all workers share.
@@ -169,6 +171,7 @@ impl WorkerContext {
             spool,
             gzip,
             reader: RefCell::new(live.reader()),
+            wake_gate: Arc::clone(&live.wake_gate),
         })
     }
 
