@@ -1,12 +1,17 @@
 //! `tidegate check`: finds the mistakes in the settings, their files and the database with which a start would fail.
+//!
+//! The database and the prefix cause only warnings, because the command may run on another machine than the node.
 
 use std::fs::File;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use tidegate_core::listen::certificate_verifier::read_bundles;
 use tidegate_core::listen::tls;
+use tidegate_entity::kinds::vault::Vault;
 use tidegate_entity::syntax::excerpt::shorten;
 use tidegate_entity::syntax::pem;
+use tidegate_entity::{Entity, Kind};
 use tidegate_store::StoreError;
 use tidegate_store::embedded::STORE_FILE;
 use tidegate_store::postgres::{PostgresStore, status};
@@ -19,22 +24,34 @@ use crate::cli::terminal::{print, print_error};
 use crate::node::counting_alone::CountingAlone;
 use crate::node::process::ownership;
 use crate::node::process::pid_file::pid_file;
-use crate::node::stores;
+use crate::node::{stores, telemetry};
 use crate::settings::Settings;
 use crate::settings::database::Database;
 use crate::settings::edge::ClientCertificates;
 use crate::settings::listen::ListenEntry;
 use crate::settings::named_files::try_append;
 
-pub(crate) fn run(global: &GlobalOptions, file: Option<String>, is_offline: bool) -> Result<(), CommandFailure> {
+pub(crate) fn run(
+    global: &GlobalOptions,
+    file: Option<String>,
+    is_offline: bool,
+    is_strict: bool,
+) -> Result<(), CommandFailure> {
     let file = file.or_else(|| global.conf.clone()).map(PathBuf::from);
     let settings = load_from(file, global.prefix.clone()).map_err(failure)?;
-    let checked = report(if is_offline { portable_problems(&settings) } else { problems(&settings) });
+    let checked = report(portable_problems(&settings));
+    if !is_offline {
+        local_problems(&settings).iter().for_each(|problem| tracing::warn!("{problem}"));
+    }
     settings.log_warnings();
     if let Some((_, sentence)) = settings.cluster.isolation() {
         tracing::warn!("{sentence}");
     }
+    database::warn_of_unused_settings(&settings);
     checked?;
+    if is_strict && telemetry::has_command_warned() {
+        return Err("--strict allows no warning: mend the causes above".into());
+    }
     print(&match settings.file {
         Some(file) => format!("configuration at {} is valid\n", file.display()),
         None => "configuration in the environment is valid; there is no configuration file\n".to_owned(),
@@ -44,12 +61,13 @@ pub(crate) fn run(global: &GlobalOptions, file: Option<String>, is_offline: bool
 
 /// Checks all that a start needs except free ports. A node may be running in the prefix.
 pub(crate) fn problems(settings: &Settings) -> Vec<String> {
-    let mut problems = portable_problems(settings);
-    problems.extend(prefix(settings));
-    if let Err(failure) = database::block_on(try_database(settings)) {
-        problems.push(failure.message);
-    }
-    problems
+    [portable_problems(settings), local_problems(settings)].concat()
+}
+
+/// Tries the prefix and the database.
+fn local_problems(settings: &Settings) -> Vec<String> {
+    let of_database = database::block_on(try_database(settings)).err().map(|failure| failure.message);
+    prefix(settings).into_iter().chain(of_database).collect()
 }
 
 /// Checks the host names, the files and the custom plugins that the settings name.
@@ -60,7 +78,6 @@ fn portable_problems(settings: &Settings) -> Vec<String> {
         certificates(settings),
         settings.file_problems(),
         postgres(settings),
-        Vec::from_iter(settings.require_chosen_store().err()),
     ];
     let mut problems: Vec<String> = of_settings.iter().flatten().map(|problem| shorten(problem).into()).collect();
     problems.extend(settings.load_plugins().map_or_else(|problems| problems, |()| declarative(settings)));
@@ -194,5 +211,19 @@ fn declarative(settings: &Settings) -> Vec<String> {
     if let Some(sentence) = CountingAlone::of(settings).and_then(|alone| alone.sentence(&entities)) {
         tracing::warn!("{sentence}");
     }
+    warn_of_missing_secrets(settings, &entities);
     Vec::new()
+}
+
+/// Names the credentials that admit nobody, because this environment lacks their secrets.
+fn warn_of_missing_secrets(settings: &Settings, entities: &[Arc<Entity>]) {
+    let vaults = entities.iter().filter(|entity| entity.kind() == Kind::VAULTS);
+    let vaults = Vec::from_iter(vaults.filter_map(|entity| entity.read::<Vault>().ok()));
+    let prefixes = vaults.iter().map(|vault| (&*vault.prefix, vault.config.prefix.as_deref().unwrap_or_default()));
+    let secrets = settings.node.secrets.with_vaults(prefixes);
+    for entity in entities.iter().filter(|entity| entity.kind().is_credential() && entity.contains("{vault://")) {
+        if let Err(why) = secrets.resolve_credential_fields(entity.kind(), &mut entity.doc()) {
+            tracing::warn!("{} {} admits nobody: {why}", entity.kind(), entity.id());
+        }
+    }
 }

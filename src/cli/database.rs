@@ -20,6 +20,7 @@ pub fn with_ledger(
     progress: &StepProgress,
     work: impl AsyncFnOnce(&Ledger) -> Result<(), String>,
 ) -> Result<(), CommandFailure> {
+    warn_of_unused_settings(settings);
     let plugins = settings.node.declarations();
     let prefix = &settings.node.prefix;
     if let (Database::Embedded, Some(warning)) = (&settings.database, ownership::warning(prefix)) {
@@ -40,6 +41,13 @@ pub(crate) fn author(command: &str) -> HistoryAuthor {
     let user = ["SUDO_USER", "USER"].into_iter().find_map(|name| std::env::var(name).ok().filter(|it| !it.is_empty()));
     let actor = format!("{}@{}", user.as_deref().unwrap_or("command"), hostname());
     HistoryAuthor { actor, action: Some(command.to_owned()), ..HistoryAuthor::default() }
+}
+
+/// Warns of settings of PostgreSQL without `database`.
+pub(crate) fn warn_of_unused_settings(settings: &Settings) {
+    if let Some(unused) = &settings.unused_postgres {
+        tracing::warn!("{}", unused.sentence());
+    }
 }
 
 /// Warns if the tables of a Kong in the same database have what the store lacks.

@@ -27,7 +27,7 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
     };
     let is_import = options.command == MigrationCommand::ImportKong;
     check_options(options)?;
-    settings.require_chosen_store()?;
+    database::warn_of_unused_settings(settings);
     let Database::Postgres(postgres) = &settings.database else {
         if is_import {
             let database = settings.database.name();
@@ -52,6 +52,9 @@ pub(crate) fn run(options: &MigrationOptions, settings: &Settings) -> Result<(),
         MigrationCommand::Deploy if import_kong::run_if_first(options, settings, access)? => Ok(()),
         MigrationCommand::Bootstrap | MigrationCommand::Deploy => {
             bootstrap(access, &print_unless_quiet)?;
+            if options.command == MigrationCommand::Deploy {
+                import_kong::run_again(options, settings, access)?;
+            }
             database::block_on(database::warn_of_kong(access).map(Ok))
         }
         MigrationCommand::Up => up(access, &print_unless_quiet),

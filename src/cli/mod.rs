@@ -99,7 +99,7 @@ fn dispatch(command: ProgramCommand, global: &GlobalOptions) -> Result<(), Comma
         }
         ProgramCommand::Prepare(_options) => running::process::prepare(&load(global)?.node.prefix)?,
         ProgramCommand::Health(remote) => block_on(health::run(global, &remote))?,
-        ProgramCommand::Check { file, offline } => check::run(global, file, offline)?,
+        ProgramCommand::Check { file, offline, strict } => check::run(global, file, offline, strict)?,
         ProgramCommand::Config(command) => config::run(global, command)?,
         ProgramCommand::Plugin(command) => plugin::run(global, command)?,
         ProgramCommand::Migrations(options) => migrations::run(&options, &load(global)?)?,

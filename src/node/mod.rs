@@ -21,6 +21,7 @@ mod plugin_tools;
 mod poll_schedule;
 pub(crate) mod process;
 mod reload;
+mod resumption;
 mod rollouts;
 mod seed_watch;
 pub(crate) mod start;

@@ -40,7 +40,6 @@ pub struct OpenedStore {
 /// Opens the store and loads the configuration that is on this machine. Does not wait for PostgreSQL.
 pub async fn open(settings: &Settings, plugins: &Plugins) -> Result<OpenedStore, String> {
     let prefix = &settings.node.prefix;
-    settings.require_chosen_store()?;
     settings.node.history.install();
     Ledger::limit_tombstones(settings.node.tombstones_max);
     match &settings.database {

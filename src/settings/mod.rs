@@ -19,6 +19,7 @@ pub(crate) mod streams;
 pub mod table;
 pub mod tls;
 mod tracing;
+pub(crate) mod unused_postgres;
 pub mod value;
 
 mod admin_access;
@@ -44,11 +45,11 @@ use tidegate_entity::syntax::invisible;
 use tidegate_lua::node::{LuaNode, LuaSharedOptions};
 use tidegate_plugins::installed;
 use tidegate_proxy::next_upstream::NextUpstreamOptions;
-use tidegate_store::embedded::STORE_FILE;
 use tidegate_store::postgres::ConnectionParameters;
 
 use crate::settings::raw::{RawSettings, SettingsSources};
 use crate::settings::reader::SettingsReader;
+use crate::settings::unused_postgres::UnusedPostgres;
 
 /// All settings, converted and validated.
 #[derive(Clone, Debug)]
@@ -67,8 +68,7 @@ pub struct Settings {
     pub(crate) postgres_parameters: ConnectionParameters,
     pub cluster: cluster::ClusterSettings,
     lua_shared: LuaSharedOptions,
-    /// A setting of PostgreSQL that is given without `database`. Kong would use PostgreSQL, and tidegate the embedded store.
-    unused_pg_setting: Option<&'static str>,
+    pub(crate) unused_postgres: Option<UnusedPostgres>,
     /// Probable mistakes in the file and the variables, each with its place.
     source_warnings: Vec<String>,
     /// All settings as JSON with secrets masked, for the field `configuration` of `GET /`.
@@ -108,7 +108,7 @@ impl Settings {
             values: reader.values_with_effect(),
             without_effect: raw::without_effect(&raw).into_iter().map(str::to_owned).collect(),
             unknown: unknown(&raw),
-            unused_pg_setting: unused_pg_setting(&raw),
+            unused_postgres: UnusedPostgres::find(&raw, environment, &node.prefix),
             source_warnings: Vec::new(),
             file: raw.file,
             node,
@@ -143,30 +143,10 @@ impl Settings {
                 listeners.join(", ")
             )
         });
-        let unused_pg = self.unused_pg_setting.filter(|_| self.has_embedded_store()).map(|name| {
-            format!(
-                "{name} is set but database is not, so the embedded store is used: set database = postgres to use \
-                 PostgreSQL"
-            )
-        });
         let is_unverified = matches!(&self.database, database::Database::Postgres(pg) if pg.ssl_verify && !pg.ssl);
         let unverified = is_unverified.then(|| "pg_ssl_verify has no effect without pg_ssl = on".to_owned());
-        let of_node = [open, unused_pg, unverified, self.unreplicated_configuration()].into_iter().flatten();
+        let of_node = [open, unverified, self.unreplicated_configuration()].into_iter().flatten();
         self.source_warnings.iter().cloned().chain(of_node).chain(installed::warnings()).collect()
-    }
-
-    /// Fails if the settings of a Kong with PostgreSQL would create an empty embedded store.
-    pub(crate) fn require_chosen_store(&self) -> Result<(), String> {
-        let Some(name) = self.unused_pg_setting.filter(|_| !self.has_embedded_store()) else { return Ok(()) };
-        Err(format!(
-            "{name} is set but database is not: set database = postgres (KONG_DATABASE=postgres), which is Kong's \
-             default, or database = embedded for a new, empty store in the prefix"
-        ))
-    }
-
-    /// A prefix that cannot be read may have a store, and causes an error of its own.
-    fn has_embedded_store(&self) -> bool {
-        self.node.prefix.join(STORE_FILE).try_exists().unwrap_or(true)
     }
 
     /// Returns what the Lua states of this process share. The first call creates it from these settings.
@@ -205,12 +185,6 @@ fn unsupported(raw: &RawSettings) -> Option<String> {
     (raw.text("database") == Some("cassandra")).then(|| {
         "Cassandra as a datastore for Kong is not supported in versions 3.4 and above. Please use Postgres.".to_owned()
     })
-}
-
-fn unused_pg_setting(raw: &RawSettings) -> Option<&'static str> {
-    let mut names = table::PROPERTIES.iter().map(|property| property.name);
-    let given = names.find(|name| (name.starts_with("pg_") || *name == "database_url") && raw.text(name).is_some());
-    given.filter(|_| raw.text("database").is_none())
 }
 
 /// Returns the value of `Settings::unknown`.

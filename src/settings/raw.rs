@@ -42,7 +42,7 @@ pub struct SettingsSources<'a> {
 }
 
 /// The unparsed text of each setting that was given, and names that are not settings.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct RawSettings {
     texts: BTreeMap<&'static str, String>,
     /// Path of the configuration file, if one was read.
@@ -68,6 +68,12 @@ pub struct RawSettings {
 }
 
 impl RawSettings {
+    pub(super) fn with_text(&self, name: &'static str, text: &str) -> Self {
+        let mut changed = self.clone();
+        changed.texts.insert(name, text.to_owned());
+        changed
+    }
+
     /// Reads all sources. Also returns the mistakes that prevent a start.
     pub fn collect(sources: &SettingsSources<'_>) -> (Self, Vec<String>) {
         let mut raw = Self::default();

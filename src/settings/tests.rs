@@ -225,7 +225,7 @@ fn open_admin_api_without_a_token_is_warned_about() {
 
 #[test]
 fn settings_of_postgres_without_database_choose_no_store() {
-    assert!(load("pg_host = db").require_chosen_store().is_err());
+    assert_eq!(load("database_url = postgres://a@db/c").unused_postgres.unwrap().settings.host, "db");
     assert_eq!(load("pg_host = db\ndatabase = postgres").warnings().len(), 0);
     assert_eq!(load("pg_host = db\ndatabase = embedded").warnings().len(), 0);
 }

@@ -60,6 +60,10 @@ declare! {
         way_out: "Check what is missing, and delete the copy. If `counts` was only unreadable, you can stop the node \
                   and rename the copy back, which discards the counts since its start that no peer has",
     }
+    DATABASE_NOT_CHOSEN = "database_not_chosen" {
+        meaning: "The node has settings of PostgreSQL, but no setting `database`, so it uses the embedded store",
+        way_out: "Set `database` to `postgres` or to `embedded`",
+    }
     DATABASE_UNREACHABLE = "database_unreachable" {
         meaning: "The last access of the node to its database has failed. It serves the configuration that it has",
         way_out: "Remove the cause that the log names",
@@ -67,7 +71,8 @@ declare! {
     KONG_CHANGED = "kong_changed" {
         meaning: "Kong's tables have changes that no import has brought. A key that was revoked in Kong may still be \
                   valid here",
-        way_out: "List the changes with `tidegate migrations import-kong --dry-run`, and import them",
+        way_out: "List the changes with `tidegate migrations import-kong --dry-run`, and import them \
+                  with `tidegate migrations deploy`",
     }
     KONG_NOT_IMPORTED = "kong_not_imported" {
         meaning: "The node has no configuration, and its database has the tables of a Kong. All requests get 404",

@@ -38,9 +38,11 @@ use crate::node::members::LastingMembers;
 use crate::node::outbound::NodeOutbound;
 use crate::node::plugin_tools::LedgerEntityWriter;
 use crate::node::process::identity::hostname;
+use crate::node::resumption::Resumption;
 use crate::node::rollouts::candidate::Candidates;
 use crate::node::seed_watch::SeedWatch;
 use crate::node::start::running::Node;
+use crate::node::start::store_choice;
 use crate::node::stores::{self, OpenedStore};
 use crate::node::strict::StrictLimits;
 use crate::node::tasks::follow::StoreFollower;
@@ -49,7 +51,7 @@ use crate::node::tasks::publisher::Publisher;
 use crate::node::tasks::purge_map::PurgeMap;
 use crate::node::tasks::sessions::SessionMap;
 use crate::node::tasks::{
-    cache_purges, failing_files, resumption, retire, session_tickets, snapshot_writer, sweep, undone_changes,
+    cache_purges, failing_files, retire, session_tickets, snapshot_writer, sweep, undone_changes,
 };
 use crate::node::telemetry::Telemetry;
 use crate::node::{cluster, erasures, limits, lua, peer_plugins, plugin_tools, rollouts};
@@ -74,6 +76,8 @@ impl Node {
         let listener_resources = process.listener_resources.clone();
         let opened = stores::open(&settings, &plugins).await?;
         let ledger = opened.ledger.clone();
+        store_choice::check(&settings, &ledger).await?;
+        let has_moved = !opened.loaded && opened.local.as_ref().is_some_and(|local| local.load_foreign().is_some());
         let live = Arc::new(LiveSnapshot::default());
         let traffic = Arc::new(Traffic::default());
         let draining = CancellationToken::new();
@@ -112,7 +116,7 @@ impl Node {
         let departed = members.as_ref().map(|members| members.departed.clone()).unwrap_or_default();
         let strict = StrictLimits::start(&settings, &ledger, &counters, &cluster, rights, &supervisor);
         let counts = LastingCounts::start(count_file, loaded, &settings.node, &ledger, &cluster, &live, &supervisor);
-        let strict = strict.with_reclaim(&counts, &live);
+        let strict = strict.with_reclaim(&counts, &live, has_moved);
         let places = PlaceExchange::start(&counters, &live, &cluster, &mut handlers, &supervisor);
         if let (Some(identity), Some(certificates)) = (identity, listener_resources.proxy_certificates()) {
             supervisor.spawn(
@@ -240,9 +244,15 @@ impl Node {
             settings,
         };
         node.start_tasks(opened, admitted, response_cache);
+        node.resumption().start(&node.settings, &mut handlers, &node.supervisor);
         node.add_handlers(&mut handlers);
         node.calls.open(handlers);
         Ok(node)
+    }
+
+    fn resumption(&self) -> Resumption {
+        let Self { ledger, cluster, live, counts, .. } = self;
+        Resumption { ledger: ledger.clone(), cluster: cluster.clone(), live: live.clone(), counts: counts.clone() }
     }
 
     fn add_handlers(&self, handlers: &mut Handlers) {
@@ -289,10 +299,6 @@ impl Node {
             let state = (ledger.clone(), cluster.clone());
             supervisor.spawn("unused origins", state, |(ledger, cluster)| Box::pin(retire::run(ledger, &**cluster)));
         }
-        let state = (ledger.clone(), cluster.clone(), opened.poll_interval.is_some());
-        supervisor.spawn("resumption", state, |(ledger, cluster, has_database)| {
-            Box::pin(resumption::run(ledger, &**cluster, *has_database))
-        });
         let state = (ledger.clone(), cache);
         supervisor.spawn("cache purges", state, |(ledger, cache)| Box::pin(cache_purges::run(ledger, cache)));
         if let Some(alone) = CountingAlone::of(&self.settings) {

@@ -8,6 +8,7 @@ mod assembly;
 mod life;
 mod release;
 mod running;
+mod store_choice;
 
 use tidegate_core::listen::access_log::LogTarget;
 use tidegate_core::listen::socket_budget::SOCKETS;

@@ -44,6 +44,8 @@ pub(crate) struct StrictLimits {
     context: Arc<StrictContext>,
     first_search: FirstSearch,
     reclaimer: Option<Arc<NodeReclaimer>>,
+    /// Whether the disk was last used with another database.
+    has_moved: bool,
 }
 
 /// The rights of this node in the running cluster layer, and the channel by which they get their configuration.
@@ -90,11 +92,12 @@ impl StrictLimits {
         let first_search = FirstSearch::default();
         let claimant = Claimant::new(context.clone(), first_search.clone());
         supervisor.spawn("strict deposits", claimant, |claimant| Box::pin(claimant.run()));
-        Self { context, first_search, reclaimer: None }
+        Self { context, first_search, reclaimer: None, has_moved: false }
     }
 
-    /// Lets the Admin API reclaim rights.
-    pub(super) fn with_reclaim(mut self, counts: &LastingCounts, live: &LiveSnapshot) -> Self {
+    /// Lets the Admin API reclaim rights, and this node if it `has_moved` to another database.
+    pub(super) fn with_reclaim(mut self, counts: &LastingCounts, live: &LiveSnapshot, has_moved: bool) -> Self {
+        self.has_moved = has_moved;
         let reclaimer = NodeReclaimer { context: self.context.clone(), counts: counts.clone() };
         let reclaimer = self.reclaimer.insert(Arc::new(reclaimer));
         let _ = live.reclaimer.set(Arc::<NodeReclaimer>::downgrade(reclaimer));
@@ -113,6 +116,20 @@ impl StrictLimits {
             peers::exchange(context);
             let whole = context.until(CLAIM_WAIT, |rights, now| rights.has_all_shares(now).then_some(()));
             self.first_search.has_ended.run_until_cancelled(whole).await;
+            self.reclaim_after_move().await;
+        }
+    }
+
+    /// The only node of a cluster has left its rights in its previous database. Its own disk has all counts.
+    async fn reclaim_after_move(&self) {
+        let context = &self.context;
+        let is_alone = context.cluster.attendance().view.nodes.len() == 1;
+        let is_short = !context.rights.read(|rights, now| rights.has_all_shares(now));
+        if let Some(reclaimer) =
+            self.reclaimer.as_ref().filter(|_| self.has_moved && context.has_mesh && is_alone && is_short)
+            && let Err(error) = reclaimer.run().await
+        {
+            tracing::warn!("{error}");
         }
     }
 

@@ -7,7 +7,6 @@ pub(super) mod key_uses;
 mod lost_purges;
 pub(super) mod publisher;
 pub(super) mod purge_map;
-pub(super) mod resumption;
 pub(super) mod retire;
 pub(super) mod session_tickets;
 pub(super) mod sessions;

@@ -8,6 +8,7 @@ mod error_log;
 mod feed_layer;
 mod kong_line;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,8 +17,9 @@ use tidegate_base::lock::Lock;
 use tidegate_core::plugin::tools::log_feed::LogFeed;
 use tokio::runtime::Handle;
 use tracing::level_filters::LevelFilter;
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
-use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry, reload};
 
@@ -78,7 +80,22 @@ pub fn install_for_command(verbosity: u8) {
     let lines =
         tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(false).event_format(KongLineFormat);
     // This fails only if another subscriber is already installed, which a command never does.
-    let _ = tracing_subscriber::registry().with(targets(level)).with(lines).try_init();
+    let _ = tracing_subscriber::registry().with(targets(level)).with(lines).with(WarningWatch).try_init();
+}
+
+/// Whether the command has logged a warning or an error.
+pub(crate) fn has_command_warned() -> bool {
+    HAS_WARNED.load(Ordering::Relaxed)
+}
+
+static HAS_WARNED: AtomicBool = AtomicBool::new(false);
+
+struct WarningWatch;
+
+impl<S: Subscriber> Layer<S> for WarningWatch {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        HAS_WARNED.fetch_or(*event.metadata().level() <= Level::WARN, Ordering::Relaxed);
+    }
 }
 
 impl Telemetry {

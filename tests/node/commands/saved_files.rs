@@ -209,7 +209,7 @@ fn check_finds_the_files_with_which_start_fails() {
     }
     check(&files, "check -c a.conf", 1, "", "a.conf, line 1: unknown setting 'admin_tokn': did you mean 'admin_token'");
     check(&files, "check", 0, "there is no configuration file", "");
-    check(&Node::new([("pg_host", "db")]), "check", 1, "", "pg_host is set but database is not");
+    check(&Node::new([("pg_host", "db")]), "check --strict", 1, "", "pg_host is set but database is not");
 }
 
 #[test]

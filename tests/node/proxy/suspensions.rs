@@ -1,10 +1,14 @@
 //! A node that was suspended, and resumes.
 
+use std::io::{BufReader, Write};
+use std::net::TcpStream;
 use std::sync::atomic::Ordering::SeqCst;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::harness::backend::Backend;
+use crate::harness::backend::{Backend, read_head};
 use crate::harness::clock::HOUR;
 use crate::harness::fleet::Fleet;
 use crate::harness::fly_app::FlyApp;
@@ -19,27 +23,76 @@ fn status(node: &Node, path: &str) -> u16 {
     node.get(node.proxy, path).unwrap().status
 }
 
-#[test]
-fn a_node_whose_peers_gave_it_up_refuses_a_revoked_key_once_it_says_that_it_has_caught_up() {
-    let (fleet, backend) = (Fleet::start(2, |_| Vec::new()), Backend::responding_ok());
+/// Stops the second node for a time, in which a key is revoked and a quota is spent. Returns the statuses of the requests
+/// that wait for it in its socket.
+fn suspend(fleet: &Fleet, customer: &str, length: Duration) -> [u16; 2] {
+    let [revoked, spent] = ["revoked", "spent"].map(|fate| format!("{customer}-{fate}"));
+    for name in [&revoked, &spent] {
+        fleet.admin(0, "POST", "/consumers", json!({"username": name}));
+        let path = format!("/consumers/{name}/key-auth?wait=all&timeout_ms=60000");
+        assert_eq!(fleet.admin(0, "POST", &path, json!({"key": name})).status, 201);
+    }
+    let sleeper = &fleet.nodes[1];
+    assert_eq!(status(sleeper, &format!("/?apikey={revoked}")), 200);
+
+    let end = Instant::now() + length;
+    fleet.relay.cut(0, 1);
+    sleeper.signal(Signal::STOP);
+    assert_eq!(fleet.admin(0, "DELETE", &format!("/consumers/{revoked}"), Value::Null).status, 204);
+    fleet.until("the quota is not spent", |fleet| status(&fleet.nodes[0], &format!("/?apikey={spent}")) == 429);
+    thread::sleep(end.saturating_duration_since(Instant::now()));
+
+    let clients = [revoked, spent].map(|key| {
+        let mut client = TcpStream::connect(sleeper.proxy).unwrap();
+        write!(client, "GET /?apikey={key} HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
+        BufReader::new(client)
+    });
+    fleet.relay.heal();
+    sleeper.signal(Signal::CONT);
+    clients.map(|mut client| read_head(&mut client).unwrap().text[9..12].parse().unwrap())
+}
+
+fn start_shop(settings: &[(String, String)], backend: &Backend) -> Fleet {
+    let mut fleet = Fleet::start(2, |_| settings.to_vec());
     for (path, entity) in [
         ("/services", json!({"name": "s", "url": backend.url()})),
         ("/services/s/routes", json!({"paths": ["/"]})),
         ("/plugins", json!({"name": "key-auth"})),
-        ("/consumers", json!({"username": "ann"})),
-        ("/consumers/ann/key-auth", json!({"key": "k"})),
+        ("/plugins", json!({"name": "rate-limiting", "config": {"year": 10, "policy": "cluster"}})),
     ] {
         assert_eq!(fleet.admin(0, "POST", &format!("{path}?wait=all&timeout_ms=60000"), entity).status, 201);
     }
-    let sleeper = &fleet.nodes[1];
-    assert_eq!(status(sleeper, "/?apikey=k"), 200);
-    sleeper.signal(Signal::STOP);
-    fleet.until_within(WAIT_MAX, "the node is not given up", |fleet| fleet.member_state(0, 1) == "dead");
-    assert_eq!(fleet.admin(0, "DELETE", "/consumers/ann", Value::Null).status, 204);
-    sleeper.signal(Signal::CONT);
-    sleeper.wait_for_log("the node was suspended");
-    println!("{}", sleeper.wait_for_log(CAUGHT_UP).lines().find(|line| line.contains(CAUGHT_UP)).unwrap());
-    assert_eq!(status(sleeper, "/?apikey=k"), 401);
+    fleet.nodes[1].restart_with("cluster_join_timeout", "60");
+    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+    fleet
+}
+
+#[test]
+fn the_first_requests_after_a_suspension_meet_what_was_revoked_and_counted_meanwhile() {
+    let (backend, database) = (Backend::responding_ok(), Server::shared().create_database());
+    thread::scope(|scope| {
+        for settings in [Vec::new(), settings_of(&database)] {
+            let fleet = start_shop(&settings, &backend);
+            scope.spawn(move || {
+                // Connections outlast only the first.
+                for seconds in [4, 9] {
+                    assert_eq!(suspend(&fleet, &format!("s{seconds}"), Duration::from_secs(seconds)), [401, 429]);
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn a_node_that_resumes_alone_serves_after_a_bounded_wait() {
+    let backend = Backend::responding_ok();
+    let mut fleet = start_shop(&[], &backend);
+    fleet.nodes[1].restart_with("cluster_join_timeout", "1");
+    fleet.until("the nodes do not form one cluster", |fleet| fleet.is_converged(2));
+    fleet.nodes[0].kill();
+    fleet.clock.set_offset(HOUR);
+    assert_eq!(status(&fleet.nodes[1], "/"), 401);
+    fleet.nodes[1].wait_for_log("the node has not caught up");
 }
 
 /// Only the wall clock of a Machine that Fly.io has suspended shows it.

@@ -22,6 +22,7 @@ mod starting;
 mod statements;
 mod strict;
 mod strict_automatic;
+mod strict_moves;
 mod strict_operations;
 mod strict_survival;
 pub mod usage;

@@ -7,6 +7,7 @@ mod declared;
 mod free_texts;
 mod gateway;
 mod hashed_keys;
+mod references;
 
 use std::net::SocketAddr;
 
