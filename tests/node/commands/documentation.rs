@@ -1,7 +1,8 @@
-//! The commands in README.md and docs/ must work.
+//! The commands in README.md and docs/ must work, and so must those of the last release.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::ffi::OsString;
+use std::os::unix::fs::symlink;
 use std::process::Command;
 use std::time::Duration;
 
@@ -40,7 +41,7 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
 
 /// Pages whose commands are not executed. Those of `acme.md` would order certificates from a real authority, and those of
 /// `mtls.md` need the files of OpenSSL. `tests/node/plugins` tests both.
-const PAGES_NOT_EXECUTED: &[&str] = &["docs/access/acme.md", "docs/access/mtls.md"];
+const PAGES_NOT_EXECUTED: &[&str] = &["acme.md", "mtls.md"];
 
 /// Parts of commands, and their replacements.
 const REPLACEMENTS: &[(&str, &str)] = &[
@@ -54,6 +55,11 @@ const REPLACEMENTS: &[(&str, &str)] = &[
 /// Ports of the demo on a machine where all of them are free: proxy and Admin API of each region.
 const DEMO_PORTS: [u16; 6] = [8000, 8001, 8010, 8011, 8020, 8021];
 
+/// The folder with the program, in the working directory of the commands.
+const PROGRAMS: &str = "bin";
+/// The beginning of the line in which curl states its status.
+const STATUS_MARK: &str = "curl-status=";
+
 /// The node on which the commands of one page are executed, in order.
 struct PageRun {
     node: Node,
@@ -65,13 +71,12 @@ struct PageRun {
 }
 
 impl PageRun {
-    fn start(page: &str) -> Self {
-        let mut settings = match page {
-            "docs/operate/backup.md"
-            | "docs/operate/postgres.md"
-            | "docs/operate/upgrade.md"
-            | "docs/start/from-kong.md" => settings_of(&Server::shared().create_database()),
-            "docs/operate/cluster.md" => vec![
+    fn start(page: &str, program: OsString) -> Self {
+        let mut settings = match file_name(page) {
+            "backup.md" | "postgres.md" | "upgrade.md" | "from-kong.md" => {
+                settings_of(&Server::shared().create_empty_database())
+            }
+            "cluster.md" => vec![
                 ("cluster_secret".to_owned(), "secret of the documentation".to_owned()),
                 ("cluster_listen".to_owned(), free_address().to_string()),
             ],
@@ -81,22 +86,30 @@ impl PageRun {
         settings.push(("dns_resolver".to_owned(), free_address().to_string()));
         let folder = tempfile::tempdir().unwrap();
         // Makes curl fail on status 400 and above.
-        std::fs::write(folder.path().join(".curlrc"), "fail-with-body\n").unwrap();
-        Self { node: Node::started(settings), backend: Backend::responding_ok(), demo: None, folder }
+        let options = format!("fail-with-body\nwrite-out = \"%{{stderr}}\\n{STATUS_MARK}%{{http_code}}\\n\"\n");
+        std::fs::write(folder.path().join(".curlrc"), options).unwrap();
+        std::fs::create_dir(folder.path().join(PROGRAMS)).unwrap();
+        symlink(std::path::absolute(&program).unwrap(), folder.path().join(PROGRAMS).join("tidegate")).unwrap();
+
+        let mut node = Node::new(settings);
+        node.program = Some(program);
+        assert!(node.command("migrations bootstrap").output().unwrap().status.success());
+        Self { node: node.into_ready(), backend: Backend::responding_ok(), demo: None, folder }
     }
 
     /// Executes a command. It must succeed, unless its comment contains HTTP statuses: these must then occur in the
-    /// output, in the same order.
-    fn execute(&mut self, command: &str) {
+    /// output, in the same order. Returns the exit status, and the HTTP statuses that curl got.
+    fn execute(&mut self, command: &str) -> Vec<String> {
         if command == "tidegate start" {
             self.node.kill();
             self.node.start();
             self.node.wait_ready(Duration::from_secs(60));
-            return;
+            return Vec::new();
         }
         if let Some((name, value)) = command.strip_prefix("export TIDEGATE_").and_then(|rest| rest.split_once('=')) {
             let value = value.trim_matches('"').replace("$PWD", &self.folder.path().to_string_lossy());
-            return self.node.change_setting(name, &value);
+            self.node.change_setting(name, &value);
+            return Vec::new();
         }
         let expected = expected_statuses(command);
         let localized = self.localized(command);
@@ -110,6 +123,9 @@ impl PageRun {
         let all_occur = expected.iter().all(|expected| statuses.any(|status| status == *expected));
         let succeeded = output.status.success() || !expected.is_empty();
         assert!(succeeded && all_occur, "{command}: {}\n{text}", output.status);
+
+        let of_curl = text.lines().filter(|line| line.starts_with(STATUS_MARK)).map(str::to_owned);
+        of_curl.chain([output.status.to_string()]).collect()
     }
 
     /// Replaces documented addresses by those of this test.
@@ -133,8 +149,7 @@ impl PageRun {
 
     /// Returns a shell with the settings of the node, and with the program `tidegate` in its search path.
     fn shell(&self, command: &str) -> Command {
-        let program = program();
-        let programs = Path::new(&program).parent().unwrap().display();
+        let programs = self.folder.path().join(PROGRAMS).display().to_string();
         let node = self.node.command("");
         let variables = node.get_envs().filter_map(|(name, value)| Some((name, value?)));
         let mut shell = Command::new("sh");
@@ -144,10 +159,15 @@ impl PageRun {
     }
 }
 
+/// Pages have moved between releases.
+fn file_name(page: &str) -> &str {
+    page.rsplit('/').next().unwrap()
+}
+
 #[test]
 fn documented_commands_work() {
     let mut unused: BTreeSet<&str> = NOT_EXECUTED.iter().map(|(beginning, _)| *beginning).collect();
-    for page in pages().into_iter().filter(|page| !PAGES_NOT_EXECUTED.contains(&page.as_str())) {
+    for page in pages().into_iter().filter(|page| !PAGES_NOT_EXECUTED.contains(&file_name(page))) {
         let mut run = None;
         for command in commands(&page) {
             match NOT_EXECUTED.iter().find(|(beginning, _)| command.starts_with(beginning)) {
@@ -156,10 +176,62 @@ fn documented_commands_work() {
                 }
                 None => {
                     println!("{page}: {command}");
-                    run.get_or_insert_with(|| PageRun::start(&page)).execute(&command);
+                    run.get_or_insert_with(|| PageRun::start(&page, program())).execute(&command);
                 }
             }
         }
     }
     assert!(unused.is_empty(), "no page contains these commands any more: {unused:?}");
+}
+
+mod upgrade {
+    use super::*;
+    use crate::harness::manual::{commands_in, read, root};
+    use crate::harness::process::released_program;
+
+    /// Commands of earlier manuals that are not executed, besides `NOT_EXECUTED`.
+    const TEST_SCRIPT: &str = "./tests/run.sh";
+
+    fn git(arguments: &[&str]) -> String {
+        let output = Command::new("git").args(arguments).current_dir(root()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// `RELEASED_COMMIT` selects an earlier release, whose program `RELEASED_PROGRAM` must then be.
+    #[test]
+    #[ignore = "needs the program of the previous release"]
+    fn the_examples_of_the_last_release_get_the_same_statuses() {
+        let commit =
+            std::env::var("RELEASED_COMMIT").unwrap_or_else(|_| read("tests/releases/latest").trim().to_owned());
+        let help = Command::new(released_program()).args(["check", "--help"]).output().unwrap();
+        let has_offline = String::from_utf8_lossy(&help.stdout).contains("--offline");
+        let is_executed = |command: &String| {
+            let mut beginnings = NOT_EXECUTED.iter().map(|(beginning, _)| *beginning).chain([TEST_SCRIPT]);
+            !beginnings.any(|beginning| command.starts_with(beginning))
+        };
+
+        let mut compared = 0;
+        let files = git(&["ls-tree", "-r", "--name-only", &commit, "docs", "README.md"]);
+        for page in files.lines().filter(|page| page.ends_with(".md") && !PAGES_NOT_EXECUTED.contains(&file_name(page)))
+        {
+            let mut commands = commands_in(page, &git(&["show", &format!("{commit}:{page}")]));
+            commands.retain(is_executed);
+            if !has_offline {
+                commands.iter_mut().for_each(|command| *command = command.replace("check --offline", "check"));
+            }
+            let [old, new] = [released_program(), program()].map(|program| {
+                let mut run = None;
+                let execute =
+                    |command| run.get_or_insert_with(|| PageRun::start(page, program.clone())).execute(command);
+                commands.iter().map(String::as_str).map(execute).collect::<Vec<_>>()
+            });
+            for ((command, old), new) in commands.iter().zip(old).zip(new) {
+                assert_eq!(new, old, "{page}: {command}");
+                compared += 1;
+            }
+        }
+        println!("{compared} commands of {commit} have the same statuses");
+        assert!(compared > 100, "the manual of {commit} was not found");
+    }
 }

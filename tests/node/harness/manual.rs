@@ -46,7 +46,11 @@ pub fn pages() -> Vec<String> {
 /// and Lua code that begins with the name of its file one that writes it. Output (`text`), other code, YAML and parts of
 /// fly.toml (`toml`, which `tests/fly` deploys) are left out.
 pub fn commands(page: &str) -> Vec<String> {
-    let text = read(page);
+    commands_in(page, &read(page))
+}
+
+/// As `commands`, for the text that a page has had in another commit.
+pub fn commands_in(page: &str, text: &str) -> Vec<String> {
     let mut found = Vec::new();
     for block in text.split("```").skip(1).step_by(2) {
         let mut lines: Vec<&str> = block.lines().map(str::trim).collect();
