@@ -127,6 +127,8 @@ impl CompiledPlugin {
 pub(crate) struct CompiledCredential {
     pub(crate) id: Uuid,
     pub(crate) data: CredentialData,
+    /// Whether its key may come from a vault, so that no write has checked that it is unique.
+    pub(crate) has_references: bool,
 }
 
 /// Compiles a route.
@@ -233,7 +235,10 @@ pub(crate) fn credential(
     read: fn(&Entity) -> Result<CredentialData, Box<str>>,
 ) -> CompileOutput<Box<CompiledCredential>> {
     match secrets::read_credential(entity, &tools.secrets, read) {
-        Ok(data) => (Some(Box::new(CompiledCredential { id: entity.id(), data })), None),
+        Ok(data) => {
+            let has_references = secrets::has_references(entity);
+            (Some(Box::new(CompiledCredential { id: entity.id(), data, has_references })), None)
+        }
         Err(reason) => (None, Some(reason)),
     }
 }

@@ -72,10 +72,13 @@ pub(crate) fn update_consumers(directory: &mut Directory, consumers: &CompiledKi
 
 /// Updates the credentials of one kind after a refresh: those that changed, and those of `changed_consumers`. A
 /// credential whose consumer does not exist is left out.
+///
+/// Of credentials with the same key, one from a vault wins, and else the greatest id. The others wait in `displaced`.
 pub(crate) fn update_credentials(
     directory: &mut Directory,
     credentials: &CompiledKind<Box<CompiledCredential>>,
     by_consumer: &mut ByConsumer,
+    displaced: &mut BTreeSet<Uuid>,
     changed_consumers: &BTreeSet<Uuid>,
 ) {
     by_consumer.update(credentials, |credential| credential.data.consumer, drop);
@@ -92,7 +95,8 @@ pub(crate) fn update_credentials(
             index.remove_if(&previous.data.lookup_key, |credential| credential.reference.id == item.id);
         }
     }
-    for compiled in changed.into_iter().filter_map(|id| credentials.get(id)) {
+    let waiting = std::mem::take(displaced);
+    for compiled in changed.into_iter().chain(waiting).filter_map(|id| credentials.get(id)) {
         pace::yield_point();
         let id = compiled.id;
         let data = &compiled.data;
@@ -104,6 +108,15 @@ pub(crate) fn update_credentials(
         let credential = Arc::new(Credential::new(id, Arc::clone(consumer), data));
         if data.is_referenced {
             directory.credentials_by_id.insert(id, Arc::clone(&credential));
+        }
+
+        let rival = index.get(&*data.lookup_key).filter(|it| it.reference.id != id);
+        if let Some(rival) = rival.and_then(|it| credentials.get(it.reference.id)) {
+            let yields = (compiled.has_references, id) < (rival.has_references, rival.id);
+            displaced.insert(if yields { id } else { rival.id });
+            if yields {
+                continue;
+            }
         }
         index.insert(Arc::clone(&data.lookup_key), credential);
     }

@@ -69,3 +69,32 @@ fn the_secret_authenticates_and_the_reference_does_not() {
     node.change_setting("declarative_config_string", &file(&credentials(missing), true).to_string());
     check(&node, "check", 0, "is valid", "admits nobody: key: cannot resolve");
 }
+
+#[test]
+fn another_credential_with_the_same_key_displaces_no_reference() {
+    let node = Node::started([("database", "embedded"), ("region", SECRET)]);
+    let post = |path: &str, body: Value| node.admin_ok("POST", &format!("{path}?wait=all"), &body);
+    post("/routes", json!({"paths": ["/"]}));
+    post("/plugins", json!({"name": "key-auth"}));
+    post("/plugins", json!({"name": "request-termination", "config": {"status_code": 200}}));
+    for (name, status) in [("ann", 201), ("bob", 202)] {
+        post("/consumers", json!({"username": name}));
+        post(
+            &format!("/consumers/{name}/plugins"),
+            json!({"name": "request-termination", "config": {"status_code": status}}),
+        );
+    }
+    let status = || send(node.proxy, "GET", "/", &[("apikey", SECRET)], "").status;
+    let delete = |key: &Value| {
+        node.admin_ok("DELETE", &format!("/key-auths/{}?wait=all", key["id"].as_str().unwrap()), &Value::Null)
+    };
+
+    let of_ann = post("/consumers/ann/key-auth", json!({"key": REFERENCE}));
+    let of_bob = post("/consumers/bob/key-auth", json!({"key": SECRET}));
+    assert_eq!(status(), 201);
+    delete(&of_bob);
+    assert_eq!(status(), 201);
+    post("/consumers/bob/key-auth", json!({"key": SECRET}));
+    delete(&of_ann);
+    assert_eq!(status(), 202);
+}

@@ -36,6 +36,7 @@ use tidegate_entity::kinds::vault::Vault;
 use tidegate_lua::custom::configs::CustomInstances;
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
+use uuid::Uuid;
 
 use crate::certificates::{self, CompiledAuthority, CompiledSni};
 use crate::client_authentication::ClientAuthentication;
@@ -61,8 +62,8 @@ pub struct SnapshotBuilder {
     routes: CompiledKind<CompiledRoute>,
     services: CompiledKind<CompiledService>,
     consumers: CompiledKind<Arc<Principal>>,
-    /// The credentials of each kind, also by consumer.
-    credentials: Vec<(CompiledKind<Box<CompiledCredential>>, ByConsumer)>,
+    /// The credentials of each kind, also by consumer, and those whose key another one has.
+    credentials: Vec<(CompiledKind<Box<CompiledCredential>>, ByConsumer, BTreeSet<Uuid>)>,
     plugins: CompiledKind<CompiledPlugin>,
     group_links: GroupLinks,
     upstreams: CompiledKind<CompiledUpstream>,
@@ -125,7 +126,7 @@ impl SnapshotBuilder {
         let credentials = bundled::PLUGINS.iter().filter_map(|plugin| plugin.credentials).map(|credential| {
             let compile =
                 move |entity: &_, _: Option<&_>, tools: &_| compile::credential(entity, tools, credential.read);
-            (CompiledKind::new(credential.kind, compile), ByConsumer::default())
+            (CompiledKind::new(credential.kind, compile), ByConsumer::default(), BTreeSet::new())
         });
         let tickets = bundled::TICKETS.iter().map(|ticket| {
             CompiledKind::new(ticket.kind, move |entity, _, tools| {
@@ -209,7 +210,7 @@ impl SnapshotBuilder {
             &mut self.names,
             &mut self.authorities,
         ];
-        let credentials = self.credentials.iter_mut().map(|(kind, _)| kind as &mut dyn AnyCompiledKind);
+        let credentials = self.credentials.iter_mut().map(|(kind, ..)| kind as &mut dyn AnyCompiledKind);
         let tickets = self.tickets.iter_mut().map(|kind| kind as &mut dyn AnyCompiledKind);
         kinds.into_iter().chain(credentials).chain(tickets)
     }
@@ -288,18 +289,18 @@ impl SnapshotBuilder {
             self.tools.secrets = Arc::new(self.tools.secrets.with_vaults(vaults));
             self.plugins.invalidate(secrets::has_references);
             self.certificates.invalidate(secrets::has_references);
-            self.credentials.iter_mut().for_each(|(kind, _)| kind.invalidate(secrets::has_references));
+            self.credentials.iter_mut().for_each(|(kind, ..)| kind.invalidate(secrets::has_references));
             self.tickets.iter_mut().for_each(|kind| kind.invalidate(secrets::has_references));
         }
     }
 
     /// Updates the directory with the entities that changed.
     fn update_directory(&mut self) {
-        if self.consumers.changed() || self.credentials.iter().any(|(kind, _)| kind.changed()) {
+        if self.consumers.changed() || self.credentials.iter().any(|(kind, ..)| kind.changed()) {
             let directory = Arc::make_mut(&mut self.directory);
             let changed_consumers = directory_links::update_consumers(directory, &self.consumers);
-            for (credentials, by_consumer) in &mut self.credentials {
-                directory_links::update_credentials(directory, credentials, by_consumer, &changed_consumers);
+            for (credentials, by_consumer, displaced) in &mut self.credentials {
+                directory_links::update_credentials(directory, credentials, by_consumer, displaced, &changed_consumers);
             }
         }
         if self.group_links.changed() {
