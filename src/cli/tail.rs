@@ -87,7 +87,9 @@ async fn is_unknown(admin: &NodeClient, filter: &str, value: &str) -> Result<boo
     Ok(match filter {
         // A token with a scope sees neither the nodes nor all consumers that call its routes.
         "consumer" | "region" if admin.get("/cluster", &[]).await?.status == StatusCode::FORBIDDEN => false,
-        "route" | "service" | "consumer" => {
+        // Unlike a path, this takes each name that the filter takes.
+        "consumer" => admin.get("/usage", &[("consumer", value)]).await?.status == StatusCode::NOT_FOUND,
+        "route" | "service" => {
             let path = format!("/{filter}s/{}", utf8_percent_encode(value, NON_ALPHANUMERIC));
             admin.get(&path, &[]).await?.status == StatusCode::NOT_FOUND
         }

@@ -142,6 +142,10 @@ fn tail_warns_of_an_unknown_route_and_ends_with_its_reader_or_its_node() {
     assert_eq!(document(&node, "explain --json http://a.test/ -H a:1")["route"], Value::Null);
     assert_eq!(document(&node, "top --json --window 60")["window_s"], 60);
     check(&node, "top --route ordres", 1, "", "there is no route 'ordres'");
+    check(&node, "tail --failures --consumer 1042", 0, "", "there is no consumer '1042'");
+    assert_eq!(node.admin("POST", "/consumers", &json!({"custom_id": "1042"})).unwrap().status, 201);
+    let known = node.command("tail --failures --consumer 1042").output().unwrap();
+    assert!(!String::from_utf8_lossy(&known.stderr).contains("there is no consumer"), "{known:?}");
     node.kill();
     node.wait_for("tail does not end", START_LIMIT, |_| misspelt.try_wait().unwrap().is_some());
     let last = errors.next().unwrap();

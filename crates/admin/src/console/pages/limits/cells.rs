@@ -13,6 +13,7 @@ use crate::answers::shared::EntityId;
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
+use crate::customer_name;
 use crate::entities::address::EntityAddress;
 
 pub(super) const PATH: &str = "/console/limits";
@@ -37,6 +38,10 @@ pub(super) fn client(visit: &Visit, limit_by: &str, identifier: &str) -> Markup 
 
 /// Whether an entity has this id or name.
 pub(super) fn exists(visit: &Visit, kind: Kind, key: &str) -> bool {
+    if kind == Kind::CONSUMERS {
+        let found = visit.handles().ledger.read(|catalog| customer_name::find(&Draft::new(catalog, unix_s()), key));
+        return !matches!(found, Ok(None));
+    }
     let Ok(address) = EntityAddress::parse(kind, key) else { return false };
     visit.handles().ledger.read(|catalog| address.find(kind, &Draft::new(catalog, unix_s())).is_some())
 }
