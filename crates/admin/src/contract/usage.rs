@@ -84,7 +84,7 @@ pub(crate) const ERASE: PathOperations = &[ApiOperation::own(
 
 /// All arguments. The first is not for paths with a consumer, and the last is only for credits.
 const ARGUMENTS: &[JsonMember] = &[
-    optional("consumer", Text, "The id or name of the client's consumer."),
+    optional("consumer", Text, "The id, username or `custom_id` of the client's consumer."),
     optional("credential", Uuid, "The id of the client's credential; by default, all credentials of the consumer."),
     optional("ip", Text, "The IP address of the client."),
     optional("header", List(&Text), "A header that the client sends, as `NAME:VALUE`; can be repeated."),

@@ -43,7 +43,9 @@ pub(super) fn of_changes(stage: &JudgedStage<'_>, changes: &[ShownChange]) -> Ve
 /// Returns a warning about each change that no number of requests lets pass.
 pub(super) fn warnings(evidence: &[ChangeEvidence]) -> impl Iterator<Item = String> {
     let reasons = evidence.iter().filter_map(ChangeEvidence::caution);
-    reasons.map(|reason| format!("{reason}; without 'accept' at its start, the rollout waits for a commit by hand"))
+    reasons.map(|reason| {
+        format!("{reason}; unless 'accept' covers this at its start, the rollout waits for a commit by hand")
+    })
 }
 
 pub(super) fn requests(tally: &ExchangeTally) -> ComparedRequests {
