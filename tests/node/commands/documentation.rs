@@ -73,7 +73,7 @@ struct PageRun {
 impl PageRun {
     fn start(page: &str, program: OsString) -> Self {
         let mut settings = match file_name(page) {
-            "backup.md" | "postgres.md" | "upgrade.md" | "from-kong.md" => {
+            "backup.md" | "postgres.md" | "upgrade.md" | "from-kong.md" | "operations.md" => {
                 settings_of(&Server::shared().create_empty_database())
             }
             "cluster.md" => vec![
@@ -218,7 +218,9 @@ mod upgrade {
             let mut commands = commands_in(page, &git(&["show", &format!("{commit}:{page}")]));
             commands.retain(is_executed);
             if !has_offline {
-                commands.iter_mut().for_each(|command| *command = command.replace("check --offline", "check"));
+                // The check of a page's settings then connects, and must reach the page's own database.
+                let offline = "env -u TIDEGATE_PG_HOST tidegate check --offline";
+                commands.iter_mut().for_each(|command| *command = command.replace(offline, "tidegate check"));
             }
             let [old, new] = [released_program(), program()].map(|program| {
                 let mut run = None;
