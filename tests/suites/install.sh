@@ -9,13 +9,14 @@ source tests/suites/paths.sh
 nextest_version=0.9.132
 deny_version=0.22.2
 keycloak_version=26.4.7
+mdbook_version=0.5.2
 go_version=1.26.8
 
 declare -A debian_packages=(
     [apache2]=apache2-bin [buildah]=buildah [c++]=g++ [ca-certificates]=ca-certificates [cc]='gcc libc6-dev'
     [chromium]=chromium [curl]=curl [debootstrap]=debootstrap [dig]=bind9-dnsutils [dnsmasq]=dnsmasq-base
     [dpkg-shlibdeps]=dpkg-dev [git]=git [gofmt]=golang-go [gunicorn]=gunicorn [h2load]=nghttp2-client [haproxy]=haproxy
-    [ip]=iproute2 [luacheck]=lua-check [make]=make [mvn]=maven [nginx]=nginx [npm]=npm [openssl]=openssl
+    [ip]=iproute2 [jq]=jq [luacheck]=lua-check [make]=make [mvn]=maven [nginx]=nginx [npm]=npm [openssl]=openssl
     [pebble]=pebble [pgbouncer]=pgbouncer [postgres]=postgresql [prometheus]=prometheus [python3]=python3
     [redis-server]=redis-server [shellcheck]=shellcheck [slapd]=slapd [systemd-analyze]=systemd [valgrind]=valgrind
     [varnishd]=varnish [venv]=python3-venv
@@ -25,6 +26,7 @@ declare -A debian_packages=(
 declare -A manifests=(
     [python-lints]=tests/lints/requirements.txt
     [python-clients]=tests/counterparts/requirements.txt
+    [python-manual]=tests/manual/requirements.txt
     [python-providers]=tests/counterparts/clients/ai/requirements.txt
     [python-servers]=bench/distance/requirements.txt
     [npm-lints]=tests/lints/package.json
@@ -181,6 +183,7 @@ install_tool() {
         keycloak) install_keycloak ;;
         nextest) install_cargo_tool cargo-nextest "$nextest_version" --no-default-features --features default-no-update ;;
         cargo-deny) install_cargo_tool cargo-deny "$deny_version" ;;
+        mdbook) install_cargo_tool mdbook "$mdbook_version" --no-default-features --features search ;;
     esac
 }
 
@@ -192,7 +195,7 @@ origin_of() {
         cargo | rustfmt | cargo-clippy) echo 'install Rust with the components rustfmt and clippy' ;;
         postgres) echo "Debian's package postgresql; or put initdb into PATH, or name its folder in PG_BIN" ;;
         python-* | npm-*) echo "the packages of ${manifests[$1]}, into the target folder" ;;
-        go | keycloak | nextest | cargo-deny) echo 'into the target folder' ;;
+        go | keycloak | nextest | cargo-deny | mdbook) echo 'into the target folder' ;;
         *) echo "Debian's package ${debian_packages[$1]}" ;;
     esac
 }

@@ -99,6 +99,8 @@ run_browser() { check node_tests "${tests_of[browser]}"; }
 
 run_privileged() { check node_tests "${tests_of[privileged]}" --run-ignored all; }
 
+run_recipes() { check "$python" -B tests/manual/examples.py "$debug"; }
+
 run_bench_unit() { check cargo test --locked --package tidegate-bench --package tidegate-features --tests; }
 
 # ---- At night -------------------------------------------------------------------------------------------------------

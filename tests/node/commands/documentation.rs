@@ -43,6 +43,9 @@ const NOT_EXECUTED: &[(&str, &str)] = &[
 /// `mtls.md` need the files of OpenSSL. `tests/node/plugins` tests both.
 const PAGES_NOT_EXECUTED: &[&str] = &["acme.md", "mtls.md"];
 
+/// The suite `recipes` runs the pages in these folders, and also checks their output.
+const FOLDERS_OF_RECIPES: &[&str] = &["docs/recipes/", "docs/concepts/"];
+
 /// Parts of commands, and their replacements.
 const REPLACEMENTS: &[(&str, &str)] = &[
     // Both commands write a file in Kong's declarative format.
@@ -164,10 +167,17 @@ fn file_name(page: &str) -> &str {
     page.rsplit('/').next().unwrap()
 }
 
+fn is_executed_here(page: &str) -> bool {
+    let has_other_test = FOLDERS_OF_RECIPES.iter().any(|folder| page.starts_with(folder));
+    page.ends_with(".md") && !has_other_test && !PAGES_NOT_EXECUTED.contains(&file_name(page))
+}
+
+/// `PAGE` selects the pages whose path contains its value.
 #[test]
 fn documented_commands_work() {
+    let selected = std::env::var("PAGE").unwrap_or_default();
     let mut unused: BTreeSet<&str> = NOT_EXECUTED.iter().map(|(beginning, _)| *beginning).collect();
-    for page in pages().into_iter().filter(|page| !PAGES_NOT_EXECUTED.contains(&file_name(page))) {
+    for page in pages().into_iter().filter(|page| is_executed_here(page) && page.contains(&selected)) {
         let mut run = None;
         for command in commands(&page) {
             match NOT_EXECUTED.iter().find(|(beginning, _)| command.starts_with(beginning)) {
@@ -181,7 +191,7 @@ fn documented_commands_work() {
             }
         }
     }
-    assert!(unused.is_empty(), "no page contains these commands any more: {unused:?}");
+    assert!(unused.is_empty() || !selected.is_empty(), "no page contains these commands any more: {unused:?}");
 }
 
 mod upgrade {
@@ -213,8 +223,7 @@ mod upgrade {
 
         let mut compared = 0;
         let files = git(&["ls-tree", "-r", "--name-only", &commit, "docs", "README.md"]);
-        for page in files.lines().filter(|page| page.ends_with(".md") && !PAGES_NOT_EXECUTED.contains(&file_name(page)))
-        {
+        for page in files.lines().filter(|page| is_executed_here(page)) {
             let mut commands = commands_in(page, &git(&["show", &format!("{commit}:{page}")]));
             commands.retain(is_executed);
             if !has_offline {

@@ -56,7 +56,10 @@ pub fn commands_in(page: &str, text: &str) -> Vec<String> {
         let mut lines: Vec<&str> = block.lines().map(str::trim).collect();
         match lines.remove(0) {
             "sh" => found.extend(lines.join("\n").replace("\\\n", " ").lines().map(str::to_owned)),
-            "console" => found.extend(lines.iter().filter_map(|line| line.strip_prefix("$ ")).map(str::to_owned)),
+            "console" => {
+                let joined = lines.join("\n").replace("\\\n", " ");
+                found.extend(joined.lines().filter_map(|line| line.strip_prefix("$ ")).map(str::to_owned));
+            }
             // The variable of the page's own database would hide the hosts in the file.
             "ini" => found.push(format!(
                 "env -u TIDEGATE_PG_HOST tidegate check --offline /dev/stdin <<'END'\n{}\nEND",
@@ -65,7 +68,7 @@ pub fn commands_in(page: &str, text: &str) -> Vec<String> {
             "lua" if lines[0].ends_with(".lua") => {
                 found.push(format!("cat >{} <<'END'\n{}\nEND", lines[0].trim_start_matches("-- "), lines.join("\n")));
             }
-            "lua" | "python" | "sql" | "toml" | "text" | "yaml" => {}
+            "http" | "json" | "lua" | "python" | "sql" | "toml" | "text" | "yaml" => {}
             other => panic!("{page}: code block with the language {other:?}, which this test does not support"),
         }
     }

@@ -1,0 +1,111 @@
+"""examples.py PROGRAM [PAGE...]: types the examples of the recipes and concepts into a shell, and checks their output.
+
+Each page gets a network of its own with the ports that it names: httpbin on port 3000, and an empty gateway unless the
+page starts one with `tidegate start &`. transcript.py says how a page is read.
+"""
+
+import os
+import re
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from launcher import WAIT_S, Process
+from transcript import Step, steps_of
+
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+APP_PORT = 3000
+# The argument with which this script runs one page in its namespaces.
+INSIDE = "--inside"
+# A page that shows status 429 begins with this many seconds left in the minute, so that its windows do not end.
+WINDOW_S = 20
+AWAIT_GATEWAY = (
+    "until (: </dev/tcp/127.0.0.1/8000 && : </dev/tcp/127.0.0.1/8001) 2>/dev/null; do kill -0 $! || exit; sleep 0.05; done"
+)
+STEP_END = re.compile(r"\nend of step, with status (\d+)\n")
+
+
+def starts_gateway(step: Step) -> bool:
+    return "tidegate start" in step.command and step.command.endswith("&")
+
+
+def script_of(steps: list[Step]) -> str:
+    lines = ["set -o pipefail"]
+    for step in steps:
+        command = f"{{ {step.command}\n}} >>gateway.log 2>&1\n{AWAIT_GATEWAY}" if starts_gateway(step) else step.command
+        lines += [command, r"printf '\nend of step, with status %s\n' $?"]
+    return "\n".join(lines)
+
+
+def run_steps(program: Path, steps: list[Step], folder: Path) -> str:
+    """Returns the output of all steps."""
+    (folder / "bin").mkdir()
+    (folder / "bin/tidegate").symlink_to(program)
+    (folder / ".curlrc").write_text("fail-with-body\nsilent\n")
+    (folder / "page.sh").write_text(script_of(steps))
+    variables = {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HOME": str(folder), "TZ": "UTC"}
+
+    subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+    app = Process([sys.executable, "-m", "httpbin.core", "--host", "0.0.0.0", "--port", APP_PORT], folder / "app.log")
+    app.wait_for_port(APP_PORT)
+    if any(re.search(r"\b429\b", line) for step in steps for line in step.shown):
+        left_s = 60 - time.time() % 60
+        time.sleep(left_s if left_s < WINDOW_S else 0)
+
+    with Process(["bash", "page.sh"], folder / "output", cwd=folder, env=variables) as shell:
+        shell.wait(2 * WAIT_S)
+    return (folder / "output").read_text(errors="replace")
+
+
+def check_inside(program: Path, page: Path) -> None:
+    """The end of this process ends all that the page has started."""
+    steps = steps_of(page.read_text())
+    if not any(map(starts_gateway, steps)):
+        steps.insert(0, Step("tidegate start &"))
+
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as folder:
+        parts = STEP_END.split(run_steps(program, steps, Path(folder)))
+        log = (Path(folder) / "gateway.log").read_text()
+    results = list(zip(parts[1::2], parts[::2], strict=False))
+    for step, (status, output) in zip(steps, results, strict=False):
+        if difference := step.difference(int(status), output):
+            sys.exit(f"$ {step.command}\n{output}\n{difference}")
+    if len(results) < len(steps):
+        sys.exit(f"$ {steps[len(results)].command}\n{parts[-1]}\nthe shell has ended; the gateway's log:\n{log}")
+
+
+def check(program: Path, page: Path) -> bool:
+    as_user = ["--map-root-user"] if os.geteuid() != 0 else []
+    namespaces = ["unshare", *as_user, "--net", "--pid", "--kill-child", "--mount-proc"]
+    command = [*namespaces, sys.executable, "-B", __file__, INSIDE, str(program), str(page)]
+    run = subprocess.run(command, capture_output=True, text=True, check=False)
+    print(f"FAILED {page}\n{run.stderr}" if run.returncode != 0 else f"ok     {page}", flush=True)
+    return run.returncode == 0
+
+
+def all_pages() -> list[Path]:
+    recipes = sorted(DOCS.glob("recipes/*.md"))
+    for recipe in recipes:
+        assert any(step.shown for step in steps_of(recipe.read_text())), f"{recipe} shows no output"
+    assert recipes, "no recipe was found"
+    return recipes + [page for page in sorted(DOCS.glob("concepts/*.md")) if steps_of(page.read_text())]
+
+
+def main(arguments: list[str]) -> None:
+    if arguments[0] == INSIDE:
+        check_inside(Path(arguments[1]), Path(arguments[2]))
+        return
+
+    program = Path(arguments[0]).resolve()
+    pages = [Path(page) for page in arguments[1:]] or all_pages()
+    with ThreadPoolExecutor(4) as pool:
+        passed = list(pool.map(lambda page: check(program, page), pages))
+    if not all(passed):
+        sys.exit(f"{passed.count(False)} of {len(pages)} pages failed")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:])
