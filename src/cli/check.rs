@@ -50,7 +50,7 @@ pub(crate) fn run(
     database::warn_of_unused_settings(&settings);
     checked?;
     if is_strict && telemetry::has_command_warned() {
-        return Err("--strict allows no warning: mend the causes above".into());
+        return Err("--strict allows no warning: fix the causes above".into());
     }
     print(&match settings.file {
         Some(file) => format!("configuration at {} is valid\n", file.display()),

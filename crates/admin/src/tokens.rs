@@ -30,7 +30,7 @@ const TOKENS: Kind = Kind::ADMIN_TOKENS;
 const INPUT: [&str; 4] = ["name", "role", "ttl", "scope"];
 
 /// What every answer about tokens says on a node that requires none.
-pub(crate) const UNPROTECTED: &str = "this node has no admin_token, so a request without a token has all rights: \
+pub(crate) const UNPROTECTED: &str = "this node has no admin_token, so a request without a token has all permissions: \
     set admin_token on every node";
 
 /// `/admin_tokens`. `is_open`: whether the node requires no token.

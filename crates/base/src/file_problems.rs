@@ -65,7 +65,7 @@ fn way_out(fault: WriteFault, if_denied: Option<&str>) -> &str {
     match kind {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space",
         io::ErrorKind::ReadOnlyFilesystem => "make the volume writable",
-        io::ErrorKind::PermissionDenied => if_denied.unwrap_or("check the owner and the access rights of the prefix"),
+        io::ErrorKind::PermissionDenied => if_denied.unwrap_or("check the owner and the permissions of the prefix"),
         _ => "check the files and the volume",
     }
 }

@@ -47,7 +47,7 @@ impl DiskProblem {
     const ROLLOUTS: Self = Self { code: ROLLOUTS_UNSAVED, risk: "a restart may lose the abort of a rollout" };
     const SESSIONS: Self = Self { code: SESSIONS_DISK, risk: "a restart may lose sessions and logouts" };
     const STRICT: Self =
-        Self { code: STRICT_DISK, risk: "strict limits may refuse requests, and a crash loses their rights" };
+        Self { code: STRICT_DISK, risk: "strict limits may refuse requests, and a crash loses their permits" };
     pub(crate) const USAGE: Self = Self { code: USAGE_DISK, risk: "reports of usage may be incomplete" };
 }
 
@@ -166,9 +166,9 @@ pub static NODE_FILES: &[NodeFile] = &[
     },
     NodeFile {
         name: "leases",
-        contents: "The rights of strict limits that the node may spend in windows of an hour and longer",
+        contents: "The permits of strict limits that the node may spend in windows of an hour and longer",
         has_secrets: false,
-        loss: "After a crash, the rights of the node in the current windows are lost",
+        loss: "After a crash, the permits of the node in the current windows are lost",
         backups: &[],
         problem: DiskProblem::STRICT,
     },
@@ -239,9 +239,9 @@ pub static NODE_FILES: &[NodeFile] = &[
     },
     NodeFile {
         name: "quota-messages.json",
-        contents: "The messages about quotas that are not delivered yet, with the names of their customers",
+        contents: "The quota webhooks that are not delivered yet, with the names of their customers",
         has_secrets: false,
-        loss: "Messages about windows that have ended are lost, unless a peer has them",
+        loss: "Webhooks about windows that have ended are lost, unless a peer has them",
         backups: &[Backup::PrefixCopy],
         problem: DiskProblem::PREFIX,
     },
@@ -311,9 +311,9 @@ pub static NODE_FILES: &[NodeFile] = &[
     default_key("ssl/status-default.key"),
     NodeFile {
         name: "strict.json",
-        contents: "The shares of the node in strict limits, and its rights after a regular stop",
+        contents: "The shares of the node in strict limits, and its permits after a regular stop",
         has_secrets: false,
-        loss: "The rights of the node in the current windows are lost",
+        loss: "The permits of the node in the current windows are lost",
         backups: &[],
         problem: DiskProblem::STRICT,
     },

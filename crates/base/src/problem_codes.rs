@@ -111,11 +111,11 @@ declare! {
         way_out: REPAIR_DISK,
     }
     QUOTA_MESSAGES = "quota_messages" {
-        meaning: "The receiver of messages about quotas fails. The sentence names the plugin and the reason",
+        meaning: "The receiver of quota webhooks fails. The sentence names the plugin and the reason",
         way_out: "Repair the receiver, or correct its address in the plugin's config",
     }
     QUOTA_RECEIVER = "quota_receiver" {
-        meaning: "The node sends no messages of a `quota`: a reference in `notify` has no valid value, or the receiver \
+        meaning: "The node sends no webhooks of a `quota`: a reference in `notify` has no valid value, or the receiver \
                   has responded with status 410 or a long `Retry-After`. The limits still apply",
         way_out: "Set the variable and restart the node, or repair the receiver and write the plugin again",
     }
@@ -155,17 +155,17 @@ declare! {
         way_out: REPAIR_DISK,
     }
     STRICT_RIGHTS_MISSING = "strict_rights_missing" {
-        meaning: "The connected nodes have only a part of the rights of strict limits in a current window",
+        meaning: "The connected nodes have only a part of the permits of strict limits in a current window",
         way_out: "Start the absent nodes. If they are gone, remove them, and start nodes with their disks or run \
                   `tidegate limits reclaim`",
     }
     STRICT_TABLE_FULL = "strict_table_full" {
-        meaning: "Strict limits refuse further consumers or addresses. A node has a quarter of `limit_counters_max` \
-                  for them, and 131,072 at least if that setting is as large. It transfers rights for 65,536 counters",
+        meaning: "Strict limits refuse further consumers or client IPs. A node has a quarter of `limit_counters_max` \
+                  for them, and 131,072 at least if that setting is as large. It transfers permits for 65,536 counters",
         way_out: "Increase `limit_counters_max`",
     }
     STRICT_TIMED_OUT = "strict_timed_out" {
-        meaning: "Within the last minute, rights did not arrive within `strict_wait_ms`, or the disk did not record \
+        meaning: "Within the last minute, permits did not arrive within `strict_wait_ms`, or the disk did not record \
                   them in time",
         way_out: "Check the connections between the nodes and the speed of the disk, or increase `strict_wait_ms`",
     }

@@ -13,7 +13,7 @@ pub(crate) struct HistoryOptions {
     /// Only changes of this kind, such as services or plugins
     #[arg(long, value_name = "KIND")]
     pub kind: Option<String>,
-    /// Only changes by this token, consumer or address
+    /// Only changes by this token, consumer or client IP
     #[arg(long, value_name = "NAME")]
     pub actor: Option<String>,
     /// Only changes from this time on, such as 2h, 2027-01-31 or 2027-01-31T12:00:00Z
@@ -52,7 +52,7 @@ pub(crate) enum HistoryCommand {
         #[command(flatten)]
         options: GoingBackOptions,
     },
-    /// Undo all changes after an entry or a time, on all nodes
+    /// Roll back to an entry or a time, on all nodes
     #[command(override_usage = "tidegate history restore [OPTIONS] <ID|--to TIME>")]
     #[command(after_help = examples!(
         "tidegate history restore --to 10m --keep-customers",
@@ -84,7 +84,7 @@ pub(crate) struct RestoreOptions {
     /// Only entities of this kind, such as services; can be repeated
     #[arg(long, value_name = "KIND")]
     pub kind: Vec<String>,
-    /// Only changes by this token, consumer or address; can be repeated
+    /// Only changes by this token, consumer or client IP; can be repeated
     #[arg(long, value_name = "NAME")]
     pub actor: Vec<String>,
 }

@@ -15,7 +15,7 @@ pub(crate) struct ExplainOptions {
     /// The URL, if a method precedes it
     #[arg(hide = true)]
     pub url: Option<String>,
-    /// List the requests in this log of Kong that would get another route or none; - is stdin
+    /// List the requests in this Kong log that would get another route or none; - is stdin
     #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
     #[arg(conflicts_with_all = ["method_or_url", "client_ip", "consumer"])]
     pub log: Option<String>,
@@ -25,7 +25,7 @@ pub(crate) struct ExplainOptions {
     /// A header of the request; can be repeated
     #[arg(short = 'H', long, value_name = "NAME:VALUE")]
     pub header: Vec<String>,
-    /// The address of the client
+    /// The client IP
     #[arg(long, value_name = "IP")]
     pub client_ip: Option<String>,
     /// The consumer that sends the request, by name, id or custom_id
@@ -57,7 +57,7 @@ pub(crate) enum LimitsCommand {
     /// List the credits of a client, or all credits
     #[command(after_help = examples!("tidegate limits credits", "tidegate limits credits --consumer ann"))]
     Credits(ConsumptionOptions),
-    /// Take a credit back, on all nodes
+    /// Revoke a credit, on all nodes
     #[command(after_help = examples!("tidegate limits revoke 0b9f6c1e-52d4-4c8a-9e37-6a1d2f8b4c70"))]
     Revoke {
         /// The id of the credit
@@ -65,7 +65,7 @@ pub(crate) enum LimitsCommand {
         #[command(flatten)]
         remote: RemoteOptions,
     },
-    /// Return the rights of strict limits that were lost with removed nodes or their disks
+    /// Recover the strict-limit permits that were lost with removed nodes or their disks
     #[command(after_help = examples!("tidegate limits reclaim"))]
     Reclaim {
         /// Print the response of the node as JSON
@@ -85,7 +85,7 @@ pub(crate) struct ConsumptionOptions {
     /// The credential of the client
     #[arg(long, value_name = "ID")]
     pub credential: Option<String>,
-    /// The address of the client
+    /// The client IP
     #[arg(long)]
     pub ip: Option<String>,
     /// A header that the client sends; can be repeated
@@ -209,7 +209,7 @@ pub(crate) struct TailOptions {
     /// Only requests of the nodes in this region
     #[arg(long)]
     pub region: Option<String>,
-    /// Only this part of the requests, from 0 to 1
+    /// Only this fraction of the requests, from 0 to 1
     #[arg(long, value_name = "PART")]
     pub sample: Option<String>,
     /// Print the last failures that the nodes keep for each route, and end

@@ -160,7 +160,9 @@ fn format_outcome(outcome: &HistoryReturn) -> String {
         text += "note: --credentials brings back revoked keys and secrets, and lifts bans\n";
     }
     if let count @ 1.. = outcome.customer_count {
-        text += &format!("warning: customers go back too ({count} of the changes): --keep-customers leaves them out\n");
+        text += &format!(
+            "warning: customers are rolled back too ({count} of the changes): --keep-customers leaves them out\n"
+        );
     }
     text.extend(outcome.warnings.iter().map(|warning| format!("warning: {}\n", printable(warning))));
     text

@@ -172,7 +172,7 @@ fn format_broken(flaw: LineFlaw, broken: &BrokenLines) -> String {
             &format!("over {} MiB, or {} KiB for one request", LINE_BYTES_MAX >> 20, ENTRY_BYTES_MAX >> 10)
         }
         LineFlaw::InvalidJson => "invalid or incomplete JSON",
-        LineFlaw::OtherJson => "JSON without the members of Kong's log, such as request.uri",
+        LineFlaw::OtherJson => "JSON without the fields of Kong's log, such as request.uri",
         LineFlaw::UnknownFormat => "neither JSON nor Kong's default access log",
     };
     let lines = Vec::from_iter(broken.lines.iter().take(SHOWN_LINES_MAX).map(u64::to_string));

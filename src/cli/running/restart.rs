@@ -38,7 +38,7 @@ pub(crate) fn run(
 
     let method = restart_method(&prefix);
     if method == RestartMethod::ByNode {
-        let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
+        let program = std::env::current_exe().map_err(|error| format!("cannot find this binary: {error}"))?;
         block_on(control::reload(global, Some(program)))?;
         print(BY_NODE);
         return Ok(());

@@ -50,7 +50,7 @@ pub(crate) fn start(
     let outbound = tools.outbound.clone();
     let task = ThresholdMessages { live, counters, outbound, problems: problems.clone(), stop: supervisor.stopping() };
     supervisor.spawn("review of quotas", task.clone(), |task| Box::pin(task.review()));
-    supervisor.spawn("messages about quotas", task, |task| Box::pin(task.deliver()));
+    supervisor.spawn("quota webhooks", task, |task| Box::pin(task.deliver()));
 }
 
 impl ThresholdMessages {
@@ -64,7 +64,7 @@ impl ThresholdMessages {
             let plans = known.current(&self.live).await;
             let sentence = plans
                 .problem(unix_s())
-                .map(|(plugin, reason)| format!("the plugin {plugin} sends no messages about quotas: {reason}"));
+                .map(|(plugin, reason)| format!("the plugin {plugin} sends no quota webhooks: {reason}"));
             self.problems.update(problem_codes::QUOTA_RECEIVER, sentence);
 
             let Some(directory) = self.live.load().filter(|_| !plans.is_empty()).map(|it| Arc::clone(&it.directory))
@@ -110,7 +110,7 @@ impl ThresholdMessages {
                 }
             }
             let sentence = outbox.lasting_failure().map(|(plugin, reason)| {
-                format!("messages about quotas wait: {reason}; check the receiver at notify.url of the plugin {plugin}")
+                format!("quota webhooks wait: {reason}; check the receiver at notify.url of the plugin {plugin}")
             });
             self.problems.update(problem_codes::QUOTA_MESSAGES, sentence);
             tokio::select! {

@@ -39,7 +39,7 @@ pub fn restrict_new_files() {
 /// folders and `logs`. Symbolic links are not followed. The error is a message for the log.
 pub fn restrict_existing_files(prefix: &Path, logs: &[&Path]) -> Result<(), String> {
     let failed = |path: &Path, error: io::Error| {
-        format!("cannot restrict the access rights of {}: {error}: other users may be able to read it", path.display())
+        format!("cannot restrict the permissions of {}: {error}: other users may be able to read it", path.display())
     };
     let mut survey = PrefixSurvey::default();
     let root = fs::metadata(prefix).map_err(|error| failed(prefix, error))?;

@@ -237,6 +237,6 @@ async fn rotate_logs(signal: &mut Signal, current: &CurrentTargets) {
 
 async fn decline_upgrades(signal: &mut Signal) {
     while signal.recv().await.is_some() {
-        tracing::warn!("SIGUSR2 is ignored: `tidegate reload` and SIGHUP hand over to a new program");
+        tracing::warn!("SIGUSR2 is ignored: `tidegate reload` and SIGHUP restart with a new binary");
     }
 }

@@ -73,7 +73,7 @@ impl Succession {
             (targets.draining.is_cancelled(), STOPPING),
             (!targets.is_proxy_open.load(Ordering::Acquire), "the node does not serve yet"),
             (write_watch::has_faults(&self.prefix), "the node cannot write its files"),
-            (OtherProcess::open(std::process::id()).is_err(), "the node needs Linux 5.3 to hand over"),
+            (OtherProcess::open(std::process::id()).is_err(), "the node needs Linux 5.3 for a zero-downtime restart"),
         ];
         obstacles.into_iter().find(|(applies, _)| *applies).map_or(Ok(()), |(_, obstacle)| Err(obstacle))
     }

@@ -65,10 +65,10 @@ async fn send_to(context: &StrictContext, heir: &str, packed: &[u8], deadline: I
         offset += bytes.len();
         match (answer.unwrap_or(Err(CallError::Lost)), offset == packed.len()) {
             (Ok(true), false) => {}
-            (Ok(true), true) => tracing::info!(peer = heir, "gave the rights of strict limits to a peer"),
+            (Ok(true), true) => tracing::info!(peer = heir, "gave the permits of strict limits to a peer"),
             (Ok(false) | Err(CallError::Busy | CallError::TooLong), true) | (_, false) => return Receipt::Refused,
             (Err(error @ (CallError::Unknown | CallError::Lost)), true) => {
-                tracing::warn!(peer = heir, %error, "the peer has not confirmed the rights of strict limits");
+                tracing::warn!(peer = heir, %error, "the peer has not confirmed the permits of strict limits");
                 return Receipt::Unknown;
             }
         }

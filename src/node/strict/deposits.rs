@@ -58,9 +58,9 @@ pub(super) async fn leave(table: &dyn DepositTable, packed: &[u8]) {
         }
     };
     match timeout(DEPOSIT_TIMEOUT, stored).await {
-        Ok(()) => tracing::info!("left the rights of strict limits in the database"),
+        Ok(()) => tracing::info!("left the permits of strict limits in the database"),
         Err(_) => tracing::error!(
-            "the database has not confirmed the rights of strict limits: if they are missing, run 'tidegate limits reclaim'"
+            "the database has not confirmed the permits of strict limits: if they are missing, run 'tidegate limits reclaim'"
         ),
     }
 }
@@ -127,7 +127,7 @@ impl Claimant {
         let Some((id, parcel)) = &self.unanswered else { return Some(()) };
         let _permit = self.context.transit.acquire().await.ok()?;
         if table.claim(*id, self.id).await.ok()? && self.context.rights.change(|rights, _| rights.accept(parcel)) {
-            tracing::info!("claimed the rights of strict limits that a node has left in the database");
+            tracing::info!("claimed the permits of strict limits that a node has left in the database");
         }
         self.unanswered = None;
         Some(())

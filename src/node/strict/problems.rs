@@ -21,9 +21,9 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// Time for which a problem remains after the last refusal that showed it.
 const MEMORY: Duration = Duration::from_secs(60);
 
-const TABLE_FULL: &str = "strict limits refuse further consumers or addresses until their windows end, because the \
+const TABLE_FULL: &str = "strict limits refuse further consumers or client IPs until their windows end, because the \
                           table of counters or of transfers is full: increase limit_counters_max";
-const TIMED_OUT: &str = "strict limits refused requests within the last minute whose right did not arrive in time, and \
+const TIMED_OUT: &str = "strict limits refused requests within the last minute whose permit did not arrive in time, and \
                          do so until it does: check the connections between the nodes and the speed of the disk, or \
                          increase strict_wait_ms";
 

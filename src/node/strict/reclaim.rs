@@ -84,7 +84,7 @@ impl NodeReclaimer {
         let reported =
             silent_since_s.into_iter().map(|(node, since_s)| (node, since_s.saturating_sub(REPORT_MS / 1_000)));
         reclaimed.unknown_since_s.extend(reported);
-        tracing::info!(unknown_since = ?reclaimed.unknown_since_s, "reclaimed the rights of strict limits");
+        tracing::info!(unknown_since = ?reclaimed.unknown_since_s, "reclaimed the permits of strict limits");
         Ok(reclaimed)
     }
 

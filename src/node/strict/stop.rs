@@ -43,7 +43,7 @@ pub(super) async fn leave_on_disk(context: &StrictContext) {
 async fn save(context: &StrictContext) {
     context.rights.change(Rights::save);
     if context.until(WRITE_TIMEOUT, |rights, _| rights.is_saved().then_some(())).await.is_none() {
-        tracing::error!("cannot save the rights of strict limits: they may be lost in the current windows");
+        tracing::error!("cannot save the permits of strict limits: they may be lost in the current windows");
     }
 }
 
@@ -104,7 +104,7 @@ async fn give_away(context: &StrictContext, last_offer: Instant) {
     {
         return;
     }
-    tracing::warn!("no peer has taken the rights of strict limits: they stay on this node's disk");
+    tracing::warn!("no peer has taken the permits of strict limits: they stay on this node's disk");
     context.rights.change(|rights, _| rights.keep_parcel(parcel));
 }
 
@@ -131,7 +131,7 @@ async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn Deposi
         if offers == OFFERS_MAX || last_offer <= Instant::now() || heirs(context).is_empty() {
             break;
         }
-        tracing::info!("no peer has taken the rights of strict limits yet: offering them again");
+        tracing::info!("no peer has taken the permits of strict limits yet: offering them again");
     }
     false
 }

@@ -91,7 +91,7 @@ fn a_threshold_is_delivered(outage: Option<Duration>) {
     let has_all =
         |node: &Node| node.get(node.status, "/cluster/limits").unwrap().json().unwrap()["data"][0]["remaining"] == 10;
     fleet.until("the nodes lack each other's counts", |fleet| fleet.nodes.iter().all(has_all));
-    let sender = || fleet.nodes.iter().position(|node| node.log().contains("cannot deliver a message about a quota"));
+    let sender = || fleet.nodes.iter().position(|node| node.log().contains("cannot deliver a quota webhook"));
     fleet.until("no node logs the failure", |_| sender().is_some());
     let sender = sender().unwrap();
     fleet.nodes[sender].kill();

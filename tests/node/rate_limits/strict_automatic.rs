@@ -86,7 +86,7 @@ fn a_single_node_admits_at_once_and_keeps_its_windows_over_a_regular_restart() {
 
     // After the crash, a write to the old limit gets a warning. A new limit with other counters admits its full number.
     let raised = node.admin("PATCH", "/plugins/quota", &json!({ "config": { "year": 20, "guarantee": "strict" } }));
-    assert!(raised.unwrap().header("warning").unwrap().contains("no rights of the strict limit per year"));
+    assert!(raised.unwrap().header("warning").unwrap().contains("no permits of the strict limit per year"));
     node.admin_ok("DELETE", "/plugins/quota", &Value::Null);
     let config = json!({ "year": 7, "policy": "cluster", "guarantee": "strict", "strict_wait_ms": RIGHT_WAIT_MS });
     let added = node.admin("POST", "/plugins", &json!({ "name": "rate-limiting", "config": config })).unwrap();

@@ -195,11 +195,11 @@ impl LeftOutEntity {
     pub fn why(&self) -> &'static str {
         match self.reason.known() {
             Some(StayReason::Credential) => "stays revoked",
-            Some(StayReason::Ban) => "stays as it is, because going back could lift a ban",
+            Some(StayReason::Ban) => "stays as it is, because a rollback could lift a ban",
             Some(StayReason::Secret) => "keeps its later settings, because a secret in them was replaced",
             Some(StayReason::Successor) => "stays, because it may have replaced an earlier one",
             Some(StayReason::Conflict) => "stays as it is, because someone else has changed it again",
-            Some(StayReason::Dependent) => "can only go back together with an entity that stays as it is",
+            Some(StayReason::Dependent) => "can only be rolled back together with an entity that stays as it is",
             Some(StayReason::Customer) => "stays as it is, like all customers",
             Some(StayReason::NotSelected) => "is not selected",
             Some(StayReason::NotRestorable) | None => "stays as it is",

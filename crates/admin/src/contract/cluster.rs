@@ -69,7 +69,7 @@ pub(crate) const SHADOW: PathOperations = &[ApiOperation::own(
 pub(crate) const MODELS: PathOperations = &[ApiOperation::own(
     "GET",
     "get_model_usage",
-    "Shows tokens and cost of the calls to language models by model and by consumer, summed over all nodes.",
+    "Shows tokens and cost of the calls to LLMs by model and by consumer, summed over all nodes.",
     &[json(200, "The sums, those with the highest cost first.", shape_of::<ModelReport>())],
 )
 .query(&[optional("hours", Integer, "The number of hours of the clock, with the current one: 1 to 24."), SIZE])];
@@ -89,9 +89,9 @@ pub(crate) const BEGIN_STRICT: PathOperations = &[ApiOperation::own(
 pub(crate) const RECLAIM: PathOperations = &[ApiOperation::own(
     "POST",
     "reclaim_strict_limits",
-    "Returns the rights of removed nodes and lost disks to the cluster, less the requests that they have reported.",
+    "Returns the permits of removed nodes and lost disks to the cluster, less the requests that they have reported.",
     &[
-        json(200, "The nodes have all rights of the current windows again.", shape_of::<ReclaimReport>()),
+        json(200, "The nodes have all permits of the current windows again.", shape_of::<ReclaimReport>()),
         json(409, "A node with a share is not connected, or there are no automatic weights.", MESSAGE),
         json(503, "The store has failed.", MESSAGE),
     ],

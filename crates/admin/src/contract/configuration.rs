@@ -156,7 +156,7 @@ pub(super) const SCHEMA: JsonShape = Named(
     "Schema",
     &Object(&[
         member("fields", List(&Map(&Any)), "One object for each field, whose only key is the name of the field."),
-        optional("shorthand_fields", List(&Map(&Any)), "Members that are accepted in place of fields."),
+        optional("shorthand_fields", List(&Map(&Any)), "Other names that are accepted for fields."),
         optional("entity_checks", List(&Map(&Any)), "Rules over several fields."),
     ]),
 );
@@ -178,13 +178,13 @@ const AUDIT_ENTRY: JsonShape = Named(
     &Object(&[
         member("time_ms", Integer, "The time of the change in Unix milliseconds."),
         member("node", Text, "The node that received the request."),
-        member("client", Nullable(&Text), "The address of the client."),
+        member("client", Nullable(&Text), "The client IP."),
         optional("actor", Text, "The name of the token; missing from a node of an earlier release."),
         member("method", Text, "The method of the request."),
         member("path", Text, "The path of the request."),
         member("kind", Nullable(&Text), "The kind of the entity; null for other changes."),
         member("id", Nullable(&Text), "The id of the entity, or else its name."),
-        member("fields", List(&Text), "The names of the members in the request, without their values."),
+        member("fields", List(&Text), "The names of the fields in the request, without their values."),
         member("revision", Nullable(&Text), "The revision that contains the change, as `EPOCH.NUMBER`."),
     ]),
 );

@@ -159,7 +159,7 @@ const EXPLAIN_REQUEST: ApiOperation<'static> = ApiOperation::own(
     member("url", Text, "The URL of the request, or only its path."),
     optional("method", Text, "The method of the request; `GET` by default."),
     optional("header", List(&Text), "A header as `Name: value`; repeat the argument for several."),
-    optional("client_ip", Text, "The address of the client; `127.0.0.1` by default."),
+    optional("client_ip", Text, "The client IP; `127.0.0.1` by default."),
     optional("sni", Text, "The TLS server name; the host of an `https` URL by default."),
     optional("consumer", Text, "The id, username or `custom_id` of the consumer."),
     EXPLAINED_ROLLOUT,
@@ -168,7 +168,7 @@ const EXPLAIN_REQUEST: ApiOperation<'static> = ApiOperation::own(
 const MATCH_REQUESTS: ApiOperation<'static> = ApiOperation::own(
     "POST",
     "match_requests",
-    "Shows the routes that many requests would get, without sending them; the right to read suffices.",
+    "Shows the routes that many requests would get, without sending them; the permission to read suffices.",
     &[json(200, "The routes.", shape_of::<ProbedRoutes>())],
 )
 .query(&[EXPLAINED_ROLLOUT])
@@ -184,7 +184,7 @@ const ROUTE_PROBE: JsonShape = Object(&[
     optional("https", Boolean, "Whether the client uses TLS."),
     optional("port", Integer, "The port of the listener; 80 or 443 by default."),
     optional("headers", List(&Text), "Further headers, each as `Name: value`."),
-    optional("client_ip", Text, "The address of the client; `127.0.0.1` by default."),
+    optional("client_ip", Text, "The client IP; `127.0.0.1` by default."),
 ]);
 
 pub(crate) const PURGE_CACHE: PathOperations = &[ApiOperation::kong(
@@ -258,10 +258,10 @@ const NODE_STATUS: JsonShape = Named(
                         memory("allocated_slabs"),
                         member("capacity", MEMORY_SIZE, "The memory of the machine."),
                     ])),
-                    "One member, `kong`.",
+                    "One field, `kong`.",
                 ),
             ]),
-            "The memory of the process, in the members that Kong has.",
+            "The memory of the process, in the fields that Kong has.",
         ),
         member(
             "server",
@@ -284,7 +284,7 @@ const NODE_STATUS: JsonShape = Named(
                 member("received_bytes", Integer, "The bytes forwarded from clients."),
                 member("sent_bytes", Integer, "The bytes forwarded to clients."),
             ])),
-            "The streams of `stream_listen`, in the members `tcp`, which includes TLS, and `udp`.",
+            "The streams of `stream_listen`, in the fields `tcp`, which includes TLS, and `udp`.",
         ),
         optional(
             "database",

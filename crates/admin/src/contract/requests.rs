@@ -71,7 +71,7 @@ const TAIL_REQUEST: JsonShape = Named(
         member("uri", Text, "Path and query, with masked credentials."),
         member("status", Integer, "The status of the response."),
         member("latency_ms", Number, "The duration of the exchange."),
-        member("client_ip", Text, "The address of the client."),
+        member("client_ip", Text, "The client IP."),
         member("route", Nullable(&Text), "The name of the route, or else its id."),
         member("service", Nullable(&Text), "The name of the service, or else its id."),
         member("consumer", Nullable(&Text), "The name of the consumer, or else its id."),
@@ -80,7 +80,7 @@ const TAIL_REQUEST: JsonShape = Named(
         optional(
             "scheme",
             Text,
-            "`http`, `https`, or the protocol of a stream. Older nodes may omit the members from here to `tries`.",
+            "`http`, `https`, or the protocol of a stream. Older nodes may omit the fields from here to `tries`.",
         ),
         optional("port", Integer, "The port in the `Host` header, or else that of the listener."),
         optional(

@@ -40,7 +40,7 @@ pub(crate) const ERROR: JsonShape = Named(
         optional("operation", Integer, "The index of the operation of a batch that failed."),
         optional("error", Map(&Any), "The error of this operation."),
         optional("missing", List(&Text), "The nodes that had not applied the write when `wait` timed out."),
-        optional("conflicts", List(&Map(&Any)), "The entities that keep the history from going back."),
+        optional("conflicts", List(&Map(&Any)), "The entities that prevent the rollback."),
         optional("node_id", Text, "The node that cannot be removed."),
         optional("request_id", Text, "A random id."),
     ]),

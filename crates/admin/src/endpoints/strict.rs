@@ -105,7 +105,7 @@ pub(crate) async fn after_write(handles: &AdminHandles, reply: Reply, began_s: i
         view.nodes.len() == 1 || ledger.problems().list().iter().any(|it| it.0 == problem_codes::STRICT_RIGHTS_MISSING);
     if let Some(period) = lost.max_by_key(|period| period.length_s()).filter(|_| is_missing) {
         let text = format!(
-            "this node has no rights of the strict limit per {period} until the window ends, because an earlier process \
+            "this node has no permits of the strict limit per {period} until the window ends, because an earlier process \
              may have spent them: see 'tidegate cluster status'"
         );
         return reply::with_notices(reply, &[text]);

@@ -37,7 +37,7 @@ const NAMED_MAX: usize = 3;
 pub(crate) async fn respond(entities: EntityApi<'_>, way: WayBack<'_>, request: AdminRequest<'_>) -> Reply {
     let store = entities.ledger.store();
     if !store.writable() {
-        let message = "cannot go back when not using a database: load the earlier file with POST /config".to_owned();
+        let message = "cannot roll back when not using a database: load the earlier file with POST /config".to_owned();
         return reply::rejected(Rejection::Unsupported { message });
     }
     let arguments = match ReturnArguments::parse(way, request) {
@@ -196,7 +196,7 @@ fn refused(refusal: HistoryRefusal) -> Reply {
                 _ => (StatusCode::CONFLICT, rejection.message()),
             };
             let entity = named(change);
-            (status, format!("{} cannot go back: {why}", entity.label()), vec![entity])
+            (status, format!("{} cannot be rolled back: {why}", entity.label()), vec![entity])
         }
     };
     let body: Value = json!({ "message": format!("nothing was changed, because {reason}"), "conflicts": entities });

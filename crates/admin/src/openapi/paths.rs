@@ -27,7 +27,7 @@ const ERRORS: [(&str, &str, &str); 7] = [
     (
         "default",
         "OtherError",
-        "Another error, such as 403 (the token lacks the right), 405 (no database), 413 (body too large), 415 (unknown media \
+        "Another error, such as 403 (the token lacks the permission), 405 (no database), 413 (body too large), 415 (unknown media \
          type, with an HTML body) or 503 (database unavailable).",
     ),
 ];

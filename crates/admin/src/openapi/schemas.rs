@@ -100,7 +100,7 @@ impl<'a> NamedSchemas<'a> {
         // A PATCH need not name the plugin, so nothing selects the schema of its config.
         if form == EntityForm::Patch || self.plugins.iter().next().is_none() {
             let mut schema = entity(kind, kind.fields, form);
-            let text = "Members of the config of the plugin that the entity names.";
+            let text = "Fields of the config of the plugin that the entity names.";
             schema["properties"][names.config] = described(self.of(JsonShape::Map(&JsonShape::Any)), text);
             return schema;
         }

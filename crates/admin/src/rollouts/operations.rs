@@ -72,7 +72,7 @@ pub(crate) async fn respond(
 
 async fn create(handles: &AdminHandles, caller: &Caller, body: &Doc) -> RolloutResult<Reply> {
     if let Some(member) = body.keys().find(|member| *member != "name") {
-        return Err(reply::bad_request(&format!("unknown member '{member}': a new rollout has only a name")).into());
+        return Err(reply::bad_request(&format!("unknown field '{member}': a new rollout has only a name")).into());
     }
     let name = body.get("name").unwrap_or(&Value::Null);
     let Some(name) = name.as_str().filter(|name| is_name(name)) else {

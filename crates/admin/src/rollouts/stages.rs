@@ -21,7 +21,7 @@ const EXAMPLE: &str = r#"{"stages": [{"regions": ["fra"], "percent": 10, "second
 /// The error is the message for the client. The values of a form are texts.
 pub(super) fn parse(body: &Doc) -> Result<Vec<RolloutStage>, String> {
     if let Some(name) = body.keys().find(|name| !["stages", "accept"].contains(&name.as_str())) {
-        return Err(format!("unknown member '{name}': send a body such as {EXAMPLE}"));
+        return Err(format!("unknown field '{name}': send a body such as {EXAMPLE}"));
     }
     let stages = body.get("stages").and_then(Value::as_array).filter(|list| (1..=STAGES_MAX).contains(&list.len()));
     let stages = stages.ok_or_else(|| format!("stages must be a list of 1 to {STAGES_MAX} stages, as in {EXAMPLE}"))?;
@@ -59,7 +59,7 @@ pub(super) fn warnings(edits: &[EntityEdit]) -> Vec<&'static str> {
 fn stage(value: &Value) -> Result<RolloutStage, String> {
     let members = value.as_object().ok_or_else(|| format!("expected an object, as in {EXAMPLE}"))?;
     if let Some(name) = members.keys().find(|name| !["regions", "percent", "seconds"].contains(&name.as_str())) {
-        return Err(format!("unknown member '{name}': a stage has regions, percent and seconds"));
+        return Err(format!("unknown field '{name}': a stage has regions, percent and seconds"));
     }
     let regions = match &value["regions"] {
         Value::Null => Some(Vec::new()),
@@ -105,7 +105,7 @@ fn stages_get_defaults_and_errors_name_the_value() {
         (r#"[{}, {"percent": 0}]"#, "stage 2: percent must be a whole number from 1 to 100, not 0"),
         (r#"[{"seconds": -1}]"#, "not -1"),
         (r#"[{"regions": []}]"#, "or absent for all regions, not []"),
-        (r#"[{"region": "fra"}]"#, "unknown member 'region'"),
+        (r#"[{"region": "fra"}]"#, "unknown field 'region'"),
     ] {
         assert!(parsed(text).is_err_and(|error| error.contains(expected)), "{text}: {:?}", parsed(text));
     }

@@ -138,7 +138,7 @@ fn read_reply(reply: Result<HttpReply, OutboundError>, plan: AnswerPlan) -> Resu
             OutboundError::Timeout { .. } | OutboundError::Broken { .. } | OutboundError::ReplyTooLarge { .. }
         );
         plan.record.end(if was_sent { CallEnd::BrokenOff } else { CallEnd::NotServed });
-        tracing::warn!(%error, "request to the language model of a transformer failed");
+        tracing::warn!(%error, "request to the LLM of a transformer failed");
         failed("no response")
     })?;
     if !status.is_success() {

@@ -78,7 +78,7 @@ impl Refusal {
 
     /// Returns the refusal for a fault that the operator has to mend, and logs the reason.
     pub(crate) fn internal(reason: &str) -> Self {
-        tracing::error!(reason, "cannot call the language model: responding with status 500");
+        tracing::error!(reason, "cannot call the LLM: responding with status 500");
         Self::new(StatusCode::INTERNAL_SERVER_ERROR, "LLM request failed before proxying")
     }
 

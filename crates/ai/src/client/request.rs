@@ -11,7 +11,7 @@ use crate::client::error::ClientFormat;
 use crate::client::operations;
 
 const NO_PROMPTS: &str = "request body doesn't contain valid prompts";
-const AMBIGUOUS_NAMES: &str = "the request body must have at most 200 members, with different names in ASCII and without escapes: remove the others";
+const AMBIGUOUS_NAMES: &str = "the request body must have at most 200 fields, with different names in ASCII and without escapes: remove the others";
 
 /// The option `route_type`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]

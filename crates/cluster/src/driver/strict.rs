@@ -54,7 +54,7 @@ pub fn load(file: &Path) -> Option<PersistedShares> {
     };
     let shares = PersistedShares::from_text(&text);
     if shares.is_none() {
-        tracing::error!(file = %file.display(), "the strict-limit file is damaged: the rights in current windows are lost");
+        tracing::error!(file = %file.display(), "the strict-limit file is damaged: the permits in current windows are lost");
     }
     shares
 }

@@ -80,7 +80,7 @@ impl<'a> Draft<'a> {
         let digest = |kind, id| self.stored(kind, id).map_or(0, |entity| entity.digest());
         match lookup {
             Lookup::Entity(_, id) => digest(kind, *id),
-            // Peers of build 6f5f7513 send API keys in clear text.
+            // Peers of the first 0.2.0 send API keys in clear text.
             Lookup::Key(_, key) => {
                 self.key_owner(kind, &index_text(kind, key.clone())).map_or(0, |entity| entity.digest())
             }

@@ -107,8 +107,11 @@ pub(crate) const WARM_CONNECTIONS: SettingTag = SettingTag {
     prefix: "warm-connections:",
     kinds: &["services"],
     effects: &[
-        ("8", "Each node keeps up to this many spares ready for a far server, from 1 to 128. The default is 1"),
-        ("on", "The same as 32. With either, Gunicorn and Cheroot get spares too"),
+        (
+            "8",
+            "Each node keeps up to this many warm connections ready for a far server, from 1 to 128. The default is 1",
+        ),
+        ("on", "The same as 32. With either, Gunicorn and Cheroot get warm connections too"),
         ("off", "No connection is opened in advance"),
     ],
     guide: "docs/traffic/connections.md#warm-connections",

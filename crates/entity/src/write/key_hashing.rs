@@ -1,7 +1,7 @@
 //! The option `hash_key` of writes of API keys. A credential that is hashed stays so, also when it gets a new key.
 //! A reference to a vault is no secret, and is stored as it is.
 //!
-//! Build 6f5f7513 compares clear text, so it would accept the stored form as a key. Therefore the internal member
+//! The first 0.2.0 compares clear text, so it would accept the stored form as a key. Therefore the internal member
 //! `expires_at` of a hashed key is a list with one element. That version stores and replicates such an entity, but cannot
 //! read it as a credential.
 
@@ -15,7 +15,7 @@ use crate::stored::checked::{EXPIRES_AT, expires_at};
 use crate::syntax::key_hash::{is_stored_form, stored_form};
 use crate::validate::rejection::Rejection;
 
-const IRREVERSIBLE: &str = "a hashed key cannot become a clear one: leave this member out, or create another key";
+const IRREVERSIBLE: &str = "a hashed key cannot become a clear one: leave this field out, or create another key";
 
 /// What one write does with its key.
 pub(super) struct KeyHashing {

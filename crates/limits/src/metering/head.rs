@@ -49,7 +49,7 @@ pub struct PartHead {
     pub is_folded: bool,
 }
 
-/// The rest of a head. Nodes of the build cc4bbc6f drop it from their copies, and the contexts and doubts of all lines too.
+/// The rest of a head. Nodes of 0.2.0 drop it from their copies, and the contexts and doubts of all lines too.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct PartDetails {
     /// Whether no such node has recorded or copied any of the lines.

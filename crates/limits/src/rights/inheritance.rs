@@ -114,7 +114,10 @@ impl Rights {
         if let Some(at) = self.custody.found.iter().position(|found| self.may_continue(found, now)) {
             let found = self.custody.found.remove(at);
             self.add(&found.estate.rights);
-            tracing::info!(node = found.node_id, "continuing the rights of strict limits that a removed node has left");
+            tracing::info!(
+                node = found.node_id,
+                "continuing the permits of strict limits that a removed node has left"
+            );
         }
     }
 

@@ -79,7 +79,7 @@ impl Rights {
         for (peer, route) in routes.iter().filter(|(peer, route)| self.relays.routes.get(*peer) != Some(*route)) {
             self.transfers.connected(peer, route.incarnation);
             self.transfers.set_rtt(peer, RELAYED_RTT_MS);
-            tracing::info!(peer, via = route.via, "rights of strict limits pass through a third node");
+            tracing::info!(peer, via = route.via, "permits of strict limits pass through a third node");
         }
         self.relays.routes = routes;
     }

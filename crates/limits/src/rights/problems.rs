@@ -65,7 +65,7 @@ impl StrictCondition {
     /// Returns the code of each possible problem, with its sentence if it exists now.
     pub fn problems(&self, around: &Surroundings<'_>) -> [(&'static str, Option<String>); 4] {
         let is_in_use = !self.periods.is_empty();
-        let disk = "strict limits may refuse requests, and a crash loses their rights, until the files strict.json and \
+        let disk = "strict limits may refuse requests, and a crash loses their permits, until the files strict.json and \
                     leases can be written: check the space and the permissions of the prefix";
         let unconfirmed = "strict limits refuse requests in new windows until this node reaches the database or most \
                            nodes, because it may have been removed while it did not run";

@@ -282,7 +282,7 @@ impl Rights {
 
 impl fmt::Display for ReclaimError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("cannot reclaim the rights of strict limits: ")?;
+        f.write_str("cannot reclaim the permits of strict limits: ")?;
         match self {
             Self::NoWeights => f.write_str(
                 "there is no strict limit, or its shares are not automatic; with strict_weights, give clients a credit",
@@ -298,7 +298,7 @@ impl fmt::Display for ReclaimError {
             }
             Self::Interrupted => f.write_str(
                 "a node has started, stopped or not answered meanwhile, and the disks of absent nodes no longer have \
-                 rights; see 'tidegate cluster status', and try again",
+                 permits; see 'tidegate cluster status', and try again",
             ),
             Self::TableFull => f.write_str("the table of strict counters is too small; increase limit_counters_max"),
             Self::Store(reason) => write!(f, "{reason}; try again when the store takes writes"),

@@ -96,7 +96,7 @@ impl MigrationStatus {
         let altered = self.altered.join(", ");
         (!altered.is_empty()).then(|| {
             format!(
-                "the database was migrated by another build of tidegate (its {altered} differs from this program's): \
+                "the database was migrated by another build of tidegate (its {altered} differs from this binary's): \
                  start that build, or see `tidegate migrations status`"
             )
         })

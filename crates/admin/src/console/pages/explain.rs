@@ -17,7 +17,7 @@ use crate::rollouts::header;
 /// Optional arguments of `GET /debug/match` that have one line, each with its label and its default.
 const OPTIONS: [(&str, &str, &str); 3] = [
     ("consumer", "Consumer", "none"),
-    ("client_ip", "Client address", "127.0.0.1"),
+    ("client_ip", "Client IP", "127.0.0.1"),
     ("sni", "TLS server name", "the host of the URL"),
 ];
 

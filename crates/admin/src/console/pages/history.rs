@@ -60,7 +60,7 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
             (parts::empty("No changes yet", html! { "Each change of the configuration appears here." }))
         }
     };
-    Ok(Page::new(Section::History, "History", content).lead("Who changed what. Open a change to take it back."))
+    Ok(Page::new(Section::History, "History", content).lead("Who changed what. Open a change to undo it."))
 }
 
 /// `/console/history/{id}`
@@ -148,7 +148,7 @@ fn confirmation(visit: &Visit, planned: &HistoryReturn, (entry, way, verb): (&st
         }
         @if planned.customer_count > 0 {
             (parts::card(&format!("Customers: {}", entities(planned.customer_count)), html! {
-                p.hint { "Consumers go back too. Those that have signed up since are deleted with their keys." }
+                p.hint { "Consumers are rolled back too. Those that have signed up since are deleted with their keys." }
                 (visit.post_form(&action, html! {
                     (hidden_fields(visit, &CHOICES))
                     button name="customers" value="false" { "Leave customers out" }

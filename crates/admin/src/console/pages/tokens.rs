@@ -38,7 +38,7 @@ pub(crate) async fn page(visit: &Visit) -> Outcome {
     let content = html! {
         @if visit.is_open() {
             (parts::notice(Tone::Warn, html! {
-                "This node has no " code { "admin_token" } ", so a request without a token has all rights. \
+                "This node has no " code { "admin_token" } ", so a request without a token has all permissions. \
                 Set it on every node before you rely on named tokens."
             }))
         }

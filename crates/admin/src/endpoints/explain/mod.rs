@@ -302,7 +302,7 @@ fn input_name(input: &HashInput) -> String {
     match input {
         HashInput::None => "nothing".to_owned(),
         HashInput::Consumer => "the consumer".to_owned(),
-        HashInput::Ip => "the client's address".to_owned(),
+        HashInput::Ip => "the client IP".to_owned(),
         HashInput::Header(name) => format!("the header {name}"),
         HashInput::Cookie { name, .. } => format!("the cookie {name}"),
         HashInput::Path => "the path".to_owned(),

@@ -39,7 +39,7 @@ fn decisions(page: &mut MetricsPage, stats: &LimitStats) {
     page.by("result", [("admitted", stats.admitted), ("refused", stats.refused)]);
     let help = "Requests refused only because of the forecast of other nodes' requests.";
     page.counter("tidegate_limits_refused_by_forecast_total", help).value(stats.refused_by_forecast);
-    let help = "Requests refused because this node had no right left for a strict limit.";
+    let help = "Requests refused because this node had no permit left for a strict limit.";
     page.counter("tidegate_limits_refused_strict_total", help).value(stats.strict_refused);
 }
 
@@ -74,7 +74,7 @@ fn exchange(page: &mut MetricsPage, stats: &LimitStats) {
 }
 
 fn strict(page: &mut MetricsPage, stats: &LimitStats) {
-    page.counter("tidegate_limits_rights_total", "Rights of strict limits transferred between nodes.");
+    page.counter("tidegate_limits_rights_total", "Permits of strict limits transferred between nodes.");
     page.by("direction", [("given", stats.rights_given), ("taken", stats.rights_received)]);
     let help = "Share of each strict limit that this node holds at the start of a window, 0 to 1.";
     page.gauge("tidegate_limits_strict_share", help).value(stats.strict_share);

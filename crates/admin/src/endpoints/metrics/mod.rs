@@ -135,7 +135,7 @@ fn exchange_metrics(
         page.by("label", metrics.full_labels().map(|(label, is_full)| (label, u64::from(is_full))));
         let costs = metrics.model_costs();
         if !costs.is_empty() {
-            page.counter("kong_ai_llm_cost_total", "Cost of calls to language models, by the configured prices");
+            page.counter("kong_ai_llm_cost_total", "Cost of calls to LLMs, by the configured prices");
         }
         costs.iter().for_each(|(labels, cost)| page.sample(labels, cost));
         families = metrics.families();

@@ -77,7 +77,7 @@ impl ErasureRequest {
         };
         // Ignoring a misplaced `dry_run` would erase for good.
         if let Some(name) = body.keys().next() {
-            return Err(format!("unknown member '{name}': the body takes consumer and all"));
+            return Err(format!("unknown field '{name}': the body takes consumer and all"));
         }
         Ok(Self { handles: handles.clone(), caller: caller.clone(), key, takes_all, is_dry_run })
     }

@@ -55,7 +55,7 @@ struct LoginState {
     seed: String,
     /// Derived from the browser's key.
     proof: String,
-    /// The slot of that key; `None` if a node of release cc4bbc6f has begun the login.
+    /// The slot of that key; `None` if a node of 0.2.0 has begun the login.
     slot: Option<u8>,
     began_s: u64,
     client: usize,

@@ -1,7 +1,7 @@
 //! The cookies with the random keys that tie logins to their browser.
 //!
 //! A browser uses the key in its main cookie for all logins. Tabs that begin at once each get a new key, and overwrite
-//! that cookie. So each key is also in a numbered cookie, its slot. Nodes of release cc4bbc6f read only the main one.
+//! that cookie. So each key is also in a numbered cookie, its slot. Nodes of 0.2.0 read only the main one.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 

@@ -6,8 +6,8 @@
 //! whenever the mark grows, so they send only if the sender has gone. Nodes that cross a threshold together, or cannot
 //! reach each other, may each send the message.
 //!
-//! A threshold has one message for each of the *terms* under which it is crossed: the limit and the credits. Nodes of build
-//! cc4bbc6f have one mark and one id for all terms. The first terms use these, which a second counter records.
+//! A threshold has one message for each of the *terms* under which it is crossed: the limit and the credits. Nodes of
+//! 0.2.0 have one mark and one id for all terms. The first terms use these, which a second counter records.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -285,7 +285,7 @@ impl Outbox {
             }
             let Crossing { threshold, plugin, id, .. } = &*it.crossing;
             if !is_ready && unix_ms / 1_000 > threshold.window.end_s() + WAITING_MAX_S {
-                tracing::error!(%plugin, id, "a message about a quota is given up three days after its window");
+                tracing::error!(%plugin, id, "a quota webhook is given up three days after its window");
                 return false;
             }
             if is_due(it.turn) {
@@ -307,14 +307,14 @@ impl Outbox {
             let plugin = crossing.plugin;
             let id = &crossing.id;
             if it.failure.is_none() {
-                tracing::warn!(%plugin, id, reason, "cannot deliver a message about a quota; it will be sent again");
+                tracing::warn!(%plugin, id, reason, "cannot deliver a quota webhook; it will be sent again");
             }
             if it.attempts < ATTEMPTS_MAX {
                 it.turn = Turn::At(poll.mono_ms + pause_ms(it.attempts));
                 it.failure = Some(reason);
                 return;
             }
-            tracing::error!(%plugin, id, reason, "a message about a quota is given up after {ATTEMPTS_MAX} attempts");
+            tracing::error!(%plugin, id, reason, "a quota webhook is given up after {ATTEMPTS_MAX} attempts");
         }
         threshold.add(&self.counters, ATTEMPTS_MAX, poll.unix_ms);
         pending.remove(&threshold.mark);

@@ -30,7 +30,7 @@ const NEVER: i64 = i64::MAX;
 /// The least length of a key in bytes that the specification allows. Earlier releases accept shorter ones, so they work.
 const KEY_LEN_MIN: usize = 24;
 const SHORT_KEY: &str =
-    "quota: notify.secret has fewer than 24 bytes, so messages can be forged: use 'openssl rand -base64 32'";
+    "quota: notify.secret has fewer than 24 bytes, so webhooks can be forged: use 'openssl rand -base64 32'";
 
 pub(super) static NOTIFY: RecordSchema = RecordSchema::of(&[
     Field::string("url")
@@ -104,7 +104,7 @@ impl ConfigReview for NotifyReview {
             let is_unusable = text(field).starts_with("{vault://env/")
                 && !self.0.resolve(text(field)).is_ok_and(|value| is_valid(&value));
             is_unusable.then(|| {
-                format!("quota: the reference in {field} has no valid value on this node, which will send no messages")
+                format!("quota: the reference in {field} has no valid value on this node, which will send no webhooks")
             })
         };
         let url = unusable("notify.url", |url| parse_url(url).is_ok());

@@ -22,7 +22,7 @@ pub(super) const JSON_BYTES_MAX: usize = 4 << 20;
 
 /// The reasons why a body is withheld, for the log.
 const TOO_LONG: &str = "response-transformer: the JSON body is longer than 4 MiB, so it cannot be edited";
-const MALFORMED: &str = "response-transformer: the body is not valid JSON, and may contain a member that must not pass";
+const MALFORMED: &str = "response-transformer: the body is not valid JSON, and may contain a field that must not pass";
 const CORRUPT: &str = "response-transformer: the JSON body does not match its Content-Encoding";
 
 /// The JSON operations of one instance.

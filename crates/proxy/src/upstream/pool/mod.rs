@@ -347,7 +347,7 @@ impl PlannedSpare {
                 pool.borrow_mut().spare_opened(Some(opened), Instant::now());
             }
             Some(Err(error)) => {
-                tracing::debug!(address = %key.address, reason = error.reason, "cannot open spare connection");
+                tracing::debug!(address = %key.address, reason = error.reason, "cannot open a warm connection");
                 pool.borrow_mut().spare_opened(None, Instant::now());
             }
             None => pool.borrow_mut().spare_cancelled(),

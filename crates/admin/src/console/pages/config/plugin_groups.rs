@@ -36,7 +36,7 @@ pub(super) const PLUGIN_GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "AI and language models",
+        "AI gateway (LLMs)",
         &[
             "ai-proxy",
             "ai-proxy-advanced",

@@ -46,7 +46,7 @@ pub(crate) async fn list(visit: &Visit) -> Outcome {
             pre { "tidegate rollout create NAME\ndeck gateway sync kong.yml --headers Tidegate-Rollout:NAME" }
         }))
     };
-    let lead = "Try changes on a part of the clients. The guard takes them back if requests begin to fail.";
+    let lead = "Try changes on some of the clients first. A rollout aborts by itself if requests begin to fail.";
     Ok(Page::new(Section::Rollouts, "Rollouts", content).lead(lead).live())
 }
 

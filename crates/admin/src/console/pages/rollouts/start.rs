@@ -28,7 +28,7 @@ pub(super) fn form(visit: &Visit, action: &str) -> Markup {
             (visit.csrf_field())
             h2 { "Start" }
             p.hint {
-                "Each stage serves the changes to a percentage of the clients, chosen by address. Separate regions by commas, or enter "
+                "Each stage serves the changes to a percentage of the clients, chosen by client IP. Separate regions by commas, or enter "
                 code { (ALL) } ". Seconds can have units, as in 1h30m. A stage without regions is left out. The rollout commits when each stage has shown that each change works."
             }
             @for (number, texts) in (1_usize..).zip(suggested) {

@@ -56,14 +56,14 @@ impl ModelCounts {
             MetricFamily { name, metric_type, help, samples: Box::new(samples) }
         };
         vec![
-            family("kong_ai_llm_requests_total", "counter", "Calls to language models", |labels, counts| {
+            family("kong_ai_llm_requests_total", "counter", "Calls to LLMs", |labels, counts| {
                 vec![sample(labels, counts.totals.requests)]
             }),
-            family("kong_ai_llm_tokens_total", "counter", "Tokens of calls to language models", token_samples),
+            family("kong_ai_llm_tokens_total", "counter", "Tokens of calls to LLMs", token_samples),
             family(
                 "kong_ai_llm_provider_latency_ms",
                 "histogram",
-                "Time until the answer of a language model was complete",
+                "Time until the answer of an LLM was complete",
                 |labels, counts| histogram_samples(&BUCKETS, labels, &counts.latency),
             ),
         ]
