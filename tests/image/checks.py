@@ -18,15 +18,13 @@ def follow_tutorial(proxy: str, admin: str, options: str = "", enter: Sequence[s
     A command must get the statuses in its comment, or else a success.
     """
     tutorial = (REPOSITORY / "docs/start/tutorial.md").read_text()
-    commands = [line for line in tutorial.splitlines() if "curl " in line]
+    commands = [line.removeprefix("$ ") for line in tutorial.splitlines() if line.startswith("$ ") and "curl " in line]
     assert len(commands) >= 10, f"the tutorial has only these commands: {commands}"
     for line in commands:
         command, _, comment = line.partition(" # ")
         if "429" in comment:
             await_room_in_window(60)
         command = command.replace(" localhost:8000", f" {proxy}").replace(" localhost:8001", f" {admin}")
-        if admin.startswith("https:"):
-            command = command.replace("url=http://localhost:8001", f"url={admin}")
         output = run(*enter, "bash", "-ec", f'curl() {{ command curl -q --noproxy "*" {options} "$@"; }}; {command}')
         statuses = re.findall(r"^(?:HTTP/\S+ )?(\d{3})\b", output, re.MULTILINE)
         assert statuses in ([comment.split()] if comment else [["200"], ["201"]]), f"{line}\n{output}"
