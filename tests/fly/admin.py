@@ -9,9 +9,9 @@ from machines import Machine
 TOKEN = {"Kong-Admin-Token": "token of the look-alike"}
 
 
-def secrets(database_url: str) -> dict[str, str]:
+def secrets(database_url: str | None) -> dict[str, str]:
     return {
-        "DATABASE_URL": database_url,
+        **({"DATABASE_URL": database_url} if database_url else {}),
         "TIDEGATE_ADMIN_TOKEN": TOKEN["Kong-Admin-Token"],
         "TIDEGATE_CLUSTER_SECRET": os.urandom(32).hex(),
     }

@@ -13,7 +13,7 @@ from network import ip
 PUBLIC_ADDRESS = "203.0.113.1"
 CLIENT_ADDRESS = "198.51.100.7"
 # Machines have the numbers from 1 to this one.
-MACHINES_MAX = 8
+MACHINES_MAX = 16
 
 
 def frontend(folder: Path, port: dict, backend: str) -> list[str]:

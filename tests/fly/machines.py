@@ -11,6 +11,7 @@ import signal
 import subprocess
 import time
 import tomllib
+from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from cgroups import Cgroup
 from fly_proxy import Proxy
 from host import IS_ROOT, give, run, seconds, start, wait_for
 from network import RESOLVER, Network
+from refusals import RefusedError, machine_size, require_volumes
 from resolver import Instance
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -25,6 +27,10 @@ REPOSITORY = Path(__file__).resolve().parents[2]
 PROXY_LAG = 2
 # In the image: the library that makes a disk hang, and a folder for each Machine that controls the library.
 DISK_FAULTS = "disk-faults"
+
+
+def read_fly_toml() -> dict:
+    return tomllib.loads((REPOSITORY / "fly.toml").read_text())
 
 
 class Image:
@@ -51,8 +57,7 @@ class Image:
         (root / "etc/resolv.conf").write_text(f"nameserver {RESOLVER}\n")
         (root / "etc/hosts").write_text("127.0.0.1 localhost\n::1 localhost\n")
 
-        # A node derives the sizes of its tables from the memory that it finds.
-        (root / "meminfo").write_text(f"MemTotal: {memory_bytes >> 10} kB\n")
+        self.set_memory(memory_bytes)
         run("mount", "--bind", root / "meminfo", root / "proc/meminfo")
 
         (root / DISK_FAULTS).mkdir()
@@ -66,6 +71,10 @@ class Image:
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(library, copy)
 
+    def set_memory(self, memory_bytes: int) -> None:
+        """A node derives the sizes of its tables from the memory that it finds when it starts."""
+        (self.root / "meminfo").write_text(f"MemTotal: {memory_bytes >> 10} kB\n")
+
 
 class Machine:
     def __init__(self, app: "App", region: str, volume: Path | None = None):
@@ -78,6 +87,8 @@ class Machine:
         self.process: subprocess.Popen | None = None
         # Whether the Machine has passed its checks, and Fly's proxy sends requests to it.
         self.is_in_service = False
+        # If not, the Machine stands for one that another fly.toml has created, and `volume` is part of its root disk.
+        self.has_mount = True
 
         self.volume = volume or app.folder / f"volume-{self.id}"
         if not volume:
@@ -206,10 +217,8 @@ class App:
         self.proxy = proxy
         self.cgroup = cgroup
 
-        self.config = tomllib.loads((REPOSITORY / "fly.toml").read_text())
-        (vm,) = self.config["vm"]
-        self.memory_bytes = int(vm["memory"].removesuffix("mb")) << 20
-        self.cpus = int(vm["size"].removeprefix("shared-cpu-").removesuffix("x"))
+        self.config = read_fly_toml()
+        self.read_size()
         dockerfile = REPOSITORY / self.config["build"]["dockerfile"]
         self.image = Image(folder / "image", program, dockerfile, self.memory_bytes)
 
@@ -218,6 +227,19 @@ class App:
         self.numbers = itertools.count(1)
         self.machines: list[Machine] = []
         self.release_machine = Machine(self, self.config["primary_region"])
+        # By name and region.
+        self.unattached_volumes: Counter[tuple[str, str]] = Counter()
+        # The files beside fly.toml, by their paths.
+        self.local_files: dict[str, str] = {}
+
+    def read_size(self) -> None:
+        (vm,) = self.config["vm"]
+        size = machine_size(vm)
+        self.cpus, self.memory_bytes = size.cpus, size.memory_mb << 20
+
+    def create_volumes(self, name: str, region: str, count: int) -> None:
+        """`fly volumes create`."""
+        self.unattached_volumes[name, region] += count
 
     def release(self) -> None:
         """Runs the release command, with which each deployment begins."""
@@ -228,13 +250,30 @@ class App:
         """`fly deploy`. `after_each` gets the number of Machines that are replaced so far."""
         deploy = self.config["deploy"]
         assert (deploy["strategy"], deploy["max_unavailable"]) == ("rolling", 1), f"not supported: {deploy}"
-        self.release()
+        (mount,) = self.config["mounts"]
+        without_mount = [machine.region for machine in self.machines if not machine.has_mount]
+        require_volumes(mount["source"], without_mount, self.unattached_volumes)
+        self.read_size()
+
+        self.image.set_memory(self.memory_bytes)
+        for file in self.config.get("files", []):
+            (self.image.root / file["guest_path"].lstrip("/")).write_text(self.local_files[file["local_path"]])
+        try:
+            self.release()
+        except AssertionError as error:
+            raise RefusedError(f"the release command failed: {error}") from error
         if self.proxy:
             self.proxy.configure(self.config["services"])
-        for count, machine in enumerate(self.machines, 1):
-            machine.stop()
-            machine.start()
-            after_each(count)
+        for index, machine in enumerate(self.machines):
+            if machine.has_mount:
+                machine.stop()
+            else:
+                # A Machine cannot get a volume later, so flyctl destroys it by force and creates another.
+                machine.kill()
+                self.unattached_volumes[mount["source"], machine.region] -= 1
+                self.machines[index] = Machine(self, machine.region)
+            self.machines[index].start()
+            after_each(index + 1)
         if not self.machines:
             self.add_machine(self.config["primary_region"])
 

@@ -1,31 +1,32 @@
-"""Follows docs/start/fly.md in a look-alike of Fly.io, which reads fly.toml and the Dockerfile.
+"""Follows the manual's pages about Fly.io in a look-alike of Fly.io, which reads fly.toml and the Dockerfile.
 
     python3 tests/fly/main.py PROGRAM
 
-Needs root, /dev/net/tun, and the Debian packages bind9-dnsutils, gcc, haproxy, iproute2, openssl, pgbouncer and
-postgresql.
+Needs root, /dev/net/tun, and the Debian packages bind9-dnsutils, curl, gcc, haproxy, iproute2, openssl, pgbouncer
+and postgresql.
 
 Everything runs in namespaces of its own, without a connection to other networks. After a failure, the ends of all logs
 are printed. These Machines have no limits of CPU or memory, and are not restarted when their process ends.
 """
 
-import copy
 import re
 import statistics
 import sys
 import time
-import tomllib
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import manual
 from admin import TOKEN, admin, create, secrets
 from clients import HOST, Service, Traffic, create_certificate, private, public
 from database import Database
 from fly_proxy import CLIENT_ADDRESS, Proxy
 from host import isolate, wait_for
-from machines import REPOSITORY, App, Machine
+from machines import App, Machine, read_fly_toml
+from manual import GUIDE, REFERENCE, VARIATIONS
 from network import RESOLVER, Network
+from refusals import CPU_KINDS, RefusedError, machine_size, megabytes
 from shop import PORT, PRIMARY, ShopMachine, machine_id
 
 KEY = {"apikey": "key-of-ann"}
@@ -42,6 +43,15 @@ FORGED = {
 
 def expect(actual: object, expected: object) -> None:
     assert actual == expected, f"expected {expected}, but got {actual}"
+
+
+def expect_refusal(action: Callable[[], object], message: str) -> None:
+    try:
+        action()
+    except RefusedError as error:
+        assert message in str(error), f"expected a refusal with {message}, but got {error}"
+    else:
+        raise AssertionError(f"expected a refusal with {message}")
 
 
 def states(machine: Machine) -> dict[str, str]:
@@ -90,6 +100,30 @@ class Deployment:
         for _ in range(20):
             time.sleep(0.2)
             expect(self.statuses("/after-the-backup", KEY), expected)
+
+    def fly_accepts_the_suggested_sizes_and_no_invalid_one(self) -> None:
+        for vm in manual.suggested_sizes():
+            machine_size(vm)
+        invalid = [
+            ("performance-1x", "512mb", "not valid"),
+            ("performance-1x", "1gb", "too low"),
+            ("shared-cpu-2x", "256mb", "too low"),
+            ("shared-cpu-2x", "600mb", "not valid"),
+            ("shared-cpu-3x", "1gb", "invalid machine size"),
+        ]
+        assert manual.memory_bounds()
+        for size, least, most in manual.memory_bounds():
+            machine_size({"size": size, "memory": least})
+            machine_size({"size": size, "memory": most})
+            step_mb = CPU_KINDS[size.rpartition("-")[0]].step_mb
+            invalid.append((size, f"{megabytes(least) - step_mb}mb", "too low"))
+            invalid.append((size, f"{megabytes(most) + step_mb}mb", "too high"))
+
+        for size, memory, message in invalid:
+            self.app.config["vm"] = [{"size": size, "memory": memory}]
+            expect_refusal(self.app.deploy, message)
+        expect(self.machines, [])
+        self.app.config = read_fly_toml()
 
     def nodes_form_a_cluster(self) -> None:
         self.app.secrets = secrets(self.database.url)
@@ -265,17 +299,8 @@ class Deployment:
         wait_for("the members have left", lambda: states(self.machines[0]) == expected)
 
     def the_documented_additions_to_fly_toml_work(self) -> None:
-        for block in re.findall(r"```toml\n(.*?)```", (REPOSITORY / "docs/start/fly.md").read_text(), re.DOTALL):
-            addition = tomllib.loads(block)
-            self.app.config["env"] |= addition["env"]
-            # The proxy compares them with those that it has.
-            services = self.app.config["services"] = copy.deepcopy(self.app.config["services"])
-            if isinstance(addition["services"], list):
-                services += addition["services"]
-            else:
-                # Without a [[services]] of its own, a block replaces ports of the proxy's service.
-                changed = {port["port"]: port for port in addition["services"]["ports"]}
-                services[0]["ports"] = [changed.get(port["port"], port) for port in services[0]["ports"]]
+        for page in [GUIDE, REFERENCE]:
+            manual.edit_fly_toml(self.app.config, manual.read(page))
         self.app.deploy()
         expect(public("/moved", KEY).status, 200)
         expect([public("/services", headers, port=10001).status for headers in [{}, TOKEN]], [401, 200])
@@ -287,8 +312,98 @@ class Deployment:
         self.machines[0].start()
         expect(public("/moved", KEY).status, 200)
 
+    def deploy_a_new_app(self, database_url: str | None, changes: str = "", **more_secrets: str) -> None:
+        """Destroys all Machines, and deploys fly.toml with the `toml` blocks of the text `changes` in two regions."""
+        while self.machines:
+            self.machines.pop().kill()
+        self.app.config = read_fly_toml()
+        manual.edit_fly_toml(self.app.config, changes)
+        self.app.secrets = secrets(database_url) | more_secrets
+        self.app.deploy()
+        self.app.add_machine("iad")
+        self.wait_for_cluster()
+
+    def configure_as_in_the_guide(self) -> str:
+        """Returns the key of the guide's consumer."""
+        for command in manual.commands(manual.read(GUIDE), "curl "):
+            response = manual.curl(command, self.machines[0])
+            expect(response.status, 201)
+        key = re.search(r'"key":"(.+?)"', response.body)[1]
+        create(self.machines[0], "/consumers?wait=all", username="after-the-guide")
+        return key
+
+    def expect_the_responses_of_the_guide(self, key: str) -> None:
+        exchanges = manual.shown_exchanges()
+        expect([status for _, status, _ in exchanges], [401, 200, 429])
+        for command, status, names in exchanges:
+            # Enough to spend the limit, even if a new minute begins.
+            for _ in range(20 if status == 429 else 1):
+                response = manual.curl(command, self.machines[0], key)
+                if response.status != 200:
+                    break
+            expect(response.status, status)
+            expect([name for name in names if f"\n{name.lower()}: " not in response.body.lower()], [])
+
+    def the_guide_leads_to_a_401_and_a_429(self) -> None:
+        self.database = Database(self.folder, self.network, 3, "fra")
+        self.deploy_a_new_app(self.database.url)
+        self.expect_the_responses_of_the_guide(self.configure_as_in_the_guide())
+
+    def machines_without_volumes_are_replaced_once_volumes_exist(self) -> None:
+        """The running nodes stand for the Machines of a Kong. tests/node/commands/import_kong tests its import."""
+        text = manual.read(VARIATIONS, "Replace a Kong app")
+        (command,) = manual.commands(text, "fly volumes create ")
+        name, region, count = re.match(r"fly volumes create (\S+) --region (\S+) --count (\d+)", command).groups()
+        self.machines.pop().kill()
+        self.app.add_machine(region)
+        kongs = list(self.machines)
+        for machine in kongs:
+            machine.has_mount = False
+
+        (message,) = re.findall(r"`(needs\svolumes[^`]+)`", text)
+        message = " ".join(message.split())
+        expect_refusal(self.app.deploy, f"{message}: fra=2")
+        self.app.create_volumes(name, "syd", 2)
+        self.app.create_volumes("other", region, 2)
+        expect_refusal(self.app.deploy, f"{message}: fra=2")
+        expect([machine.process.poll() for machine in kongs], [None, None])
+
+        self.app.create_volumes(name, region, int(count))
+        self.app.deploy()
+        expect([machine in kongs for machine in self.machines], [False, False])
+        self.expect_everywhere("/", {}, 401)
+
+    def the_guide_works_without_postgresql_on_a_larger_machine(self) -> None:
+        self.database.destroy()
+        changes = manual.read(VARIATIONS, "Run without PostgreSQL") + manual.read(VARIATIONS, "Machine sizes")
+        self.deploy_a_new_app(None, changes)
+        key = self.configure_as_in_the_guide()
+        for command in manual.commands(manual.read(VARIATIONS, "Set up alerts"), "curl "):
+            expect(manual.curl(command, self.machines[0]).status, 201)
+        self.expect_the_responses_of_the_guide(key)
+        metrics = self.app.config["metrics"][0]
+        wait_for("statuses are counted", lambda: "kong_http_requests_total{" in self.machines[0].probe(metrics, 30)[1])
+
+    def a_file_in_git_configures_all_nodes(self) -> None:
+        text = manual.read(VARIATIONS, "Deploy the configuration from a file in git")
+        (file,) = manual.blocks(text, "yaml")
+        self.app.local_files["gateway.yml"] = file
+        self.deploy_a_new_app(None, text, ANN_KEY=KEY["apikey"])
+        self.expect_the_responses_of_the_guide(KEY["apikey"])
+
+        self.app.local_files["gateway.yml"] = file.replace("paths:", "pathz:")
+        processes = [machine.process for machine in self.machines]
+        expect_refusal(self.app.deploy, "pathz")
+        expect([process.poll() for process in processes], [None, None])
+
+        self.app.local_files["gateway.yml"] = file.replace("{vault://env/ANN_KEY}", "another-key")
+        self.app.deploy()
+        self.expect_everywhere("/", KEY, 401)
+        assert set(self.statuses("/", {"apikey": "another-key"})) <= {200, 429}
+
 
 STEPS = [
+    Deployment.fly_accepts_the_suggested_sizes_and_no_invalid_one,
     Deployment.nodes_form_a_cluster,
     Deployment.the_status_listener_answers_on_the_private_network,
     Deployment.dns_has_the_names_of_fly,
@@ -305,6 +420,10 @@ STEPS = [
     Deployment.stopped_machines_leave_the_cluster,
     Deployment.the_documented_additions_to_fly_toml_work,
     Deployment.a_node_starts_from_its_volume_without_the_database,
+    Deployment.the_guide_leads_to_a_401_and_a_429,
+    Deployment.machines_without_volumes_are_replaced_once_volumes_exist,
+    Deployment.the_guide_works_without_postgresql_on_a_larger_machine,
+    Deployment.a_file_in_git_configures_all_nodes,
 ]
 
 
