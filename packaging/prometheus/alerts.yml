@@ -77,6 +77,58 @@ groups:
           summary: "Other machines can use the Admin API of {{ $labels.instance }} without a token"
           description: "Set admin_token, or let admin_listen have only loopback addresses."
 
+  # The first two rules need the plugin `prometheus` with `config.status_code_metrics` turned on, globally or on the
+  # services to watch. Without it, a node does not count requests by status. The other two need no plugin.
+  - name: tidegate-services
+    rules:
+      # The 502, 503 and 504 that the gateway sends itself belong to the next rule. The minimum of five errors keeps
+      # single errors of a quiet service from alerting.
+      - alert: TidegateRequestsFailing
+        expr: |
+          (
+            sum by (job, service) (
+              increase(kong_http_requests_total{source="service", code=~"5.."}[5m])
+              or increase(kong_http_requests_total{source!="service", code=~"5..", code!~"502|503|504"}[5m])
+            ) >= 5
+          ) / sum by (job, service) (increase(kong_http_requests_total[5m])) > 0.05
+          and on (job) tidegate_info
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to the service {{ $labels.service }} fail"
+          description: "The service or a plugin responds with a 5xx status. See docs/operate/troubleshooting.md."
+
+      # Also fires for a 503 that a plugin sends on purpose, such as a maintenance page.
+      - alert: TidegateServiceUnavailable
+        expr: |
+          (
+            sum by (job, service) (increase(kong_http_requests_total{source!="service", code=~"502|503|504"}[5m])) >= 5
+          ) / sum by (job, service) (increase(kong_http_requests_total[5m])) > 0.05
+          and on (job) tidegate_info
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The service {{ $labels.service }} is unavailable for {{ $value | humanizePercentage }} of its requests"
+          description: "The gateway responds with 502, 503 or 504 in its place. See docs/operate/troubleshooting.md."
+
+      # Fires without traffic, too. It covers upstreams with health checks, and Fly.io apps whose service has the tag
+      # `locality`. An upstream without any address has no series, so only the rule above notices it.
+      - alert: TidegateUpstreamUnavailable
+        expr: count by (job, upstream) (max without (address) (tidegate_upstream_address_available) == 0)
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Nodes that have no healthy address for the upstream {{ $labels.upstream }}: {{ $value }}"
+          description: "Check that the app runs and passes its health checks. See docs/operate/troubleshooting.md."
+
+      - alert: TidegateRequestsShed
+        expr: increase(tidegate_requests_shed_total[2m]) > 0
+        for: 3m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} rejects requests with 503 at its limit for {{ $labels.limit }}"
+          description: "A service is too slow, or the node is too small. See docs/operate/troubleshooting.md."
+
   - name: tidegate-traffic
     rules:
       - alert: TidegateLimitsDegraded

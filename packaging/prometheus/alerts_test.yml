@@ -62,6 +62,76 @@ tests:
     promql_expr_test:
       - { expr: 'count_over_time(ALERTS{alertstate="firing"}[10m])', eval_time: 10m, exp_samples: [] }
 
+  - name: a service that responds with errors has one alert for all nodes, until the errors end
+    interval: 1m
+    input_series:
+      - { series: 'tidegate_info{job="gateway",instance="a"}', values: 1x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="shop",code="200",source="service"}', values: 0+80x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="shop",code="503",source="service"}', values: 0+15x10 150x9 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="b",service="shop",code="500",source="kong"}', values: 0+5x10 50x9 }
+    alert_rule_test:
+      - { alertname: TidegateRequestsFailing, eval_time: 2m }
+      - alertname: TidegateRequestsFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gateway, service: shop }
+            exp_annotations:
+              summary: 20% of the requests to the service shop fail
+              description: The service or a plugin responds with a 5xx status. See docs/operate/troubleshooting.md.
+      - { alertname: TidegateServiceUnavailable, eval_time: 10m }
+      - { alertname: TidegateRequestsFailing, eval_time: 16m }
+
+  - name: a service that does not respond is unavailable, also if none of its requests has ever succeeded
+    interval: 1m
+    input_series:
+      - { series: 'tidegate_info{job="gateway",instance="a"}', values: 1x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="shop",code="502",source="kong"}', values: 0+1x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="b",service="shop",code="504",source="kong"}', values: 0+1x20 }
+    alert_rule_test:
+      - alertname: TidegateServiceUnavailable
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: gateway, service: shop }
+            exp_annotations:
+              summary: The service shop is unavailable for 100% of its requests
+              description: The gateway responds with 502, 503 or 504 in its place. See docs/operate/troubleshooting.md.
+      - { alertname: TidegateRequestsFailing, eval_time: 10m }
+
+  - name: rejected clients, rare errors, a short overload and the errors of a Kong cause no alert
+    interval: 1m
+    input_series:
+      - { series: 'tidegate_info{job="gateway",instance="a"}', values: 1x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="guarded",code="401",source="kong"}', values: 0+50x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="guarded",code="429",source="kong"}', values: 0+50x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="busy",code="200",source="service"}', values: 0+1000x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="busy",code="500",source="service"}', values: 0+30x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="busy",code="502",source="kong"}', values: 0+30x20 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="quiet",code="500",source="service"}', values: 0x5 2x14 }
+      - { series: 'kong_http_requests_total{job="gateway",instance="a",service="quiet",code="502",source="kong"}', values: 0x5 2x14 }
+      - { series: 'kong_http_requests_total{job="kong",instance="k",service="old",code="500",source="service"}', values: 0+50x20 }
+      - { series: 'kong_http_requests_total{job="kong",instance="k",service="old",code="502",source="kong"}', values: 0+50x20 }
+      - { series: 'tidegate_requests_shed_total{instance="a",limit="memory"}', values: 0x5 90x14 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing"}[20m])', eval_time: 20m, exp_samples: [] }
+
+  - name: an upstream is unavailable when a node has no healthy address for it
+    interval: 1m
+    input_series:
+      - { series: 'tidegate_upstream_address_available{instance="a",upstream="shop",address="x"}', values: 0x10 }
+      - { series: 'tidegate_upstream_address_available{instance="a",upstream="shop",address="y"}', values: 1x3 0x3 1x2 }
+      - { series: 'tidegate_upstream_address_available{instance="b",upstream="shop",address="x"}', values: 0x10 }
+      - { series: 'tidegate_upstream_address_available{instance="b",upstream="shop",address="y"}', values: 1x10 }
+    alert_rule_test:
+      - { alertname: TidegateUpstreamUnavailable, eval_time: 4m }
+      - alertname: TidegateUpstreamUnavailable
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: critical, upstream: shop }
+            exp_annotations:
+              summary: "Nodes that have no healthy address for the upstream shop: 1"
+              description: Check that the app runs and passes its health checks. See docs/operate/troubleshooting.md.
+      - { alertname: TidegateUpstreamUnavailable, eval_time: 8m }
+
   - name: each other fault has one alert
     interval: 1m
     input_series:
@@ -74,6 +144,7 @@ tests:
       - { series: 'kong_datastore_reachable{instance="a"}', values: 0x20 }
       - { series: 'tidegate_cluster_epochs_adopted_total{instance="a"}', values: 0x15 1x4 }
       - { series: 'tidegate_admin_exposed{instance="a"}', values: 1x20 }
+      - { series: 'tidegate_requests_shed_total{instance="a",limit="memory"}', values: 0+5x20 }
       - { series: 'tidegate_limits_degraded{instance="a"}', values: 1x20 }
       - { series: 'tidegate_limits_evicted_total{instance="a"}', values: 0+5x20 }
       - { series: 'tidegate_limits_sketched_total{instance="a"}', values: 0+5x20 }
@@ -97,3 +168,4 @@ tests:
           - { labels: '{alertname="TidegateMembersMissing"}', value: 1 }
           - { labels: '{alertname="TidegatePluginEntriesDropped"}', value: 1 }
           - { labels: '{alertname="TidegateProblem"}', value: 1 }
+          - { labels: '{alertname="TidegateRequestsShed"}', value: 1 }
