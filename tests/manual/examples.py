@@ -22,9 +22,7 @@ APP_PORT = 3000
 INSIDE = "--inside"
 # A page that shows status 429 begins with this many seconds left in the minute, so that its windows do not end.
 WINDOW_S = 20
-AWAIT_GATEWAY = (
-    "until (: </dev/tcp/127.0.0.1/8000 && : </dev/tcp/127.0.0.1/8001) 2>/dev/null; do kill -0 $! || exit; sleep 0.05; done"
-)
+AWAIT_GATEWAY = "until (: </dev/tcp/127.0.0.1/8000 && : </dev/tcp/127.0.0.1/8001) 2>/dev/null; do kill -0 $! || exit; sleep 0.05; done"
 STEP_END = re.compile(r"\nend of step, with status (\d+)\n")
 
 

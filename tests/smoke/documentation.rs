@@ -8,6 +8,8 @@ use tidegate::settings::table::PROPERTIES;
 use crate::harness::manual::{files_in, read, root};
 
 const INDEX: &str = "docs/README.md";
+/// The navigation of the site. mdBook leaves out the pages that it does not list.
+const SITE_CONTENTS: &str = "docs/SUMMARY.md";
 
 /// Pages that only link to their successor. They remain because a message of a release names them.
 const FORMER_NAMES: &[&str] = &["docs/restore.md"];
@@ -53,11 +55,14 @@ fn missing_pages_and_headings_are_found() {
 }
 
 #[test]
-fn the_index_lists_every_page() {
-    let listed: BTreeSet<String> = links(&read(INDEX)).map(|target| format!("docs/{target}")).collect();
-    let mut unlisted = files_in("docs");
-    unlisted.retain(|path| path.ends_with(".md") && path != INDEX && !listed.contains(path));
-    assert_eq!(unlisted, FORMER_NAMES, "{INDEX} must list all pages but the former names");
+fn the_index_and_the_site_list_every_page() {
+    let lists = [INDEX, SITE_CONTENTS];
+    for list in lists {
+        let listed: BTreeSet<String> = links(&read(list)).map(|target| format!("docs/{target}")).collect();
+        let mut unlisted = files_in("docs");
+        unlisted.retain(|path| path.ends_with(".md") && !lists.contains(&path.as_str()) && !listed.contains(path));
+        assert_eq!(unlisted, FORMER_NAMES, "{list} must list all pages but the former names");
+    }
 }
 
 /// Returns the targets of the links of a page, except those to other sites.
@@ -117,7 +122,8 @@ fn names_in_the_architecture_exist() {
         }
     }
     let text = read("ARCHITECTURE.md");
-    let names = text.split('`').skip(1).step_by(2);
+    let outside_code = text.split("```").step_by(2);
+    let names = outside_code.flat_map(|prose| prose.split('`').skip(1).step_by(2));
     let exists = |name: &&str| {
         ["", "crates"].iter().any(|base| root().join(base).join(name).exists())
             || sources.iter().any(|source| source.contains(*name))

@@ -57,6 +57,8 @@ tools_of() {
 # Prints the folder into which the packages of a manifest are installed.
 folder_of() {
     case $1 in
+        # httpbin needs another greenlet than Playwright.
+        python-manual) echo "$tmp/$1" ;;
         python-*) echo "$tmp/python" ;;
         npm-clients) echo "$tmp/npm" ;;
         *) echo "$tmp/$1" ;;
@@ -132,8 +134,8 @@ install_manifest() {
     local manifest=${manifests[$1]} folder
     folder=$(folder_of "$1")
     if [[ $1 == python-* ]]; then
-        [ -x "$python" ] || python3 -m venv "$folder"
-        "$python" -m pip install --quiet --requirement "$manifest"
+        [ -x "$folder/bin/python" ] || python3 -m venv "$folder"
+        "$folder/bin/python" -m pip install --quiet --requirement "$manifest"
     else
         install -D -m 644 "$manifest" "$folder/package.json"
         npm install --prefix "$folder" --ignore-scripts --no-audit --no-fund --no-package-lock --loglevel error

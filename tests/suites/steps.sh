@@ -72,7 +72,7 @@ run_lints() {
     check on_files '.*\.lua' luacheck --quiet
     check "$python" -m ruff check --no-cache
     check "$python" -m ruff format --no-cache --check
-    check on_files '(bench/.*|crates/.*|tests/launcher)\.py' "$python" -m mypy --strict --cache-dir /dev/null
+    check on_files '(bench/.*|crates/.*|packaging/site/.*|tests/launcher)\.py' "$python" -m mypy --strict --cache-dir /dev/null
     NODE_PATH=$modules check "$modules/.bin/eslint" --max-warnings 0
     check on_files 'crates/.*\.js' "$modules/.bin/tsc" \
         --noEmit --allowJs --checkJs --strict --target es2022 --moduleDetection force
@@ -99,7 +99,11 @@ run_browser() { check node_tests "${tests_of[browser]}"; }
 
 run_privileged() { check node_tests "${tests_of[privileged]}" --run-ignored all; }
 
-run_recipes() { check "$python" -B tests/manual/examples.py "$debug"; }
+run_recipes() {
+    check "$tmp/python-manual/bin/python" -B tests/manual/examples.py "$debug"
+    check mdbook build docs --dest-dir "$target/site"
+    check python3 -B tests/manual/site_links.py "$target/site"
+}
 
 run_bench_unit() { check cargo test --locked --package tidegate-bench --package tidegate-features --tests; }
 
