@@ -70,7 +70,7 @@ fn page() -> String {
     let of_status: Vec<_> = status::TABLE.iter().map(|row| (row.path, &row.operation)).collect();
     let is_described = |operation: &ApiOperation<'_>| own.iter().any(|(_, other)| other.id == operation.id);
     let mut page = format!("{INTRODUCTION}{}", arguments(WRITING));
-    page += &format!("\n## Errors\n\nAn error is a JSON object with these members.\n{}", body("Member", ERROR));
+    page += &format!("\n## Errors\n\nAn error is a JSON object with these fields.\n{}", body("Field", ERROR));
     page += &format!("\n## Endpoints of tidegate\n{}", overview(&own));
     page.extend(own.iter().map(|(path, operation)| section(path, operation)));
     page += &format!("{STATUS_LISTENER}{}", overview(&of_status));
@@ -90,7 +90,7 @@ fn section(path: &str, operation: &ApiOperation<'_>) -> String {
     let mut text = format!("\n### {} {path}\n\n{}\n", operation.method, operation.summary);
     text += &arguments(operation.query);
     if let Some(shape) = operation.body {
-        text += &body("Member of the request", shape);
+        text += &body("Field of the request", shape);
     }
     for response in operation.responses {
         text += &format!("\n**{}.** {}\n", response.status, response.text);
@@ -98,7 +98,7 @@ fn section(path: &str, operation: &ApiOperation<'_>) -> String {
             response.content
             && response.status < 400
         {
-            text += &body("Member", shape);
+            text += &body("Field", shape);
         }
     }
     text

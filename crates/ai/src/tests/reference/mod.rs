@@ -114,7 +114,7 @@ fn requests_are_treated_as_the_table_says() {
 #[test]
 fn the_documentation_shows_the_table() {
     let titles = COLUMNS.each_ref().map(|(title, _)| *title).join(" | ");
-    let mut table = format!("| member | {titles} |\n|{}\n", "---|".repeat(11));
+    let mut table = format!("| field | {titles} |\n|{}\n", "---|".repeat(11));
     for (names, row) in TABLE {
         let names: Vec<_> = names.split_whitespace().map(|name| format!("`{}`", bare(name))).collect();
         let cells = row.map(|treatment| format!("{treatment:?}").to_lowercase());
@@ -122,7 +122,7 @@ fn the_documentation_shows_the_table() {
     }
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/model-members.md");
     let page = std::fs::read_to_string(&path).unwrap();
-    let start = page.find("| member |").unwrap();
+    let start = page.find("| field |").unwrap();
     let end = start + page[start..].find("\n\n").unwrap() + 1;
     if is_updating() {
         return std::fs::write(&path, [&page[..start], &table, &page[end..]].concat()).unwrap();
