@@ -16,10 +16,13 @@ const PAGE: &str = "docs/reference/metrics.md";
 const INTRODUCTION: &str = "\
 # Metrics
 
-`GET /metrics` of the status listener and of the Admin API returns these metrics of the node, in Prometheus' text format
-or in OpenMetrics. [Observe your traffic](../operate/observe.md) shows how to read them. Where a label has a fixed set of
-values, they follow its name in parentheses. Fly.io overwrites the labels `region` and `host`, so use `peer_region` and
-`domain`, which have the same values.
+Each node serves the metrics on this page at `/metrics`, both on its status port (by default `127.0.0.1:8007`) and on the
+Admin API, in the Prometheus text format or in OpenMetrics. The values describe that node, so scrape every node.
+The guide to [logs, metrics and traces](../operate/observe.md) shows how to collect them.
+
+In the tables, a label that has a fixed set of values is followed by these values in parentheses. When Fly.io collects
+metrics, it overwrites the labels `region` and `host`. On Fly.io, use `peer_region` and `domain` instead, which carry the
+original values.
 ";
 
 /// The sections of the page: the beginning of the names, the title and the first paragraph. A metric is in the last section
@@ -28,29 +31,38 @@ const SECTIONS: &[(&str, &str, &str)] = &[
     (
         "kong_",
         "Metrics with Kong's names",
-        "Kong's dashboards and alerts work with these. Requests are counted only where the plugin\n\
-         [`prometheus`](plugins/monitoring.md#prometheus) applies, and only if the named field of its `config` is on.",
+        "These metrics have the same names as in Kong, so dashboards and alerts made for Kong work with them. Requests are\n\
+         counted only where you have added the plugin [`prometheus`](plugins/monitoring.md#prometheus). Where the table says\n\
+         that a metric needs a field, such as `latency_metrics`, set that field to true in the plugin's `config`.",
     ),
-    ("tidegate_", "Node and proxy", "Every node has these, whichever plugins it runs."),
+    ("tidegate_", "Node and proxy", "Every node has these metrics, and they need no plugin."),
     (
         "tidegate_cache_",
         "Cache",
-        "[Cache responses](../traffic/cache.md#see-what-it-does) explains results and reasons.",
+        "These metrics describe the plugin `proxy-cache`. The [caching guide](../traffic/cache.md) explains the values of\n\
+         the labels `result` and `reason`.",
     ),
-    ("tidegate_cluster_", "Cluster", "[Cluster](../operate/cluster.md) explains members, revisions and epochs."),
+    (
+        "tidegate_cluster_",
+        "Cluster",
+        "These metrics describe the [cluster](../concepts/cluster.md) as this node sees it. A *member* is a node of the\n\
+         cluster, a *peer* is any member other than this node, and a *revision* is a version of the configuration.",
+    ),
     (
         "tidegate_limits_",
         "Rate limits",
-        "[Accuracy](../limits/choose.md#accuracy) explains forecasts, and [Strict limits](../limits/strict.md) rights.",
+        "A *forecast* is a node's estimate of the requests that other nodes have admitted but not yet reported for a\n\
+         [shared limit](../concepts/shared-limits.md). A *permit* allows a node to admit one request under a\n\
+         [strict limit](../concepts/strict-limits.md); the names of metrics call permits `rights`.",
     ),
 ];
 
 /// Meanings that replace the help text. Metrics with Kong's names keep Kong's help texts, which are about nginx and Lua.
 const MEANINGS: &[(&str, &str)] = &[
-    ("kong_ai_llm_cost_total", "Cost of calls to language models, by the configured prices; needs `ai_metrics`."),
+    ("kong_ai_llm_cost_total", "Cost of calls to LLMs, by the configured prices; needs `ai_metrics`."),
     ("kong_ai_llm_provider_latency_ms", "Milliseconds until the answer of a model was complete; needs `ai_metrics`."),
-    ("kong_ai_llm_requests_total", "Calls to language models with `log_statistics`; needs `ai_metrics`."),
-    ("kong_ai_llm_tokens_total", "Tokens of calls to language models; needs `ai_metrics`."),
+    ("kong_ai_llm_requests_total", "Calls to LLMs with `log_statistics`; needs `ai_metrics`."),
+    ("kong_ai_llm_tokens_total", "Tokens of calls to LLMs; needs `ai_metrics`."),
     (
         "kong_bandwidth_bytes",
         "Bytes received from clients (`ingress`) and sent to them (`egress`); needs `bandwidth_metrics`.",
@@ -74,7 +86,7 @@ const MEANINGS: &[(&str, &str)] = &[
     ),
     ("kong_nginx_metric_errors_total", "Always 0; exists while `prometheus` is in use."),
     ("kong_nginx_requests_total", "Requests since the start of the node."),
-    ("kong_nginx_timers", "Always 0, because there are no timers of nginx."),
+    ("kong_nginx_timers", "Always 0, because tidegate has no nginx timers."),
     ("kong_node_info", "Always 1; the labels have the UUID of the node and the version of Kong that it reproduces."),
     (
         "kong_request_latency_ms",
@@ -97,7 +109,7 @@ const MEANINGS: &[(&str, &str)] = &[
         "tidegate_revision_epoch",
         "Epoch of the latest configuration that the node has (`known`) and of the one that serves requests (`live`).",
     ),
-    ("tidegate_revision_number", "Number of these two configurations within their epoch."),
+    ("tidegate_revision_number", "Revision number of the `known` and of the `live` configuration within its epoch."),
 ];
 
 /// Labels whose values are fixed. Their metrics always have a sample for each value.

@@ -1,5 +1,9 @@
-//! The pages in docs/reference that are generated from the plugins and the metrics must be current.
+//! The pages in docs/reference that are generated from the code must be current.
 
+mod curl_commands;
+mod entities_page;
+mod examples;
+mod field_table;
 mod files_page;
 mod metrics_page;
 mod plugin_pages;
@@ -40,4 +44,12 @@ fn table_head(columns: &[&str]) -> String {
 /// Returns values in code type, separated by commas.
 fn code_list(values: impl IntoIterator<Item = impl std::fmt::Display>) -> String {
     values.into_iter().map(|value| format!("`{value}`")).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns a list such as `a, b and c`.
+fn list_in_words(items: &[String], conjunction: &str) -> String {
+    match items {
+        [first @ .., last] if !first.is_empty() => format!("{} {conjunction} {last}", first.join(", ")),
+        _ => items.concat(),
+    }
 }

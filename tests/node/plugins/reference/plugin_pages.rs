@@ -1,187 +1,131 @@
-//! docs/reference/plugins.md and one page for each category, from the declarations and descriptions of the plugins.
+//! docs/reference/plugins.md and one page for each category, from the declarations, descriptions and examples.
 
-use serde_json::Value;
-use tidegate_core::plugin::PluginDefinition;
 use tidegate_core::plugin::tools::response_cache::{BODY_BYTES_MAX, CACHE_BYTES_MAX};
-use tidegate_entity::declare::{Check, Field, FieldType, Literal, RecordSchema, Replacement};
+use tidegate_entity::declare::{RecordSchema, Replacement};
 use tidegate_entity::descriptions::nested_fields;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_plugins::bundled::PLUGINS;
-use tidegate_plugins::descriptions::of_plugin;
+use tidegate_plugins::descriptions::{has_effect_in_plugin, of_plugin};
 
-use crate::plugins::reference::{assert_current, code_list, in_repository, row, table_head};
+use crate::plugins::reference::examples::PluginExample;
+use crate::plugins::reference::field_table::{NOTATION, field_table};
+use crate::plugins::reference::{assert_current, list_in_words, row, table_head};
 
 /// The name and the title of each page, and the folders in `crates` that have its plugins.
 const CATEGORIES: &[(&str, &str, &[&str])] = &[
-    ("ai", "AI plugins", &["ai/src"]),
     ("auth", "Authentication plugins", &["auth/src"]),
-    ("logging", "Log plugins", &["plugins/src/logging"]),
-    ("monitoring", "Plugins for metrics and traces", &["plugins/src/monitoring"]),
     ("security", "Security plugins", &["plugins/src/security"]),
-    ("serverless", "Plugins that run functions", &["plugins/src/serverless", "lua/src"]),
-    ("traffic", "Plugins that control traffic", &["plugins/src/traffic"]),
-    ("transform", "Plugins that change requests and responses", &["plugins/src/transform"]),
+    ("traffic", "Rate limiting and traffic control plugins", &["plugins/src/traffic"]),
+    ("transform", "Request and response transformation plugins", &["plugins/src/transform"]),
+    ("logging", "Logging plugins", &["plugins/src/logging"]),
+    ("monitoring", "Metrics and tracing plugins", &["plugins/src/monitoring"]),
+    ("serverless", "Serverless and Lua function plugins", &["plugins/src/serverless", "lua/src"]),
+    ("ai", "AI gateway plugins", &["ai/src"]),
 ];
 
 const INTRODUCTION: &str = "\
-# Plugins
+# Plugin reference
 
-Each name links to the fields of the plugin's `config`. A node serves the same descriptions at `/schemas/plugins/NAME`.
-Plugins with a higher priority run first, so the table is in the order of execution.
+A plugin adds one behavior to the requests that pass through the gateway, such as checking an API key or limiting their rate.
+All plugins below are built into the binary, and a plugin does nothing until you add it to your configuration.
+[How plugins apply](../concepts/plugins.md) explains where you can add a plugin, and which instance applies to a request.
 
-[Differences from Kong](kong-differences.md) compares them with Kong's plugins.
+Each name links to a complete example and to the fields of the plugin's `config`. A running node serves the same
+descriptions at `/schemas/plugins/NAME` of the Admin API. If you come from Kong, also read
+[the differences from Kong's plugins](kong-differences.md).
+
+## Plugins by category
 
 ";
 
-const NOTATION: &str = "\
-[All plugins](../plugins.md). Fields are members of `config`. Dots lead into records, also into those in a list or map. A
-value without a default is null. *Required* means that you must set the field whenever you send its record, and
-*referenceable* that its value can be a reference to a secret, such as `{vault://env/NAME}`.
+const ORDER: &str = "
+## Plugins in the order in which they run
+
+Plugins with a higher priority run first. For example, `key-auth` identifies the consumer before `rate-limiting` counts the
+request.
+
 ";
 
-/// Maximum length of a default in a table. Longer ones follow the table.
-const DEFAULT_LEN_MAX: usize = 120;
+const ABOUT_EXAMPLES: &str = "\
+Each plugin has an example that starts from an empty gateway. Either send its `curl` commands to the Admin API, or load its
+YAML as a [declarative file](../../start/declarative.md). Replace the hosts that end in `.internal` or `example.com` with your
+own. The table after the example lists the fields of the plugin's `config`. For plugins of other categories, see the
+[list of all plugins](../plugins.md).
+";
+
+const WITHOUT_EFFECT: &str =
+    "The following fields have no effect. They are accepted so that configurations from Kong load.";
 
 #[test]
 fn the_reference_of_plugins_is_current() {
-    let mut index = INTRODUCTION.to_owned() + &table_head(&["plugin", "priority", "purpose"]);
-    for plugin in PLUGINS {
-        let PluginDeclaration { name, priority, .. } = plugin.declaration;
-        let link = format!("[`{name}`](plugins/{}.md#{name})", category(name));
-        index += &row(&[&link, &priority.to_string(), of_plugin(name, "").unwrap()]);
+    let examples = PluginExample::all();
+    let page_of = |name: &str| category(&examples[name]);
+    let link = |name: &str| format!("[`{name}`](plugins/{}.md#{name})", page_of(name));
+
+    let mut index = INTRODUCTION.to_owned() + &table_head(&["category", "plugins"]);
+    for (page, title, _) in CATEGORIES {
+        let mut plugins = Vec::from_iter(PLUGINS.iter().map(|plugin| plugin.declaration));
+        plugins.retain(|plugin| page_of(plugin.name) == *page);
+        plugins.sort_by_key(|plugin| plugin.name);
+        let links = Vec::from_iter(plugins.iter().map(|plugin| link(plugin.name)));
+        index += &row(&[&format!("[{title}](plugins/{page}.md)"), &links.join(", ")]);
+
+        let mut text = format!("# {title}\n\n{}\n{ABOUT_EXAMPLES}\n{NOTATION}", contents(&plugins));
+        text.extend(plugins.iter().map(|plugin| section(plugin, &examples[plugin.name])));
+        assert_current(&format!("docs/reference/plugins/{page}.md"), &text);
+    }
+
+    index += ORDER;
+    index += &table_head(&["plugin", "priority", "purpose"]);
+    for PluginDeclaration { name, priority, .. } in PLUGINS.iter().map(|plugin| plugin.declaration) {
+        index += &row(&[&link(name), &priority.to_string(), of_plugin(name, "").unwrap()]);
     }
     assert_current("docs/reference/plugins.md", &index);
-    for (page, title, _) in CATEGORIES {
-        let mut plugins: Vec<_> = PLUGINS.iter().filter(|plugin| category(plugin.declaration.name) == *page).collect();
-        plugins.sort_by_key(|plugin| plugin.declaration.name);
-        let sections: String = plugins.into_iter().map(|plugin| section(plugin)).collect();
-        assert_current(&format!("docs/reference/plugins/{page}.md"), &format!("# {title}\n\n{NOTATION}{sections}"));
+}
+
+/// Returns the page whose folders have an example.
+fn category(example: &PluginExample) -> &'static str {
+    let has_example = |folder: &&str| example.source.starts_with(&format!("crates/{folder}/"));
+    let found = CATEGORIES.iter().find(|(_, _, folders)| folders.iter().any(has_example));
+    found.unwrap_or_else(|| panic!("add the folder of {} to CATEGORIES", example.source)).0
+}
+
+/// Returns the table with which a page begins.
+fn contents(plugins: &[&PluginDeclaration]) -> String {
+    let mut table = table_head(&["plugin", "purpose"]);
+    for PluginDeclaration { name, .. } in plugins {
+        table += &row(&[&format!("[`{name}`](#{name})"), of_plugin(name, "").unwrap()]);
     }
+    table
 }
 
-/// Returns the page whose folders have the descriptions of a plugin.
-fn category(name: &str) -> &'static str {
-    let describes = |folder: &&str| {
-        let folder = in_repository(&format!("crates/{folder}"));
-        let inner = std::fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().path());
-        let mut texts =
-            inner.chain([folder]).filter_map(|path| std::fs::read_to_string(path.join("descriptions.txt")).ok());
-        texts.any(|text| text.contains(&format!("\n[{name}] ")))
-    };
-    let found = CATEGORIES.iter().find(|(_, _, folders)| folders.iter().any(describes)).map(|(page, ..)| *page);
-    found.unwrap_or_else(|| panic!("add the folder of {name} to CATEGORIES"))
-}
+fn section(plugin: &PluginDeclaration, example: &PluginExample) -> String {
+    let PluginDeclaration { name, priority, scopes, config, .. } = plugin;
+    let purpose = of_plugin(name, "").unwrap();
+    let order = format!("Its [priority](../plugins.md#plugins-in-the-order-in-which-they-run) is {priority}.");
+    let mut text = format!("\n## {name}\n\n{purpose}\n\n{} {order}\n\n{}", about_scopes(scopes), example.markdown());
 
-fn section(plugin: &PluginDefinition) -> String {
-    let PluginDeclaration { name, priority, scopes, config, .. } = plugin.declaration;
-    let scopes = match scopes {
-        [] => "Can only be global".to_owned(),
-        scopes => format!("Can be global, or limited by {}", code_list(*scopes)),
-    };
-    let mut text =
-        format!("\n## {name}\n\n{}\n\nRuns with priority {priority}. {scopes}.\n\n", of_plugin(name, "").unwrap());
-    text += &table_head(&["field", "type", "default", "allowed values", "description"]);
-    let mut notes = Vec::new();
     let fields = nested_fields(config.fields);
-    for (path, field) in &fields {
-        let default = match default(path, field, &fields) {
-            long if long.len() > DEFAULT_LEN_MAX => {
-                notes.push(format!("The default of `{path}` is {long}."));
-                "see below".to_owned()
-            }
-            short => short,
-        };
-        let sentence = of_plugin(name, path).unwrap();
-        text += &row(&[&format!("`{path}`"), &type_and_flags(field), &default, &allowed_values(field), sentence]);
+    let table = |shown| field_table(shown, &fields, |path| of_plugin(name, path));
+    let (effective, inert): (Vec<_>, Vec<_>) =
+        fields.iter().cloned().partition(|(path, _)| has_effect_in_plugin(name, path));
+    text += &format!("\n**Fields of `config`:**\n\n{}", table(&effective));
+    if !inert.is_empty() {
+        text += &format!("\n{WITHOUT_EFFECT}\n\n{}", table(&inert));
     }
-    notes.extend(old_names(config).into_iter().chain(bounds(name)));
-    notes.iter().fold(text, |text, note| format!("{text}\n{note}\n"))
-}
 
-/// Returns the default of a field. The default of its record, which is among `fields`, takes precedence.
-fn default(path: &str, field: &Field, fields: &[(String, &Field)]) -> String {
-    let of_record = path.rsplit_once('.').and_then(|(outer, _)| {
-        let (_, record) = fields.iter().find(|(other, _)| other == outer)?;
-        record.default?.value().get(field.name).cloned()
-    });
-    match (field.default, field.field_type) {
-        (Some(Literal::ProcessSecret), _) => "random".to_owned(),
-        _ if field.auto.is_some() => "random".to_owned(),
-        (_, FieldType::Record(_)) => String::new(),
-        (own, _) => code_list(of_record.or_else(|| own.map(|literal| literal.value()))),
+    for note in old_names(config).into_iter().chain(bounds(name)) {
+        text += &format!("\n{note}\n");
     }
+    text
 }
 
-fn type_and_flags(field: &Field) -> String {
-    let is_record = matches!(field.field_type, FieldType::Record(_));
-    let is_required = field.required && field.default.is_none() && field.auto.is_none() && !is_record;
-    let flags =
-        [(", required", is_required), (", referenceable", field.referenceable || innermost(field).referenceable)];
-    let flags = flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag);
-    flags.fold(type_name(field), |text, flag| text + flag)
-}
-
-fn type_name(field: &Field) -> String {
-    match field.field_type {
-        FieldType::String => "string".to_owned(),
-        FieldType::Integer => "integer".to_owned(),
-        FieldType::Number => "number".to_owned(),
-        FieldType::Boolean => "boolean".to_owned(),
-        FieldType::Record(_) => "record".to_owned(),
-        FieldType::Foreign { .. } => "reference".to_owned(),
-        FieldType::Array(element) => match type_name(element).strip_prefix("list of ") {
-            Some(inner) => format!("list of lists of {inner}"),
-            None => format!("list of {}s", type_name(element)),
-        },
-        FieldType::Set(element) => format!("set of {}s", type_name(element)),
-        FieldType::Map { values, .. } => format!("map of {}s", type_name(values)),
+fn about_scopes(scopes: &[&str]) -> String {
+    if scopes.is_empty() {
+        return "You can only apply this plugin globally, to all requests.".to_owned();
     }
-}
-
-/// Returns the elements of a list or the values of a map, and any other field unchanged.
-fn innermost(field: &Field) -> &Field {
-    match field.field_type {
-        FieldType::Array(inner) | FieldType::Set(inner) | FieldType::Map { values: inner, .. } => innermost(inner),
-        _ => field,
-    }
-}
-
-/// Returns the checks of a field and of its elements, except those that are functions.
-fn allowed_values(field: &Field) -> String {
-    let inner = innermost(field);
-    let is_collection = !std::ptr::eq(field, inner);
-    let own =
-        field.checks.iter().filter_map(|check| check_text(check, if is_collection { "entries" } else { "characters" }));
-    let of_elements = inner.checks.iter().filter(|_| is_collection).filter_map(|check| check_text(check, "characters"));
-    own.chain(of_elements).collect::<Vec<_>>().join("; ")
-}
-
-/// `unit`: what the length of the value counts.
-fn check_text(check: &Check, unit: &str) -> Option<String> {
-    Some(match *check {
-        Check::Between(low, high) => format!("{low} to {high}"),
-        Check::GreaterThan(low) => format!("above {low}"),
-        Check::OneOf(words) => code_list(words),
-        Check::OneOfOrNewer(words, newer) => code_list(words.iter().chain(newer)),
-        Check::OneOfInt(numbers) => code_list(numbers),
-        Check::NotOneOf(words) => format!("not {}", code_list(words)),
-        Check::LenMin(0) => return None,
-        Check::LenMin(1) => "not empty".to_owned(),
-        Check::LenMin(least) => format!("at least {least} {unit}"),
-        Check::LenEq(exact) => format!("{exact} {unit}"),
-        Check::LenMax(most) => format!("at most {most} {unit}"),
-        Check::Contains(word) => format!("with `{word}`"),
-        Check::Uuid => "UUID".to_owned(),
-        Check::Regex => "regular expression".to_owned(),
-        Check::Format(format) => {
-            format.name.replace("url", "URL").replace("ip_or_cidr", "IP or CIDR").replace('_', " ")
-        }
-        Check::Described(described) => {
-            let range: Value = described.members.iter().find(|(name, _)| *name == "between")?.1.value();
-            format!("{} to {}", range[0].as_f64()?, range[1].as_f64()?)
-        }
-        Check::Timestamp | Check::MutuallyExclusiveSubsets(_) | Check::Custom(_) => return None,
-    })
+    let scopes = Vec::from_iter(scopes.iter().map(|scope| scope.replace('_', " ")));
+    format!("You can apply this plugin globally, or to a {}.", list_in_words(&scopes, "or"))
 }
 
 /// Returns a paragraph about the names that a config accepts beside its fields.
@@ -192,7 +136,9 @@ fn old_names(config: &RecordSchema) -> Option<String> {
         Replacement::Expand(_) => format!("`{}`", old.name),
     });
     let names: Vec<String> = names.collect();
-    (!names.is_empty()).then(|| format!("Names of older versions of Kong are accepted, too: {}.", names.join(", ")))
+    (!names.is_empty()).then(|| {
+        format!("The plugin also accepts these field names from older versions of Kong: {}.", names.join(", "))
+    })
 }
 
 /// Returns a paragraph about the bounds of a plugin that no field sets.
@@ -200,8 +146,8 @@ fn bounds(name: &str) -> Option<String> {
     let (cache_mib, body_mib) = (CACHE_BYTES_MAX >> 20, BODY_BYTES_MAX >> 20);
     (name == "proxy-cache").then(|| {
         format!(
-            "All instances on a node share one cache. By default it has {cache_mib} MiB at most, and stores bodies of up to \
-             {body_mib} MiB.\n[Cache responses](../../traffic/cache.md) explains freshness, sharing, purges and these sizes."
+            "All instances of the plugin on a node share one cache. By default, the cache holds at most {cache_mib} MiB, and \
+             stores bodies of up to {body_mib} MiB."
         )
     })
 }

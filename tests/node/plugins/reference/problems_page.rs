@@ -11,16 +11,18 @@ use crate::plugins::reference::{assert_current, code_list, in_repository, row, t
 const INTRODUCTION: &str = "\
 # Problems
 
-A problem is a state of a node that needs an operator. It has a stable code, and a sentence with the cause and the way out.
-Each node reports its own problems, also without a [cluster](../operate/cluster.md).
+A node reports a problem when something needs your attention, such as a full disk or an unreachable database. Each problem has
+a code that stays the same between releases, and a message that names the cause and the fix. Every node reports its own
+problems, even if it is not part of a [cluster](../operate/cluster.md). You can see them in these places:
 
-- `tidegate cluster status` prints the sentences. With `--check`, it then exits with 2.
-- `GET /cluster` lists them in `problems`, each with `code` and `message`.
-- The log shows when a problem begins, changes and ends. For a dead node, it shows the lost connection.
-- `tidegate check` warns of `seeds_without_secret`, `no_seeds` and `cluster_listen_off` before a start, and of
-  `counts_alone` in a declarative file.
+- `tidegate cluster status` prints the messages. With `--check`, the command exits with status 2 if there is a problem.
+- `GET /cluster` of the Admin API lists them in the field `problems`, each with its `code` and `message`.
+- The node's log shows when a problem begins, changes and ends. For a dead node, the log shows the lost connection instead.
+- Before you start a node, `tidegate check` warns about `seeds_without_secret`, `no_seeds` and `cluster_listen_off`. If the
+  node has a declarative file, the command also warns about `counts_alone`.
 
-[Files](files.md) names the problem of each file, and says what a node does while its disk fails.
+For disk problems, [Files](files.md) lists the code that belongs to each file, and explains what a node does while its disk
+fails. To start from a symptom instead of a code, see [Troubleshooting](../operate/troubleshooting.md).
 
 ";
 
@@ -42,7 +44,7 @@ fn code_with_problems(path: &Path) -> String {
 #[test]
 fn the_page_of_problems_is_current() {
     let mut page = INTRODUCTION.to_owned();
-    page += &table_head(&["code", "meaning", "way out"]);
+    page += &table_head(&["code", "meaning", "fix"]);
     page.extend(PROBLEMS.iter().map(|problem| row(&[&code_list([problem.code]), problem.meaning, problem.way_out])));
     assert_current("docs/reference/problems.md", &page);
 }

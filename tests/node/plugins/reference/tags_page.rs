@@ -7,19 +7,26 @@ use crate::plugins::reference::{assert_current, row, table_head};
 const INTRODUCTION: &str = "\
 # Tags
 
-These tags are settings that Kong does not have. They are not fields, because Kong's tools remove unknown fields. Numbers and
-the name of the region are examples.
+Most entities have a field `tags`, a list of labels of your choice. The tags on this page are special, because they turn on
+features of tidegate. These features are tags instead of fields so that tools made for Kong, which remove fields that they do
+not know, keep them. For example, this service gets its requests over HTTP/2:
 
-- A write of `tags` replaces all of them, so repeat those that are to stay.
-- A tag with a misspelt name or an invalid value has no effect. The response to its write has a `Warning` header.
-- On a service, `locality` needs a host that is an app on Fly.io. Elsewhere, put it on an upstream.
-- The plugin `acme` marks [the certificates that it may replace](../access/acme.md#in-a-cluster) with `managed-by-acme`.
+```sh
+curl localhost:8001/services -d name=orders -d url=http://orders.internal:8080 -d 'tags[]=http-version:2'
+```
+
+- A request that sets `tags` replaces the whole list, so repeat the tags that you want to keep.
+- A tag with a misspelled name or an invalid value has no effect. The Admin API then responds with a `Warning` header.
+- On a service, a `locality` tag works only if the service's host is an app on Fly.io. For other hosts, put the tag on an upstream.
+- The plugin [`acme`](../access/acme.md) adds the tag `managed-by-acme` to the certificates that it may replace.
+
+In the table, the numbers and the region `fra` are examples. Each tag links to its guide.
 
 ";
 
 #[test]
 fn the_page_of_tags_is_current() {
-    let mut page = INTRODUCTION.to_owned() + &table_head(&["tag", "on", "effect"]);
+    let mut page = INTRODUCTION.to_owned() + &table_head(&["tag", "entities", "effect"]);
     for tag in setting_tags::ALL {
         let guide = tag.guide.replace("docs/", "../");
         for (value, effect) in tag.effects {
