@@ -24,7 +24,7 @@ pub(super) struct Merging<'a> {
     pub kong: &'a KongContents,
     pub plugins: &'a Plugins,
     pub policy: ConflictPolicy,
-    /// See `KongMerge::skips_watched`.
+    /// Whether to use `KongMerge::run_without_watched`.
     pub skips_watched: bool,
     pub progress: &'a StepProgress,
 }
@@ -124,8 +124,8 @@ impl Merging<'_> {
 
     fn merge(&self, target: &Target, draft: &mut Draft<'_>) -> Merged {
         let KongContents { entities: kong, refused, .. } = self.kong;
-        let Self { plugins, policy, skips_watched, .. } = *self;
-        let report = KongMerge { kong, refused, bases: &target.bases, plugins, policy, skips_watched }.run(draft);
+        let merge = KongMerge { kong, refused, bases: &target.bases, plugins: self.plugins, policy: self.policy };
+        let report = if self.skips_watched { merge.run_without_watched(draft) } else { merge.run(draft) };
         Merged { report, edits: draft.take_edits() }
     }
 }

@@ -18,16 +18,24 @@ use crate::effects::transition::{Attachment, ScopedWrite};
 use crate::scope::ScopeView;
 use crate::token::TokenScope;
 
+/// How changed routes and services may open access, as the ends of sentences.
+pub type OpenedRoutes = BTreeMap<(Kind, Uuid), String>;
+
 #[derive(Default)]
+#[non_exhaustive]
 pub struct RouteEffects {
-    /// How changed routes and services may open access, as the ends of sentences.
-    pub opened: BTreeMap<(Kind, Uuid), String>,
+    pub opened: OpenedRoutes,
     /// The new routes that take no request from another, and evade no protection.
     pub separate: BTreeSet<Uuid>,
 }
 
 /// `before` lacks the `edits`.
-pub fn of(before: &Draft<'_>, edits: &[EntityEdit], declared: &Plugins) -> RouteEffects {
+pub fn of(before: &Draft<'_>, edits: &[EntityEdit]) -> OpenedRoutes {
+    effects(before, edits, &Plugins::default()).opened
+}
+
+/// As `of`, but also considers the custom plugins that the node has `declared`, and finds the separate routes.
+pub fn effects(before: &Draft<'_>, edits: &[EntityEdit], declared: &Plugins) -> RouteEffects {
     let mut after = before.without(&[]);
     after.apply(&states(edits.to_vec()));
     // It does not matter here whose entities these are.

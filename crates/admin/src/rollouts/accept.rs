@@ -35,8 +35,8 @@ pub(super) fn plan(
     plugins: &Plugins,
     accepted: &[&str],
 ) -> Result<Vec<PlannedChange>, String> {
-    let mut routes = opened_routes::of(draft, edits, plugins);
-    let mut plan = plan::of(draft, edits, plugins, &routes.separate);
+    let mut routes = opened_routes::effects(draft, edits, plugins);
+    let mut plan = plan::with_plugins_and_routes(draft, edits, plugins, &routes.separate);
     for (change, edit) in plan.iter_mut().zip(edits) {
         change.opening = change.opening.take().or(routes.opened.remove(&(edit.kind, edit.id)));
     }

@@ -36,9 +36,6 @@ pub struct KongMerge<'a> {
     pub bases: &'a ImportBases,
     pub plugins: &'a Plugins,
     pub policy: ConflictPolicy,
-    /// Whether the rows of the `watched_kinds` are those of the last import, and are left out. They can still read
-    /// differently, because a key has expired or a release has another default.
-    pub skips_watched: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,11 +100,21 @@ fn is_watched(kind: Kind) -> bool {
 impl KongMerge<'_> {
     /// Writes Kong's changes to a draft that has no edits.
     pub fn run(&self, draft: &mut Draft<'_>) -> KongMergeReport {
+        self.merge(draft, false)
+    }
+
+    /// As `run`, but leaves out the `watched_kinds`, for when Kong has not changed their rows since the last import. Such
+    /// rows can still read differently, because a key has expired or a release has another default.
+    pub fn run_without_watched(&self, draft: &mut Draft<'_>) -> KongMergeReport {
+        self.merge(draft, true)
+    }
+
+    fn merge(&self, draft: &mut Draft<'_>, skips_watched: bool) -> KongMergeReport {
         let revoked = self.revoked_logins(draft);
         let mut plan = MergePlan::default();
         let mut report = KongMergeReport::default();
         let mut undone = Vec::new();
-        for key in self.keys(draft) {
+        for key in self.keys(draft, skips_watched) {
             let (kind, id) = key;
             let sides = self.sides(key, draft);
             match self.choose(key, &sides, draft).and_then(|choice| sides.unless_revoked(choice, &revoked)) {
@@ -127,7 +134,7 @@ impl KongMerge<'_> {
             }
         }
 
-        plan.writes.extend(self.copies_of_revoked(draft).into_iter().map(|key| (key, None)));
+        plan.writes.extend(self.copies_of_revoked(draft, skips_watched).into_iter().map(|key| (key, None)));
         plan.write(draft, self.kong);
         undone.retain(|row| row.key().is_some_and(|key| plan.writes.contains_key(&key)));
         report.undone = undone;
@@ -136,7 +143,7 @@ impl KongMerge<'_> {
     }
 
     /// Returns the entities that the merge may change.
-    fn keys(&self, draft: &Draft<'_>) -> BTreeSet<MergeKey> {
+    fn keys(&self, draft: &Draft<'_>, skips_watched: bool) -> BTreeSet<MergeKey> {
         let key = |entity: &Arc<Entity>| (entity.kind(), entity.id());
         let mut keys = BTreeSet::from_iter(self.kong.everything().map(key).chain(self.bases.keys().copied()));
         if self.policy == ConflictPolicy::Replace {
@@ -146,7 +153,7 @@ impl KongMerge<'_> {
                 keys.remove(&refused);
             }
         }
-        if self.skips_watched {
+        if skips_watched {
             keys.retain(|(kind, _)| !is_watched(*kind));
         }
         let is_erased = |key: &MergeKey| self.bases.get(key).is_some_and(|base| base.digests.is_none());
@@ -173,11 +180,11 @@ impl KongMerge<'_> {
     }
 
     /// Returns the credentials that tidegate has created again under its own id, and whose login Kong has revoked.
-    fn copies_of_revoked(&self, draft: &Draft<'_>) -> Vec<MergeKey> {
+    fn copies_of_revoked(&self, draft: &Draft<'_>, skips_watched: bool) -> Vec<MergeKey> {
         let login = |entity: &Entity| FieldDigests::of(entity).login();
         let refused = BTreeSet::from_iter(self.refused.iter().filter_map(RefusedRow::key));
         let bases = self.bases.iter().filter(|(key, _)| key.0.is_credential() && !refused.contains(*key));
-        let ended = bases.filter(|_| !self.skips_watched).filter_map(|(&(kind, id), base)| {
+        let ended = bases.filter(|_| !skips_watched).filter_map(|(&(kind, id), base)| {
             let current = self.kong.get(kind, id).and_then(|entity| login(entity));
             base.fields().login().filter(|login| current.as_ref() != Some(login))
         });

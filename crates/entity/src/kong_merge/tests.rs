@@ -71,8 +71,7 @@ impl Pair {
     fn merge(&mut self, policy: ConflictPolicy) -> KongMergeReport {
         let Self { kong, ours, bases, refused } = self;
         let mut draft = Draft::new(ours, 0);
-        let report = KongMerge { kong, refused, bases, plugins: &Plugins::default(), policy, skips_watched: false }
-            .run(&mut draft);
+        let report = KongMerge { kong, refused, bases, plugins: &Plugins::default(), policy }.run(&mut draft);
         let changes = draft.into_changes();
         ours.apply(&changes, Revision::default());
         for (kind, id, base) in report.bases.clone() {

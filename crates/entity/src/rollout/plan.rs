@@ -32,8 +32,13 @@ pub struct TriedChange {
 }
 
 /// Returns the plan of each edit, in their order, before an operator accepts any. `draft` lacks the edits.
-/// `separate_routes`: the new routes that take no request from another, and evade no protection.
-pub fn of(
+pub fn of(draft: &Draft<'_>, edits: &[EntityEdit]) -> Vec<PlannedChange> {
+    with_plugins_and_routes(draft, edits, &Plugins::default(), &BTreeSet::new())
+}
+
+/// As `of`, with what only the node knows: its `plugins`, and the `separate_routes`, which are the new routes that take no
+/// request from another route and evade no protection.
+pub fn with_plugins_and_routes(
     draft: &Draft<'_>,
     edits: &[EntityEdit],
     plugins: &Plugins,
