@@ -127,7 +127,8 @@ impl CompiledPlugin {
 pub(crate) struct CompiledCredential {
     pub(crate) id: Uuid,
     pub(crate) data: CredentialData,
-    /// Whether its key may come from a vault, so that no write has checked that it is unique.
+    /// Whether the credential has a vault reference. Its resolved key may then equal the key of another credential, because
+    /// writes check only the text of the reference for uniqueness.
     pub(crate) has_references: bool,
 }
 

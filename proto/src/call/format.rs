@@ -12,7 +12,7 @@ use crate::kind::FrameKind;
 pub(super) const FRAME_OVERHEAD: usize = 128;
 /// Length in bytes of the parts of a binary message.
 const PART_LEN: usize = 512 << 10;
-/// Number of rows in a report, if they fit. Nodes of the first 0.2.0 read no more reports than this number needs.
+/// Number of rows in a report, if they fit. Nodes of the first build of 0.2.0 read no more reports than this number needs.
 const ROWS_MAX: usize = 2_000;
 
 /// Converts between a message and its parts.

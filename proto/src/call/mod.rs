@@ -52,7 +52,7 @@ pub enum Priority {
 /// Why a call has no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CallError {
-    /// The peer lacks the topic, or cannot read the request. Nodes of the first 0.2.0 also give this answer instead of
+    /// The peer lacks the topic, or cannot read the request. Nodes of the first build of 0.2.0 also give this answer instead of
     /// the others, so it does not prove that the request had no effect.
     Unknown,
     /// The peer is overloaded or not connected. The request had no effect.

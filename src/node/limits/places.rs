@@ -38,7 +38,7 @@ const KEEP_ALIVE: Duration = Duration::from_secs(2);
 const RESUME_PAUSE: Duration = Duration::from_millis(250);
 /// Pause before a peer is asked again whose version lacks the topic.
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
-/// Maximum time for which a starting node waits for the places of its peers. Those of the first 0.2.0 send their first
+/// Maximum time for which a starting node waits for the places of its peers. Those of the first build of 0.2.0 send their first
 /// empty part only after `KEEP_ALIVE`.
 const FIRST_REPORTS_WAIT: Duration = Duration::from_secs(3);
 

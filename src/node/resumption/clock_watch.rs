@@ -3,8 +3,8 @@
 //! A stopped process sees both clocks advance. A virtual machine that was restored from a snapshot sees only its wall
 //! clock jump, so its timers and caches would take the suspension for no time at all.
 //!
-//! The clocks are read by a thread that does nothing else. A task would wait for seconds behind the others while the node
-//! is short of CPU, which looks the same.
+//! The clocks are read by a thread that does nothing else. On a node that is short of CPU, an async task could wait
+//! for seconds behind other tasks, and would mistake that delay for a suspension.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -28,14 +28,14 @@ pub(super) struct ClockWatch {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Suspension {
     pub length: Duration,
-    /// The part of it that the monotonic clock has counted.
+    /// How much of `length` the monotonic clock has seen: all for a stopped process, none for a restored virtual machine.
     pub counted: Duration,
 }
 
 struct ClockReadings {
     last_at: Instant,
     last_ms: u64,
-    /// The sum of the suspensions after which the node has not caught up.
+    /// The suspensions that the node still has to catch up after, with their durations added up.
     pending: Option<Suspension>,
 }
 
@@ -57,7 +57,8 @@ impl ClockWatch {
         readings.wait_for(|it| it.pending.is_some()).await.ok().and_then(|it| it.pending).unwrap_or_default()
     }
 
-    /// Opens the gate, unless the node was suspended again meanwhile.
+    /// Lets requests pass again once the node has caught up after the `handled` suspension. If another suspension has
+    /// happened since, they go on waiting.
     pub(super) fn settle(&self, handled: Suspension) {
         self.readings.send_modify(|readings| _ = readings.pending.take_if(|it| it.length == handled.length));
         self.read();

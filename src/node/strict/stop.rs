@@ -136,8 +136,9 @@ async fn offer(context: &StrictContext, packed: &[u8], table: Option<&dyn Deposi
     false
 }
 
-/// Returns the peers that can take all rights of this node, in the order in which they are asked. Those with another
-/// database come last, but before this node's own: during a move, nobody returns to it.
+/// Returns the peers that can take over this node's permits, in the order in which they are asked. Peers that use another
+/// database come last. They are still preferred to leaving the permits in this node's database, because the cluster may
+/// be moving away from that database, and nobody would then claim them.
 fn heirs(context: &StrictContext) -> Vec<String> {
     let me = context.cluster.view().me;
     let databases = context.cluster.database_relations();

@@ -4,7 +4,7 @@
 
 use tidegate_plugin_kit::decode::json_object::JsonObject;
 
-/// The ends of the paths of operations whose bodies resemble a prompt.
+/// Path suffixes of provider operations that generate no text, although their request bodies look like a prompt.
 const ENDINGS: [&str; 7] = [
     "/responses/input_tokens",
     "/responses/compact",

@@ -97,7 +97,7 @@ pub enum FeedEvent {
 pub struct ReportedRequest {
     #[serde(flatten)]
     pub request: ShownRequest,
-    /// `None` if a node of the first 0.2.0 has reported the request.
+    /// `None` if a node of the first build of 0.2.0 has reported the request.
     #[serde(flatten)]
     pub cause: Option<RequestCause>,
 }

@@ -80,7 +80,7 @@ impl<'a> Draft<'a> {
         let digest = |kind, id| self.stored(kind, id).map_or(0, |entity| entity.digest());
         match lookup {
             Lookup::Entity(_, id) => digest(kind, *id),
-            // Peers of the first 0.2.0 send API keys in clear text.
+            // Peers of the first build of 0.2.0 send API keys in clear text.
             Lookup::Key(_, key) => {
                 self.key_owner(kind, &index_text(kind, key.clone())).map_or(0, |entity| entity.digest())
             }
@@ -166,7 +166,7 @@ impl<'a> Draft<'a> {
         *self = Self { lookups: self.lookups, ..Self::following(self.catalog, self.earlier, self.now_s) };
     }
 
-    /// Whether the catalog has the entity, whatever the draft has written.
+    /// Whether the entity existed before this draft's edits.
     pub(crate) fn is_committed(&self, kind: Kind, id: Uuid) -> bool {
         self.catalog.get(kind, id).is_some()
     }

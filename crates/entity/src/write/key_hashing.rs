@@ -1,7 +1,7 @@
 //! The option `hash_key` of writes of API keys. A credential that is hashed stays so, also when it gets a new key.
 //! A reference to a vault is no secret, and is stored as it is.
 //!
-//! The first 0.2.0 compares clear text, so it would accept the stored form as a key. Therefore the internal member
+//! The first build of 0.2.0 compares clear text, so it would accept the stored form as a key. Therefore the internal member
 //! `expires_at` of a hashed key is a list with one element. That version stores and replicates such an entity, but cannot
 //! read it as a credential.
 

@@ -18,7 +18,7 @@ const DONORS: usize = 2;
 const DONOR_LATER_MAX_MS: u64 = 600_000;
 /// The pauses before a process that has sent no book is asked again. The first is short, because the proxy may wait.
 const BACKOFF: Backoff = Backoff::from_ms(50, 60_000);
-/// Number of times in a row that a process has to say that it lacks a topic. One of the first 0.2.0 says the same while it
+/// Number of times in a row that a process has to say that it lacks a topic. One of the first build of 0.2.0 says the same while it
 /// is overloaded.
 const UNKNOWN_MAX: u32 = 4;
 /// Time in ms after which a call whose result has not come is given up.

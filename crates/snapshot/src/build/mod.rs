@@ -280,7 +280,7 @@ impl SnapshotBuilder {
         (snapshot, self.errors())
     }
 
-    /// Compiles the vaults. If they changed, all entities with references to secrets are built again.
+    /// Compiles the vaults. If a vault has changed, marks every entity with a vault reference for recompilation.
     fn refresh_vaults(&mut self, updates: &mut UpdatesByKind) {
         self.vaults.refresh(updates, &self.tools);
         if self.vaults.changed() {

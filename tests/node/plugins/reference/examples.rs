@@ -161,7 +161,7 @@ fn execute(creation: &Creation, node: &Node) -> String {
     format!("{}/{id}", creation.path)
 }
 
-/// Returns the entities at a path as sorted JSON texts, without generated values.
+/// Returns the entities that `GET path` lists, in a form that two nodes can compare: sorted, and without `GENERATED_FIELDS`.
 fn listed(node: &Node, path: &str) -> Vec<String> {
     let mut page = node.admin_ok("GET", path, &Value::Null);
     remove_generated(&mut page);

@@ -237,7 +237,7 @@ fn header(line: &str) -> Result<(HeaderName, HeaderValue), ConsumptionError> {
     parsed.ok_or_else(|| ConsumptionError::Invalid("header: expected NAME:VALUE, as in X-Tenant:acme".into()))
 }
 
-/// Returns the id of the entity with this id or name. A name may have the form of an id.
+/// Looks `key` up as an id, and then as a name, because a name can be a UUID too. Returns the id of the entity.
 pub(super) fn find_named(kind: Kind, key: &str, draft: &Draft<'_>) -> Option<Uuid> {
     let by_id = key.parse().ok().and_then(|id| draft.get(kind, id));
     by_id.or_else(|| draft.by_key(kind, kind.endpoint_key?, key)).map(|entity| entity.id())

@@ -64,7 +64,7 @@ impl RecordKey {
     }
 
     pub(crate) fn of(ticket: &SessionTicket, method: AuthMethod) -> Self {
-        // A session that the first 0.2.0 created has a nil `credential`, so its id serves as the secret.
+        // A session that the first build of 0.2.0 created has a nil `credential`, so its id serves as the secret.
         let secret = if ticket.credential.is_nil() { ticket.id } else { ticket.credential };
         let tokens_id = digest_id([&b"tokens"[..], secret.as_bytes()]);
         let is_alone = method == AuthMethod::AuthorizationCode;

@@ -8,7 +8,7 @@
 //! and the cluster lets one of them do it for all.
 //!
 //! A logout marks the session as ended on all members of the cluster. With a `session_storage` other than `cookie` it also
-//! writes an entity of the kind `sessions`, which reaches nodes without a mesh and those of the first 0.2.0.
+//! writes an entity of the kind `sessions`, which reaches nodes without a mesh and those of the first build of 0.2.0.
 
 use std::sync::Arc;
 

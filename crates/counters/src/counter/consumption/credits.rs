@@ -50,7 +50,7 @@ pub struct Credit {
     pub node: Option<String>,
 }
 
-/// A credit as it is stored and sent, with the members of an entity of the kind `limit_credits`. Nodes of the first 0.2.0
+/// A credit as it is stored and sent, with the members of an entity of the kind `limit_credits`. Nodes of the first build of 0.2.0
 /// write and pass on only the members of `credit`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct CreditRecord {

@@ -119,7 +119,7 @@ fn leases_that_may_be_outdated_are_not_used() {
         assert_eq!(rest("a", &disk, &damaged), 0, "byte {at}");
     }
     assert_eq!(rest("a", &disk, &[&file[..], b"12345678 [[1,"].concat()), rest("a", &disk, &file));
-    // A process that keeps no leases has run since, as those of the first 0.2.0 do.
+    // A process that keeps no leases has run since, as those of the first build of 0.2.0 do.
     assert_eq!(rest("a", &node("a", 9, disk.as_deref(), 500, true).disk, &file), 0);
 
     // The next process of a regular stop has other leases, from its first moment on.
