@@ -50,7 +50,7 @@ mod privileged {
         let inner = prefix.join("inner").display().to_string();
         names(&node, &format!("prepare -p {inner}"), &prefix, &format!("install -d -o {USER} {inner}"));
 
-        let checked = refusal(&node, &format!("check -p {inner}"));
+        let checked = refusal(&node, &format!("check --strict -p {inner}"));
         assert!(checked.contains(&format!("install -d -o {USER} {inner}")), "{checked}");
 
         chown(&prefix, Some(USER), None).unwrap();
