@@ -164,6 +164,11 @@ impl Catalog {
         self.table(kind).map_or(0, |table| table.digest)
     }
 
+    /// Returns the sum of `Entity::memory_bytes`.
+    pub fn memory_bytes(&self) -> usize {
+        self.tables.values().map(|table| table.size).sum()
+    }
+
     pub fn count(&self, kind: Kind) -> usize {
         self.table(kind).map_or(0, |table| table.entities.len())
     }

@@ -126,6 +126,11 @@ impl Entity {
         self.packed.len() + OVERHEAD_BYTES
     }
 
+    /// Returns about the resident bytes that the entity causes in a node, with its indexes and its compiled form.
+    pub fn memory_bytes(&self) -> usize {
+        self.size()
+    }
+
     /// Whether both documents have the same text, apart from the `ignored` fields. Parses neither.
     pub(crate) fn has_text_of(&self, other: &Self, ignored: &[&str]) -> bool {
         packed::members_except(self.kind, &self.packed, ignored).eq(packed::members_except(
