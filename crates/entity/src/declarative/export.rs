@@ -1,5 +1,6 @@
 //! Export of all entities as a declarative configuration, for `GET /config` and `tidegate config db_export`.
 
+use std::io;
 use std::sync::Arc;
 
 use tidegate_base::pace;
@@ -15,19 +16,55 @@ use crate::write::present_for_export;
 /// Returns a YAML text with all fields of all `entities`. Entities are not nested, and foreign keys are ids. Kong can
 /// import the text, unless it contains kinds or fields that Kong lacks.
 pub fn export(entities: &[Arc<Entity>], plugins: &Plugins) -> String {
-    let mut text = String::from("_format_version: '3.0'\n_transform: false\n");
-    for kind in Kind::all().iter().filter(|kind| kind.exported) {
-        let mut of_kind = entities.iter().filter(|entity| entity.kind() == *kind).peekable();
-        if of_kind.peek().is_some() {
-            text.push_str(kind.name);
-            text.push_str(":\n");
-        }
-        for entity in of_kind {
-            pace::yield_point();
-            yaml::write_entry(export_entity(entity, plugins), &mut text);
+    let mut text = Vec::new();
+    // Writing to a vector cannot fail, and an export consists of strings.
+    let _ = export_to(entities, plugins, &mut text);
+    String::from_utf8(text).unwrap_or_default()
+}
+
+/// Writes the text of [`export`] to `out`, one entity at a time. Give it a buffered writer.
+pub fn export_to(entities: &[Arc<Entity>], plugins: &Plugins, out: &mut impl io::Write) -> io::Result<()> {
+    let mut export = ExportWriter::begin(plugins, out)?;
+    for kind in Kind::all() {
+        for entity in entities.iter().filter(|entity| entity.kind() == *kind) {
+            export.write(entity)?;
         }
     }
-    text
+    Ok(())
+}
+
+/// Writes an export whose entities arrive one at a time.
+pub struct ExportWriter<'a, W> {
+    plugins: &'a Plugins,
+    out: W,
+    /// The kind whose list is open.
+    kind: Option<Kind>,
+    /// Buffer for the text of one entity.
+    text: String,
+}
+
+impl<'a, W: io::Write> ExportWriter<'a, W> {
+    /// Writes the first lines of the export.
+    pub fn begin(plugins: &'a Plugins, mut out: W) -> io::Result<Self> {
+        out.write_all(b"_format_version: '3.0'\n_transform: false\n")?;
+        Ok(Self { plugins, out, kind: None, text: String::new() })
+    }
+
+    /// Writes `entity`, unless exports omit its kind. The entities of one kind must follow each other.
+    pub fn write(&mut self, entity: &Entity) -> io::Result<()> {
+        let kind = entity.kind();
+        if !kind.exported {
+            return Ok(());
+        }
+        pace::yield_point();
+
+        if self.kind.replace(kind) != Some(kind) {
+            writeln!(self.out, "{}:", kind.name)?;
+        }
+        self.text.clear();
+        yaml::write_entry(export_entity(entity, self.plugins), &mut self.text);
+        self.out.write_all(self.text.as_bytes())
+    }
 }
 
 fn export_entity(entity: &Entity, plugins: &Plugins) -> Doc {

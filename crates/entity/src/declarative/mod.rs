@@ -50,7 +50,7 @@ use crate::validate::rejection::Rejection;
 use crate::write::{Intent, prepare_standalone, supported};
 
 pub use errors::ConfigErrors;
-pub use export::export;
+pub use export::{ExportWriter, export, export_to};
 pub use outline::Outline;
 pub use text::JsonProblem;
 pub use text::parse;
