@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
+use crate::plugin::tools::exchange_metrics::counts::{Counts, RouteLatencies, Slot};
 use crate::plugin::tools::exchange_metrics::histogram::{Exemplar, Histogram};
-use crate::plugin::tools::exchange_metrics::labels::{LabelId, Labels};
-use crate::plugin::tools::exchange_metrics::shard::{
-    Counted, KONG_BUCKETS, RouteLatencies, StatusCount, TOTAL_BUCKETS, Totals, TrafficCounts,
-};
+use crate::plugin::tools::exchange_metrics::series::{Counted, KONG_BUCKETS, Measure, Outcome, Series, TOTAL_BUCKETS};
 
 /// A metric with its samples, in the order in which `GET /metrics` shows them.
 pub struct MetricFamily {
@@ -30,122 +28,135 @@ pub struct MetricSample {
     pub exemplar: Option<Exemplar>,
 }
 
-/// Traffic with the labels of its route and the name of its consumer, which is empty without one.
-type LabelledTraffic = (Arc<str>, Arc<str>, TrafficCounts);
-type LabelledLatencies = (Arc<str>, RouteLatencies);
+/// A copy of the series and their counts, from which samples are created without a lock.
+pub(super) struct Totals {
+    /// Sorted.
+    pub series: Vec<(Series, Slot)>,
+    /// The sum of all shards.
+    pub counts: Counts,
+    /// The texts of labels, by their positions.
+    pub routes: Vec<Arc<str>>,
+    pub consumers: Vec<Arc<str>>,
+}
+
+/// Returns the labels of a series from its route, its consumer and its measure; `None` if it is of another metric.
+type CounterLabels = fn(&str, &str, Measure) -> Option<String>;
 
 /// Returns the metrics that have samples.
-pub(super) fn families(totals: Totals, labels: &Labels) -> Vec<MetricFamily> {
-    let no_consumer: Arc<str> = "".into();
-    let mut traffic: Vec<_> = totals.traffic.into_iter().collect();
-    traffic.sort_unstable_by_key(|(key, _)| *key);
-    let consumer = |label: Option<LabelId>| label.map_or(&no_consumer, |label| labels.consumers.text(label)).clone();
-    let traffic = traffic
-        .into_iter()
-        .map(|((route, label), counts)| (labels.routes.text(route).clone(), consumer(label), counts))
-        .collect();
-    let mut latencies: Vec<_> = totals.latencies.into_iter().collect();
-    latencies.sort_unstable_by_key(|(route, _)| *route);
-    let latencies = latencies.into_iter().map(|(route, latencies)| (labels.routes.text(route).clone(), latencies));
-    let (traffic, latencies): (Arc<[LabelledTraffic]>, Arc<[LabelledLatencies]>) = (traffic, latencies.collect());
-    let mut families = Vec::new();
-    let has = |counted| traffic.iter().flat_map(|(.., counts)| &counts.statuses).any(|it| it.counted == counted);
-    if has(Counted::Request) {
-        families.push(MetricFamily {
-            name: "kong_http_requests_total",
-            metric_type: "counter",
-            help: "HTTP status codes per consumer/service/route in Kong",
-            samples: samples(traffic.clone(), |traffic| status_samples(Counted::Request, traffic)),
-        });
-    }
-    if has(Counted::Session) {
-        families.push(MetricFamily {
-            name: "kong_stream_sessions_total",
-            metric_type: "counter",
-            help: "TCP, TLS and UDP streams that have ended, by service, route and status",
-            samples: samples(traffic.clone(), |traffic| status_samples(Counted::Session, traffic)),
-        });
-    }
-    if traffic.iter().any(|(.., counts)| counts.ingress + counts.egress > 0) {
-        families.push(MetricFamily {
-            name: "kong_bandwidth_bytes",
-            metric_type: "counter",
-            help: "Total bandwidth (ingress/egress) throughput in bytes",
-            samples: samples(traffic, bandwidth_samples),
-        });
-    }
-    let histogram = |name, help, of: fn(&LabelledLatencies) -> Vec<MetricSample>| MetricFamily {
-        name,
-        metric_type: "histogram",
-        help,
-        samples: samples(latencies.clone(), of),
-    };
-    if !latencies.is_empty() {
-        families.push(histogram(
+pub(super) fn families(totals: Totals) -> Vec<MetricFamily> {
+    let totals = Arc::new(totals);
+    let families = [
+        totals.counter(
+            "kong_http_requests_total",
+            "HTTP status codes per consumer/service/route in Kong",
+            request_labels,
+        ),
+        totals.counter(
+            "kong_stream_sessions_total",
+            "TCP, TLS and UDP streams that have ended, by service, route and status",
+            session_labels,
+        ),
+        totals.counter(
+            "kong_bandwidth_bytes",
+            "Total bandwidth (ingress/egress) throughput in bytes",
+            bandwidth_labels,
+        ),
+        totals.histogram(
             "kong_kong_latency_ms",
             "Latency added by Kong and enabled plugins for each service/route in Kong",
-            |(route, latencies)| histogram_samples(&KONG_BUCKETS, route, &latencies.kong),
-        ));
-    }
-    if latencies.iter().any(|(_, latencies)| latencies.request.count() > 0) {
-        families.push(histogram(
+            &KONG_BUCKETS,
+            |latencies| Some(&latencies.kong),
+        ),
+        totals.histogram(
             "kong_request_latency_ms",
             "Total latency incurred during requests for each service/route in Kong",
-            |(route, latencies)| histogram_samples(&TOTAL_BUCKETS, route, &latencies.request),
-        ));
-    }
-    if latencies.iter().any(|(_, latencies)| latencies.upstream.count() > 0) {
-        families.push(histogram(
+            &TOTAL_BUCKETS,
+            |latencies| Some(&latencies.request),
+        ),
+        totals.histogram(
             "kong_upstream_latency_ms",
             "Latency added by upstream response for each service/route in Kong",
-            |(route, latencies)| histogram_samples(&TOTAL_BUCKETS, route, &latencies.upstream),
-        ));
-    }
-    if latencies.iter().any(|(_, latencies)| latencies.session.is_some()) {
-        families.push(histogram(
+            &TOTAL_BUCKETS,
+            |latencies| Some(&latencies.upstream),
+        ),
+        totals.histogram(
             "kong_session_duration_ms",
             "Duration of TCP, TLS and UDP streams, by service and route",
-            |(route, latencies)| {
-                latencies.session.iter().flat_map(|it| histogram_samples(&TOTAL_BUCKETS, route, it)).collect()
-            },
-        ));
+            &TOTAL_BUCKETS,
+            |latencies| latencies.session.as_deref(),
+        ),
+    ];
+    families.into_iter().flatten().collect()
+}
+
+impl Totals {
+    fn counter(
+        self: &Arc<Self>,
+        name: &'static str,
+        help: &'static str,
+        labels: CounterLabels,
+    ) -> Option<MetricFamily> {
+        let totals = Arc::clone(self);
+        let samples = (0..self.series.len()).filter_map(move |position| {
+            let (series, slot) = totals.series[position];
+            let consumer = series.consumer.map_or("", |consumer| &*totals.consumers[consumer.position()]);
+            let labels = labels(&totals.routes[series.route.position()], consumer, series.measure)?;
+            Some(MetricSample { suffix: "", labels, value: totals.counts.counter(slot), exemplar: None })
+        });
+        family(name, "counter", help, samples)
     }
-    families
-}
 
-/// Returns the samples of all counts, each created when it is needed.
-fn samples<T: Send + Sync + 'static>(
-    counts: Arc<[T]>,
-    samples_of: fn(&T) -> Vec<MetricSample>,
-) -> Box<dyn Iterator<Item = MetricSample> + Send> {
-    Box::new((0..counts.len()).flat_map(move |position| samples_of(&counts[position])))
-}
-
-fn status_samples(counted: Counted, (route, consumer, counts): &LabelledTraffic) -> Vec<MetricSample> {
-    let mut statuses = Vec::from_iter(counts.statuses.iter().copied().filter(|status| status.counted == counted));
-    statuses.sort_unstable_by_key(|status| (status.status, status.is_proxied));
-    let sample = |status: &StatusCount| {
-        let code = status.status;
-        let source = if status.is_proxied { "service" } else { "kong" };
-        let labels = format!("{route},code=\"{code}\",source=\"{source}\",workspace=\"default\"");
-        let labels = match counted {
-            Counted::Request => format!("{labels},consumer=\"{consumer}\""),
-            Counted::Session => labels,
-        };
-        MetricSample { suffix: "", labels, value: status.count, exemplar: None }
-    };
-    statuses.iter().map(sample).collect()
-}
-
-fn bandwidth_samples((route, consumer, counts): &LabelledTraffic) -> Vec<MetricSample> {
-    if counts.ingress + counts.egress == 0 {
-        return Vec::new();
+    fn histogram<const N: usize>(
+        self: &Arc<Self>,
+        name: &'static str,
+        help: &'static str,
+        bounds: &'static [u64; N],
+        select: fn(&RouteLatencies) -> Option<&Histogram<N>>,
+    ) -> Option<MetricFamily> {
+        let totals = Arc::clone(self);
+        let samples = (0..self.routes.len()).filter_map(move |position| {
+            let histogram = select(totals.counts.latencies(position)?)?;
+            Some(histogram_samples(bounds, &totals.routes[position], histogram))
+        });
+        family(name, "histogram", help, samples.flatten())
     }
-    let sample = |(direction, value)| {
-        let labels = format!("{route},direction=\"{direction}\",workspace=\"default\",consumer=\"{consumer}\"");
-        MetricSample { suffix: "", labels, value, exemplar: None }
+}
+
+/// Returns a metric, unless it has no samples.
+fn family(
+    name: &'static str,
+    metric_type: &'static str,
+    help: &'static str,
+    samples: impl Iterator<Item = MetricSample> + Send + 'static,
+) -> Option<MetricFamily> {
+    let mut samples = samples.peekable();
+    samples.peek()?;
+    Some(MetricFamily { name, metric_type, help, samples: Box::new(samples) })
+}
+
+fn request_labels(route: &str, consumer: &str, measure: Measure) -> Option<String> {
+    let (code, source) = code_and_source(measure, Counted::Request)?;
+    let status = format!(",code=\"{code}\",source=\"{source}\"");
+    Some([route, &status, ",workspace=\"default\",consumer=\"", consumer, "\""].concat())
+}
+
+fn session_labels(route: &str, _consumer: &str, measure: Measure) -> Option<String> {
+    let (code, source) = code_and_source(measure, Counted::Session)?;
+    Some(format!("{route},code=\"{code}\",source=\"{source}\",workspace=\"default\""))
+}
+
+fn code_and_source(measure: Measure, wanted: Counted) -> Option<(u16, &'static str)> {
+    let Measure::Status(Outcome { counted, status, is_proxied }) = measure else { return None };
+    (counted == wanted).then_some((status, if is_proxied { "service" } else { "kong" }))
+}
+
+fn bandwidth_labels(route: &str, consumer: &str, measure: Measure) -> Option<String> {
+    let direction = match measure {
+        Measure::Egress => "egress",
+        Measure::Ingress => "ingress",
+        Measure::Status(_) | Measure::Latencies(_) => return None,
     };
-    [("egress", counts.egress), ("ingress", counts.ingress)].map(sample).into()
+    Some([route, ",direction=\"", direction, "\",workspace=\"default\",consumer=\"", consumer, "\""].concat())
 }
 
 /// Returns the buckets of a route, their count and their sum; nothing for a histogram without values.
@@ -160,7 +171,7 @@ pub(super) fn histogram_samples<const N: usize>(
     }
     let sample = |suffix, more: &str, value, exemplar| MetricSample {
         suffix,
-        labels: format!("{route},workspace=\"default\"{more}"),
+        labels: [route, ",workspace=\"default\"", more].concat(),
         value,
         exemplar,
     };

@@ -19,6 +19,10 @@ pub(super) struct LabelId(u32);
 impl LabelId {
     /// The entry that all texts share for which the table has no room.
     pub(super) const OVERFLOW: Self = Self(0);
+
+    pub(super) fn position(self) -> usize {
+        self.0 as usize
+    }
 }
 
 /// The label values of all shards.
@@ -93,6 +97,11 @@ impl LabelTable {
 
     pub(super) fn all(&self) -> HashMap<Arc<str>, LabelId, RandomState> {
         self.ids.clone()
+    }
+
+    /// Returns the texts by the positions of their ids.
+    pub(super) fn texts(&self) -> Vec<Arc<str>> {
+        self.texts.clone()
     }
 
     pub(super) fn text(&self, id: LabelId) -> &Arc<str> {

@@ -2,31 +2,39 @@
 //! them.
 //!
 //! Each worker thread counts in a shard of its own, and `GET /metrics` adds the shards up. So the lock of a shard is
-//! normally contended only while the metrics are read. Upper bounds limit the number of series; further routes and
-//! consumers share one series. Kong keeps the series of all deleted routes and consumers. Here only those of the latest
-//! remain, so that deleted ones fill neither the memory nor the bounds.
+//! normally contended only while the metrics are read. One registry decides for all shards which series exist, and
+//! bounds their text; further routes and consumers share the label `other`. Kong keeps the series of all deleted routes
+//! and consumers. Here only those of the latest remain, so that deleted ones fill neither the memory nor the bounds.
 
+mod budget;
+mod counts;
 pub mod families;
 mod histogram;
 mod labels;
 mod models;
+mod registry;
 pub mod selection;
+mod series;
 mod shard;
 
 use std::cell::Cell;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
 use crate::plugin::exchange::summary::ExchangeSummary;
-use crate::plugin::tools::exchange_metrics::families::{MetricFamily, families};
-use crate::plugin::tools::exchange_metrics::labels::{LabelId, LabelSets, Labels, unescaped};
+use crate::plugin::tools::exchange_metrics::budget::Account;
+use crate::plugin::tools::exchange_metrics::counts::Counts;
+use crate::plugin::tools::exchange_metrics::families::{MetricFamily, Totals, families};
+use crate::plugin::tools::exchange_metrics::labels::{LabelId, LabelSets, unescaped};
 use crate::plugin::tools::exchange_metrics::models::ModelCounts;
+use crate::plugin::tools::exchange_metrics::registry::Registry;
 use crate::plugin::tools::exchange_metrics::selection::MetricSelection;
-use crate::plugin::tools::exchange_metrics::shard::{Counted, Shard, Totals};
+use crate::plugin::tools::exchange_metrics::series::Counted;
+use crate::plugin::tools::exchange_metrics::shard::Shard;
 use crate::traffic::models::ModelCall;
 
 /// Number of shards. If there are more threads, some share a shard.
@@ -38,9 +46,10 @@ const DELETED_KEPT: usize = 1_000;
 /// The metrics of all exchanges of this node.
 pub struct ExchangeMetrics {
     shards: Box<[Mutex<Shard>]>,
-    labels: Mutex<Labels>,
-    /// Deleted routes and consumers that may have series, the oldest first. Labels change their ids only under this lock,
-    /// which is taken before that of any shard.
+    /// Locked last.
+    registry: Mutex<Registry>,
+    /// Deleted routes and consumers that may have series, the oldest first. Labels and slots are freed only under this
+    /// lock, which is taken before that of any shard.
     deleted: Mutex<Vec<Uuid>>,
     /// Not by thread, because calls to language models are rare compared with other exchanges.
     models: Mutex<ModelCounts>,
@@ -61,7 +70,7 @@ impl Default for ExchangeMetrics {
     fn default() -> Self {
         Self {
             shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
-            labels: Mutex::default(),
+            registry: Mutex::default(),
             deleted: Mutex::default(),
             models: Mutex::default(),
             instance: Arc::default(),
@@ -102,7 +111,7 @@ impl ExchangeMetrics {
 
     /// Counts a call to a language model, by the name of a consumer if one is given.
     pub fn count_model_call(&self, call: &ModelCall, consumer: Option<Arc<str>>) {
-        self.models.locked().count(call, consumer);
+        self.models.locked().count(call, consumer, &self.registry);
     }
 
     /// Returns the labels and the values of `kong_ai_llm_cost_total`. It is not in `families`, because it has fractions.
@@ -113,7 +122,7 @@ impl ExchangeMetrics {
 
     fn count_as(&self, counted: Counted, exchange: &ExchangeSummary<'_>, selection: MetricSelection) {
         if let Some(route) = exchange.route {
-            self.shards[shard_of_thread()].locked().count(counted, route, exchange, selection, &self.labels);
+            self.shards[shard_of_thread()].locked().count(counted, route, exchange, selection, &self.registry);
         }
     }
 
@@ -130,58 +139,78 @@ impl ExchangeMetrics {
             let kept = deleted.split_off(first_kept);
             let mut old: HashSet<Uuid> = deleted.iter().copied().filter(|id| !exists(*id)).collect();
             kept.iter().for_each(|id| _ = old.remove(id));
-            self.remove_series(&old);
+            self.remove_deleted(&old);
             *deleted = kept;
         }
     }
 
     /// Removes the series of all other usernames.
     pub fn retain_consumers(&self, is_kept: &dyn Fn(&str) -> bool) {
-        self.models.locked().retain_consumers(is_kept);
+        self.models.locked().retain_consumers(is_kept, &self.registry);
 
         let _stable_labels = self.deleted.locked();
-        let all = self.labels.locked().consumers.all();
+        let all = self.registry.locked().labels.consumers.all();
         let others = all.into_iter().filter(|(text, id)| *id != LabelId::OVERFLOW && !is_kept(&unescaped(text)));
         let unused = LabelSets { consumers: others.map(|(_, id)| id).collect(), ..LabelSets::default() };
-
-        let mut shards: Vec<_> = self.shards.iter().map(|shard| shard.locked()).collect();
-        for shard in &mut shards {
-            shard.remove_consumers(&unused);
-        }
-        let mut labels = self.labels.locked();
-        for label in unused.consumers {
-            labels.consumers.remove(label);
-        }
-    }
-
-    /// Removes series from all shards at once, because a sum over only some of them would look like a reset.
-    fn remove_series(&self, deleted: &HashSet<Uuid>) {
-        let mut shards: Vec<_> = self.shards.iter().map(|shard| shard.locked()).collect();
-        let mut unused = LabelSets::default();
-        shards.iter_mut().for_each(|shard| shard.forget(deleted, &mut unused));
-        shards.iter().for_each(|shard| shard.keep_used(&mut unused));
-        unused.routes.remove(&LabelId::OVERFLOW);
-        unused.consumers.remove(&LabelId::OVERFLOW);
-        shards.iter_mut().for_each(|shard| shard.remove_series(&unused));
-        let mut labels = self.labels.locked();
-        unused.routes.into_iter().for_each(|label| labels.routes.remove(label));
-        unused.consumers.into_iter().for_each(|label| labels.consumers.remove(label));
+        self.remove_series(self.lock_shards(), &unused);
     }
 
     /// Returns the counters and histograms of all threads, without metrics that have no series.
     pub fn families(&self) -> Vec<MetricFamily> {
-        let mut totals = Totals::default();
-        let _stable_labels = self.deleted.locked();
-        self.shards.iter().for_each(|shard| totals.add(&shard.locked()));
-        let (mut all, models) = (families(totals, &self.labels.locked()), self.models.locked().clone());
+        let mut all = families(self.totals());
+        let models = self.models.locked().clone();
         all.extend(models.families());
         all
     }
 
     /// Returns for `route` and `consumer` whether there are too many, so that further ones are counted as `other`.
     pub fn full_labels(&self) -> [(&'static str, bool); 2] {
-        let labels = self.labels.locked();
-        [("route", labels.routes.is_full()), ("consumer", labels.consumers.is_full())]
+        let Registry { labels, budget, .. } = &*self.registry.locked();
+        [(Account::Route, &labels.routes), (Account::Consumer, &labels.consumers)]
+            .map(|(account, table)| (account.label(), table.is_full() || budget.has_refused(account)))
+    }
+
+    /// As `full_labels`, for `model`.
+    pub fn full_model_label(&self) -> (&'static str, bool) {
+        (Account::Model.label(), self.registry.locked().budget.has_refused(Account::Model))
+    }
+
+    /// Copies the series and adds up the shards. Requests wait for these locks, so each is held only for a copy.
+    fn totals(&self) -> Totals {
+        let _stable_labels = self.deleted.locked();
+        // In this order, each series has its first count, and each count has the texts of its labels.
+        let mut series = self.registry.locked().series();
+        let mut counts = Counts::default();
+        for shard in &self.shards {
+            counts.add(&shard.locked().counts);
+        }
+        let routes = self.registry.locked().labels.routes.texts();
+        let consumers = self.registry.locked().labels.consumers.texts();
+
+        series.sort_unstable_by_key(|(series, _)| *series);
+        Totals { series, counts, routes, consumers }
+    }
+
+    fn remove_deleted(&self, deleted: &HashSet<Uuid>) {
+        let mut shards = self.lock_shards();
+        let mut unused = LabelSets::default();
+        shards.iter_mut().for_each(|shard| shard.forget(deleted, &mut unused));
+        shards.iter().for_each(|shard| shard.keep_used(&mut unused));
+        unused.routes.remove(&LabelId::OVERFLOW);
+        unused.consumers.remove(&LabelId::OVERFLOW);
+        self.remove_series(shards, &unused);
+    }
+
+    /// Removes series from all shards at once, because a sum over only some of them would look like a reset.
+    fn remove_series(&self, shards: Vec<MutexGuard<'_, Shard>>, unused: &LabelSets) {
+        let slots = self.registry.locked().remove(unused);
+        for mut shard in shards {
+            shard.remove(unused, &slots);
+        }
+    }
+
+    fn lock_shards(&self) -> Vec<MutexGuard<'_, Shard>> {
+        self.shards.iter().map(|shard| shard.locked()).collect()
     }
 }
 

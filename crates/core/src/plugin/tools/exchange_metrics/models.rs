@@ -1,18 +1,28 @@
 //! Kong's metrics of calls to language models.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
+use tidegate_base::lock::Lock;
+
+use crate::plugin::tools::exchange_metrics::budget::{Account, Charge, VALUE_LEN_MAX};
 use crate::plugin::tools::exchange_metrics::families::{MetricFamily, MetricSample, histogram_samples};
 use crate::plugin::tools::exchange_metrics::histogram::Histogram;
 use crate::plugin::tools::exchange_metrics::labels::escaped;
+use crate::plugin::tools::exchange_metrics::registry::Registry;
 use crate::traffic::models::{ModelCall, ModelTotals};
 
 /// Upper bounds in milliseconds of the histogram buckets of a provider's latency.
 const BUCKETS: [u64; 14] =
     [250, 500, 1_000, 1_500, 2_000, 2_500, 3_000, 3_500, 4_000, 4_500, 5_000, 10_000, 30_000, 60_000];
-/// Maximum number of combinations of model and consumer. Further ones count as the model `other`.
-const SERIES_MAX: usize = 10_000;
+/// The name of all consumers and models whose series have no room.
+const OTHER: &str = "other";
+/// The longest line, without the labels of its series and its value.
+const LONGEST_LINE: &str = r#"kong_ai_llm_tokens_total{,token_type="cache_write_tokens",workspace="default"}"#;
+/// Maximum number of lines of a series: the histogram, six types of tokens, the requests and the cost.
+const LINES_MAX: usize = BUCKETS.len() + 3 + 6 + 2;
+/// Maximum length in bytes of a cost, which is an `f64` without an exponent.
+const COST_LEN_MAX: usize = 330;
 
 /// Provider, model and the name of the consumer.
 type SeriesKey = (&'static str, Arc<str>, Option<Arc<str>>);
@@ -27,16 +37,29 @@ struct Counts {
 }
 
 impl ModelCounts {
-    pub(super) fn count(&mut self, call: &ModelCall, consumer: Option<Arc<str>>) {
-        let key = (call.provider, Arc::clone(&call.model), consumer);
-        let has_room = self.0.len() < SERIES_MAX || self.0.contains_key(&key);
-        let counts = self.0.entry(if has_room { key } else { (call.provider, "other".into(), None) }).or_default();
+    /// Counts a call. If its series has no room, first the consumer becomes `other`, and then the model.
+    pub(super) fn count(&mut self, call: &ModelCall, consumer: Option<Arc<str>>, registry: &Mutex<Registry>) {
+        let has_room = |key: &SeriesKey| {
+            self.0.contains_key(key) || charge(key).is_none_or(|charge| registry.locked().budget.take(charge))
+        };
+        let mut key = (call.provider, Arc::clone(&call.model), consumer);
+        while !has_room(&key) {
+            key = folded(&key);
+        }
+
+        let counts = self.0.entry(key).or_default();
         counts.totals.add(&ModelTotals::of(call));
         counts.latency.record(&BUCKETS, call.latency_ms);
     }
 
-    pub(super) fn retain_consumers(&mut self, is_kept: &dyn Fn(&str) -> bool) {
-        self.0.retain(|(.., consumer), _| consumer.as_deref().is_none_or(is_kept));
+    pub(super) fn retain_consumers(&mut self, is_kept: &dyn Fn(&str) -> bool, registry: &Mutex<Registry>) {
+        self.0.retain(|key, _| {
+            let stays = named_consumer(key).is_none_or(is_kept);
+            if !stays && let Some(charge) = charge(key) {
+                registry.locked().budget.release(charge);
+            }
+            stays
+        });
     }
 
     /// Returns the labels and the value of each series of `kong_ai_llm_cost_total`.
@@ -71,12 +94,33 @@ impl ModelCounts {
 
     /// Returns the counts with their labels, up to `workspace`.
     fn series(&self) -> impl Iterator<Item = (String, &Counts)> {
-        const UNUSED: &str = r#"cache_status="",vector_db="",embeddings_provider="",embeddings_model="""#;
-        self.0.iter().map(|((provider, model, consumer), counts)| {
-            let consumer = consumer.as_ref().map(|name| format!(",consumer=\"{}\"", escaped(name))).unwrap_or_default();
-            (format!("ai_provider=\"{provider}\",ai_model=\"{}\",{UNUSED}{consumer}", escaped(model)), counts)
-        })
+        self.0.iter().map(|(key, counts)| (labels(key), counts))
     }
+}
+
+fn labels((provider, model, consumer): &SeriesKey) -> String {
+    const UNUSED: &str = r#"cache_status="",vector_db="",embeddings_provider="",embeddings_model="""#;
+    let consumer = consumer.as_ref().map(|name| format!(",consumer=\"{}\"", escaped(name))).unwrap_or_default();
+    format!("ai_provider=\"{provider}\",ai_model=\"{}\",{UNUSED}{consumer}", escaped(model))
+}
+
+fn named_consumer((.., consumer): &SeriesKey) -> Option<&str> {
+    consumer.as_deref().filter(|name| *name != OTHER)
+}
+
+/// Returns the series that counts in place of one that has no room.
+fn folded(key @ (provider, model, _): &SeriesKey) -> SeriesKey {
+    match named_consumer(key) {
+        Some(_) => (*provider, Arc::clone(model), Some(OTHER.into())),
+        None => (*provider, OTHER.into(), None),
+    }
+}
+
+/// Returns the room that a series takes. `None` for the one series of each provider that cannot be folded.
+fn charge(key: &SeriesKey) -> Option<Charge> {
+    let account = if named_consumer(key).is_some() { Account::Consumer } else { Account::Model };
+    let len = LINES_MAX * (LONGEST_LINE.len() + labels(key).len() + VALUE_LEN_MAX) + COST_LEN_MAX;
+    (*key != folded(key)).then_some(Charge { account, len })
 }
 
 fn sample(labels: &str, value: u64) -> MetricSample {

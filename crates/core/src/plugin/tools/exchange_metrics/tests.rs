@@ -1,14 +1,19 @@
 //! The series that result from counted exchanges.
 
+use std::collections::BTreeMap;
+
+use proptest::prelude::*;
 use serde_json::json;
 use tidegate_entity::{Entity, Kind};
 
 use super::*;
 use crate::plugin::entry::{LogEntry, LoggedTraffic};
 use crate::plugin::testing::log::{log_entry, logged_entity, proxied_entry, summary};
+use crate::plugin::tools::exchange_metrics::budget::{TextBudget, VALUE_LEN_MAX};
 use crate::plugin::tools::exchange_metrics::families::MetricSample;
 use crate::plugin::tools::exchange_metrics::labels::CONSUMERS_MAX;
-use crate::plugin::tools::exchange_metrics::shard::{KONG_BUCKETS, TOTAL_BUCKETS};
+use crate::plugin::tools::exchange_metrics::series::{KONG_BUCKETS, TOTAL_BUCKETS};
+use crate::traffic::models::TokenCounts;
 
 const ALL: MetricSelection = MetricSelection {
     per_consumer: true,
@@ -179,4 +184,133 @@ fn a_name_cannot_add_labels_or_samples() {
     metrics.count(&summary(&LogEntry { consumer, ..proxied_entry() }), ALL);
     let [line] = &samples(&metrics, "kong_http_requests_total")[..] else { panic!("not one sample") };
     assert!(line.ends_with(r#",consumer="a\\\",b=\"c\"} 1\nforged 9"} 1"#), "{line}");
+}
+
+fn with_room(len_max: usize) -> ExchangeMetrics {
+    let metrics = ExchangeMetrics::default();
+    metrics.registry.locked().budget = TextBudget::new(len_max);
+    metrics
+}
+
+fn route(id: u32, name: &str) -> Option<Arc<Entity>> {
+    Some(logged_entity(Kind::ROUTES, json!({"id": Uuid::from_u128(id.into()), "name": name})))
+}
+
+fn model_call(model: &str) -> ModelCall {
+    let tokens = TokenCounts { prompt: 3, completion: 2, cached: 1, cache_written: 1, reasoning: 1 };
+    ModelCall { provider: "openai", model: model.into(), tokens, cost: 0.5, latency_ms: 7, has_statistics: true }
+}
+
+/// Returns the values of all samples by their names with labels, each of which must be unique.
+fn page(metrics: &ExchangeMetrics) -> BTreeMap<String, u64> {
+    let mut page = BTreeMap::new();
+    for family in metrics.families() {
+        for sample in family.samples {
+            let series = format!("{}{}{{{}}}", family.name, sample.suffix, sample.labels);
+            assert_eq!(page.insert(series, sample.value), None, "{} is repeated", sample.labels);
+        }
+    }
+    page
+}
+
+/// Returns the sum of the samples whose name and labels contain all of `parts`.
+fn sum(page: &BTreeMap<String, u64>, parts: &[&str]) -> u64 {
+    page.iter().filter(|(series, _)| parts.iter().all(|part| series.contains(part))).map(|(_, value)| value).sum()
+}
+
+/// Counts a request, a stream or a call to a model in one of the shards. Greater ids have longer names.
+fn count_in(metrics: &ExchangeMetrics, shard: usize, (kind, route_id, consumer_id, status): (u8, u32, u32, u16)) {
+    let name = |id: u32| format!("n{}", "\"".repeat(id.pow(3) as usize));
+    let username = (consumer_id > 0).then(|| name(consumer_id));
+    let entry = LogEntry {
+        route: route(route_id, &name(route_id)),
+        consumer: consumer(consumer_id, username.as_deref()),
+        ..with_status(status)
+    };
+    let (counted, selection) = match kind {
+        0 => return metrics.count_model_call(&model_call(&name(route_id)), username.map(Arc::from)),
+        1 => (Counted::Session, MetricSelection { per_consumer: false, ..ALL }),
+        _ => (Counted::Request, ALL),
+    };
+    let route = entry.route.as_ref().unwrap();
+    metrics.shards[shard].locked().count(counted, route, &summary(&entry), selection, &metrics.registry);
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(32))]
+
+    #[test]
+    fn series_fit_their_room_and_lose_no_count_with_any_number_of_workers(
+        len_max in 0..150_000_usize,
+        exchanges in prop::collection::vec((0..4_usize, (0..5_u8, 0..7_u32, 0..7_u32, 200..204_u16)), 1..60),
+    ) {
+        let bounded = with_room(len_max);
+        let one_worker = with_room(len_max);
+        let unbounded = with_room(usize::MAX);
+        let mut last = BTreeMap::new();
+        for between_scrapes in exchanges.chunks(10) {
+            for (shard, exchange) in between_scrapes {
+                count_in(&bounded, *shard, *exchange);
+                count_in(&one_worker, 0, *exchange);
+                count_in(&unbounded, 0, *exchange);
+            }
+            let next = page(&bounded);
+            prop_assert!(last.iter().all(|(series, value)| next.get(series) >= Some(value)));
+            last = next;
+        }
+        prop_assert_eq!(&last, &page(&one_worker));
+
+        let charged = last.keys().filter(|it| !it.contains("route=\"other\"") && !it.contains("ai_model=\"other\""));
+        let longest_len: usize = charged.map(|series| series.len() + VALUE_LEN_MAX).sum();
+        let used = bounded.registry.locked().budget.used();
+        prop_assert!(longest_len <= used && used <= len_max, "{} {}", longest_len, used);
+
+        let all = page(&unbounded);
+        for name in all.keys().filter_map(|series| series.split('{').next()).collect::<HashSet<_>>() {
+            prop_assert_eq!(sum(&last, &[name]), sum(&all, &[name]), "{}", name);
+        }
+        let is_full = bounded.full_labels().iter().any(|(_, is_full)| *is_full) || bounded.full_model_label().1;
+        prop_assert_eq!(is_full, last != all);
+    }
+}
+
+#[test]
+fn consumers_leave_room_for_routes_and_keep_their_sums_right() {
+    let metrics = with_room(60_000);
+    let count = |route_id: u32, id: u32| {
+        let route = route(route_id, &format!("r{route_id}"));
+        metrics.count(
+            &summary(&LogEntry { route, consumer: consumer(id, Some(&id.to_string())), ..proxied_entry() }),
+            ALL,
+        );
+    };
+    (0..200).for_each(|id| count(1, id));
+    count(2, 0);
+
+    let page = page(&metrics);
+    assert_eq!(metrics.full_labels(), [("route", false), ("consumer", true)]);
+    assert_eq!(sum(&page, &["kong_http_requests_total", "route=\"r1\""]), 200);
+    assert_eq!(sum(&page, &["kong_http_requests_total", "route=\"r2\"", "consumer=\"other\""]), 1);
+    assert_eq!(sum(&page, &["kong_request_latency_ms_count", "route=\"r2\""]), 1);
+}
+
+#[test]
+fn removed_consumers_return_their_room_and_leave_no_counts() {
+    let metrics = with_room(40_000);
+    let count = |id: u32| {
+        let name = format!("c{id}");
+        metrics.count_model_call(&model_call("m"), Some(name.as_str().into()));
+        metrics.count(&summary(&LogEntry { consumer: consumer(id, Some(&name)), ..proxied_entry() }), ALL);
+    };
+    (0..100).for_each(count);
+    let folded = sum(&page(&metrics), &["consumer=\"other\""]);
+    assert_eq!(metrics.full_labels()[1], ("consumer", true));
+
+    metrics.retain_consumers(&|_| false);
+    count(99);
+    let page = page(&metrics);
+    assert_eq!(metrics.full_labels()[1], ("consumer", false));
+    assert_eq!(sum(&page, &["consumer=\"other\""]), folded);
+    assert_eq!(sum(&page, &["kong_http_requests_total", "consumer=\"c"]), 1);
+    assert_eq!(sum(&page, &["kong_ai_llm_requests_total", "consumer=\"c"]), 1);
 }
