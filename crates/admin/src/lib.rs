@@ -18,6 +18,7 @@ pub mod endpoints;
 mod entities;
 pub mod handles;
 mod history;
+mod negotiation;
 mod openapi;
 mod paths;
 pub mod readiness;

@@ -45,7 +45,13 @@ pub(super) static TABLE: &[StatusRow] = &[
         handler: StatusHandler::Write(Right::ADMIN, |api, headers, body| api.set_draining(headers, body).boxed()),
     },
     read("/status/dns", contract::node::DNS_STATUS, |_, _, _| info::status_dns()),
-    read("/metrics", contract::node::METRICS, |api, _, headers| metrics::reply(&api.node_info, &api.handles, headers)),
+    StatusRow {
+        path: "/metrics",
+        operation: contract::node::METRICS,
+        handler: StatusHandler::AwaitedRead(|api, headers| {
+            metrics::reply(&api.node_info, &api.handles, headers).boxed()
+        }),
+    },
     read("/cluster", contract::cluster::SHOW, |api, _, _| cluster::show(&api.handles)),
     read("/cluster/limits", contract::cluster::LIMITS, StatusApi::limits),
 ];
@@ -59,6 +65,7 @@ pub(super) struct StatusRow {
 
 enum StatusHandler {
     Read(ReadHandler),
+    AwaitedRead(for<'a> fn(&'a StatusApi, &'a HeaderMap) -> BoxFuture<'a, Reply>),
     Write(Right, for<'a> fn(&'a StatusApi, &'a HeaderMap, Bytes) -> BoxFuture<'a, Reply>),
 }
 
@@ -117,6 +124,7 @@ impl AdminService for StatusApi {
                 Ok(query) => show(self, &query, &head.headers),
                 Err(_) => reply::bad_request("Too many arguments"),
             },
+            StatusHandler::AwaitedRead(show) => show(self, &head.headers).await,
             StatusHandler::Write(right, change) => {
                 match self.admin_auth.identify(&head.headers).and_then(|identity| identity.require(right, true)) {
                     Ok(()) => change(self, &head.headers, body).await,

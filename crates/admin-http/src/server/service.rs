@@ -122,7 +122,7 @@ pub fn options(methods: &str, request: &HeaderMap) -> Reply {
 ///
 /// `Vary: Origin` prevents a browser from giving a page a cached response to a request without `Origin`.
 fn add_cors_headers(header_options: &AdminHeaderOptions, headers: &mut HeaderMap, page: &PageOrigin) {
-    headers.insert(VARY, HeaderValue::from_static("Origin"));
+    headers.append(VARY, HeaderValue::from_static("Origin"));
     let allowed = match page {
         PageOrigin::Own => header_options.sites.gui_origins.first().cloned(),
         PageOrigin::Gui(origin) => Some(origin.clone()),

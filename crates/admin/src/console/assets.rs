@@ -12,6 +12,7 @@ use http::request::Parts;
 use tidegate_admin_http::reply::Reply;
 
 use crate::console::response;
+use crate::negotiation::accepts_gzip;
 
 const FOLDER: &str = "/console/assets/";
 const SVG: &str = "image/svg+xml";
@@ -58,6 +59,6 @@ pub(super) fn respond(asset: &Asset, head: &Parts) -> Reply {
         reply = response::with_header(reply, CACHE_CONTROL, "public, max-age=31536000, immutable");
     }
     let compress = || response::gzip(asset.text.as_bytes(), Compression::default());
-    let compressed = response::accepts_gzip(&head.headers).then(|| asset.compressed.get_or_init(compress).clone());
+    let compressed = accepts_gzip(&head.headers).then(|| asset.compressed.get_or_init(compress).clone());
     compressed.flatten().into_iter().fold(reply, response::with_gzip)
 }

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use http::header::{
-    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName, HeaderValue,
-    LOCATION, REFERRER_POLICY, SET_COOKIE, VARY, X_CONTENT_TYPE_OPTIONS,
+    CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION,
+    REFERRER_POLICY, SET_COOKIE, VARY, X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, StatusCode};
 use maud::Markup;
@@ -18,6 +18,7 @@ use tidegate_admin_http::server::service::OwnPagesOnly;
 
 use crate::console::parts::Tone;
 use crate::console::session::cookies;
+use crate::negotiation::accepts_gzip;
 
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
     form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
@@ -94,20 +95,6 @@ pub(super) fn notice(request: &HeaderMap) -> Option<(Tone, String)> {
 /// Deletes the notice that a page has shown.
 pub(super) fn without_notice(reply: Reply) -> Reply {
     with_cookie(reply, (NOTICE_COOKIE, ""), 0, false)
-}
-
-/// Whether a header such as `Accept` lists `wanted` with a weight above 0.
-pub(super) fn lists(request: &HeaderMap, name: HeaderName, wanted: &str) -> bool {
-    let lines = request.get_all(name).into_iter().filter_map(|line| line.to_str().ok());
-    lines.flat_map(|line| line.split(',')).any(|item| {
-        let mut words = item.split(';').map(str::trim);
-        words.next().is_some_and(|first| first.eq_ignore_ascii_case(wanted))
-            && !words.any(|word| word.strip_prefix("q=").is_some_and(|weight| weight.parse() == Ok(0.0)))
-    })
-}
-
-pub(super) fn accepts_gzip(request: &HeaderMap) -> bool {
-    lists(request, ACCEPT_ENCODING, "gzip")
 }
 
 pub(super) fn gzip(bytes: &[u8], level: Compression) -> Option<Bytes> {

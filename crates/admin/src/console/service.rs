@@ -25,6 +25,7 @@ use crate::console::session::{Access, SESSION_COOKIE, SESSION_S, Session, Sessio
 use crate::console::shared_reads::SharedReads;
 use crate::console::visit::Visit;
 use crate::console::{assets, layout, live, response, routes};
+use crate::negotiation;
 
 /// The path of the first page, with which all others begin.
 pub(super) const ROOT: &str = "/console";
@@ -126,7 +127,7 @@ impl Console {
 
     /// Responds to a browser on the status listener with the cluster page or its assets. `None` for other requests.
     pub(crate) async fn status_page(&self, path: &str, head: &Parts) -> Option<Reply> {
-        let accepts = |media_type| response::lists(&head.headers, ACCEPT, media_type);
+        let accepts = |media_type| negotiation::lists(&head.headers, ACCEPT, media_type);
         if !is_read(head) {
             return None;
         }
@@ -176,7 +177,7 @@ impl Console {
     }
 
     async fn show(&self, visit: Visit, head: &Parts) -> Reply {
-        let wants_events = !visit.is_post && response::lists(&head.headers, ACCEPT, live::EVENT_STREAM);
+        let wants_events = !visit.is_post && negotiation::lists(&head.headers, ACCEPT, live::EVENT_STREAM);
         let places = if visit.is_anonymous() { &self.status_streams } else { &self.streams };
         let identity = visit.caller.identity.clone();
         let reply = match routes::respond(&visit).await.map(|page| running_rollout::add_to(page, &visit)) {
@@ -217,7 +218,7 @@ fn stream(items: BoxStream<'static, Markup>, places: &Arc<Semaphore>) -> Reply {
 /// Returns the response to a request without a session. A browser that opens a page is led to the form.
 fn to_sign_in(head: &Parts) -> Reply {
     // The browser may have a cookie, which it sends only for the paths of the console.
-    if !is_own(head.uri.path()) && response::lists(&head.headers, ACCEPT, "text/html") {
+    if !is_own(head.uri.path()) && negotiation::lists(&head.headers, ACCEPT, "text/html") {
         return response::redirect(ROOT);
     }
     // After a form was posted, the browser returns to the page of that form, whose entries the script has kept.

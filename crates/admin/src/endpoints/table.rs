@@ -175,8 +175,8 @@ static TABLE: &[FixedEndpoint] = &[
             .boxed()
     })
     .with(BodyUse::Raw, WriteEffect::Changes),
-    direct("/metrics", Right::CLUSTER, &[node::METRICS], |call| {
-        metrics::reply(call.node_info, call.handles, call.headers)
+    awaited("/metrics", Right::CLUSTER, &[node::METRICS], |call| {
+        metrics::reply(call.node_info, call.handles, call.headers).boxed()
     }),
     direct("/openapi.json", Right::ANY, node::OPENAPI, description),
     direct("/robots.txt", Right::ANY, node::ROBOTS, |_| reply::text("User-agent: *\nDisallow: /")),
@@ -264,7 +264,7 @@ pub(crate) enum WriteEffect {
 
 /// A request to an endpoint, and the parts of the node that handlers use.
 pub(crate) struct EndpointCall<'a> {
-    pub node_info: &'a NodeInfo,
+    pub node_info: &'a Arc<NodeInfo>,
     pub handles: &'a AdminHandles,
     pub loader: &'a Arc<ConfigLoader>,
     pub entities: EntityApi<'a>,

@@ -15,6 +15,7 @@ mod health;
 mod hostile;
 mod kinds;
 mod long_input;
+mod metrics;
 mod openapi;
 mod proxy_cache;
 mod reference;

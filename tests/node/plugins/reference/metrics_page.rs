@@ -18,7 +18,8 @@ const INTRODUCTION: &str = "\
 
 Each node serves the metrics on this page at `/metrics`, both on its status port (by default `127.0.0.1:8007`) and on the
 Admin API, in the Prometheus text format or in OpenMetrics. The values describe that node, so scrape every node.
-The guide to [logs, metrics and traces](../operate/observe.md) shows how to collect them.
+The guide to [logs, metrics and traces](../operate/observe.md) shows how to collect them. The response is
+[limited in size](observability.md#how-large-the-metrics-get), and compressed if the request accepts gzip.
 
 In the tables, a label that has a fixed set of values is followed by these values in parentheses. When Fly.io collects
 metrics, it overwrites the labels `region` and `host`. On Fly.io, use `peer_region` and `domain` instead, which carry the

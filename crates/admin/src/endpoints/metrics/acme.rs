@@ -20,6 +20,6 @@ pub(super) fn render(page: &mut MetricsPage, report: &[NameReport]) {
 /// Adds a sample for each name. `domain` repeats `host`, which Fly.io overwrites.
 fn by_name<'a>(page: &mut MetricsPage, samples: impl Iterator<Item = (&'a str, impl Display)>) {
     for (name, value) in samples {
-        page.sample(&format!("host=\"{0}\",domain=\"{0}\"", escaped(name)), value);
+        page.listed_sample(&format!("host=\"{0}\",domain=\"{0}\"", escaped(name)), value);
     }
 }

@@ -1,8 +1,9 @@
 //! `GET /metrics`: the metrics of this node in Prometheus' text format or in OpenMetrics, with Kong's names where Kong
 //! has the same metric.
 //!
-//! The metrics of exchanges can have hundreds of thousands of lines. They are created in parts while the client reads,
-//! so that a response takes little memory, whatever its length is.
+//! The page stays below the 16 MB above which Fly.io drops it: the series of exchanges have a bound, and so do the
+//! lists of `page`. It is written on background threads, in parts while the client reads, so that a scrape takes
+//! little memory and delays neither health checks nor heartbeats.
 
 mod acme;
 mod cache;
@@ -10,6 +11,7 @@ mod edge;
 mod limits;
 mod mesh;
 mod page;
+mod parts;
 mod process;
 mod rollouts;
 mod streams;
@@ -17,45 +19,75 @@ mod targets;
 mod upstreams;
 
 use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream;
-use http::header::CONTENT_TYPE;
+use http::header::{CONTENT_ENCODING, CONTENT_TYPE, VARY};
 use http::{HeaderMap, HeaderValue};
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::reply_stream::ReplyStream;
+use tidegate_base::pace;
 use tidegate_base::version::KONG_VERSION;
 use tidegate_base::version::VERSION;
 use tidegate_core::plugin::tools::exchange_metrics::ExchangeMetrics;
-use tidegate_core::plugin::tools::exchange_metrics::families::{MetricFamily, MetricSample};
+use tidegate_core::plugin::tools::exchange_metrics::families::MetricFamily;
 use tidegate_core::plugin::tools::queue_totals::QueueTotals;
 
 use crate::endpoints::info::NodeInfo;
 use crate::endpoints::metrics::page::{MetricsFormat, MetricsPage, escaped};
+use crate::endpoints::metrics::parts::BodyParts;
 use crate::handles::AdminHandles;
+use crate::negotiation;
 
-/// Length in bytes from which on a part is sent.
-const PART_LEN: usize = 64 * 1024;
+/// A part of the body, and the rest if there is one.
+type SplitBody = (Bytes, Option<BodyParts>);
 
-pub(crate) fn reply(node_info: &NodeInfo, handles: &AdminHandles, headers: &HeaderMap) -> Reply {
+pub(crate) async fn reply(node_info: &Arc<NodeInfo>, handles: &AdminHandles, headers: &HeaderMap) -> Reply {
     let format = MetricsFormat::accepted(headers);
-    let mut page = MetricsPage::new(format);
-    node_metrics(&mut page, node_info, handles);
-    let mut parts = exchange_metrics(page, &handles.exchange_metrics, format);
-    let first = parts.next().unwrap_or_default();
-    let mut reply = match parts.next() {
-        None => reply::text(first),
-        Some(second) => {
-            let parts = [first, second].into_iter().chain(parts).map(Bytes::from);
-            let mut reply = reply::text(String::new());
-            reply.extensions_mut().insert(ReplyStream::new(stream::iter(parts).boxed()));
-            reply
-        }
+    let is_compressed = negotiation::accepts_gzip(headers);
+    let node_info = Arc::clone(node_info);
+    let handles = handles.clone();
+    let first_part = in_background(move || {
+        let mut page = MetricsPage::new(format);
+        node_metrics(&mut page, &node_info, &handles);
+        let families = exchange_metrics(&mut page, &handles.exchange_metrics);
+        BodyParts::new(page, families, is_compressed).split_first()
+    });
+
+    let mut reply = match first_part.await {
+        Ok((whole, None)) => reply::text(whole),
+        Ok((first, rest)) => streamed(first, rest),
+        Err(error) => return reply::unexpected(&error),
     };
-    reply.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
+    let headers = reply.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(format.content_type()));
+    headers.insert(VARY, HeaderValue::from_static("Accept, Accept-Encoding"));
+    if is_compressed {
+        headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
     reply
+}
+
+/// Returns a response whose further parts are written when the client has read the previous ones.
+fn streamed(first: Bytes, rest: Option<BodyParts>) -> Reply {
+    let rest = stream::try_unfold(rest, |rest| async move {
+        match rest {
+            Some(parts) => in_background(move || parts.split_first()).await.map(Some),
+            None => Ok(None),
+        }
+    });
+    let mut reply = reply::text(Bytes::new());
+    reply.extensions_mut().insert(ReplyStream::finite(stream::iter([Ok(first)]).chain(rest).boxed()));
+    reply
+}
+
+async fn in_background(write: impl FnOnce() -> io::Result<SplitBody> + Send + 'static) -> Result<SplitBody, String> {
+    let written = pace::run_in_background(write).await.unwrap_or_else(|error| Err(error.into()));
+    written.map_err(|error| format!("cannot write the metrics: {error}"))
 }
 
 /// Adds all metrics but those of exchanges.
@@ -87,25 +119,33 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     cache::render(page, &handles.response_cache);
     streams::render(page, traffic.streams());
     process::render(page, uuid);
-    if let Some(snapshot) = handles.live.load().filter(|_| handles.exchange_metrics.shows_upstream_health()) {
-        targets::render(page, &snapshot.upstreams);
-    }
     plugin_queues(page, &handles.plugin_queues.totals());
     page.gauge("kong_datastore_reachable", "Datastore reachable from Kong, 0 is unreachable")
         .value(u64::from(handles.ledger.reachable()));
     database(page, handles);
     revisions(page, handles);
-    if let Some(snapshot) = handles.live.load() {
-        upstreams::render(page, &snapshot.upstreams);
-    }
     mesh::render(page, handles.cluster.as_ref(), handles.ledger.epochs_adopted());
     mesh::problems(page, handles);
     rollouts::render(page, handles);
-    acme::render(page, &handles.live.acme.orders().and_then(|orders| orders.latest_report()).unwrap_or_default());
+    lists(page, handles);
     page.gauge("tidegate_admin_exposed", "Whether the Admin API is open beyond loopback without a token.")
         .value(u64::from(node_info.exposed));
     page.counter("tidegate_admin_log_lines_dropped_total", "Lines lost because the log was too slow.")
         .value(node_info.lines_dropped());
+}
+
+/// Adds the metrics that have samples for each certificate or target. If they are too long, the last ones are omitted.
+fn lists(page: &mut MetricsPage, handles: &AdminHandles) {
+    acme::render(page, &handles.live.acme.orders().and_then(|orders| orders.latest_report()).unwrap_or_default());
+    if let Some(snapshot) = handles.live.load() {
+        upstreams::render(page, &snapshot.upstreams);
+        if handles.exchange_metrics.shows_upstream_health() {
+            targets::render(page, &snapshot.upstreams);
+        }
+    }
+    let omitted = page.omitted_samples();
+    let help = "Samples of targets and certificates that this page lacks, because it would be too long.";
+    page.gauge("tidegate_metric_samples_omitted", help).value(omitted);
 }
 
 /// Adds how this node uses the database.
@@ -121,57 +161,25 @@ fn database(page: &mut MetricsPage, handles: &AdminHandles) {
     page.counter("tidegate_database_forwarded_writes_total", help).value(handles.ledger.forwarded_writes());
 }
 
-/// Adds the metrics of the plugin `prometheus`, while it is in use, and ends the page. Returns its text in parts.
-fn exchange_metrics(
-    mut page: MetricsPage,
-    metrics: &ExchangeMetrics,
-    format: MetricsFormat,
-) -> impl Iterator<Item = String> + Send + use<> {
-    let mut families = Vec::new();
-    if metrics.is_active() {
-        page.counter("kong_nginx_metric_errors_total", "Number of nginx-lua-prometheus errors").value(0);
-        let help = "Whether there are too many values of a label, so that further ones are counted as `other`.";
-        page.gauge("tidegate_metric_label_full", help);
-        page.by("label", metrics.full_labels().map(|(label, is_full)| (label, u64::from(is_full))));
-        let costs = metrics.model_costs();
-        if !costs.is_empty() {
-            page.counter("kong_ai_llm_cost_total", "Cost of calls to LLMs, by the configured prices");
-        }
-        costs.iter().for_each(|(labels, cost)| page.sample(labels, cost));
-        families = metrics.families();
+/// Adds the short metrics of the plugin `prometheus` and returns the others, while the plugin is in use.
+fn exchange_metrics(page: &mut MetricsPage, metrics: &ExchangeMetrics) -> Vec<MetricFamily> {
+    if !metrics.is_active() {
+        return Vec::new();
     }
-    let mut lines = families.into_iter().flat_map(|family| {
-        let MetricFamily { name, metric_type, help, samples } = family;
-        let begin = std::iter::once(ExchangeLine::Family { name, metric_type, help });
-        begin.chain(samples.map(move |sample| ExchangeLine::Sample(name, sample)))
-    });
-    let mut page = Some(page);
-    std::iter::from_fn(move || {
-        let mut part = page.take()?;
-        while part.text.len() < PART_LEN {
-            match lines.next() {
-                Some(ExchangeLine::Family { name, metric_type, help }) => part.family(name, metric_type, help),
-                Some(ExchangeLine::Sample(name, sample)) => part.exchange_sample(name, &sample),
-                None => {
-                    part.finish();
-                    return Some(part.text);
-                }
-            }
-        }
-        page = Some(MetricsPage::new(format));
-        Some(part.text)
-    })
-}
+    page.counter("kong_nginx_metric_errors_total", "Number of nginx-lua-prometheus errors").value(0);
+    let help = "Whether there are too many values of a label, so that further ones are counted as `other`.";
+    page.gauge("tidegate_metric_label_full", help);
+    let labels = metrics.full_labels().into_iter().chain([metrics.full_model_label()]);
+    page.by("label", labels.map(|(label, is_full)| (label, u64::from(is_full))));
 
-/// A part of the metrics of exchanges.
-enum ExchangeLine {
-    Family {
-        name: &'static str,
-        metric_type: &'static str,
-        help: &'static str,
-    },
-    /// With the name of its family.
-    Sample(&'static str, MetricSample),
+    let costs = metrics.model_costs();
+    if !costs.is_empty() {
+        page.counter("kong_ai_llm_cost_total", "Cost of calls to LLMs, by the configured prices");
+    }
+    for (labels, cost) in &costs {
+        page.sample(labels, cost);
+    }
+    metrics.families()
 }
 
 /// Adds the numbers of log entries and spans that plugins delivered and dropped, with the plugin as a label.

@@ -6,6 +6,11 @@ use http::HeaderMap;
 use http::header::ACCEPT;
 use tidegate_core::plugin::tools::exchange_metrics::families::MetricSample;
 
+use crate::negotiation;
+
+/// Maximum length in bytes of all listed samples: about 20,000 addresses, or 3,000 with the states of their health.
+const LISTED_LEN_MAX: usize = 2_000_000;
+
 /// A format of metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MetricsFormat {
@@ -22,13 +27,16 @@ pub(super) struct MetricsPage {
     format: MetricsFormat,
     /// The name of the metric that was begun last, to which samples are added.
     metric: &'static str,
+    /// Length in bytes of the listed samples so far.
+    listed_len: usize,
+    /// Number of listed samples that had no room.
+    omitted: usize,
 }
 
 impl MetricsFormat {
     /// Returns OpenMetrics if the client accepts it, as Prometheus does.
     pub(super) fn accepted(headers: &HeaderMap) -> Self {
-        let mut accepted = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
-        match accepted.any(|value| value.contains("application/openmetrics-text")) {
+        match negotiation::lists(headers, ACCEPT, "application/openmetrics-text") {
             true => Self::OpenMetrics,
             false => Self::Prometheus,
         }
@@ -44,7 +52,7 @@ impl MetricsFormat {
 
 impl MetricsPage {
     pub(super) fn new(format: MetricsFormat) -> Self {
-        Self { text: String::with_capacity(8192), format, metric: "" }
+        Self { text: String::with_capacity(8192), format, metric: "", listed_len: 0, omitted: 0 }
     }
 
     pub(super) fn gauge(&mut self, name: &'static str, help: &str) -> &mut Self {
@@ -77,6 +85,24 @@ impl MetricsPage {
         let _ = writeln!(self.text, "{}{open}{labels}{close} {value}", self.metric);
     }
 
+    /// Adds a sample of a list that grows with the configuration, if it has room. These samples are states, which cannot
+    /// be added up as `other`.
+    pub(super) fn listed_sample(&mut self, labels: &str, value: impl Display) {
+        let start = self.text.len();
+        self.sample(labels, value);
+        let listed_len = self.listed_len + self.text.len() - start;
+        if listed_len <= LISTED_LEN_MAX {
+            self.listed_len = listed_len;
+        } else {
+            self.text.truncate(start);
+            self.omitted += 1;
+        }
+    }
+
+    pub(super) fn omitted_samples(&self) -> usize {
+        self.omitted
+    }
+
     /// Adds the sample of a metric without labels.
     pub(super) fn value(&mut self, value: impl Display) {
         self.sample("", value);
@@ -89,9 +115,10 @@ impl MetricsPage {
         }
     }
 
-    /// Adds a sample of the metric `name`, in OpenMetrics with its exemplar.
-    pub(super) fn exchange_sample(&mut self, name: &str, sample: &MetricSample) {
-        let _ = write!(self.text, "{name}{}{{{}}} {}", sample.suffix, sample.labels, sample.value);
+    /// Adds a sample of exchanges, in OpenMetrics with its exemplar.
+    pub(super) fn exchange_sample(&mut self, sample: &MetricSample) {
+        self.text.extend([self.metric, sample.suffix, "{", &sample.labels, "} "]);
+        let _ = write!(self.text, "{}", sample.value);
         if let Some(exemplar) = sample.exemplar.filter(|_| self.format == MetricsFormat::OpenMetrics) {
             let trace_id = exemplar.trace_id.hex();
             let seconds = exemplar.time_ms as f64 / 1e3;
@@ -112,4 +139,23 @@ impl MetricsPage {
 /// Escapes backslashes, quotes and line breaks in the value of a label.
 pub(super) fn escaped(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listed_samples_are_omitted_from_a_long_page() {
+        let mut page = MetricsPage::new(MetricsFormat::Prometheus);
+        page.gauge("list", "A list.");
+        let labels = format!("name=\"{}\"", "n".repeat(LISTED_LEN_MAX / 3));
+        for value in 0..5 {
+            page.listed_sample(&labels, value);
+        }
+        page.gauge("last", "A value.").value(7);
+
+        assert_eq!(page.omitted_samples(), 3);
+        assert!(page.text.ends_with("\"} 1\n# HELP last A value.\n# TYPE last gauge\nlast 7\n"));
+    }
 }

@@ -47,6 +47,6 @@ fn series(page: &mut MetricsPage, group: &UpstreamGroup, target: &PoolTarget, ad
     for state in STATES {
         let target = format!("upstream=\"{upstream}\",target=\"{host}:{port}\",address=\"{address}\"");
         let labels = format!("{target},state=\"{state}\",subsystem=\"http\"");
-        page.sample(&labels, u64::from(state == current));
+        page.listed_sample(&labels, u64::from(state == current));
     }
 }

@@ -11,7 +11,7 @@ pub(crate) fn render(page: &mut MetricsPage, upstreams: &TargetGroups) {
         let upstream = escaped(&group.name);
         for address in &group.pool.current().addresses {
             let labels = format!("upstream=\"{upstream}\",address=\"{}\"", address.socket);
-            page.sample(&labels, u64::from(address.health.state().is_available()));
+            page.listed_sample(&labels, u64::from(address.health.state().is_available()));
         }
     }
 }
