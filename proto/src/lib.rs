@@ -27,6 +27,8 @@ mod versions;
 
 pub use revision::Revision;
 pub use sizes::ORIGINS_MAX;
-pub use snapshot::{SNAPSHOT_LEN_MAX, SNAPSHOT_VERSION, Snapshot, SnapshotError, SnapshotRecord, SnapshotWriter};
+pub use snapshot::{
+    SNAPSHOT_LEN_MAX, SNAPSHOT_VERSION, Snapshot, SnapshotError, SnapshotReader, SnapshotRecord, SnapshotWriter,
+};
 pub use stamp::Stamp;
 pub use vector::VersionVector;

@@ -1,15 +1,16 @@
 //! File format of a snapshot: all entities at one revision. Nodes keep one on disk and start from it.
 //!
 //! The format is a version byte, followed by `Snapshot` in bincode's standard configuration. Entities are JSON text, so
-//! a new field of an entity needs no new version of the format. The decoder borrows strings from the input, so a forged
-//! length cannot make it allocate memory.
+//! a new field of an entity needs no new version of the format. The decoders borrow strings from the input, so a forged
+//! length cannot make them allocate more memory than the input has.
 //!
 //! A snapshot is not one JSON document, because escaping the entities in it would take longer than all other steps
 //! together.
 
 use std::fmt;
-use std::io::Write;
+use std::io::{Read, Take, Write};
 
+use bincode::error::DecodeError;
 use serde::{Deserialize, Serialize};
 
 use crate::revision::Revision;
@@ -17,8 +18,12 @@ use crate::revision::Revision;
 /// Version of the format, the first byte of every snapshot.
 pub const SNAPSHOT_VERSION: u8 = 1;
 
-/// Maximum length of a snapshot in bytes; holds a million entities of 1 KiB each.
+/// Maximum length in bytes of a snapshot in memory, and of each record. `SnapshotWriter` and `SnapshotReader` take any
+/// number of records.
 pub const SNAPSHOT_LEN_MAX: usize = 1 << 30;
+
+/// Number of bytes that a `SnapshotReader` reads at once; few enough to stay in the processor's cache.
+const READ_LEN: usize = 64 << 10;
 
 /// All entities at one revision.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,7 +73,8 @@ impl Snapshot<'_> {
     /// caller has to discard the output.
     pub fn write(&self, out: &mut impl Write) -> Result<(), SnapshotError> {
         let mut writer = SnapshotWriter::begin(out, self.origin, self.revision, self.records.len())?;
-        self.records.iter().try_for_each(|record| writer.add(record))
+        self.records.iter().try_for_each(|record| writer.add(record))?;
+        if writer.written < SNAPSHOT_LEN_MAX { Ok(()) } else { Err(SnapshotError::TooLong) }
     }
 }
 
@@ -98,7 +104,98 @@ impl<'o, W: Write> SnapshotWriter<'o, W> {
         let written = bincode::serde::encode_into_std_write(part, &mut *self.out, codec())
             .map_err(|error| SnapshotError::Codec(error.to_string()))?;
         self.written += written;
-        if self.written < SNAPSHOT_LEN_MAX { Ok(()) } else { Err(SnapshotError::TooLong) }
+        if written < SNAPSHOT_LEN_MAX { Ok(()) } else { Err(SnapshotError::TooLong) }
+    }
+}
+
+/// Reads a snapshot record by record, without holding all of them in memory.
+pub struct SnapshotReader<'i, R> {
+    input: &'i mut Take<R>,
+    buffer: Vec<u8>,
+    /// Number of bytes at the start of `buffer` that are decoded.
+    decoded: usize,
+    /// Number of records in the snapshot.
+    records: u64,
+    pub origin: String,
+    pub revision: Revision,
+}
+
+impl<'i, R: Read> SnapshotReader<'i, R> {
+    /// Reads the header. The limit of `input` is the length of the snapshot.
+    pub fn begin(input: &'i mut Take<R>) -> Result<Self, SnapshotError> {
+        if input.limit() == 0 {
+            return Err(SnapshotError::Empty);
+        }
+        let mut reader = Self {
+            input,
+            buffer: Vec::new(),
+            decoded: 0,
+            records: 0,
+            origin: String::new(),
+            revision: Revision::default(),
+        };
+
+        let version: u8 = reader.next(|bytes| bincode::serde::borrow_decode_from_slice(bytes, codec()))?;
+        if version != SNAPSHOT_VERSION {
+            return Err(SnapshotError::Version(version));
+        }
+
+        (reader.origin, reader.revision, reader.records) = reader.next(|bytes| {
+            let ((origin, revision, records), len): ((&str, Revision, u64), _) =
+                bincode::serde::borrow_decode_from_slice(bytes, codec())?;
+            Ok(((origin.to_owned(), revision, records), len))
+        })?;
+        Ok(reader)
+    }
+
+    /// Calls `visit` with each record. After an error, the caller has to discard them.
+    pub fn for_each(mut self, mut visit: impl FnMut(SnapshotRecord<'_>)) -> Result<(), SnapshotError> {
+        for _ in 0..self.records {
+            self.next(|bytes| {
+                let (record, len) = bincode::serde::borrow_decode_from_slice(bytes, codec())?;
+                visit(record);
+                Ok(((), len))
+            })?;
+        }
+
+        match (self.buffer.len() - self.decoded).saturating_add(self.unread()) {
+            0 => Ok(()),
+            trailing => Err(SnapshotError::Trailing(trailing)),
+        }
+    }
+
+    /// Decodes the next part, and reads as much as that needs. `decode` also returns the length of the part.
+    fn next<T>(
+        &mut self,
+        mut decode: impl FnMut(&[u8]) -> Result<(T, usize), DecodeError>,
+    ) -> Result<T, SnapshotError> {
+        loop {
+            match decode(&self.buffer[self.decoded..]) {
+                Ok((part, len)) => {
+                    self.decoded += len;
+                    return Ok(part);
+                }
+                Err(DecodeError::UnexpectedEnd { additional }) if (1..=self.unread()).contains(&additional) => {
+                    self.read(additional)?
+                }
+                Err(error) => return Err(SnapshotError::Codec(error.to_string())),
+            }
+        }
+    }
+
+    /// Replaces the decoded bytes in the buffer by at least `len_min` further ones.
+    fn read(&mut self, len_min: usize) -> Result<(), SnapshotError> {
+        self.buffer.drain(..self.decoded);
+        self.decoded = 0;
+
+        let kept = self.buffer.len();
+        let len = len_min.max(READ_LEN).min(self.unread());
+        self.buffer.resize(kept + len, 0);
+        self.input.read_exact(&mut self.buffer[kept..]).map_err(|error| SnapshotError::Codec(error.to_string()))
+    }
+
+    fn unread(&self) -> usize {
+        usize::try_from(self.input.limit()).unwrap_or(usize::MAX)
     }
 }
 
@@ -152,6 +249,17 @@ mod tests {
         Snapshot { origin: "here", revision: Revision::new(1, 300), records: vec![record] }
     }
 
+    /// Returns the encoding of what a `SnapshotReader` finds in `bytes`.
+    fn streamed(bytes: &[u8]) -> Result<Vec<u8>, SnapshotError> {
+        let mut input = Read::take(bytes, bytes.len() as u64);
+        let reader = SnapshotReader::begin(&mut input)?;
+        let (origin, revision) = (reader.origin.clone(), reader.revision);
+        let mut owned = Vec::new();
+        reader.for_each(|record| owned.push((record.kind.to_owned(), record.id, record.text.to_owned())))?;
+        let records = owned.iter().map(|(kind, id, text)| SnapshotRecord { kind, id: *id, text }).collect();
+        Snapshot { origin: &origin, revision, records }.encode()
+    }
+
     #[test]
     fn encoding_never_changes() {
         let mut golden = vec![1, 4];
@@ -184,6 +292,25 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_stream_has_the_same_records_and_defects_as_a_slice(
+            lens in proptest::collection::vec(prop_oneof![0..300_usize, READ_LEN - 40..READ_LEN, 0..3 * READ_LEN], 0..8),
+            damage in proptest::option::of((any::<prop::sample::Index>(), any::<u8>(), any::<bool>())),
+        ) {
+            let texts: Vec<String> = lens.iter().map(|len| "x".repeat(*len)).collect();
+            let records = texts.iter().map(|text| SnapshotRecord { kind: "routes", id: [1; 16], text }).collect();
+            let mut bytes = Snapshot { records, ..sample() }.encode().unwrap();
+            match damage {
+                Some((at, _, true)) => bytes.truncate(at.index(bytes.len())),
+                Some((at, byte, false)) => {
+                    let at = at.index(bytes.len().min(60));
+                    bytes[at] = byte;
+                }
+                None => {}
+            }
+            prop_assert_eq!(streamed(&bytes).ok(), Snapshot::decode(&bytes).and_then(|it| it.encode()).ok());
+        }
+
         #[test]
         fn arbitrary_bytes_never_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..200), valid_version in any::<bool>()) {
             if valid_version && let Some(first) = bytes.first_mut() {

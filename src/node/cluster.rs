@@ -16,7 +16,7 @@ use tidegate_base::supervisor::Supervisor;
 use tidegate_base::write_watch::HANG_TIME;
 use tidegate_cluster::core::calls::CallTable;
 use tidegate_cluster::core::databases::OwnDatabase;
-use tidegate_cluster::core::replica_storage::ReplicaStorage;
+use tidegate_cluster::core::replica_storage::{Adoption, ReplicaStorage};
 use tidegate_cluster::core::single_node::SingleNodeCluster;
 use tidegate_cluster::core::view::{Cluster, Member, MemberState, Reachability};
 use tidegate_cluster::driver;
@@ -320,6 +320,10 @@ impl ReplicaStorage for ReplicatedLedger {
 
     fn adopt(&self, vector: VersionVector, records: Vec<EntityRecord>) -> BoxFuture<'_, Result<VersionVector, String>> {
         Box::pin(async { self.0.adopt(vector, records).await.map_err(|error| error.to_string()) })
+    }
+
+    fn begin_adoption(&self) -> Option<Box<dyn Adoption>> {
+        Some(self.0.begin_adoption())
     }
 
     fn compare_origins(&self, peer: &str, vector: &VersionVector) -> Option<String> {

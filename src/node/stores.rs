@@ -15,8 +15,9 @@ use tidegate_proto::Revision;
 use tidegate_store::declarative::DeclarativeStore;
 use tidegate_store::embedded::EmbeddedStore;
 use tidegate_store::ledger::Ledger;
-use tidegate_store::local_snapshot::LocalSnapshot;
+use tidegate_store::local_snapshot::{ForeignSnapshot, LocalSnapshot};
 use tidegate_store::postgres::{PostgresAccess, PostgresOptions, PostgresStore};
+use tidegate_store::snapshot_saver::SnapshotSaver;
 use tidegate_store::{ConfirmedRevision, Store, StoreContents};
 use uuid::Uuid;
 
@@ -29,12 +30,20 @@ pub struct OpenedStore {
     pub ledger: Arc<Ledger>,
     /// Whether the ledger contains a configuration that can be served.
     pub loaded: bool,
-    /// The local snapshot for starts without the store; `None` if the store itself is on this disk.
-    pub local: Option<LocalSnapshot>,
+    /// Writes the local snapshot for starts without the store; `None` if the store itself is on this disk.
+    pub saver: Option<SnapshotSaver>,
+    /// The local snapshot of a database at another address, if the node has none of this one.
+    pub moved_from: Option<ForeignSnapshot>,
     /// Interval for polling the changes of other nodes; `None` if only this node writes to the store.
     pub poll_interval: Option<Duration>,
     /// Name of the store for the log.
     pub description: String,
+}
+
+impl OpenedStore {
+    fn on_this_disk(ledger: Arc<Ledger>, description: String) -> Self {
+        Self { ledger, loaded: true, saver: None, moved_from: None, poll_interval: None, description }
+    }
 }
 
 /// Opens the store and loads the configuration that is on this machine. Does not wait for PostgreSQL.
@@ -85,14 +94,14 @@ fn open_embedded(prefix: &Path, node_id: Option<String>) -> Result<OpenedStore, 
         node_id.map_err(|error| format!("cannot write the file 'node_id' in {}: {error}", prefix.display()))?;
     let (store, contents) = EmbeddedStore::open_and_load(prefix, &node_id).map_err(|error| error.to_string())?;
     let description = format!("embedded in {}", prefix.display());
-    Ok(OpenedStore { ledger: ledger(store, contents), loaded: true, local: None, poll_interval: None, description })
+    Ok(OpenedStore::on_this_disk(ledger(store, contents), description))
 }
 
 fn open_postgres(prefix: &Path, settings: &PostgresSettings, access: PostgresAccess) -> Result<OpenedStore, String> {
     let description = access.options.origin();
     let store = PostgresStore::new(access).map_err(|error| error.to_string())?;
     let local = local_snapshot(prefix, description.clone());
-    let (found, instances) = local.load_with_instances();
+    let (found, instances, files) = local.load_to_resume();
     found.skipped.iter().for_each(|problem| tracing::warn!("local snapshot skipped: {problem}"));
     let loaded = found.contents.is_some();
     let mut contents = found.contents.unwrap_or_default();
@@ -102,7 +111,13 @@ fn open_postgres(prefix: &Path, settings: &PostgresSettings, access: PostgresAcc
     }
     let ledger = ledger(store, contents);
     ledger.restore_instances(instances);
-    Ok(OpenedStore { ledger, loaded, local: Some(local), poll_interval: Some(settings.poll_interval), description })
+
+    let moved_from = if loaded { None } else { local.open_foreign() };
+    let saver = Some(match files {
+        Some(files) => SnapshotSaver::resume(local, files, &ledger),
+        None => SnapshotSaver::new(local),
+    });
+    Ok(OpenedStore { ledger, loaded, saver, moved_from, poll_interval: Some(settings.poll_interval), description })
 }
 
 async fn open_declarative(
@@ -115,7 +130,7 @@ async fn open_declarative(
     problems.iter().for_each(|problem| tracing::warn!("{problem}"));
     let contents = store.load().await.map_err(|error| error.to_string())?;
     let description = "off".to_owned();
-    Ok(OpenedStore { ledger: ledger(store, contents), loaded: true, local: None, poll_interval: None, description })
+    Ok(OpenedStore::on_this_disk(ledger(store, contents), description))
 }
 
 /// Returns the entities of `declarative_config_string`, else of the file `declarative_config`. Errors have Kong's

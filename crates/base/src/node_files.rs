@@ -247,7 +247,8 @@ pub static NODE_FILES: &[NodeFile] = &[
     },
     NodeFile {
         name: "replaced-*.yml",
-        contents: "A configuration that a restore or a failover of PostgreSQL has replaced. The latest five are kept",
+        contents: "A configuration that a restore or a failover of PostgreSQL has replaced. The latest five are kept, \
+                   or fewer beyond 100 MB in all",
         has_secrets: true,
         loss: "The undone changes cannot be imported from this node",
         backups: &[Backup::PrefixCopy],

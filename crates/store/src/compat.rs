@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::embedded::EmbeddedStore;
 use crate::ledger::Ledger;
-use crate::ledger::state::PreparedUpdates;
+use crate::ledger::catalog_state::PreparedUpdates;
 use crate::local_snapshot::{LoadedSnapshot, LocalSnapshot};
 use crate::{StoreContents, StoreError, StoreUpdates};
 

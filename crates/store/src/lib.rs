@@ -15,6 +15,7 @@ mod compat;
 pub mod counts;
 pub mod declarative;
 pub mod embedded;
+pub mod known_entities;
 pub mod ledger;
 pub mod local_snapshot;
 pub mod postgres;
@@ -35,10 +36,17 @@ use tidegate_proto::{Revision, VersionVector};
 use tokio::sync::watch;
 use uuid::Uuid;
 
+use crate::known_entities::KnownEntities;
+
 /// Persists entities.
 pub trait Store: Send + Sync + 'static {
     /// Loads all entities, as of one revision.
     fn load(&self) -> BoxFuture<'_, Result<StoreContents, StoreError>>;
+
+    /// Sets the entities that the store should return in place of equal ones, when it reads its complete contents.
+    fn reuse_entities(&self, known: KnownEntities) {
+        drop(known);
+    }
 
     /// Opens a writing transaction. It holds an exclusive lock: no other transaction commits until it ends. Dropping
     /// the transaction rolls it back. `seen` is the latest revision that the caller knows; `Transaction::updates`

@@ -8,7 +8,8 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -17,10 +18,14 @@ use tidegate_base::durable_file;
 use tidegate_base::pace;
 use tidegate_base::record;
 use tidegate_base::write_watch;
+use tidegate_entity::rollout::keys::has_clear_key;
 use tidegate_entity::{Change, Entity, Kind};
-use tidegate_proto::{Revision, SNAPSHOT_LEN_MAX, Snapshot, SnapshotRecord, SnapshotWriter};
+use tidegate_proto::{
+    Revision, SNAPSHOT_LEN_MAX, Snapshot, SnapshotError, SnapshotReader, SnapshotRecord, SnapshotWriter,
+};
 use uuid::Uuid;
 
+use crate::known_entities::KnownEntities;
 use crate::{ConfirmedRevision, StoreContents, snapshot_changes};
 
 /// Kind name of the record that holds the confirmed revision: its id is the fingerprint and its text the revision.
@@ -30,6 +35,9 @@ const CONFIRMED_REVISION: &str = "(anchor)";
 /// Kind name of the records with the instances of the database (`Store::instance`), newest first. The text is the
 /// decimal number. Older program versions skip these records, too.
 const INSTANCE: &str = "(instance)";
+
+/// Number of bytes that are copied between two syncs, so that a long copy does not count as a hanging write.
+const COPY_LEN: u64 = 16 << 20;
 
 /// Paths of the files of one store: the current and the previous snapshot, and the changes.
 #[derive(Clone, Debug)]
@@ -49,19 +57,40 @@ pub(crate) struct SnapshotHead<'a> {
     pub instances: &'a [u64],
 }
 
-/// Writes a file and computes its checksum.
+/// Reads or writes a file, and computes the checksum of these bytes.
 struct ChecksummedFile<'a> {
-    file: &'a mut File,
-    path: &'a Path,
+    file: &'a File,
+    /// The path under which a write is watched.
+    path: Option<&'a Path>,
     checksum: digest::Context,
 }
 
-/// One snapshot file.
+/// One snapshot file, with the changes that were applied to it.
+#[derive(Default)]
 struct SnapshotFile {
     origin: String,
     contents: StoreContents,
     instances: Vec<u64>,
     checksum: Vec<u8>,
+    len: u64,
+    /// As in `IntactFiles`.
+    has_old_keys: bool,
+}
+
+/// Loaded files to which a saver can append: none has a defect, and the previous snapshot is a copy of the current one.
+pub struct IntactFiles {
+    pub(crate) checksum: Vec<u8>,
+    pub(crate) snapshot_len: u64,
+    /// 0 if there is no file of changes.
+    pub(crate) changes_len: u64,
+    /// Whether a file has a clear API key that a later change has replaced or deleted.
+    pub(crate) has_old_keys: bool,
+}
+
+/// The files of another store. They can still be loaded after a saver has replaced them.
+pub struct ForeignSnapshot {
+    file: File,
+    changes: Vec<u8>,
 }
 
 /// The result of loading a snapshot.
@@ -94,15 +123,24 @@ impl LocalSnapshot {
     /// Loads the current snapshot, or the previous one if the current one cannot be read, with the changes that follow
     /// it. Also returns the instances of the database.
     pub fn load_with_instances(&self) -> (LoadedSnapshot, Vec<u64>) {
+        let (found, instances, _) = self.load_to_resume();
+        (found, instances)
+    }
+
+    /// Like `load_with_instances`. Also returns the files, if `SnapshotSaver::resume` can continue them.
+    pub fn load_to_resume(&self) -> (LoadedSnapshot, Vec<u64>, Option<IntactFiles>) {
         let mut found = LoadedSnapshot::default();
         for path in [&self.current, &self.previous] {
-            match read(path) {
+            match File::open(path).and_then(|file| read(&file, Some(&self.origin), &KnownEntities::default())) {
                 Ok(mut file) if file.origin == self.origin => {
-                    if let Err(error) = file.apply_changes(&self.changes) {
-                        found.skipped.push(format!("the rest of {}: {error}", self.changes.display()));
+                    let mut intact = None;
+                    match self.read_changes().and_then(|changes| file.apply_changes(&changes).map(|()| changes)) {
+                        Ok(changes) if *path == self.current => intact = self.intact_files(&file, &changes),
+                        Ok(_) => {}
+                        Err(error) => found.skipped.push(format!("the rest of {}: {error}", self.changes.display())),
                     }
                     found.contents = Some(file.contents);
-                    return (found, file.instances);
+                    return (found, file.instances, intact);
                 }
                 Ok(SnapshotFile { origin, .. }) => {
                     found.skipped.push(format!("{}: it belongs to {origin}, not to {}", path.display(), self.origin));
@@ -111,15 +149,19 @@ impl LocalSnapshot {
                 Err(error) => found.skipped.push(format!("{}: {error}", path.display())),
             }
         }
-        (found, Vec::new())
+        (found, Vec::new(), None)
     }
 
     /// Loads the current snapshot if it belongs to another store.
     pub fn load_foreign(&self) -> Option<StoreContents> {
-        let mut file = read(&self.current).ok().filter(|file| file.origin != self.origin)?;
-        // The changes before a defect are applied.
-        let _ = file.apply_changes(&self.changes);
-        Some(file.contents)
+        self.open_foreign()?.load(&KnownEntities::default())
+    }
+
+    /// Opens the current snapshot if it belongs to another store. Decodes none of its entities.
+    pub fn open_foreign(&self) -> Option<ForeignSnapshot> {
+        let file = File::open(&self.current).ok()?;
+        let origin = read(&file, Some(&self.origin), &KnownEntities::default()).ok()?.origin;
+        (origin != self.origin).then(|| ForeignSnapshot { file, changes: self.read_changes().unwrap_or_default() })
     }
 
     /// Whether there is a current snapshot of this store. Reads only the beginning of the file, which has the origin.
@@ -159,6 +201,25 @@ impl LocalSnapshot {
         Ok(checksum)
     }
 
+    /// Makes the previous snapshot a copy of the current one. A crash may leave a part of it, which a start does not
+    /// use.
+    pub(crate) fn copy_to_previous(&self) -> io::Result<()> {
+        write_watch::watch(&self.current, || {
+            let current = File::open(&self.current)?;
+            match fs::remove_file(&self.previous) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+
+            let mut previous = File::options().write(true).create_new(true).mode(0o600).open(&self.previous)?;
+            while io::copy(&mut (&current).take(COPY_LEN), &mut previous)? > 0 {
+                previous.sync_all()?;
+                write_watch::note_progress(&self.current);
+            }
+            Ok(())
+        })
+    }
+
     /// Returns the record for the file of changes.
     pub(crate) fn encode_changes(&self, head: SnapshotHead<'_>, changes: &[Change]) -> io::Result<Vec<u8>> {
         let mut message = Vec::new();
@@ -167,10 +228,34 @@ impl LocalSnapshot {
         Ok(record::frame(&message))
     }
 
+    /// Returns the content of the file of changes; empty if there is none.
+    fn read_changes(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        match File::open(&self.changes) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            file => _ = file?.take(SNAPSHOT_LEN_MAX as u64).read_to_end(&mut bytes)?,
+        }
+        Ok(bytes)
+    }
+
+    /// Returns `None` if a rewrite was interrupted. The other files may then have what it should have removed.
+    fn intact_files(&self, current: &SnapshotFile, changes: &[u8]) -> Option<IntactFiles> {
+        let (previous_len, previous_checksum) = File::open(&self.previous).and_then(|file| ending(&file)).ok()?;
+        let is_copy = previous_len == current.len && previous_checksum == current.checksum;
+        let follows = changes.is_empty() || changes.starts_with(&snapshot_changes::header(&current.checksum));
+
+        (is_copy && follows).then(|| IntactFiles {
+            checksum: current.checksum.clone(),
+            snapshot_len: current.len,
+            changes_len: changes.len() as u64,
+            has_old_keys: current.has_old_keys,
+        })
+    }
+
     /// Returns the checksum of the written bytes.
-    fn write_entities(&self, file: &mut File, head: SnapshotHead<'_>, entities: &[Arc<Entity>]) -> io::Result<Vec<u8>> {
+    fn write_entities(&self, file: &File, head: SnapshotHead<'_>, entities: &[Arc<Entity>]) -> io::Result<Vec<u8>> {
         let mut checksummed =
-            ChecksummedFile { file, path: &self.current, checksum: digest::Context::new(&digest::SHA256) };
+            ChecksummedFile { file, path: Some(&self.current), checksum: digest::Context::new(&digest::SHA256) };
         let mut buffered = pace::yielding_writer(&mut checksummed);
         self.encode(&mut buffered, head, entities.iter().map(|entity| (entity.kind(), entity.id(), Some(&**entity))))?;
         buffered.flush()?;
@@ -209,68 +294,121 @@ impl LocalSnapshot {
     }
 }
 
-impl SnapshotFile {
-    /// Applies the changes in the file at `path` that follow this snapshot, up to the first defect.
-    fn apply_changes(&mut self, path: &Path) -> io::Result<()> {
-        let content = match read_bounded(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            content => content?,
-        };
+impl ForeignSnapshot {
+    /// Loads the contents, with the `known` entities in place of equal ones.
+    pub fn load(&self, known: &KnownEntities) -> Option<StoreContents> {
+        let mut file = read(&self.file, None, known).ok()?;
+        // The changes before a defect are applied.
+        let _ = file.apply_changes(&self.changes);
+        Some(file.contents)
+    }
+}
 
-        let mut latest = BTreeMap::new();
-        let result = snapshot_changes::records(&content, &self.checksum).into_iter().try_for_each(|message| {
+impl SnapshotFile {
+    /// Decodes the records of a snapshot, or only its header if it has another origin than `wanted`.
+    fn decode(
+        input: &mut io::Take<impl Read>,
+        wanted: Option<&str>,
+        known: &KnownEntities,
+    ) -> Result<Self, SnapshotError> {
+        let reader = SnapshotReader::begin(input)?;
+        let mut file = Self { origin: reader.origin.clone(), ..Self::default() };
+        file.contents.revision = reader.revision;
+        if wanted.is_some_and(|wanted| wanted != file.origin) {
+            return Ok(file);
+        }
+
+        reader.for_each(|record| {
+            if !file.take_head(&record) {
+                file.contents.entities.extend(entity(&record).map(|entity| known.reuse(entity)));
+            }
+        })?;
+        Ok(file)
+    }
+
+    /// Applies a record that is no entity. Returns false for all others.
+    fn take_head(&mut self, record: &SnapshotRecord<'_>) -> bool {
+        match record.kind {
+            CONFIRMED_REVISION => self.contents.confirmed = confirmed(record),
+            INSTANCE => self.instances.extend(record.text.parse::<u64>().ok()),
+            _ => return false,
+        }
+        true
+    }
+
+    /// Applies the changes in `content` that follow this snapshot, up to the first defect.
+    fn apply_changes(&mut self, content: &[u8]) -> io::Result<()> {
+        let mut latest: BTreeMap<_, Option<Arc<Entity>>> = BTreeMap::new();
+        let result = snapshot_changes::records(content, &self.checksum).into_iter().try_for_each(|message| {
             let changes = Snapshot::decode(message.map_err(damaged)?).map_err(|error| damaged(&error.to_string()))?;
             self.contents.revision = changes.revision;
-            self.contents.confirmed = changes.records.iter().find_map(confirmed);
-            self.instances = instances(&changes);
+            self.contents.confirmed = None;
+            self.instances.clear();
             for record in changes.records {
-                latest.insert((record.kind, record.id), record);
+                if !self.take_head(&record) {
+                    let replaced = latest.insert((record.id, record.kind), entity(&record)).flatten();
+                    self.has_old_keys |= replaced.is_some_and(|old| has_clear_key(&old));
+                }
             }
             Ok(())
         });
 
         let entities = &mut self.contents.entities;
-        entities.retain(|entity| !latest.contains_key(&(entity.kind().name, *entity.id().as_bytes())));
-        entities.extend(latest.values().filter_map(entity).map(Arc::new));
+        let is_replaced =
+            |entity: &mut Arc<Entity>| latest.contains_key(&(*entity.id().as_bytes(), entity.kind().name));
+        for old in entities.extract_if(.., is_replaced) {
+            self.has_old_keys |= has_clear_key(&old);
+        }
+        entities.extend(latest.into_values().flatten());
         result
     }
 }
 
-fn read(path: &Path) -> io::Result<SnapshotFile> {
-    let bytes = read_bounded(path)?;
-    let split = bytes.len().checked_sub(digest::SHA256_OUTPUT_LEN).ok_or_else(|| damaged("too short"))?;
-    let (bytes, checksum) = bytes.split_at(split);
-    if sha256(bytes).as_ref() != checksum {
+/// Reads a snapshot as a stream. The arguments are those of `SnapshotFile::decode`.
+fn read(mut file: &File, wanted: Option<&str>, known: &KnownEntities) -> io::Result<SnapshotFile> {
+    let (len, checksum) = ending(file)?;
+    file.rewind()?;
+    let checksummed = ChecksummedFile { file, path: None, checksum: digest::Context::new(&digest::SHA256) };
+    let mut input = checksummed.take(len - checksum.len() as u64);
+    let decoded = SnapshotFile::decode(&mut input, wanted, known);
+
+    // A wrong checksum explains an error of the decoder, so it is reported first.
+    io::copy(&mut input, &mut io::sink())?;
+    if input.into_inner().checksum.finish().as_ref() != checksum {
         return Err(damaged("the checksum does not match"));
     }
-    let snapshot = Snapshot::decode(bytes).map_err(|error| damaged(&error.to_string()))?;
-    let confirmed = snapshot.records.iter().find_map(confirmed);
-    let entities = snapshot.records.iter().filter_map(entity).map(Arc::new).collect();
-    let contents = StoreContents { revision: snapshot.revision, entities, confirmed, replicated: None };
-    let origin = snapshot.origin.to_owned();
-    Ok(SnapshotFile { origin, contents, instances: instances(&snapshot), checksum: checksum.to_vec() })
+    Ok(SnapshotFile { checksum, len, ..decoded.map_err(|error| damaged(&error.to_string()))? })
 }
 
-fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(SNAPSHOT_LEN_MAX as u64 + 64).read_to_end(&mut bytes)?;
-    Ok(bytes)
+/// Returns the length of a snapshot file, and the checksum at its end.
+fn ending(file: &File) -> io::Result<(u64, Vec<u8>)> {
+    let len = file.metadata()?.len();
+    let mut checksum = vec![0; digest::SHA256_OUTPUT_LEN];
+    let start = len.checked_sub(checksum.len() as u64).ok_or_else(|| damaged("too short"))?;
+    file.read_exact_at(&mut checksum, start)?;
+    Ok((len, checksum))
 }
 
 fn damaged(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_owned())
 }
 
-fn instances(snapshot: &Snapshot<'_>) -> Vec<u64> {
-    let records = snapshot.records.iter().filter(|record| record.kind == INSTANCE);
-    records.filter_map(|record| record.text.parse().ok()).collect()
+impl Read for ChecksummedFile<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        pace::yield_if_due();
+        let len = self.file.read(buffer)?;
+        self.checksum.update(&buffer[..len]);
+        Ok(len)
+    }
 }
 
 impl Write for ChecksummedFile<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let written = self.file.write(bytes)?;
         self.checksum.update(&bytes[..written]);
-        write_watch::note_progress(self.path);
+        if let Some(path) = self.path {
+            write_watch::note_progress(path);
+        }
         Ok(written)
     }
 
@@ -279,20 +417,15 @@ impl Write for ChecksummedFile<'_> {
     }
 }
 
-/// Decodes the record of the confirmed revision; `None` for other records.
+/// Decodes the record of the confirmed revision.
 fn confirmed(record: &SnapshotRecord<'_>) -> Option<ConfirmedRevision> {
-    let revision = record.text.parse().ok().filter(|_| record.kind == CONFIRMED_REVISION)?;
-    Some(ConfirmedRevision { revision, fingerprint: Uuid::from_bytes(record.id) })
+    Some(ConfirmedRevision { revision: record.text.parse().ok()?, fingerprint: Uuid::from_bytes(record.id) })
 }
 
 /// Decodes an entity. Returns `None` if its kind name or its document is not valid.
-fn entity(record: &SnapshotRecord<'_>) -> Option<Entity> {
-    Entity::from_text(Kind::named_or_unknown(record.kind)?, record.text)
-        .filter(|entity| entity.id() == Uuid::from_bytes(record.id))
-}
-
-fn sha256(bytes: &[u8]) -> digest::Digest {
-    digest::digest(&digest::SHA256, bytes)
+fn entity(record: &SnapshotRecord<'_>) -> Option<Arc<Entity>> {
+    let entity = Entity::from_text(Kind::named_or_unknown(record.kind)?, record.text)?;
+    (entity.id() == Uuid::from_bytes(record.id)).then(|| Arc::new(entity))
 }
 
 #[cfg(test)]
@@ -300,6 +433,10 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    fn sha256(bytes: &[u8]) -> digest::Digest {
+        digest::digest(&digest::SHA256, bytes)
+    }
 
     fn service(number: u128) -> Arc<Entity> {
         let text = format!(r#"{{"id":"{}","host":"é"}}"#, Uuid::from_u128(number));
@@ -341,8 +478,8 @@ mod tests {
 
     #[test]
     fn the_stored_sample_with_instances_is_read() {
-        let file =
-            read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases/with-instances.snapshot")).unwrap();
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases/with-instances.snapshot");
+        let file = read(&File::open(path).unwrap(), None, &KnownEntities::default()).unwrap();
         assert_eq!(file.instances, [3_504_289_725_025_012_451, 3_225_809_543_526_943_334]);
         assert_eq!((file.contents.revision, file.contents.entities.len()), (Revision::new(3, 4), 4));
     }

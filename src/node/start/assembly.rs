@@ -1,7 +1,7 @@
 //! Creates the parts of a node, and connects the two wings.
 
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex};
 
 use futures_util::FutureExt;
 use tidegate_admin::endpoints::info::uuid_of_node;
@@ -77,7 +77,7 @@ impl Node {
         let opened = stores::open(&settings, &plugins).await?;
         let ledger = opened.ledger.clone();
         store_choice::check(&settings, &ledger).await?;
-        let has_moved = !opened.loaded && opened.local.as_ref().is_some_and(|local| local.load_foreign().is_some());
+        let has_moved = opened.moved_from.is_some();
         let live = Arc::new(LiveSnapshot::default());
         let traffic = Arc::new(Traffic::default());
         let draining = CancellationToken::new();
@@ -282,12 +282,11 @@ impl Node {
         let ledger = &self.ledger;
         let cluster = &self.cluster;
         failing_files::start(&self.settings.node.prefix, ledger.problems(), supervisor);
-        if let Some(local) = opened.local {
-            let moved_from = if opened.loaded { None } else { local.load_foreign() };
-            undone_changes::start(ledger, self.settings.node.prefix.clone(), moved_from, supervisor);
-            let state = (ledger.clone(), local, supervisor.stopping());
-            supervisor.spawn_graceful("local snapshot", state, |(ledger, local, stop)| {
-                Box::pin(snapshot_writer::run(ledger, local, stop))
+        if let Some(saver) = opened.saver {
+            undone_changes::start(ledger, self.settings.node.prefix.clone(), opened.moved_from, supervisor);
+            let state = (ledger.clone(), Arc::new(Mutex::new(saver)), supervisor.stopping());
+            supervisor.spawn_graceful("local snapshot", state, |(ledger, saver, stop)| {
+                Box::pin(snapshot_writer::run(ledger, saver, stop))
             });
         }
         if let Some(poll) = opened.poll_interval {

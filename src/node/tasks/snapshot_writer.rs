@@ -7,7 +7,6 @@ use std::time::Duration;
 use tidegate_base::lock::Lock;
 use tidegate_base::pace;
 use tidegate_store::ledger::Ledger;
-use tidegate_store::local_snapshot::LocalSnapshot;
 use tidegate_store::snapshot_saver::SnapshotSaver;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -25,13 +24,12 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Writes the latest revision after each change, with a pause between two writes, and once more when `stop` is
 /// cancelled.
-pub async fn run(ledger: &Arc<Ledger>, local: &LocalSnapshot, stop: &CancellationToken) {
+pub async fn run(ledger: &Arc<Ledger>, saver: &Arc<Mutex<SnapshotSaver>>, stop: &CancellationToken) {
     let mut revisions = ledger.revisions();
     let mut database = ledger.database();
-    let saver = Arc::new(Mutex::new(SnapshotSaver::new(local.clone())));
     loop {
         let begun = Instant::now();
-        let is_saved = write(ledger, &saver, SnapshotSaver::save).await.is_ok();
+        let is_saved = write(ledger, saver, SnapshotSaver::save).await.is_ok();
         let pause_end = Instant::now() + (begun.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
         tokio::select! {
             () = stop.cancelled() => break,
@@ -45,7 +43,7 @@ pub async fn run(ledger: &Arc<Ledger>, local: &LocalSnapshot, stop: &Cancellatio
         }
         revisions.borrow_and_update();
     }
-    if let Err(error) = write(ledger, &saver, SnapshotSaver::save_merged).await {
+    if let Err(error) = write(ledger, saver, SnapshotSaver::save_merged).await {
         tracing::error!(%error, "cannot write the local snapshot: the next start may lack the latest changes");
     }
 }
@@ -64,6 +62,7 @@ async fn write(
 mod tests {
     use tidegate_proto::Revision;
     use tidegate_store::declarative::DeclarativeStore;
+    use tidegate_store::local_snapshot::LocalSnapshot;
     use tidegate_store::{StoreContents, StoreUpdates};
 
     use super::*;
@@ -82,7 +81,8 @@ mod tests {
             ledger.apply_updates(StoreUpdates::Full(contents(2)));
             stop.cancel();
         };
-        tokio::join!(biased; run(&ledger, &local, &stop), change_and_stop);
+        let saver = Arc::new(Mutex::new(SnapshotSaver::new(local.clone())));
+        tokio::join!(biased; run(&ledger, &saver, &stop), change_and_stop);
         assert_eq!(local.load().contents.unwrap().revision, Revision::new(1, 2));
     }
 

@@ -73,7 +73,7 @@ fn find_expired(ledger: &Ledger, retention_days: u32, now_s: i64) -> Vec<(Kind, 
         .chain([Kind::ADMIN_TOKENS, Kind::BILLING_ANCHORS, Kind::ERASURES])
         .filter(|kind| kind.ttl);
     let mut entities: Vec<_> = ledger.read(|catalog| kinds.flat_map(|kind| catalog.all(kind)).cloned().collect());
-    entities.retain(|entity| expired(entity.kind(), &entity.doc(), now_s));
+    entities.retain(|entity| expired(entity.kind(), &entity.members(&["expires_at"]), now_s));
 
     let mut ended = EndedCredits::new(retention_days);
     let credits = entities.iter().filter(|entity| entity.kind() == Kind::LIMIT_CREDITS);

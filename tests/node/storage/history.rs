@@ -121,6 +121,27 @@ async fn a_node_adopts_a_peers_snapshot_without_the_database() {
 }
 
 #[tokio::test]
+async fn a_restore_changes_only_the_entities_that_differ() {
+    let database = Server::shared().create_database();
+    let ledger = ledger(&database);
+    // More rows than the store decodes at once.
+    let host = "a".repeat(200);
+    let mut services = Vec::from_iter((1..=2_000).map(|number| (number, host.as_str())));
+    replace_services(&ledger, &services).await;
+    let copy = backup(&database);
+    services.push((2_001, "lost"));
+    replace_services(&ledger, &services).await;
+    let (before, _) = ledger.entities();
+    let position = ledger.read(|catalog| catalog.journal_position());
+
+    restore(&database, &copy);
+    assert!(ledger.catch_up().await.unwrap());
+    let changes = ledger.read(|catalog| catalog.changes_since(&position)).unwrap();
+    assert_eq!(Vec::from_iter(changes.into_iter().map(|it| (it.id.as_u128(), it.entity))), [(2_001, None)]);
+    assert!(ledger.entities().0.iter().zip(&before).all(|(new, old)| Arc::ptr_eq(new, old)));
+}
+
+#[tokio::test]
 async fn an_older_copy_with_newer_commits_starts_a_new_epoch() {
     let database = Server::shared().create_database();
     let (asking, following, idle) = (ledger(&database), ledger(&database), ledger(&database));

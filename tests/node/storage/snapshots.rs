@@ -1,6 +1,7 @@
 //! The local snapshot and the file of its changes: what is written, and what a start finds.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -37,6 +38,20 @@ impl Saved {
         let mut saver = SnapshotSaver::new(local.clone());
         saver.save(&ledger).unwrap();
         Self { folder, ledger, local, saver }
+    }
+
+    /// Starts again from the files, as after a crash. Returns whether the first save has replaced the snapshot.
+    fn restart(&mut self) -> bool {
+        // Kept open, so that no new file gets its inode.
+        let snapshot = fs::File::open(self.path("postgres.snapshot")).unwrap();
+        let (found, _, files) = self.local.load_to_resume();
+        self.ledger = Ledger::new(self.ledger.store().clone(), found.contents.unwrap());
+        self.saver = match files {
+            Some(files) => SnapshotSaver::resume(self.local.clone(), files, &self.ledger),
+            None => SnapshotSaver::new(self.local.clone()),
+        };
+        self.saver.save(&self.ledger).unwrap();
+        self.path("postgres.snapshot").metadata().unwrap().ino() != snapshot.metadata().unwrap().ino()
     }
 
     fn put(&mut self, entity: Arc<Entity>) {
@@ -128,6 +143,68 @@ fn a_hashed_key_leaves_no_clear_copy() {
         assert!(!saved.has_text(text), "{text}");
         saved.assert_is_current();
     }
+}
+
+#[test]
+fn a_start_continues_the_files_that_it_has_loaded() {
+    let mut saved = Saved::new(vec![service(1, "a")]);
+    assert!(!saved.restart());
+    assert!(!saved.path("postgres.changes").exists());
+
+    let snapshot = saved.read("postgres.snapshot");
+    for number in 2..=3 {
+        saved.put(service(number, "a"));
+        assert!(!saved.restart());
+    }
+    assert_eq!([saved.read("postgres.snapshot"), saved.read("postgres.snapshot.previous")], [&snapshot[..]; 2]);
+    assert_eq!(saved.found(), (3, 0));
+    saved.assert_is_current();
+}
+
+#[test]
+fn a_start_rewrites_files_that_a_crash_has_left_unfinished() {
+    for name in FILES {
+        let mut saved = Saved::new(vec![service(1, "a")]);
+        saved.put(service(2, "a"));
+        let bytes = saved.read(name);
+        fs::write(saved.path(name), &bytes[..bytes.len() - 1]).unwrap();
+        assert!(saved.restart(), "{name}");
+        assert!(!saved.restart(), "{name}");
+    }
+
+    let mut saved = Saved::new(vec![service(1, "a")]);
+    saved.put(service(2, "merged"));
+    let changes = saved.read("postgres.changes");
+    saved.saver.save_merged(&saved.ledger).unwrap();
+    fs::write(saved.path("postgres.changes"), changes).unwrap();
+    assert!(saved.restart());
+    assert!(!saved.path("postgres.changes").exists());
+}
+
+#[test]
+fn a_key_that_was_deleted_before_a_start_leaves_no_clear_copy_when_it_is_hashed() {
+    for (number, text) in [(1, "in-the-snapshot"), (2, "in-the-changes")] {
+        let mut saved = Saved::new(vec![key(1, "in-the-snapshot")]);
+        saved.put(key(2, "in-the-changes"));
+        saved.delete(Kind::KEYAUTH_CREDENTIALS, number);
+        assert!(!saved.restart() && saved.has_text(text));
+        saved.put(key(3, &stored_form(text)));
+        assert!(!saved.has_text(text), "{text}");
+    }
+}
+
+#[test]
+fn the_snapshot_of_another_store_can_be_loaded_after_it_was_replaced() {
+    let mut saved = Saved::new(vec![service(1, "a")]);
+    saved.put(service(2, "a"));
+    let moved = LocalSnapshot::new(saved.folder.path(), "postgres", "elsewhere");
+    assert!(saved.local.open_foreign().is_none());
+    let foreign = moved.open_foreign().unwrap();
+    SnapshotSaver::new(moved).save(&saved.ledger).unwrap();
+
+    let entities = foreign.load(saved.ledger.known_entities()).unwrap().entities;
+    assert_eq!(entities, saved.ledger.entities().0);
+    assert!(Arc::ptr_eq(&entities[0], &saved.ledger.entities().0[0]));
 }
 
 #[test]

@@ -24,6 +24,11 @@ pub trait ReplicaStorage: Send + Sync + 'static {
     /// record by record. With PostgreSQL it replaces the local configuration if `vector` is ahead.
     fn adopt(&self, vector: VersionVector, records: Vec<EntityRecord>) -> BoxFuture<'_, Result<VersionVector, String>>;
 
+    /// Like `adopt`, for a configuration that arrives in parts. `None` if the storage needs all records at once.
+    fn begin_adoption(&self) -> Option<Box<dyn Adoption>> {
+        None
+    }
+
     /// Returns the origin of this process (the name under which it writes) if the peer has more transactions of that
     /// origin than this process has written. The caller then has to call `renew_origin`.
     fn compare_origins(&self, peer: &str, vector: &VersionVector) -> Option<String> {
@@ -78,4 +83,22 @@ pub trait ReplicaStorage: Send + Sync + 'static {
     /// Returns records in order of (kind, id), tombstones included, starting after `after`: as many as fit in
     /// `size_max` bytes. The flag says whether these were the last ones.
     fn records(&self, after: Option<(String, [u8; 16])>, size_max: usize) -> (Vec<EntityRecord>, bool);
+}
+
+/// The complete configuration of a peer while it arrives. Dropping it changes nothing.
+pub trait Adoption: Send + Sync {
+    /// Takes the next records, in order of (kind, id), from a peer with the version `vector`. Returns those that the
+    /// caller has to keep for `finish`.
+    fn absorb<'a>(
+        &'a mut self,
+        vector: &'a VersionVector,
+        records: Vec<EntityRecord>,
+    ) -> BoxFuture<'a, Vec<EntityRecord>>;
+
+    /// As `ReplicaStorage::adopt`, for the absorbed records together with `records`.
+    fn finish(
+        self: Box<Self>,
+        vector: VersionVector,
+        records: Vec<EntityRecord>,
+    ) -> BoxFuture<'static, Result<VersionVector, String>>;
 }

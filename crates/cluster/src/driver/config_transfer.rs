@@ -3,6 +3,8 @@
 //! If a transfer is interrupted, another donor continues it after the last received record. The result then has the
 //! version vector of the transactions that all donors had in common. Some records may be newer. That is harmless: the
 //! transactions after the version vector are pulled and applied again, in order.
+//!
+//! The storage gets the records of each chunk at once, and absorbs those that it already has.
 
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use crate::core::plausibility::vector_violation;
+use crate::core::replica_storage::{Adoption, ReplicaStorage};
 use crate::transport::Mesh;
 
 /// Maximum time between two chunks. Then the transfer counts as interrupted.
@@ -23,11 +26,17 @@ const CONFIG_LEN_MAX: usize = 1 << 30;
 const PARTIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Records received so far.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct PartialConfig {
     /// Transactions that all donors so far had in common; `None` before the first chunk.
     vector: Option<VersionVector>,
+    pub adoption: Option<Box<dyn Adoption>>,
+    /// The records that `adoption` has not absorbed.
     pub records: Vec<EntityRecord>,
+    /// Number of received records.
+    pub count: usize,
+    /// Kind and id of the last received record.
+    last_key: Option<(String, [u8; 16])>,
     /// Decompressed length of the received chunks in bytes.
     len: usize,
 }
@@ -68,13 +77,16 @@ impl ConfigTransfers {
     }
 
     /// Starts a transfer from `peer` and aborts the running one. Resumes an interrupted transfer if possible.
-    pub fn start(&mut self, mesh: Mesh, peer: String, now: Duration) {
+    pub fn start(&mut self, mesh: Mesh, storage: &dyn ReplicaStorage, peer: String, now: Duration) {
         if let Some((_, task)) = self.running.take() {
             task.abort();
         }
         self.expire_partial(now);
         self.number += 1;
-        let partial = self.partial.take().map(|(partial, _)| partial).unwrap_or_default();
+        let partial = match self.partial.take() {
+            Some((partial, _)) => partial,
+            None => PartialConfig { adoption: storage.begin_adoption(), ..PartialConfig::default() },
+        };
         let task = tokio::spawn(receive(mesh, self.number, peer.clone(), partial, self.reports.clone()));
         self.running = Some((peer, task.abort_handle()));
     }
@@ -105,7 +117,7 @@ async fn receive(
     mut partial: PartialConfig,
     reports: mpsc::Sender<TransferReport>,
 ) {
-    let fetch = Fetch { after: partial.last_key(), extensions: Vec::new() };
+    let fetch = Fetch { after: partial.last_key.clone(), extensions: Vec::new() };
     let chunks = mesh.fetch(&peer, fetch);
     let outcome = partial.receive_chunks(chunks).await;
     let _ = reports.send(TransferReport { number, peer, partial, outcome }).await;
@@ -123,7 +135,7 @@ impl PartialConfig {
                 return TransferOutcome::Interrupted;
             };
             let last = chunk.last;
-            if let Err(reason) = self.add(chunk) {
+            if let Err(reason) = self.add(chunk).await {
                 *self = Self::default();
                 return TransferOutcome::Invalid(reason);
             }
@@ -133,7 +145,7 @@ impl PartialConfig {
         }
     }
 
-    fn add(&mut self, chunk: Chunk) -> Result<(), &'static str> {
+    async fn add(&mut self, chunk: Chunk) -> Result<(), &'static str> {
         let len = usize::try_from(chunk.len).unwrap_or(usize::MAX);
         if len > RECORDS_LEN_MAX || self.len + len > CONFIG_LEN_MAX {
             return Err("configuration too long");
@@ -142,26 +154,27 @@ impl PartialConfig {
             return Err(reason);
         }
         let bytes = zstd::bulk::decompress(&chunk.records, len).map_err(|_| "invalid compression")?;
-        let Records { records } = Records::decode(&bytes).map_err(|_| "invalid records")?;
-        let mut previous = self.last_key();
+        let Records { mut records } = Records::decode(&bytes).map_err(|_| "invalid records")?;
         for record in &records {
             let next = Some((record.kind.clone(), record.id));
-            if next <= previous {
+            if next <= self.last_key {
                 return Err("records out of order");
             }
-            previous = next;
+            self.last_key = next;
         }
-        self.vector = Some(match self.vector.take() {
+        let vector = match self.vector.take() {
             Some(common) => intersection(common, chunk.vector).ok_or("epoch changed during a transfer")?,
             None => chunk.vector,
-        });
-        self.len += len;
-        self.records.extend(records);
-        Ok(())
-    }
+        };
 
-    fn last_key(&self) -> Option<(String, [u8; 16])> {
-        self.records.last().map(|record| (record.kind.clone(), record.id))
+        self.len += len;
+        self.count += records.len();
+        if let Some(adoption) = &mut self.adoption {
+            records = adoption.absorb(&vector, records).await;
+        }
+        self.records.extend(records);
+        self.vector = Some(vector);
+        Ok(())
     }
 }
 
@@ -206,7 +219,7 @@ mod tests {
     async fn a_second_donor_continues_an_interrupted_transfer() {
         let mut partial = PartialConfig::default();
         assert_eq!(transfer(&mut partial, vec![chunk(&[1, 2], 7, false)]).await, TransferOutcome::Interrupted);
-        assert_eq!(partial.last_key(), Some(("routes".to_owned(), [2; 16])));
+        assert_eq!(partial.last_key, Some(("routes".to_owned(), [2; 16])));
         assert_eq!(
             transfer(&mut partial, vec![chunk(&[3], 4, false), chunk(&[4], 4, true)]).await,
             TransferOutcome::Complete
@@ -238,7 +251,7 @@ mod tests {
                 transfer(&mut partial, vec![chunk(&[2], 7, false), invalid]).await,
                 TransferOutcome::Invalid(reason)
             );
-            assert!(partial.records.is_empty() && partial.last_key().is_none());
+            assert!(partial.records.is_empty() && partial.last_key.is_none());
         }
     }
 

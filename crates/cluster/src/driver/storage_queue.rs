@@ -9,7 +9,7 @@ use tidegate_proto::VersionVector;
 use tidegate_proto::frame::{EntityRecord, Span};
 use tokio::sync::mpsc;
 
-use crate::core::replica_storage::ReplicaStorage;
+use crate::core::replica_storage::{Adoption, ReplicaStorage};
 
 /// Maximum number of spans that wait while a write is running. Further spans are dropped and pulled from a peer later.
 /// A `Forward` job cannot be repeated that way, so it is dropped only at twice the bounds.
@@ -21,8 +21,8 @@ const WAITING_BYTES_MAX: usize = 16 << 20;
 pub enum StorageJob {
     /// Transactions from peers.
     Apply(Vec<Span>),
-    /// A full configuration from a peer, with its version vector.
-    Adopt(VersionVector, Vec<EntityRecord>),
+    /// A full configuration from a peer, with its version vector. The adoption has the records that the list lacks.
+    Adopt(VersionVector, Vec<EntityRecord>, Option<Box<dyn Adoption>>),
     /// Give this process a new origin in place of this one, and write its changes again under the new one.
     RenewOrigin(String),
     /// Write another node's transaction as one of this node.
@@ -131,7 +131,8 @@ impl StorageWorker {
             let is_adoption = matches!(job, StorageJob::Adopt(..));
             let result = match job {
                 StorageJob::Apply(spans) => self.storage.apply(spans).await,
-                StorageJob::Adopt(vector, records) => self.storage.adopt(vector, records).await,
+                StorageJob::Adopt(vector, records, Some(adoption)) => adoption.finish(vector, records).await,
+                StorageJob::Adopt(vector, records, None) => self.storage.adopt(vector, records).await,
                 StorageJob::RenewOrigin(origin) => self.storage.renew_origin(origin).await,
                 StorageJob::Forward(span) => self.storage.forward(span).await,
             };

@@ -347,16 +347,21 @@ fn initialize_history(writing: &WriteTransaction, origin: &str) -> Result<(), re
 
 fn contents(reading: &ReadTransaction) -> Result<StoreContents, redb::Error> {
     let entities = reading.open_table(ENTITIES)?;
+    let mut documents = entities.iter()?;
+    let mut document = documents.next().transpose()?;
     let stamps = reading.open_table(STAMPS)?;
     let mut changes = Vec::with_capacity(usize::try_from(stamps.len()?).unwrap_or_default());
     for entry in stamps.iter()? {
         let (key, stamp) = entry?;
         let (kind, id) = key.value();
         let (epoch, time, origin) = stamp.value();
-        let value = entities.get((kind, id))?;
-        let Some(change) = change(kind, Uuid::from_u128(id), value.as_ref().map(|value| value.value())) else {
-            continue;
-        };
+
+        // Both tables have the same order.
+        while document.as_ref().is_some_and(|(key, _)| key.value() < (kind, id)) {
+            document = documents.next().transpose()?;
+        }
+        let value = document.as_ref().filter(|(key, _)| key.value() == (kind, id)).map(|(_, value)| value.value());
+        let Some(change) = change(kind, Uuid::from_u128(id), value) else { continue };
         changes.push(StampedChange { change, stamp: Stamp { epoch, time, origin: origin.to_owned() } });
     }
     let existing = changes.iter().filter_map(|stamped: &StampedChange| stamped.change.entity.clone()).collect();

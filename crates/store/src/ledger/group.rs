@@ -17,8 +17,9 @@ use tidegate_proto::Revision;
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tokio::time::{Instant, timeout_at};
 
+use crate::ledger::catalog_state::{CatalogState, WriteMode};
 use crate::ledger::clock::random;
-use crate::ledger::state::{CatalogState, LedgerState, WriteMode};
+use crate::ledger::state::LedgerState;
 use crate::{StoreError, Transaction};
 
 /// Number of changes from which on a group accepts no further writers. Each writer processes the changes of all earlier

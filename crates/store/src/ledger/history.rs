@@ -13,15 +13,19 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use tidegate_base::pace;
 use tidegate_cluster::core::databases::{INSTANCES_MAX, OwnDatabase, ReadStatus};
+use tidegate_entity::Change;
+use tidegate_proto::Revision;
 use tokio::sync::{broadcast, watch};
 
-use crate::ledger::replacement::{Replacement, differences, has_same_document};
+use crate::known_entities::has_same_document;
+use crate::ledger::catalog_state::PreparedUpdates;
+use crate::ledger::comparison::in_catalog_order;
+use crate::ledger::replacement::{Replacement, contents_of, differences};
 use crate::ledger::replicate::run_sized;
-use crate::ledger::state::{CatalogState, PreparedUpdates, StorePosition, UpdateOutcome};
+use crate::ledger::state::{LedgerState, StorePosition, UpdateOutcome};
 use crate::ledger::{Ledger, history_unstable};
-use crate::{StoreError, StoreUpdates};
+use crate::{StoreContents, StoreError, StoreUpdates};
 
 impl Ledger {
     /// Applies all changes that the store has and this node lacks. Returns whether there were any.
@@ -72,10 +76,26 @@ impl Ledger {
         if is_other_instance {
             self.set_status(ReadStatus::Changing);
         }
-        if instance.is_some() && self.differs_at_same_revision(&updates, is_other_instance).await? {
-            return Ok(UpdateOutcome::Forked);
-        }
-        let outcome = self.state.apply_store_updates(position, PreparedUpdates::prepare(updates).await?);
+        let outcome = match updates {
+            StoreUpdates::Changes { changes, revision } => {
+                // Only another instance may have used a revision number twice.
+                if is_other_instance && self.differs_at(revision, &changes) {
+                    return Ok(UpdateOutcome::Forked);
+                }
+                self.state.apply_store_updates(position, PreparedUpdates::Changes(changes, revision))
+            }
+            StoreUpdates::Full(mut contents) => {
+                let state = self.state.clone();
+                let take = move || {
+                    contents.entities = in_catalog_order(contents.entities.into()).into_owned();
+                    if instance.is_some() && differs_at_same_revision(&state, &contents) {
+                        return UpdateOutcome::Forked;
+                    }
+                    state.apply_store_updates(position, state.prepare(contents))
+                };
+                run_sized(usize::MAX, take).await?
+            }
+        };
         if let Some(instance) = instance.filter(|_| outcome != UpdateOutcome::Forked) {
             self.confirm_instance(instance);
         }
@@ -90,8 +110,8 @@ impl Ledger {
         let members: BTreeSet<String> =
             self.state.unconfirmed().iter().map(|number| self.peers.sender("", *number)).collect();
         let contents = self.store.load().await?;
-        let restored = run_sized(usize::MAX, move || CatalogState::new(contents)).await?;
-        if self.state.roll_back(restored) {
+        let state = self.state.clone();
+        if run_sized(usize::MAX, move || state.roll_back(state.prepare(contents))).await? {
             tracing::warn!(
                 ?members,
                 before = %position.catalog_revision,
@@ -114,32 +134,14 @@ impl Ledger {
         Err(history_unstable())
     }
 
-    /// Whether `updates` lead to the revision of the catalog, but to other entities. Single changes are compared only
-    /// for another instance, where their numbers may have been used twice.
-    async fn differs_at_same_revision(
-        &self,
-        updates: &StoreUpdates,
-        is_other_instance: bool,
-    ) -> Result<bool, StoreError> {
-        match updates {
-            StoreUpdates::Changes { changes, revision } if is_other_instance => {
-                let latest: HashMap<_, _> =
-                    changes.iter().map(|change| ((change.kind, change.id), change.entity.as_ref())).collect();
-                Ok(self.read(|catalog| {
-                    catalog.revision() == *revision
-                        && latest
-                            .iter()
-                            .any(|((kind, id), entity)| !has_same_document(catalog.get(*kind, *id), *entity))
-                }))
-            }
-            StoreUpdates::Full(contents) if contents.revision == self.revision() => {
-                let (own, revision) = self.entities();
-                let stored = pace::clone_all(&contents.entities);
-                let differs = run_sized(own.len(), move || !differences(&own, &stored).is_empty()).await?;
-                Ok(differs && revision == contents.revision)
-            }
-            StoreUpdates::Changes { .. } | StoreUpdates::Full(_) => Ok(false),
-        }
+    /// Whether `changes` lead to the revision of the catalog, but to other entities.
+    fn differs_at(&self, revision: Revision, changes: &[Change]) -> bool {
+        let latest: HashMap<_, _> =
+            changes.iter().map(|change| ((change.kind, change.id), change.entity.as_ref())).collect();
+        self.read(|catalog| {
+            catalog.revision() == revision
+                && latest.iter().any(|((kind, id), entity)| !has_same_document(catalog.get(*kind, *id), *entity))
+        })
     }
 
     /// Whether the store has reached another instance than the one that last confirmed the catalog.
@@ -165,4 +167,10 @@ impl Ledger {
     fn set_status(&self, status: ReadStatus) {
         self.state.database.send_if_modified(|database| std::mem::replace(&mut database.status, status) != status);
     }
+}
+
+/// Whether `stored` has the revision of the catalog, but other entities.
+fn differs_at_same_revision(state: &LedgerState, stored: &StoreContents) -> bool {
+    let own = state.read(|state| (state.catalog.revision() == stored.revision).then(|| contents_of(&state.catalog)));
+    own.is_some_and(|own| !differences(&own.entities, &stored.entities).is_empty())
 }

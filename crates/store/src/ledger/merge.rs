@@ -62,6 +62,7 @@ impl MergeState {
         let mut registers = Registers::default();
         let mut retired = RetiredOrigins::default();
         changes.iter().for_each(|change| set(&mut registers, change));
+        registers.compact();
         changes.iter().filter_map(retirement).for_each(|origin| retired.insert(origin));
         let clock = HybridClock::resume_after(registers.latest_timestamp());
         let writer = Writer::new(origin, next_origin);
@@ -181,9 +182,22 @@ impl MergeState {
         self.foreign_step(winners.into_values().collect(), Vec::new(), vector, unix_ms)
     }
 
+    /// Whether `remote_contents` needs more of a record than its kind and id.
+    pub fn needs(&self, record: &EntityRecord) -> bool {
+        let stamp = (self.vector.epoch, record.time, record.origin.as_str());
+        record.kind == retired_origins::KIND || self.registers.is_newer(&record.kind, &record.id, stamp)
+    }
+
     /// Prepares the changes in another node's complete contents that are newer than the stored version of their entity.
-    /// `theirs` is the other node's version vector at the time at which it began to send them.
-    pub fn remote_contents(&self, theirs: &VersionVector, records: &[EntityRecord], unix_ms: u64) -> MergeStep {
+    /// `theirs` is the other node's version vector at the time at which it began to send them. `is_omitted` identifies
+    /// the records that the node has sent too, but that are not needed.
+    pub fn remote_contents(
+        &self,
+        theirs: &VersionVector,
+        records: &[EntityRecord],
+        is_omitted: &dyn Fn(&str, &[u8; 16]) -> bool,
+        unix_ms: u64,
+    ) -> MergeStep {
         if theirs.epoch != self.vector.epoch {
             return self.foreign_step(Vec::new(), Vec::new(), self.vector.clone(), unix_ms);
         }
@@ -193,7 +207,8 @@ impl MergeState {
         retirements.for_each(|origin| their_retired.insert(origin));
         let mine = self.retired.expand(&self.vector);
         let theirs = their_retired.expand(theirs);
-        let AdoptionPlan { winners, mut removals } = self.registers.plan_adoption((&mine, &theirs), records, unix_ms);
+        let AdoptionPlan { winners, mut removals } =
+            self.registers.plan_partial_adoption((&mine, &theirs), records, is_omitted, unix_ms);
         removals.retain(|(kind, _)| kind != retired_origins::KIND);
         let winners = winners.into_iter().filter_map(|record| spans::decode_record(theirs.epoch, record)).collect();
         let mut vector = mine;

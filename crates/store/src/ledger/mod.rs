@@ -10,7 +10,10 @@
 //! contains. With multi-leader replication they are merged and written to this node's store, one transaction at a time
 //! with the node's own writes.
 
+mod adoption;
+pub(crate) mod catalog_state;
 mod clock;
+mod comparison;
 mod forward;
 mod group;
 mod history;
@@ -26,7 +29,6 @@ mod replicate;
 mod spans;
 pub(crate) mod state;
 
-use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -40,17 +42,20 @@ use tidegate_entity::catalog::draft::Draft;
 use tidegate_entity::catalog::journal::JournalPosition;
 use tidegate_entity::kind::plugin_declaration::Plugins;
 use tidegate_entity::validate::rejection::Rejection;
-use tidegate_entity::{Change, Entity, Kind};
+use tidegate_entity::{Change, Entity};
 use tidegate_limits::database_poll::DatabasePoll;
 use tidegate_proto::Revision;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::error::Elapsed;
 use tokio::time::{Instant, timeout_at};
 
+use crate::known_entities::KnownEntities;
+use crate::ledger::catalog_state::PreparedUpdates;
+use crate::ledger::comparison::{changes_to, in_catalog_order};
 use crate::ledger::group::{CHANGES_MAX, CommitOutcome, WriteGroup, WriteLock, WriteLockGuard};
 use crate::ledger::near_peers::WriteForwarding;
 use crate::ledger::peers::Peers;
-use crate::ledger::state::{LedgerState, PreparedUpdates, UpdateOutcome};
+use crate::ledger::state::{LedgerState, UpdateOutcome};
 use crate::{ConfirmedRevision, Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
 /// Maximum number of writers that wait for their transaction to begin; further ones fail as unavailable.
@@ -73,6 +78,7 @@ const REPLACE_LIMIT: Duration = Duration::from_secs(60);
 /// The entities of this node, for all readers and writers.
 pub struct Ledger {
     pub(crate) state: Arc<LedgerState>,
+    known: KnownEntities,
     store: Arc<dyn Store>,
     /// Held while a writer decides on its changes, and while a transaction is committed.
     write_lock: WriteLock,
@@ -120,8 +126,11 @@ impl Ledger {
         }
         let state = Arc::new(LedgerState::new(contents));
         state.database.send_modify(|database| database.address = store.address().unwrap_or_default());
+        let known = state.known_entities();
+        store.reuse_entities(known.clone());
         Self {
             state,
+            known,
             store,
             write_lock: Arc::default(),
             waiting: Semaphore::new(WAITING_MAX),
@@ -150,6 +159,11 @@ impl Ledger {
 
     pub fn store(&self) -> &Arc<dyn Store> {
         &self.store
+    }
+
+    /// Returns the access to the catalog's entities for a reader of another configuration.
+    pub fn known_entities(&self) -> &KnownEntities {
+        &self.known
     }
 
     /// Returns the board with the problems of the whole node.
@@ -267,6 +281,7 @@ impl Ledger {
     /// background thread that parsed them: the allocator reuses freed memory only within a thread.
     pub async fn replace_all(&self, entities: Vec<Arc<Entity>>) -> Result<Revision, StoreError> {
         if self.store.writable() {
+            let entities = in_catalog_order(entities.into());
             let replaced = self.transact(|catalog| Ok(((), difference(catalog, &entities)))).await;
             return replaced.map(|((), revision)| revision).map_err(|error| match error {
                 WriteError::Store(error) => error,
@@ -436,20 +451,12 @@ fn history_unstable() -> StoreError {
     unavailable("the history of the database keeps changing")
 }
 
-/// Returns the changes that turn the catalog's entities into `entities`. Entities that are no configuration are kept.
+/// Returns the changes that turn the catalog's entities into `entities`, which are in catalog order. Entities that are
+/// no configuration are kept.
 fn difference(catalog: &Catalog, entities: &[Arc<Entity>]) -> Vec<Change> {
-    let wanted: HashMap<(Kind, uuid::Uuid), &Arc<Entity>> =
-        entities.iter().inspect(|_| pace::yield_point()).map(|entity| ((entity.kind(), entity.id()), entity)).collect();
-    let known = catalog.everything().filter(|entity| entity.kind().is_configuration());
-    let deleted = known.filter(|entity| !wanted.contains_key(&(entity.kind(), entity.id())));
-    let deleted = deleted.map(|entity| Change { kind: entity.kind(), id: entity.id(), entity: None });
-    let changed = wanted
-        .values()
-        .inspect(|_| pace::yield_point())
-        .filter(|entity| catalog.get(entity.kind(), entity.id()) != Some(**entity));
-    let changed =
-        changed.map(|entity| Change { kind: entity.kind(), id: entity.id(), entity: Some((*entity).clone()) });
-    deleted.chain(changed).collect()
+    let mut changes = changes_to(catalog, entities.iter().inspect(|_| pace::yield_point()));
+    changes.retain(|change| change.entity.is_some() || change.kind.is_configuration());
+    changes
 }
 
 #[cfg(test)]

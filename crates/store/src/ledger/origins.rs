@@ -7,9 +7,9 @@ use tidegate_proto::VersionVector;
 use tidegate_proto::frame::Span;
 
 use crate::StoreError;
+use crate::ledger::catalog_state::{CatalogState, WriteMode};
 use crate::ledger::clock::random;
 use crate::ledger::replicate::run_sized;
-use crate::ledger::state::{CatalogState, WriteMode};
 use crate::ledger::{Ledger, WriteError, spans};
 
 impl Ledger {

@@ -1,6 +1,5 @@
 //! A configuration that another history has replaced, and the entities in which the two differ.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use tidegate_base::pace;
@@ -8,8 +7,10 @@ use tidegate_entity::Entity;
 use tidegate_entity::catalog::Catalog;
 
 use crate::StoreContents;
+use crate::known_entities::has_same_document;
+use crate::ledger::comparison::{EntityStates, in_catalog_order, unshared};
 
-/// The configuration before and after a restore, a failover or a rollback.
+/// The configuration before and after a restore, a failover or a rollback. Both share the entities that are unchanged.
 #[derive(Debug)]
 pub struct Replacement {
     pub before: StoreContents,
@@ -35,33 +36,27 @@ impl ReplacementEffect {
     }
 }
 
-/// Returns the revision and the entities of a catalog.
+/// Returns the revision and the entities of a catalog. Does not yield the CPU, so the caller may hold the write lock.
 pub(super) fn contents_of(catalog: &Catalog) -> StoreContents {
-    let entities = catalog.everything().cloned().collect();
+    let entities = catalog.after(None).cloned().collect();
     StoreContents { revision: catalog.revision(), entities, ..StoreContents::default() }
 }
 
 /// Returns the entities that differ, in order of effect, kind and id.
 pub fn differences(before: &[Arc<Entity>], after: &[Arc<Entity>]) -> Vec<(ReplacementEffect, Arc<Entity>)> {
-    let key = |entity: &Entity| (entity.kind().name, entity.id());
-    let mut unmatched: HashMap<_, _> = after.iter().map(|entity| (key(entity), entity)).collect();
-    let mut found = Vec::new();
-    for entity in before {
-        pace::yield_point();
-        match unmatched.remove(&key(entity)) {
-            None => found.push((ReplacementEffect::Removed, entity.clone())),
-            Some(other) if has_same_document(Some(entity), Some(other)) => {}
-            Some(_) => found.push((ReplacementEffect::Reverted, entity.clone())),
-        }
-    }
-    found.extend(unmatched.into_values().map(|entity| (ReplacementEffect::Reappeared, entity.clone())));
-    found.sort_by_key(|(effect, entity)| (*effect, key(entity)));
-    found
-}
+    let before = in_catalog_order(before.into());
+    let after = in_catalog_order(after.into());
+    let difference = |states: EntityStates<'_>| match states {
+        EntityStates::OnlyBefore(old) => Some((ReplacementEffect::Removed, old.clone())),
+        EntityStates::OnlyAfter(new) => Some((ReplacementEffect::Reappeared, new.clone())),
+        EntityStates::Both(old, new) if has_same_document(Some(old), Some(new)) => None,
+        EntityStates::Both(old, _) => Some((ReplacementEffect::Reverted, old.clone())),
+    };
 
-/// Whether both entities are missing, or equal but for the order of members, which PostgreSQL does not keep.
-pub(super) fn has_same_document(one: Option<&Arc<Entity>>, other: Option<&Arc<Entity>>) -> bool {
-    one == other || one.zip(other).is_some_and(|(one, other)| one.doc() == other.doc())
+    let paced = before.iter().inspect(|_| pace::yield_point());
+    let mut found: Vec<_> = unshared(paced, after.iter()).filter_map(difference).collect();
+    found.sort_by_key(|(effect, _)| *effect);
+    found
 }
 
 #[cfg(test)]

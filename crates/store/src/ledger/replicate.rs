@@ -15,18 +15,19 @@ use tidegate_proto::frame::{EntityRecord, Span};
 use tokio::sync::broadcast;
 use uuid::Uuid;
 
+use crate::StoreError;
+use crate::ledger::catalog_state::{CatalogState, WriteMode};
+use crate::ledger::comparison::is_worth_rebuilding;
 use crate::ledger::merge::{MergeState, MergeStep};
 use crate::ledger::peers::Peers;
 use crate::ledger::spans::DecodedSpan;
-use crate::ledger::state::{CatalogState, LedgerState, PreparedUpdates, WriteMode};
+use crate::ledger::state::LedgerState;
 use crate::ledger::{Ledger, Turn, spans};
-use crate::{StoreContents, StoreError, StoreUpdates};
 
 /// Spans with more changes than this are decoded on a background thread.
 const INLINE_MAX: usize = 100;
 
-/// With more changes than this, a new catalog is built in the background; fewer are applied to the current one under
-/// its lock.
+/// Up to this number of changes are always applied to the current catalog, under its lock.
 const LOCKED_MAX: usize = 1_000;
 
 impl Ledger {
@@ -66,34 +67,6 @@ impl Ledger {
         }
         let now_ms = self.peers.cluster_ms();
         self.merge_changes(|merge, _| Some(merge.remote_spans(decoded, now_ms))).await
-    }
-
-    /// Applies the complete contents of a peer. With a shared database they replace the catalog if `vector` is ahead;
-    /// with multi-leader replication they are merged record by record. Returns this node's version vector afterwards.
-    pub async fn adopt(&self, vector: VersionVector, records: Vec<EntityRecord>) -> Result<VersionVector, StoreError> {
-        if !self.state.read(CatalogState::is_single_leader) {
-            let now_ms = self.peers.cluster_ms();
-            let plugins = self.document_check();
-            let valid = move || {
-                let is_valid = |record: &EntityRecord| spans::is_valid(record, plugins.as_ref());
-                records.into_iter().filter(is_valid).collect::<Vec<_>>()
-            };
-            let records = run_sized(usize::MAX, valid).await?;
-            return self.merge_changes(|merge, _| Some(merge.remote_contents(&vector, &records, now_ms))).await;
-        }
-        if vector.revision() > self.revision() {
-            let index = move || {
-                let changes = records.iter().filter_map(|record| spans::decode_record(vector.epoch, record));
-                let entities = changes.filter_map(|stamped| stamped.change.entity).collect();
-                PreparedUpdates::new(StoreUpdates::Full(StoreContents {
-                    revision: vector.revision(),
-                    entities,
-                    ..StoreContents::default()
-                }))
-            };
-            self.state.apply_if_newer(run_sized(usize::MAX, index).await?);
-        }
-        Ok(self.vector())
     }
 
     /// Returns the state of the other members, which the cluster layer updates.
@@ -153,8 +126,8 @@ impl Ledger {
         let settle = async move {
             let _write_lock = write_lock;
             group.transaction.merge(step.commit.clone()).await?;
-            let new_catalog =
-                if step.commit.changes.len() > LOCKED_MAX { Some(rebuilt_catalog(&state, &step).await?) } else { None };
+            let is_rebuilt = outgrows_catalog(&state, step.commit.changes.len());
+            let new_catalog = if is_rebuilt { Some(rebuilt_catalog(&state, &step).await?) } else { None };
             state.apply_merge(step, new_catalog);
             Ok(())
         };
@@ -162,6 +135,15 @@ impl Ledger {
         self.track_reachability(settled.unwrap_or_else(|panic| Err(StoreError::Broken(panic.to_string()))))?;
         Ok(self.vector())
     }
+}
+
+/// Whether this number of changes is applied to a new catalog, because the current one has far fewer entities.
+fn outgrows_catalog(state: &LedgerState, changes: usize) -> bool {
+    if changes <= LOCKED_MAX {
+        return false;
+    }
+    let count = state.read(|catalog_state| catalog_state.catalog.after(None).take(changes).count());
+    is_worth_rebuilding(count, count + changes)
 }
 
 /// Returns a new catalog with the changes of a step. Built in the background, so that readers do not wait. The caller

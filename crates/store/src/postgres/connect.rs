@@ -10,6 +10,7 @@ use tokio_postgres::{AsyncMessage, Client};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::StoreError;
+use crate::known_entities::KnownEntities;
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::fingerprints::RevisionFingerprints;
 use crate::postgres::layout::locate;
@@ -33,6 +34,8 @@ pub struct PostgresConnector {
     /// The record of an import from Kong, which becomes a part of the next commit.
     pub(super) attachment: Mutex<Option<Arc<[Statement]>>>,
     pub fingerprints: RevisionFingerprints,
+    /// As given to `Store::reuse_entities`.
+    pub(super) known: Mutex<KnownEntities>,
 }
 
 /// An open connection and the task that drives it. Dropping it closes the connection at once, and the server rolls back
@@ -52,6 +55,7 @@ impl PostgresConnector {
             options: access.options,
             verified: AtomicBool::new(false),
             fingerprints: RevisionFingerprints::default(),
+            known: Mutex::default(),
         })
     }
 

@@ -47,9 +47,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use tidegate_base::lock::Lock;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
+use crate::known_entities::KnownEntities;
 use crate::postgres::connect::PostgresConnector;
 use crate::postgres::error::PostgresError;
 use crate::postgres::kong::drift::DriftQuery;
@@ -118,6 +120,10 @@ impl PostgresStore {
 impl Store for PostgresStore {
     fn load(&self) -> BoxFuture<'_, Result<StoreContents, StoreError>> {
         Box::pin(async { Ok(self.reader.run(read::load).await?) })
+    }
+
+    fn reuse_entities(&self, known: KnownEntities) {
+        *self.connector.known.locked() = known;
     }
 
     fn begin(&self, seen: Revision) -> BoxFuture<'_, Result<Box<dyn Transaction>, StoreError>> {

@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use futures_util::TryStreamExt;
 use futures_util::future::try_join5;
+use tidegate_base::lock::Lock;
+use tidegate_base::pace;
 use tidegate_entity::{Change, Entity};
 use tidegate_proto::Revision;
 use tokio_postgres::Row;
 use tokio_postgres::types::{ToSql, Type};
 use uuid::Uuid;
 
+use crate::known_entities::KnownEntities;
 use crate::postgres::error::{PostgresError, within};
 use crate::postgres::fingerprints::short_hash;
 use crate::postgres::pool::LeasedConnection;
@@ -34,6 +37,9 @@ const FINGERPRINTS: &str = "SELECT number, mark FROM marks WHERE number = $1 OR 
 /// Maximum number of changes that are read from the log. A reader that lacks more gets the complete contents.
 const CHANGES_MAX: usize = 10_000;
 
+/// Number of bytes of rows that are decoded together; enough to make up for the switch to another thread.
+const BATCH_BYTES: usize = 256 << 10;
+
 /// The result of `since`.
 pub enum SinceOutcome {
     Updates(StoreUpdates),
@@ -45,7 +51,7 @@ pub enum SinceOutcome {
 pub struct RevisionRead {
     pub revision: Revision,
     pub changes: Vec<Change>,
-    /// Whether `changes` are complete: the log reaches back to `seen`, in the same epoch.
+    /// Whether the log reaches back to `seen`, in the same epoch. If not, `changes` is empty.
     is_complete: bool,
     /// Whether the database lacks the revision `seen`, or has another history.
     pub forked: bool,
@@ -144,8 +150,8 @@ pub async fn read_revision(
     let is_complete = seen.epoch == revision.epoch
         && logged.len() <= CHANGES_MAX
         && (seen.number == revision.number || first.is_some_and(|first| seen.number >= first));
-    let mut changes = Vec::with_capacity(logged.len());
-    for row in &logged {
+    let mut changes = Vec::new();
+    for row in logged.iter().filter(|_| is_complete) {
         changes.extend(change(row.try_get(0)?, row.try_get(1)?, row.try_get(2)?));
     }
     let mut fingerprint = None;
@@ -162,19 +168,46 @@ pub async fn read_revision(
     Ok(RevisionRead { revision, changes, is_complete, forked, fingerprint, obstacle: None })
 }
 
-/// Reads all entities. The time limit applies to each row, not to the whole query.
+/// Reads all entities, and decodes them on a background thread. The time limit applies to each row, not to the whole
+/// query.
 async fn entities(leased: &LeasedConnection) -> Result<Vec<Arc<Entity>>, PostgresError> {
+    let known = leased.connector.known.locked().clone();
+    let _turn = known.take_turn().await;
+
     let query = "SELECT kind, id, doc::text FROM entities";
     let parameters: [(&(dyn ToSql + Sync), Type); 0] = [];
     let rows = within(leased.timeout(), leased.connection.client.query_typed_raw(query, parameters)).await?;
     let mut rows = std::pin::pin!(rows);
+
     let mut entities = Vec::new();
+    let mut batch = Vec::new();
+    let mut batch_bytes = 0;
     while let Some(row) = within(leased.timeout(), rows.try_next()).await? {
+        batch_bytes += row.raw_size_bytes();
+        batch.push(row);
+        if batch_bytes >= BATCH_BYTES {
+            entities.extend(decode_in_background(std::mem::take(&mut batch), known.clone()).await?);
+            batch_bytes = 0;
+        }
+    }
+    entities.extend(decode_in_background(batch, known.clone()).await?);
+    Ok(entities)
+}
+
+async fn decode_in_background(rows: Vec<Row>, known: KnownEntities) -> Result<Vec<Arc<Entity>>, PostgresError> {
+    let decoded = pace::run_in_background(move || decode(&rows, &known)).await;
+    Ok(decoded.map_err(|panic| PostgresError::broken(format!("cannot decode the entities: {panic}")))??)
+}
+
+fn decode(rows: &[Row], known: &KnownEntities) -> Result<Vec<Arc<Entity>>, tokio_postgres::Error> {
+    let mut entities = Vec::with_capacity(rows.len());
+    for row in rows {
+        pace::yield_point();
         let kind = row.try_get(0)?;
         let id = row.try_get::<_, Uuid>(1)?;
         let text = row.try_get(2)?;
         match entity(kind, text).filter(|entity| entity.id() == id) {
-            Some(entity) => entities.push(entity),
+            Some(entity) => entities.push(known.reuse(entity)),
             None => tracing::debug!(kind, %id, "cannot read a stored entity; it is left out"),
         }
     }

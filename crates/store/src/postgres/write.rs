@@ -113,7 +113,7 @@ pub async fn begin(
     let revision = state.revision;
     let updates = state.updates(&leased).await?;
     if is_brief && matches!(updates, StoreUpdates::Full(_)) {
-        // The caller has to index all entities before it can decide.
+        // The caller has to compare all entities before it can decide.
         within(leased.timeout(), client.batch_execute(LONG)).await?;
     }
     let leased = Some(leased);

@@ -97,6 +97,14 @@ impl Registers {
         self.register(kind, id).map_or(0, |register| register.marker.time)
     }
 
+    /// Whether a stamp (epoch, timestamp, writer) is newer than that of an entity's last write.
+    pub fn is_newer(&self, kind: &str, id: &[u8; 16], stamp: (u64, u64, &str)) -> bool {
+        self.register(kind, id).is_none_or(|register| {
+            let SharedStamp { epoch, time, origin } = &register.marker;
+            stamp > (*epoch, *time, &**origin)
+        })
+    }
+
     /// Returns the changes of a span (transactions of one writer) that are newer than this node's registers, at most
     /// one per entity, in the span's order. Changes nothing: the caller writes the changes to the disk first, and then
     /// calls `merge`.
@@ -156,8 +164,20 @@ impl Registers {
     /// `apply_adoption`.
     pub fn plan_adoption<'a>(
         &self,
+        vectors: (&VersionVector, &VersionVector),
+        records: &'a [EntityRecord],
+        unix_ms: u64,
+    ) -> AdoptionPlan<'a> {
+        self.plan_partial_adoption(vectors, records, &|_, _| false, unix_ms)
+    }
+
+    /// As `plan_adoption`, if `records` lack some that are not newer than the registers. `is_omitted` identifies those
+    /// by kind and id.
+    pub fn plan_partial_adoption<'a>(
+        &self,
         (mine, theirs): (&VersionVector, &VersionVector),
         records: &'a [EntityRecord],
+        is_omitted: &dyn Fn(&str, &[u8; 16]) -> bool,
         unix_ms: u64,
     ) -> AdoptionPlan<'a> {
         let wins = |record: &&EntityRecord| {
@@ -168,7 +188,9 @@ impl Registers {
         };
         let received: BTreeSet<(&str, &[u8; 16])> = records.iter().map(|record| (&*record.kind, &record.id)).collect();
         let is_removal = |entry: &RegisterEntry<'_>| {
-            !received.contains(&(entry.kind, entry.id)) && is_deleted(entry.origin, entry.time, (theirs, mine), unix_ms)
+            !received.contains(&(entry.kind, entry.id))
+                && !is_omitted(entry.kind, entry.id)
+                && is_deleted(entry.origin, entry.time, (theirs, mine), unix_ms)
         };
         let removals = self.iter_after(None).filter(is_removal).map(|entry| (entry.kind.to_owned(), *entry.id));
         AdoptionPlan { winners: records.iter().filter(wins).collect(), removals: removals.collect() }
@@ -225,6 +247,14 @@ impl Registers {
         old
     }
 
+    /// Frees unused memory. Registers that were set in ascending order, as at a start, fill only half of each tree
+    /// node.
+    pub fn compact(&mut self) {
+        for registers in self.kinds.values_mut() {
+            *registers = std::mem::take(registers).into_iter().collect();
+        }
+    }
+
     /// Returns the greatest timestamp of all registers, for `HybridClock::resume_after`.
     pub fn latest_timestamp(&self) -> u64 {
         self.iter_after(None).map(|entry| entry.time).max().unwrap_or(0)
@@ -245,13 +275,6 @@ impl Registers {
 
     fn register(&self, kind: &str, id: &[u8; 16]) -> Option<&Register> {
         self.kinds.get(kind)?.get(id)
-    }
-
-    fn is_newer(&self, kind: &str, id: &[u8; 16], stamp: (u64, u64, &str)) -> bool {
-        self.register(kind, id).is_none_or(|register| {
-            let SharedStamp { epoch, time, origin } = &register.marker;
-            stamp > (*epoch, *time, &**origin)
-        })
     }
 
     fn iter_tombstones(&self) -> impl Iterator<Item = RegisterEntry<'_>> {

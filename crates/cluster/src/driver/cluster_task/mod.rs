@@ -305,7 +305,7 @@ impl ClusterTask {
             }
             ReplicaOutput::Fetch { peer } => {
                 tracing::info!(peer, "receiving the full configuration");
-                self.transfers.start(self.handle.mesh.clone(), peer, self.handle.now());
+                self.transfers.start(self.handle.mesh.clone(), &*self.storage, peer, self.handle.now());
             }
             ReplicaOutput::Forward { span, sender } => {
                 self.mesh().count_violation("transactions in the name of another node");
@@ -348,14 +348,14 @@ impl ClusterTask {
                 self.step_replica(ReplicaInput::FetchFailed { peer });
             }
             TransferOutcome::Complete => {
-                tracing::info!(peer, records = partial.records.len(), "received the full configuration");
+                tracing::info!(peer, records = partial.count, "received the full configuration");
                 let mut vector = partial.vector();
                 let mut records = partial.records;
                 self.check_origin(&peer, &vector);
                 if let Some(ahead_ms) = remove_future_records(&mut vector, &mut records, self.cluster_ms()) {
                     self.report_future_changes(&peer, ahead_ms);
                 }
-                self.storage_queue.push(StorageJob::Adopt(vector, records));
+                self.storage_queue.push(StorageJob::Adopt(vector, records, partial.adoption));
             }
             TransferOutcome::Interrupted => {
                 self.transfers.keep_partial(partial, self.handle.now());

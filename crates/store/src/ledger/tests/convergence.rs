@@ -61,7 +61,7 @@ fn op() -> impl Strategy<Value = Op> {
 
 struct Node {
     store: Arc<EmbeddedStore>,
-    ledger: Ledger,
+    ledger: Arc<Ledger>,
     spans: broadcast::Receiver<Arc<Span>>,
     data_plane: DataPlane,
 }
@@ -111,7 +111,7 @@ impl Node {
 
     /// Starts a node with this store.
     async fn over(store: Arc<EmbeddedStore>) -> Self {
-        let ledger = Ledger::new(store.clone(), store.load().await.unwrap());
+        let ledger = Arc::new(Ledger::new(store.clone(), store.load().await.unwrap()));
         let spans = ledger.spans();
         Self { store, ledger, spans, data_plane: DataPlane::default() }
     }
@@ -214,16 +214,17 @@ impl Nodes {
     /// Sends the complete contents in parts of at most `size_max` bytes.
     async fn send_contents_in_parts(&self, from: usize, to: usize, size_max: usize) {
         let vector = self.nodes[from].ledger.vector();
+        let mut adoption = self.nodes[to].ledger.begin_adoption();
         let (mut records, mut after) = (Vec::new(), None);
         loop {
             let (some, last) = self.nodes[from].ledger.records(after.take(), size_max);
             after = some.last().map(|record| (record.kind.clone(), record.id));
-            records.extend(some);
+            records.extend(adoption.absorb(&vector, some).await);
             if last {
                 break;
             }
         }
-        self.nodes[to].ledger.adopt(vector, records).await.unwrap();
+        adoption.finish(vector, records).await.unwrap();
     }
 
     fn conflicts(&self) -> Vec<KeyConflict> {

@@ -3,14 +3,15 @@
 
 mod convergence;
 mod purge;
+mod replacements;
 
 use std::sync::Mutex as StdMutex;
 use std::sync::atomic::AtomicUsize;
 
 use futures_util::future::{BoxFuture, pending};
 use serde_json::json;
-use tidegate_entity::Doc;
 use tidegate_entity::stored::checked::Checked;
+use tidegate_entity::{Doc, Kind};
 use tokio::sync::Notify;
 use uuid::Uuid;
 
