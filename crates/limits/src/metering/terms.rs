@@ -19,10 +19,10 @@ use crate::meter::entry::{DAY_S, TOTAL_MAX, UsageKey, UsageNames};
 use crate::meter::line::UsageLine;
 use crate::metering::erasures::ErasedCustomers;
 
-/// Maximum number of customers in one period, at 50 to 100 bytes each. Further ones have the terms of their requests.
+/// Maximum number of customers in one period, at 40 to 80 bytes each. Further ones have the terms of their requests.
 const CUSTOMERS_MAX: usize = 2_000_000;
 /// The digest of terms that have to be written again.
-const UNKNOWN: u64 = 0;
+const UNKNOWN: TermsDigest = [0; 7];
 
 /// The plans of one configuration.
 pub trait PlanSource: Send + Sync {
@@ -40,15 +40,27 @@ pub trait PlanSource: Send + Sync {
 /// The latest note of each customer in each period that this process has not closed.
 #[derive(Default)]
 pub(super) struct NotedTerms {
-    periods: BTreeMap<LimitPeriod, HashMap<Uuid, LatestNote, RandomState>>,
+    periods: BTreeMap<LimitPeriod, PeriodNotes>,
     closed_s: u64,
 }
 
 #[derive(Default)]
+struct PeriodNotes {
+    latest: HashMap<Uuid, LatestNote, RandomState>,
+    credits: NotedCredits,
+}
+
+/// The credits in the latest notes. Not in `LatestNote`, because few customers have any.
+#[derive(Default)]
+struct NotedCredits(BTreeMap<Uuid, u64>);
+
+/// Seven bytes, so that a `LatestNote` has 16.
+type TermsDigest = [u8; 7];
+
+#[derive(Default)]
 struct LatestNote {
     as_of_ms: u64,
-    digest: u64,
-    credited: u64,
+    digest: TermsDigest,
     /// Whether the running review has found these terms in the configuration.
     is_listed: bool,
 }
@@ -80,7 +92,7 @@ impl NotedTerms {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.periods.values().map(HashMap::len).sum()
+        self.periods.values().map(|notes| notes.latest.len()).sum()
     }
 
     pub(super) fn add(&mut self, note: &UsageLine) {
@@ -88,10 +100,11 @@ impl NotedTerms {
         let id = note.key.consumer;
         let customer = PlanCustomer { id, username: username.as_deref(), custom_id: custom_id.as_deref() };
         for terms in note.limits() {
-            let Some(latest) = self.latest(id, &terms.period) else { continue };
+            let Some((latest, credits)) = self.latest(id, &terms.period) else { continue };
             let digest = digest(customer, terms);
             if note.as_of_ms > latest.as_of_ms {
-                *latest = LatestNote { as_of_ms: note.as_of_ms, digest, credited: terms.credited, is_listed: false };
+                *latest = LatestNote { as_of_ms: note.as_of_ms, digest, is_listed: false };
+                credits.set(id, terms.credited);
             } else if note.as_of_ms == latest.as_of_ms && digest != latest.digest {
                 latest.digest = UNKNOWN;
             }
@@ -103,7 +116,7 @@ impl NotedTerms {
     pub(super) fn add_unlisted(&mut self, line: &UsageLine) -> bool {
         let mut needs_note = false;
         for terms in line.limits().iter().filter(|terms| terms.is_unlisted) {
-            needs_note |= self.latest(line.key.consumer, &terms.period).is_some_and(|it| it.digest == UNKNOWN);
+            needs_note |= self.latest(line.key.consumer, &terms.period).is_some_and(|(it, _)| it.digest == UNKNOWN);
         }
         needs_note
     }
@@ -111,32 +124,45 @@ impl NotedTerms {
     /// Passes on a note for each difference.
     pub(super) fn review(&mut self, review: &TermsReview<'_>, mut write: impl FnMut(UsageLine)) {
         review.source.list(review.counters, review.at_s, &mut |customer, terms| {
-            if let Some(latest) = self.latest(customer.id, &terms.period).filter(|latest| !latest.is_listed) {
+            if let Some((latest, credits)) = self.latest(customer.id, &terms.period).filter(|(it, _)| !it.is_listed) {
                 latest.is_listed = true;
-                review.compare(latest, customer, terms, &mut write);
+                review.compare(latest, credits, customer, terms, &mut write);
             }
         });
 
-        for (period, customers) in &mut self.periods {
+        for (period, PeriodNotes { latest: customers, credits }) in &mut self.periods {
             for (id, latest) in customers {
                 if !std::mem::take(&mut latest.is_listed) && period.contains(review.at_s) {
                     let customer = PlanCustomer { id: *id, ..PlanCustomer::default() };
-                    review.compare(latest, customer, LimitTerms::new(period.clone(), None, 0).unlisted(), &mut write);
+                    let terms = LimitTerms::new(period.clone(), None, 0).unlisted();
+                    review.compare(latest, credits, customer, terms, &mut write);
                 }
             }
         }
     }
 
     /// `None` if the period has closed, or is full.
-    fn latest(&mut self, customer: Uuid, period: &LimitPeriod) -> Option<&mut LatestNote> {
+    fn latest(&mut self, customer: Uuid, period: &LimitPeriod) -> Option<(&mut LatestNote, &mut NotedCredits)> {
         if period.end_s > self.closed_s && !self.periods.contains_key(period) {
-            self.periods.insert(period.clone(), HashMap::default());
+            self.periods.insert(period.clone(), PeriodNotes::default());
         }
-        let customers = self.periods.get_mut(period)?;
-        if customers.len() < CUSTOMERS_MAX {
-            Some(customers.entry(customer).or_default())
+        let PeriodNotes { latest, credits } = self.periods.get_mut(period)?;
+        let has_room = latest.len() < CUSTOMERS_MAX;
+        let note = if has_room { latest.entry(customer).or_default() } else { latest.get_mut(&customer)? };
+        Some((note, credits))
+    }
+}
+
+impl NotedCredits {
+    fn of(&self, customer: Uuid) -> u64 {
+        self.0.get(&customer).copied().unwrap_or(0)
+    }
+
+    fn set(&mut self, customer: Uuid, credited: u64) {
+        if credited > 0 {
+            self.0.insert(customer, credited);
         } else {
-            customers.get_mut(&customer)
+            self.0.remove(&customer);
         }
     }
 }
@@ -145,6 +171,7 @@ impl TermsReview<'_> {
     fn compare(
         &self,
         latest: &mut LatestNote,
+        credits: &mut NotedCredits,
         mut customer: PlanCustomer<'_>,
         mut terms: LimitTerms,
         write: &mut impl FnMut(UsageLine),
@@ -156,7 +183,7 @@ impl TermsReview<'_> {
         }
         // A node that was suspended reviews a window whose credits may be gone.
         if window.expires_s() <= self.now_ms / 1_000 {
-            terms.credited = terms.credited.max(latest.credited);
+            terms.credited = terms.credited.max(credits.of(customer.id));
         }
         if self.erased.contains(customer.id) {
             customer = PlanCustomer { id: customer.id, ..PlanCustomer::default() };
@@ -175,7 +202,7 @@ impl TermsReview<'_> {
             return;
         }
 
-        latest.credited = terms.credited;
+        credits.set(customer.id, terms.credited);
         latest.as_of_ms = self.as_of_ms.max(latest.as_of_ms + 1);
         let key = UsageKey { consumer: customer.id, ..UsageKey::default() };
         let [username, custom_id] = [customer.username, customer.custom_id].map(|name| name.map(str::to_owned));
@@ -184,6 +211,8 @@ impl TermsReview<'_> {
     }
 }
 
-fn digest(customer: PlanCustomer<'_>, terms: &LimitTerms) -> u64 {
-    FixedState::default().hash_one((customer, &terms.plan, terms.included, terms.credited, terms.is_unlisted)) | 1
+fn digest(customer: PlanCustomer<'_>, terms: &LimitTerms) -> TermsDigest {
+    let terms = (&terms.plan, terms.included, terms.credited, terms.is_unlisted);
+    let [digest @ .., _] = (FixedState::default().hash_one((customer, terms)) | 1).to_le_bytes();
+    digest
 }
