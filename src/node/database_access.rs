@@ -2,6 +2,7 @@
 //! peer it writes. `tidegate_cluster::core::database_distance` decides, from the distances that the nodes publish.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -38,15 +39,16 @@ pub(super) struct DatabaseAccess {
     cluster: Arc<dyn Cluster>,
     /// By node id: the incarnation of the peer, and the end of the time in which it is avoided.
     avoided: Mutex<HashMap<String, (u64, Instant)>>,
+    is_standby: AtomicBool,
 }
 
 /// The ledger's reference, which must not keep a released node in memory.
 struct WeakAccess(Weak<DatabaseAccess>);
 
 impl DatabaseAccess {
-    /// Lets the ledger forward its writes, for as long as the first access exists.
+    /// Lets the ledger forward its writes, for as long as the access exists.
     pub(super) fn new(ledger: Arc<Ledger>, cluster: Arc<dyn Cluster>) -> Arc<Self> {
-        let access = Arc::new(Self { ledger, cluster, avoided: Mutex::default() });
+        let access = Arc::new(Self { ledger, cluster, avoided: Mutex::default(), is_standby: AtomicBool::new(false) });
         let view = access.cluster.view();
         if view.has_mesh() {
             access.ledger.forward_through(view.me, Box::new(WeakAccess(Arc::downgrade(&access))));
@@ -76,6 +78,8 @@ impl DatabaseAccess {
             let keeps_connections = is_keeper && has_joined;
             let is_new_role = keeps_connections != self.ledger.store().keeps_connections();
             self.ledger.store().keep_connections(keeps_connections);
+            let has_nearer_peer = keepers.first().is_some_and(|nearest| nearest.from_here.is_some());
+            self.is_standby.store(keeps_connections && has_nearer_peer, Ordering::Relaxed);
             let next = if !has_joined || published.is_none() {
                 PollSchedule::alone(configured)
             } else if is_keeper {
@@ -94,6 +98,11 @@ impl DatabaseAccess {
                 () = sleep(if is_first { FIRST_CHECK_INTERVAL } else { until_next(CHECK_INTERVAL) }) => {}
             }
         }
+    }
+
+    /// Whether this node keeps connections, and has a direct link to a peer that is the nearest to the database.
+    pub(super) fn is_standby(&self) -> bool {
+        self.is_standby.load(Ordering::Relaxed)
     }
 
     /// Returns this node's round trip to the database; `None` if it does not reach it.

@@ -47,6 +47,8 @@ pub struct NodeSettings {
     pub limit_counters_max: usize,
     /// Number of days for which usage is kept.
     pub(crate) usage_retention_days: u32,
+    /// Maximum number of bytes of the usage files, with PostgreSQL. `None`: it depends on the size of the disk.
+    pub(crate) usage_len_max: Option<u64>,
     pub(crate) history: HistoryLimits,
     /// Maximum number of deleted entities that the embedded store keeps a record of.
     pub(crate) tombstones_max: usize,
@@ -135,6 +137,7 @@ impl NodeSettings {
                 .whole("limit_counters_max", 1_000..=100_000_000)
                 .map_or_else(default_counters, |counters| counters as usize),
             usage_retention_days: reader.whole("usage_retention_days", 1..=36_500).map_or(400, |days| days as u32),
+            usage_len_max: reader.parsed("usage_max_size", "a size such as 500m or 20g", size),
             history: history_limits(reader),
             tombstones_max: reader.whole("tombstones_max", 1_000..=10_000_000).unwrap_or(0) as usize,
             warms_connections: reader.flag("upstream_warm_connections"),

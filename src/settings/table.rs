@@ -43,6 +43,7 @@ pub static PROPERTIES: &[Property] = &[
     supported("drain_timeout", ValueType::Number, "30"),
     supported("limit_counters_max", ValueType::Number, ""),
     supported("usage_retention_days", ValueType::Number, "400"),
+    supported("usage_max_size", ValueType::Text, ""),
     supported("history_retention_days", ValueType::Number, "90"),
     supported("history_max_size", ValueType::Text, "16m"),
     supported("tombstones_max", ValueType::Number, "200000"),

@@ -328,7 +328,8 @@ pub static NODE_FILES: &[NodeFile] = &[
     },
     NodeFile {
         name: "usage/*",
-        contents: "The usage that `metering` has recorded on all nodes",
+        contents: "The usage that `metering` has recorded on all nodes. A `*.stub` stands for a file that only \
+                   PostgreSQL has now",
         has_secrets: false,
         loss: "Reports lack the usage that neither a peer nor PostgreSQL has",
         backups: &[Backup::PrefixCopy, Backup::PostgresDump],

@@ -184,8 +184,8 @@ declare! {
         way_out: "Restart the node if the problem stays, and report the panic in its log",
     }
     USAGE_DAMAGED = "usage_damaged" {
-        meaning: "A file in the folder `usage` is damaged or gone, and no peer or database has supplied it yet. Its \
-                  day is not final",
+        meaning: "A file in the folder `usage` is damaged or gone, or the database has lost an old day, and no other \
+                  copy has supplied it yet. That day is not final",
         way_out: "[Restore the file, or accept the loss](../limits/metering.md#a-damaged-file)",
     }
     USAGE_DATABASE = "usage_database" {

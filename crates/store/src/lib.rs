@@ -30,6 +30,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tidegate_cluster::core::member_record::MemberRecord;
 use tidegate_entity::{Change, Entity, StampedChange};
+use tidegate_limits::metering::eviction::{LineFilter, LineVisitor, StoredHead};
+use tidegate_limits::metering::head::PartId;
 use tidegate_limits::metering::message::{PartVersion, UsageAnswer, UsageQuestion};
 use tidegate_proto::call::messages::KeyUse;
 use tidegate_proto::{Revision, VersionVector};
@@ -320,6 +322,17 @@ pub type StoredDeposit = (Uuid, Vec<u8>);
 /// A copy of the usage that `metering` records, in a store that nodes share.
 pub trait UsageTable: Send + Sync {
     fn ask<'a>(&'a self, question: &'a UsageQuestion) -> BoxFuture<'a, Result<UsageAnswer, StoreError>>;
+
+    /// Passes on at least the selected lines of a part, a few thousand at a time. Returns the head that they belong to;
+    /// `None` if the store lacks the part.
+    fn read_lines<'a>(
+        &'a self,
+        _id: PartId,
+        _filter: &'a LineFilter,
+        _visit: LineVisitor<'a>,
+    ) -> BoxFuture<'a, Result<Option<StoredHead>, StoreError>> {
+        Box::pin(async { Err(StoreError::Broken("this store cannot read the lines of the usage".to_owned())) })
+    }
 
     /// Records that the periods up to a Unix time in seconds are final, if the store has these versions. Returns whether
     /// it has them.

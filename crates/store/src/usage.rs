@@ -12,25 +12,34 @@ use tidegate_limits::metering::part::PartId;
 
 /// The ending of the copy of a damaged file. The copy of a file that was gone is empty.
 const DAMAGED: &str = ".damaged";
+/// The ending of a stub. A release without stubs ignores such a file, and so takes no stub for the whole part.
+const STUB: &str = ".stub";
 
 /// The folder `usage`. It is created with the first part.
 pub struct UsageFolder {
     folder: PathBuf,
+    /// Empty for the files of parts.
+    ending: &'static str,
     /// While the disk hangs, usage still has to reach the peers and the database.
     writes: BoundedWrites,
 }
 
 impl UsageFolder {
     pub fn new(prefix: &Path) -> Self {
-        Self { folder: prefix.join("usage"), writes: BoundedWrites::default() }
+        Self { folder: prefix.join("usage"), ending: "", writes: BoundedWrites::default() }
+    }
+
+    /// Returns the stubs of the evicted parts, which are in the same folder.
+    pub fn stubs(prefix: &Path) -> Self {
+        Self { ending: STUB, ..Self::new(prefix) }
     }
 
     fn path(&self, id: PartId) -> PathBuf {
-        self.folder.join(id.file_name())
+        self.folder.join(id.file_name() + self.ending)
     }
 
     fn damaged_path(&self, id: PartId) -> PathBuf {
-        self.folder.join(id.file_name() + DAMAGED)
+        self.folder.join(id.file_name() + self.ending + DAMAGED)
     }
 
     /// Returns the parts that have a file with this ending.
@@ -45,7 +54,7 @@ impl UsageFolder {
 
 impl UsageFiles for UsageFolder {
     fn list(&self) -> io::Result<Vec<PartId>> {
-        self.ids("")
+        self.ids(self.ending)
     }
 
     fn open(&self, id: PartId) -> io::Result<Box<dyn PartSource>> {
@@ -83,7 +92,7 @@ impl UsageFiles for UsageFolder {
     }
 
     fn list_damaged(&self) -> io::Result<Vec<PartId>> {
-        self.ids(DAMAGED)
+        self.ids(&[self.ending, DAMAGED].concat())
     }
 
     fn remove_damaged(&self, id: PartId) -> io::Result<()> {

@@ -75,6 +75,8 @@ pub(super) trait Keeper: Send + Sized + 'static {
 pub(super) struct Surroundings {
     pub peers: Vec<KeeperPeer>,
     pub limits: ConfiguredLimits,
+    /// `DatabaseAccess::is_standby`.
+    pub is_standby: bool,
 }
 
 pub(super) struct NextCalls<Call> {
@@ -265,7 +267,8 @@ impl<K: Keeper> KeeperDriver<K> {
     }
 
     fn update(&self, keeper: &mut K) {
-        let surroundings = Surroundings { peers: self.context.peers(), limits: self.context.limits() };
+        let is_standby = self.context.access.as_ref().is_some_and(|access| access.is_standby());
+        let surroundings = Surroundings { peers: self.context.peers(), limits: self.context.limits(), is_standby };
         *self.surroundings.locked() = surroundings.clone();
 
         let requests = std::mem::take(&mut *self.requests.locked());

@@ -53,6 +53,7 @@ impl Keeper for UsageKeeper {
 
     fn update(&mut self, surroundings: Surroundings, removed: BTreeSet<String>, now: Now) {
         self.set_peers(surroundings.peers);
+        self.set_standby(surroundings.is_standby);
         if surroundings.limits.is_metered {
             self.start_metering();
         }

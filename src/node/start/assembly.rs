@@ -289,8 +289,8 @@ impl Node {
                 Box::pin(snapshot_writer::run(ledger, saver, stop))
             });
         }
-        if let Some(poll) = opened.poll_interval {
-            self.first_configuration = Some(StoreFollower::start(&self.settings, ledger, cluster, poll, supervisor));
+        if let Some((poll, access)) = opened.poll_interval.zip(self.counts.database_access()) {
+            self.first_configuration = Some(StoreFollower::start(&self.settings, ledger, access, poll, supervisor));
         }
         if ledger.store().writable() {
             let state = (ledger.clone(), self.settings.node.usage_retention_days);

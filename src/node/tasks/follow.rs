@@ -10,7 +10,6 @@ use std::time::Duration;
 use backon::BackoffBuilder;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::supervisor::{Supervisor, retry_pauses};
-use tidegate_cluster::core::view::Cluster;
 use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
 use tokio::sync::{oneshot, watch};
@@ -54,13 +53,13 @@ impl StoreFollower {
     pub(in crate::node) fn start(
         settings: &Settings,
         ledger: &Arc<Ledger>,
-        cluster: &Arc<dyn Cluster>,
+        access: Arc<DatabaseAccess>,
         poll: Duration,
         supervisor: &Supervisor,
     ) -> oneshot::Receiver<Result<(), String>> {
         let (schedule, schedules) = watch::channel(PollSchedule::alone(poll));
         let has_seeds = settings.cluster.listen.is_some() && !settings.cluster.seeds.is_empty();
-        let state = (DatabaseAccess::new(ledger.clone(), cluster.clone()), has_seeds, poll, schedule);
+        let state = (access, has_seeds, poll, schedule);
         supervisor.spawn("database role", state, |(access, has_seeds, poll, schedule)| {
             Box::pin(access.run(*has_seeds, *poll, schedule))
         });

@@ -4,6 +4,7 @@ mod advanced;
 mod clocks;
 pub mod credits;
 mod erasures;
+mod evicted_usage;
 mod fullest;
 mod held;
 mod in_progress;

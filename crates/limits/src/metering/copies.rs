@@ -73,7 +73,7 @@ impl UsageCopy {
         let mut is_lacking = false;
         for id in ids {
             let wanted = self.wanted.remove(id);
-            is_lacking |= wanted.is_some_and(|rank| rank > shelf.rank(*id));
+            is_lacking |= wanted.is_some_and(|rank| shelf.wants(*id, rank));
         }
 
         // Only a new survey shows whether the copy has lost such a part, or has a later version by now.
@@ -86,7 +86,7 @@ impl UsageCopy {
 
     /// Records the versions that the copy has, from `first_day` on.
     pub(super) fn learn(&mut self, versions: &[PartVersion], shelf: &Shelf, first_day: u32) {
-        for theirs in versions.iter().filter(|it| it.day >= first_day && it.rank() > shelf.rank(it.id())) {
+        for theirs in versions.iter().filter(|it| it.day >= first_day && shelf.wants(it.id(), it.rank())) {
             if self.wanted.len() < WANTED_MAX {
                 self.wanted.insert(theirs.id(), theirs.rank());
             }
@@ -100,7 +100,7 @@ impl UsageCopy {
 
     /// Whether the copy has a greater version of a part in these days.
     pub(super) fn has_more(&self, shelf: &Shelf, days: &std::ops::RangeInclusive<u32>) -> bool {
-        self.wanted.iter().any(|(id, rank)| days.contains(&id.day) && *rank > shelf.rank(*id))
+        self.wanted.iter().any(|(id, rank)| days.contains(&id.day) && shelf.wants(*id, *rank))
     }
 }
 

@@ -94,8 +94,12 @@ impl PartId {
 
     /// Returns the name of the part's file, such as `2027-01-31.9f3c0d5e7a1b2c48`.
     pub fn file_name(self) -> String {
+        format!("{}.{:016x}", self.date(), self.process)
+    }
+
+    pub(super) fn date(self) -> String {
         let midnight = jiff::Timestamp::from_second(i64::from(self.day) * 86_400).unwrap_or(jiff::Timestamp::MAX);
-        format!("{}.{:016x}", midnight.strftime("%F"), self.process)
+        midnight.strftime("%F").to_string()
     }
 
     /// The inverse of `file_name`.

@@ -90,13 +90,14 @@ pub struct PartVersion {
     /// From the database: whether its copy is folded, and how many increments it has added to the whole part.
     #[prost(bool, tag = "4")]
     pub is_folded: bool,
-    /// The highest bit is that of `with_details`, also between nodes.
+    /// The highest bit is that of `with_details`, also between nodes. The next is that of `asks_for_stub`.
     #[prost(uint32, tag = "5")]
     pub increments: u32,
 }
 
 /// Not a field of its own, because programs construct `PartVersion` with all its fields.
 const DETAILS_BIT: u32 = 1 << 31;
+const STUB_BIT: u32 = 1 << 30;
 /// The version with which the answer to a survey lists a part whose file is damaged.
 pub(super) const DAMAGED_VERSION: u64 = 0;
 /// Length in bytes of the pieces of an answer, or of an offer to the database, after which no further part is added.
@@ -150,6 +151,15 @@ impl PartVersion {
 
     pub fn has_details(&self) -> bool {
         self.increments & DETAILS_BIT != 0
+    }
+
+    /// Whether a fetch from the database needs only the head, the periods and the notes of the whole part.
+    pub fn asks_for_stub(&self) -> bool {
+        self.increments & STUB_BIT != 0
+    }
+
+    pub(super) fn for_stub(id: PartId) -> Self {
+        Self { increments: STUB_BIT | DETAILS_BIT, ..Self::new(id, 0) }
     }
 
     pub(super) fn added_increments(&self) -> u32 {

@@ -9,6 +9,7 @@
 //!
 //! Requests add to `crate::meter`. The `keeper` turns that into increments, puts them on the `shelf`, and exchanges parts
 //! with peers and the database. A `report` reads the shelf, and `standing` decides whether its period is final.
+//! Old parts that do not fit on the disk are left to the database (`eviction`).
 //!
 //! Parts also have *notes*, which spread, close and expire like the usage: the `terms` of plans, from which `statements` are
 //! made, and `erasures`.
@@ -16,6 +17,7 @@
 mod compat;
 mod copies;
 mod erasures;
+pub mod eviction;
 pub mod files;
 pub mod head;
 mod index;

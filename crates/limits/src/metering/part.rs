@@ -53,6 +53,7 @@ pub struct PartWriter {
     /// The lines of increments that no block has yet.
     later: BTreeMap<LineKey, UsageLine>,
     folds_at: Option<DayCuts>,
+    stub_at_s: Option<u64>,
     erased: ErasedCustomers,
     block: Vec<UsageLine>,
     index: Vec<IndexEntry>,
@@ -66,6 +67,8 @@ pub(super) struct PartChange {
     pub next: Option<PartIncrement>,
     /// Folds the hours, and keeps the usage before and after these times apart.
     pub folds_at: Option<DayCuts>,
+    /// Drops all lines but the notes that apply after this Unix time in seconds.
+    pub stub_at_s: Option<u64>,
 }
 
 /// An encoded part without increments.
@@ -130,6 +133,11 @@ impl<R: Read + Seek> PartReader<R> {
         numbers.into_iter().map(|number| self.block(number, ""))
     }
 
+    /// Returns the first Unix time in seconds at which a block has no note that applies.
+    pub(super) fn first_notes_end_s(&self) -> u64 {
+        self.blocks.iter().map(|block| block.notes_until_s).min().unwrap_or(u64::MAX)
+    }
+
     /// Returns all blocks; those without this text are empty, because they are not decoded.
     pub(super) fn blocks_with_text(&mut self, text: &str) -> impl Iterator<Item = io::Result<Vec<UsageLine>>> {
         (0..self.blocks.len()).map(|number| self.block(number, text))
@@ -158,9 +166,10 @@ impl<R: Read + Seek> PartReader<R> {
     }
 
     /// Returns the part with all its increments merged into the blocks, and without the names of erased customers. That
-    /// reads and checks everything.
+    /// reads and checks everything that it keeps.
     pub(super) fn rewritten(mut self, change: PartChange, erased: &ErasedCustomers) -> io::Result<WholePart> {
-        let mut writer = PartWriter { erased: erased.clone(), ..PartWriter::default() };
+        let mut writer = PartWriter { erased: erased.clone(), stub_at_s: change.stub_at_s, ..PartWriter::default() };
+        writer.add_periods(std::mem::take(&mut self.periods));
         let was_folded = self.head.is_folded;
         self.increments(|lines| writer.add_unsorted(lines))?;
         if let Some(next) = change.next.filter(|next| next.after == self.head.version) {
@@ -175,8 +184,10 @@ impl<R: Read + Seek> PartReader<R> {
         }
         self.head.is_folded = was_folded || writer.folds_at.is_some();
 
-        for block in self.blocks_from(Uuid::nil()) {
-            writer.add_sorted(block?);
+        for number in 0..self.blocks.len() {
+            if change.stub_at_s.is_none_or(|at_s| self.blocks[number].notes_until_s > at_s) {
+                writer.add_sorted(self.block(number, "")?);
+            }
         }
         Ok(writer.into_whole(self.head, self.details))
     }
@@ -238,6 +249,11 @@ impl PartWriter {
         }
     }
 
+    /// Adds the periods of lines that the part leaves out.
+    pub fn add_periods(&mut self, periods: impl IntoIterator<Item = LimitPeriod>) {
+        self.periods.extend(periods);
+    }
+
     pub fn into_bytes(mut self, head: PartHead, details: PartDetails) -> Vec<u8> {
         for line in std::mem::take(&mut self.later).into_values() {
             self.write(line);
@@ -259,6 +275,9 @@ impl PartWriter {
     }
 
     fn write(&mut self, mut line: UsageLine) {
+        if self.stub_at_s.is_some_and(|at_s| !line.is_note() || applies_until_s(&line) <= at_s) {
+            return self.add_periods(line.limits().iter().map(|terms| terms.period.clone()));
+        }
         if let Some(cuts) = self.folds_at {
             line.fold(cuts);
         }

@@ -1,7 +1,6 @@
 //! Sums the parts of a period by groups, one page at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::ops::{Range, RangeInclusive};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -159,15 +158,13 @@ impl UsagePeriod {
             }
             page.day_s = part.id.start_s();
             page.range = part.details.floor(self.range.start)..part.details.floor(self.range.end);
-            self.open(part, |reader| {
-                if reader.head.is_folded && self.needs_hours(&selection.query, part.id, &reader.details) {
-                    return Err(io::Error::other("its hours were just folded"));
-                }
-                if selection.query.by_region {
-                    page.place.group.region.clone_from(&reader.head.region);
-                }
-                self.fill(reader, &mut page)
-            })?;
+            if selection.query.by_region {
+                page.place.group.region.clone_from(&part.region);
+            }
+            let folded = self.fill(part, &mut page)?;
+            if folded.is_some_and(|details| self.needs_hours(&selection.query, part.id, &details)) {
+                return Err(format!("the hours of {} were just folded into its day: ask again", part.id.date()));
+            }
         }
         Ok(page.sums)
     }
@@ -183,8 +180,8 @@ impl OpenPage for ReportPage<'_> {
         (self.selection.consumers.as_ref(), self.after.map(|after| after.group.consumer).unwrap_or_default())
     }
 
-    fn ends_before(&self, consumer: Uuid) -> bool {
-        self.selection.query.by_consumer && self.last().is_some_and(|last| last.group.consumer < consumer)
+    fn last_consumer(&self) -> Option<Uuid> {
+        self.last().filter(|_| self.selection.query.by_consumer).map(|last| last.group.consumer)
     }
 
     fn add(&mut self, line: &UsageLine) {

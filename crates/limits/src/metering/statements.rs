@@ -84,11 +84,11 @@ impl StatementSheet {
         let rows = BTreeMap::new();
         let mut page = StatementPage { sheet: self, customers, after, size, rows, earlier_release: None };
         for part in self.parts() {
-            self.usage.open(part, |reader| self.usage.fill(reader, &mut page))?;
+            self.usage.fill(part, &mut page)?;
         }
         for part in self.parts().filter(|part| !part.details.are_complete) {
             page.earlier_release = Some(part);
-            self.usage.open(part, |reader| self.usage.fill(reader, &mut page))?;
+            self.usage.fill(part, &mut page)?;
         }
 
         let last = page.last().map(|(customer, period)| (customer, period.clone()));
@@ -128,8 +128,8 @@ impl OpenPage for StatementPage<'_> {
         (self.customers, self.after.map(|(customer, _)| customer).unwrap_or_default())
     }
 
-    fn ends_before(&self, consumer: Uuid) -> bool {
-        self.last().is_some_and(|(last, _)| last < consumer)
+    fn last_consumer(&self) -> Option<Uuid> {
+        self.last().map(|(last, _)| last)
     }
 
     fn add(&mut self, line: &UsageLine) {

@@ -58,6 +58,7 @@ use crate::postgres::kong::drift::DriftQuery;
 use crate::postgres::notifications::RevisionNotifications;
 use crate::postgres::pool::{Pooling, SingleConnectionPool};
 use crate::postgres::summary::SummaryQuery;
+use crate::postgres::usage::UsageTables;
 use crate::postgres::write::{BeginOutcome, PostgresTransaction};
 use crate::{CountTable, DepositTable, KeyUseTable, KongDrift, MemberTable, UsageTable};
 use crate::{Store, StoreContents, StoreError, StoreSummary, StoreUpdates, Transaction};
@@ -66,6 +67,7 @@ use crate::{Store, StoreContents, StoreError, StoreSummary, StoreUpdates, Transa
 pub struct PostgresStore {
     writer: SingleConnectionPool,
     reader: SingleConnectionPool,
+    usage: UsageTables,
     connector: Arc<PostgresConnector>,
     pooling: Arc<Pooling>,
     notifications: RevisionNotifications,
@@ -82,9 +84,10 @@ impl PostgresStore {
         let pool = || SingleConnectionPool::new(connector.clone(), pooling.clone());
         let writer = pool();
         let reader = pool();
+        let usage = UsageTables::new(reader.clone(), connector.clone());
         let notifications = RevisionNotifications::new(connector.clone());
         let summary = SummaryQuery::default();
-        Ok(Self { writer, reader, connector, pooling, notifications, summary, drift: DriftQuery::default() })
+        Ok(Self { writer, reader, usage, connector, pooling, notifications, summary, drift: DriftQuery::default() })
     }
 
     /// Returns the access to what imports from Kong have recorded in this store.
@@ -154,6 +157,7 @@ impl Store for PostgresStore {
         self.pooling.keeps_connections.store(keeps, Ordering::Relaxed);
         self.writer.close_unneeded();
         self.reader.close_unneeded();
+        self.usage.close_unneeded();
         if !keeps {
             self.notifications.close();
         }
@@ -211,7 +215,7 @@ impl Store for PostgresStore {
     }
 
     fn usage_table(&self) -> Option<&dyn UsageTable> {
-        Some(&self.reader)
+        Some(&self.usage)
     }
 
     fn kong_drift(&self) -> BoxFuture<'_, Result<KongDrift, StoreError>> {

@@ -112,7 +112,9 @@ impl ErasureRequest {
     ) -> Result<BTreeMap<Uuid, UsageNames>, ConsumptionError> {
         // Until tomorrow, because the clocks of peers may be ahead.
         let all = archive.period(0..unix_ms() / 1_000 + 86_400).await.ok_or_else(without_usage)?;
-        all.customers_named(&self.key).map_err(|error| unavailable(&error))
+        let key = self.key.clone();
+        let search = pace::run_in_background(move || all.customers_named(&key));
+        search.await.map_err(|panic| reply::unexpected(&panic))?.map_err(|error| unavailable(&error))
     }
 
     /// Returns the customers to erase. `found` are those that have the name in the usage.

@@ -2,7 +2,7 @@
 //!
 //! An *offer* pushes new usage to a peer, a *survey* asks which versions of the parts a copy has, and a *fetch* gets the
 //! newer ones. A node surveys each peer that connects, and from then on in rounds. The database cannot fetch, so the
-//! nodes that are near it store the parts of all processes there.
+//! nearest node stores the parts of all processes there, and the other near nodes store what it has left out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +24,8 @@ use crate::rights::Now;
 const OFFER_LEN_MAX: usize = 200 << 10;
 /// Maximum number of fetches at a time.
 const FETCHES_MAX: usize = 8;
+/// Maximum number of parts that are evicted between two polls.
+const EVICTIONS_MAX: usize = 64;
 /// Number of eager rounds after a change of the members.
 const ROUNDS_AFTER_CHANGE: u32 = 6;
 /// Eager rounds need no interval of their own, because each begins with a tick.
@@ -61,7 +63,10 @@ enum Purpose {
         refresh: u64,
         from_day: u32,
     },
-    Fetch(Vec<PartId>),
+    Fetch {
+        ids: Vec<PartId>,
+        are_stubs: bool,
+    },
 }
 
 /// Times are monotonic.
@@ -139,6 +144,23 @@ impl CallPlanner {
         self.stored.on_polled(poll, now);
     }
 
+    pub(super) fn set_standby(&mut self, is_standby: bool) {
+        self.stored.is_standby = is_standby;
+    }
+
+    /// Evicts the next parts that do not fit, if the database has just shown that it has them.
+    pub(super) fn evict(&self, stock: &mut Stock, now: Now) {
+        if self.is_stopping || !self.stored.is_confirmed(now) {
+            return;
+        }
+        let mut surplus = stock.surplus(now);
+        surplus.retain(|id| self.stored.version(*id).rank() == stock.shelf.rank(*id));
+        for id in surplus.into_iter().take(EVICTIONS_MAX) {
+            // A failing disk is a problem of its own.
+            let _ = stock.shelf.evict(id);
+        }
+    }
+
     /// Stores what a peer offers. Returns whether this node still needs the peer.
     pub(super) fn on_offer(&mut self, peer: &str, offer: &UsageOffer, stock: &mut Stock, now: Now) -> bool {
         self.is_asked = true;
@@ -184,12 +206,17 @@ impl CallPlanner {
         let has_deputy =
             self.copies.iter().any(|(id, copy)| id.is_some() && !copy.is_older && !copy.offer.has_failed());
         let Some(database) = self.copies.get_mut(&None) else { return };
-        self.stored.is_write_due |= is_near || !has_deputy || self.is_stopping;
+        self.stored.is_write_due |= is_near && !self.stored.is_standby || !has_deputy || self.is_stopping;
         if is_near
             && stock.has_parts()
             && let Some(from_day) = self.stored.due_survey(database.surveyed_ms, now)
         {
             database.request_survey(from_day);
+        }
+
+        let needs_confirmation = || !stock.shelf.lost.is_empty() || !stock.surplus(now).is_empty();
+        if !self.stored.is_confirmed(now) && !database.is_surveying(now.mono_ms) && needs_confirmation() {
+            database.request_survey(0);
         }
     }
 
@@ -250,11 +277,13 @@ impl CallPlanner {
         stock: &mut Stock,
         now: Now,
     ) {
+        let are_stubs = matches!(purpose, Purpose::Fetch { are_stubs: true, .. });
         let mut is_stored = true;
         for piece in answer.iter().flat_map(|answer| &answer.pieces) {
-            is_stored &= stock.shelf.take(piece, false).is_ok();
+            let taken = if are_stubs { stock.shelf.take_stub(&piece.bytes) } else { stock.shelf.take(piece, false) };
+            is_stored &= taken.is_ok();
         }
-        if matches!(purpose, Purpose::Fetch(_)) {
+        if matches!(purpose, Purpose::Fetch { .. }) {
             self.fetching.retain(|_, asked| *asked != peer);
         }
 
@@ -263,7 +292,7 @@ impl CallPlanner {
         let lane = match purpose {
             Purpose::Offer { .. } | Purpose::Write => &mut copy.offer,
             Purpose::Survey { .. } => &mut copy.survey,
-            Purpose::Fetch(_) => &mut copy.fetch,
+            Purpose::Fetch { .. } => &mut copy.fetch,
         };
         let Some(answer) = answer.ok().filter(|_| is_stored) else {
             lane.fail(now.mono_ms);
@@ -272,9 +301,23 @@ impl CallPlanner {
             if peer.is_none() || matches!(purpose, Purpose::Survey { .. }) {
                 copy.request_survey(0);
             }
+            if peer.is_none() {
+                self.stored.confirmed_ms = None;
+            }
             return;
         };
         lane.reset();
+
+        if let (None, Purpose::Survey { from_day, .. }) = (&peer, &purpose) {
+            if *from_day == 0 {
+                self.stored.confirmed_ms = Some(copy.surveyed_ms);
+            }
+            self.stored.on_surveyed(*from_day, &answer.versions);
+            self.stored.is_write_due |= self.is_stopping || self.stored.is_standby;
+            if stock.shelf.check_stubs(stock.first_day(now), |id| self.stored.version(id)) {
+                self.rounds.hurry(ROUNDS_AFTER_CHANGE);
+            }
+        }
 
         copy.learn(&answer.versions, &stock.shelf, stock.first_wanted_day(copy, now));
         match purpose {
@@ -287,14 +330,8 @@ impl CallPlanner {
                     copy.offer.reset_at(now.mono_ms + HANDOVER_PAUSE_MS);
                 }
             }
-            Purpose::Survey { refresh, from_day } => {
-                copy.on_surveyed(refresh, &answer);
-                if peer.is_none() {
-                    self.stored.on_surveyed(from_day, &answer.versions);
-                    self.stored.is_write_due |= self.is_stopping;
-                }
-            }
-            Purpose::Fetch(mut ids) => {
+            Purpose::Survey { refresh, .. } => copy.on_surveyed(refresh, &answer),
+            Purpose::Fetch { mut ids, .. } => {
                 ids.truncate(answer.served.max(1) as usize);
                 copy.on_fetched(&ids, &stock.shelf, now.mono_ms);
                 if answer.pieces.iter().any(|piece| piece.is_whole) {
@@ -372,22 +409,36 @@ impl CallPlanner {
         if !copy.fetch.is_free(now.mono_ms) || self.is_stopping {
             return None;
         }
-        copy.wanted.retain(|id, rank| *rank > stock.shelf.rank(*id));
+        copy.wanted.retain(|id, rank| stock.shelf.wants(*id, *rank));
 
-        let is_free = |id: &PartId| !self.fetching.contains_key(id);
-        let ids: Vec<PartId> = copy.wanted.keys().rev().copied().filter(is_free).take(PARTS_MAX).collect();
-        if ids.is_empty() || BTreeSet::from_iter(self.fetching.values()).len() >= FETCHES_MAX {
+        if copy.wanted.is_empty() || BTreeSet::from_iter(self.fetching.values()).len() >= FETCHES_MAX {
             return None;
         }
+
+        // A part of an evicted day would be evicted at once, so only its stub is fetched, from the database.
+        let evicted_day = stock.shelf.last_evicted_day();
+        let needs_stub = |id: &PartId| {
+            evicted_day.is_some_and(|day| id.day <= day) && self.stored.version(*id).rank() >= copy.wanted[id]
+        };
+        let is_due = |id: &PartId| !self.fetching.contains_key(id) && (peer.is_none() || !needs_stub(id));
+        let mut due = copy.wanted.keys().rev().copied().filter(is_due).peekable();
+        let are_stubs = needs_stub(due.peek()?);
+        let ids: Vec<PartId> = due.filter(|id| needs_stub(id) == are_stubs).take(PARTS_MAX).collect();
 
         copy.fetch.begin(now.mono_ms);
         self.fetching.extend(ids.iter().map(|id| (*id, peer.map(str::to_owned))));
         let known = |id: &PartId| {
+            if are_stubs {
+                return PartVersion::for_stub(*id);
+            }
+            if stock.shelf.is_stub(*id) {
+                return PartVersion::new(*id, 0).with_details(true);
+            }
             let own = stock.shelf.rank(*id);
             let lacks_details = own.version > 0 && !own.has_details && copy.wanted[id].has_details;
             PartVersion::new(*id, own.version).with_details(lacks_details)
         };
         let versions = ids.iter().map(known).collect();
-        Some((Purpose::Fetch(ids), UsageQuestion::Fetch(UsageFetch { versions })))
+        Some((Purpose::Fetch { ids, are_stubs }, UsageQuestion::Fetch(UsageFetch { versions })))
     }
 }

@@ -6,14 +6,20 @@ use crate::database_poll::DatabasePoll;
 use crate::metering::copies::PARTS_MAX;
 use crate::metering::keeper::stock::{Stock, today};
 use crate::metering::message::{PIECES_LEN, PartVersion, UsagePiece, len_of};
-use crate::metering::part::PartId;
+use crate::metering::part::{PartHead, PartId};
 use crate::rights::Now;
 
 /// Minimum intervals in ms at which the last two days are surveyed, and all days.
 const RECENT_SURVEY_INTERVAL_MS: u64 = 5_000;
 const FULL_SURVEY_INTERVAL_MS: u64 = 600_000;
-/// Number of increments of a part above which it is replaced with the whole part.
-const INCREMENTS_MAX: u32 = 500;
+/// Replaces `RECENT_SURVEY_INTERVAL_MS` on standby.
+const STANDBY_SURVEY_INTERVAL_MS: u64 = 30_000;
+/// Time in ms after a survey of all days for which it permits evictions.
+const CONFIRMATION_MS: u64 = 30_000;
+/// The increments of a growing part are replaced with the whole part when they are a quarter of all that it has had, within
+/// these bounds. Not at a fixed number, because the bytes written would grow with the square of the part's size.
+const INCREMENTS_MIN: u64 = 500;
+const INCREMENTS_MAX: u64 = 4_000;
 
 #[derive(Default)]
 pub(super) struct StoredParts {
@@ -21,6 +27,10 @@ pub(super) struct StoredParts {
     versions: Option<BTreeMap<PartId, PartVersion>>,
     /// Whether the database may lack something.
     pub is_write_due: bool,
+    /// Whether a nearer node stores the usage. This node then writes only what its surveys find lacking.
+    pub is_standby: bool,
+    /// Monotonic time in ms at which the last survey of all days began, unless the database may have lost anything since.
+    pub confirmed_ms: Option<u64>,
     /// Monotonic time in ms of the next survey of all days.
     full_survey_ms: u64,
     /// The node's latest poll. `None` if it reports none, so that the intervals alone decide.
@@ -44,13 +54,24 @@ impl StoredParts {
             return Some(0);
         }
         let news_ms = if self.is_settled && self.poll.is_some() { self.changed_ms } else { polled_ms };
-        if news_ms <= surveyed_ms || now.mono_ms < surveyed_ms + RECENT_SURVEY_INTERVAL_MS {
+        let interval_ms = if self.is_standby { STANDBY_SURVEY_INTERVAL_MS } else { RECENT_SURVEY_INTERVAL_MS };
+        if news_ms <= surveyed_ms || now.mono_ms < surveyed_ms + interval_ms {
             return None;
         }
 
         // An earlier day that has parts shows whether the database was replaced, even after a long downtime.
         let earlier = self.versions.iter().flat_map(BTreeMap::keys).rfind(|id| id.day < today(now));
         Some(earlier.map_or(today(now).saturating_sub(1), |id| id.day))
+    }
+
+    /// Returns the version of a part that the database had at the last call.
+    pub(super) fn version(&self, id: PartId) -> PartVersion {
+        self.versions.as_ref().and_then(|versions| versions.get(&id).copied()).unwrap_or_default()
+    }
+
+    /// Whether `version` is recent enough for an eviction.
+    pub(super) fn is_confirmed(&self, now: Now) -> bool {
+        self.confirmed_ms.is_some_and(|confirmed_ms| now.mono_ms < confirmed_ms + CONFIRMATION_MS)
     }
 
     /// Ignores a poll that was reported before.
@@ -64,7 +85,7 @@ impl StoredParts {
             self.changed_ms = now.mono_ms;
         }
         if poll.has_other_instance_than(earlier) {
-            self.full_survey_ms = 0;
+            self.suspect_loss();
         }
     }
 
@@ -83,19 +104,21 @@ impl StoredParts {
 
         // Versions go back if the database was restored or replaced.
         if before.iter().any(|(id, old)| versions.get(id).is_none_or(|new| new.version < old.version)) {
-            self.full_survey_ms = 0;
+            self.suspect_loss();
         }
     }
 
     pub(super) fn on_written(&mut self, results: &[PartVersion]) {
         self.is_settled = false;
         let Some(versions) = &mut self.versions else { return };
+        let mut has_gone_back = false;
         for new in results {
             let before = versions.insert(new.id(), *new);
             self.is_write_due |= before != Some(*new);
-            if before.is_some_and(|old| new.version < old.version) {
-                self.full_survey_ms = 0;
-            }
+            has_gone_back |= before.is_some_and(|old| new.version < old.version);
+        }
+        if has_gone_back {
+            self.suspect_loss();
         }
     }
 
@@ -108,11 +131,14 @@ impl StoredParts {
         let mut parts = 0;
         let restores_details = std::mem::take(&mut self.restores_details);
         for (id, rank) in stock.own.ranks(&stock.shelf, stock.first_day(now)).into_iter().rev() {
+            if stock.shelf.is_stub(id) {
+                continue;
+            }
             let stored = versions.get(&id).copied().unwrap_or_default();
             let lacks_details = stored.version > 0 && !stored.has_details() && rank.has_details;
             let head = stock.shelf.head(id).filter(|_| stock.shelf.rank(id) >= stored.rank());
             let needs_whole = head.is_some_and(|head| {
-                stored.added_increments() > INCREMENTS_MAX
+                u64::from(stored.added_increments()) > increments_max(head, now)
                     || head.is_folded && !stored.is_folded
                     || lacks_details && (restores_details || head.has_ended || head.day < today(now))
             });
@@ -131,6 +157,16 @@ impl StoredParts {
         }
         Some(pieces)
     }
+
+    fn suspect_loss(&mut self) {
+        self.full_survey_ms = 0;
+        self.confirmed_ms = None;
+    }
+}
+
+/// Returns the number of increments in the database above which a part is stored whole.
+fn increments_max(head: &PartHead, now: Now) -> u64 {
+    if head.day < today(now) { INCREMENTS_MIN } else { (head.version / 4).clamp(INCREMENTS_MIN, INCREMENTS_MAX) }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 
 mod calls;
 mod database;
+mod gaps;
 mod reviews;
 mod stock;
 
@@ -22,16 +23,16 @@ use crate::keeper::{KeeperPeer, PeerPresence};
 use crate::meter::cuts::DayCuts;
 use crate::meter::entry::{DAY_S, HOUR_S};
 use crate::meter::{day_of, hour_of};
-use crate::metering::copies::{UsageCopy, by_span, digest};
+use crate::metering::copies::UsageCopy;
 use crate::metering::erasures::Erasures;
+use crate::metering::eviction::UsageEviction;
 use crate::metering::files::UsageFiles;
 use crate::metering::keeper::calls::CallPlanner;
 pub use crate::metering::keeper::calls::{UsageCall, UsageErrand};
+use crate::metering::keeper::gaps::{damage_sentence, loss_sentence};
 use crate::metering::keeper::reviews::{Reviews, TURNS_MAX};
 use crate::metering::keeper::stock::{PERIOD_DAYS_MAX, Stock};
-use crate::metering::message::{
-    DAMAGED_VERSION, PIECES_LEN, PartVersion, UsageAnswer, UsageFetch, UsageQuestion, UsageSurvey, len_of,
-};
+use crate::metering::message::{PartVersion, UsageAnswer, UsageQuestion};
 use crate::metering::own::OwnParts;
 use crate::metering::part::{PartHead, PartId};
 use crate::metering::reading::{ListedPart, UsagePeriod};
@@ -46,8 +47,6 @@ use crate::rights::Now;
 const TICK_MS: u64 = 2_000;
 /// Interval in ms at which the oldest day expires. One at a time, so that a wrong clock does not remove them all.
 const EXPIRY_INTERVAL_MS: u64 = 600_000;
-/// Maximum number of versions in the answer to a survey.
-const VERSIONS_MAX: usize = 200_000;
 
 pub struct UsageOptions {
     pub node_id: String,
@@ -77,14 +76,29 @@ pub struct UsageRefresh {
 }
 
 impl UsageKeeper {
-    /// Reads the heads of all files.
+    /// Reads the heads of all files. The keeper evicts nothing.
     pub fn new(options: UsageOptions, counters: Arc<Counters>, files: Arc<dyn UsageFiles>, now: Now) -> Self {
+        Self::with_eviction(options, counters, files, None, now)
+    }
+
+    /// Like `new`, for a keeper that may leave old parts to the database.
+    pub fn with_eviction(
+        options: UsageOptions,
+        counters: Arc<Counters>,
+        files: Arc<dyn UsageFiles>,
+        eviction: Option<UsageEviction>,
+        now: Now,
+    ) -> Self {
         let UsageOptions { node_id, incarnation, region, retention_days, has_database } = options;
         let me =
             PartHead { node_id, incarnation, region, closed_s: hour_of(now.cluster_ms / 1_000), ..PartHead::default() };
+        let mut shelf = Shelf::load(files, eviction.as_ref().map(|eviction| eviction.stubs.clone()), &me);
+        if !has_database {
+            shelf.check_stubs(0, |_| PartVersion::default());
+        }
         Self {
             counters,
-            stock: Stock { shelf: Shelf::load(files, &me), own: OwnParts::new(me), retention_days },
+            stock: Stock { shelf, own: OwnParts::new(me), retention_days, eviction },
             calls: CallPlanner::new(has_database),
             reviews: Reviews::default(),
             is_metered: false,
@@ -109,6 +123,11 @@ impl UsageKeeper {
         if peers != self.calls.members {
             self.calls.set_peers(peers);
         }
+    }
+
+    /// Sets whether a peer that is nearer to the database stores the usage there.
+    pub fn set_standby(&mut self, is_standby: bool) {
+        self.calls.set_standby(is_standby);
     }
 
     /// Applies the result of a call. `poll` has to follow.
@@ -137,6 +156,7 @@ impl UsageKeeper {
             self.maintain(now);
             self.calls.tick(is_near, &self.stock, now);
         }
+        self.calls.evict(&mut self.stock, now);
         self.calls.begin(&mut self.stock, now)
     }
 
@@ -155,8 +175,13 @@ impl UsageKeeper {
                 let is_behind = self.calls.on_offer(peer, &offer, &mut self.stock, now);
                 UsageAnswer { is_behind, ..UsageAnswer::default() }
             }
-            UsageQuestion::Survey(survey) => self.answer_survey(&survey, now),
-            UsageQuestion::Fetch(fetch) => self.answer_fetch(&fetch),
+            UsageQuestion::Survey(survey) => {
+                if survey.is_for_report {
+                    self.collect(now);
+                }
+                self.stock.answer_survey(&survey)
+            }
+            UsageQuestion::Fetch(fetch) => self.stock.answer_fetch(&fetch),
         }
     }
 
@@ -198,18 +223,16 @@ impl UsageKeeper {
         let first_day = self.stock.first_day(now);
         let kept = refresh.of(self.readable(&refresh.range, now));
         let days = kept.days();
-        let parts = shelf.heads(*days.start()).take_while(|(id, _)| days.contains(&id.day)).map(|(id, head)| {
-            let details = shelf.details(id).cloned().unwrap_or_default();
-            ListedPart { id, incarnation: head.incarnation, version: head.version, is_folded: head.is_folded, details }
-        });
+        let ids = shelf.ranks(*days.start()).map(|(id, _)| id).take_while(|id| days.contains(&id.day));
 
         let had_usage = shelf.index.first_day.is_some_and(|day| day <= first_day);
         UsagePeriod {
             standing: self.standing(&kept, now),
             has_expired: had_usage && day_of(refresh.range.start) < first_day,
-            parts: parts.collect(),
+            parts: ids.filter_map(|id| ListedPart::of(shelf, id)).collect(),
             range: kept.range,
             files: shelf.files.clone(),
+            database: self.stock.eviction.as_ref().and_then(|eviction| eviction.database.clone()),
             suspects: Arc::clone(&shelf.suspects),
             erased: shelf.index.erasures.all.clone(),
         }
@@ -296,10 +319,11 @@ impl UsageKeeper {
         })
     }
 
-    /// Returns a sentence while this node has no intact copy of a damaged file.
+    /// Returns a sentence while this node has no intact copy of a damaged file, or of a part that the database has lost.
     pub fn damage_problem(&self) -> Option<String> {
-        let damaged = &self.stock.shelf.damaged;
-        let sentence = damage_sentence(*damaged.last()?, &self.stock.own.next.node_id);
+        let Shelf { damaged, lost, .. } = &self.stock.shelf;
+        let Some(last) = damaged.last() else { return loss_sentence(lost, &(0..=u32::MAX)) };
+        let sentence = damage_sentence(*last, &self.stock.own.next.node_id);
         Some(if damaged.len() > 1 { format!("{sentence}; the log names further files") } else { sentence })
     }
 
@@ -308,38 +332,6 @@ impl UsageKeeper {
         self.calls
             .database()
             .is_some_and(|copy| copy.offer.has_failed() && copy.survey.has_failed() || copy.offer.failures() > 2)
-    }
-
-    fn answer_survey(&mut self, survey: &UsageSurvey, now: Now) -> UsageAnswer {
-        if survey.is_for_report {
-            self.collect(now);
-        }
-
-        let Stock { shelf, own, .. } = &self.stock;
-        let known = own.ranks(shelf, 0);
-        let differing = by_span(&survey.days, &known)
-            .enumerate()
-            .filter(|(at, span)| survey.digests.get(*at) != Some(&digest(span.clone())))
-            .flat_map(|(_, span)| span);
-        let damaged = shelf.damaged.iter().map(|id| PartVersion::new(*id, DAMAGED_VERSION));
-        let versions = damaged.chain(differing).take(VERSIONS_MAX).collect();
-        UsageAnswer { versions, closed_s: own.next.closed_s, ..UsageAnswer::default() }
-    }
-
-    fn answer_fetch(&mut self, fetch: &UsageFetch) -> UsageAnswer {
-        let Stock { shelf, own, .. } = &mut self.stock;
-        let mut answer = UsageAnswer::default();
-        for theirs in &fetch.versions {
-            answer.pieces.extend(match theirs.has_details() {
-                true => own.whole(shelf, theirs.id()),
-                false => own.excerpt(shelf, theirs.id(), theirs.version),
-            });
-            answer.served += 1;
-            if len_of(&answer.pieces) >= PIECES_LEN {
-                break;
-            }
-        }
-        answer
     }
 
     /// Rounds the bounds of a period, and leaves out the days that have expired.
@@ -374,6 +366,7 @@ impl UsageKeeper {
 
         let is_lacking = |id: &&PartId| refresh.days().contains(&id.day) && shelf.head(**id).is_none();
         pending.extend(shelf.damaged.iter().filter(is_lacking).map(|id| damage_sentence(*id, &own.next.node_id)));
+        pending.extend(loss_sentence(&shelf.lost, &refresh.days()));
         for peer in &self.calls.members {
             let first = self.calls.copy_of(peer).and_then(|copy| copy.damaged.iter().find(is_lacking));
             pending.extend(first.map(|id| damage_sentence(*id, &peer.node_id)));
@@ -466,12 +459,4 @@ impl UsageRefresh {
     fn days(&self) -> RangeInclusive<u32> {
         day_of(self.range.start)..=day_of(self.range.end.saturating_sub(1))
     }
-}
-
-fn damage_sentence(id: PartId, node_id: &str) -> String {
-    format!(
-        "the file usage/{} of the node {node_id} is damaged or gone, so its day is incomplete: unless a peer or the \
-         database supplies it, restore it from a backup and restart that node",
-        id.file_name()
-    )
 }

@@ -1,5 +1,6 @@
 //! Tests of one keeper with its files. `tests/sim/laws` tests keepers together.
 
+mod database;
 mod statements;
 
 use std::collections::BTreeMap;

@@ -6,11 +6,16 @@ use serde_json::Value;
 use tidegate_limits::meter::context::UsageContext;
 use tidegate_limits::meter::entry::{UsageCounts, UsageKey, UsageNames};
 use tidegate_limits::meter::line::{UsageDoubts, UsageLine, UsageTotals};
+use tidegate_limits::metering::head::PartId;
 use tidegate_limits::metering::record::ContextTable;
 use tokio_postgres::Row;
 use tokio_postgres::types::{FromSqlOwned, Json, ToSql, Type};
 use uuid::Uuid;
 
+use crate::postgres::error::PostgresError;
+
+/// The part whose day and process are the first two parameters.
+pub(super) const PART: &str = "day = DATE '1970-01-01' + $1 AND process = $2";
 /// The columns of `usage_pieces` that store lines, in the order of the table. `parameters` and `read` rely on that order.
 pub(super) const NAMES: &str = "consumers, credentials, services, usernames, custom_ids, service_names, hours, \
      requests, refused, units, prompt_tokens, completion_tokens, costs, \
@@ -123,6 +128,15 @@ impl PieceColumns {
         }
         line
     }
+}
+
+/// Returns the parameters of `PART`.
+pub(super) fn columns_of(id: PartId) -> (i32, i64) {
+    (id.day.cast_signed(), id.process.cast_signed())
+}
+
+pub(super) fn invalid(error: std::io::Error) -> PostgresError {
+    PostgresError::broken(format!("a part of the usage is damaged: {error}"))
 }
 
 /// Reads neighbouring columns. One that is null has no elements.

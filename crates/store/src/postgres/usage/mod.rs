@@ -4,38 +4,34 @@
 //! increments, and a repeated write does no harm.
 
 mod columns;
+mod read;
 mod views;
 
 use std::io::Cursor;
-use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryStreamExt;
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::{BoxFuture, try_join_all, try_join3};
+use tidegate_limits::metering::eviction::{LineFilter, LineVisitor, StoredHead};
 use tidegate_limits::metering::head::{PartDetails, PartHead, PartId};
-use tidegate_limits::metering::message::{
-    PIECES_LEN, PartVersion, UsageAnswer, UsagePiece, UsageQuestion, UsageSurvey,
-};
-use tidegate_limits::metering::part::{PartReader, PartWriter};
+use tidegate_limits::metering::message::{PartVersion, UsageAnswer, UsagePiece, UsageQuestion, UsageSurvey};
+use tidegate_limits::metering::part::PartReader;
 use tidegate_limits::metering::record::PartIncrement;
 use tokio_postgres::types::Type;
 use tokio_postgres::{Client, Row};
 use uuid::Uuid;
 
+use crate::postgres::connect::PostgresConnector;
 use crate::postgres::error::{PostgresError, within};
-use crate::postgres::pool::{LeasedConnection, SingleConnectionPool};
-use crate::postgres::usage::columns::{NAMES, Parameter, PieceColumns};
+use crate::postgres::pool::{LeasedConnection, Pooling, SingleConnectionPool};
+use crate::postgres::usage::columns::{NAMES, PART, Parameter, PieceColumns, columns_of, invalid};
 use crate::{StoreError, UsageTable};
 
 /// Additional time for a transaction, which may carry all usage of a process on a day.
 const TRANSFER_TIME: Duration = Duration::from_secs(60);
 /// Number of elements from which the next block of a whole part begins another piece.
 const PIECE_LEN: usize = 4_000;
-/// Maximum number of versions that one fetched increment spans. A copy that is further behind gets the whole part.
-const JUMP_MAX: u64 = 30;
 
-/// The part whose day and process are the first two parameters.
-const PART: &str = "day = DATE '1970-01-01' + $1 AND process = $2";
 const VERSIONS: &str = "SELECT day - DATE '1970-01-01', process, version, is_folded, increments, \
      head IS NOT DISTINCT FROM detailed_head FROM usage_parts";
 /// The clock of the database has to agree with that of the node.
@@ -51,6 +47,14 @@ const STORE_WHOLE: &str = "INSERT INTO usage_parts AS old \
 const READ_COMMITTED: &str = "ISOLATION LEVEL READ COMMITTED";
 const REPEATABLE_READ: &str = "ISOLATION LEVEL REPEATABLE READ";
 
+/// The connections to the tables.
+pub(super) struct UsageTables {
+    shared: SingleConnectionPool,
+    /// For reports, so that they delay neither the configuration nor new usage. Even a far node keeps this connection
+    /// between the parts of a report.
+    reports: SingleConnectionPool,
+}
+
 /// The first seven parameters of a write.
 struct HeadColumns {
     id: (i32, i64),
@@ -61,14 +65,48 @@ struct HeadColumns {
     cuts: Vec<u8>,
 }
 
-impl UsageTable for SingleConnectionPool {
+impl UsageTables {
+    pub(super) fn new(shared: SingleConnectionPool, connector: Arc<PostgresConnector>) -> Self {
+        Self { shared, reports: SingleConnectionPool::new(connector, Arc::new(Pooling::new())) }
+    }
+
+    /// Closes the connection for reports if it has been idle for a while.
+    pub(super) fn close_unneeded(&self) {
+        self.reports.close_unneeded();
+    }
+}
+
+impl UsageTable for UsageTables {
     fn ask<'a>(&'a self, question: &'a UsageQuestion) -> BoxFuture<'a, Result<UsageAnswer, StoreError>> {
         let isolation = if matches!(question, UsageQuestion::Fetch(_)) { REPEATABLE_READ } else { READ_COMMITTED };
         let attempt = move |leased: LeasedConnection| async move {
             let answer = transact(&leased, isolation, answer(&leased.connection.client, question)).await;
             answer.inspect(|_| leased.release())
         };
-        Box::pin(async move { Ok(self.run(attempt).await?) })
+        Box::pin(async move { Ok(self.shared.run(attempt).await?) })
+    }
+
+    fn read_lines<'a>(
+        &'a self,
+        id: PartId,
+        filter: &'a LineFilter,
+        visit: LineVisitor<'a>,
+    ) -> BoxFuture<'a, Result<Option<StoredHead>, StoreError>> {
+        Box::pin(async move {
+            // The pool repeats only the beginning, because lines that are passed on twice would count twice.
+            let attempt = |leased: LeasedConnection| async move {
+                begin(&leased, REPEATABLE_READ).await?;
+                Ok(leased)
+            };
+            let leased = self.reports.run(attempt).await?;
+
+            let client = &leased.connection.client;
+            let commit = async { Ok::<_, PostgresError>(client.batch_execute("COMMIT").await?) };
+            let pipelined = try_join3(read::head(client, id), read::lines(client, id, filter, visit), commit);
+            let (head, (), ()) = within(leased.timeout() + TRANSFER_TIME, pipelined).await?;
+            leased.release();
+            Ok(head)
+        })
     }
 
     fn mark_final<'a>(&'a self, until_s: u64, parts: &'a [PartVersion]) -> BoxFuture<'a, Result<bool, StoreError>> {
@@ -77,7 +115,7 @@ impl UsageTable for SingleConnectionPool {
             let is_marked = transact(&leased, READ_COMMITTED, steps).await;
             is_marked.inspect(|_| leased.release())
         };
-        Box::pin(async move { Ok(self.run(attempt).await?) })
+        Box::pin(async move { Ok(self.shared.run(attempt).await?) })
     }
 
     fn erase<'a>(&'a self, customers: &'a [Uuid]) -> BoxFuture<'a, Result<bool, StoreError>> {
@@ -85,8 +123,12 @@ impl UsageTable for SingleConnectionPool {
             let is_done = transact(&leased, READ_COMMITTED, views::erase(&leased.connection.client, customers)).await;
             is_done.inspect(|_| leased.release())
         };
-        Box::pin(async move { Ok(self.run(attempt).await?) })
+        Box::pin(async move { Ok(self.shared.run(attempt).await?) })
     }
+}
+
+async fn begin(leased: &LeasedConnection, isolation: &str) -> Result<(), PostgresError> {
+    within(leased.timeout(), leased.connection.client.batch_execute(&leased.connector.prelude(isolation))).await
 }
 
 async fn transact<T>(
@@ -95,7 +137,7 @@ async fn transact<T>(
     steps: impl Future<Output = Result<T, PostgresError>>,
 ) -> Result<T, PostgresError> {
     let client = &leased.connection.client;
-    within(leased.timeout(), client.batch_execute(&leased.connector.prelude(isolation))).await?;
+    begin(leased, isolation).await?;
     let committed = async {
         let result = steps.await?;
         client.batch_execute("COMMIT").await?;
@@ -108,7 +150,7 @@ async fn answer(client: &Client, question: &UsageQuestion) -> Result<UsageAnswer
     match question {
         UsageQuestion::Offer(offer) => store(client, &offer.pieces).await,
         UsageQuestion::Survey(question) => survey(client, question).await,
-        UsageQuestion::Fetch(question) => fetch(client, &question.versions).await,
+        UsageQuestion::Fetch(question) => read::fetch(client, &question.versions).await,
     }
 }
 
@@ -195,62 +237,6 @@ async fn store_whole(client: &Client, bytes: &[u8]) -> Result<PartId, PostgresEr
     Ok(id)
 }
 
-async fn fetch(client: &Client, versions: &[PartVersion]) -> Result<UsageAnswer, PostgresError> {
-    let mut answer = UsageAnswer::default();
-    let mut len = 0;
-    for theirs in versions {
-        if len < PIECES_LEN {
-            let piece = read_part(client, theirs).await?;
-            len += piece.as_ref().map_or(0, |piece| piece.bytes.len());
-            answer.pieces.extend(piece);
-            answer.served += 1;
-        }
-    }
-    Ok(answer)
-}
-
-/// Returns what follows a version of a part; `None` if the database has no greater one.
-async fn read_part(client: &Client, theirs: &PartVersion) -> Result<Option<UsagePiece>, PostgresError> {
-    let (day, process) = columns_of(theirs.id());
-    let after = if theirs.has_details() { 0 } else { theirs.version.cast_signed() };
-    let statement = format!(
-        "SELECT head, is_folded, base, base = $3 OR EXISTS (SELECT FROM usage_pieces WHERE {PART} AND version = $3), \
-         head IS NOT DISTINCT FROM detailed_head FROM usage_parts WHERE {PART} AND version > $3"
-    );
-    let rows =
-        client.query_typed(&statement, &[(&day, Type::INT4), (&process, Type::INT8), (&after, Type::INT8)]).await?;
-    let Some(part) = rows.first() else { return Ok(None) };
-    let head = PartHead { is_folded: part.try_get(1)?, ..PartHead::from_bytes(part.try_get(0)?).map_err(invalid)? };
-    let mut details = PartDetails::from_bytes(part.try_get(0)?).map_err(invalid)?;
-    details.are_complete = part.try_get(4)?;
-    let is_whole =
-        theirs.has_details() || !part.try_get::<_, bool>(3)? || head.version.saturating_sub(theirs.version) > JUMP_MAX;
-    let base: i64 = part.try_get(2)?;
-    let after: i64 = if is_whole { 0 } else { after };
-    // A `PartWriter` takes the increments before the sorted lines.
-    let statement = format!(
-        "SELECT {NAMES}, version = $4 FROM usage_pieces WHERE {PART} AND version > $3 ORDER BY version = $4, version, place"
-    );
-    let parameters: [Parameter<'_>; 4] =
-        [(&day, Type::INT4), (&process, Type::INT8), (&after, Type::INT8), (&base, Type::INT8)];
-    let mut rows = pin!(client.query_typed_raw(&statement, parameters).await?);
-    let mut writer = PartWriter::default();
-    let mut lines = Vec::new();
-    while let Some(row) = rows.try_next().await? {
-        match (PieceColumns::read(&row)?, row.try_get(row.len() - 1)?) {
-            (piece, _) if !is_whole => lines.extend(piece),
-            (piece, true) => writer.add_sorted(piece),
-            (piece, false) => writer.add_unsorted(piece),
-        }
-    }
-    let bytes = if is_whole {
-        writer.into_bytes(head, details)
-    } else {
-        PartIncrement { after: theirs.version, head, details, lines }.encode()
-    };
-    Ok(Some(UsagePiece { bytes, is_whole }))
-}
-
 impl HeadColumns {
     fn of(head: &PartHead, details: &PartDetails) -> Self {
         let id = columns_of(head.id());
@@ -279,10 +265,6 @@ impl HeadColumns {
     }
 }
 
-fn columns_of(id: PartId) -> (i32, i64) {
-    (id.day.cast_signed(), id.process.cast_signed())
-}
-
 fn version_of(row: &Row) -> Result<PartVersion, PostgresError> {
     let day: i32 = row.try_get(0)?;
     let process: i64 = row.try_get(1)?;
@@ -301,8 +283,4 @@ fn version_of(row: &Row) -> Result<PartVersion, PostgresError> {
 /// Returns the placeholders of the arrays of a piece, from this number on.
 fn placeholders(first: usize) -> String {
     Vec::from_iter((first..).zip(NAMES.split(',')).map(|(number, _)| format!("${number}"))).join(", ")
-}
-
-fn invalid(error: std::io::Error) -> PostgresError {
-    PostgresError::broken(format!("a part of the usage is damaged: {error}"))
 }

@@ -1,5 +1,7 @@
 //! The parts that this node has: one file for each, and their heads in memory.
 
+mod stubs;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Cursor};
 use std::sync::{Arc, Mutex};
@@ -34,11 +36,14 @@ pub(super) type Suspects = Arc<Mutex<BTreeSet<PartId>>>;
 
 pub(super) struct Shelf {
     pub files: Arc<BufferedFiles>,
+    stubs: Option<Arc<dyn UsageFiles>>,
     parts: BTreeMap<PartId, ShelvedPart>,
     pub index: ShelfIndex,
     /// Ids of the usage files that are unreadable or missing. An id is removed when a peer or the database supplies an
     /// intact copy, or when the file's day expires.
     pub damaged: BTreeSet<PartId>,
+    /// Ids of the stubs whose versions the database lacked at the last survey.
+    pub lost: BTreeSet<PartId>,
     pub suspects: Suspects,
     recent: RecentIncrements,
     /// The error of the last write, if the data could not be buffered in memory either.
@@ -53,6 +58,8 @@ struct ShelvedPart {
     sorted_len: usize,
     /// Bytes of the increments; `None` if an incomplete write follows them.
     tail_len: Option<usize>,
+    /// For a stub: the Unix time in seconds from which it has notes that no longer apply.
+    trim_s: Option<u64>,
 }
 
 /// An increment that is encoded.
@@ -73,12 +80,14 @@ struct RecentIncrements {
 
 impl Shelf {
     /// `me` is the first head of this process.
-    pub(super) fn load(files: Arc<dyn UsageFiles>, me: &PartHead) -> Self {
+    pub(super) fn load(files: Arc<dyn UsageFiles>, stubs: Option<Arc<dyn UsageFiles>>, me: &PartHead) -> Self {
         let mut shelf = Self {
             files: Arc::new(BufferedFiles::new(files)),
+            stubs,
             parts: BTreeMap::new(),
             index: ShelfIndex::default(),
             damaged: BTreeSet::new(),
+            lost: BTreeSet::new(),
             suspects: Suspects::default(),
             recent: RecentIncrements::default(),
             failure: None,
@@ -125,8 +134,15 @@ impl Shelf {
         self.parts.get(&id).map(|part| part.details.rank(&part.head)).unwrap_or_default()
     }
 
+    /// Leaves out the lost parts, so that a survey finds the peers that have them.
     pub(super) fn ranks(&self, day: u32) -> impl Iterator<Item = (PartId, PartRank)> {
-        self.parts.range(PartId { day, process: 0 }..).map(|(id, part)| (*id, part.details.rank(&part.head)))
+        let parts = self.parts.range(PartId { day, process: 0 }..).filter(|(id, _)| !self.lost.contains(id));
+        parts.map(|(id, part)| (*id, part.details.rank(&part.head)))
+    }
+
+    /// Whether a copy of this rank would replace that of the shelf.
+    pub(super) fn wants(&self, id: PartId, rank: PartRank) -> bool {
+        if self.lost.contains(&id) { rank >= self.rank(id) } else { rank > self.rank(id) }
     }
 
     /// Stores a piece if it is the next increment, or a copy of a higher rank. `is_durable`: whether to wait for the disk.
@@ -141,12 +157,12 @@ impl Shelf {
     }
 
     pub(super) fn whole(&mut self, id: PartId) -> Option<UsagePiece> {
-        self.head(id)?;
+        self.parts.get(&id).filter(|part| !part.is_stub())?;
         let bytes = self.rewritten(id, PartChange::default()).ok()?.bytes;
         Some(UsagePiece { bytes, is_whole: true })
     }
 
-    /// Rewrites one part that is due, if there is one: to fold its hours, or because its increments have ended.
+    /// Rewrites one part that is due, if there is one: to fold its hours, or because its increments or notes have ended.
     pub(super) fn tidy(&mut self, today: u32) {
         for id in std::mem::take(&mut *self.suspects.clone().locked()) {
             // A report may have failed because the part has just expired.
@@ -155,13 +171,16 @@ impl Shelf {
             }
         }
         let is_old = |head: &PartHead| head.day.saturating_add(HOURLY_DAYS) < today;
-        let due = self.parts.iter().find(|(_, ShelvedPart { head, tail_len, .. })| {
+        let due = self.parts.iter().find(|(_, ShelvedPart { head, tail_len, trim_s, .. })| {
+            if let Some(trim_s) = trim_s {
+                return *trim_s <= self.index.terms.closed_s();
+            }
             let is_over = head.has_ended || head.day.saturating_add(1) < today || head.closed_s >= head.end_s();
             is_old(head) && !head.is_folded || is_over && *tail_len != Some(0)
         });
         if let Some((&id, part)) = due {
             let folds_at = is_old(&part.head).then_some(self.index.cuts);
-            let _ = self.rewrite(id, PartChange { folds_at, next: None });
+            let _ = self.rewrite(id, PartChange { folds_at, ..PartChange::default() });
         }
     }
 
@@ -194,8 +213,9 @@ impl Shelf {
         let ids = || self.parts.keys().chain(&self.damaged).copied();
         let oldest = ids().map(|id| id.day).min().filter(|day| *day < first_day);
         for id in Vec::from_iter(ids().filter(|id| Some(id.day) == oldest)) {
-            if self.files.remove(id).is_ok() {
+            if self.files.remove(id).and_then(|()| self.remove_stub(id)).is_ok() {
                 self.parts.remove(&id);
+                self.lost.remove(&id);
                 self.damaged.remove(&id);
             }
         }
@@ -203,16 +223,22 @@ impl Shelf {
     }
 
     fn take_whole(&mut self, bytes: &[u8]) -> io::Result<()> {
+        let Some(whole) = self.received(bytes, PartChange::default())? else { return Ok(()) };
+        self.replace(whole)
+    }
+
+    /// Checks a copy of a part, and adds it to the index. `None` if the shelf does not want it.
+    fn received(&mut self, bytes: &[u8], change: PartChange) -> io::Result<Option<WholePart>> {
         let reader = PartReader::new(Cursor::new(bytes))?;
-        if reader.details.rank(&reader.head) <= self.rank(reader.head.id()) {
-            return Ok(());
+        if !self.wants(reader.head.id(), reader.details.rank(&reader.head)) {
+            return Ok(None);
         }
 
         // Not the bytes as they are, because they are not checked.
-        let whole = reader.rewritten(PartChange::default(), &self.index.erasures.all)?;
+        let whole = reader.rewritten(change, &self.index.erasures.all)?;
         self.index.read(&mut PartReader::new(Cursor::new(&whole.bytes))?)?;
         self.recent.remove(whole.head.id());
-        self.replace(whole)
+        Ok(Some(whole))
     }
 
     fn take_increment(&mut self, bytes: &[u8], is_durable: bool) -> io::Result<()> {
@@ -221,7 +247,7 @@ impl Shelf {
         let id = increment.head.id();
         let after = increment.after;
         let version = increment.head.version;
-        if after != self.version(id) {
+        if after != self.version(id) || self.is_stub(id) {
             return Ok(());
         }
 
@@ -263,17 +289,24 @@ impl Shelf {
     fn read_heads(&mut self) -> io::Result<()> {
         let listed = BTreeSet::from_iter(self.files.list()?);
         let once_damaged = BTreeSet::from_iter(self.files.list_damaged()?);
-        for id in listed.union(&once_damaged) {
-            match self.read_head(*id, once_damaged.contains(id)) {
-                Ok(part) => _ = self.parts.insert(*id, part),
-                Err(error) => self.set_aside(*id, &error),
+        let stubs = BTreeSet::from_iter(self.stubs.as_ref().map_or(Ok(Vec::new()), |stubs| stubs.list())?);
+        // A release without stubs fetches the evicted parts again.
+        for id in stubs.intersection(&listed) {
+            let _ = self.remove_stub(*id);
+        }
+
+        for id in &(&listed | &stubs) | &once_damaged {
+            let is_stub = stubs.contains(&id) && !listed.contains(&id);
+            match self.read_head(id, is_stub, once_damaged.contains(&id)) {
+                Ok(part) => _ = self.parts.insert(id, part),
+                Err(error) => self.set_aside(id, &error),
             }
         }
         Ok(())
     }
 
-    fn read_head(&mut self, id: PartId, checks_blocks: bool) -> io::Result<ShelvedPart> {
-        let mut reader = self.reader(id)?;
+    fn read_head(&mut self, id: PartId, is_stub: bool, checks_blocks: bool) -> io::Result<ShelvedPart> {
+        let mut reader = self.open(id, is_stub)?;
         if checks_blocks {
             for block in reader.blocks_from(Uuid::nil()) {
                 block?;
@@ -281,7 +314,9 @@ impl Shelf {
         }
 
         let tail_len = self.index.read(&mut reader)?;
-        Ok(ShelvedPart { sorted_len: reader.sorted_len as usize, head: reader.head, details: reader.details, tail_len })
+        let trim_s = is_stub.then(|| reader.first_notes_end_s());
+        let PartReader { head, details, sorted_len, .. } = reader;
+        Ok(ShelvedPart { head, details, sorted_len: sorted_len as usize, tail_len, trim_s })
     }
 
     fn append(&mut self, increment: PartIncrement, bytes: &[u8], is_durable: bool) -> io::Result<()> {
@@ -301,10 +336,13 @@ impl Shelf {
             part.tail_len = Some(tail_len + bytes.len());
             return self.note(Ok(()));
         }
-        self.rewrite(id, PartChange { next: Some(increment), folds_at: None })
+        self.rewrite(id, PartChange { next: Some(increment), ..PartChange::default() })
     }
 
     fn rewrite(&mut self, id: PartId, change: PartChange) -> io::Result<()> {
+        if self.is_stub(id) {
+            return self.evict(id);
+        }
         let whole = self.rewritten(id, change)?;
         self.replace(whole)
     }
@@ -313,8 +351,12 @@ impl Shelf {
         let id = head.id();
         let written = self.files.replace(id, &bytes);
         self.note(written)?;
-        self.damaged.remove(&id);
-        self.parts.insert(id, ShelvedPart { head, details, sorted_len: bytes.len(), tail_len: Some(0) });
+        self.lost.remove(&id);
+        let may_have_stub = self.damaged.remove(&id) || self.is_stub(id);
+        if may_have_stub && self.files.failure().is_none() {
+            let _ = self.remove_stub(id);
+        }
+        self.parts.insert(id, ShelvedPart { head, details, sorted_len: bytes.len(), tail_len: Some(0), trim_s: None });
         Ok(())
     }
 
@@ -331,7 +373,15 @@ impl Shelf {
     }
 
     fn reader(&self, id: PartId) -> io::Result<PartReader<Box<dyn PartSource>>> {
-        let reader = PartReader::new(self.files.open(id)?)?;
+        self.open(id, self.is_stub(id))
+    }
+
+    fn open(&self, id: PartId, is_stub: bool) -> io::Result<PartReader<Box<dyn PartSource>>> {
+        let source = match &self.stubs {
+            Some(stubs) if is_stub => stubs.open(id)?,
+            Some(_) | None => self.files.open(id)?,
+        };
+        let reader = PartReader::new(source)?;
         if reader.head.id() == id { Ok(reader) } else { Err(damage("it has the name of another part")) }
     }
 
@@ -339,6 +389,7 @@ impl Shelf {
     fn set_aside(&mut self, id: PartId, error: &io::Error) {
         tracing::warn!("cannot read the file usage/{}: {error}: fetching it from the other copies", id.file_name());
         self.parts.remove(&id);
+        self.lost.remove(&id);
         self.damaged.insert(id);
 
         if let Err(error) = self.files.keep_damaged(id) {
@@ -349,6 +400,16 @@ impl Shelf {
     fn note(&mut self, written: io::Result<()>) -> io::Result<()> {
         self.failure = written.as_ref().err().map(ToString::to_string);
         written
+    }
+}
+
+impl ShelvedPart {
+    fn is_stub(&self) -> bool {
+        self.trim_s.is_some()
+    }
+
+    fn len(&self) -> u64 {
+        (self.sorted_len + self.tail_len.unwrap_or(0)) as u64
     }
 }
 
