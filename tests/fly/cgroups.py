@@ -32,20 +32,32 @@ class Cgroup(NamedTuple):
         for folder in set(self):
             folder.mkdir()
 
-    def limit(self, memory_bytes: int, shared_cpus: int) -> None:
-        quota_us = shared_cpus * SHARED_CPU_QUOTA_US
+    def limit_cpu(self, quota_us: int | None) -> None:
+        """Sets the CPU time in each period. `None` lifts the limit."""
         if self.is_version_2:
-            (self.cpu / "cpu.max").write_text(f"{quota_us} {PERIOD_US}")
+            (self.cpu / "cpu.max").write_text(f"{quota_us or 'max'} {PERIOD_US}")
+        else:
+            (self.cpu / "cpu.cfs_period_us").write_text(str(PERIOD_US))
+            (self.cpu / "cpu.cfs_quota_us").write_text(str(quota_us or -1))
+
+    def limit_memory(self, memory_bytes: int) -> None:
+        if self.is_version_2:
             (self.memory / "memory.max").write_text(str(memory_bytes))
             swap = self.memory / "memory.swap.max"
         else:
-            (self.cpu / "cpu.cfs_period_us").write_text(str(PERIOD_US))
-            (self.cpu / "cpu.cfs_quota_us").write_text(str(quota_us))
             (self.memory / "memory.limit_in_bytes").write_text(str(memory_bytes))
             swap = self.memory / "memory.swappiness"
 
         if swap.exists():
             swap.write_text("0")
+
+    def anonymous_bytes(self) -> int:
+        """Returns the memory of all processes that the kernel cannot reclaim."""
+        return counters(self.memory / "memory.stat")["anon" if self.is_version_2 else "rss"]
+
+    def kills(self) -> int:
+        """Returns the number of processes that the kernel has killed for lack of memory."""
+        return counters(self.memory / ("memory.events" if self.is_version_2 else "memory.oom_control"))["oom_kill"]
 
     def add(self, pid: int) -> None:
         for folder in set(self):
@@ -57,6 +69,10 @@ class Cgroup(NamedTuple):
             for members in [*folder.glob("*/cgroup.procs"), *folder.glob("cgroup.procs")]:
                 wait_for(f"{members} is empty", lambda members=members: not members.read_text())
                 members.parent.rmdir()
+
+
+def counters(file: Path) -> dict[str, int]:
+    return {name: int(value) for name, value in map(str.split, file.read_text().splitlines())}
 
 
 def named(name: str) -> Cgroup:

@@ -87,6 +87,13 @@ client_tls_cert_file = {self.folder}/certificate.pem
         run(program("pg_basebackup"), "--checkpoint=fast", "--no-sync", "-h", self.folder, "-D", backup, **AS_POSTGRES)
         return backup
 
+    def restore(self, backup: Path) -> None:
+        """Continues from a backup at the same address, as after a failover to a standby that lags."""
+        self.destroy()
+        shutil.rmtree(self.folder / "data")
+        self.start_server(backup)
+        self.start_pooler()
+
     def destroy(self) -> None:
         self.stop_pooler()
         self.server.send_signal(signal.SIGQUIT)

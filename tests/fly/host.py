@@ -7,7 +7,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
-from launcher import Process, wait_until
+from launcher import WAIT_S, Process, wait_until
 
 FOLDER = "FLY_LOOK_ALIKE_FOLDER"
 # Any other user gets a user namespace, in which all programs run as that user.
@@ -67,9 +67,9 @@ def log_path(name: str) -> Path:
     return Path(os.environ[FOLDER]) / "logs" / name
 
 
-def wait_for(description: str, condition: Callable[[], object], interval: float = 0.2) -> None:
+def wait_for(description: str, condition: Callable[[], object], interval: float = 0.2, limit_s: float = WAIT_S) -> None:
     """Waits until `condition` returns a true value. An OSError counts as false."""
-    wait_until(condition, description, tolerated=OSError, interval_s=interval)
+    wait_until(condition, description, tolerated=OSError, interval_s=interval, limit_s=limit_s)
 
 
 def seconds(duration: str | float) -> float:

@@ -15,9 +15,10 @@ from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
-from cgroups import Cgroup
+from cgroups import SHARED_CPU_QUOTA_US, Cgroup
 from fly_proxy import Proxy
 from host import IS_ROOT, give, run, seconds, start, wait_for
+from launcher import WAIT_S
 from network import RESOLVER, Network
 from refusals import RefusedError, machine_size, require_volumes
 from resolver import Instance
@@ -47,7 +48,7 @@ class Image:
 
         # The program is mounted over an empty file, because a copy of a debug build takes much memory.
         run(REPOSITORY / "packaging/image/lay-out.sh", "/dev/null", root)
-        run("mount", "--bind", "--read-only", program, root / "usr/local/bin/tidegate")
+        self.set_program(program)
         for name in ["bin", "sbin", "lib", "lib64"]:
             (root / name).symlink_to(f"usr/{name}")
         for name in ["usr/bin", "usr/sbin", "usr/lib", "usr/lib64", "etc/ssl", "dev", "proc"]:
@@ -71,6 +72,10 @@ class Image:
             copy.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(library, copy)
 
+    def set_program(self, program: Path) -> None:
+        """Applies to the Machines that start afterwards."""
+        run("mount", "--bind", "--read-only", program, self.root / "usr/local/bin/tidegate")
+
     def set_memory(self, memory_bytes: int) -> None:
         """A node derives the sizes of its tables from the memory that it finds when it starts."""
         (self.root / "meminfo").write_text(f"MemTotal: {memory_bytes >> 10} kB\n")
@@ -90,7 +95,7 @@ class Machine:
         # If not, the Machine stands for one that another fly.toml has created, and `volume` is part of its root disk.
         self.has_mount = True
 
-        self.volume = volume or app.folder / f"volume-{self.id}"
+        self.volume = volume or app.volumes / f"volume-{self.id}"
         if not volume:
             self.reset_disk()
         self.disk_fault = app.image.root / DISK_FAULTS / self.id / "fault"
@@ -99,7 +104,9 @@ class Machine:
         self.cgroup = app.cgroup.child(self.id) if app.cgroup else None
         if self.cgroup:
             self.cgroup.create()
-            self.cgroup.limit(app.memory_bytes, app.cpus)
+            self.cgroup.limit_memory(app.memory_bytes)
+            self.cgroup.limit_cpu(app.cpus * SHARED_CPU_QUOTA_US if app.is_throttled else None)
+        app.created.append(self)
 
     def __str__(self) -> str:
         return f"{self.region}-{self.id}"
@@ -139,7 +146,7 @@ class Machine:
         """`fly ssh console -C COMMAND`, which runs as root."""
         return run(*self.enter(shlex.split(command), user="0"))
 
-    def start(self) -> None:
+    def start(self, limit_s: float = WAIT_S) -> None:
         """Starts the Machine, and waits for its checks as flyctl does."""
         app = self.app
         app.network.silence(self.ipv6, False)
@@ -152,7 +159,7 @@ class Machine:
 
         if app.proxy:
             app.proxy.route(self.number, True)
-        wait_for(f"{self} passes its checks", self.passes_checks)
+        wait_for(f"{self} passes its checks", self.passes_checks, limit_s=limit_s)
         self.is_in_service = True
 
     def confine(self) -> None:
@@ -212,10 +219,12 @@ class App:
         self, folder: Path, network: Network, program: Path, proxy: Proxy | None = None, cgroup: Cgroup | None = None
     ):
         """Without `proxy`, clients connect to the Machines. Without `cgroup`, nothing enforces their size."""
-        self.folder = folder
         self.network = network
         self.proxy = proxy
         self.cgroup = cgroup
+        # For new Machines: the folder of their volumes, and whether their cgroups enforce the CPU quota.
+        self.volumes = folder
+        self.is_throttled = True
 
         self.config = read_fly_toml()
         self.read_size()
@@ -226,6 +235,8 @@ class App:
         self.secrets: dict[str, str] = {}
         self.numbers = itertools.count(1)
         self.machines: list[Machine] = []
+        # Also those that have stopped or were destroyed.
+        self.created: list[Machine] = []
         self.release_machine = Machine(self, self.config["primary_region"])
         # By name and region.
         self.unattached_volumes: Counter[tuple[str, str]] = Counter()
@@ -245,6 +256,10 @@ class App:
         """Runs the release command, with which each deployment begins."""
         command = self.image.entrypoint + shlex.split(self.config["deploy"]["release_command"])
         run(*self.release_machine.enter(command, has_volume=False), timeout=300)
+
+    def import_entities(self, document: dict) -> None:
+        """Imports a declarative configuration into the database."""
+        run(*self.release_machine.enter(["tidegate", "config", "db_import", "-"]), input=json.dumps(document))
 
     def deploy(self, after_each: Callable[[int], None] = lambda _: None) -> None:
         """`fly deploy`. `after_each` gets the number of Machines that are replaced so far."""

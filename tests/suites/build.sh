@@ -46,7 +46,7 @@ for need in $(printf '%s\n' "$@" | sort -u); do
         release) build cargo build --locked --release ;;
         benchmarks) build cargo build --locked --release --workspace ;;
         last-release) build build_last_release ;;
-        counterparts) build "$go_module/build.sh" "$tmp/go-programs" ;;
+        counterparts | deck) build "$go_module/build.sh" "$tmp/go-programs" ;;
         fuzz-targets) build tests/fuzz/run.sh --lint ;;
     esac
 done

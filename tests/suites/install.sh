@@ -45,6 +45,7 @@ tools_of() {
                 tools_of dig dnsmasq h2load haproxy nginx pebble pgbouncer prometheus redis-server slapd
                 tools_of go python-clients npm-clients
                 ;;
+            deck) tools_of go ;;
             python-*) echo venv "$need" ;;
             npm-*) echo npm "$need" ;;
             go) echo gofmt go ;;

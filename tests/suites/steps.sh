@@ -144,6 +144,15 @@ run_days() {
         --seed "$FIRST_SEED" --minutes $(((SEARCH_SECONDS + 59) / 60)) --jobs 10
 }
 
+# BASELINE_PROGRAM may name an earlier release build, with whose start that of this build is compared.
+run_reference() {
+    local common=(--program "$release" --work "$tmp/reference")
+    check python3 -B tests/fly/reference_days.py "${common[@]}" --logs "$logs/reference-days" \
+        --deck "$tmp/go-programs/deck"
+    check python3 -B tests/fly/reference_figures.py "${common[@]}" --logs "$logs/reference-figures" \
+        ${BASELINE_PROGRAM:+--baseline "$BASELINE_PROGRAM"}
+}
+
 run_fuzz() { check tests/fuzz/run.sh "${SEARCH_SECONDS:-60}"; }
 
 run_load() { NODE_PROGRAM=$release check node_tests "${tests_of[load]}" --run-ignored all --no-capture; }

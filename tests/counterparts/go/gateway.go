@@ -50,6 +50,20 @@ func (run *session) read() (*state.KongState, error) {
 	return state.Get(entities)
 }
 
+// count requests all entities as dump does, and prints the number of API keys. For 100,000 consumers, the rest of a dump
+// takes minutes, in which the gateway gets no request.
+func (run *session) count() error {
+	if _, _, err := run.version(); err != nil {
+		return err
+	}
+	entities, err := dump.Get(run.ctx, run.client, run.reading)
+	if err != nil {
+		return fmt.Errorf("reading configuration from Kong: %w", err)
+	}
+	fmt.Println(len(entities.KeyAuths))
+	return nil
+}
+
 // dump prints the configuration of the gateway as a state file.
 func (run *session) dump() error {
 	text, _, err := run.version()

@@ -1,7 +1,7 @@
 // Command clients manages the configuration of a gateway as decK does: with decK's engine, go-database-reconciler, and
 // in decK's order of Admin API calls. The tests in ../clients run it against tidegate.
 //
-//	clients [flags] ping|dump|diff|sync|apply|reset|validate [state files]
+//	clients [flags] ping|dump|count|diff|sync|apply|reset|validate [state files]
 package main
 
 import (
@@ -73,6 +73,8 @@ func main() {
 		err = run.ping()
 	case "dump":
 		err = run.dump()
+	case "count":
+		err = run.count()
 	case "diff", "sync", "apply":
 		changes, err = run.sync(files, command)
 	case "reset":

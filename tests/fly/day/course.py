@@ -6,7 +6,7 @@ import os
 import time
 import traceback
 from argparse import Namespace
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from http.client import HTTPException
 from pathlib import Path
 from subprocess import TimeoutExpired
@@ -15,7 +15,7 @@ import cgroups
 from host import prepare_folder, run
 
 from day import actions
-from day.laws import LAWS
+from day.laws import LAWS, Law
 from day.laws.strict import is_whole
 from day.plan import Step
 from day.situation import State
@@ -56,11 +56,7 @@ def failures(world: World, steps: list[Step]) -> Iterator[str]:
     move = "the first deployment"
     try:
         say(move)
-        world.open()
-        actions.revoke_key(world, "fra")
-        actions.give_credit(world, "fra")
-        actions.change_plan(world, "fra")
-        world.moved_at = time.time()
+        begin(world)
         yield from broken_laws(world, move)
 
         for number, step in enumerate(steps, 1):
@@ -76,6 +72,15 @@ def failures(world: World, steps: list[Step]) -> Iterator[str]:
             yield from broken_laws(world, move)
     except ERRORS:
         yield f"{move}: the move cannot be completed\n{traceback.format_exc()}"
+
+
+def begin(world: World) -> None:
+    """Deploys the gateway, and gives the laws a revoked key, a credit and a changed plan to check."""
+    world.open()
+    actions.revoke_key(world, "fra")
+    actions.give_credit(world, "fra")
+    actions.change_plan(world, "fra")
+    world.moved_at = time.time()
 
 
 def make(world: World, step: Step) -> None:
@@ -95,8 +100,8 @@ def make(world: World, step: Step) -> None:
         world.shares_apply_at = math.ceil((world.deadline(SHARES_WRITE_S) + SHARES_LEAD_S) / 60) * 60
 
 
-def broken_laws(world: World, move: str) -> Iterator[str]:
-    for law, check in LAWS:
+def broken_laws(world: World, move: str, laws: Sequence[Law] = LAWS) -> Iterator[str]:
+    for law, check in laws:
         try:
             violations = list(check(world))
         except ERRORS:

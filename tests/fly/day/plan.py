@@ -9,6 +9,7 @@ from day.situation import FIRST_REGIONS, HEALTHY, Situation, State
 # Factors for the weights of moves that end a fault, and of those that bring a small cluster back to its size.
 MEND_FACTOR = 4
 GROWTH_FACTOR = 12
+AT_FIRST = Situation()
 
 
 @dataclass(frozen=True)
@@ -55,11 +56,10 @@ class Step:
         return weight
 
 
-def from_seed(seed: int, length: int) -> list[Step]:
+def from_seed(seed: int, length: int, situation: Situation = AT_FIRST) -> list[Step]:
     """Returns `length` random steps, followed by the mends of a fault that is left."""
     random = Random(seed)
     steps: list[Step] = []
-    situation = Situation()
     while len(steps) < length or situation.state != State.CALM:
         choices = [step for step in possible(situation) if len(steps) < length or step.is_mend]
         steps += random.choices(choices, [step.weight for step in choices])
@@ -67,10 +67,9 @@ def from_seed(seed: int, length: int) -> list[Step]:
     return steps
 
 
-def from_names(names: list[str]) -> list[Step]:
+def from_names(names: list[str], situation: Situation = AT_FIRST) -> list[Step]:
     """Returns the steps with names such as `crash:syd`. A name without a region gets the first that is possible."""
     steps: list[Step] = []
-    situation = Situation()
     for name in names:
         choices = possible(situation)
         matching = [step for step in choices if name in [str(step), step.move.name]]

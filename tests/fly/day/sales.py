@@ -44,5 +44,11 @@ class Sales:
                 plans.add(change.plan)
         return plans
 
+    def subscribers(self, month: Month) -> tuple[set[str], set[str]]:
+        """Returns the customers who must have a statement of a month, and those who may have one."""
+        firsts = [(customer, changes[0]) for customer, changes in self.plans.items()]
+        sure = {customer for customer, first in firsts if first.confirmed_at + RECORDING_S < month.end}
+        return sure, {customer for customer, first in firsts if first.began_at < month.end}
+
     def credited(self, customer: str, month: Month) -> int:
         return sum(it.amount for it in self.credits if (it.customer, it.window_start) == (customer, month.start))

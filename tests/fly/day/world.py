@@ -1,6 +1,5 @@
 """The deployment of one day, and the record of what has happened to it."""
 
-import json
 import math
 import time
 from argparse import Namespace
@@ -15,7 +14,7 @@ from admin import create, read, secrets
 from cgroups import Cgroup
 from clients import Service, create_certificate
 from database import Database
-from host import run, wait_for
+from host import wait_for
 from machines import App, Machine
 from network import Network
 from shop import ShopMachine
@@ -81,8 +80,8 @@ class World:
         self.library = Library(self.network, "iad")
         self.crowd = Crowd()
         self.orders = Orders()
-        self.database = Database(folder, self.network, 1, "fra")
         self.app = App(folder, self.network, options.program, cgroup=cgroup)
+        self.database = self.create_database(folder)
         self.app.secrets = secrets(self.database.url)
 
         # The Machines that run, and those of `Situation.absent`.
@@ -111,12 +110,20 @@ class World:
         self.starts: list[Machine] = []
         self.lost_leases = 0
         self.has_reclaimed = False
+        self.shop_routes = set(configuration.SHOP_ROUTES)
+        # The writes of the Admin API beyond the few of each move.
+        self.bulk_writes = 0
+
+    def create_database(self, folder: Path) -> Database:
+        return Database(folder, self.network, 1, "fra")
+
+    def import_entities(self) -> None:
+        self.app.import_entities(configuration.declarative(self.traffic.customers + self.fresh_customers))
 
     def open(self) -> None:
         """Deploys the gateway in three regions, and begins the traffic."""
         self.app.release()
-        entities = configuration.declarative(self.traffic.customers + self.fresh_customers)
-        run(*self.app.release_machine.enter(["tidegate", "config", "db_import", "-"]), input=json.dumps(entities))
+        self.import_entities()
 
         first, *others = (Machine(self.app, region) for region in FIRST_REGIONS)
         self.start(first)
@@ -140,6 +147,10 @@ class World:
 
     def any_machine(self) -> Machine:
         return self.random.choice(self.in_order())
+
+    def audited_machines(self) -> list[Machine]:
+        """Returns the Machines whose statements the laws read after a move."""
+        return self.machines
 
     def start(self, machine: Machine) -> None:
         machine.start()

@@ -1,8 +1,14 @@
 """The table of laws. After each move, the checks run in this order, and each yields a sentence for each violation."""
 
-from day.laws import cache, numbers, responses, rollouts, size, statements, status, strict
+from collections.abc import Callable, Iterator
 
-LAWS = [
+from day.laws import cache, numbers, responses, rollouts, size, statements, status, strict
+from day.world import World
+
+# The name of a law, and one of its checks.
+Law = tuple[str, Callable[[World], Iterator[str]]]
+
+LAWS: list[Law] = [
     ("It fits", size.nodes_fit_their_machines),
     ("Revoked stays revoked", responses.revoked_keys_are_refused),
     ("Purged stays purged", cache.purged_stays_purged),

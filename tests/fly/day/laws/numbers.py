@@ -9,7 +9,7 @@ from admin import read
 from machines import Machine
 from shop import PRIMARY
 
-from day.configuration import CROWD, SHOP_ROUTES
+from day.configuration import CROWD
 from day.situation import HEALTHY
 from day.traffic import Request
 from day.world import World
@@ -57,7 +57,7 @@ def compare_shop(world: World) -> Iterator[str]:
         is_received = str(request.number) in received
         if request.status in REFUSALS and is_received:
             yield f"the shop has received a refused request: {request}"
-        if request.status == 200 and request.route in SHOP_ROUTES and not is_received:
+        if request.status == 200 and request.route in world.shop_routes and not is_received:
             yield f"the shop has not received a request: {request}"
 
         least = int(request.status == 200 and request.route == "writes")

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 
-from day.configuration import SHOP_ROUTES
 from day.traffic import NO_RESPONSE, Excuse, Purpose, Request
 from day.world import World
 
@@ -32,7 +31,7 @@ def revoked_keys_are_refused(world: World) -> Iterator[str]:
 def is_excused(world: World, request: Request) -> bool:
     if Excuse.NOT_IN_SERVICE in request.excuses:
         return True
-    if Excuse.SERVICE_HANGS in request.excuses and request.route in SHOP_ROUTES:
+    if Excuse.SERVICE_HANGS in request.excuses and request.route in world.shop_routes:
         return True
     if request.status == NO_RESPONSE:
         return any(crash.may_have_lost(request) for crash in world.crashes)

@@ -24,6 +24,8 @@ ROWS_MAX = {
     "usage_pieces": (100, 500),
     "writes": (100, 10),
 }
+# These tables have a row for each write of the Admin API.
+TABLES_OF_WRITES = ["marks", "writes"]
 
 
 def nodes_fit_their_machines(world: World) -> Iterator[str]:
@@ -59,5 +61,7 @@ def files_and_rows_are_bounded(world: World) -> Iterator[str]:
     counts = world.database.sql(f"SELECT {columns}").split("|")
     for table, rows in zip(ROWS_MAX, counts, strict=True):
         fixed, per_process = ROWS_MAX[table]
+        if table in TABLES_OF_WRITES:
+            fixed += world.bulk_writes
         if int(rows) > fixed + per_process * processes:
             yield f"the table {table} has {rows} rows after {processes} starts"

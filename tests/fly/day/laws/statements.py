@@ -1,7 +1,7 @@
 """Compares the statements with the plans, the credits, and what the shop has received. A final row never changes."""
 
+import csv
 import time
-from collections import Counter
 from collections.abc import Iterator
 from datetime import UTC, datetime
 
@@ -16,6 +16,7 @@ from day.world import World, at_once
 
 # Seconds by which the clock of the cluster may differ from that of its Machines.
 SKEW_S = 0.5
+PAGE_ROWS = 1000
 
 
 def statements_equal_what_was_sold(world: World) -> Iterator[str]:
@@ -26,7 +27,7 @@ def statements_equal_what_was_sold(world: World) -> Iterator[str]:
 
     def check(machine: Machine, month: Month) -> list[str]:
         """Returns the differences that may still pass. A change of a final row is a violation at once."""
-        rows = rows_of(machine, month)
+        rows = rows_of(machine, month) if len(sales.plans) <= PAGE_ROWS else exported_rows_of(machine, month)
         violations.extend(f"{machine}: {text}" for text in compare_final(world, month, rows))
         return [f"{machine}: {text}" for text in compare(world, month, rows, has_ended and month in months)]
 
@@ -39,7 +40,7 @@ def statements_equal_what_was_sold(world: World) -> Iterator[str]:
 
     if world.situation.state in HEALTHY:
         with world.traffic.paused():
-            at_once(await_agreement, world.machines)
+            at_once(await_agreement, world.audited_machines())
     elif has_ended and world.situation.state != State.DISK_HANGING:
         check(world.any_machine(), sales.ending_month)
     yield from violations
@@ -47,12 +48,22 @@ def statements_equal_what_was_sold(world: World) -> Iterator[str]:
 
 def rows_of(machine: Machine, month: Month) -> list[dict]:
     rows = []
-    path = f"/usage/statements?at={as_text(month.start)}&size=1000"
+    path = f"/usage/statements?at={as_text(month.start)}&size={PAGE_ROWS}"
     while path:
         page = read(machine, path)
         # The reasons explain a row that should be final.
         rows += [row if row["final"] else row | {"pending": page["pending"]} for row in page["data"]]
         path = page["next"]
+    return rows
+
+
+def exported_rows_of(machine: Machine, month: Month) -> list[dict]:
+    text = read(machine, f"/usage/statements?at={as_text(month.start)}&format=csv")
+    rows: list[dict] = list(csv.DictReader(text.splitlines()))
+    for row in rows:
+        row["final"] = row["final"] == "true"
+        for column in ["included", "credited", "used", "excess"]:
+            row[column] = int(row[column])
     return rows
 
 
@@ -65,8 +76,12 @@ def compare_final(world: World, month: Month, rows: list[dict]) -> Iterator[str]
 
 
 def compare(world: World, month: Month, rows: list[dict], must_be_final: bool) -> Iterator[str]:
-    if Counter(row["username"] for row in rows) != Counter(world.sales.plans.keys()):
-        yield f"{len(world.sales.plans)} customers have {len(rows)} statements from {as_text(month.start)}"
+    starts_at = as_text(month.start)
+    ends_at = as_text(month.end)
+    sure, possible = world.sales.subscribers(month)
+    listed = {row["username"] for row in rows}
+    if len(listed) != len(rows) or not sure <= listed <= possible:
+        yield f"{len(sure)} customers have {len(rows)} statements from {starts_at}"
         return
 
     # A request across the end of the month may count in either. One that has failed may have been sent to the shop.
@@ -80,8 +95,8 @@ def compare(world: World, month: Month, rows: list[dict], must_be_final: bool) -
         customer = row["username"]
         allowed = {
             "plan": world.sales.last_plans(customer, month),
-            "starts_at": [as_text(month.start)],
-            "ends_at": [as_text(month.end)],
+            "starts_at": [starts_at],
+            "ends_at": [ends_at],
             "included": [plan["limit"] for name, plan in PLANS.items() if name == row["plan"]],
             "credited": [world.sales.credited(customer, month)],
             "used": [PRICE * count for count in range(least[customer], most[customer] + 1)],
