@@ -18,6 +18,7 @@ pub mod problem_codes;
 pub mod problems;
 pub mod random;
 pub mod record;
+pub mod sorted_index;
 pub mod supervisor;
 pub mod version;
 pub mod write_watch;

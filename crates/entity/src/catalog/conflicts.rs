@@ -12,8 +12,10 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
+use crate::catalog::Catalog;
 use crate::catalog::journal::JournalPosition;
-use crate::catalog::{Catalog, KindTable, foreign_keys, index_keys};
+use crate::catalog::keys::{foreign_keys, index_keys};
+use crate::catalog::table::KindTable;
 use crate::declare::OnKeyConflict;
 use crate::doc::Doc;
 use crate::kind::Kind;
@@ -56,7 +58,7 @@ impl Catalog {
     /// writes.
     pub fn conflicts(&self) -> Vec<KeyConflict> {
         let tables = self.tables.values();
-        tables.flat_map(|table| table.contested.keys().filter_map(|key| table.conflict(key))).collect()
+        tables.flat_map(|table| table.contested.iter().filter_map(|key| table.conflict(key))).collect()
     }
 
     /// Returns all references to deleted entities, in order of kind and id. Reads every document, so it is slow.
@@ -89,7 +91,7 @@ impl Catalog {
     fn changes_in_force(&self, changed: BTreeSet<(Kind, Uuid)>) -> Vec<Change> {
         let in_force = |kind: Kind, id: Uuid| {
             let table = self.table(kind)?;
-            let entity = table.entities.get(&id)?;
+            let entity = table.entities.get(id)?;
             if table.contested.is_empty() { Some(entity.clone()) } else { self.without_lost_keys(entity) }
         };
         changed.into_iter().map(|(kind, id)| Change { kind, id, entity: in_force(kind, id) }).collect()
@@ -97,11 +99,7 @@ impl Catalog {
 
     /// Returns all entities with a unique key. The owner of the key comes first.
     pub(super) fn entities_with_key(&self, kind: Kind, key: &str) -> impl Iterator<Item = &Arc<Entity>> {
-        self.table(kind).into_iter().flat_map(move |table| {
-            let winner = table.keys.get(key).copied();
-            let others = table.contested.get(key).into_iter().flatten().copied().filter(move |id| Some(*id) != winner);
-            winner.into_iter().chain(others).filter_map(|id| table.entities.get(&id))
-        })
+        self.table(kind).into_iter().flat_map(move |table| table.owner(key).into_iter().chain(table.losers_of(key)))
     }
 
     /// Returns the entities that have a unique key without owning it.
@@ -131,66 +129,30 @@ impl Catalog {
     fn dangling_of(&self, entity: &Entity) -> Vec<DanglingReference> {
         let kind = entity.kind();
         let id = entity.id();
-        let doc = entity.doc();
-        let exists = |kind: &str, id| self.tables.get(kind).is_some_and(|table| table.entities.contains_key(&id));
+        let doc = entity.indexed_members();
+        let exists = |kind: &str, id| self.tables.get(kind).is_some_and(|table| table.entities.get(id).is_some());
         let dangling = foreign_keys(kind, &doc).filter(|key| !exists(key.kind, key.id));
         dangling.map(|key| DanglingReference { kind, id, field: key.field, to_kind: key.kind, to_id: key.id }).collect()
     }
 }
 
 impl KindTable {
-    /// Registers `id` as an entity with a unique key. The stamp of the entity must be set before.
-    pub(super) fn add_key(&mut self, key: Box<str>, id: Uuid) {
-        let Some(owner) = self.keys.insert(key.clone(), id).filter(|owner| *owner != id) else { return };
-        self.contested.entry(key.clone()).or_default().extend([owner, id]);
-        self.assign_owner(&key);
-    }
-
-    /// Returns the entities with a unique key if there are several.
-    pub(super) fn contenders(&self, key: &str) -> impl Iterator<Item = Uuid> {
-        self.contested.get(key).into_iter().flatten().copied()
-    }
-
-    /// Removes `id` from the entities with a unique key.
-    pub(super) fn remove_key(&mut self, key: &str, id: Uuid) {
-        let Some(entities) = self.contested.get_mut(key) else {
-            // An earlier change of the same transaction may have given the key to another entity.
-            if self.keys.get(key) == Some(&id) {
-                self.keys.remove(key);
-            }
-            return;
-        };
-        entities.remove(&id);
-        self.assign_owner(key);
-    }
-
-    /// Assigns a contested key to the entity with the greatest (stamp, id).
-    fn assign_owner(&mut self, key: &str) {
-        let Some(entities) = self.contested.get(key) else { return };
-        let winner = entities.iter().max_by_key(|id| (self.stamps.of(**id), **id)).copied();
-        if entities.len() < 2 {
-            self.contested.remove(key);
-        }
-        match winner {
-            Some(winner) => drop(self.keys.insert(key.into(), winner)),
-            None => drop(self.keys.remove(key)),
-        }
-    }
-
     /// Returns the entities of this kind that have a unique key without owning it.
     fn losers(&self) -> impl Iterator<Item = Uuid> {
-        self.contested.iter().flat_map(|(key, entities)| {
-            let winner = self.keys.get(key).copied();
-            entities.iter().copied().filter(move |id| Some(*id) != winner)
-        })
+        self.contested.iter().flat_map(|key| self.losers_of(key)).map(|entity| entity.id())
+    }
+
+    /// Returns the entities that have this unique key without owning it, in ascending order of id.
+    fn losers_of<'t>(&'t self, key: &str) -> impl Iterator<Item = &'t Arc<Entity>> {
+        let winner = self.owner(key).map(|owner| owner.id());
+        self.with_key(key).filter(move |entity| Some(entity.id()) != winner)
     }
 
     /// Returns the conflict about a contested key.
     fn conflict(&self, key: &str) -> Option<KeyConflict> {
-        let winner = *self.keys.get(key)?;
-        let doc = self.entities.get(&winner)?.doc();
-        let (_, members) = index_keys(self.kind, &doc).into_iter().find(|(text, _)| text == key)?;
-        let losers = self.contested.get(key)?.iter().copied().filter(|id| *id != winner).collect();
-        Some(KeyConflict { kind: self.kind, key: members, winner, losers })
+        let winner = self.owner(key)?;
+        let (_, members) = index_keys(self.kind, &winner.doc()).into_iter().find(|(text, _)| text == key)?;
+        let losers = self.losers_of(key).map(|entity| entity.id()).collect();
+        Some(KeyConflict { kind: self.kind, key: members, winner: winner.id(), losers })
     }
 }

@@ -13,9 +13,10 @@ use tidegate_base::lock::Lock;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
+use crate::catalog::Catalog;
 use crate::catalog::billing_dates::{ANCHORED, RECORDS, changes_anchor, has_anchored_plan, with_replaced};
+use crate::catalog::keys::{foreign_keys, index_keys, index_text, key_text, together_text};
 use crate::catalog::lookup::Lookup;
-use crate::catalog::{Catalog, foreign_keys, index_keys, index_text, key_text, together_text};
 use crate::declare::violations::Violations;
 use crate::declare::{EntityLookup, FieldType, OnDelete};
 use crate::doc::Doc;
@@ -156,7 +157,7 @@ impl<'a> Draft<'a> {
 
     /// Returns the sum of `Entity::size` for a kind. This is no lookup.
     pub(crate) fn size(&self, kind: Kind) -> usize {
-        let of = |catalog: &Catalog| catalog.table(kind).map_or(0, |table| table.size);
+        let of = |catalog: &Catalog| catalog.table(kind).map_or(0, |table| table.totals.size);
         let hidden = self.hidden.iter().filter(|(of, _)| *of == kind).filter_map(|(_, id)| self.catalog.get(kind, *id));
         of(self.catalog) - hidden.map(|entity| entity.size()).sum::<usize>() + of(&self.written)
     }
@@ -335,7 +336,8 @@ impl<'a> Draft<'a> {
     fn child_ids(&self, kind: Kind, field: &str, parent: Uuid) -> BTreeSet<Uuid> {
         self.record(kind, |kind| Lookup::Children(kind, field.to_owned(), parent));
         let of = |catalog: &'_ Catalog| -> Vec<Uuid> {
-            catalog.table(kind).map_or_else(Vec::new, |table| table.children_of(field, parent, None).collect())
+            let children = catalog.table(kind).into_iter().flat_map(|table| table.children_of(field, parent, None));
+            children.map(|child| child.id()).collect()
         };
         let unchanged = of(self.catalog).into_iter().filter(|id| !self.hidden.contains(&(kind, *id)));
         unchanged.chain(of(&self.written)).collect()

@@ -4,16 +4,39 @@
 //! (`tidegate_cluster::core::registers`). Two entities can still have the same unique key, such as a name, so the catalog
 //! keeps their stamps to decide which one owns it.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidegate_base::pace;
 use tidegate_proto::Revision;
 
-use crate::catalog::{Catalog, KindTable};
+use crate::catalog::Catalog;
+use crate::catalog::stamps::EntityStamps;
+use crate::catalog::table::KindTable;
+use crate::kind::Kind;
 use crate::stored::{Change, StampedChange};
 
 impl Catalog {
     /// Creates a catalog by applying changes in the given order.
     pub fn from_stamped(changes: impl IntoIterator<Item = StampedChange>, revision: Revision) -> Self {
-        let mut catalog = Self::empty(revision);
-        catalog.merge(changes, revision);
+        let mut entities = Vec::new();
+        let mut stamps = BTreeMap::<Kind, EntityStamps>::new();
+        let mut deleted = BTreeSet::new();
+        for StampedChange { change: Change { kind, id, entity }, stamp } in changes {
+            pace::yield_point();
+            if let Some(entity) = entity {
+                deleted.remove(&(kind, id));
+                stamps.entry(kind).or_default().insert(id, stamp);
+                entities.push(entity);
+            } else if stamps.get_mut(&kind).is_some_and(|of_kind| of_kind.remove(id)) {
+                deleted.insert((kind, id));
+            }
+        }
+
+        entities.retain(|entity| !deleted.contains(&(entity.kind(), entity.id())));
+        let mut catalog = Self::of(entities, revision);
+        for table in catalog.tables.values_mut() {
+            table.stamps = stamps.remove(&table.kind).unwrap_or_default();
+        }
         catalog
     }
 
@@ -22,10 +45,10 @@ impl Catalog {
         for StampedChange { change, stamp } in changes {
             self.remove(change.kind, change.id);
             if let Some(entity) = change.entity {
-                let table = self.tables.entry(change.kind.name).or_insert_with(|| KindTable::of(change.kind));
-                // `put` needs the new stamp to decide whether this entity owns its unique keys.
-                table.stamps.insert(change.id, stamp);
                 self.put(entity);
+                if let Some(table) = self.tables.get_mut(change.kind.name) {
+                    table.stamps.insert(change.id, stamp);
+                }
             }
         }
         self.revision = revision;
@@ -34,9 +57,9 @@ impl Catalog {
     /// Returns all entities with their stamps, as `from_stamped` accepts them.
     pub fn stamped(&self) -> Vec<StampedChange> {
         let stamped = |table: &'_ KindTable| -> Vec<_> {
-            let stamped = table.entities.iter().map(|(id, entity)| StampedChange {
-                change: Change { kind: table.kind, id: *id, entity: Some(entity.clone()) },
-                stamp: table.stamps.of(*id),
+            let stamped = table.entities.iter().map(|entity| StampedChange {
+                change: Change { kind: table.kind, id: entity.id(), entity: Some(entity.clone()) },
+                stamp: table.stamps.of(entity.id()),
             });
             stamped.collect()
         };

@@ -3,7 +3,7 @@
 //! `draft::Draft` uses these indexes to check rules between entities, before a store writes anything. All stores
 //! therefore reject the same writes. `Catalog` itself does no I/O.
 //!
-//! When an entity is removed, its index entries are derived from its document again instead of being stored with it.
+//! The indexes hold no keys, only their hashes (`stored::index`), because there can be millions of entities.
 //! The cost of a change grows with the logarithm of the number of entities.
 //!
 //! These rules are not constraints in the database, so that all stores behave alike and report Kong's error texts.
@@ -12,28 +12,27 @@ pub mod billing_dates;
 pub mod conflicts;
 pub mod draft;
 pub mod journal;
+pub(crate) mod keys;
 pub mod lookup;
 mod merge;
 mod pages;
 mod stamps;
+mod table;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use serde_json::Value;
-use tidegate_base::order::Order;
 use tidegate_base::pace;
 use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::catalog::journal::{Journal, JournalPosition};
-use crate::catalog::stamps::EntityStamps;
-use crate::declare::FieldType;
-use crate::doc::Doc;
+use crate::catalog::keys::{index_text, key_text, tags};
+pub use crate::catalog::keys::{references, unique_keys};
+use crate::catalog::table::KindTable;
 use crate::kind::Kind;
 use crate::stored::{Change, Entity};
-use crate::syntax::key_hash::stored_form;
 
 /// All entities at one revision.
 #[derive(Debug, Default)]
@@ -45,25 +44,6 @@ pub struct Catalog {
     /// The entities that have each tag.
     tags: BTreeMap<Box<str>, BTreeSet<(Kind, Uuid)>>,
     journal: Journal,
-}
-
-/// The entities of one kind with their indexes.
-#[derive(Debug)]
-struct KindTable {
-    kind: Kind,
-    entities: BTreeMap<Uuid, Arc<Entity>>,
-    stamps: EntityStamps,
-    /// Text of each unique key (`index_text`), with the entity that owns the key.
-    keys: HashMap<Box<str>, Uuid>,
-    /// Unique keys that several entities have, with all of these entities. They occur if several nodes write at the
-    /// same time.
-    contested: BTreeMap<Box<str>, BTreeSet<Uuid>>,
-    /// Index of foreign keys: (field, referenced entity, referring entity).
-    children: BTreeSet<(&'static str, Uuid, Uuid)>,
-    /// Sum of the hashes of all entities (`Entity::digest`).
-    digest: u128,
-    /// Sum of `Entity::size`.
-    size: usize,
 }
 
 /// One page of a list of entities, in ascending order of id.
@@ -89,15 +69,6 @@ pub enum TagFilter {
     Any(Vec<String>),
 }
 
-/// A foreign key in a document.
-#[derive(Clone, Copy, Debug)]
-struct ForeignKey {
-    field: &'static str,
-    /// Name of the referenced kind, which may be undeclared.
-    kind: &'static str,
-    id: Uuid,
-}
-
 impl Catalog {
     /// Creates a catalog without entities.
     pub fn empty(revision: Revision) -> Self {
@@ -106,8 +77,25 @@ impl Catalog {
 
     /// Creates a catalog of `entities`. When two have the same id, the later one replaces the earlier one.
     pub fn of(entities: impl IntoIterator<Item = Arc<Entity>>, revision: Revision) -> Self {
+        let mut by_kind: Vec<(Kind, Vec<Arc<Entity>>)> = Vec::new();
+        for entity in entities {
+            pace::yield_point();
+            // The entities of a kind mostly arrive together.
+            match by_kind.iter_mut().rev().find(|(kind, _)| *kind == entity.kind()) {
+                Some((_, of_kind)) => of_kind.push(entity),
+                None => by_kind.push((entity.kind(), vec![entity])),
+            }
+        }
+
         let mut catalog = Self::empty(revision);
-        in_id_order(entities.into_iter(), |entity| entity.id()).for_each(|entity| catalog.put(entity));
+        for (kind, entities) in by_kind {
+            let table = KindTable::of(kind, entities);
+            for entity in table.entities.iter() {
+                pace::yield_point();
+                catalog.add_tags(entity);
+            }
+            catalog.tables.insert(kind.name, table);
+        }
         catalog
     }
 
@@ -116,7 +104,7 @@ impl Catalog {
     }
 
     pub fn get(&self, kind: Kind, id: Uuid) -> Option<&Arc<Entity>> {
-        self.table(kind)?.entities.get(&id)
+        self.table(kind)?.entities.get(id)
     }
 
     /// Returns the entity with this value of a unique field, such as `name` or `username`.
@@ -126,12 +114,12 @@ impl Catalog {
 
     /// Returns all entities of a kind, in ascending order of id.
     pub fn all(&self, kind: Kind) -> impl DoubleEndedIterator<Item = &Arc<Entity>> + '_ {
-        self.table(kind).into_iter().flat_map(|table| table.entities.values())
+        self.table(kind).into_iter().flat_map(|table| table.entities.iter())
     }
 
     /// Returns an entity by the name of its kind, which may be undeclared.
     pub fn named(&self, kind: &str, id: Uuid) -> Option<&Arc<Entity>> {
-        self.tables.get(kind)?.entities.get(&id)
+        self.tables.get(kind)?.entities.get(id)
     }
 
     /// Returns the entities of all kinds after `position`, in order of (kind, id).
@@ -139,13 +127,13 @@ impl Catalog {
         let from = position.map_or(Bound::Unbounded, |(kind, _)| Bound::Included(kind));
         self.tables.range::<str, _>((from, Bound::Unbounded)).flat_map(move |(kind, table)| {
             let after = position.filter(|(name, _)| name == kind).map(|(_, id)| id);
-            table.entities.range((exclusive(after), Bound::Unbounded)).map(|(_, entity)| entity)
+            table.entities.after(after)
         })
     }
 
     /// Returns the entities of all kinds.
     pub fn everything(&self) -> impl Iterator<Item = &Arc<Entity>> + '_ {
-        self.tables.values().flat_map(|table| table.entities.values()).inspect(|_| pace::yield_point())
+        self.tables.values().flat_map(|table| table.entities.iter()).inspect(|_| pace::yield_point())
     }
 
     /// Returns the position in the journal after the latest change.
@@ -161,12 +149,12 @@ impl Catalog {
 
     /// Returns a hash of all entities of a kind, which does not depend on their order.
     pub fn digest(&self, kind: Kind) -> u128 {
-        self.table(kind).map_or(0, |table| table.digest)
+        self.table(kind).map_or(0, |table| table.totals.digest)
     }
 
     /// Returns the sum of `Entity::memory_bytes`.
     pub fn memory_bytes(&self) -> usize {
-        self.tables.values().map(|table| table.size).sum()
+        self.tables.values().map(|table| table.totals.memory_bytes).sum()
     }
 
     pub fn count(&self, kind: Kind) -> usize {
@@ -176,23 +164,22 @@ impl Catalog {
     /// Returns at most `size` entities of `kind` with ids greater than `after`. Includes expired entities.
     pub fn page(&self, kind: Kind, filter: &ListFilter, after: Option<Uuid>, size: usize) -> CatalogPage {
         let Some(table) = self.table(kind) else { return CatalogPage::default() };
-        let mut ids = match (&filter.parent, &filter.tags) {
+        let mut entities: Vec<Arc<Entity>> = match (&filter.parent, &filter.tags) {
             (Some((field, parent)), tags) => table
                 .children_of(field, *parent, after)
-                .filter(|id| tags.as_ref().is_none_or(|tags| self.has_tags(kind, *id, tags)))
+                .filter(|child| tags.as_ref().is_none_or(|tags| self.has_tags(kind, child.id(), tags)))
                 .take(size + 1)
+                .cloned()
                 .collect(),
-            (None, Some(tags)) => self.ids_tagged(kind, tags, after, size + 1),
-            (None, None) => {
-                table.entities.range((exclusive(after), Bound::Unbounded)).map(|(id, _)| *id).take(size + 1).collect()
+            (None, Some(tags)) => {
+                let ids = self.ids_tagged(kind, tags, after, size + 1).into_iter();
+                ids.filter_map(|id| table.entities.get(id)).cloned().collect()
             }
+            (None, None) => table.entities.after(after).take(size + 1).cloned().collect(),
         };
-        let more = ids.len() > size;
-        ids.truncate(size);
-        CatalogPage {
-            next: ids.last().copied().filter(|_| more),
-            entities: ids.iter().filter_map(|id| table.entities.get(id).cloned()).collect(),
-        }
+        let has_more = entities.len() > size;
+        entities.truncate(size);
+        CatalogPage { next: entities.last().map(|last| last.id()).filter(|_| has_more), entities }
     }
 
     /// Returns at most `size` entries (tag, kind, id) of tagged entities after the entry `after`, in ascending order.
@@ -234,10 +221,7 @@ impl Catalog {
     /// Frees the catalog in small steps, so that freeing a large catalog does not delay requests.
     pub fn release(self) {
         for table in self.tables.into_values() {
-            pace::drop_all(table.entities);
-            table.stamps.release();
-            pace::drop_all(table.keys);
-            pace::drop_all(table.children);
+            table.release();
         }
         pace::drop_all(self.tags.into_values().flatten());
     }
@@ -247,53 +231,43 @@ impl Catalog {
     }
 
     fn by_key_text(&self, kind: Kind, key: &str) -> Option<&Arc<Entity>> {
-        let table = self.table(kind)?;
-        table.entities.get(table.keys.get(key)?)
+        self.table(kind)?.owner(key)
     }
 
     fn put(&mut self, entity: Arc<Entity>) {
         let kind = entity.kind();
         let id = entity.id();
-        let doc = entity.indexed_members();
         self.remove(kind, id);
         self.journal.record(kind, id);
-        let table = self.tables.entry(kind.name).or_insert_with(|| KindTable::of(kind));
-        for (key, _) in index_keys(kind, &doc) {
-            table.add_key(key.as_str().into(), id);
-            table.contenders(&key).for_each(|other| self.journal.record(kind, other));
-        }
-        table.children.extend(foreign_keys(kind, &doc).map(|key| (key.field, key.id, id)));
-        table.digest = table.digest.wrapping_add(entity.digest());
-        table.size += entity.size();
-        table.entities.insert(id, entity);
-        for tag in tags(kind, &doc) {
-            self.tags.entry(tag.into()).or_default().insert((kind, id));
+        self.add_tags(&entity);
+
+        let table = self.tables.entry(kind.name).or_insert_with(|| KindTable::of(kind, Vec::new()));
+        for rival in table.insert(entity) {
+            self.journal.record(kind, rival);
         }
     }
 
     fn remove(&mut self, kind: Kind, id: Uuid) {
         pace::yield_point();
-        let Some(table) = self.tables.get_mut(kind.name) else { return };
-        let Some(entity) = table.entities.remove(&id) else { return };
-        table.digest = table.digest.wrapping_sub(entity.digest());
-        table.size -= entity.size();
-        table.stamps.remove(id);
+        let Some((entity, rivals)) = self.tables.get_mut(kind.name).and_then(|table| table.remove(id)) else { return };
         self.journal.record(kind, id);
-        let doc = entity.indexed_members();
-        for (key, _) in index_keys(kind, &doc) {
-            table.contenders(&key).for_each(|other| self.journal.record(kind, other));
-            table.remove_key(&key, id);
+        for rival in rivals {
+            self.journal.record(kind, rival);
         }
-        for key in foreign_keys(kind, &doc) {
-            table.children.remove(&(key.field, key.id, id));
-        }
-        for tag in tags(kind, &doc) {
-            if let Some(members) = self.tags.get_mut(tag) {
+
+        for tag in tags(&entity) {
+            if let Some(members) = self.tags.get_mut(tag.as_str()) {
                 members.remove(&(kind, id));
                 if members.is_empty() {
-                    self.tags.remove(tag);
+                    self.tags.remove(tag.as_str());
                 }
             }
+        }
+    }
+
+    fn add_tags(&mut self, entity: &Entity) {
+        for tag in tags(entity) {
+            self.tags.entry(tag.into()).or_default().insert((entity.kind(), entity.id()));
         }
     }
 
@@ -306,15 +280,15 @@ impl Catalog {
     }
 
     /// Returns the first `size` ids greater than `after` of entities that match the tag filter.
-    fn ids_tagged(&self, kind: Kind, filter: &TagFilter, after: Option<Uuid>, size: usize) -> Vec<Uuid> {
+    fn ids_tagged<'c>(&'c self, kind: Kind, filter: &TagFilter, after: Option<Uuid>, size: usize) -> Vec<Uuid> {
         let (TagFilter::All(names) | TagFilter::Any(names)) = filter;
         let sets = names.iter().map(|tag| self.tags.get(tag.as_str()));
         let from = match after {
             Some(id) => Bound::Excluded((kind, id)),
             None => Bound::Included((kind, Uuid::nil())),
         };
-        let ids_of = |set: &'_ BTreeSet<(Kind, Uuid)>, size| {
-            set.range((from, Bound::Included((kind, Uuid::max())))).map(|(_, id)| *id).take(size).collect::<Vec<_>>()
+        let ids_of = |set: &'c BTreeSet<(Kind, Uuid)>| {
+            set.range((from, Bound::Included((kind, Uuid::max())))).map(|(_, id)| *id)
         };
         match filter {
             TagFilter::All(_) => {
@@ -324,151 +298,14 @@ impl Catalog {
                 else {
                     return Vec::new();
                 };
-                let candidates = ids_of(rarest, usize::MAX).into_iter();
-                candidates.filter(|id| self.has_tags(kind, *id, filter)).take(size).collect()
+                ids_of(rarest).filter(|id| self.has_tags(kind, *id, filter)).take(size).collect()
             }
             TagFilter::Any(_) => {
-                let union: BTreeSet<Uuid> = sets.flatten().flat_map(|set| ids_of(set, size)).collect();
+                let union: BTreeSet<Uuid> = sets.flatten().flat_map(|set| ids_of(set).take(size)).collect();
                 union.into_iter().take(size).collect()
             }
         }
     }
-}
-
-impl KindTable {
-    fn of(kind: Kind) -> Self {
-        Self {
-            kind,
-            entities: BTreeMap::new(),
-            stamps: EntityStamps::default(),
-            keys: HashMap::new(),
-            contested: BTreeMap::new(),
-            children: BTreeSet::new(),
-            digest: 0,
-            size: 0,
-        }
-    }
-
-    /// Returns the ids greater than `after` of the entities whose foreign key `field` refers to `parent`.
-    fn children_of(&self, field: &str, parent: Uuid, after: Option<Uuid>) -> impl Iterator<Item = Uuid> + '_ {
-        // The index contains `&'static str`, so the search needs the name from the declaration.
-        let field = self.kind.field(field).map(|field| field.name);
-        let range = field.map(|field| {
-            let from = match after {
-                Some(id) => Bound::Excluded((field, parent, id)),
-                None => Bound::Included((field, parent, Uuid::nil())),
-            };
-            self.children.range((from, Bound::Included((field, parent, Uuid::max()))))
-        });
-        range.into_iter().flatten().map(|(_, _, child)| *child)
-    }
-}
-
-/// Returns the unique keys of a document: the text of each key, which is unique within the kind, and the members that
-/// form it.
-///
-/// The keys are in the order in which their first fields are declared, because Kong reports conflicts in this order.
-pub fn unique_keys(kind: Kind, doc: &Doc) -> Vec<(String, Doc)> {
-    let mut keys = Vec::new();
-    if !kind.unique_together.is_empty() {
-        let members = kind.unique_together.iter().map(|name| ((*name).to_owned(), member(doc, name)));
-        // Fields that only tidegate has are omitted while they are null, so that the messages about conflicts, which
-        // contain the key, equal Kong's.
-        let is_optional = |name: &str| kind.field(name).is_some_and(|field| field.tidegate_only);
-        let members: Doc = members.filter(|(name, value)| !value.is_null() || !is_optional(name)).collect();
-        keys.push((together_text(&members), members));
-    }
-    for field in kind.fields.iter().filter(|field| field.unique) {
-        let text = match doc.get(field.name) {
-            None | Some(Value::Null) => continue,
-            Some(Value::String(text)) => key_text(field.name, text),
-            Some(value) => key_text(field.name, &value.to_string()),
-        };
-        keys.push((text, Doc::from_iter([(field.name.to_owned(), member(doc, field.name))])));
-    }
-    keys.order_by_key(|(_, members)| {
-        let first = members.keys().next().map(String::as_str);
-        kind.fields.iter().position(|field| Some(field.name) == first)
-    });
-    keys
-}
-
-/// Returns (field, referenced kind, referenced id) for each foreign key that is set in a document. Leaves out
-/// references to kinds that this version does not declare.
-pub fn references(kind: Kind, doc: &Doc) -> Vec<(&'static str, Kind, Uuid)> {
-    foreign_keys(kind, doc).filter_map(|key| Some((key.field, Kind::named(key.kind)?, key.id))).collect()
-}
-
-fn foreign_keys(kind: Kind, doc: &Doc) -> impl Iterator<Item = ForeignKey> + '_ {
-    kind.0.fields.iter().filter_map(|field| {
-        let FieldType::Foreign { kind, .. } = field.field_type else { return None };
-        let id = doc.get(field.name)?.get("id")?.as_str()?.parse().ok()?;
-        Some(ForeignKey { field: field.name, kind, id })
-    })
-}
-
-/// Returns the tags of an entity. Empty for unknown kinds, because their entities are not listed.
-fn tags(kind: Kind, doc: &Doc) -> impl Iterator<Item = &str> {
-    let tags = doc.get("tags").filter(|_| !kind.is_unknown()).and_then(Value::as_array);
-    tags.into_iter().flatten().filter_map(Value::as_str)
-}
-
-/// Returns the value of a member as it appears in a unique key: a foreign key is reduced to its `id`, and an absent
-/// member is null.
-fn member(doc: &Doc, name: &str) -> Value {
-    match doc.get(name) {
-        Some(Value::Object(object)) if object.contains_key("id") => Value::Object(
-            object.iter().filter(|(name, _)| *name == "id").map(|(k, v)| (k.clone(), v.clone())).collect(),
-        ),
-        Some(value) => value.clone(),
-        None => Value::Null,
-    }
-}
-
-/// Returns the index text of the fields that are unique together. `members` has them in the order of the declaration.
-fn together_text(members: &Doc) -> String {
-    let names: Vec<&str> = members.keys().map(String::as_str).collect();
-    key_text(&names.join(","), &Value::Object(members.clone()).to_string())
-}
-
-/// Returns the index text of a unique key. Field names contain no `=`, so different keys have different texts.
-fn key_text(field: &str, value: &str) -> String {
-    format!("{field}={value}")
-}
-
-/// As `unique_keys`, with the texts that the catalog's index has.
-pub(crate) fn index_keys(kind: Kind, doc: &Doc) -> Vec<(String, Doc)> {
-    unique_keys(kind, doc).into_iter().map(|(text, members)| (index_text(kind, text), members)).collect()
-}
-
-/// Returns the text of a unique key as the catalog's index has it. A key that can be hashed is always indexed by its hash.
-/// So it cannot exist both clear and hashed, either form finds it, and the lookups of a forwarded write contain no key.
-fn index_text(kind: Kind, text: String) -> String {
-    match text.split_once('=').filter(|_| kind.has_hashable_key()) {
-        Some((field, value)) => key_text(field, &stored_form(value)),
-        None => text,
-    }
-}
-
-/// Returns the items by ascending id, and those with the same id in their order. The indexes of a large catalog exceed
-/// the processor's cache, so that insertions at random places would get slower as they grow.
-pub(crate) fn in_id_order<T>(items: impl Iterator<Item = T>, id: impl Fn(&T) -> Uuid) -> impl Iterator<Item = T> {
-    // A bucket for each first byte, because sorting all items in one step would delay requests.
-    let mut buckets: Vec<Vec<(Uuid, T)>> = std::iter::repeat_with(Vec::new).take(256).collect();
-    for item in items {
-        pace::yield_point();
-        let id = id(&item);
-        buckets[usize::from(id.as_bytes()[0])].push((id, item));
-    }
-    buckets.into_iter().flat_map(|mut bucket| {
-        bucket.order_by_key(|(id, _)| *id);
-        bucket.into_iter().map(|(_, item)| item)
-    })
-}
-
-/// Returns the lower bound of a range that begins after the id `after`, or with the first id if `after` is `None`.
-fn exclusive(after: Option<Uuid>) -> Bound<Uuid> {
-    after.map_or(Bound::Unbounded, Bound::Excluded)
 }
 
 #[cfg(test)]

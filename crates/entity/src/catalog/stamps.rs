@@ -1,11 +1,13 @@
 //! The stamps of the entities of one kind, for stores where several nodes write.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidegate_base::pace;
+use tidegate_base::sorted_index::SortedIndex;
 use tidegate_proto::Stamp;
 use uuid::Uuid;
+
+use crate::stored::index::id_tag;
 
 /// Epoch and origin of a stamp. Many entities have the same, and a copy for each would triple the memory of the stamps.
 type StampSource = Arc<(u64, String)>;
@@ -13,15 +15,18 @@ type StampSource = Arc<(u64, String)>;
 /// The stamp of the last write of each entity.
 #[derive(Debug, Default)]
 pub(super) struct EntityStamps {
-    /// Time and source of each stamp.
-    by_id: BTreeMap<Uuid, (u64, StampSource)>,
+    /// The id, the time and the source of each stamp.
+    by_id: SortedIndex<(Uuid, u64, StampSource)>,
     sources: BTreeSet<StampSource>,
 }
 
 impl EntityStamps {
     /// Returns the stamp of an entity, or the oldest possible stamp if it has none.
     pub(super) fn of(&self, id: Uuid) -> Stamp {
-        let Some((time, source)) = self.by_id.get(&id) else { return Stamp::default() };
+        let next = self.by_id.starting_at(id_tag(id), |(other, ..)| *other < id).next();
+        let Some((_, (_, time, source))) = next.filter(|(_, (other, ..))| *other == id) else {
+            return Stamp::default();
+        };
         Stamp { epoch: source.0, time: *time, origin: source.1.clone() }
     }
 
@@ -33,11 +38,13 @@ impl EntityStamps {
             self.sources.insert(Arc::clone(&shared));
             shared
         });
-        self.by_id.insert(id, (time, shared));
+        self.remove(id);
+        self.by_id.insert(id_tag(id), (id, time, shared), |(other, ..)| *other < id);
     }
 
-    pub(super) fn remove(&mut self, id: Uuid) {
-        self.by_id.remove(&id);
+    /// Returns whether the entity had a stamp.
+    pub(super) fn remove(&mut self, id: Uuid) -> bool {
+        self.by_id.remove(id_tag(id), |(other, ..)| *other < id, |(other, ..)| *other == id).is_some()
     }
 
     #[cfg(test)]
@@ -47,7 +54,7 @@ impl EntityStamps {
 
     /// Frees the stamps in small steps.
     pub(super) fn release(self) {
-        pace::drop_all(self.by_id);
+        self.by_id.release();
     }
 }
 

@@ -1,14 +1,16 @@
 #![allow(clippy::unwrap_used)]
 
 use proptest::prelude::*;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::*;
 use crate::catalog::conflicts::EntitiesInForce;
 use crate::catalog::draft::Draft;
 use crate::declare::violations::Violations;
 use crate::declare::{Declaration, Field, OnDelete};
+use crate::doc::Doc;
 use crate::stored::checked::{Checked, expired};
+use crate::stored::index::sorted_by_id;
 use crate::validate::rejection::Rejection;
 
 // Kinds that exist only in these tests: owners have pets, and a lease refers to a pet and to an owner.
@@ -412,7 +414,7 @@ proptest! {
 fn indexes(catalog: &Catalog) -> String {
     let tables = catalog.tables.values().filter(|table| !table.entities.is_empty());
     let tables: Vec<_> = tables
-        .map(|table| (table.keys.iter().collect::<BTreeMap<_, _>>(), &table.children, table.entities.len()))
+        .map(|table| (table.by_key.entries(), table.by_parent.entries(), &table.contested, table.totals))
         .collect();
     format!("{tables:?} {:?}", catalog.tags)
 }
@@ -476,6 +478,6 @@ proptest! {
         let id = |(first, _): &(u8, u16)| Uuid::from_u128(u128::from(first % 8) << 120 | u128::from(first / 64));
         let mut expected = items.clone();
         expected.sort_by_key(id);
-        prop_assert_eq!(in_id_order(items.into_iter(), id).collect::<Vec<_>>(), expected);
+        prop_assert_eq!(sorted_by_id(items.into_iter(), id).collect::<Vec<_>>(), expected);
     }
 }

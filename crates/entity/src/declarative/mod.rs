@@ -36,7 +36,7 @@ use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::catalog::draft::Draft;
-use crate::catalog::{Catalog, billing_dates, in_id_order};
+use crate::catalog::{Catalog, billing_dates};
 use crate::declarative::config_entity::ConfigEntity;
 use crate::declarative::errors::EntityError;
 use crate::declarative::split::SplitDocument;
@@ -46,6 +46,7 @@ use crate::kind::Kind;
 use crate::kind::plugin_declaration::Plugins;
 use crate::stored::Entity;
 use crate::stored::checked::Checked;
+use crate::stored::index::sorted_by_id;
 use crate::validate::rejection::Rejection;
 use crate::write::{Intent, prepare_standalone, supported};
 
@@ -190,7 +191,7 @@ fn check_together(entities: &[ConfigEntity], checked: &[Option<Checked>], now_s:
 fn is_consistent(catalog: &Catalog, checked: &[Option<Checked>], now_s: i64) -> bool {
     let mut draft = Draft::new(catalog, now_s);
     let kinds = checked.chunk_by(|one, other| one.as_ref().map(Checked::kind) == other.as_ref().map(Checked::kind));
-    let mut all = kinds.flat_map(|of_kind| in_id_order(of_kind.iter().flatten(), |checked| checked.id()));
+    let mut all = kinds.flat_map(|of_kind| sorted_by_id(of_kind.iter().flatten(), |checked| checked.id()));
     let is_consistent = all.all(|checked| draft.insert(checked.clone()).is_ok());
     draft.release();
     is_consistent

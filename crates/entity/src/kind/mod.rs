@@ -176,6 +176,14 @@ impl Kind {
         self.is_credential() || GRANTING_KINDS.contains(&self)
     }
 
+    /// Whether a node keeps the entities only as packed rows. It compiles those of the other kinds.
+    pub(crate) fn stays_packed(self) -> bool {
+        let is_ticket = [Self::OAUTH2_AUTHORIZATION_CODES, Self::OAUTH2_TOKENS, Self::SESSIONS].contains(&self);
+        [Self::CONSUMERS, Self::CONSUMER_GROUP_CONSUMERS, Self::ACLS].contains(&self)
+            || self.is_credential() && !is_ticket
+            || !self.is_configuration()
+    }
+
     pub(crate) fn owns_credentials(self) -> bool {
         self == Self::CONSUMERS
     }

@@ -2,8 +2,10 @@
 
 pub mod batch;
 pub mod checked;
+pub mod index;
 pub(super) mod packed;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
@@ -11,13 +13,18 @@ use tidegate_proto::Stamp;
 use uuid::Uuid;
 
 use crate::declare::FieldType;
-use crate::doc::Doc;
+use crate::doc::{Doc, Reference};
 use crate::kind::Kind;
 use crate::kinds::{billing_tags, setting_tags};
+use crate::stored::packed::pack::{pack, pack_text, plain_string};
+use crate::stored::packed::{Packed, PackedValue};
 
-/// Memory in bytes that an entity takes besides its document: the `Arc`, and its places in the catalog, among the stamps
-/// and in the registers of the embedded store.
+/// Bytes that each entity counts for beside its document, in the limits of the history and of rollouts.
 const OVERHEAD_BYTES: usize = 256;
+/// Resident bytes of an entity beside its document: the `Arc`, and about six entries in indexes.
+const ROW_BYTES: usize = 140;
+/// Resident bytes of a compiled entity beside those of a row, and beside a second copy of its document.
+const COMPILED_BYTES: usize = 1_500;
 
 /// An immutable entity. The document is kept in a packed encoding, since a JSON tree takes 50 times the memory.
 #[derive(Debug, PartialEq, Eq)]
@@ -40,12 +47,15 @@ impl Entity {
     /// Returns `None` when `id` is not a UUID.
     pub fn from_doc(kind: Kind, doc: &Doc) -> Option<Self> {
         let id = doc.get("id")?.as_str()?.parse().ok()?;
-        Some(Self::new(kind, id, packed::pack(kind, doc)))
+        Some(Self::new(kind, id, pack(kind, doc)))
     }
 
     /// Creates an entity from stored JSON text. Returns `None` when the text is not an object with a UUID as `id`.
     pub fn from_text(kind: Kind, text: &str) -> Option<Self> {
-        Self::from_doc(kind, &serde_json::from_str::<Doc>(text).ok()?)
+        match pack_text(kind, text) {
+            Some((id, packed)) => Some(Self::new(kind, id, packed)),
+            None => Self::from_doc(kind, &serde_json::from_str::<Doc>(text).ok()?),
+        }
     }
 
     pub fn kind(&self) -> Kind {
@@ -58,7 +68,7 @@ impl Entity {
 
     /// Returns the document as JSON text.
     pub fn text(&self) -> String {
-        packed::to_json(self.kind, &self.packed)
+        self.packed().to_json()
     }
 
     /// Deserialises the document into a struct such as `Route`. The error is serde's message.
@@ -69,7 +79,7 @@ impl Entity {
     /// Returns only the members that the catalog indexes (unique fields, foreign keys, tags), and undeclared members.
     pub fn indexed_members(&self) -> Doc {
         let together = self.kind.unique_together;
-        packed::select(self.kind, &self.packed, |field| {
+        self.packed().select(|field| {
             let is_foreign_key = matches!(field.field_type, FieldType::Foreign { .. });
             field.unique || is_foreign_key || field.name == "tags" || together.contains(&field.name)
         })
@@ -77,7 +87,28 @@ impl Entity {
 
     /// Returns the members with these names. Cheaper than `doc`, for a search in all entities of a kind.
     pub fn members(&self, names: &[&str]) -> Doc {
-        packed::select(self.kind, &self.packed, |field| names.contains(&field.name))
+        self.packed().select(|field| names.contains(&field.name))
+    }
+
+    /// Returns the value of a declared member that is a string. Decodes no other member.
+    pub fn text_member(&self, name: &str) -> Option<Cow<'_, str>> {
+        let (field, value) = self.packed().member(name).filter(|(_, value)| *value != PackedValue::Null)?;
+        if let Some(plain) = value.text().and_then(plain_string) {
+            return Some(plain.into());
+        }
+        let mut text = String::new();
+        value.write(&mut text, field);
+        serde_json::from_str(&text).ok().map(Cow::Owned)
+    }
+
+    /// Returns the id in a declared foreign key. Decodes no other member.
+    pub fn reference(&self, name: &str) -> Option<Uuid> {
+        let (field, value) = self.packed().member(name)?;
+        match (field.field_type, value) {
+            (FieldType::Foreign { .. }, PackedValue::Id(id)) => Some(id),
+            (FieldType::Foreign { .. }, other) => serde_json::from_str::<Reference>(other.text()?).ok().map(|it| it.id),
+            _ => None,
+        }
     }
 
     /// Whether the document may contain the character U+0000. False positives are possible, false negatives are not.
@@ -95,7 +126,7 @@ impl Entity {
     pub(crate) fn tag_value(&self, prefix: &str) -> Option<&str> {
         // Most entities have no such tag, and few colons.
         memchr::memchr_iter(b':', &self.packed).find(|at| self.packed[..=*at].ends_with(prefix.as_bytes()))?;
-        let tags = packed::text_of(self.kind, &self.packed, "tags")?.strip_prefix('[')?.strip_suffix(']')?;
+        let tags = self.packed().member("tags")?.1.text()?.strip_prefix('[')?.strip_suffix(']')?;
         // A tag has no comma.
         tags.split(',').find_map(|tag| tag.strip_prefix('"')?.strip_prefix(prefix)?.strip_suffix('"'))
     }
@@ -113,31 +144,35 @@ impl Entity {
 
     /// Returns `created_at` in Unix seconds, without parsing the document.
     pub fn created_s(&self) -> Option<i64> {
-        packed::text_of(self.kind, &self.packed, "created_at")?.split('.').next()?.parse().ok()
+        match self.packed().member("created_at")?.1 {
+            PackedValue::Integer(seconds) => Some(seconds.into()),
+            other => other.text()?.split('.').next()?.parse().ok(),
+        }
     }
 
     /// Returns a hash of the document. It is the same on all nodes with this version.
     pub fn digest(&self) -> u128 {
-        packed::digest(self.kind, &self.packed)
+        self.packed().digest()
     }
 
-    /// Returns about the number of bytes that the entity takes in the memory of a node.
+    /// Returns the number of bytes that the entity counts for in the limits of the history and of rollouts.
     pub(crate) fn size(&self) -> usize {
         self.packed.len() + OVERHEAD_BYTES
     }
 
     /// Returns about the resident bytes that the entity causes in a node, with its indexes and its compiled form.
     pub fn memory_bytes(&self) -> usize {
-        self.size()
+        let document = self.packed.len().next_multiple_of(16);
+        ROW_BYTES + document + if self.kind.stays_packed() { 0 } else { COMPILED_BYTES + document }
     }
 
     /// Whether both documents have the same text, apart from the `ignored` fields. Parses neither.
     pub(crate) fn has_text_of(&self, other: &Self, ignored: &[&str]) -> bool {
-        packed::members_except(self.kind, &self.packed, ignored).eq(packed::members_except(
-            other.kind,
-            &other.packed,
-            ignored,
-        ))
+        self.packed().members_except(ignored).eq(other.packed().members_except(ignored))
+    }
+
+    pub(crate) fn packed(&self) -> Packed<'_> {
+        Packed { kind: self.kind, id: self.id, bytes: &self.packed }
     }
 
     /// Returns the document as a JSON tree. A document that cannot be parsed is logged, and returned as an empty one.

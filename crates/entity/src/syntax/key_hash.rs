@@ -33,6 +33,14 @@ pub fn stored_form(text: &str) -> Cow<'_, str> {
     if is_stored_form(text) { text.into() } else { hash(text).into() }
 }
 
+/// Returns the first 32 bits of `DIGEST`, for a text that is a clear key or a stored form.
+pub(crate) fn digest_start(text: &str) -> u32 {
+    if is_stored_form(text) {
+        return text.get(PREFIX.len()..PREFIX.len() + 8).and_then(|it| u32::from_str_radix(it, 16).ok()).unwrap_or(0);
+    }
+    digest(&SHA256, text.as_bytes()).as_ref().first_chunk().copied().map_or(0, u32::from_be_bytes)
+}
+
 /// Whether a clear key has the parts of a stored form, as one has that was cut off or mistyped.
 pub(crate) fn is_damaged_form(text: &str) -> bool {
     text.strip_prefix(PREFIX).is_some_and(|rest| rest.contains(':')) && !is_stored_form(text)

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::catalog::draft::Draft;
-use crate::catalog::index_keys;
+use crate::catalog::keys::index_keys;
 use crate::history::going_back::plan::{EntityReturn, PlanKey, ReturnPlan, leave_out, parent, parents};
 use crate::history::going_back::terms::StayReason;
 use crate::kind::Kind;
