@@ -499,6 +499,30 @@ fn the_maps_of_heads_are_read_through_their_methods() {
 }
 
 #[test]
+fn the_gateway_never_unpacks_all_customers() {
+    let unpacking = [
+        "directory.consumers",
+        "directory.consumer(",
+        ".consumers_by_username",
+        ".consumers_by_custom_id",
+        ".consumer_by_custom_id(",
+        ".credentials_by_id",
+        "credentials.find(",
+        " consumer_with_key(",
+    ];
+    // These implement the released methods, or build directories for tests.
+    let allowed = ["core/src/plugin/directory/", "core/src/plugin/mod.rs", "auth/src/key_auth/mod.rs", "/testing/"];
+    let mut violations = Vec::new();
+    for source in rust_files().iter().filter(|source| source.path_in_product().is_some()) {
+        if !allowed.iter().any(|path| source.path.contains(path)) {
+            let named = source.code().filter(|(_, line)| unpacking.iter().any(|name| line.contains(name)));
+            violations.extend(named.map(|(number, line)| format!("{}:{number}: {}", source.path, line.trim())));
+        }
+    }
+    assert_none("use the find_ methods of Directory", &violations);
+}
+
+#[test]
 fn the_data_plane_uses_json_only_in_plugins() {
     let plane = ["core/src/router", "core/src/balancer", "core/src/listen", "counters/src/counter", "proxy"];
     let mut violations = Vec::new();

@@ -92,8 +92,9 @@ pub fn json_response(
 }
 
 /// Sets the consumer and the credential of the exchange, and the request headers that identify them to the upstream.
-pub fn set_consumer<'a>(exchange: &mut Exchange<'a>, credential: &'a Credential) {
-    set_identity(exchange, Some(&credential.consumer), credential.reference, credential.identifier.clone());
+pub fn set_consumer(exchange: &mut Exchange<'_>, credential: &Credential) {
+    exchange.set_consumer(Some(&credential.consumer));
+    set_identity(exchange, exchange.consumer, credential.reference, credential.identifier.clone());
 }
 
 /// As [`set_consumer`], for a credential that is not in the index of credentials. `identifier` is the value of
@@ -119,15 +120,14 @@ pub fn set_identity<'a>(
 /// Continues the request as the anonymous consumer, given by id or username. Returns `Step::Fail` if there is no such
 /// consumer.
 pub fn continue_as_anonymous(exchange: &mut Exchange<'_>, id_or_username: &str) -> Step {
-    let directory = exchange.directory;
-    let Some(consumer) = directory.consumer(id_or_username) else {
+    let Some(consumer) = exchange.directory.find_by_id_or_username(id_or_username) else {
         return Step::Fail(format!("the anonymous consumer {id_or_username} does not exist").into());
     };
-    exchange.consumer = Some(consumer);
+    exchange.set_consumer(Some(&consumer));
     exchange.credential = None;
     remove_forged_headers(exchange);
     let headers = &mut exchange.request_edits.headers;
-    set_consumer_headers(headers, Some(consumer));
+    set_consumer_headers(headers, Some(&consumer));
     headers.set_static(&CREDENTIAL_IDENTIFIER, None);
     headers.set_static(&ANONYMOUS, Some(HeaderValue::from_static("true")));
     Step::Continue

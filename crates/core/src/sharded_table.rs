@@ -1,6 +1,6 @@
 //! A copy-on-write hash table in shards: a clone shares all shards, and a change copies one of them.
 //!
-//! Each snapshot has tables of all routes, consumers and credentials. With a plain table, a change of one entry would
+//! Each snapshot has tables of all routes. With a plain table, a change of one entry would
 //! copy all of them. A hash trie would cost each request a cache miss per level; a lookup in a shard costs one for the
 //! hash tags, which are mostly cached, and one for the entry.
 
@@ -35,10 +35,6 @@ impl<T> ShardedTable<T> {
 
     pub(crate) fn find(&self, hash: u64, equal: impl FnMut(&T) -> bool) -> Option<&T> {
         self.shards.get(self.shard(hash))?.find(hash, equal)
-    }
-
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
-        self.shards.iter().flat_map(|shard| shard.iter())
     }
 
     fn shard(&self, hash: u64) -> usize {

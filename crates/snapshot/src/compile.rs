@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use tidegate_core::plugin::chain::{Instance, PluginChain};
-use tidegate_core::plugin::directory::{CredentialData, Principal};
+use tidegate_core::plugin::directory::groups::ClaimedGroups;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::plugin::{BuildContext, BuildResult, PluginDefinition, Scope};
 use tidegate_core::router::compiled::{CompiledRule, compile};
@@ -16,7 +16,6 @@ use tidegate_core::router::stream::StreamRule;
 use tidegate_core::router::{RouteRule, expression};
 use tidegate_entity::declare::rules::value_at;
 use tidegate_entity::kind::plugin_declaration::{Plugins, UnsupportedPlugins};
-use tidegate_entity::kinds::consumer::Consumer;
 use tidegate_entity::kinds::plugin::{PluginInstance, is_for_streams_only};
 use tidegate_entity::kinds::route::Route;
 use tidegate_entity::kinds::service::Service;
@@ -105,6 +104,15 @@ pub(crate) struct PluginTraffic {
     pub(crate) streams: bool,
 }
 
+impl RunningPlugin {
+    /// Returns the instance with its scope. For that of a consumer group, the group takes the place of the consumer, so no
+    /// scope depends on who is a member.
+    pub(crate) fn scoped(&self) -> (Scope, Arc<Instance>) {
+        let consumer = self.consumer_group.map(ClaimedGroups::scope_of).or(self.scope.consumer);
+        (Scope { consumer, ..self.scope }, Arc::clone(&self.instance))
+    }
+}
+
 impl PluginTraffic {
     fn of(plugin: &Entity) -> Self {
         // The search spares most plugins the second parsing.
@@ -120,16 +128,6 @@ impl CompiledPlugin {
             Self::WithoutEffect(_) => None,
         }
     }
-}
-
-/// The compiled form of a credential of any kind.
-#[derive(Clone)]
-pub(crate) struct CompiledCredential {
-    pub(crate) id: Uuid,
-    pub(crate) data: CredentialData,
-    /// Whether the credential has a vault reference. Its resolved key may then equal the key of another credential, because
-    /// writes check only the text of the reference for uniqueness.
-    pub(crate) has_references: bool,
 }
 
 /// Compiles a route.
@@ -218,30 +216,6 @@ pub(crate) fn service(entity: &Arc<Entity>, _: Option<&CompiledService>, _: &Too
         }),
         None,
     )
-}
-
-/// Compiles a consumer.
-pub(crate) fn consumer(entity: &Arc<Entity>, _: Option<&Arc<Principal>>, _: &Tools) -> CompileOutput<Arc<Principal>> {
-    match entity.read::<Consumer>() {
-        Ok(consumer) => (Some(Arc::new(Principal::new(consumer, Arc::clone(entity)))), None),
-        Err(reason) => (None, Some(reason)),
-    }
-}
-
-/// Compiles a credential. `read` extracts the data of this kind of credential. The result is boxed, because a build
-/// has several lists with room for each compiled form.
-pub(crate) fn credential(
-    entity: &Arc<Entity>,
-    tools: &Tools,
-    read: fn(&Entity) -> Result<CredentialData, Box<str>>,
-) -> CompileOutput<Box<CompiledCredential>> {
-    match secrets::read_credential(entity, &tools.secrets, read) {
-        Ok(data) => {
-            let has_references = secrets::has_references(entity);
-            (Some(Box::new(CompiledCredential { id: entity.id(), data, has_references })), None)
-        }
-        Err(reason) => (None, Some(reason)),
-    }
 }
 
 /// Compiles a plugin entity. A disabled one is skipped. For one that cannot be built, returns the error together with a

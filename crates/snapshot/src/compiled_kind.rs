@@ -154,6 +154,6 @@ fn grouped<I>(items: Vec<I>, kind: fn(&I) -> Kind) -> Vec<(Kind, Vec<I>)> {
 }
 
 /// Removes and returns the items of a kind.
-fn take<I>(lists: &mut [(Kind, Vec<I>)], kind: Kind) -> Vec<I> {
+pub(crate) fn take<I>(lists: &mut [(Kind, Vec<I>)], kind: Kind) -> Vec<I> {
     lists.iter_mut().find(|(other, _)| *other == kind).map(|(_, list)| std::mem::take(list)).unwrap_or_default()
 }

@@ -1,41 +1,44 @@
-//! The groups of consumers, collected from `acls` entities and consumer groups.
+//! The groups of consumers, collected from `acls` entities and consumer groups. Consumers with the same groups share one
+//! list of them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use serde::de::DeserializeOwned;
 use tidegate_base::pace;
 use tidegate_core::plugin::directory::groups::{GroupDirectory, GroupList};
 use tidegate_core::plugin::directory::sharded_map::ShardedMap;
-use tidegate_core::plugin::tools::Tools;
 use tidegate_entity::kinds::consumer_group::ConsumerGroup;
-use tidegate_entity::kinds::consumer_group_consumer::GroupMembership;
-use tidegate_entity::kinds::credentials::acl::AclMembership;
+use tidegate_entity::stored::index::{KeyHashes, key_hash_of};
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
-use crate::compile_cache::{CompileOutput, compile_output};
+use crate::compile_cache::compile_output;
 use crate::compiled_kind::CompiledKind;
-use crate::directory_links::ByConsumer;
+use crate::row_kind::RowKind;
+
+/// Maximum number of lists that are remembered for sharing. There are more only if consumers have groups of their own.
+const SHARED_MAX: usize = 4_096;
 
 /// The entities from which the groups of consumers are collected.
 #[derive(Clone)]
 pub(crate) struct GroupLinks {
     pub(crate) groups: CompiledKind<ConsumerGroup>,
-    pub(crate) memberships: CompiledKind<GroupMembership>,
-    pub(crate) acls: CompiledKind<AclMembership>,
-    memberships_by_consumer: ByConsumer,
-    acls_by_consumer: ByConsumer,
+    /// Both are indexed by their consumer.
+    pub(crate) memberships: RowKind,
+    pub(crate) acls: RowKind,
+    shared: HashMap<GroupSet, Arc<GroupList>>,
 }
+
+/// The names of `acls` entities and the ids of consumer groups, both sorted.
+type GroupSet = (Vec<Box<str>>, Vec<Uuid>);
 
 impl GroupLinks {
     pub(crate) fn new() -> Self {
         Self {
-            groups: CompiledKind::new(Kind::CONSUMER_GROUPS, read),
-            memberships: CompiledKind::new(Kind::CONSUMER_GROUP_CONSUMERS, read),
-            acls: CompiledKind::new(Kind::ACLS, read),
-            memberships_by_consumer: ByConsumer::default(),
-            acls_by_consumer: ByConsumer::default(),
+            groups: CompiledKind::new(Kind::CONSUMER_GROUPS, |entity, _, _| compile_output(entity.read())),
+            memberships: RowKind::new(Kind::CONSUMER_GROUP_CONSUMERS, consumer_hash),
+            acls: RowKind::new(Kind::ACLS, consumer_hash),
+            shared: HashMap::new(),
         }
     }
 
@@ -44,33 +47,32 @@ impl GroupLinks {
         self.groups.changed() || self.memberships.changed() || self.acls.changed()
     }
 
-    /// Updates the groups of the consumers whose entities changed. After a change of a consumer group, these are all
-    /// members of groups.
+    /// Updates the groups of the consumers whose entities changed, and of the members of changed consumer groups.
     pub(crate) fn update(&mut self, directory: &mut GroupDirectory) {
-        let mut affected = BTreeSet::new();
-        self.acls_by_consumer.update(&self.acls, |acl| acl.consumer.id, |consumer| _ = affected.insert(consumer));
-        self.memberships_by_consumer.update(
-            &self.memberships,
-            |member| member.consumer.id,
-            |consumer| _ = affected.insert(consumer),
-        );
         if self.groups.changed() {
-            affected.extend(self.memberships.compiled().map(|membership| membership.consumer.id));
+            self.shared.clear();
         }
-        for consumer in affected {
+        let mut acl_groups = Vec::new();
+        let mut all_groups = Vec::new();
+        for consumer in self.affected_consumers() {
             pace::yield_point();
-            let acls: Vec<Box<str>> = self.acl_names(consumer).collect();
-            let groups: Vec<_> = self.consumer_groups(consumer).collect();
-            let all = (!groups.is_empty()).then(|| GroupList::with_consumer_groups(&acls, groups));
-            let acls = (!acls.is_empty()).then(|| GroupList::new(acls));
-            for (map, list) in [(&mut directory.acl_groups, acls), (&mut directory.all_groups, all)] {
-                if let Some(list) = list {
-                    map.insert(consumer, Arc::new(list));
-                } else {
-                    map.remove_if(&consumer, |_| true);
-                }
+            let acls =
+                sorted(of_consumer(&self.acls, consumer).filter_map(|acl| Some(acl.text_member("group")?.into())));
+            let groups = sorted(of_consumer(&self.memberships, consumer).filter_map(|it| group_of(it)));
+
+            if acls.is_empty() {
+                directory.acl_groups.remove_if(&consumer, |_| true);
+            } else {
+                acl_groups.push((consumer, self.list((acls.clone(), Vec::new()))));
+            }
+            if groups.is_empty() {
+                directory.all_groups.remove_if(&consumer, |_| true);
+            } else {
+                all_groups.push((consumer, self.list((acls, groups))));
             }
         }
+        directory.acl_groups.insert_distinct(acl_groups);
+        directory.all_groups.insert_distinct(all_groups);
     }
 
     /// Returns the ids of all consumer groups by name.
@@ -79,20 +81,47 @@ impl GroupLinks {
         groups.filter_map(|group| Some((group.name.as_deref()?.into(), group.id))).collect()
     }
 
-    /// Returns the groups that `acls` entities give to a consumer.
-    fn acl_names(&self, consumer: Uuid) -> impl Iterator<Item = Box<str>> {
-        self.acls_by_consumer.of(consumer).filter_map(|id| Some(self.acls.get(id)?.group.as_str().into()))
+    /// Returns each consumer whose groups may have changed, once.
+    fn affected_consumers(&self) -> Vec<Uuid> {
+        let changed_groups: BTreeSet<Uuid> = self.groups.recompiled().iter().map(|group| group.id).collect();
+        let memberships = (!changed_groups.is_empty()).then(|| self.memberships.rows.by_id.iter());
+        let of_changed_groups = memberships.into_iter().flatten().filter(|membership| {
+            pace::yield_point();
+            group_of(membership).is_some_and(|group| changed_groups.contains(&group))
+        });
+
+        let rows = self.acls.changed_rows().chain(self.memberships.changed_rows()).chain(of_changed_groups);
+        let mut consumers = sorted(rows.filter_map(|row| row.reference("consumer")));
+        consumers.dedup();
+        consumers
     }
 
-    /// Returns name and id of the consumer groups that a consumer is a member of.
-    fn consumer_groups(&self, consumer: Uuid) -> impl Iterator<Item = (Box<str>, Uuid)> {
-        let memberships = self.memberships_by_consumer.of(consumer).filter_map(|id| self.memberships.get(id));
-        let ids = memberships.map(|member| member.consumer_group.id);
-        ids.filter_map(|id| Some((self.groups.get(id)?.name.as_deref()?.into(), id)))
+    fn list(&mut self, set: GroupSet) -> Arc<GroupList> {
+        if self.shared.len() >= SHARED_MAX {
+            self.shared.clear();
+        }
+        let named = |id: &Uuid| (self.groups.get(*id).and_then(|group| group.name.as_deref()), *id);
+        let create =
+            |(acls, groups): &GroupSet| Arc::new(GroupList::of_member(acls, groups.iter().map(named).collect()));
+        Arc::clone(self.shared.entry(set).or_insert_with_key(create))
     }
 }
 
-/// Compiles an entity of which only the fields are needed.
-fn read<T: DeserializeOwned>(entity: &Arc<Entity>, _: Option<&T>, _: &Tools) -> CompileOutput<T> {
-    compile_output(entity.read())
+fn consumer_hash(entity: &Entity) -> Result<KeyHashes, Box<str>> {
+    let consumer = entity.reference("consumer").ok_or("the field consumer has no id")?;
+    Ok(KeyHashes::from_elem(key_hash_of(consumer), 1))
+}
+
+fn of_consumer(kind: &RowKind, consumer: Uuid) -> impl Iterator<Item = &Arc<Entity>> {
+    kind.rows.by_key.find(key_hash_of(consumer)).filter(move |row| row.reference("consumer") == Some(consumer))
+}
+
+fn group_of(membership: &Entity) -> Option<Uuid> {
+    membership.reference("consumer_group")
+}
+
+fn sorted<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut items: Vec<T> = items.collect();
+    items.sort_unstable();
+    items
 }

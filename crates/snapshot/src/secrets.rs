@@ -37,7 +37,7 @@ pub(crate) fn read_resolved<T: DeserializeOwned>(entity: &Entity, secrets: &Secr
     serde_json::from_value(Value::Object(doc)).map_err(|_| "a secret has the wrong type".into())
 }
 
-/// Reads a credential or a token with all secrets. The error does not contain secrets.
+/// Reads a token with all secrets. The error does not contain secrets.
 pub(crate) fn read_credential<T>(
     entity: &Entity,
     secrets: &Secrets,
@@ -46,9 +46,14 @@ pub(crate) fn read_credential<T>(
     if !has_references(entity) {
         return read(entity);
     }
+    read(&resolved_credential(entity, secrets)?)
+}
+
+/// Returns a credential or a token with the secrets in place of its references. The error does not contain secrets.
+pub(crate) fn resolved_credential(entity: &Entity, secrets: &Secrets) -> Result<Entity, Box<str>> {
     let mut doc = entity.doc();
     secrets.resolve_credential_fields(entity.kind(), &mut doc)?;
-    read(&Entity::from_doc(entity.kind(), &doc).ok_or("the entity has no id")?)
+    Entity::from_doc(entity.kind(), &doc).ok_or_else(|| "the entity has no id".into())
 }
 
 /// Returns the config of a plugin with all secrets, or `None` if it contains no references. The error does not contain

@@ -80,15 +80,15 @@ impl Plugin for BasicAuth {
         let step = authentication::run(
             exchange,
             self.anonymous.as_deref(),
-            |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
+            |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, &credential)),
             |Unauthorized| unauthorized("Unauthorized", &self.challenge),
         );
         if self.hide_credentials {
-            let credentials = &exchange.directory.credentials;
+            let directory = exchange.directory;
             let is_valid = |login: Login| {
-                credentials
-                    .find(CREDENTIALS.kind, login.user())
-                    .is_some_and(|found| has_password(found, login.password()))
+                directory
+                    .find_credential(CREDENTIALS.kind, login.user())
+                    .is_some_and(|found| has_password(&found, login.password()))
             };
             authentication::hide_unused(exchange, |value| Login::parse_basic(value).is_some_and(is_valid));
         }
@@ -100,7 +100,7 @@ impl BasicAuth {
     /// Returns the credential of the request. The first header with an existing user name decides: if its password is
     /// wrong, the second header is not read. With `hide_credentials`, removes the headers that were read, even if they
     /// do not match a credential.
-    fn authenticate<'a>(&self, exchange: &mut Exchange<'a>) -> Result<&'a Credential, Unauthorized> {
+    fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<Arc<Credential>, Unauthorized> {
         for name in &AUTHORIZATION_HEADERS {
             let Some(value) = exchange.header_values(name).next() else { continue };
             let login = Login::parse_basic(value.as_bytes());
@@ -108,9 +108,9 @@ impl BasicAuth {
                 exchange.request_edits.headers.remove(name);
             }
             let Some(login) = login else { continue };
-            if let Some(credential) = exchange.directory.credentials.find(CREDENTIALS.kind, login.user()) {
+            if let Some(credential) = exchange.directory.find_credential(CREDENTIALS.kind, login.user()) {
                 forward_only_first(exchange, name);
-                return if has_password(credential, login.password()) { Ok(credential) } else { Err(Unauthorized) };
+                return if has_password(&credential, login.password()) { Ok(credential) } else { Err(Unauthorized) };
             }
         }
         Err(Unauthorized)

@@ -118,7 +118,7 @@ impl Plugin for HmacAuth {
         let step = authentication::run(
             exchange,
             self.config.anonymous.as_deref(),
-            |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, credential)),
+            |exchange| self.authenticate(exchange).map(|credential| set_consumer(exchange, &credential)),
             |error| unauthorized(error.message(), &self.challenge),
         );
         if self.config.hide_credentials {
@@ -131,7 +131,7 @@ impl Plugin for HmacAuth {
 impl HmacAuth {
     /// Verifies the signature and returns the credential of the user. With `hide_credentials`, removes the header with
     /// the signature.
-    fn authenticate<'a>(&self, exchange: &mut Exchange<'a>) -> Result<&'a Credential, HmacError> {
+    fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<Arc<Credential>, HmacError> {
         let value = |name| exchange.header_values(name).next().cloned();
         let [proxy, own] = AUTHORIZATION_HEADERS.each_ref().map(value);
         if proxy.is_none() && own.is_none() {
@@ -179,17 +179,13 @@ impl HmacAuth {
     }
 
     /// Returns the credential of the user that `signature` names, if the signature is valid.
-    fn verify<'a>(
-        &self,
-        signature: &SignatureHeader<'_>,
-        exchange: &Exchange<'a>,
-    ) -> Result<&'a Credential, HmacError> {
+    fn verify(&self, signature: &SignatureHeader<'_>, exchange: &Exchange<'_>) -> Result<Arc<Credential>, HmacError> {
         let is_signed = |name: &str| signature.header_names().any(|signed| signed == name);
         let algorithm =
             self.config.algorithms.iter().flatten().find(|algorithm| algorithm.name() == signature.algorithm);
         let algorithm = algorithm.filter(|_| self.config.enforce_headers.iter().flatten().all(|name| is_signed(name)));
         let algorithm = algorithm.ok_or(HmacError::NotVerifiable)?;
-        let credential = exchange.directory.credentials.find(CREDENTIALS.kind, signature.username);
+        let credential = exchange.directory.find_credential(CREDENTIALS.kind, signature.username);
         let credential = credential.ok_or(HmacError::NotVerifiable)?;
         let secret = credential.verification::<HmacSecret>().ok_or(HmacError::NotVerifiable)?;
         let is_valid = signature.is_valid(*algorithm, secret.0.as_bytes(), exchange.request)

@@ -176,7 +176,7 @@ impl Plugin for Jwt {
                     exchange.extensions.insert(VerifiedJwt(token.clone()));
                     accept_token(exchange, token);
                 }
-                set_consumer(exchange, credential);
+                set_consumer(exchange, &credential);
                 Ok(())
             },
             |rejection| self.response(&rejection),
@@ -202,7 +202,7 @@ impl Jwt {
     }
 
     /// Verifies a token and returns the credential whose key it contains.
-    fn credential<'a>(&self, text: &[u8], directory: &'a Directory, now_s: u64) -> Result<&'a Credential, Rejection> {
+    fn credential(&self, text: &[u8], directory: &Directory, now_s: u64) -> Result<Arc<Credential>, Rejection> {
         let options = TokenOptions { key_claim: &*self.key_claim, secret_is_base64: self.secret_is_base64 };
         let (credential, times) = match verified_tokens::find(text, options, CREDENTIALS.kind, directory) {
             Some(known) => known,
@@ -213,19 +213,19 @@ impl Jwt {
     }
 
     /// Verifies the signature of a token. Returns the credential and the times in the claims.
-    fn verify<'a>(
+    fn verify(
         &self,
         text: &[u8],
         options: TokenOptions<&str>,
-        directory: &'a Directory,
-    ) -> Result<(&'a Credential, TokenTimes), Rejection> {
+        directory: &Directory,
+    ) -> Result<(Arc<Credential>, TokenTimes), Rejection> {
         let token = JsonWebToken::decode(text).map_err(Rejection::BadToken)?;
         let claims = token.claims(&self.key_claim).map_err(Rejection::BadToken)?;
         let key = &*token::string(claims.key.ok_or(Rejection::NoKeyClaim)?).ok_or(Rejection::UnknownCredential)?;
         if key.is_empty() {
             return Err(Rejection::EmptyKeyClaim);
         }
-        let credential = directory.credentials.find(CREDENTIALS.kind, key).ok_or(Rejection::UnknownCredential)?;
+        let credential = directory.find_credential(CREDENTIALS.kind, key).ok_or(Rejection::UnknownCredential)?;
         let verification_key = credential.verification::<VerificationKey>().ok_or(Rejection::NoVerificationKey)?;
         if verification_key.algorithm() != claims.algorithm {
             return Err(Rejection::WrongAlgorithm);
@@ -235,7 +235,7 @@ impl Jwt {
             Some(false) => return Err(Rejection::WrongSignature),
             Some(true) => {}
         }
-        verified_tokens::store(text, options, key, credential, claims.times);
+        verified_tokens::store(text, options, key, &credential, claims.times);
         Ok((credential, claims.times))
     }
 

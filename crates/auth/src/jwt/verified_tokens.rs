@@ -50,17 +50,17 @@ pub(super) struct TokenOptions<S> {
 }
 
 /// Returns the credential of a token that this worker has verified before, and the times in the token's claims.
-pub(super) fn find<'d>(
+pub(super) fn find(
     text: &[u8],
     options: TokenOptions<&str>,
     kind: Kind,
-    directory: &'d Directory,
-) -> Option<(&'d Credential, TokenTimes)> {
+    directory: &Directory,
+) -> Option<(Arc<Credential>, TokenTimes)> {
     VERIFIED.with_borrow(|verified| {
         let found = verified.slots.get(verified.slot_of(text))?.as_ref()?;
         let has_options = *found.options.key_claim == *options.key_claim
             && found.options.secret_is_base64 == options.secret_is_base64;
-        let credential = directory.credentials.find(kind, &found.lookup_key)?;
+        let credential = directory.find_credential(kind, &found.lookup_key)?;
         let has_same_key = credential.verification_data.as_ref().is_some_and(|key| Arc::ptr_eq(key, &found.key));
         (*found.text == *text && has_options && has_same_key).then_some((credential, found.times))
     })

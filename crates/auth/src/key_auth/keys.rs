@@ -12,9 +12,8 @@ use foldhash::fast::RandomState;
 use lru::LruCache;
 use tidegate_core::plugin::directory::api_keys::{ClearKey, HashedKey};
 use tidegate_core::plugin::directory::{
-    Credential, CredentialData, CredentialIndex, CredentialKind, VerificationData, uuid_header,
+    Credential, CredentialData, CredentialKind, Directory, VerificationData, uuid_header,
 };
-use tidegate_core::traffic::key_uses::UseMark;
 use tidegate_entity::declare::rules::is_reference;
 use tidegate_entity::kinds::credentials::keyauth_credential::KeyauthCredential;
 use tidegate_entity::syntax::key_hash::{hash, is_stored_form};
@@ -23,8 +22,8 @@ use tidegate_entity::{Entity, Kind};
 pub(super) static CREDENTIALS: CredentialKind =
     CredentialKind { kind: Kind::KEYAUTH_CREDENTIALS, read: read_credential };
 
-/// Maximum number of hints of a worker; about 4 MB. Other keys are hashed again.
-const HINTS_MAX: usize = 28_000;
+/// Maximum number of hints of a worker: as many as it has views of credentials. Other keys are hashed again.
+const HINTS_MAX: usize = 8_192;
 
 thread_local! {
     /// The stored forms of valid keys, by the fingerprint of the key.
@@ -32,45 +31,47 @@ thread_local! {
         (RandomState::default(), RefCell::new(LruCache::sparse(NonZeroUsize::new(HINTS_MAX).unwrap_or(NonZeroUsize::MIN))));
 }
 
-/// The credential of a key.
-#[derive(Clone, Copy)]
-pub(super) struct FoundKey<'a> {
-    pub credential: &'a Credential,
-    pub mark: &'a UseMark,
-}
-
 /// Returns the credential of a key that a client has sent, also if it has expired. A stored form is no key.
 #[inline]
-pub(super) fn find<'a>(index: &'a CredentialIndex, key: &str) -> Option<FoundKey<'a>> {
-    match index.find(CREDENTIALS.kind, key) {
-        Some(credential) => Some(FoundKey { credential, mark: &credential.verification::<ClearKey>()?.0 }),
-        None => find_hashed(index, key),
+pub(super) fn find(directory: &Directory, key: &str) -> Option<Arc<Credential>> {
+    match directory.find_credential(CREDENTIALS.kind, key) {
+        Some(credential) => credential.verification::<ClearKey>().is_some().then_some(credential),
+        None => find_hashed(directory, key),
+    }
+}
+
+/// Records that a key is used at a Unix time in seconds.
+#[inline]
+pub(super) fn record_use(credential: &Credential, now_s: u64) {
+    let of_hashed = || credential.verification::<HashedKey>().map(|hashed| &hashed.mark);
+    if let Some(mark) = credential.verification::<ClearKey>().map(|clear| &clear.0).or_else(of_hashed) {
+        mark.record(&credential.reference.id, now_s);
     }
 }
 
 #[inline(never)]
-fn find_hashed<'a>(index: &'a CredentialIndex, key: &str) -> Option<FoundKey<'a>> {
-    let by_stored_form = |stored: &str| {
-        let credential = index.find(CREDENTIALS.kind, stored)?;
-        Some((credential, credential.verification::<HashedKey>()?))
+fn find_hashed(directory: &Directory, key: &str) -> Option<Arc<Credential>> {
+    let has_verified = |credential: &Arc<Credential>| {
+        let verified = credential.verification::<HashedKey>().and_then(|hashed| hashed.verified.get());
+        verified.is_some_and(|verified| **verified == *key)
     };
-    let (credential, hashed) = HINTS.with(|(hasher, hints)| {
+    HINTS.with(|(hasher, hints)| {
         let fingerprint = hasher.hash_one(key);
         let mut hints = hints.borrow_mut();
-        let hinted = hints.get(&fingerprint).and_then(|stored| by_stored_form(stored));
-        hinted.filter(|(_, hashed)| hashed.verified.get().is_some_and(|verified| **verified == *key)).or_else(|| {
+        let hinted = hints.get(&fingerprint).and_then(|stored| directory.find_credential(CREDENTIALS.kind, stored));
+        hinted.filter(has_verified).or_else(|| {
             let stored = hash(key);
-            let (credential, hashed) = by_stored_form(&stored).filter(|_| !is_reference(key.as_bytes()))?;
-            hashed.verified.get_or_init(|| key.into());
+            let credential =
+                directory.find_credential(CREDENTIALS.kind, &stored).filter(|_| !is_reference(key.as_bytes()))?;
+            credential.verification::<HashedKey>()?.verified.get_or_init(|| key.into());
             hints.put(fingerprint, stored.into());
-            Some((credential, hashed))
+            Some(credential)
         })
-    })?;
-    Some(FoundKey { credential, mark: &hashed.mark })
+    })
 }
 
 fn read_credential(entity: &Entity) -> Result<CredentialData, Box<str>> {
-    let key: KeyauthCredential = entity.read()?;
+    let key = KeyauthCredential::of(entity)?;
     let is_hashed = is_stored_form(&key.key);
     let data: VerificationData = if is_hashed { Arc::<HashedKey>::default() } else { Arc::<ClearKey>::default() };
     Ok(CredentialData {

@@ -6,9 +6,11 @@
 
 mod keys;
 
+use std::sync::Arc;
+
 use http::{HeaderName, HeaderValue, Method};
 use serde::Deserialize;
-use tidegate_core::plugin::directory::{Directory, Principal};
+use tidegate_core::plugin::directory::{Credential, Directory, Principal};
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_value, form_without, text_value};
 use tidegate_core::plugin::{BuildContext, BuildResult, Exchange, Phases, Plugin, PluginDefinition, Step};
 use tidegate_entity::declare::format;
@@ -20,7 +22,7 @@ use tidegate_plugin_kit::decode::request_headers::other_spellings;
 use tidegate_plugin_kit::identity::remove_forged_headers;
 
 use crate::authentication::{self, challenge, set_consumer, unauthorized};
-use crate::key_auth::keys::{CREDENTIALS, FoundKey};
+use crate::key_auth::keys::CREDENTIALS;
 
 /// The definition of `key-auth`.
 pub static PLUGIN: PluginDefinition =
@@ -122,9 +124,9 @@ impl Plugin for KeyAuth {
                 exchange,
                 self.config.anonymous.as_deref(),
                 |exchange| {
-                    let FoundKey { credential, mark } = self.authenticate(exchange)?;
-                    mark.record(&credential.reference.id, exchange.now_s);
-                    set_consumer(exchange, credential);
+                    let credential = self.authenticate(exchange)?;
+                    keys::record_use(&credential, exchange.now_s);
+                    set_consumer(exchange, &credential);
                     Ok(())
                 },
                 |error: AuthenticationError| unauthorized(error.message(), &self.challenge),
@@ -148,7 +150,7 @@ impl Plugin for KeyAuth {
 impl KeyAuth {
     /// Returns the credential for the request's key. With `hide_credentials`, removes the key from the request, even if
     /// no credential matches it.
-    fn authenticate<'a>(&self, exchange: &mut Exchange<'a>) -> Result<FoundKey<'a>, AuthenticationError> {
+    fn authenticate(&self, exchange: &mut Exchange<'_>) -> Result<Arc<Credential>, AuthenticationError> {
         let fields = self.fields(exchange);
         for name in &self.names {
             let credential = match self.parameter(name, exchange, fields.as_ref()) {
@@ -258,21 +260,24 @@ impl KeyName {
 }
 
 /// Returns the credential with this key, unless it has expired.
-fn find_credential<'a>(exchange: &Exchange<'a>, key: &[u8]) -> Result<FoundKey<'a>, AuthenticationError> {
+fn find_credential(exchange: &Exchange<'_>, key: &[u8]) -> Result<Arc<Credential>, AuthenticationError> {
     if key.is_empty() {
         return Err(AuthenticationError::Missing);
     }
-    let directory = exchange.directory;
-    let found = str::from_utf8(key).ok().and_then(|key| keys::find(&directory.credentials, key));
     let now_s = i64::try_from(exchange.now_s).unwrap_or(i64::MAX);
-    let valid = found.filter(|found| found.credential.expires_at_s.is_none_or(|end_s| end_s > now_s));
+    let valid = str::from_utf8(key).ok().and_then(|key| valid_credential(exchange.directory, key, now_s));
     valid.ok_or(AuthenticationError::Unknown)
 }
 
-/// Returns the consumer that has this key, unless the key has expired. The key does not count as used.
+/// Returns the credential with this key, unless it has expired. The key does not count as used.
+#[inline]
+pub fn valid_credential(directory: &Directory, key: &str, now_s: i64) -> Option<Arc<Credential>> {
+    keys::find(directory, key).filter(|credential| credential.expires_at_s.is_none_or(|end_s| end_s > now_s))
+}
+
+/// Returns the consumer of `valid_credential`. Unpacks all consumers; see `Directory`.
 pub fn consumer_with_key<'a>(directory: &'a Directory, key: &str, now_s: i64) -> Option<&'a Principal> {
-    let credential = keys::find(&directory.credentials, key)?.credential;
-    credential.expires_at_s.is_none_or(|end_s| end_s > now_s).then_some(&*credential.consumer)
+    directory.consumers.get(&valid_credential(directory, key, now_s)?.consumer.id).map(Arc::as_ref)
 }
 
 /// Removes the parameter `name` from the headers and the query string, wherever the key was found.

@@ -130,35 +130,36 @@ impl MtlsRules {
         }
         let directory = exchange.directory;
         if let Some(credential) =
-            chain.credential_keys.iter().find_map(|key| directory.credentials.find(CREDENTIALS.kind, key))
+            chain.credential_keys.iter().find_map(|key| directory.find_credential(CREDENTIALS.kind, key))
         {
-            set_consumer(exchange, credential);
+            set_consumer(exchange, &credential);
             return Step::Continue;
         }
         let (consumer, name) = match (self.named_consumer(directory, chain), &self.config.default_consumer) {
             (Some((consumer, name)), _) => (consumer, Some(name)),
-            (None, Some(default)) => match directory.consumer(default) {
+            (None, Some(default)) => match directory.find_by_id_or_username(default) {
                 Some(consumer) => (consumer, chain.subject.names.first()),
                 None => return Step::Fail(format!("the default consumer {default} does not exist").into()),
             },
             (None, None) => return self.refuse(exchange, &CertificateRefusal::NoConsumer),
         };
         let identifier = name.and_then(|name| name.header.clone());
-        set_identity(exchange, Some(consumer), CredentialRef { id: chain.subject.id }, identifier);
+        exchange.set_consumer(Some(&consumer));
+        set_identity(exchange, exchange.consumer, CredentialRef { id: chain.subject.id }, identifier);
         Step::Continue
     }
 
     /// Returns the first name of the certificate that is the `username` or `custom_id` of a consumer, with that consumer.
-    fn named_consumer<'a, 'c>(
+    fn named_consumer<'c>(
         &self,
-        directory: &'a Directory,
+        directory: &Directory,
         chain: &'c VerifiedChain,
-    ) -> Option<(&'a Principal, &'c SubjectName)> {
+    ) -> Option<(Arc<Principal>, &'c SubjectName)> {
         let fields = self.config.consumer_by.as_deref().unwrap_or_default();
         chain.subject.names.iter().find_map(|name| {
             let consumer = fields.iter().find_map(|field| match field {
-                ConsumerField::Username => directory.consumers_by_username.get(&*name.text).map(Arc::as_ref),
-                ConsumerField::CustomId => directory.consumer_by_custom_id(&name.text),
+                ConsumerField::Username => directory.find_by_username(&name.text),
+                ConsumerField::CustomId => directory.find_by_custom_id(&name.text),
             });
             Some((consumer?, name))
         })

@@ -55,7 +55,8 @@ impl AuthorizationServer {
     pub(super) fn authorize(&self, exchange: &mut Exchange<'_>) -> Step {
         let parameters = Parameters::of(exchange);
         let state = parameters.text("state").map(String::from);
-        match self.authorization(exchange, &parameters) {
+        let client = client_by_id(exchange.directory, parameters.text("client_id").as_deref());
+        match self.authorization(exchange, &parameters, client.as_deref()) {
             Ok(authorization) => self.grant(exchange, authorization, state),
             Err(AuthorizationError(error, redirect_uri)) => {
                 Step::Respond(error_response(&error, redirect_uri, state.as_deref()))
@@ -66,15 +67,15 @@ impl AuthorizationServer {
     /// Checks a request. If several parameters are wrong, the error is that of the parameter that Kong checks last.
     fn authorization<'a>(
         &self,
-        exchange: &Exchange<'a>,
+        exchange: &Exchange<'_>,
         parameters: &Parameters,
+        client: Option<&'a Oauth2Credential>,
     ) -> Result<Authorization<'a>, AuthorizationError<'a>> {
         let user_id = self
             .check_https(exchange)
             .and_then(|()| self.check_provision_key(parameters))
             .and_then(|()| Self::user_id(parameters))
             .map_err(|error| AuthorizationError(error, None))?;
-        let client = client_by_id(exchange.directory, parameters.text("client_id").as_deref());
         let registered = client.and_then(|client| client.redirect_uris.as_deref());
         let redirect_uri = registered.ok_or(INVALID_CLIENT).and_then(|uris| redirect_uri(uris, parameters));
         let response_type = self.response_type(parameters);

@@ -42,8 +42,8 @@ fn read_authorization_code(entity: &Entity) -> Result<TicketData, Box<str>> {
 }
 
 /// Returns the application with this client id.
-pub(super) fn client_by_id<'a>(directory: &'a Directory, client_id: Option<&str>) -> Option<&'a Oauth2Credential> {
-    directory.credentials.find(Kind::OAUTH2_CREDENTIALS, client_id?)?.verification()
+pub(super) fn client_by_id(directory: &Directory, client_id: Option<&str>) -> Option<Arc<Oauth2Credential>> {
+    directory.find_credential(Kind::OAUTH2_CREDENTIALS, client_id?)?.verification_data.clone()?.downcast().ok()
 }
 
 /// Returns the token entity with this access token.

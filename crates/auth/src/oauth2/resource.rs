@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use http::{HeaderValue, Method, StatusCode};
 use tidegate_core::plugin::values::parameter::{ParameterValue, form_without};
 use tidegate_core::plugin::{Exchange, Step};
+use tidegate_entity::Kind;
 use tidegate_entity::kinds::credentials::oauth2_token::Oauth2Token;
 use tidegate_plugin_kit::decode::body::remove_field;
 use tidegate_plugin_kit::decode::request_headers::{forward_only_first, remove_all_spellings, spelled_values};
@@ -93,8 +94,8 @@ impl AuthorizationServer {
             return Err(SECOND_TOKEN);
         }
         forward_only_first(exchange, &self.header_name);
-        let credential = directory.credentials_by_id.get(&token.credential.id).ok_or(INVALID_TOKEN)?;
-        set_consumer(exchange, credential);
+        let credential = directory.find_credential_by_id(Kind::OAUTH2_CREDENTIALS, token.credential.id);
+        set_consumer(exchange, &*credential.ok_or(INVALID_TOKEN)?);
         accept_token(exchange, token.id.as_bytes()[..].into());
         let value = |text: &Option<String>| HeaderValue::from_str(text.as_deref()?).ok();
         let headers = &mut exchange.request_edits.headers;

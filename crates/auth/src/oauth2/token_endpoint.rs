@@ -90,6 +90,7 @@ impl AuthorizationServer {
         let grant_type = self.grant_type(parameters);
         let login = ClientLogin::of(self, exchange, parameters);
         let client = client_by_id(exchange.directory, login.id.as_deref());
+        let client = client.as_deref();
         let refused = |error: OauthError| {
             let has_challenge = login.is_in_header && error == INVALID_CLIENT;
             TokenError::Refused(error, has_challenge)

@@ -1,12 +1,13 @@
 //! Decides by verified claims whether a request is admitted, and as which consumer, credential and groups.
 
+use std::sync::Arc;
+
 use http::HeaderValue;
 use serde::Deserialize;
 use tidegate_core::plugin::Exchange;
 use tidegate_core::plugin::directory::groups::{AuthenticatedGroups, ClaimedGroups, GroupList};
 use tidegate_core::plugin::directory::{CredentialRef, Directory, Principal};
 use tidegate_plugin_kit::identity::AUTHENTICATED_GROUPS;
-use uuid::Uuid;
 
 use crate::authentication::set_identity;
 use crate::openid_connect::claims::{VerifiedClaims, claim_header};
@@ -164,8 +165,10 @@ impl ClaimPolicy {
             None => {}
         }
         // A consumer that an earlier plugin has authenticated remains; the anonymous one does not.
-        let earlier = exchange.consumer.filter(|_| exchange.credential.is_some());
-        set_identity(exchange, consumer.or(earlier), identity.credential, identity.identifier.clone());
+        if consumer.is_some() || exchange.credential.is_none() {
+            exchange.set_consumer(consumer.as_ref());
+        }
+        set_identity(exchange, exchange.consumer, identity.credential, identity.identifier.clone());
         if let Some(groups) = &identity.groups {
             exchange.request_edits.headers.set_trusted(&AUTHENTICATED_GROUPS, Some(groups.header().clone()));
             exchange.extensions.insert(AuthenticatedGroups(groups.clone()));
@@ -173,11 +176,11 @@ impl ClaimPolicy {
         Ok(())
     }
 
-    fn consumer<'d>(&self, directory: &'d Directory, name: &str) -> Option<&'d Principal> {
-        let by_username = |name: &str| directory.consumers_by_username.get(name).map(AsRef::as_ref);
+    fn consumer(&self, directory: &Directory, name: &str) -> Option<Arc<Principal>> {
+        let by_username = |name: &str| directory.find_by_username(name);
         self.consumer_fields.iter().find_map(|field| match field {
-            ConsumerField::Id => directory.consumers.get(&name.parse::<Uuid>().ok()?).map(AsRef::as_ref),
-            ConsumerField::CustomId => directory.consumer_by_custom_id(name),
+            ConsumerField::Id => directory.find_consumer(name.parse().ok()?),
+            ConsumerField::CustomId => directory.find_by_custom_id(name),
             ConsumerField::Username => {
                 by_username(name).or_else(|| self.ignores_case.then(|| by_username(&name.to_ascii_lowercase()))?)
             }

@@ -256,7 +256,7 @@ impl Session {
     /// Gives the exchange the identity of a valid session.
     fn resume(&self, exchange: &mut Exchange<'_>, opened: OpenedSession) -> Step {
         let OpenedSession { ticket, groups, session_use } = opened;
-        let Some(consumer) = exchange.directory.consumers.get(&ticket.consumer).map(Arc::as_ref) else {
+        let Some(consumer) = exchange.directory.find_consumer(ticket.consumer) else {
             exchange.extensions.insert(SessionState::Ended);
             return Step::Continue;
         };
@@ -269,9 +269,10 @@ impl Session {
         if session_use == SessionUse::Renewed {
             self.store(&current, Some(ticket.id), now_s);
         }
-        self.set_request_headers(exchange, &current, consumer);
+        self.set_request_headers(exchange, &current, &consumer);
+        exchange.set_consumer(Some(&consumer));
         let credential = CredentialRef { id: current.credential };
-        set_identity(exchange, Some(consumer), credential, Some(uuid_header(current.credential)));
+        set_identity(exchange, exchange.consumer, credential, Some(uuid_header(current.credential)));
         groups.restore(exchange);
         accept_token(exchange, current.id.as_bytes()[..].into());
         let is_changed = session_use != SessionUse::Unchanged;

@@ -389,6 +389,16 @@ pub struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
+    /// Makes a consumer that the directory has returned the consumer of the exchange. `None`: it has no consumer.
+    #[inline]
+    pub fn set_consumer(&mut self, consumer: Option<&Arc<Principal>>) {
+        self.consumer = consumer.and_then(|consumer| {
+            let held = self.details.external_consumers().and_then(|all| all.hold(consumer));
+            // Only for an exchange outside the proxy, whose details have no place for consumers.
+            held.or_else(|| self.directory.consumers.get(&consumer.id).map(Arc::as_ref))
+        });
+    }
+
     /// Returns the query string for the upstream, with the edits of earlier plugins; empty if there is none.
     pub fn query(&self) -> &[u8] {
         match &self.request_edits.query {

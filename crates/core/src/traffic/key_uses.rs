@@ -1,8 +1,8 @@
 //! The hour in which each API key was last used, at any node.
 //!
-//! A request compares the time with a mark in its credential, so only the first one of each hour records a use. Copies of
-//! the table merge in any order, because the later hour wins. A task of the node exchanges them with the disk, the peers
-//! and the database. It follows the list of the latest changes, so its work does not grow with the table.
+//! A request compares the time with a mark in its credential, so an active key records one use an hour on each worker.
+//! Copies of the table merge in any order, because the later hour wins. A task of the node exchanges them with the disk,
+//! the peers and the database. It follows the list of the latest changes, so its work does not grow with the table.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
@@ -86,11 +86,12 @@ impl KeyUses {
         Some(u64::from(hour) * HOUR_S)
     }
 
-    /// Returns the uses at this node since the last call. The other methods include them from now on.
+    /// Returns the uses at this node since the last call that were not known. The other methods include them from now on.
     pub fn take_own(&self) -> Vec<KeyUse> {
         let mut known = self.known.locked();
         let own = mem::take(&mut *self.own.locked());
-        let own: Vec<KeyUse> = own.into_iter().collect();
+        let is_new = |(id, hour): &KeyUse| known.table.get(id).is_none_or(|entry| entry.hour < *hour);
+        let own: Vec<KeyUse> = own.into_iter().filter(is_new).collect();
         self.merge_into(&mut known, own.iter(), false);
         own
     }

@@ -103,11 +103,11 @@ fn protocol(lua: &Lua, exchange: &Exchange<'_>, arguments: &LuaArguments) -> Lua
 fn load_consumer(lua: &Lua, exchange: &Exchange<'_>, arguments: &LuaArguments) -> LuaResult {
     let key = String::from_utf8_lossy(&string(arguments, 0, "consumer_id")?).into_owned();
     let found = match key.parse::<Uuid>() {
-        _ if is_true(arguments.value(1)) => exchange.directory.consumer(&key),
-        Ok(id) => exchange.directory.consumers.get(&id).map(|consumer| &**consumer),
+        _ if is_true(arguments.value(1)) => exchange.directory.find_by_id_or_username(&key),
+        Ok(id) => exchange.directory.find_consumer(id),
         Err(_) => return Err(failure("cannot load a consumer with an id that is not a uuid")),
     };
-    entity(lua, found.map(|consumer| &consumer.entity))
+    entity(lua, found.as_ref().map(|consumer| &consumer.entity))
 }
 
 /// Sets the result of the client certificate's verification that the log document states.
@@ -135,8 +135,8 @@ fn set_consumer(exchange: &mut Exchange<'_>, table: Option<&Table>) -> LuaResult
     exchange.consumer = None;
     let Some(table) = table else { return Ok(()) };
     let id = id_of(table, ["id", "custom_id", "username"], exchange)?;
-    if let Some(stored) = exchange.directory.consumers.get(&id) {
-        exchange.consumer = Some(stored);
+    if let Some(stored) = exchange.directory.find_consumer(id) {
+        exchange.set_consumer(Some(&stored));
         return Ok(());
     }
     let consumer = Consumer { id, username: member(table, "username")?, custom_id: member(table, "custom_id")? };

@@ -72,7 +72,8 @@ impl ExchangeFacts {
 
     /// Returns the consumer with an id that a plugin has set.
     pub fn consumer<'a>(&'a self, directory: &'a Directory, id: Uuid) -> Option<&'a Principal> {
-        directory.consumers.get(&id).map(|consumer| &**consumer).or_else(|| self.external_consumers.find(id))
+        // The twin of an exchange begins with an empty list.
+        self.external_consumers.held(id).or_else(|| self.external_consumers.hold(&directory.find_consumer(id)?))
     }
 
     /// Returns the clock that converts times of this exchange to Unix time.

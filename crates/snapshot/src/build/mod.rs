@@ -1,12 +1,13 @@
 //! Builds snapshots incrementally: the compiled forms of unchanged entities are reused.
 //!
-//! 1. Each new or changed entity is compiled (`compile`, `compile_cache`).
-//! 2. The compiled forms are linked: credentials to their consumers, routes to their services and plugin chains. A
-//!    route whose links did not change keeps its plan (the same `Arc`).
+//! 1. Each new or changed entity is compiled (`compile`, `compile_cache`). Consumers, credentials and memberships are
+//!    only indexed (`row_kind`).
+//! 2. The compiled forms are linked: routes to their services and plugin chains. A route whose links did not change
+//!    keeps its plan (the same `Arc`).
 //! 3. A route keeps its slot, the common position of its rule in the router and of its plan, as long as it is routed.
 //!    The new router and the new list of plans are derived from the previous ones by replacing the slots that changed.
 //!
-//! The cost of a build after a change of consumers, credentials or tickets depends on the number of these changes only.
+//! The cost of a build after a change of customers or tickets depends on the number of these changes only.
 //! A change of routes, services or plugins also costs an iteration over all routes.
 
 pub mod candidate;
@@ -21,9 +22,11 @@ use tidegate_base::pace;
 use tidegate_core::listen::tls::by_name::CertificatesByName;
 use tidegate_core::listen::tls::stored_certificate::{ParsedCertificates, StoredCertificate};
 use tidegate_core::plugin::chain::PluginChain;
+use tidegate_core::plugin::chain::latest_groups::LatestGroups;
 use tidegate_core::plugin::chain::scoped_instances::{RouteScope, ScopedInstances};
+use tidegate_core::plugin::directory::rows::{CredentialRows, CustomerRows};
 use tidegate_core::plugin::directory::tickets::TicketData;
-use tidegate_core::plugin::directory::{Directory, Principal};
+use tidegate_core::plugin::directory::{CredentialKind, Directory};
 use tidegate_core::plugin::limits::DeclaredLimits;
 use tidegate_core::plugin::tools::Tools;
 use tidegate_core::router::Router;
@@ -36,19 +39,18 @@ use tidegate_entity::kinds::vault::Vault;
 use tidegate_lua::custom::configs::CustomInstances;
 use tidegate_plugins::bundled;
 use tidegate_proto::Revision;
-use uuid::Uuid;
 
 use crate::certificates::{self, CompiledAuthority, CompiledSni};
 use crate::client_authentication::ClientAuthentication;
-use crate::compile::{self, CompiledCredential, CompiledPlugin, CompiledRoute, CompiledService, RunningPlugin};
+use crate::compile::{self, CompiledPlugin, CompiledRoute, CompiledService, RunningPlugin};
 use crate::compile_cache::compile_output;
 use crate::compiled::{BuildError, DestinationsById, Snapshot};
 use crate::compiled_kind::{AnyCompiledKind, CompiledKind, UpdatesByKind};
 use crate::consumer_groups::GroupLinks;
 use crate::deletions;
-use crate::directory_links::{self, ByConsumer};
-use crate::group_scopes;
+use crate::directory_links;
 use crate::plan::{RoutePlan, ServiceBackend};
+use crate::row_kind::RowKind;
 use crate::secrets;
 use crate::service_needs::ServiceNeeds;
 use crate::stream_routes::StreamRoutes;
@@ -61,11 +63,11 @@ pub struct SnapshotBuilder {
     tools: Tools,
     routes: CompiledKind<CompiledRoute>,
     services: CompiledKind<CompiledService>,
-    consumers: CompiledKind<Arc<Principal>>,
-    /// The credentials of each kind, also by consumer, and those whose key another one has.
-    credentials: Vec<(CompiledKind<Box<CompiledCredential>>, ByConsumer, BTreeSet<Uuid>)>,
+    consumers: RowKind,
+    credentials: Vec<(&'static CredentialKind, RowKind)>,
     plugins: CompiledKind<CompiledPlugin>,
     group_links: GroupLinks,
+    latest_groups: LatestGroups,
     upstreams: CompiledKind<CompiledUpstream>,
     targets: CompiledKind<CompiledTarget>,
     certificates: CompiledKind<Arc<StoredCertificate>>,
@@ -123,11 +125,10 @@ impl Default for SnapshotBuilder {
 impl SnapshotBuilder {
     /// Creates a builder. `tools` are passed to the plugin instances; with `default` all their calls fail.
     pub fn new(tools: Tools, unsupported: UnsupportedPlugins) -> Self {
-        let credentials = bundled::PLUGINS.iter().filter_map(|plugin| plugin.credentials).map(|credential| {
-            let compile =
-                move |entity: &_, _: Option<&_>, tools: &_| compile::credential(entity, tools, credential.read);
-            (CompiledKind::new(credential.kind, compile), ByConsumer::default(), BTreeSet::new())
-        });
+        let credentials = bundled::PLUGINS
+            .iter()
+            .filter_map(|plugin| plugin.credentials)
+            .map(|declared| (declared, RowKind::new(declared.kind, |entity| CredentialRows::keys(declared, entity))));
         let tickets = bundled::TICKETS.iter().map(|ticket| {
             CompiledKind::new(ticket.kind, move |entity, _, tools| {
                 compile_output(secrets::read_credential(entity, &tools.secrets, ticket.read))
@@ -141,12 +142,13 @@ impl SnapshotBuilder {
             tools,
             routes: CompiledKind::new(Kind::ROUTES, |entity, _, _| compile::route(entity, RouterFlavor::default())),
             services: CompiledKind::new(Kind::SERVICES, compile::service),
-            consumers: CompiledKind::new(Kind::CONSUMERS, compile::consumer),
+            consumers: RowKind::new(Kind::CONSUMERS, |entity| Ok(CustomerRows::consumer_keys(entity))),
             credentials: credentials.collect(),
             plugins: CompiledKind::new(Kind::PLUGINS, move |entity, previous, tools| {
                 compile::plugin(entity, previous, tools, unsupported)
             }),
             group_links: GroupLinks::new(),
+            latest_groups: LatestGroups::default(),
             upstreams: CompiledKind::new(Kind::UPSTREAMS, |entity, _, _| target_groups::upstream(entity, "")),
             targets: CompiledKind::new(Kind::TARGETS, target_groups::target),
             certificates: CompiledKind::new(Kind::CERTIFICATES, move |entity, _, tools| {
@@ -210,7 +212,7 @@ impl SnapshotBuilder {
             &mut self.names,
             &mut self.authorities,
         ];
-        let credentials = self.credentials.iter_mut().map(|(kind, ..)| kind as &mut dyn AnyCompiledKind);
+        let credentials = self.credentials.iter_mut().map(|(_, kind)| kind as &mut dyn AnyCompiledKind);
         let tickets = self.tickets.iter_mut().map(|kind| kind as &mut dyn AnyCompiledKind);
         kinds.into_iter().chain(credentials).chain(tickets)
     }
@@ -225,8 +227,9 @@ impl SnapshotBuilder {
         self.update_directory();
         if self.live_groups.is_none() {
             deletions::report(&self.routes, &self.consumers, &tools.exchange_metrics);
+            self.latest_groups.set(&self.directory.groups);
         }
-        let plugins_changed = self.plugins.changed() || self.group_members_changed();
+        let plugins_changed = self.plugins.changed();
         if plugins_changed {
             self.update_instances();
         }
@@ -289,19 +292,16 @@ impl SnapshotBuilder {
             self.tools.secrets = Arc::new(self.tools.secrets.with_vaults(vaults));
             self.plugins.invalidate(secrets::has_references);
             self.certificates.invalidate(secrets::has_references);
-            self.credentials.iter_mut().for_each(|(kind, ..)| kind.invalidate(secrets::has_references));
+            self.credentials.iter_mut().for_each(|(_, kind)| kind.outdate_secrets());
             self.tickets.iter_mut().for_each(|kind| kind.invalidate(secrets::has_references));
         }
     }
 
     /// Updates the directory with the entities that changed.
     fn update_directory(&mut self) {
-        if self.consumers.changed() || self.credentials.iter().any(|(kind, ..)| kind.changed()) {
-            let directory = Arc::make_mut(&mut self.directory);
-            let changed_consumers = directory_links::update_consumers(directory, &self.consumers);
-            for (credentials, by_consumer, displaced) in &mut self.credentials {
-                directory_links::update_credentials(directory, credentials, by_consumer, displaced, &changed_consumers);
-            }
+        if self.consumers.changed() || self.credentials.iter().any(|(_, kind)| kind.changed()) {
+            let rows = directory_links::customer_rows(&self.consumers, &self.credentials);
+            Arc::make_mut(&mut self.directory).set_rows(rows);
         }
         if self.group_links.changed() {
             let groups = &mut Arc::make_mut(&mut self.directory).groups;
@@ -381,35 +381,19 @@ impl SnapshotBuilder {
         changed
     }
 
-    /// Whether a plugin instance that is limited to a consumer group may now run for other consumers. This also depends
-    /// on the routes, because an instance for a consumer and the route's service takes precedence.
-    fn group_members_changed(&self) -> bool {
-        let GroupLinks { groups, memberships, .. } = &self.group_links;
-        (groups.changed() || memberships.changed() || self.routes.changed())
-            && self.plugins.compiled().filter_map(CompiledPlugin::running).any(|plugin| plugin.consumer_group.is_some())
-    }
-
     /// Rebuilds the index of plugin instances and the chain for unmatched requests.
     fn update_instances(&mut self) {
         let running = || self.plugins.compiled().filter_map(CompiledPlugin::running);
-        if self.plugins.changed() {
-            let names: BTreeSet<&str> = running().map(|plugin| &*plugin.instance.name).collect();
-            self.plugin_names = Arc::new(names.into_iter().map(Box::from).collect());
-            self.limits = running().map(|plugin| plugin.instance.plugin.limits()).collect();
-            self.custom_instances = CustomInstances::among(running().map(|plugin| &*plugin.instance), &self.tools);
-        }
+        let names: BTreeSet<&str> = running().map(|plugin| &*plugin.instance.name).collect();
+        self.plugin_names = Arc::new(names.into_iter().map(Box::from).collect());
+        self.limits = running().map(|plugin| plugin.instance.plugin.limits()).collect();
+        self.custom_instances = CustomInstances::among(running().map(|plugin| &*plugin.instance), &self.tools);
+
         // A stream has no consumer, so instances for consumer groups never apply to it.
         let of_streams = running().filter(|plugin| plugin.runs_for.streams && plugin.consumer_group.is_none());
-        self.stream_instances =
-            Arc::new(ScopedInstances::new(of_streams.map(|it| (it.scope, Arc::clone(&it.instance)))));
-        let plugins: Vec<&RunningPlugin> = running().filter(|plugin| plugin.runs_for.requests).collect();
-        let routes = &self.routes;
-        self.instances = Arc::new(ScopedInstances::new(group_scopes::instances(
-            &plugins,
-            self.group_links.groups.compiled(),
-            self.group_links.memberships.compiled(),
-            |route| routes.cache().get(route)?.compiled.as_ref()?.service,
-        )));
+        self.stream_instances = Arc::new(ScopedInstances::new(of_streams.map(RunningPlugin::scoped)));
+        let of_requests = running().filter(|plugin| plugin.runs_for.requests).map(RunningPlugin::scoped);
+        self.instances = Arc::new(ScopedInstances::new(of_requests).with_latest_groups(self.latest_groups.clone()));
         self.update_plugins_without_effect();
         let unmatched = self.instances.unmatched();
         if !unmatched.has_same_instances(&self.unmatched) {

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Instant;
 
+use tidegate_core::plugin::directory::groups::GroupDirectory;
 use tidegate_core::router::{RouteMatch, RouteQuery};
 use tidegate_proto::trial::{Concern, ExchangeTally, TrialBatch, TrialOutcome, TrialSide};
 use tokio::sync::watch;
@@ -102,8 +103,8 @@ impl Snapshot {
     ) -> Option<watch::Receiver<bool>> {
         let TrialSnapshots { trial, old, .. } = self.sides().filter(|sides| sides.is_new)?;
         let plans = [old, self].map(|snapshot| Some(snapshot.find(query)?.plan));
-        let [old, new] = plans.map(|plan| plan.map(Arc::as_ref));
-        let parts = trial.changes.cohorts(TriedRequest { old, new, consumer, ..TriedRequest::default() });
+        let request = TriedRequest::new(plans.map(|plan| plan.map(Arc::as_ref)), groups_of(old, self));
+        let parts = trial.changes.cohorts(TriedRequest { consumer, ..request });
 
         // Both snapshots share a plan unless something that it uses differs, such as a certificate.
         let has_own_plan = plans[0].map(Arc::as_ptr) != plans[1].map(Arc::as_ptr);
@@ -127,6 +128,7 @@ impl Snapshot {
             return batch;
         }
 
+        let groups = groups_of(self, new);
         let [old, new] = [self, new].map(|snapshot| -> BTreeMap<_, &RoutePlan> {
             snapshot
                 .plans()
@@ -135,8 +137,8 @@ impl Snapshot {
                 .collect()
         });
         for (route, tally) in by_route.iter().filter(|(route, _)| route.is_none() || old.contains_key(route)) {
-            let [old, new] = [&old, &new].map(|plans| plans.get(route).copied());
-            for part in changes.cohorts(TriedRequest { old, new, ..TriedRequest::default() }) {
+            let plans = [&old, &new].map(|plans| plans.get(route).copied());
+            for part in changes.cohorts(TriedRequest::new(plans, groups)) {
                 batch.tally(part.cohort, part.concern, TrialSide::Old).add(tally);
             }
         }
@@ -154,10 +156,12 @@ impl Snapshot {
 impl<'a> TrialSnapshots<'a> {
     /// Returns a request at its beginning.
     fn request(&self, [old, new]: &[Option<RouteMatch>; 2]) -> TriedRequest<'a> {
-        TriedRequest {
-            old: old.as_ref().and_then(|found| self.old.plan(found)),
-            new: new.as_ref().and_then(|found| self.new.plan(found)),
-            ..TriedRequest::default()
-        }
+        let old = old.as_ref().and_then(|found| self.old.plan(found));
+        let new = new.as_ref().and_then(|found| self.new.plan(found));
+        TriedRequest::new([old, new], groups_of(self.old, self.new))
     }
+}
+
+fn groups_of<'a>(old: &'a Snapshot, new: &'a Snapshot) -> [&'a GroupDirectory; 2] {
+    [&old.directory.groups, &new.directory.groups]
 }

@@ -10,6 +10,7 @@ use foldhash::fast::RandomState;
 use hashbrown::HashMap;
 use tidegate_core::balancer::pool::PoolAddress;
 use tidegate_core::plugin::chain::Instance;
+use tidegate_core::plugin::directory::groups::GroupDirectory;
 use tidegate_entity::Kind;
 use tidegate_entity::catalog::draft::EntityEdit;
 use tidegate_entity::rollout::openings::restricts_access;
@@ -30,10 +31,12 @@ pub struct TrialChanges {
 }
 
 /// A request as both configurations see it.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy)]
 pub(crate) struct TriedRequest<'a> {
     pub old: Option<&'a RoutePlan>,
     pub new: Option<&'a RoutePlan>,
+    /// The groups of consumers in the old and in the new configuration.
+    pub groups: [&'a GroupDirectory; 2],
     pub consumer: Option<Uuid>,
     pub depth: RequestDepth,
     /// The addresses of its tries that have failed.
@@ -88,9 +91,9 @@ impl TrialChanges {
             if let Some(upstream) = upstream_of(plan) {
                 add((Kind::UPSTREAMS, upstream.id), is_forwarded);
             }
-            for instance in plan.chain.applicable(request.consumer) {
-                add((Kind::PLUGINS, instance.id), request.reaches(instance));
-            }
+        }
+        for instance in request.old_instances().chain(request.new_instances()) {
+            add((Kind::PLUGINS, instance.id), request.reaches(instance));
         }
         if let Some(consumer) = request.consumer {
             add((Kind::CONSUMERS, consumer), true);
@@ -114,24 +117,31 @@ impl TrialChanges {
     pub(crate) fn rechecks(&self, request: TriedRequest<'_>) -> bool {
         let has_new_consumer = request.consumer.is_some_and(|id| self.triable.contains_key(&(Kind::CONSUMERS, id)));
         let is_kept = |old: &Instance| {
-            !self.triable.contains_key(&(Kind::PLUGINS, old.id))
-                && request.instances(request.new).any(|new| new.id == old.id)
+            !self.triable.contains_key(&(Kind::PLUGINS, old.id)) && request.new_instances().any(|new| new.id == old.id)
         };
-        let mut checks =
-            request.instances(request.old).filter(|it| it.plugin.may_refuse() || restricts_access(&it.name));
+        let mut checks = request.old_instances().filter(|it| it.plugin.may_refuse() || restricts_access(&it.name));
         checks.any(|old| has_new_consumer || !is_kept(old))
     }
 }
 
 impl<'a> TriedRequest<'a> {
-    /// Whether the request has passed the plugins of a route that lacks a restriction of its old one.
-    pub(crate) fn is_unguarded(self) -> bool {
-        let is_lost = |old: &Instance| self.instances(self.new).all(|new| new.name != old.name);
-        self.instances(self.old).any(|old| restricts_access(&old.name) && self.reaches(old) && is_lost(old))
+    /// Returns a request at its beginning. Each argument has the old configuration first.
+    pub(crate) fn new([old, new]: [Option<&'a RoutePlan>; 2], groups: [&'a GroupDirectory; 2]) -> Self {
+        Self { old, new, groups, consumer: None, depth: RequestDepth::default(), failed: &[] }
     }
 
-    fn instances(self, plan: Option<&'a RoutePlan>) -> impl Iterator<Item = &'a Instance> {
-        plan.into_iter().flat_map(move |plan| plan.chain.applicable(self.consumer))
+    /// Whether the request has passed the plugins of a route that lacks a restriction of its old one.
+    pub(crate) fn is_unguarded(self) -> bool {
+        let is_lost = |old: &Instance| self.new_instances().all(|new| new.name != old.name);
+        self.old_instances().any(|old| restricts_access(&old.name) && self.reaches(old) && is_lost(old))
+    }
+
+    fn old_instances(self) -> impl Iterator<Item = &'a Instance> {
+        self.old.into_iter().flat_map(move |plan| plan.chain.applicable_to(self.consumer, self.groups[0]))
+    }
+
+    fn new_instances(self) -> impl Iterator<Item = &'a Instance> {
+        self.new.into_iter().flat_map(move |plan| plan.chain.applicable_to(self.consumer, self.groups[1]))
     }
 
     fn reaches(self, instance: &Instance) -> bool {

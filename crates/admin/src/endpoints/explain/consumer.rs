@@ -1,8 +1,10 @@
 //! Finds the consumer of an explained request: the one that the caller names, or else the owner of its API key.
 
+use std::sync::Arc;
+
 use serde_json::Value;
 use tidegate_admin_http::typed::InvalidArgument;
-use tidegate_auth::key_auth::consumer_with_key;
+use tidegate_auth::key_auth::valid_credential;
 use tidegate_base::clock::unix_s;
 use tidegate_core::plugin::directory::Principal;
 use tidegate_entity::Kind;
@@ -15,18 +17,18 @@ use crate::endpoints::explain::request::ExplainedRequest;
 
 /// Returns the consumer, and a sentence about it if the caller has not named it. `plan`: the route that matches.
 /// `looks_up_keys`: whether the caller may learn that a key is valid.
-pub(super) fn find<'a>(
-    snapshot: &'a Snapshot,
+pub(super) fn find(
+    snapshot: &Snapshot,
     ledger: &Ledger,
     plan: Option<&RoutePlan>,
     request: &ExplainedRequest,
     looks_up_keys: bool,
-) -> Result<(Option<&'a Principal>, Option<String>), InvalidArgument> {
+) -> Result<(Option<Arc<Principal>>, Option<String>), InvalidArgument> {
     let directory = &*snapshot.directory;
     let chain = plan.map_or(&snapshot.unmatched, |plan| &plan.chain);
     if let Some(name) = &request.consumer {
         let unknown = || InvalidArgument::new("consumer", &format!("there is no consumer '{name}'"));
-        return Ok((Some(directory.consumer(name).ok_or_else(unknown)?), None));
+        return Ok((Some(directory.find_by_id_or_username(name).ok_or_else(unknown)?), None));
     }
     let key_auth = chain.applicable(None).find(|instance| looks_up_keys && &*instance.name == "key-auth");
     let entity = key_auth.and_then(|it| ledger.read(|catalog| Draft::new(catalog, unix_s()).get(Kind::PLUGINS, it.id)));
@@ -35,7 +37,7 @@ pub(super) fn find<'a>(
             "the plugins for single consumers and groups are left out: name the consumer (--consumer) to see them";
         return Ok((None, chain.depends_on_consumer().then(|| note.to_owned())));
     };
-    let consumer = consumer_with_key(directory, &key, unix_s());
+    let consumer = valid_credential(directory, &key, unix_s()).map(|credential| Arc::clone(&credential.consumer));
     let note = match consumer {
         Some(_) => format!("the consumer is the owner of the API key in {place}"),
         None => format!("the API key in {place} is unknown or has expired, so key-auth does not accept it"),

@@ -122,8 +122,10 @@ fn explanation(
     let plan = found.as_ref().map(|found| &**found.plan);
     let chain = plan.map_or(&*snapshot.unmatched, |plan| &*plan.chain);
     let (consumer, note) = consumer::find(snapshot, ledger, plan, request, looks_up_keys)?;
+    let consumer = consumer.as_deref();
     let service = plan.and_then(|plan| plan.service.as_ref());
-    let plugins: Vec<_> = chain.applicable(consumer.map(|consumer| consumer.id)).collect();
+    let plugins: Vec<_> =
+        chain.applicable_to(consumer.map(|consumer| consumer.id), &snapshot.directory.groups).collect();
     let target = found.as_ref().zip(service);
     let upstream = target.map(|(found, service)| upstream(snapshot, found, service, consumer, request));
     let result = match found.as_ref().and_then(|found| snapshot.evaded_route(&query, found)) {

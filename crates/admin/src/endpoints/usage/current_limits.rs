@@ -126,7 +126,7 @@ impl LimitSearch<'_> {
         };
         for &(plan, has_credential) in self.plans.iter().filter(|(plan, _)| in_scope(plan)) {
             let credential = credential.or(has_credential.then(Uuid::nil));
-            for instance in plan.chain.applicable(consumer) {
+            for instance in plan.chain.applicable_to(consumer, &self.probe.snapshot.directory.groups) {
                 self.steps += 1;
                 if !finished.insert((instance.id, has_credential)) {
                     continue;
@@ -177,7 +177,8 @@ impl LimitSearch<'_> {
         let directory = &self.probe.snapshot.directory;
         let ledger = &self.handles.ledger;
         let values = || [&*name.identifier, bare].into_iter().chain(parts.clone());
-        let consumer = values().find_map(|it| Some(directory.consumer(it).or(directory.consumer_by_custom_id(it))?.id));
+        let consumer = values()
+            .find_map(|it| Some(directory.find_by_id_or_username(it).or_else(|| directory.find_by_custom_id(it))?.id));
         let credential = values()
             .filter_map(|it| it.parse().ok())
             .find_map(|id| ledger.read(|catalog| credential_kinds().find_map(|kind| catalog.get(kind, id).cloned())));

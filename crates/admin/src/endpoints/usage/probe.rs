@@ -85,7 +85,8 @@ impl MeterSearch {
     /// Returns the selected counters. The time that this takes grows with the number of routes.
     pub(super) fn meters(&self) -> Result<Vec<FoundMeter>, ConsumptionError> {
         let ConsumptionSelection { consumer, credentials, .. } = &self.selection;
-        let mut found = self.meters_of(|plan| plan.chain.applicable(*consumer).collect())?;
+        let mut found =
+            self.meters_of(|plan| plan.chain.applicable_to(*consumer, &self.snapshot.directory.groups).collect())?;
         if consumer.is_some() || !credentials.is_empty() {
             let claimable = self.meters_of(|plan| self.users.claimable(plan))?;
             self.add_claimed(&mut found, claimable);
@@ -190,6 +191,7 @@ impl MeterSearch {
     ) -> Vec<Meter> {
         let selection = &self.selection;
         let directory = &*self.snapshot.directory;
+        let consumer = selection.consumer.and_then(|id| directory.find_consumer(id));
         instance.plugin.meters(&Exchange {
             request,
             path: selection.path.as_deref().unwrap_or_default(),
@@ -199,7 +201,7 @@ impl MeterSearch {
             client_ip: selection.ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
             now_s: self.now_ms / 1000,
             now_ms: self.now_ms,
-            consumer: selection.consumer.and_then(|id| directory.consumers.get(&id)).map(Arc::as_ref),
+            consumer: consumer.as_deref(),
             credential: credential.map(|id| CredentialRef { id }),
             request_edits: &mut Default::default(),
             response_headers: &mut Vec::new(),

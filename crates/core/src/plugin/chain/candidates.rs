@@ -1,11 +1,13 @@
-//! The instances of one plugin that may run on a route, and the choice between them by the consumer.
+//! The instances of one plugin that may run on a route, and the choice between them by the consumer and its groups.
+//!
+//! An instance of a consumer group is listed once, under `ClaimedGroups::scope_of` the group, as if that were a consumer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::plugin::directory::groups::ClaimedGroups;
+use crate::plugin::directory::groups::{ClaimedGroups, GroupDirectory};
 use crate::plugin::{Exchange, Phases, Plugin};
 
 /// A plugin instance that is ready to run.
@@ -21,6 +23,8 @@ pub struct Instance {
 pub(crate) struct Candidates {
     /// Instances scoped to a consumer and to the route, the service or both.
     pub(crate) route_and_consumer: ConsumerInstances,
+    /// What else each of `route_and_consumer` is scoped to.
+    pub(super) reaches: Box<[Reach]>,
     /// Instances scoped to a consumer only. All chains share this table.
     pub(crate) consumer_only: Option<Arc<ConsumerInstances>>,
     /// The instance that runs when none of the consumer-scoped instances applies.
@@ -35,6 +39,23 @@ pub(crate) struct Candidates {
 #[derive(Clone, Default)]
 pub(crate) struct ConsumerInstances(pub(crate) Box<[(Uuid, Arc<Instance>)]>);
 
+/// The part of a scope beside the consumer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Service,
+    Route,
+    RouteAndService,
+}
+
+/// Whom a request is from, as the ids under which instances are listed.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Requester<'a> {
+    consumer: Option<Uuid>,
+    /// The groups that the consumer is a member of, and those that a token names. Both in the order of their names.
+    groups: &'a [Uuid],
+    claimed: &'a [Uuid],
+}
+
 /// The field of `Candidates` that contains the instance, and the instance's position there.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SelectedScope {
@@ -43,27 +64,72 @@ pub(super) enum SelectedScope {
     ConsumerOnly(usize),
 }
 
+impl Reach {
+    /// Returns the precedence of an instance, as in Kong: that of a consumer comes before that of its group, unless only
+    /// the group's is scoped to both a route and a service.
+    fn rank(self, is_of_group: bool) -> u8 {
+        match (self, is_of_group) {
+            (Self::RouteAndService, false) => 5,
+            (Self::RouteAndService, true) => 4,
+            (Self::Route, false) => 3,
+            (Self::Service, false) => 2,
+            (Self::Route, true) => 1,
+            (Self::Service, true) => 0,
+        }
+    }
+}
+
+impl<'a> Requester<'a> {
+    /// `consumer` is `None` for a request without a consumer.
+    #[inline]
+    pub(super) fn new(consumer: Option<Uuid>, directory: &'a GroupDirectory) -> Self {
+        Self { consumer, groups: consumer.map(|id| directory.scopes(id)).unwrap_or_default(), claimed: &[] }
+    }
+}
+
 impl Candidates {
     /// Returns the instance with the most specific scope that applies to an exchange, and its position.
+    #[inline]
     pub(super) fn select_for(&self, exchange: &Exchange<'_>) -> Option<(SelectedScope, &Instance)> {
         if !self.depends_on_consumer() {
             return Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?));
         }
-        let groups = exchange.extensions.find::<ClaimedGroups>().map(ClaimedGroups::scopes);
-        self.select(exchange.consumer.map(|consumer| consumer.id), groups.unwrap_or_default())
+        self.select_by_identity(exchange)
     }
 
-    /// As `select_for`. `consumer` is `None` for a request without a consumer; `groups` are the scopes of its claimed
-    /// groups.
-    pub(super) fn select(&self, consumer: Option<Uuid>, groups: &[Uuid]) -> Option<(SelectedScope, &Instance)> {
-        let ids = || consumer.iter().chain(groups).copied();
-        if let Some((position, instance)) = ids().find_map(|id| self.route_and_consumer.find(id)) {
-            return Some((SelectedScope::RouteAndConsumer(position), instance));
-        }
-        if let Some((position, instance)) = ids().find_map(|id| self.consumer_only.as_ref()?.find(id)) {
-            return Some((SelectedScope::ConsumerOnly(position), instance));
-        }
-        Some((SelectedScope::AnyConsumer, self.any_consumer.as_deref()?))
+    #[inline(never)]
+    fn select_by_identity(&self, exchange: &Exchange<'_>) -> Option<(SelectedScope, &Instance)> {
+        let claimed = exchange.extensions.find::<ClaimedGroups>().map(ClaimedGroups::scopes).unwrap_or_default();
+        let consumer = exchange.consumer.map(|consumer| consumer.id);
+        self.select(Requester { claimed, ..Requester::new(consumer, &exchange.directory.groups) })
+    }
+
+    /// As `select_for`. Among groups with the same precedence, the first name wins. Claimed groups come after the others.
+    pub(super) fn select(&self, requester: Requester<'_>) -> Option<(SelectedScope, &Instance)> {
+        let Requester { consumer, groups, claimed } = requester;
+        let of_claimed = || claimed.iter().find_map(|id| self.route_and_consumer.find(*id));
+        let in_route = || self.best_in_route(requester).or_else(of_claimed).map(SelectedScope::RouteAndConsumer);
+        let anywhere = || {
+            let table = self.consumer_only.as_ref()?;
+            consumer.iter().chain(groups).chain(claimed).find_map(|id| table.find(*id)).map(SelectedScope::ConsumerOnly)
+        };
+
+        let scope = if self.reaches.is_empty() { None } else { in_route() };
+        let scope = scope.or_else(anywhere).unwrap_or(SelectedScope::AnyConsumer);
+        Some((scope, self.at(scope)?))
+    }
+
+    /// Returns the position in `route_and_consumer` of the instance with the highest precedence, among those of the
+    /// consumer and of the groups that it is a member of.
+    fn best_in_route(&self, requester: Requester<'_>) -> Option<usize> {
+        let ranked = |id: Uuid, is_of_group| {
+            let position = self.route_and_consumer.find(id)?;
+            Some((self.reaches.get(position)?.rank(is_of_group), position))
+        };
+        let own = requester.consumer.and_then(|id| ranked(id, false));
+        // Of equal ranks, the last one is the maximum.
+        let of_groups = requester.groups.iter().rev().filter_map(|id| ranked(*id, true));
+        of_groups.chain(own).max_by_key(|(rank, _)| *rank).map(|(_, position)| position)
     }
 
     /// Whether any instance is scoped to a consumer. If not, `any_consumer` is the only instance.
@@ -124,10 +190,9 @@ impl Candidates {
 }
 
 impl ConsumerInstances {
-    /// Returns the instance that is scoped to `consumer`, and its position.
-    fn find(&self, consumer: Uuid) -> Option<(usize, &Instance)> {
-        let position = self.0.binary_search_by_key(&consumer, |(id, _)| *id).ok()?;
-        Some((position, self.at(position)?))
+    /// Returns the position of the instance that is scoped to `consumer`.
+    fn find(&self, consumer: Uuid) -> Option<usize> {
+        self.0.binary_search_by_key(&consumer.as_u128(), |(id, _)| id.as_u128()).ok()
     }
 
     /// Returns the instance at `position`.

@@ -10,6 +10,7 @@
 
 mod candidates;
 pub mod held_counts;
+pub mod latest_groups;
 mod own_paths;
 mod responders;
 mod roles;
@@ -26,10 +27,12 @@ use uuid::Uuid;
 
 use crate::http1::response::ResponseHead;
 pub use crate::plugin::chain::candidates::Instance;
-use crate::plugin::chain::candidates::{Candidates, SelectedScope};
+use crate::plugin::chain::candidates::{Candidates, Requester, SelectedScope};
 use crate::plugin::chain::held_counts::{HeldCounts, is_refusal};
+use crate::plugin::chain::latest_groups::LatestGroups;
 use crate::plugin::chain::roles::{ChainRoles, TrailersOnly, Turn};
 use crate::plugin::directory::Principal;
+use crate::plugin::directory::groups::GroupDirectory;
 use crate::plugin::entry::LogEntry;
 use crate::plugin::exchange::body_members::{EditorsApplied, MemberEdits, MemberUse};
 use crate::plugin::exchange::extensions::Extensions;
@@ -53,6 +56,7 @@ pub struct PluginChain {
     checked_turns: usize,
     /// The sum of the ids of the instances that charge.
     charging: u128,
+    latest_groups: LatestGroups,
 }
 
 /// The instances that one exchange selected from its chain.
@@ -114,7 +118,7 @@ impl PluginChain {
         });
         let plugins = plugins.into_boxed_slice();
         let chain =
-            Self { plugins, phases, reads_response_variables, reads_request_map, roles, checked_turns: 0, charging };
+            Self { plugins, phases, reads_response_variables, reads_request_map, roles, charging, ..Self::default() };
         let may_refuse = |(_, plugin): (usize, &Candidates)| plugin.instances().any(|it| it.plugin.may_refuse());
         let last_check = (0..chain.turns()).rfind(|number| chain.turn(*number).is_some_and(may_refuse));
         Self { checked_turns: last_check.map_or(0, |number| number + 1), ..chain }
@@ -402,8 +406,22 @@ impl PluginChain {
     }
 
     /// Returns the instances that run for a consumer, in execution order. `None`: for requests without a consumer.
+    pub fn applicable_to<'c>(
+        &'c self,
+        consumer: Option<Uuid>,
+        groups: &GroupDirectory,
+    ) -> impl Iterator<Item = &'c Instance> {
+        let requester = Requester::new(consumer, groups);
+        self.plugins.iter().filter_map(move |plugin| plugin.select(requester).map(|(_, instance)| instance))
+    }
+
+    /// As `applicable_to`, with the groups that the consumer has in the newest snapshot.
     pub fn applicable(&self, consumer: Option<Uuid>) -> impl Iterator<Item = &Instance> {
-        self.plugins.iter().filter_map(move |plugin| plugin.select(consumer, &[]).map(|(_, instance)| instance))
+        let groups = consumer.map(|_| self.latest_groups.current());
+        self.plugins.iter().filter_map(move |plugin| {
+            let requester = groups.as_ref().map(|groups| Requester::new(consumer, groups)).unwrap_or_default();
+            plugin.select(requester).map(|(_, instance)| instance)
+        })
     }
 
     /// Selects the instance of each plugin that is not scoped to a consumer, without running `access`. Used for

@@ -4,11 +4,13 @@ use std::sync::Arc;
 
 use uuid::Uuid;
 
-use crate::plugin::chain::candidates::Candidates;
+use crate::plugin::chain::candidates::{Candidates, Requester};
+use crate::plugin::chain::latest_groups::LatestGroups;
 use crate::plugin::chain::{Instance, PluginChain};
+use crate::plugin::directory::groups::GroupDirectory;
 
 /// The instances of one plugin on one route, without its shadows. Two values are equal if they select alike.
-pub struct InstanceSelection(Candidates);
+pub struct InstanceSelection(Candidates, LatestGroups);
 
 impl PluginChain {
     /// Returns the first of `selections`.
@@ -21,17 +23,22 @@ impl PluginChain {
     pub fn selections(&self, name: &str) -> impl Iterator<Item = InstanceSelection> {
         let acts = move |it: &Arc<Instance>| *it.name == *name && !it.plugin.is_shadow();
         let acting = self.plugins.iter().filter(move |plugin| plugin.instances().next().is_some_and(acts));
-        acting.cloned().map(InstanceSelection)
+        acting.map(|plugin| InstanceSelection(plugin.clone(), self.latest_groups.clone()))
     }
 }
 
 impl InstanceSelection {
     /// Returns the instance that runs for a consumer; with `None`, for requests without one.
-    pub fn select(&self, consumer: Option<Uuid>) -> Option<&Instance> {
-        self.0.select(consumer, &[]).map(|(_, instance)| instance)
+    pub fn select_for(&self, consumer: Option<Uuid>, groups: &GroupDirectory) -> Option<&Instance> {
+        self.0.select(Requester::new(consumer, groups)).map(|(_, instance)| instance)
     }
 
-    /// Returns the instances of all scopes. That of a consumer group occurs once for each member.
+    /// As `select_for`, with the groups that the consumer has in the newest snapshot.
+    pub fn select(&self, consumer: Option<Uuid>) -> Option<&Instance> {
+        self.select_for(consumer, &self.1.current())
+    }
+
+    /// Returns the instances of all scopes.
     pub fn instances(&self) -> impl Iterator<Item = &Instance> {
         self.0.instances().map(Arc::as_ref)
     }

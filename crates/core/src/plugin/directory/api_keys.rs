@@ -6,7 +6,7 @@ use std::sync::OnceLock;
 use tidegate_entity::Kind;
 use tidegate_entity::syntax::key_hash::hash;
 
-use crate::plugin::directory::{CredentialRef, Directory};
+use crate::plugin::directory::Directory;
 use crate::traffic::key_uses::UseMark;
 
 /// A key that is stored as it is.
@@ -17,19 +17,14 @@ pub struct ClearKey(pub UseMark);
 #[derive(Default)]
 pub struct HashedKey {
     pub mark: UseMark,
-    /// The key, once a client has sent it. Only in memory, and only as long as the credential exists.
+    /// The key, once a client has sent it. Only in the memory of the worker, while it has a view of the credential.
     pub verified: OnceLock<Box<str>>,
 }
 
 impl HashedKey {
-    /// Returns the hashed key that has authenticated a request, if one has.
-    pub(in crate::plugin) fn of(directory: &Directory, credential: CredentialRef) -> Option<&Self> {
-        directory.credentials_by_id.get(&credential.id)?.verification()
-    }
-
     /// Whether `text` is this key, or another hashed key of its length. Other texts are not hashed, to save the time.
     pub(in crate::plugin) fn is_or_resembles(&self, directory: &Directory, text: &str) -> bool {
-        let is_known = || directory.credentials.find(Kind::KEYAUTH_CREDENTIALS, &hash(text)).is_some();
+        let is_known = || directory.find_credential(Kind::KEYAUTH_CREDENTIALS, &hash(text)).is_some();
         match self.verified.get() {
             Some(key) => key.len() == text.len() && (**key == *text || is_known()),
             None => is_known(),

@@ -1,4 +1,4 @@
-//! The groups of consumers, by which the plugin `acl` decides.
+//! The groups of consumers, by which the plugin `acl` decides and the plugin instances of a request are selected.
 
 use std::sync::Arc;
 
@@ -22,7 +22,14 @@ impl GroupDirectory {
     /// consumer groups are included.
     pub fn find(&self, consumer: Uuid, include_consumer_groups: bool) -> Option<&GroupList> {
         let all = include_consumer_groups.then(|| self.all_groups.get(&consumer)).flatten();
-        all.or_else(|| self.acl_groups.get(&consumer)).map(|groups| &**groups)
+        let named = all.filter(|groups| !groups.consumer_groups.is_empty());
+        named.or_else(|| self.acl_groups.get(&consumer)).map(|groups| &**groups)
+    }
+
+    /// Returns the scopes of a consumer's consumer groups, in the order of their names.
+    #[inline]
+    pub(crate) fn scopes(&self, consumer: Uuid) -> &[Uuid] {
+        self.all_groups.get(&consumer).map_or(&[], |groups| &groups.scopes)
     }
 }
 
@@ -34,6 +41,8 @@ pub struct GroupList {
     header: HeaderValue,
     /// Name and id of those groups that are consumer groups, in alphabetical order.
     consumer_groups: Box<[(Box<str>, Uuid)]>,
+    /// `ClaimedGroups::scope_of` each consumer group, in the order of the names. Those without a name come first.
+    scopes: Box<[Uuid]>,
 }
 
 impl GroupList {
@@ -44,14 +53,24 @@ impl GroupList {
         let is_valid = |name: &&str| name.trim_ascii() == *name && HeaderValue::from_str(name).is_ok();
         let listed: Vec<&str> = names.iter().map(|name| &**name).filter(is_valid).collect();
         let header = HeaderValue::try_from(listed.join(", ")).unwrap_or(HeaderValue::from_static(""));
-        Self { names: names.into(), header, consumer_groups: Box::default() }
+        Self { names: names.into(), header, consumer_groups: Box::default(), scopes: Box::default() }
     }
 
     /// Creates a list of groups from `acls` entities, and of consumer groups with their ids.
     pub fn with_consumer_groups(acls: &[Box<str>], mut groups: Vec<(Box<str>, Uuid)>) -> Self {
         groups.sort_unstable();
         let names = acls.iter().chain(groups.iter().map(|(name, _)| name)).cloned().collect();
-        Self { consumer_groups: groups.into(), ..Self::new(names) }
+        let scopes = groups.iter().map(|(_, id)| ClaimedGroups::scope_of(*id)).collect();
+        Self { consumer_groups: groups.into(), scopes, ..Self::new(names) }
+    }
+
+    /// As `with_consumer_groups`. A consumer group can have lost its name to a concurrent write; it is then not listed,
+    /// but its plugin instances still apply.
+    pub fn of_member(acls: &[Box<str>], mut groups: Vec<(Option<&str>, Uuid)>) -> Self {
+        groups.sort_unstable();
+        let named = groups.iter().filter_map(|(name, id)| Some((Box::from((*name)?), *id))).collect();
+        let scopes = groups.iter().map(|(_, id)| ClaimedGroups::scope_of(*id)).collect();
+        Self { scopes, ..Self::with_consumer_groups(acls, named) }
     }
 
     pub fn consumer_groups(&self) -> &[(Box<str>, Uuid)] {
@@ -75,21 +94,13 @@ pub struct AuthenticatedGroups(pub GroupList);
 /// consumer.
 pub struct ClaimedGroups {
     names: GroupList,
-    /// The results of `scope_of`, in the order of the names.
-    scopes: Box<[Uuid]>,
 }
 
 impl ClaimedGroups {
     /// Creates the list from names and ids. Returns `None` if there is no group.
-    pub fn new(mut groups: Vec<(&str, Uuid)>) -> Option<Self> {
-        groups.sort_unstable();
-        (!groups.is_empty()).then(|| Self {
-            scopes: groups.iter().map(|(_, id)| Self::scope_of(*id)).collect(),
-            names: GroupList::with_consumer_groups(
-                &[],
-                groups.iter().map(|(name, id)| (Box::from(*name), *id)).collect(),
-            ),
-        })
+    pub fn new(groups: Vec<(&str, Uuid)>) -> Option<Self> {
+        let groups: Vec<_> = groups.into_iter().map(|(name, id)| (Box::from(name), id)).collect();
+        (!groups.is_empty()).then(|| Self { names: GroupList::with_consumer_groups(&[], groups) })
     }
 
     /// Returns the id that stands for a group in `Scope::consumer`. Not the group's own, which a consumer may have, too.
@@ -102,6 +113,6 @@ impl ClaimedGroups {
     }
 
     pub(crate) fn scopes(&self) -> &[Uuid] {
-        &self.scopes
+        &self.names.scopes
     }
 }

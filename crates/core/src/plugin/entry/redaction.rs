@@ -2,13 +2,14 @@
 //! can leave them out.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use tidegate_entity::Kind;
 
 use crate::http1::request::RequestHead;
 use crate::http1::target::RequestTarget;
 use crate::plugin::directory::api_keys::HashedKey;
-use crate::plugin::directory::{CredentialRef, Directory};
+use crate::plugin::directory::{Credential, CredentialRef, Directory};
 use crate::plugin::values::header_lines::HeaderLines;
 use crate::plugin::values::parameter::decode;
 use crate::traffic::redaction::{proxy_path, proxy_query, proxy_target};
@@ -44,8 +45,8 @@ impl RequestRedaction<'_> {
 
     pub fn headers(&self, mut headers: HeaderLines) -> HeaderLines {
         if self.credential.is_some() {
-            let hashed = self.hashed_key();
-            headers.redact(|value| self.is_key(value, hashed));
+            let own = self.own_key();
+            headers.redact(|value| self.is_key(value, own.as_deref()));
         }
         headers
     }
@@ -59,12 +60,12 @@ impl RequestRedaction<'_> {
                 message = message.replace(value, "***");
             }
         };
-        let hashed = self.hashed_key();
+        let own = self.own_key();
         for line in head.fields().lines() {
             if line.is("cookie") {
                 let cookies = line.value.split(|byte| *byte == b';');
                 cookies.filter_map(|cookie| cookie.splitn(2, |byte| *byte == b'=').nth(1)).for_each(&mut mask);
-            } else if suggests_secret(&String::from_utf8_lossy(line.name)) || self.is_key(line.value, hashed) {
+            } else if suggests_secret(&String::from_utf8_lossy(line.name)) || self.is_key(line.value, own.as_deref()) {
                 mask(line.value);
                 // The credential without its scheme, such as `Bearer`.
                 line.value.rsplit(|byte| *byte == b' ').take(1).for_each(&mut mask);
@@ -73,7 +74,7 @@ impl RequestRedaction<'_> {
         let query = String::from_utf8_lossy(head.target.query().unwrap_or_default());
         for (name, value) in query.split('&').filter_map(|argument| argument.split_once('=')) {
             let decoded = decode(value.as_bytes());
-            if is_secret_argument(name, value) || self.is_key(&decoded, hashed) {
+            if is_secret_argument(name, value) || self.is_key(&decoded, own.as_deref()) {
                 mask(value.as_bytes());
                 mask(&decoded);
             }
@@ -82,16 +83,18 @@ impl RequestRedaction<'_> {
     }
 
     fn is_encoded_key(&self, value: &[u8]) -> bool {
-        self.credential.is_some() && self.is_key(&decode(value), self.hashed_key())
+        self.credential.is_some() && self.is_key(&decode(value), self.own_key().as_deref())
     }
 
-    fn hashed_key(&self) -> Option<&HashedKey> {
-        HashedKey::of(self.directory, self.credential?)
+    /// Returns the API key that has authenticated the request.
+    fn own_key(&self) -> Option<Arc<Credential>> {
+        self.directory.find_credential_by_id(Kind::KEYAUTH_CREDENTIALS, self.credential?.id)
     }
 
-    fn is_key(&self, value: &[u8], hashed: Option<&HashedKey>) -> bool {
+    fn is_key(&self, value: &[u8], own: Option<&Credential>) -> bool {
+        let hashed = own.and_then(Credential::verification::<HashedKey>);
         str::from_utf8(value).is_ok_and(|key| {
-            self.directory.credentials.find(Kind::KEYAUTH_CREDENTIALS, key).is_some()
+            self.directory.find_credential(Kind::KEYAUTH_CREDENTIALS, key).is_some()
                 || hashed.is_some_and(|hashed| hashed.is_or_resembles(self.directory, key))
         })
     }

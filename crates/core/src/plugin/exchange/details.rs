@@ -78,7 +78,7 @@ pub trait ExchangeDetails {
         false
     }
 
-    /// Returns the place for consumers that are no entities; `None` if the exchange cannot have any.
+    /// Returns the place for the consumers that plugins name; `None` if the exchange has none.
     fn external_consumers(&self) -> Option<&ExternalConsumers> {
         None
     }

@@ -44,9 +44,9 @@ impl ListedPlans {
         visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms),
     ) {
         let mut limits = Vec::new();
-        for consumer in directory.consumers.values() {
+        for consumer in directory.consumer_entities().map(Principal::of) {
             for selection in &self.0 {
-                add_limits(&mut limits, selection, directory, counters, consumer, unix_s);
+                add_limits(&mut limits, selection, directory, counters, &consumer, unix_s);
             }
             limits.order_by_key(|limit| Reverse((!limit.is_stacked, limit.is_personal, limit.included, limit.plan)));
 
@@ -73,8 +73,8 @@ fn add_limits<'a>(
     consumer: &Principal,
     unix_s: u64,
 ) {
-    let Some(quota) = selected(selection, consumer.id) else { return };
-    let is_personal = selection.select(None).is_none_or(|general| general.id != quota.id);
+    let Some(quota) = selected(selection, consumer.id, directory) else { return };
+    let is_personal = selection.select_for(None, &directory.groups).is_none_or(|general| general.id != quota.id);
     let groups = directory.groups.find(consumer.id, true).map_or(&[][..], |list| list.consumer_groups());
     let group = groups.iter().find(|(_, id)| Some(*id) == quota.group);
     let plan = group.map(|(name, _)| &**name);
@@ -91,8 +91,8 @@ fn add_limits<'a>(
     }
 }
 
-fn selected(selection: &InstanceSelection, consumer: Uuid) -> Option<Arc<QuotaPlan>> {
-    selection.select(Some(consumer))?.plugin.state()?.downcast().ok()
+fn selected(selection: &InstanceSelection, consumer: Uuid, directory: &Directory) -> Option<Arc<QuotaPlan>> {
+    selection.select_for(Some(consumer), &directory.groups)?.plugin.state()?.downcast().ok()
 }
 
 /// Leaves out the selections that equal an earlier one.

@@ -51,12 +51,11 @@ impl NotifyingPlans {
     /// `None` ends the review.
     pub fn review(&self, directory: &Directory, counters: &Counters, now_ms: impl Fn() -> Option<u64>) {
         for selection in &self.selections {
-            for consumer in directory.consumers.values() {
-                if let Some(plan) =
-                    selection.select(Some(consumer.id)).and_then(|instance| self.by_id.get(&instance.id))
-                {
+            for consumer in directory.consumer_entities() {
+                let selected = selection.select_for(Some(consumer.id()), &directory.groups);
+                if let Some(plan) = selected.and_then(|instance| self.by_id.get(&instance.id)) {
                     let Some(now_ms) = now_ms() else { return };
-                    plan.review(counters, &consumer.entity, now_ms);
+                    plan.review(counters, consumer, now_ms);
                 }
             }
         }

@@ -29,7 +29,7 @@ impl PresentConsumers {
 
     /// Returns the username and the `custom_id` of a consumer; if there is none with this id, the recorded ones.
     pub(super) fn names(&self, id: Uuid, recorded: [Option<String>; 2]) -> [Option<String>; 2] {
-        let Some(consumer) = self.0.consumers.get(&id) else { return recorded };
+        let Some(consumer) = self.0.find_consumer(id) else { return recorded };
         [consumer.username.as_deref(), consumer.custom_id()].map(|name| name.map(str::to_owned))
     }
 
@@ -38,7 +38,7 @@ impl PresentConsumers {
         let mut ids = BTreeSet::from_iter(filter.id);
         if filter.may_be_custom_id {
             for (id, names) in period.customers_named(&filter.key)? {
-                if names.custom_id.as_ref() == Some(&filter.key) && self.0.consumers.get(&id).is_none() {
+                if names.custom_id.as_ref() == Some(&filter.key) && self.0.find_consumer(id).is_none() {
                     ids.insert(id);
                 }
             }

@@ -16,7 +16,8 @@ use hashbrown::HashMap;
 use uuid::Uuid;
 
 use crate::plugin::Scope;
-use crate::plugin::chain::candidates::{Candidates, ConsumerInstances};
+use crate::plugin::chain::candidates::{Candidates, ConsumerInstances, Reach};
+use crate::plugin::chain::latest_groups::LatestGroups;
 use crate::plugin::chain::{Instance, PluginChain};
 
 /// Index of all enabled instances.
@@ -30,6 +31,7 @@ pub struct ScopedInstances {
     referenced: HashMap<Uuid, (), RandomState>,
     /// Whether an instance reports traces.
     pub is_traced: bool,
+    latest_groups: LatestGroups,
 }
 
 /// An instance and the consumer that it is scoped to; `None`: it runs for every consumer.
@@ -64,6 +66,12 @@ impl ScopedInstances {
         index
     }
 
+    /// Makes the chains read the groups of consumers here when a caller passes none.
+    #[must_use]
+    pub fn with_latest_groups(self, latest_groups: LatestGroups) -> Self {
+        Self { latest_groups, ..self }
+    }
+
     /// Returns the scope that determines the chain of a route: the ids of the route and its service, each replaced by
     /// `None` if no instance is scoped to it. Routes with equal scopes share one chain.
     pub fn route_scope(&self, route: Option<Uuid>, service: Option<Uuid>) -> RouteScope {
@@ -84,7 +92,8 @@ impl ScopedInstances {
                 plugins.entry(PluginChain::sort_key(instance)).or_default().add(scope, *consumer, instance);
             }
         }
-        PluginChain::new(plugins.into_values().map(CandidatesBuilder::finish).collect())
+        let chain = PluginChain::new(plugins.into_values().map(CandidatesBuilder::finish).collect());
+        PluginChain { latest_groups: self.latest_groups.clone(), ..chain }
     }
 
     /// Builds the chain of the global instances, for requests that match no route.
@@ -115,7 +124,7 @@ fn applicable_scopes(scope: RouteScope) -> impl Iterator<Item = RouteScope> {
 #[derive(Default)]
 struct CandidatesBuilder<'a> {
     /// The instances scoped to a consumer and to the route, the service or both, by consumer.
-    route_and_consumer: BTreeMap<Uuid, &'a Arc<Instance>>,
+    route_and_consumer: BTreeMap<Uuid, (Reach, &'a Arc<Instance>)>,
     /// The instances scoped to a consumer only.
     consumer_only: Option<&'a Arc<ConsumerInstances>>,
     /// The instance that runs for all other consumers.
@@ -126,7 +135,12 @@ impl<'a> CandidatesBuilder<'a> {
     fn add(&mut self, scope: RouteScope, consumer: Option<Uuid>, instance: &'a Arc<Instance>) {
         match consumer {
             Some(consumer) => {
-                self.route_and_consumer.insert(consumer, instance);
+                let reach = match (scope.route, scope.service) {
+                    (Some(_), Some(_)) => Reach::RouteAndService,
+                    (Some(_), None) => Reach::Route,
+                    (None, _) => Reach::Service,
+                };
+                self.route_and_consumer.insert(consumer, (reach, instance));
             }
             None => {
                 self.any_consumer = Some(instance);
@@ -141,8 +155,9 @@ impl<'a> CandidatesBuilder<'a> {
 
     fn finish(self) -> Candidates {
         Candidates {
+            reaches: self.route_and_consumer.values().map(|(reach, _)| *reach).collect(),
             route_and_consumer: ConsumerInstances(
-                self.route_and_consumer.into_iter().map(|(id, instance)| (id, instance.clone())).collect(),
+                self.route_and_consumer.into_iter().map(|(id, (_, instance))| (id, instance.clone())).collect(),
             ),
             consumer_only: self.consumer_only.cloned(),
             any_consumer: self.any_consumer.cloned(),

@@ -24,6 +24,8 @@ use crate::compiled::{EntityList, Snapshot};
 use crate::live::{AWAITED_BUILD_MAX, LiveSnapshot, WAIT_MAX};
 use crate::plan::{RoutePlan, ServiceBackend};
 
+mod customers;
+
 const SERVICE: u128 = 1;
 const ROUTE: u128 = 2;
 const CONSUMER: u128 = 3;
