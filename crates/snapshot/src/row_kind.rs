@@ -105,7 +105,9 @@ impl RowKind {
     fn put(&mut self, entity: Arc<Entity>, tools: &Tools) {
         pace::yield_point();
         let id = entity.id();
-        if self.from_vaults.get(id).or_else(|| self.rows.by_id.get(id)) != Some(&entity) {
+        // An equal entity in another allocation replaces the row too, or the node would keep both.
+        let known = self.from_vaults.get(id).or_else(|| self.rows.by_id.get(id));
+        if known.is_none_or(|known| !Arc::ptr_eq(known, &entity)) {
             self.remove(id);
             self.insert(entity, tools);
         }

@@ -242,7 +242,9 @@ fn unchanged_entities_keep_their_compiled_forms() {
     // The same documents in new allocations and in reverse order.
     let again = entities.iter().rev().map(|old| Arc::new(Entity::from_doc(old.kind(), &old.doc()).unwrap())).collect();
     let (after, _) = build(&mut builder, again);
-    assert!(Arc::ptr_eq(&before.directory, &after.directory) && Arc::ptr_eq(&before.router, &after.router));
+    assert!(Arc::ptr_eq(&before.router, &after.router));
+    let rows = [&before, &after].map(|snapshot| snapshot.directory.consumer_entities().next().unwrap());
+    assert!(rows[0] == rows[1] && !Arc::ptr_eq(rows[0], rows[1]), "a row is that of the newest catalog");
     assert!(Arc::ptr_eq(find(&before, "/a").unwrap(), find(&after, "/a").unwrap()));
 
     let (moved, _) = build(&mut builder, with(entities.clone(), route(ROUTE, "/moved", Some(SERVICE), &["http"])));
