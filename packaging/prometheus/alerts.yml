@@ -53,14 +53,39 @@ groups:
           summary: "Members of the cluster that do not respond: {{ $value }}"
           description: "`tidegate cluster status` names them. Start them, or remove those that are gone for good."
 
-      # The two other codes have rules of their own.
+      # The other codes have rules of their own.
       - alert: TidegateProblem
-        expr: tidegate_cluster_problem{code!~"nodes_dead|database_unreachable"} == 1
+        expr: tidegate_cluster_problem{code!~"nodes_dead|database_unreachable|memory_low|volume_low"} == 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} reports the problem {{ $labels.code }}"
           description: "`tidegate cluster status` on that node names the way out."
+
+      # Each member reports these two problems of all others, so there is one alert for the cluster.
+      - alert: TidegateMemoryLow
+        expr: max without (instance) (tidegate_cluster_problem{code="memory_low"}) == 1
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "A node is running out of memory, so new entities will be refused"
+          description: "`tidegate cluster status` has the numbers. Give the nodes more memory, or delete entities."
+
+      - alert: TidegateVolumeLow
+        expr: max without (instance) (tidegate_cluster_problem{code="volume_low"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The volume of a node is running out of space"
+          description: "`tidegate cluster status` has the numbers. Extend the volume, or free some space."
+
+      - alert: TidegateConfigurationFull
+        expr: max without (instance) (tidegate_configuration_bytes / tidegate_configuration_max_bytes) > 0.98
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "The configuration takes {{ $value | humanizePercentage }} of the room on the smallest node"
+          description: "At 100%, new consumers and credentials get 507. Give the nodes more memory, or delete entities."
 
       - alert: TidegateDatabaseUnreachable
         expr: kong_datastore_reachable == 0 and on (job, instance) tidegate_info
@@ -139,13 +164,14 @@ groups:
           summary: "The rate limits of {{ $labels.instance }} lack the counts of some nodes"
           description: "They use estimates, so clients may get more or less than their limit."
 
+      # Evictions alone are normal: the counts of idle clients are stored. Lost counts cause the problem `counters_full`.
       - alert: TidegateCountersFull
-        expr: increase(tidegate_limits_evicted_total[10m]) > 0 or increase(tidegate_limits_sketched_total[10m]) > 0
+        expr: increase(tidegate_limits_sketched_total[10m]) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "The table of counters of {{ $labels.instance }} is full"
-          description: "Increase limit_counters_max."
+          description: "Give the node more memory. If you have set limit_counters_max, increase it."
 
       - alert: TidegateCertificateOrdersFail
         expr: max without (instance) (tidegate_acme_failures) > 2

@@ -141,6 +141,11 @@ tests:
       - { series: 'tidegate_cluster_problem{instance="a",code="nodes_dead"}', values: 1x20 }
       - { series: 'tidegate_cluster_problem{instance="a",code="database_unreachable"}', values: 1x20 }
       - { series: 'tidegate_cluster_problem{instance="a",code="clock_skew"}', values: 1x20 }
+      - { series: 'tidegate_cluster_problem{instance="a",code="memory_low"}', values: 1x20 }
+      - { series: 'tidegate_cluster_problem{instance="b",code="memory_low"}', values: 1x20 }
+      - { series: 'tidegate_cluster_problem{instance="a",code="volume_low"}', values: 1x20 }
+      - { series: 'tidegate_configuration_bytes{instance="a"}', values: 99x20 }
+      - { series: 'tidegate_configuration_max_bytes{instance="a"}', values: 100x20 }
       - { series: 'kong_datastore_reachable{instance="a"}', values: 0x20 }
       - { series: 'tidegate_cluster_epochs_adopted_total{instance="a"}', values: 0x15 1x4 }
       - { series: 'tidegate_admin_exposed{instance="a"}', values: 1x20 }
@@ -160,12 +165,15 @@ tests:
           - { labels: '{alertname="TidegateAdminApiExposed"}', value: 1 }
           - { labels: '{alertname="TidegateCertificateExpires"}', value: 1 }
           - { labels: '{alertname="TidegateCertificateOrdersFail"}', value: 1 }
+          - { labels: '{alertname="TidegateConfigurationFull"}', value: 1 }
           - { labels: '{alertname="TidegateConfigurationReplaced"}', value: 1 }
           - { labels: '{alertname="TidegateCountersFull"}', value: 1 }
           - { labels: '{alertname="TidegateDatabaseUnreachable"}', value: 1 }
           - { labels: '{alertname="TidegateLimitsDegraded"}', value: 1 }
           - { labels: '{alertname="TidegateLogLinesDropped"}', value: 1 }
           - { labels: '{alertname="TidegateMembersMissing"}', value: 1 }
+          - { labels: '{alertname="TidegateMemoryLow"}', value: 1 }
           - { labels: '{alertname="TidegatePluginEntriesDropped"}', value: 1 }
           - { labels: '{alertname="TidegateProblem"}', value: 1 }
           - { labels: '{alertname="TidegateRequestsShed"}', value: 1 }
+          - { labels: '{alertname="TidegateVolumeLow"}', value: 1 }

@@ -139,7 +139,7 @@ impl ListenerResources {
     pub fn proxy_options(&self, settings: &Settings) -> Result<ProxyOptions, String> {
         let proxy = &settings.proxy;
         let shares = ConnectionShares::of_process();
-        let memory_bytes = proxy.client_memory_max.unwrap_or_else(|| MemoryShare::Clients.bytes());
+        let memory_bytes = proxy.client_memory_max.unwrap_or_else(|| MemoryShare::Clients.current_bytes());
         Ok(ProxyOptions {
             listen: addresses("proxy_listen", &proxy.listen)?,
             workers: settings.node.workers,

@@ -1,6 +1,7 @@
 //! Assembles and runs a node: settings, telemetry, background tasks, and the commands of the program.
 
 mod acme;
+mod capacity;
 mod catch_up;
 mod cluster;
 pub(crate) mod counting_alone;

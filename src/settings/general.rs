@@ -23,6 +23,11 @@ use crate::settings::reader::{SettingsReader, size};
 use crate::settings::stream_ports::StreamPorts;
 use crate::settings::tracing::{TraceReview, trace_settings};
 
+/// Memory in bytes for each counter of the capacity: 140 in the table, 130 for the hot counters and the totals of peers,
+/// and 60 for each of 12 totals in the count book. A total takes 16 bytes, but a comparison with the database holds the
+/// book, the decoded rows and their merge at once.
+pub(crate) const COUNTER_BYTES: usize = 992;
+
 /// Settings of the node.
 #[derive(Clone, Debug)]
 pub struct NodeSettings {
@@ -45,6 +50,8 @@ pub struct NodeSettings {
     /// Maximum number of rate limit counters, one per limited subject and period. Each takes about 150 bytes; strict
     /// limits take more.
     pub limit_counters_max: usize,
+    /// Whether `limit_counters_max` is not set, so that the memory budget may lower it.
+    pub(crate) has_default_counters: bool,
     /// Number of days for which usage is kept.
     pub(crate) usage_retention_days: u32,
     /// Maximum number of bytes of the usage files, with PostgreSQL. `None`: it depends on the size of the disk.
@@ -136,6 +143,7 @@ impl NodeSettings {
             limit_counters_max: reader
                 .whole("limit_counters_max", 1_000..=100_000_000)
                 .map_or_else(default_counters, |counters| counters as usize),
+            has_default_counters: reader.number("limit_counters_max").is_none(),
             usage_retention_days: reader.whole("usage_retention_days", 1..=36_500).map_or(400, |days| days as u32),
             usage_len_max: reader.parsed("usage_max_size", "a size such as 500m or 20g", size),
             history: history_limits(reader),
@@ -237,8 +245,7 @@ fn history_limits(reader: &mut SettingsReader) -> HistoryLimits {
     HistoryLimits { days: days.map_or(default.days, |days| days as u32), bytes: bytes.unwrap_or(default.bytes) }
 }
 
-/// Returns the number of counters that fit the memory of limits, up to a million. With all that belongs to it, a counter
-/// takes about 700 bytes: its entry, its part of the hot counters and of the peers' totals, and 12 totals in the book.
+/// Returns the number of counters that fit the memory of limits, up to a million.
 fn default_counters() -> usize {
-    (MemoryShare::Limits.bytes() / 704).clamp(1_000, 1 << 20)
+    (MemoryShare::Limits.bytes() / COUNTER_BYTES).clamp(1_000, 1 << 20)
 }

@@ -15,7 +15,9 @@ pub(super) fn read(reader: &mut SettingsReader) -> LuaSharedOptions {
     let allowed = "a name that is declared once and a size of at least 8k, as in: sessions 10m";
     options.dicts = reader.parsed("nginx_http_lua_shared_dict", allowed, dicts).unwrap_or_default();
     let default_bytes = options.cache_bytes.min(MemoryShare::LuaCache.bytes());
-    options.cache_bytes = reader.parsed("mem_cache_size", "bytes, as in 128m", memory).unwrap_or(default_bytes);
+    let chosen_bytes = reader.parsed("mem_cache_size", "bytes, as in 128m", memory);
+    options.cache_bytes = chosen_bytes.unwrap_or(default_bytes);
+    options.cache_share = chosen_bytes.is_none().then_some(MemoryShare::LuaCache);
     options.ttl = reader.seconds("db_cache_ttl").unwrap_or(options.ttl);
     options.neg_ttl = reader.seconds("db_cache_neg_ttl").unwrap_or(options.ttl);
     options.resurrect_ttl = reader.seconds("db_resurrect_ttl").unwrap_or(options.resurrect_ttl);

@@ -233,6 +233,7 @@ pub fn store_failed(error: &StoreError) -> Reply {
 
 fn status_of(rejection: &Rejection) -> StatusCode {
     match rejection {
+        _ if rejection.is_insufficient_memory() => StatusCode::INSUFFICIENT_STORAGE,
         Rejection::UniqueTaken { .. } => StatusCode::CONFLICT,
         Rejection::NotFound { .. } => StatusCode::NOT_FOUND,
         Rejection::Unsupported { .. } => StatusCode::METHOD_NOT_ALLOWED,

@@ -21,4 +21,5 @@ pub mod record;
 pub mod sorted_index;
 pub mod supervisor;
 pub mod version;
+pub mod volume;
 pub mod write_watch;

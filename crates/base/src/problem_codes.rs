@@ -39,7 +39,7 @@ declare! {
     COUNTERS_FULL = "counters_full" {
         meaning: "Within the last ten minutes, the tables of rate limits had no room, and the node dropped the smallest \
                   counts. Their clients may exceed their limits",
-        way_out: "Give the node more memory, or increase `limit_counters_max`",
+        way_out: "Give the node more memory. Increase `limit_counters_max` only if the sentence advises it",
     }
     COUNTS_ALONE = "counts_alone" {
         meaning: "The node has no cluster, but a limit has the policy or strategy `redis`; or, with a `database` \
@@ -81,6 +81,11 @@ declare! {
     LINK_BROKEN = "link_broken" {
         meaning: "Two nodes run, but reach each other only through other members. The sentence names both",
         way_out: "Let UDP pass between them in both directions, or run `tidegate cluster leave` on one of them",
+    }
+    MEMORY_LOW = "memory_low" {
+        meaning: "The configuration is close to the most that a member can hold, or that member uses nearly all of its \
+                  memory. [Writes that add to it](node.md#when-is-a-write-refused-for-lack-of-memory) will be refused",
+        way_out: "Give the nodes more memory, or delete entities",
     }
     NO_SEEDS = "no_seeds" {
         meaning: "The node has a secret or certificate files but no `cluster_seeds`, and no node has connected within \
@@ -195,5 +200,10 @@ declare! {
     USAGE_DISK = "usage_disk" {
         meaning: "The node cannot write to the folder `usage`. It keeps counting, and tries again",
         way_out: REPAIR_DISK,
+    }
+    VOLUME_LOW = "volume_low" {
+        meaning: "The volume of a member is 80 % full and has less than 2 GiB free, or has barely room for another copy \
+                  of the local snapshot or of `counts`",
+        way_out: "Extend the volume, or free some space",
     }
 }

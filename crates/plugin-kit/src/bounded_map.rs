@@ -1,6 +1,7 @@
 //! A map that is bounded by the total size of its entries, and knows which entry was used least recently.
 
 use lru::LruCache;
+use tidegate_base::memory::MemoryShare;
 
 /// Memory in bytes that an entry needs beside its key and its value: list node, hash table slot and allocator overhead.
 const ENTRY_BYTES: usize = 176;
@@ -14,6 +15,7 @@ pub struct BoundedMap<V> {
     entries: LruCache<Box<[u8]>, V>,
     bytes: usize,
     bytes_max: usize,
+    share: Option<MemoryShare>,
 }
 
 /// The entry does not fit.
@@ -22,15 +24,20 @@ pub struct NoRoom;
 
 impl<V: HeapSize> BoundedMap<V> {
     pub fn new(bytes_max: usize) -> Self {
-        Self { entries: LruCache::unbounded(), bytes: 0, bytes_max }
+        Self::within(bytes_max, None)
+    }
+
+    /// Creates a map that is also bounded by a share of the memory. When the share shrinks, the next insertion evicts.
+    pub fn within(bytes_max: usize, share: Option<MemoryShare>) -> Self {
+        Self { entries: LruCache::unbounded(), bytes: 0, bytes_max, share }
     }
 
     pub fn bytes_max(&self) -> usize {
-        self.bytes_max
+        self.share.map_or(self.bytes_max, |share| self.bytes_max.min(share.current_bytes()))
     }
 
     pub fn free_bytes(&self) -> usize {
-        self.bytes_max.saturating_sub(self.bytes)
+        self.bytes_max().saturating_sub(self.bytes)
     }
 
     /// Returns a value and makes it the most recently used one.
@@ -56,7 +63,7 @@ impl<V: HeapSize> BoundedMap<V> {
     pub fn insert(&mut self, key: &[u8], value: V, mut may_evict: impl FnMut(&V) -> bool) -> Result<(), NoRoom> {
         self.remove(key);
         let bytes = size(key, &value);
-        if bytes > self.bytes_max {
+        if bytes > self.bytes_max() {
             return Err(NoRoom);
         }
         while bytes > self.free_bytes() {
@@ -91,7 +98,7 @@ impl<V: HeapSize> BoundedMap<V> {
 
     /// Moves all entries into a new map, which can be dropped outside of a lock.
     pub fn take(&mut self) -> Self {
-        std::mem::replace(self, Self::new(self.bytes_max))
+        std::mem::replace(self, Self::within(self.bytes_max, self.share))
     }
 
     /// Returns the entries, the least recently used one first.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tidegate_base::memory::MemoryShare;
 use tidegate_base::problem_codes::{COUNTERS_FULL, COUNTS_DATABASE};
 use tidegate_base::problems::ProblemBoard;
 use tidegate_cluster::core::calls::Handlers;
@@ -20,6 +21,7 @@ use tidegate_store::counts::CountFile;
 
 use crate::node::counts::database;
 use crate::node::counts::driver::{Keeper, KeeperDriver, NextCalls, Surroundings};
+use crate::settings::general::COUNTER_BYTES;
 
 pub(super) type CountDriver = KeeperDriver<CountKeeper>;
 
@@ -93,7 +95,7 @@ impl Keeper for CountKeeper {
     }
 
     fn report(&self, problems: &ProblemBoard) {
-        problems.update(COUNTERS_FULL, self.room_problem());
+        problems.update(COUNTERS_FULL, self.room_problem().map(|cause| format!("{cause}: {}", way_out(self.room()))));
     }
 
     fn begin_handover(&mut self, now: Now) {
@@ -128,6 +130,16 @@ impl KeeperHost for NodeHost {
 
     fn rewrite(&mut self, book: &CountBook) -> bool {
         self.file.rewrite(book).is_ok()
+    }
+}
+
+/// Returns what helps when tables for `room` counters are full.
+fn way_out(room: usize) -> String {
+    let fitting = MemoryShare::Limits.current_bytes() / COUNTER_BYTES;
+    if fitting > room + room / 4 {
+        format!("increase limit_counters_max, for which the memory allows up to {fitting}")
+    } else {
+        "give the node more memory".to_owned()
     }
 }
 

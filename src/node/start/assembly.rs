@@ -24,6 +24,7 @@ use tokio_util::sync::CancellationToken;
 use crate::node::acme::map::AcmeMap;
 use crate::node::acme::store::AcmeStore;
 use crate::node::acme::task::AcmeTask;
+use crate::node::capacity::CapacityWatch;
 use crate::node::catch_up::StartGate;
 use crate::node::counting_alone::CountingAlone;
 use crate::node::counts::{LastingCounts, load_counts};
@@ -136,6 +137,7 @@ impl Node {
         let response_cache = Arc::new(ResponseCache::with_body_max(cache_bytes, cached_body_bytes));
 
         let prefix = settings.node.prefix.clone();
+        CapacityWatch::new(&settings, &ledger, &cluster, &counters, &response_cache).start(prefix.clone(), &supervisor);
         let sessions = SessionMap::open(&settings, &cluster, &mut handlers, &supervisor);
         let key_uses = KeyUseMap::open(&prefix, &ledger, &cluster, &mut handlers, &supervisor);
         let acme_map = (!ledger.store().writable()).then(|| AcmeMap::open(&prefix, &live, &cluster, &mut handlers));

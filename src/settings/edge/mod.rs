@@ -71,6 +71,8 @@ pub struct ProxySettings {
     pub(crate) gzip: Option<GzipOptions>,
     /// Maximum memory in bytes of the responses that `proxy-cache` stores, and maximum length of one body.
     pub(crate) cache_sizes: (usize, usize),
+    /// Whether `proxy_cache_memory_max` is not set, so that the memory budget may lower it.
+    pub(crate) has_default_cache: bool,
 }
 
 /// Settings of the Admin API and of the status listener.
@@ -156,6 +158,7 @@ impl ProxySettings {
             upstream: upstream_options(reader),
             gzip: gzip_options(reader),
             cache_sizes: cache_sizes(reader),
+            has_default_cache: reader.text("proxy_cache_memory_max").is_none(),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The stores: durability, outages, restores, and what earlier releases stored.
 
+mod capacity;
 mod certificates;
 mod connections;
 mod crash;

@@ -256,7 +256,7 @@ const NODE_STATUS: JsonShape = Named(
                     "lua_shared_dicts",
                     Map(&Object(&[
                         memory("allocated_slabs"),
-                        member("capacity", MEMORY_SIZE, "The memory of the machine."),
+                        member("capacity", MEMORY_SIZE, "The memory that the process may use."),
                     ])),
                     "One field, `kong`.",
                 ),

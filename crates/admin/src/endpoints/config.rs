@@ -158,6 +158,9 @@ impl ConfigLoader {
                 warnings.extend(loaded.fix_billing_dates());
                 warnings.iter().for_each(|warning| tracing::warn!("declarative configuration: {warning}"));
                 warnings.extend(loaded.warnings(&handles.plugins));
+                if let Err(rejection) = handles.ledger.check_room_for_all(&loaded.entities()) {
+                    return reply::rejected(rejection);
+                }
                 if query.is_on("dry_run") {
                     let reply = config_reply::created(loaded.entities(), &handles.plugins);
                     return reply::with_notices(reply::with_dry_run(reply), &warnings);
@@ -190,6 +193,8 @@ impl ConfigLoader {
         for warning in loaded.fix_billing_dates().into_iter().chain(loaded.warnings(&handles.plugins)) {
             tracing::warn!("{warning}");
         }
+
+        handles.ledger.check_room_for_all(&loaded.entities()).map_err(|rejection| rejection.message())?;
 
         let author = HistoryAuthor { actor: "reload".to_owned(), ..HistoryAuthor::default() };
         let replaced = self.replace(handles, &author, &loaded, hash_of_parts([file])).await;

@@ -1,7 +1,6 @@
 //! Endpoints that describe the node in Kong's format: `/`, `/status`, `/endpoints`, `/timers` and `/plugins/enabled`.
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::process;
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, OnceLock};
@@ -12,6 +11,7 @@ use serde_json::{Value, json};
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_base::lock::Lock;
+use tidegate_base::memory;
 use tidegate_base::order::Order;
 use tidegate_base::version::KONG_VERSION;
 use tidegate_base::version::VERSION;
@@ -132,7 +132,8 @@ pub(crate) fn status(handles: &AdminHandles, loader: &ConfigLoader, query: &Quer
     };
     let traffic = &handles.traffic;
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
-    let (resident, total) = memory();
+    let resident = memory::resident_bytes();
+    let total = memory::limit_bytes();
     let mut status = json!({
         "memory": {
             "workers_lua_vms": [{ "pid": process::id(), "http_allocated_gc": unit.show(resident, scale) }],
@@ -241,28 +242,10 @@ fn scale_of(query: &QueryArguments) -> Result<usize, String> {
     Ok(scale.min(10))
 }
 
-/// Returns the resident memory of this process and the total memory of the machine in bytes; 0 if unknown.
-pub(super) fn memory() -> (u64, u64) {
-    let read = |path: &str, name: &str| bytes_of(&fs::read_to_string(path).ok()?, name);
-    (read("/proc/self/status", "VmRSS:").unwrap_or_default(), read("/proc/meminfo", "MemTotal:").unwrap_or_default())
-}
-
-/// Returns the value of a line such as `VmRSS:   50648 kB`, in bytes.
-fn bytes_of(text: &str, name: &str) -> Option<u64> {
-    let kilobytes = text.lines().find_map(|line| line.strip_prefix(name))?.trim().strip_suffix(" kB")?;
-    Some(kilobytes.parse::<u64>().ok()? * 1024)
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_are_converted_to_bytes() {
-        assert_eq!(bytes_of("VmPeak:\t  9 kB\nVmRSS:\t   50648 kB\n", "VmRSS:"), Some(50_648 * 1024));
-        assert_eq!(bytes_of("VmRSS: many\n", "VmRSS:"), None);
-    }
 
     #[test]
     fn memory_is_shown_in_the_requested_unit() {

@@ -27,7 +27,7 @@ const LIFE_MAX_S: f64 = 300.0;
 
 thread_local! {
     static ADMITTED: RefCell<BoundedMap<Entry>> =
-        RefCell::new(BoundedMap::new(BYTES_MAX.min(MemoryShare::Tokens.bytes())));
+        RefCell::new(BoundedMap::within(BYTES_MAX, Some(MemoryShare::Tokens)));
     static HASHER: RandomState = RandomState::default();
 }
 

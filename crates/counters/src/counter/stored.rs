@@ -17,6 +17,17 @@ use crate::counter::view::CounterHandle;
 use crate::counter::view::CounterName;
 
 impl Counters {
+    /// Returns the capacity for which there is memory now. The count book and the totals of peers are bounded by it.
+    pub fn room(&self) -> usize {
+        self.estimated.table.room()
+    }
+
+    /// Sets `room`, and the number of counters up to which the table takes further memory. Beyond that number, each new
+    /// counter replaces an idle one.
+    pub fn set_room(&self, room: usize, growth_max: usize) {
+        self.estimated.table.set_room(room, growth_max);
+    }
+
     /// Returns the key of the subject hash.
     #[inline]
     pub fn hash_key(&self) -> [u8; 16] {

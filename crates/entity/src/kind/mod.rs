@@ -162,6 +162,12 @@ impl Kind {
         !self.is_unknown() && !RECORD_KINDS.contains(&self)
     }
 
+    /// Whether nodes need to write the entities to keep working, so that no lack of memory may prevent it.
+    pub fn is_bookkeeping(self) -> bool {
+        let of_nodes = [Self::ACME_STORAGE, Self::AUTOMATIC_WEIGHTS, Self::CACHE_PURGES, Self::STRICT_WEIGHTS];
+        of_nodes.contains(&self) || !(self.is_configuration() || self == Self::ROLLOUT_CHANGES)
+    }
+
     /// Whether the history is stored in entities of this kind.
     pub fn is_history(self) -> bool {
         self == Self::HISTORY_ENTRIES || self == Self::HISTORY_PARTS

@@ -15,6 +15,10 @@ use crate::kind::Kind;
 use crate::syntax::excerpt::{shorten, shorten_tree};
 use crate::syntax::lua_table::line;
 
+/// The `field` that marks an `InvalidKey` as `Rejection::insufficient_memory`. No entity has such a field. It is not a
+/// variant, because programs match the enum exhaustively.
+const MEMORY: &str = "@memory";
+
 /// The reason why an entity could not be read or written. The number in each variant's comment is Kong's error `code`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Rejection {
@@ -54,6 +58,15 @@ impl Rejection {
     /// The `code` of [`Self::UniqueTaken`].
     pub const UNIQUE_CODE: u8 = 5;
 
+    /// 8: a node could not hold the configuration with this write.
+    pub fn insufficient_memory(message: String) -> Self {
+        Self::InvalidKey { field: MEMORY, message }
+    }
+
+    pub fn is_insufficient_memory(&self) -> bool {
+        matches!(self, Self::InvalidKey { field: MEMORY, .. })
+    }
+
     /// Returns the `code` of the error body.
     pub fn code(&self) -> u8 {
         match self {
@@ -64,6 +77,7 @@ impl Rejection {
             Self::UniqueTaken { .. } => Self::UNIQUE_CODE,
             Self::NotFound { .. } => 6,
             Self::InvalidOffset { .. } => 7,
+            Self::InvalidKey { field: MEMORY, .. } => 8,
             Self::InvalidSize { .. } => 9,
             Self::InvalidKey { .. } => 10,
             Self::InvalidOptions(_) => 11,
@@ -84,6 +98,7 @@ impl Rejection {
             Self::NotFound { .. } => "not found",
             Self::InvalidOffset { .. } => "invalid offset",
             Self::InvalidSize { .. } => "invalid size",
+            Self::InvalidKey { field: MEMORY, .. } => "insufficient memory",
             Self::InvalidKey { field, .. } => return Cow::Owned(format!("invalid unique {field}")),
             Self::InvalidOptions(_) => "invalid options",
             Self::Unsupported { .. } => "operation unsupported",

@@ -247,13 +247,17 @@ impl CountKeeper {
 
     /// Returns a sentence for ten minutes after counts were dropped for lack of room.
     pub fn room_problem(&self) -> Option<String> {
-        let capacity = self.replica.counters.stats().capacity;
         (self.save_due_ms < self.is_full_until_ms).then(|| {
             format!(
-                "the tables of rate limits are full, so the smallest counts are dropped: increase limit_counters_max, \
-                 which is {capacity} and by default follows the node's memory"
+                "the tables of rate limits are full at {} counters, so the smallest counts are dropped",
+                self.room()
             )
         })
+    }
+
+    /// Returns the number of counters for which the tables have room.
+    pub fn room(&self) -> usize {
+        self.replica.counters.room()
     }
 
     /// Returns the encoded book that answers a peer.

@@ -234,10 +234,9 @@ impl BookReplica {
     }
 
     pub(super) fn rules(&self, now: Now) -> MergeRules {
-        let capacity = usize::try_from(self.counters.stats().capacity).unwrap_or(usize::MAX);
         MergeRules {
             now_ms: now.cluster_ms,
-            capacity: capacity.saturating_mul(BOOK_PER_TABLE),
+            capacity: self.counters.room().saturating_mul(BOOK_PER_TABLE),
             is_informed: now.mono_ms >= self.informed_ms && !self.has_paused(now),
         }
     }

@@ -111,7 +111,7 @@ impl Tally {
     }
 
     fn has_room_to_heat(&mut self) -> bool {
-        let has_room = self.shared.len() < self.shared_max;
+        let has_room = self.shared.len() < self.shared_max();
         self.stats.withheld += u64::from(!has_room);
         has_room
     }

@@ -144,9 +144,6 @@ pub struct Tally {
     sources: CountSources,
     /// The hot counters by key.
     shared: HashMap<u64, SharedCounter, FixedState>,
-    /// Maximum numbers of hot counters, and of received totals.
-    shared_max: usize,
-    received_max: usize,
     /// Keys of the hot counters that are pressed.
     pressed: BTreeSet<u64>,
     /// Keys of those that are updated with every scan, because they were just hit.
@@ -199,13 +196,10 @@ pub struct Tally {
 impl Tally {
     pub fn new(me: TallyIdentity, counters: Arc<Counters>, options: TallyOptions, now_ms: u64) -> Self {
         let random = me.node_id.bytes().fold(me.incarnation, |seed, byte| seed.rotate_left(9) ^ u64::from(byte)) | 1;
-        let capacity = usize::try_from(counters.stats().capacity).unwrap_or(usize::MAX);
         let tally = Self {
             id: CountingProcess::id_of(&me.node_id, me.incarnation),
             sources: CountSources::default(),
             shared: HashMap::with_hasher(FixedState::default()),
-            shared_max: (capacity / COUNTERS_PER_HOT).clamp(ROOM_MIN, SHARED_COUNTERS_MAX),
-            received_max: capacity.saturating_mul(RECEIVED_PER_COUNTER).max(ROOM_MIN),
             pressed: BTreeSet::new(),
             active: BTreeSet::new(),
             outdated: BTreeSet::new(),
@@ -372,5 +366,15 @@ impl Tally {
         let nodes = u32::try_from(self.node_count()).unwrap_or(u32::MAX);
         self.counters.set_peers(nodes, self.guard_until_ms, self.started_ms);
         self.counters.set_allowance_divisor(self.allowance_divisor());
+    }
+
+    /// Returns the maximum number of hot counters.
+    fn shared_max(&self) -> usize {
+        (self.counters.room() / COUNTERS_PER_HOT).clamp(ROOM_MIN, SHARED_COUNTERS_MAX)
+    }
+
+    /// Returns the maximum number of received totals.
+    fn received_max(&self) -> usize {
+        self.counters.room().saturating_mul(RECEIVED_PER_COUNTER).max(ROOM_MIN)
     }
 }

@@ -136,7 +136,7 @@ impl Tally {
         let stored = stored.flatten().unwrap_or_default();
 
         let is_local = own.map_or(stored.is_local, |own| own.consistency == Consistency::Local);
-        let lacks_room = own.is_some() && self.counters.received().len() >= self.received_max;
+        let lacks_room = own.is_some() && self.counters.received().len() >= self.received_max();
         let own_count = own.filter(|own| own.window == group.current).map_or(0, |own| own.own);
         let current = own_count.saturating_add(stored.others[1].max(slot.count));
         let usage = WindowCounts { window: group.current, current, previous: stored.others[0], at_ms: now_ms }.usage();
@@ -193,7 +193,7 @@ impl Tally {
         let ReceivedGroup { window, limit, .. } = *group;
         let total =
             ReceivedCount { key: slot.key, window, process: sender.id, count: slot.count.min(COUNT_MAX), limit };
-        let is_kept = slot.count == 0 || self.counters.change_received().add(sender, total, self.received_max);
+        let is_kept = slot.count == 0 || self.counters.change_received().add(sender, total, self.received_max());
         if !is_kept {
             self.counters.record_loss();
         }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use tidegate_base::lock::Lock;
+use tidegate_base::memory::MemoryShare;
 use tidegate_plugin_kit::bounded_map::{BoundedMap, HeapSize};
 use tokio::sync::watch;
 
@@ -60,9 +61,9 @@ struct RunningLoad {
 }
 
 impl NodeCache {
-    pub(super) fn new(name: &'static str, channel: &'static str, bytes_max: usize) -> Self {
-        let values = BoundedMap::new(bytes_max);
-        let misses = BoundedMap::new(bytes_max.min(MISSES_BYTES_MAX));
+    pub(super) fn new(name: &'static str, channel: &'static str, bytes_max: usize, share: Option<MemoryShare>) -> Self {
+        let values = BoundedMap::within(bytes_max, share);
+        let misses = BoundedMap::within(bytes_max.min(MISSES_BYTES_MAX), share);
         Self { name, channel, state: Mutex::new(CacheState { values, misses, loads: HashMap::new(), last_number: 0 }) }
     }
 
@@ -173,7 +174,7 @@ mod tests {
     use super::*;
 
     fn cache() -> Arc<NodeCache> {
-        Arc::new(NodeCache::new("cache", "channel", 1_000))
+        Arc::new(NodeCache::new("cache", "channel", 1_000, None))
     }
 
     fn store(load: CacheLoad, text: &'static str) -> Option<u64> {

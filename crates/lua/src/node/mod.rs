@@ -19,6 +19,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_base::lock::Lock;
+use tidegate_base::memory::MemoryShare;
 use tidegate_counters::counter::Counters;
 use tidegate_entity::catalog::Catalog;
 use tidegate_entity::catalog::conflicts::EntitiesInForce;
@@ -58,6 +59,8 @@ pub struct LuaSharedOptions {
     pub dicts: BTreeMap<String, usize>,
     /// Maximum size in bytes of each cache.
     pub cache_bytes: usize,
+    /// A further bound of each cache, unless the operator has chosen its size.
+    pub cache_share: Option<MemoryShare>,
     /// Default lifetime of cached values. Zero: unlimited.
     pub ttl: Duration,
     /// Default lifetime of cached misses. Zero: unlimited.
@@ -99,7 +102,7 @@ impl LuaNode {
         let of_kong = KONG_DICTS.map(|(name, megabytes)| (name, megabytes << 20));
         let sizes = of_kong.into_iter().chain(CACHE_DICTS.map(|name| (name, options.cache_bytes)));
         let sizes = sizes.chain(options.dicts.iter().map(|(name, bytes)| (name.as_str(), *bytes)));
-        let cache = |name, channel| Arc::new(NodeCache::new(name, channel, options.cache_bytes));
+        let cache = |name, channel| Arc::new(NodeCache::new(name, channel, options.cache_bytes, options.cache_share));
         Self {
             dicts: sizes.map(|(name, bytes)| (name.to_owned(), Arc::new(Mutex::new(SharedDict::new(bytes))))).collect(),
             caches: [
@@ -225,6 +228,7 @@ impl Default for LuaSharedOptions {
         Self {
             dicts: BTreeMap::new(),
             cache_bytes: 128 << 20,
+            cache_share: None,
             ttl: Duration::ZERO,
             neg_ttl: Duration::ZERO,
             resurrect_ttl: Duration::from_secs(30),

@@ -158,17 +158,23 @@ impl Ledger {
             // Lookups find expired entities too, so the time has no effect.
             let mut draft = Draft::following(catalog, earlier, 0);
             let holds = proposal.holds_in(&draft);
-            if holds && !changes.is_empty() {
-                let placed: Vec<_> = changes.iter().map(|change| history::placed(&draft, change)).collect();
-                draft.apply(&placed);
-                transaction.record(id);
+            if !holds || changes.is_empty() {
+                return Ok((holds, draft.into_changes()));
             }
-            Ok((holds, draft.into_changes()))
+
+            let placed: Vec<_> = changes.iter().map(|change| history::placed(&draft, change)).collect();
+            draft.apply(&placed);
+            let changes = draft.into_changes();
+            self.check_room(catalog, earlier, &changes)?;
+            transaction.record(id);
+            Ok((true, changes))
         };
         match self.write_in_group(self.brief_turn(Instant::now()), decide).await {
             Ok((true, revision)) => Answer::Committed(revision.epoch, revision.number),
             Ok((false, revision)) => Answer::Outdated(revision.epoch, revision.number),
-            Err(WriteError::Store(StoreError::Unknown(_)) | WriteError::Rejected(_)) => Answer::Unknown,
+            Err(WriteError::Store(StoreError::Unknown(_))) => Answer::Unknown,
+            // The peer then writes by itself, and comes to the same rejection.
+            Err(WriteError::Rejected(rejection)) => Answer::NotWritten(rejection.message()),
             Err(WriteError::Store(error)) => Answer::NotWritten(error.to_string()),
         }
     }

@@ -26,12 +26,13 @@ mod prepared;
 pub mod proposal;
 pub mod replacement;
 mod replicate;
+mod room;
 mod spans;
 pub(crate) mod state;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use tidegate_base::pace;
@@ -55,6 +56,7 @@ use crate::ledger::comparison::{changes_to, in_catalog_order};
 use crate::ledger::group::{CHANGES_MAX, CommitOutcome, WriteGroup, WriteLock, WriteLockGuard};
 use crate::ledger::near_peers::WriteForwarding;
 use crate::ledger::peers::Peers;
+use crate::ledger::room::SmallestMember;
 use crate::ledger::state::{LedgerState, UpdateOutcome};
 use crate::{ConfirmedRevision, Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
@@ -91,6 +93,7 @@ pub struct Ledger {
     /// Not set on a node that always writes by itself.
     forwarding: OnceLock<WriteForwarding>,
     problems: Arc<ProblemBoard>,
+    smallest: Mutex<SmallestMember>,
     /// Returns the plugins whose configs are validated when a peer sends them.
     plugins: fn() -> Plugins,
 }
@@ -139,6 +142,7 @@ impl Ledger {
             peers: Peers::default(),
             forwarding: OnceLock::new(),
             problems: Arc::default(),
+            smallest: Mutex::new(SmallestMember::this_machine()),
             #[cfg(feature = "plugins")]
             plugins: tidegate_plugins::installed::common_declarations,
             #[cfg(not(feature = "plugins"))]
@@ -212,7 +216,9 @@ impl Ledger {
         let decide = |catalog: &Catalog, earlier: &[Change], _: &mut dyn Transaction| {
             let mut draft = Draft::following(catalog, earlier, now_s);
             let result = decide(&mut draft)?;
-            Ok((result, draft.into_changes()))
+            let changes = draft.into_changes();
+            self.check_room(catalog, earlier, &changes)?;
+            Ok((result, changes))
         };
         self.write_in_group(turn, decide).await
     }
@@ -333,7 +339,12 @@ impl Ledger {
         &self,
         decide: impl FnOnce(&Catalog) -> Result<(T, Vec<Change>), Rejection>,
     ) -> Result<(T, Revision), WriteError> {
-        self.write_in_group(Turn::for_replacing(), |catalog, _, _| decide(catalog)).await
+        let decide = |catalog: &Catalog, _: &[Change], _: &mut dyn Transaction| {
+            let (result, changes) = decide(catalog)?;
+            self.check_room(catalog, &[], &changes)?;
+            Ok((result, changes))
+        };
+        self.write_in_group(Turn::for_replacing(), decide).await
     }
 
     /// Executes a write as part of a group. `decide` gets the catalog and the changes of the group's earlier writers,

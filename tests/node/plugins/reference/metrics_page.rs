@@ -79,7 +79,7 @@ const MEANINGS: &[(&str, &str)] = &[
         "Milliseconds that a request spent in the gateway and its plugins; needs `latency_metrics`.",
     ),
     ("kong_memory_lua_shared_dict_bytes", "Resident memory of the process in bytes."),
-    ("kong_memory_lua_shared_dict_total_bytes", "Memory of the machine in bytes."),
+    ("kong_memory_lua_shared_dict_total_bytes", "Memory that the process may use in bytes."),
     ("kong_memory_workers_lua_vms_bytes", "Resident memory of the process in bytes."),
     (
         "kong_nginx_connections_total",

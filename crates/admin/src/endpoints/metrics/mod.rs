@@ -119,6 +119,7 @@ fn node_metrics(page: &mut MetricsPage, node_info: &NodeInfo, handles: &AdminHan
     cache::render(page, &handles.response_cache);
     streams::render(page, traffic.streams());
     process::render(page, uuid);
+    process::capacity(page, &handles.ledger);
     plugin_queues(page, &handles.plugin_queues.totals());
     page.gauge("kong_datastore_reachable", "Datastore reachable from Kong, 0 is unreachable")
         .value(u64::from(handles.ledger.reachable()));

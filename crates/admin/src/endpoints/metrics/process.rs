@@ -1,20 +1,45 @@
-//! Metrics of this process under the names that Kong has for nginx and Lua, so that Kong's dashboards show them.
+//! Metrics of this process: its memory and its volume. Some have the names that Kong has for nginx and Lua, so that Kong's
+//! dashboards show them.
 
+use tidegate_base::memory;
+use tidegate_base::volume::VolumeSpace;
+use tidegate_entity::catalog::Catalog;
+use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
-use crate::endpoints::info::memory;
 use crate::endpoints::metrics::page::MetricsPage;
 
 /// Adds metrics of timers, which are always 0, and of memory. The resident memory of this process is reported as the
-/// memory of Lua and as nginx's shared memory, and the machine's memory as the capacity of the shared memory.
+/// memory of Lua and as nginx's shared memory, and the memory limit as the capacity of the shared memory.
 pub(super) fn render(page: &mut MetricsPage, node: Uuid) {
     page.gauge("kong_nginx_timers", "Number of Nginx timers");
     page.by("state", [("running", 0), ("pending", 0)]);
-    let (used, total) = memory();
+    let used = memory::resident_bytes();
     let labels = format!("node_id=\"{node}\",shared_dict=\"kong\",kong_subsystem=\"http\"");
     let process = format!("node_id=\"{node}\",pid=\"{}\",kong_subsystem=\"http\"", std::process::id());
     page.gauge("kong_memory_workers_lua_vms_bytes", "Allocated bytes in worker Lua VM").sample(&process, used);
     page.gauge("kong_memory_lua_shared_dict_bytes", "Allocated slabs in bytes in a shared_dict").sample(&labels, used);
     page.gauge("kong_memory_lua_shared_dict_total_bytes", "Total capacity in bytes of a shared_dict");
-    page.sample(&labels, total);
+    page.sample(&labels, memory::limit_bytes());
+}
+
+/// Adds how full the memory and the volume are.
+pub(super) fn capacity(page: &mut MetricsPage, ledger: &Ledger) {
+    page.gauge("tidegate_memory_limit_bytes", "Memory that the process may use.").value(memory::limit_bytes());
+    page.gauge("tidegate_memory_used_bytes", "Resident memory of the process, without the program's file.")
+        .value(memory::used_bytes());
+    page.gauge("tidegate_configuration_bytes", "Estimated memory of all entities.")
+        .value(ledger.read(Catalog::memory_bytes));
+    page.gauge("tidegate_configuration_max_bytes", "Memory for entities on the member that has least of it.")
+        .value(ledger.room().max_bytes);
+
+    let volume = VolumeSpace::latest();
+    page.gauge("tidegate_volume_size_bytes", "Size of the volume that has the prefix.");
+    if let Some(volume) = volume {
+        page.value(volume.size_bytes);
+    }
+    page.gauge("tidegate_volume_free_bytes", "Free space on the volume that has the prefix.");
+    if let Some(volume) = volume {
+        page.value(volume.free_bytes);
+    }
 }

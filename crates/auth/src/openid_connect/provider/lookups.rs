@@ -90,7 +90,7 @@ pub(crate) struct AnswerRetention {
 impl ProviderLookups {
     pub(crate) fn new(tools: &Tools) -> Arc<Self> {
         let state = LookupState {
-            accepted: BoundedMap::new(ACCEPTED_BYTES_MAX.min(MemoryShare::Tokens.bytes())),
+            accepted: BoundedMap::within(ACCEPTED_BYTES_MAX, Some(MemoryShare::Tokens)),
             refused: BoundedMap::new(REFUSED_BYTES_MAX),
             pending: HashMap::default(),
         };

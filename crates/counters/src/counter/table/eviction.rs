@@ -7,12 +7,26 @@ use crate::counter::atomic::Counter;
 use crate::counter::table::{Allocator, CounterTable, ENTRIES_PER_COUNTER, TableShard};
 use crate::counter::view::ColdReading;
 
-/// Number of entries sampled per eviction; the one with the lowest usage is evicted.
+/// Number of entries sampled per eviction; the one with the least rank is evicted.
 const SAMPLE_LEN: u32 = 16 * ENTRIES_PER_COUNTER as u32;
 /// Number of samples that are tried before a new key is left to the count-min sketch.
 const SAMPLES_MAX: usize = 6;
-/// Added to the usage of a counter of a long window, so that others are evicted first.
-const LASTING_RANK: f64 = 1.0;
+
+/// What the eviction of a counter costs, from the least to the most.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+enum Harm {
+    /// No window counts any more.
+    Ended,
+    /// The count book has its counts, and restores them if the client returns.
+    Idle,
+    /// The count of a short window is lost.
+    Short,
+    /// The count of a long window has to wait for the book.
+    Unstored,
+}
+
+/// The harm of an eviction, and the usage of the counter as a share of its limit. The least rank is evicted.
+type Rank = (Harm, f64);
 
 impl CounterTable {
     /// Makes room for one counter, if a search finds one that may be evicted.
@@ -23,11 +37,12 @@ impl CounterTable {
         }
     }
 
-    /// Frees one expired counter, or evicts the one with the lowest usage of a sample. Returns `false` if no sample has
+    /// Frees one expired counter, or evicts the one with the least rank of a sample. Returns `false` if no sample has
     /// a counter that may be evicted.
     fn free_one_of_samples(&self, shard: &TableShard, allocator: &mut Allocator, now_ms: u64) -> bool {
+        let has_book = self.recall.has_book();
         for _ in 0..SAMPLES_MAX {
-            let mut least: Option<(f64, u32, u64)> = None;
+            let mut least: Option<(Rank, u32, u64)> = None;
             let first = allocator.sample;
             let used = allocator.used;
             // Adjacent entries are fast to read, but their counters were often created at the same time; so the next
@@ -37,18 +52,18 @@ impl CounterTable {
                 if self.expire_entry(shard, allocator, entry, now_ms) {
                     return true;
                 }
-                let candidate = shard
-                    .counter(entry)
-                    .and_then(|counter| evictable(counter, allocator.period(entry, counter), now_ms));
-                let Some((ratio, own)) = candidate else { continue };
-                if least.is_none_or(|(other, ..)| ratio < other) {
-                    least = Some((ratio, entry, own));
+                let Some(counter) = shard.counter(entry).filter(|counter| counter.key() != 0) else { continue };
+                let is_stored = has_book && !self.feeds.lasting.contains(self.position_of(counter.key(), entry));
+                let own = counter.own();
+                let Some(rank) = rank(counter, allocator.period(entry, counter), is_stored, now_ms) else { continue };
+                if least.is_none_or(|(other, ..)| rank < other) {
+                    least = Some((rank, entry, own));
                 }
             }
-            let Some((rank, entry, own)) = least else { continue };
+            let Some(((harm, _), entry, own)) = least else { continue };
             // Before the entry is free, so that a concurrent hit finds one of the two.
             self.evicted.fetch_add(1, Relaxed);
-            if let Some(counter) = shard.counter(entry).filter(|_| rank >= 0.0) {
+            if let Some(counter) = shard.counter(entry).filter(|_| harm != Harm::Ended) {
                 self.keep_counts(entry, counter.read_cold(allocator.period(entry, counter), now_ms));
             }
             if self.free(shard, allocator, entry, own) {
@@ -64,28 +79,32 @@ impl CounterTable {
         if counts.own == 0 && counts.previous.is_none() {
             return;
         }
-        if self.feeds.unsent.contains(self.position((self.shard(counts.key) as u32) << 24 | entry)) {
+        if self.feeds.unsent.contains(self.position_of(counts.key, entry)) {
             self.feeds.on_evicted(reading);
         }
         if !(counts.window.period.is_lasting() && self.recall.on_evicted(counts)) {
             self.losses.fetch_add(1, Relaxed);
         }
     }
+
+    fn position_of(&self, key: u64, entry: u32) -> usize {
+        self.position((self.shard(key) as u32) << 24 | entry)
+    }
 }
 
-/// Returns the usage of a counter that may be evicted, as a share of its limit (-1 if no window counts any more), and its
-/// packed own count. `None` if the entry is free or the counter has used half of its limit.
-fn evictable(counter: &Counter, period: AnyPeriod, now_ms: u64) -> Option<(f64, u64)> {
-    let key = counter.key();
-    let own = counter.own();
-    if key == 0 {
-        return None;
-    }
+/// Returns `None` if the counter has used half of its limit, and so may not be evicted.
+fn rank(counter: &Counter, period: AnyPeriod, is_stored: bool, now_ms: u64) -> Option<Rank> {
     let latest = counter.latest_window(period, now_ms);
     let last_counted = if period.is_sliding() { latest.next() } else { latest };
     if last_counted.end_s() <= now_ms / 1000 {
-        return Some((-1.0, own));
+        return Some((Harm::Ended, 0.0));
     }
-    let ratio = counter.usage_ratio(period, now_ms);
-    (ratio < 0.5).then_some((if period.is_lasting() { LASTING_RANK + ratio } else { ratio }, own))
+
+    let harm = match (period.is_lasting(), is_stored) {
+        (true, true) => Harm::Idle,
+        (true, false) => Harm::Unstored,
+        (false, _) => Harm::Short,
+    };
+    let usage = counter.usage_ratio(period, now_ms);
+    (usage < 0.5).then_some((harm, usage))
 }

@@ -8,8 +8,8 @@
 //! keys are created before the last doubling. With only as many entries as counters, fewer keys would be in a home
 //! entry, and each other key reads two or three further cache lines.
 //!
-//! Memory is allocated in chunks and blocks when first needed, and reused. When the table is full, a new key evicts a
-//! counter whose window has ended, else the counter with the lowest usage of a sample, and one of a short window before one of a long window (see `recall`). A counter that has used half of
+//! Memory is allocated in chunks and blocks when first needed, and reused. When the table is full, a new key evicts the
+//! counter of a sample whose loss does least harm (`eviction`). A counter that has used half of
 //! its limit is never evicted, so a flood of new keys mostly evicts itself and resets no client that is near its limit.
 //! If several samples contain only such counters, the count-min sketch decides about the new key instead. The oldest
 //! entry is not the one that is evicted, because a flood of new keys is always younger than the counters that it should
@@ -81,6 +81,8 @@ pub(crate) struct CounterTable {
     pub names: CounterNames,
     pub recall: Recall,
     pub feeds: ChangeFeeds,
+    /// The capacity for which the memory budget has room.
+    room: AtomicUsize,
     evicted: AtomicU64,
     /// Number of times that counts of an open window were dropped for lack of room.
     pub losses: AtomicU64,
@@ -97,6 +99,8 @@ struct TableShard {
     blocks: Box<[OnceLock<&'static [Counter]>]>,
     /// Maximum number of counters.
     capacity: usize,
+    /// Number of counters for which the shard may allocate memory; at most `capacity`.
+    growth_max: AtomicUsize,
     /// Number of entries, free or not.
     entries: u32,
     /// Length of the home range, a power of two.
@@ -147,6 +151,7 @@ impl CounterTable {
         let shards: Box<[TableShard]> = (0..shards).map(|_| TableShard::new(share)).collect();
         CounterTable {
             feeds: ChangeFeeds::new(shards.iter().map(|shard| shard.entries as usize).sum()),
+            room: AtomicUsize::new(share * shards.len()),
             shards,
             names: CounterNames::default(),
             recall: Recall::default(),
@@ -296,6 +301,17 @@ impl CounterTable {
         self.shards.iter().map(|shard| shard.capacity).sum()
     }
 
+    pub(crate) fn room(&self) -> usize {
+        self.room.load(Relaxed)
+    }
+
+    pub(crate) fn set_room(&self, room: usize, growth_max: usize) {
+        self.room.store(room.min(self.capacity()), Relaxed);
+        for shard in &self.shards {
+            shard.growth_max.store(growth_max.div_ceil(self.shards.len()).clamp(1, shard.capacity), Relaxed);
+        }
+    }
+
     pub(crate) fn evicted(&self) -> u64 {
         self.evicted.load(Relaxed)
     }
@@ -324,12 +340,12 @@ impl CounterTable {
     /// Returns a free entry for a new key: a home entry if one is free, else any. Evicts a counter if the shard is
     /// full.
     fn find_free(&self, shard: &TableShard, allocator: &mut Allocator, key: u64, now_ms: u64) -> Option<u32> {
-        let is_full = || shard.len.load(Relaxed) >= shard.capacity;
-        if is_full() {
+        let len = shard.len.load(Relaxed);
+        if len >= shard.len_max() {
             self.evict(shard, allocator, now_ms);
-        }
-        if is_full() {
-            return None;
+            if shard.len.load(Relaxed) == len {
+                return None;
+            }
         }
         let home = shard.home_of_new(key);
         let near = [home, home ^ 1].into_iter().find(|entry| allocator.free_entries.is_free(*entry));
@@ -390,11 +406,18 @@ impl TableShard {
                 .map(|_| OnceLock::new())
                 .collect(),
             capacity,
+            growth_max: AtomicUsize::new(capacity),
             entries: entries as u32,
             homes: AtomicU32::new(HOMES_MIN.min(largest_power_of_two(entries as u32))),
             len: AtomicUsize::new(0),
             allocator: Mutex::default(),
         }
+    }
+
+    /// Returns the number of counters from which a new one replaces another. The memory of the home range is never given
+    /// back, so the shard uses it whatever the budget is.
+    fn len_max(&self) -> usize {
+        self.growth_max.load(Relaxed).max(self.homes.load(Relaxed) as usize / ENTRIES_PER_COUNTER)
     }
 
     /// Returns the entry of a key.
@@ -424,7 +447,8 @@ impl TableShard {
     /// lock.
     fn home_of_new(&self, key: u64) -> u32 {
         let homes = self.homes.load(Relaxed);
-        if HOMES_PER_KEY * self.len.load(Relaxed) >= homes as usize && homes < largest_power_of_two(self.entries) {
+        let entries = self.entries.min((ENTRIES_PER_COUNTER * self.growth_max.load(Relaxed)) as u32);
+        if HOMES_PER_KEY * self.len.load(Relaxed) >= homes as usize && homes < largest_power_of_two(entries) {
             self.homes.store(2 * homes, Relaxed);
         }
         self.home(key)

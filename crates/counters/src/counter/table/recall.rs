@@ -79,11 +79,15 @@ impl Recall {
         self.change_received().on_booked(now_ms);
     }
 
+    pub(crate) fn has_book(&self) -> bool {
+        self.lookup.load().is_some()
+    }
+
     /// Returns `false` if the reading is dropped for lack of room.
     pub(crate) fn on_evicted(&self, reading: AnyReading) -> bool {
         let mut evicted = self.evicted.locked();
         let has_room = evicted.len() < EVICTED_MAX || evicted.contains_key(&reading.key);
-        if self.lookup.load().is_some() && has_room {
+        if self.has_book() && has_room {
             evicted.insert(reading.key, (reading, false));
         }
         has_room

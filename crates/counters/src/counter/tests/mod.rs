@@ -13,6 +13,7 @@ mod any_period;
 mod budget;
 mod held;
 mod model;
+mod room;
 
 const NOW_S: u64 = 1_795_519_399;
 

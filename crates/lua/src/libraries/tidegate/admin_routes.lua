@@ -9,7 +9,7 @@ local STATUSES = {
   ["foreign key violation"] = 400, ["foreign keys unresolved"] = 400, ["invalid offset"] = 400,
   ["invalid options"] = 400, ["invalid primary key"] = 400, ["invalid size"] = 400, ["referenced by others"] = 400,
   ["schema violation"] = 400, ["not found"] = 404, ["operation unsupported"] = 405, ["primary key violation"] = 409,
-  ["unique constraint violation"] = 409,
+  ["unique constraint violation"] = 409, ["insufficient memory"] = 507,
 }
 
 local admin_routes = {}

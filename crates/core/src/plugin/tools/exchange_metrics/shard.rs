@@ -106,7 +106,7 @@ impl Shard {
     fn look_up(&mut self, class: ExchangeClass, registry: &Mutex<Registry>) -> Slots {
         let slots = registry.locked().slots(class);
         self.counts.make_room(slots);
-        if self.known_classes.len() >= CLASSES_MAX.min(MemoryShare::Metrics.bytes() / CLASS_BYTES) {
+        if self.known_classes.len() >= CLASSES_MAX.min(MemoryShare::Metrics.current_bytes() / CLASS_BYTES) {
             self.known_classes.clear();
         }
         self.known_classes.insert(class, slots);

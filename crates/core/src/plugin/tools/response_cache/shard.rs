@@ -60,7 +60,7 @@ impl CacheShard {
     pub(super) fn insert(&mut self, key: CacheKey, entry: CacheEntry, bytes_max: usize) {
         let bytes = entry.bytes();
         self.remove(key);
-        while self.bytes + bytes > bytes_max && self.evict() {}
+        self.shrink_to(bytes_max.saturating_sub(bytes));
 
         self.inserted += 1;
         self.bytes += bytes;
@@ -70,6 +70,10 @@ impl CacheShard {
             let slots = &self.slots;
             self.order.retain(|(key, number)| slots.get(key).is_some_and(|slot| slot.number == *number));
         }
+    }
+
+    pub(super) fn shrink_to(&mut self, bytes_max: usize) {
+        while self.bytes > bytes_max && self.evict() {}
     }
 
     pub(super) fn remove(&mut self, key: CacheKey) -> Option<Arc<CacheEntry>> {

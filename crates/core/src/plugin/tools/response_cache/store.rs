@@ -1,7 +1,7 @@
 //! The cache of a node: finds, stores and purges entries.
 
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use tidegate_base::lock::Lock;
@@ -31,6 +31,8 @@ const SHARDS_MAX: usize = 8;
 pub struct ResponseCache {
     pub(super) shards: Box<[Mutex<CacheShard>]>,
     shard_bytes_max: usize,
+    /// What the memory budget leaves of `shard_bytes_max`.
+    shard_room_bytes: AtomicUsize,
     bodies: Arc<BodyMemory>,
     fills: Arc<FillTable>,
     pub(super) marks: PurgeMarks,
@@ -71,6 +73,7 @@ impl ResponseCache {
         Self {
             shards: std::iter::repeat_with(Mutex::default).take(shards).collect(),
             shard_bytes_max: bytes_max / shards,
+            shard_room_bytes: AtomicUsize::new(bytes_max / shards),
             bodies: Arc::new(BodyMemory::new(bytes_max, body_bytes_max)),
             fills: Arc::default(),
             marks: PurgeMarks::default(),
@@ -84,6 +87,15 @@ impl ResponseCache {
     /// Returns the default size of the cache on this machine.
     pub fn default_bytes() -> usize {
         CACHE_BYTES_MAX.min(MemoryShare::Responses.bytes())
+    }
+
+    /// Keeps the entries within `bytes` until the next call, and evicts those beyond it.
+    pub fn set_room(&self, bytes: usize) {
+        let room_bytes = self.shard_bytes_max.min(bytes / self.shards.len());
+        self.shard_room_bytes.store(room_bytes, Relaxed);
+        for shard in &self.shards {
+            shard.locked().shrink_to(room_bytes);
+        }
     }
 
     pub fn fills(&self) -> &Arc<FillTable> {
@@ -134,6 +146,10 @@ impl ResponseCache {
         if entry.bytes() > self.shard_bytes_max {
             return Err(BypassReason::LongBody);
         }
+        let room_bytes = self.shard_room_bytes.load(Relaxed);
+        if entry.bytes() > room_bytes {
+            return Err(BypassReason::NoRoom);
+        }
         // Checked under the lock: a purge that is recorded later finds the entry.
         let mut shard = self.shard(key);
         if self.marks.outdates(key, &entry.origin) {
@@ -148,7 +164,7 @@ impl ResponseCache {
                 entry.times.kept_until_s = entry.times.kept_until_s.max(other.times.kept_until_s);
             }
         }
-        shard.insert(key, entry, self.shard_bytes_max);
+        shard.insert(key, entry, room_bytes);
         Ok(())
     }
 

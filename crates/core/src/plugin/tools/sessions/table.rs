@@ -156,7 +156,7 @@ impl SessionTable {
             self.cut_off(stamp);
         }
 
-        let session_bytes_max = SESSION_BYTES_MAX.min(MemoryShare::Sessions.bytes());
+        let session_bytes_max = SESSION_BYTES_MAX.min(MemoryShare::Sessions.current_bytes());
         for (queue, bytes_max) in [session_bytes_max, MARK_BYTES_MAX].into_iter().enumerate() {
             while let Some(&(expires_s, id)) = self.queues[queue].by_expiry.first()
                 && (expires_s <= now_s || self.queues[queue].bytes > bytes_max)

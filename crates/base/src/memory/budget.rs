@@ -1,0 +1,225 @@
+//! Divides the memory of a node among the configuration and the tables.
+//!
+//! Each table is guaranteed an eighth of its share, and borrows the rest while the configuration leaves it free. Few
+//! tables are ever full, so the response cache does not count on estimates: it borrows what the process really leaves
+//! unused, and is the first to give it back. Then the counter table stops growing, and last the configuration does.
+
+/// Number of equal parts of the memory, in which the shares are stated.
+const PARTS: u64 = 64;
+/// Memory in bytes of a node without configuration and traffic, with the program's file and the caches of its workers.
+const PROGRAM_BYTES: u64 = 48 << 20;
+/// Percentage of the memory in use from which the response cache shrinks.
+const RESPONSES_YIELD_PERCENT: u64 = 75;
+/// Percentage of the memory in use from which new counters replace idle ones.
+const COUNTERS_YIELD_PERCENT: u64 = 80;
+/// Percentage of the memory in use from which the configuration cannot grow. The kernel needs the rest for sockets.
+const FULL_PERCENT: u64 = 92;
+
+/// A use of memory that has a part of it.
+#[derive(Clone, Copy, Debug)]
+pub enum MemoryShare {
+    /// The counters of rate limits, the totals of peers, and the count book while it is merged.
+    Limits,
+    /// The buffers of client connections.
+    Clients,
+    /// The responses of `proxy-cache`.
+    Responses,
+    Sessions,
+    /// One cache of checked tokens.
+    Tokens,
+    /// `kong.cache`.
+    LuaCache,
+    /// The series by consumer and status of one worker.
+    Metrics,
+}
+
+/// The memory of a node at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct MemoryBudget {
+    limit_bytes: u64,
+    /// Estimated size of all entities, with their indexes and compiled forms.
+    configuration_bytes: u64,
+    /// What the process really uses.
+    used_bytes: u64,
+}
+
+/// The part of its greatest size that a table may have, in 1,024ths.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TableScale(pub(super) u64);
+
+/// How large a configuration a node can hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ConfigurationRoom {
+    /// The memory that the node may use.
+    pub limit_bytes: u64,
+    pub max_bytes: u64,
+}
+
+impl MemoryShare {
+    /// The shares that follow `TableScale` at all times.
+    const SCALED: [Self; 6] =
+        [Self::Limits, Self::Clients, Self::Sessions, Self::Tokens, Self::LuaCache, Self::Metrics];
+
+    pub(super) fn of(self, limit_bytes: u64) -> u64 {
+        let parts = match self {
+            Self::Limits => 31,
+            Self::Clients => 8,
+            Self::Responses | Self::Sessions | Self::LuaCache => 4,
+            Self::Metrics => 3,
+            Self::Tokens => 1,
+        };
+        limit_bytes / PARTS * parts
+    }
+}
+
+impl MemoryBudget {
+    pub fn new(limit_bytes: u64, configuration_bytes: u64, used_bytes: u64) -> Self {
+        Self { limit_bytes, configuration_bytes, used_bytes }
+    }
+
+    /// Returns the scale at which all tables together fit into what the configuration leaves.
+    pub fn table_scale(self) -> TableScale {
+        // A restore or an export needs up to an eighth more for a while.
+        let configuration = self.configuration_bytes + self.configuration_bytes / 8;
+        let left = self.percent(FULL_PERCENT).saturating_sub(program_bytes(self.limit_bytes) + configuration);
+
+        let wanted: u64 = MemoryShare::SCALED.iter().map(|share| share.of(self.limit_bytes)).sum();
+        let scale = TableScale(left.saturating_mul(TableScale::WHOLE.0) / wanted.max(1));
+        scale.clamp(TableScale::GUARANTEED, TableScale::WHOLE)
+    }
+
+    /// Returns the scale up to which the counter table may grow. The table cannot give memory back.
+    pub fn counter_scale(self) -> TableScale {
+        let is_pressed = self.used_bytes >= self.percent(COUNTERS_YIELD_PERCENT);
+        if is_pressed { TableScale::GUARANTEED } else { self.table_scale() }
+    }
+
+    /// Returns the room of a response cache of at most `bytes_max`, which has `stored_bytes` now.
+    pub fn response_bytes(self, stored_bytes: usize, bytes_max: usize) -> usize {
+        let others = self.used_bytes.saturating_sub(stored_bytes as u64);
+        let free = self.percent(RESPONSES_YIELD_PERCENT).saturating_sub(others);
+        usize::try_from(free).unwrap_or(usize::MAX).clamp(TableScale::GUARANTEED.of(bytes_max), bytes_max)
+    }
+
+    /// Returns the room of the configuration. It is less than planned if the process really uses more, whether by
+    /// traffic or because the size of the configuration is underestimated.
+    pub fn configuration_room(self) -> ConfigurationRoom {
+        let free = self.percent(FULL_PERCENT).saturating_sub(self.used_bytes);
+        // Rounded, because each change is sent to all peers.
+        let step = (self.limit_bytes / PARTS).max(1);
+        let measured = (self.configuration_bytes + free) / step * step;
+
+        let planned = ConfigurationRoom::planned(self.limit_bytes);
+        ConfigurationRoom { max_bytes: planned.max_bytes.min(measured), ..planned }
+    }
+
+    fn percent(self, percent: u64) -> u64 {
+        self.limit_bytes / 100 * percent
+    }
+}
+
+impl TableScale {
+    pub const WHOLE: Self = Self(1_024);
+    const GUARANTEED: Self = Self(Self::WHOLE.0 / 8);
+
+    /// Returns this part of the greatest size of a table, in any unit.
+    pub fn of(self, size: usize) -> usize {
+        (size as u128 * u128::from(self.0) / u128::from(Self::WHOLE.0)) as usize
+    }
+}
+
+impl ConfigurationRoom {
+    pub fn new(limit_bytes: u64, max_bytes: u64) -> Self {
+        Self { limit_bytes, max_bytes }
+    }
+
+    /// Returns the room on a node that is not short of memory. It leaves the tables their guaranteed parts.
+    pub fn planned(limit_bytes: u64) -> Self {
+        Self { limit_bytes, max_bytes: (limit_bytes - program_bytes(limit_bytes)) / 4 * 3 }
+    }
+
+    /// Whether a configuration leaves less than an eighth of the planned room.
+    pub fn is_low(self, configuration_bytes: u64) -> bool {
+        self.max_bytes.saturating_sub(configuration_bytes) < Self::planned(self.limit_bytes).max_bytes / 8
+    }
+
+    /// Returns the room with a reserve for routes and plugins, so that an operator can still stop an attack. The reserve
+    /// is larger than the rounding of a measured room.
+    pub fn max_bytes_with_reserve(self) -> u64 {
+        self.max_bytes.saturating_add(self.limit_bytes / PARTS * 2)
+    }
+}
+
+/// With very little memory, the kernel keeps only a part of the program's file resident.
+fn program_bytes(limit_bytes: u64) -> u64 {
+    PROGRAM_BYTES.min(limit_bytes / 4 * 3)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const CUSTOMER_BYTES: u64 = 600;
+    const HISTORY_BYTES: u64 = 16 * MIB;
+
+    #[test]
+    fn a_small_configuration_leaves_the_tables_their_whole_shares() {
+        for limit in [512 * MIB, 1_024 * MIB, 1 << 40] {
+            assert_eq!(MemoryBudget::new(limit, MIB, 20 * MIB).table_scale(), TableScale::WHOLE);
+        }
+    }
+
+    /// The kernel of a virtual machine keeps about 60 MiB.
+    #[test]
+    fn the_deployments_of_the_manual_are_not_low_on_memory() {
+        for (limit_mib, customers, used_mib) in [(460, 100_000, 370), (962, 1_000_000, 780)] {
+            let configuration = customers * CUSTOMER_BYTES + HISTORY_BYTES;
+            let room = MemoryBudget::new(limit_mib * MIB, configuration, used_mib * MIB).configuration_room();
+            assert!(!room.is_low(configuration), "{room:?}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn full_tables_fit_beside_each_configuration_that_is_accepted(limit in 128 * MIB..1 << 37, percent in 0..=100_u64) {
+            let configuration = ConfigurationRoom::planned(limit).max_bytes / 100 * percent;
+            let scale = MemoryBudget::new(limit, configuration, 0).table_scale();
+
+            let tables: usize = MemoryShare::SCALED.iter().map(|share| scale.of(share.of(limit) as usize)).sum();
+            prop_assert!(program_bytes(limit) + configuration + tables as u64 <= limit);
+        }
+
+        /// Each byte of the configuration really takes `tenths` tenths of a byte.
+        #[test]
+        fn a_growing_configuration_is_low_before_it_is_refused_and_never_fills_the_memory(
+            limit in 32 * MIB..1 << 37, tenths in 5..40_u64, others_percent in 0..70_u64,
+        ) {
+            let used = |configuration: u64| limit / 100 * others_percent + configuration * tenths / 10;
+            let mut configuration = 0;
+            let mut low_steps = 0;
+            loop {
+                let room = MemoryBudget::new(limit, configuration, used(configuration)).configuration_room();
+                low_steps += u32::from(room.is_low(configuration));
+                configuration += limit / 4_096;
+                if configuration > room.max_bytes {
+                    break;
+                }
+            }
+            prop_assert!(low_steps >= 4 && used(configuration) < limit, "{low_steps}");
+        }
+
+        #[test]
+        fn responses_yield_before_counters(limit in 32 * MIB..1 << 37, percent in 0..=100_u64) {
+            let budget = MemoryBudget::new(limit, 0, limit / 100 * percent);
+            let cache = MemoryShare::Responses.of(limit) as usize;
+
+            let room = budget.response_bytes(cache, cache);
+            prop_assert!(room >= cache / 8);
+            prop_assert!(budget.counter_scale() == budget.table_scale() || room < cache / 4);
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The memory budget of the process. The configuration takes what it needs, and the tables that traffic fills share the
+//! rest.
+//!
+//! `MemoryBudget` makes all decisions. A task of the node measures it regularly and puts it in force (`enforce`). A
+//! table asks for its `MemoryShare` when it grows.
+
+mod budget;
+mod system;
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+
+pub use crate::memory::budget::{ConfigurationRoom, MemoryBudget, MemoryShare, TableScale};
+pub use crate::memory::system::{limit_bytes, resident_bytes, used_bytes};
+
+/// The `TableScale` of the budget in force.
+static TABLE_SCALE: AtomicU64 = AtomicU64::new(TableScale::WHOLE.0);
+
+/// Makes `MemoryShare::current_bytes` follow this budget.
+pub fn enforce(budget: MemoryBudget) {
+    TABLE_SCALE.store(budget.table_scale().0, Relaxed);
+}
+
+impl MemoryShare {
+    /// Returns the greatest size of the share, which it has beside a small configuration. The first call reads files of
+    /// the system.
+    pub fn bytes(self) -> usize {
+        usize::try_from(self.of(limit_bytes())).unwrap_or(usize::MAX)
+    }
+
+    /// Returns the size of the share beside the present configuration. Takes no lock.
+    pub fn current_bytes(self) -> usize {
+        TableScale(TABLE_SCALE.load(Relaxed)).of(self.bytes())
+    }
+}

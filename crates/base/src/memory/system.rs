@@ -1,0 +1,95 @@
+//! Reads from the operating system how much memory the process may use, and how much it uses.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::LazyLock;
+
+use rustix::process::{Resource, getrlimit};
+
+/// Memory in bytes that is assumed if the system shows no limit.
+const ASSUMED_BYTES: u64 = 2 << 30;
+
+static LIMIT_BYTES: LazyLock<u64> = LazyLock::new(|| {
+    let cgroup = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let cgroups = cgroup_limit_files(&cgroup).into_iter().filter_map(|file| {
+        // Without a limit, the file contains `max`, which is not a number.
+        fs::read_to_string(file).ok()?.trim().parse().ok()
+    });
+    let machine = read_size("/proc/meminfo", "MemTotal:");
+    let process = [Resource::As, Resource::Rss].into_iter().filter_map(|resource| getrlimit(resource).current);
+    cgroups.chain(machine).chain(process).min().unwrap_or(ASSUMED_BYTES)
+});
+
+/// Returns the memory that the process may use: the least of the machine's memory, the limits of its cgroups, and the
+/// limits of its address space and its resident set. Only the first call reads them.
+pub fn limit_bytes() -> u64 {
+    *LIMIT_BYTES
+}
+
+/// Returns the resident memory of the process; 0 if it is unknown.
+pub fn resident_bytes() -> u64 {
+    read_size("/proc/self/status", "VmRSS:").unwrap_or_default()
+}
+
+/// Like `resident_bytes`, without the pages of the program's file, which the kernel can drop and read again.
+pub fn used_bytes() -> u64 {
+    read_size("/proc/self/status", "RssAnon:").unwrap_or_default()
+}
+
+/// Returns the files with the memory limits that apply to a process, from the text of its `/proc/self/cgroup`.
+fn cgroup_limit_files(cgroup: &str) -> Vec<PathBuf> {
+    let mut files = Vec::new();
+    for line in cgroup.lines() {
+        let mut parts = line.splitn(3, ':').skip(1);
+        let (Some(controllers), Some(path)) = (parts.next(), parts.next()) else { continue };
+        let (root, file) = match controllers {
+            "" => ("/sys/fs/cgroup", "memory.max"),
+            _ if controllers.split(',').any(|name| name == "memory") => {
+                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
+            }
+            _ => continue,
+        };
+        // The limits of all parent groups apply as well.
+        let path = PathBuf::from(path.trim_start_matches('/'));
+        files.extend(path.ancestors().map(|group| PathBuf::from(root).join(group).join(file)));
+    }
+    files
+}
+
+fn read_size(file: &str, name: &str) -> Option<u64> {
+    size_in(&fs::read_to_string(file).ok()?, name)
+}
+
+/// Returns the value of a line such as `VmRSS:   50648 kB`, in bytes.
+fn size_in(text: &str, name: &str) -> Option<u64> {
+    let line = text.lines().find_map(|line| line.strip_prefix(name))?;
+    line.trim().strip_suffix(" kB")?.parse::<u64>().ok().map(|kilobytes| kilobytes << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn limits_of_all_parent_groups_apply() {
+        let check = |text: &str, expected: &[&str]| {
+            let expected: Vec<_> = expected.iter().map(PathBuf::from).collect();
+            assert_eq!(cgroup_limit_files(text), expected, "{text}");
+        };
+        check("0::/\n", &["/sys/fs/cgroup/memory.max"]);
+        check(
+            "0::/a/b\n",
+            &["/sys/fs/cgroup/a/b/memory.max", "/sys/fs/cgroup/a/memory.max", "/sys/fs/cgroup/memory.max"],
+        );
+        check(
+            "4:memory:/x\n3:cpu,cpuacct:/x\n",
+            &["/sys/fs/cgroup/memory/x/memory.limit_in_bytes", "/sys/fs/cgroup/memory/memory.limit_in_bytes"],
+        );
+    }
+
+    #[test]
+    fn sizes_are_converted_to_bytes() {
+        assert_eq!(size_in("VmPeak:\t  9 kB\nVmRSS:\t   50648 kB\n", "VmRSS:"), Some(50_648 << 10));
+        assert_eq!(size_in("VmRSS: many\n", "VmRSS:"), None);
+    }
+}

@@ -1,0 +1,148 @@
+//! Watches the memory and the volume of the node: enforces the memory budget, exchanges the capacity with the peers, and
+//! reports a problem before a member runs out of either.
+
+mod members;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use tidegate_base::lock::Lock;
+use tidegate_base::memory::{self, MemoryBudget, TableScale};
+use tidegate_base::problem_codes::{MEMORY_LOW, VOLUME_LOW};
+use tidegate_base::supervisor::Supervisor;
+use tidegate_base::volume::VolumeSpace;
+use tidegate_cluster::core::view::{Cluster, MemberState};
+use tidegate_core::plugin::tools::response_cache::ResponseCache;
+use tidegate_entity::catalog::Catalog;
+use tidegate_limits::counter::Counters;
+use tidegate_store::ledger::Ledger;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::node::capacity::members::{Capacities, Capacity};
+use crate::settings::Settings;
+
+/// The key under which a node publishes its `Capacity`.
+const FACT: &str = "capacity";
+/// Longest and shortest time between two updates. A change of the configuration causes one.
+const UPDATE_INTERVAL: Duration = Duration::from_secs(1);
+const UPDATE_PAUSE: Duration = Duration::from_millis(100);
+const VOLUME_INTERVAL: Duration = Duration::from_secs(5);
+/// Time for which memory has to stay in use before it takes room from the configuration. The peak of an import or a merge
+/// is shorter.
+const PEAK_TIME: Duration = Duration::from_secs(10);
+
+pub(super) struct CapacityWatch {
+    ledger: Arc<Ledger>,
+    cluster: Arc<dyn Cluster>,
+    counters: Arc<Counters>,
+    /// The default of `limit_counters_max`; `None` if the operator has chosen a size.
+    counters_max: Option<usize>,
+    /// `None` if the operator has chosen its size.
+    cache: Option<Arc<ResponseCache>>,
+    /// The memory that was used apart from the configuration, at each update within `PEAK_TIME`.
+    recent_bytes: Mutex<VecDeque<(Instant, u64)>>,
+}
+
+impl CapacityWatch {
+    pub(super) fn new(
+        settings: &Settings,
+        ledger: &Arc<Ledger>,
+        cluster: &Arc<dyn Cluster>,
+        counters: &Arc<Counters>,
+        cache: &Arc<ResponseCache>,
+    ) -> Self {
+        Self {
+            ledger: ledger.clone(),
+            cluster: cluster.clone(),
+            counters: counters.clone(),
+            counters_max: settings.node.has_default_counters.then_some(settings.node.limit_counters_max),
+            cache: settings.proxy.has_default_cache.then(|| cache.clone()),
+            // What the start has used does not count.
+            recent_bytes: Mutex::new([(Instant::now(), 0)].into()),
+        }
+    }
+
+    /// Enforces the budget at once, and starts the tasks.
+    pub(super) fn start(self, prefix: PathBuf, supervisor: &Supervisor) {
+        self.update();
+        supervisor.spawn("memory", Arc::new(self), |watch| Box::pin(watch.run()));
+        supervisor.spawn("volume", prefix, |prefix| Box::pin(measure_volume(prefix)));
+    }
+
+    async fn run(self: &Arc<Self>) {
+        let mut revisions = self.ledger.revisions();
+        loop {
+            // The catalog is locked while a large change is applied.
+            let watch = self.clone();
+            let _ = spawn_blocking(move || watch.update()).await;
+
+            sleep(UPDATE_PAUSE).await;
+            let _ = timeout(UPDATE_INTERVAL - UPDATE_PAUSE, revisions.changed()).await;
+        }
+    }
+
+    fn update(&self) {
+        let limit_bytes = memory::limit_bytes();
+        let configuration_bytes = self.ledger.read(Catalog::memory_bytes) as u64;
+        let used_bytes = memory::used_bytes();
+        self.resize_tables(MemoryBudget::new(limit_bytes, configuration_bytes, used_bytes));
+
+        let lasting_bytes = configuration_bytes + self.least_recent(used_bytes.saturating_sub(configuration_bytes));
+        let room = MemoryBudget::new(limit_bytes, configuration_bytes, lasting_bytes).configuration_room();
+        let own = Capacity::new(room, VolumeSpace::latest());
+        self.cluster.publish(FACT, serde_json::to_string(&own).unwrap_or_default());
+
+        let capacities = self.capacities(own);
+        self.ledger.problems().update(MEMORY_LOW, capacities.memory_problem(configuration_bytes));
+        self.ledger.problems().update(VOLUME_LOW, capacities.volume_problem());
+        if let Some((node_id, room)) = capacities.smallest() {
+            self.ledger.set_room(node_id.to_owned(), room);
+        }
+    }
+
+    fn resize_tables(&self, budget: MemoryBudget) {
+        memory::enforce(budget);
+        if let Some(cache) = &self.cache {
+            let occupancy = cache.occupancy();
+            cache.set_room(budget.response_bytes(occupancy.bytes, occupancy.bytes_max));
+        }
+        if let Some(counters_max) = self.counters_max {
+            let scaled = |scale: TableScale| scale.of(counters_max);
+            self.counters.set_room(scaled(budget.table_scale()), scaled(budget.counter_scale()));
+        }
+    }
+
+    /// Records a sample, and returns the least one within `PEAK_TIME`.
+    fn least_recent(&self, bytes: u64) -> u64 {
+        let mut recent = self.recent_bytes.locked();
+        recent.retain(|(at, _)| at.elapsed() < PEAK_TIME);
+        recent.push_back((Instant::now(), bytes));
+        recent.iter().map(|(_, bytes)| *bytes).min().unwrap_or(bytes)
+    }
+
+    /// A dead member counts too, because it has to load the configuration when it returns.
+    fn capacities(&self, own: Capacity) -> Capacities {
+        let view = self.cluster.view();
+        let published = self.cluster.published(FACT);
+        let peers = view.nodes.into_iter().filter(|member| member.state != MemberState::Left).filter_map(|member| {
+            let capacity = serde_json::from_str(published.get(&member.node_id)?).ok()?;
+            Some((member.node_id, capacity))
+        });
+
+        let mut by_node: BTreeMap<String, Capacity> = peers.collect();
+        by_node.insert(view.me.clone(), own);
+        Capacities { by_node, me: view.me, shares_configuration: self.ledger.store().writable() }
+    }
+}
+
+/// A task of its own, because the volume may hang.
+async fn measure_volume(prefix: &Path) {
+    loop {
+        let prefix = prefix.to_owned();
+        let _ = spawn_blocking(move || VolumeSpace::measure(&prefix)).await;
+        sleep(VOLUME_INTERVAL).await;
+    }
+}

@@ -1,0 +1,113 @@
+//! Warnings and refusals before the memory or the volume of a member runs out.
+//!
+//! `ulimit -m` gives a node a memory limit without privileges. Linux does not enforce it, so the tests compare it with
+//! the memory in use.
+
+use std::fs::{self, File};
+
+use serde_json::{Value, json};
+
+use crate::harness::fleet::{Fleet, node_name};
+use crate::harness::process::{Node, START_LIMIT};
+
+const MEMORY_MIB: u64 = 64;
+/// The room of the configuration in that memory.
+const ROOM_BYTES: f64 = 12.0 * 1_048_576.0;
+const SMALL: usize = 2;
+
+fn memory_limit() -> Option<String> {
+    Some(format!("ulimit -m {}", MEMORY_MIB << 10))
+}
+
+/// Returns a consumer that takes about 50 kB.
+fn consumer(number: usize) -> Value {
+    json!({ "username": format!("c{number}"), "tags": ["x".repeat(50_000)] })
+}
+
+fn problem(fleet: &Fleet, node: usize, code: &str) -> Option<String> {
+    let view = fleet.cluster_view(node);
+    let problem = view["problems"].as_array()?.iter().find(|problem| problem["code"] == code)?;
+    Some(problem["message"].as_str()?.to_owned())
+}
+
+#[test]
+fn customers_are_refused_after_a_problem_and_before_the_smallest_member_is_full() {
+    let mut fleet = Fleet::new(3, |_| vec![("history_max_size".to_owned(), "64k".to_owned())]);
+    fleet.nodes[SMALL].limits = memory_limit();
+    let mut fleet = fleet.started();
+    let knows_room = |fleet: &Fleet| fleet.metric(0, "tidegate_configuration_max_bytes") == ROOM_BYTES;
+    fleet.until("the room of the small node does not arrive", knows_room);
+    assert_eq!(fleet.metric(SMALL, "tidegate_memory_limit_bytes"), (MEMORY_MIB << 20) as f64);
+    assert_eq!(problem(&fleet, 0, "memory_low"), None);
+
+    let status = |method: &str, path: &str, body: Value| fleet.admin(0, method, path, body).status;
+    assert_eq!(status("POST", "/consumers", json!({ "username": "ann" })), 201);
+    assert_eq!(status("POST", "/consumers/ann/key-auth", json!({ "key": "old" })), 201);
+    let mut added = 0;
+    while fleet.metric(0, "tidegate_configuration_bytes") < 0.9 * ROOM_BYTES {
+        assert_eq!(status("POST", "/consumers", consumer(added)), 201);
+        added += 1;
+    }
+    fleet.until("not all nodes warn", |fleet| (0..3).all(|node| problem(fleet, node, "memory_low").is_some()));
+
+    let mut responses = (added..2 * added).map(|number| fleet.admin(0, "POST", "/consumers", consumer(number)));
+    let refusal = responses.find(|response| response.status != 201).unwrap();
+    let numbers = format!("the node '{}' has room for 12.0 MiB in its 64 MiB", node_name(SMALL));
+    assert!(refusal.status == 507 && refusal.text().contains(&numbers), "{}", refusal.text());
+    assert_eq!(refusal.json().unwrap()["name"], "insufficient memory");
+    let batch = json!([{ "method": "POST", "path": "/consumers", "body": consumer(2 * added) }]);
+    assert_eq!(status("POST", "/batch", batch), 507);
+
+    // A plugin takes the configuration beyond its room, where revocations still pass.
+    let ban = json!({ "name": "ip-restriction", "config": { "deny": ["192.0.2.1"] }, "tags": ["x".repeat(400_000)] });
+    assert_eq!(status("POST", "/plugins", ban), 201);
+    assert_eq!(status("POST", "/consumers/ann/key-auth", json!({ "key": "other" })), 507);
+    assert_eq!(status("PATCH", "/consumers/ann/key-auth/old", json!({ "key": "a-much-longer-key" })), 200);
+    assert_eq!(status("DELETE", "/consumers/ann", Value::Null), 204);
+
+    fleet.until("the nodes differ", |fleet| fleet.is_converged(3));
+    fleet.nodes[SMALL].kill();
+    fleet.nodes[SMALL].start();
+    fleet.nodes[SMALL].wait_ready(START_LIMIT);
+    let is_within_limit = |fleet: &Fleet| fleet.nodes[SMALL].memory_mb("RssAnon:") < MEMORY_MIB as f64;
+    fleet.until("the small node exceeds its memory", is_within_limit);
+
+    for number in 0..added / 3 {
+        assert_eq!(fleet.admin(0, "DELETE", &format!("/consumers/c{number}"), Value::Null).status, 204);
+    }
+    fleet.until("the problem stays", |fleet| (0..3).all(|node| problem(fleet, node, "memory_low").is_none()));
+    assert_eq!(fleet.admin(0, "POST", "/consumers", consumer(0)).status, 201);
+}
+
+#[test]
+fn a_declarative_configuration_that_does_not_fit_is_refused() {
+    let mut node = Node::new([("database", "off"), ("nginx_admin_client_max_body_size", "20m")]);
+    node.limits = memory_limit();
+    let node = node.into_ready();
+    let configuration =
+        |count| json!({ "_format_version": "3.0", "consumers": Value::from_iter((0..count).map(consumer)) });
+
+    node.admin_ok("POST", "/config", &configuration(1));
+    assert_eq!(node.admin("POST", "/config", &configuration(300)).unwrap().status, 507);
+    assert_eq!(node.get(node.admin, "/consumers/c1").unwrap().status, 404);
+
+    let status = node.get(node.status, "/status").unwrap().json().unwrap();
+    assert_eq!(status["memory"]["lua_shared_dicts"]["kong"]["capacity"], "64.00 MiB");
+}
+
+#[test]
+fn all_members_warn_of_a_volume_without_room_for_a_rewrite() {
+    let fleet = Fleet::start(2, |_| Vec::new());
+    // A sparse file that is larger than the volume, and that the embedded store does not read.
+    let snapshot = fleet.nodes[1].prefix().join("declarative.snapshot");
+    let volume = rustix::fs::statvfs(fleet.nodes[1].prefix()).unwrap();
+    File::create(&snapshot).unwrap().set_len(volume.f_blocks * volume.f_frsize).unwrap();
+
+    let names_node =
+        |fleet: &Fleet, node| problem(fleet, node, "volume_low").is_some_and(|it| it.contains(&node_name(1)));
+    fleet.until("not all nodes warn", |fleet| (0..2).all(|node| names_node(fleet, node)));
+    assert!(fleet.metric(1, "tidegate_volume_free_bytes") > 0.0);
+
+    fs::remove_file(snapshot).unwrap();
+    fleet.until("the problem stays", |fleet| (0..2).all(|node| !names_node(fleet, node)));
+}
