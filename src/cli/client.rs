@@ -127,7 +127,7 @@ impl NodeClient {
         arguments: &[(&str, &str)],
         mut receive: impl FnMut(&str) -> bool,
     ) -> Result<(), String> {
-        let response = self.open(path, arguments).await?;
+        let response = self.open(path, arguments).await?.map_err(|refusal| refusal.failure())?;
         print_warnings(&warnings(response.headers()));
         let mut body = response.into_body();
         let mut pending = Vec::new();
@@ -155,7 +155,20 @@ impl NodeClient {
         arguments: &[(&str, &str)],
         output: &mut impl Write,
     ) -> Result<HeaderMap, String> {
-        let (head, mut body) = self.open(path, arguments).await?.into_parts();
+        self.download_or_refusal(path, arguments, output).await?.map_err(|refusal| refusal.failure())
+    }
+
+    /// As `download`. The inner error is a response whose status is not a success.
+    pub(crate) async fn download_or_refusal(
+        &self,
+        path: &str,
+        arguments: &[(&str, &str)],
+        output: &mut impl Write,
+    ) -> Result<Result<HeaderMap, NodeResponse>, String> {
+        let (head, mut body) = match self.open(path, arguments).await? {
+            Ok(response) => response.into_parts(),
+            Err(refusal) => return Ok(Err(refusal)),
+        };
         let unwritten = |error: std::io::Error| format!("cannot write the output, so it is incomplete: {error}");
         while let Some(frame) = self.within(self.timeout, async { Ok(body.frame().await) }).await? {
             let frame = frame.map_err(|_| {
@@ -163,19 +176,20 @@ impl NodeClient {
             })?;
             output.write_all(&frame.into_data().unwrap_or_default()).map_err(unwritten)?;
         }
-        output.flush().map(|()| head.headers).map_err(unwritten)
+        output.flush().map(|()| Ok(head.headers)).map_err(unwritten)
     }
 
-    /// Sends a GET request, and returns the head of its successful response.
-    async fn open(&self, path: &str, arguments: &[(&str, &str)]) -> Result<Response<Incoming>, String> {
+    /// Sends a GET request, and returns the head of a successful response, or all of any other.
+    async fn open(
+        &self,
+        path: &str,
+        arguments: &[(&str, &str)],
+    ) -> Result<Result<Response<Incoming>, NodeResponse>, String> {
         let response = self.within(self.timeout, self.send(Method::GET, &target(path, arguments), None)).await?;
-        if !response.status().is_success() {
-            return Err(self
-                .within(self.timeout, complete(format!("GET {path}"), response, self.bytes_max))
-                .await?
-                .failure());
+        if response.status().is_success() {
+            return Ok(Ok(response));
         }
-        Ok(response)
+        self.within(self.timeout, complete(format!("GET {path}"), response, self.bytes_max)).await.map(Err)
     }
 
     async fn exchange(

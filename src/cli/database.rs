@@ -1,8 +1,12 @@
 //! Access to the store for commands that run without a node.
 
+use std::io;
+
 use futures_util::FutureExt;
 use tidegate_entity::history::format::HistoryAuthor;
+use tidegate_entity::{Entity, Kind};
 use tidegate_store::Store;
+use tidegate_store::embedded::EmbeddedStore;
 use tidegate_store::ledger::Ledger;
 use tidegate_store::postgres::{PostgresAccess, PostgresStore};
 
@@ -20,19 +24,47 @@ pub fn with_ledger(
     progress: &StepProgress,
     work: impl AsyncFnOnce(&Ledger) -> Result<(), String>,
 ) -> Result<(), CommandFailure> {
+    with_store(settings, progress, async {
+        let opened = stores::open(settings, &settings.node.declarations()).await?;
+        opened.ledger.catch_up().await.map_err(|error| error.to_string())?;
+        work(&opened.ledger).await
+    })
+}
+
+/// Calls `visit` with the stored entities of each of the `kinds`, all of one revision and in the order of their ids. Holds
+/// one entity at a time, so a command can run beside a node that takes most of the machine's memory.
+pub(crate) fn scan(
+    settings: &Settings,
+    progress: &StepProgress,
+    kinds: &[Kind],
+    visit: impl FnMut(&Entity) -> io::Result<()>,
+) -> Result<(), CommandFailure> {
+    with_store(settings, progress, async {
+        let scanned = match &settings.database {
+            Database::Postgres(postgres) => {
+                let store = PostgresStore::new(stores::postgres_access(settings, postgres)?);
+                store.map_err(|error| error.to_string())?.scan(kinds, visit).await
+            }
+            Database::Embedded => EmbeddedStore::scan(&settings.node.prefix, kinds, visit),
+            Database::Off(_) => Ok(()),
+        };
+        scanned.map_err(|error| error.to_string())
+    })
+}
+
+/// Runs `work`, which opens the store. Its error also says if the owner of a file is the cause.
+fn with_store(
+    settings: &Settings,
+    progress: &StepProgress,
+    work: impl Future<Output = Result<(), String>>,
+) -> Result<(), CommandFailure> {
     warn_of_unused_settings(settings);
-    let plugins = settings.node.declarations();
     let prefix = &settings.node.prefix;
     if let (Database::Embedded, Some(warning)) = (&settings.database, ownership::warning(prefix)) {
         tracing::warn!("{warning}");
     }
     progress.step("reading the database".to_owned());
-    block_on(async {
-        let opened = stores::open(settings, &plugins).await?;
-        opened.ledger.catch_up().await.map_err(|error| error.to_string())?;
-        work(&opened.ledger).await
-    })
-    .map_err(|failure| CommandFailure { message: ownership::explain(prefix, failure.message), ..failure })
+    block_on(work).map_err(|failure| CommandFailure { message: ownership::explain(prefix, failure.message), ..failure })
 }
 
 /// Returns the author of the entry for a command that writes to the store itself. It has no token, so the actor is the

@@ -1,26 +1,31 @@
 //! `tidegate config`: creates, validates, imports and exports declarative configuration files.
 
+mod exported_text;
+mod output;
 pub(super) mod vault;
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Read, Write};
+use std::fs;
+use std::io::{self, IsTerminal, Read, Write};
 use std::time::Duration;
 
 use http::StatusCode;
-use tidegate_admin::answers::shared::ExportedConfig;
 use tidegate_base::clock::unix_s;
-use tidegate_entity::{declarative, history};
+use tidegate_entity::declarative::{self, ExportWriter};
+use tidegate_entity::{Kind, history};
 use tidegate_plugins::bundled;
 use tidegate_store::embedded::STORE_FILE;
 use tidegate_store::ledger::WriteError;
 
 use crate::cli::arguments::{ConfigCommand, ExportOptions, GlobalOptions};
+use crate::cli::client::RESPONSE_BYTES_MAX;
+use crate::cli::config::exported_text::ExportedText;
+use crate::cli::config::output::write_new;
 use crate::cli::database;
 use crate::cli::failure::CommandFailure;
 use crate::cli::load::load;
 use crate::cli::progress::StepProgress;
 use crate::cli::selected_node::SelectedNode;
-use crate::cli::terminal::{print, print_error, try_print};
+use crate::cli::terminal::{print, print_error};
 use crate::node::process::pid_file;
 use crate::node::stores::read_declarative;
 use crate::settings::Settings;
@@ -28,13 +33,14 @@ use crate::settings::database::Database;
 
 /// The file that `tidegate config init` creates.
 const EXAMPLE: &str = include_str!("example.yml");
-/// Time limit for an export from a running node, and its maximum size in bytes. Both suffice for a million entities.
+/// Time limit for each part of an export from a running node. The first one may wait for other exports.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(600);
-const EXPORT_BYTES_MAX: usize = 2 << 30;
 
 pub(crate) fn run(global: &GlobalOptions, command: ConfigCommand) -> Result<(), CommandFailure> {
     match command {
-        ConfigCommand::Init { file } => write_new(&file, EXAMPLE)?,
+        ConfigCommand::Init { file } => {
+            write_new(&file, |out| out.write_all(EXAMPLE.as_bytes()).map_err(|error| error.to_string()))?;
+        }
         ConfigCommand::Parse { file } => {
             parse(&file, &load(global)?)?;
             print("parse successful\n");
@@ -100,61 +106,65 @@ fn db_import(file: &str, settings: &Settings) -> Result<(), CommandFailure> {
 }
 
 fn db_export(global: &GlobalOptions, options: &ExportOptions) -> Result<(), CommandFailure> {
-    let from_node = |node| database::block_on(export_from_node(node));
-    let (text, source) = if options.running || options.remote.admin.is_some() {
-        from_node(SelectedNode::new(global, &options.remote)?)?
+    let file = &options.file;
+    let (count, source) = if options.running || options.remote.admin.is_some() {
+        export_from_node(&SelectedNode::new(global, &options.remote)?, file)?
     } else {
         let settings = load(global)?;
         // Only one process can open the embedded store.
         if matches!(settings.database, Database::Embedded) && pid_file::running(&settings.node.prefix).is_some() {
-            from_node(SelectedNode::local(&settings, global, &options.remote)?)?
+            export_from_node(&SelectedNode::local(&settings, global, &options.remote)?, file)?
         } else {
-            export_from_store(&settings)?
+            export_from_store(&settings, file)?
         }
     };
-    write_new(&options.file, &text)?;
-    // Each entity is an element of a list at the top level.
-    let count = text.lines().filter(|line| line.starts_with("- ")).count();
     print_error(&format!("Exported {count} entities from {source}\n"));
     Ok(())
 }
 
-/// Returns the export, and the name of its source.
-fn export_from_store(settings: &Settings) -> Result<(String, String), CommandFailure> {
+/// Returns the number of exported entities, and the name of their source.
+fn export_from_store(settings: &Settings, file: &str) -> Result<(usize, String), CommandFailure> {
     needs_database("db_export", settings)?;
     let prefix = &settings.node.prefix;
     let store = store_name(settings);
-    // Opening the store would create an empty one, and the backup would be empty.
     if matches!(settings.database, Database::Embedded) && matches!(prefix.join(STORE_FILE).try_exists(), Ok(false)) {
         return Err(
             format!("{store} does not exist: name the prefix of the node with -p, or its settings with -c").into()
         );
     }
-    let progress = StepProgress::new(false);
-    let mut text = String::new();
-    database::with_ledger(settings, &progress, async |ledger| {
-        let (mut entities, _) = ledger.entities();
-        entities.retain(|entity| entity.kind().is_configuration());
-        progress.step(format!("exporting {} entities", entities.len()));
-        text = declarative::export(&entities, &bundled::declarations());
-        Ok(())
+
+    let plugins = bundled::declarations();
+    let kinds = Vec::from_iter(Kind::all().iter().copied().filter(|kind| kind.exported));
+    let count = write_new(file, |out| {
+        let mut export = ExportWriter::begin(&plugins, out).map_err(|error| error.to_string())?;
+        database::scan(settings, &progress_beside(file), &kinds, |entity| export.write(entity))
     })?;
-    Ok((text, store))
+    Ok((count, store))
 }
 
-async fn export_from_node(node: SelectedNode) -> Result<(String, String), String> {
-    let admin = node.admin()?.clone().with_limits(EXPORT_TIMEOUT, EXPORT_BYTES_MAX);
-    let progress = StepProgress::new(false);
+fn export_from_node(node: &SelectedNode, file: &str) -> Result<(usize, String), CommandFailure> {
+    let admin = node.admin()?.clone().with_limits(EXPORT_TIMEOUT, RESPONSE_BYTES_MAX);
+    let progress = progress_beside(file);
     progress.step(format!("exporting from {}", admin.url));
-    let response = admin.get("/config", &[("export", "true")]).await?;
-    if response.status == StatusCode::BAD_REQUEST {
-        return Err(format!(
-            "the node at {} is older than 0.2.0: export without --running; with the embedded store, stop it first",
-            admin.url
-        ));
-    }
-    let exported: ExportedConfig = response.read()?;
-    Ok((exported.config, format!("the node at {}", admin.url)))
+    let count = write_new(file, |out| {
+        database::block_on(async {
+            let mut text = ExportedText::new(out);
+            match admin.download_or_refusal("/config", &[("export", "true")], &mut text).await? {
+                Ok(_) => text.finish().map_err(|error| error.to_string()),
+                Err(refusal) if refusal.status == StatusCode::BAD_REQUEST => Err(format!(
+                    "the node at {} is older than 0.2.0: export without --running; with the embedded store, stop it first",
+                    admin.url
+                )),
+                Err(refusal) => Err(refusal.failure()),
+            }
+        })
+    })?;
+    Ok((count, format!("the node at {}", admin.url)))
+}
+
+/// Returns the progress of an export. It is hidden if the export itself appears on the terminal.
+fn progress_beside(file: &str) -> StepProgress {
+    StepProgress::new(output::is_stdout(file) && io::stdout().is_terminal())
 }
 
 fn store_name(settings: &Settings) -> String {
@@ -172,19 +182,4 @@ fn needs_database(command: &str, settings: &Settings) -> Result<(), String> {
         Database::Off(_) => Err(format!("'tidegate config {command}' only works with a database.")),
         Database::Embedded | Database::Postgres(_) => Ok(()),
     }
-}
-
-/// Creates a file, or writes to stdout. As in Kong, an existing file is never overwritten.
-fn write_new(file: &str, text: &str) -> Result<(), String> {
-    let failed = |error: io::Error| match error.kind() {
-        io::ErrorKind::AlreadyExists => format!("{file} already exists. Will not overwrite it."),
-        _ => format!("cannot write {file}: {error}"),
-    };
-    if matches!(file, "-" | "/dev/stdout") {
-        return try_print(text).map_err(|error| format!("cannot write to stdout: {error}"));
-    }
-    let mut created = OpenOptions::new().write(true).create_new(true).open(file).map_err(failed)?;
-    // The beginning of an export would pass for a backup.
-    let written = created.write_all(text.as_bytes()).and_then(|()| created.sync_all());
-    written.inspect_err(|_| drop(fs::remove_file(file))).map_err(failed)
 }

@@ -54,9 +54,9 @@ pub(crate) fn print_secret(global: &GlobalOptions, reference: Option<&str>) -> R
 
 /// Returns the entity of the vault whose prefix is `name`.
 fn find_vault(name: &str, settings: &Settings, global: &GlobalOptions) -> Result<Option<Vault>, CommandFailure> {
+    let named = |vault: &Entity| vault.read::<Vault>().ok().filter(|vault| vault.prefix == name);
     let among = |entities: Vec<Arc<Entity>>| {
-        let vaults = entities.iter().filter(|entity| entity.kind() == Kind::VAULTS);
-        vaults.filter_map(|vault| vault.read::<Vault>().ok()).find(|vault| vault.prefix == name)
+        entities.iter().filter(|entity| entity.kind() == Kind::VAULTS).find_map(|vault| named(vault))
     };
     let prefix = &settings.node.prefix;
 
@@ -73,8 +73,8 @@ fn find_vault(name: &str, settings: &Settings, global: &GlobalOptions) -> Result
         Database::Embedded if matches!(prefix.join(STORE_FILE).try_exists(), Ok(false)) => Ok(None),
         Database::Embedded | Database::Postgres(_) => {
             let mut found = None;
-            database::with_ledger(settings, &StepProgress::new(true), async |ledger| {
-                found = among(ledger.entities().0);
+            database::scan(settings, &StepProgress::new(true), &[Kind::VAULTS], |vault| {
+                found = found.take().or_else(|| named(vault));
                 Ok(())
             })?;
             Ok(found)

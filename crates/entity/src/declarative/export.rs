@@ -25,8 +25,10 @@ pub fn export(entities: &[Arc<Entity>], plugins: &Plugins) -> String {
 /// Writes the text of [`export`] to `out`, one entity at a time. Give it a buffered writer.
 pub fn export_to(entities: &[Arc<Entity>], plugins: &Plugins, out: &mut impl io::Write) -> io::Result<()> {
     let mut export = ExportWriter::begin(plugins, out)?;
+    // Most lists are grouped by kind already, so the search for each kind visits few runs.
+    let runs: Vec<_> = entities.chunk_by(|one, other| one.kind() == other.kind()).collect();
     for kind in Kind::all() {
-        for entity in entities.iter().filter(|entity| entity.kind() == *kind) {
+        for entity in runs.iter().filter(|run| run[0].kind() == *kind).copied().flatten() {
             export.write(entity)?;
         }
     }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use redb::{
@@ -31,7 +31,7 @@ const EPOCH: u64 = 1;
 const FORMAT: u8 = 1;
 
 /// Documents by kind and id.
-const ENTITIES: TableDefinition<(&str, u128), &[u8]> = TableDefinition::new("entities");
+pub const ENTITIES: TableDefinition<(&str, u128), &[u8]> = TableDefinition::new("entities");
 
 /// Epoch, time and origin of the latest change, by kind and id.
 const STAMPS: TableDefinition<(&str, u128), (u64, u64, &str)> = TableDefinition::new("stamps");
@@ -156,20 +156,24 @@ impl DatabaseFile {
         }
     }
 
-    /// Converts an error and adds the path of the file.
     fn store_error(&self, error: &redb::Error) -> StoreError {
-        let path = self.path.display();
-        match error {
-            error if file::is_damage(error) => StoreError::Broken(file::damage_message(&self.path, error)),
-            redb::Error::DatabaseAlreadyOpen => StoreError::Unavailable(format!("{path} is in use by another process")),
-            redb::Error::Io(cause) if is_full(cause) => {
-                StoreError::Unavailable(format!("the disk is full: cannot write {path}: free some space"))
-            }
-            redb::Error::Io(_) | redb::Error::PreviousIo => {
-                StoreError::Unavailable(format!("{path} cannot be read or written: {error}"))
-            }
-            _ => StoreError::Broken(format!("{path}: {error}")),
+        store_error(&self.path, error)
+    }
+}
+
+/// Converts an error and adds the path of the file.
+pub fn store_error(store_file: &Path, error: &redb::Error) -> StoreError {
+    let path = store_file.display();
+    match error {
+        error if file::is_damage(error) => StoreError::Broken(file::damage_message(store_file, error)),
+        redb::Error::DatabaseAlreadyOpen => StoreError::Unavailable(format!("{path} is in use by another process")),
+        redb::Error::Io(cause) if is_full(cause) => {
+            StoreError::Unavailable(format!("the disk is full: cannot write {path}: free some space"))
         }
+        redb::Error::Io(_) | redb::Error::PreviousIo => {
+            StoreError::Unavailable(format!("{path} cannot be read or written: {error}"))
+        }
+        _ => StoreError::Broken(format!("{path}: {error}")),
     }
 }
 
@@ -406,7 +410,7 @@ fn random() -> u32 {
 }
 
 /// Decodes a change. Returns `None` for a kind or format that this program version does not support.
-fn change(kind: &str, id: Uuid, value: Option<&[u8]>) -> Option<Change> {
+pub fn change(kind: &str, id: Uuid, value: Option<&[u8]>) -> Option<Change> {
     let read = || {
         let kind = Kind::named_or_unknown(kind)?;
         let Some(value) = value else { return Some(Change { kind, id, entity: None }) };

@@ -13,6 +13,7 @@
 
 mod disk;
 mod file;
+mod scan;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -25,6 +25,7 @@ mod read;
 mod reset;
 mod restore;
 mod rows;
+mod scan;
 mod schema;
 mod servers;
 mod statement;

@@ -21,7 +21,7 @@ use crate::postgres::rows::{change, entity};
 use crate::{StoreContents, StoreUpdates};
 
 /// Mode of reading transactions.
-const READING: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY";
+pub const READING: &str = "ISOLATION LEVEL REPEATABLE READ READ ONLY";
 
 /// The start time of the server and the object id of the database. With the object id of the table `revision`, they
 /// identify the instance: a physical copy runs in another server, and a logical copy has other object ids. Not a random
