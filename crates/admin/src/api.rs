@@ -13,7 +13,8 @@ use tidegate_admin_http::body::{MediaType, ParsedBody};
 use tidegate_admin_http::query::{self, QueryArguments};
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::server::service::{self, AdminHeaderOptions, AdminService};
-use tidegate_base::clock::unix_s;
+use tidegate_base::pace;
+use tidegate_entity::catalog::linked::LinkedEntities;
 use tidegate_lua::custom::admin_calls;
 use tidegate_lua::custom::admin_route::AdminRoute;
 use tokio::sync::Semaphore;
@@ -27,10 +28,10 @@ use crate::endpoints::info::NodeInfo;
 use crate::endpoints::kind_endpoints::{self, EndpointContext};
 use crate::endpoints::table::{self, BodyUse, EndpointCall, FixedEndpoint, WriteEffect};
 use crate::endpoints::wait_for_all::WaitForAll;
-use crate::endpoints::{of_custom_plugins, strict};
+use crate::endpoints::{consumer_groups, of_custom_plugins, strict};
 use crate::entities::conditional::{self, RequestConditions};
-use crate::entities::planned_write::PlannedWrite;
-use crate::entities::{AdminRequest, EntityApi};
+use crate::entities::planned_write::PlanResult;
+use crate::entities::{AdminRequest, EntityApi, linked};
 use crate::handles::AdminHandles;
 use crate::paths::{self, AdminEndpoint, PathKey};
 use crate::rollouts::header::{self, RolloutUse};
@@ -38,6 +39,9 @@ use crate::rollouts::notice;
 
 /// Size in bytes above which bodies are parsed one at a time. Parsed JSON can take 30 times the memory of its text.
 const LARGE_BODY_BYTES: usize = 256 * 1024;
+
+/// Has one permit, so that only one write of very many entities takes memory at a time.
+static LARGE_WRITES: Semaphore = Semaphore::const_new(1);
 
 /// The service behind the listeners of the Admin API.
 pub(crate) struct AdminApi {
@@ -186,7 +190,7 @@ impl AdminService for AdminApi {
         let fields = if is_audited { request.body.field_names() } else { Vec::new() };
         let subject = is_audited.then(|| AuditSubject::of(&self.handles, &path, target.entities()));
         let strict_write_s = (is_audited && strict::is_mentioned(&body)).then(tidegate_base::clock::unix_s);
-        let entities = self.entities(&caller);
+        let entities = EntityApi::of(&self.handles, &caller);
         let reply = match &target {
             Target::Fixed(endpoint, keys) => {
                 let Self { node_info, handles, loader, .. } = self;
@@ -208,9 +212,9 @@ impl AdminService for AdminApi {
                     .await
             }
             Target::Entities(endpoint) if is_write && kind_endpoints::writes_entities(endpoint) => {
-                Self::write(entities, endpoint, request, &conditions, is_dry_run).await
+                self.write(entities, endpoint, request, &conditions, is_dry_run).await
             }
-            Target::Entities(endpoint) => self.read(entities, endpoint, request, &conditions),
+            Target::Entities(endpoint) => self.read(entities, endpoint, request, &conditions).await,
             Target::Custom(route) => {
                 // The code can wait for long, and has its own limit of memory.
                 drop(permit.take());
@@ -248,26 +252,68 @@ impl AdminApi {
 
     /// Executes a request that writes entities, if its `If-Match` and `If-None-Match` conditions are met.
     async fn write(
+        &self,
         entities: EntityApi<'_>,
         endpoint: &AdminEndpoint<'_>,
         request: AdminRequest<'_>,
         conditions: &RequestConditions,
         is_dry_run: bool,
     ) -> Reply {
-        let method = request.method.clone();
-        let write = match kind_endpoints::plan_write(endpoint, entities, request) {
-            Ok(write) => write,
-            Err(reply) => return with_request_id(endpoint, reply),
+        let has_tag = !conditions.is_empty() || matches!(request.method, Method::PUT | Method::PATCH);
+        if has_tag {
+            self.prepare_tag(entities, endpoint).await;
+        }
+        // With one key, the path is that of a group or of all its members.
+        let deletes_members =
+            request.method == Method::DELETE && matches!(endpoint, AdminEndpoint::Extra(_, keys) if keys.len() == 1);
+        if deletes_members && long_list(entities, endpoint).is_some() {
+            return self.write_in_background(entities.caller, request, conditions, is_dry_run).await;
+        }
+
+        let reply = match guarded_write(entities, endpoint, request, conditions) {
+            Ok(write) => entities.execute(write, is_dry_run).await,
+            Err(refusal) => refusal,
         };
-        let guarded: PlannedWrite<'_> = Box::new(move |draft| {
-            let refusal = kind_endpoints::check_path(entities.caller, &method, endpoint, draft).err();
-            refusal.or_else(|| conditions.check(&method, endpoint, draft)).map_or_else(|| write(draft), Ok)
-        });
-        with_request_id(endpoint, entities.execute(guarded, is_dry_run).await)
+        with_request_id(endpoint, reply)
+    }
+
+    /// As `write`, for a request that changes very many entities.
+    async fn write_in_background(
+        &self,
+        caller: &Caller,
+        request: AdminRequest<'_>,
+        conditions: &RequestConditions,
+        is_dry_run: bool,
+    ) -> Reply {
+        let AdminRequest { method, path, query, body } = request;
+        let path = path.to_owned();
+        let handles = self.handles.clone();
+        let caller = caller.clone();
+        let conditions = conditions.clone();
+        let permit = LARGE_WRITES.acquire().await;
+        let write = async move {
+            let _permit = permit;
+            let Some(endpoint) = paths::find(&path, &handles.plugins) else { return reply::not_found() };
+            let entities = EntityApi::of(&handles, &caller);
+            let request = AdminRequest { method, path: &path, query, body };
+            let write = match guarded_write(entities, &endpoint, request, &conditions) {
+                Ok(write) => write,
+                Err(refusal) => return refusal,
+            };
+            entities.execute_large(write, is_dry_run).await
+        };
+        pace::run_async_in_background(write).await.unwrap_or_else(|panic| reply::unexpected(&panic))
+    }
+
+    /// Does the work for the `ETag` of a large group in the background.
+    async fn prepare_tag(&self, entities: EntityApi<'_>, endpoint: &AdminEndpoint<'_>) {
+        if let Some(list) = long_list(entities, endpoint) {
+            linked::prepare_digest(&self.handles.ledger, list).await;
+        }
     }
 
     /// Responds to a request that does not write entities. Adds the `ETag` of the shown entity or collection.
-    fn read(
+    async fn read(
         &self,
         entities: EntityApi<'_>,
         endpoint: &AdminEndpoint<'_>,
@@ -280,28 +326,37 @@ impl AdminApi {
             return refusal;
         }
         if request.method != Method::GET || !conditional::is_offered(entities.caller, endpoint) {
-            return with_request_id(endpoint, self.respond(entities, endpoint, request));
+            return with_request_id(endpoint, self.respond(entities, endpoint, request).await);
         }
+        self.prepare_tag(entities, endpoint).await;
         // The tag is determined before the response, so it never belongs to a later state than the response shows.
         let (refusal, tag) = entities
             .read(|draft| (conditions.check(&Method::GET, endpoint, draft), conditional::current_tag(endpoint, draft)));
         if let Some(refusal) = refusal {
             return refusal;
         }
-        let reply = with_request_id(endpoint, self.respond(entities, endpoint, request));
+        let reply = with_request_id(endpoint, self.respond(entities, endpoint, request).await);
         match tag.filter(|_| reply.status() == StatusCode::OK) {
             Some(tag) => conditional::with_tag(reply, &tag),
             None => reply,
         }
     }
 
-    fn respond(&self, entities: EntityApi<'_>, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Reply {
+    async fn respond(&self, entities: EntityApi<'_>, endpoint: &AdminEndpoint<'_>, request: AdminRequest<'_>) -> Reply {
         let result = match endpoint {
             AdminEndpoint::Collection(kind) => entities.collection(*kind, &request),
             AdminEndpoint::Single(kind, key) => entities.single(*kind, key),
             AdminEndpoint::Children(nested) => entities.children(nested, &request),
             AdminEndpoint::Child(nested, key) => entities.child(nested, key),
             AdminEndpoint::Parent { child, key, field, parent } => entities.parent(*child, key, field, *parent),
+            AdminEndpoint::Extra(declared, keys)
+                if declared.name == consumer_groups::SINGLE
+                    && consumer_groups::lists_consumers(&request)
+                    && long_list(entities, endpoint).is_some() =>
+            {
+                let group = keys.first().map_or("", |key| key);
+                Ok(consumer_groups::streamed(&self.handles, entities.caller, group).await)
+            }
             AdminEndpoint::Extra(endpoint, keys) => {
                 let context = EndpointContext { node_id: self.node_info.node_uuid(), cluster: &*self.handles.cluster };
                 kind_endpoints::respond(endpoint, keys, entities, &context, request)
@@ -309,17 +364,26 @@ impl AdminApi {
         };
         result.unwrap_or_else(reply::rejected)
     }
+}
 
-    /// Returns the implementation of all endpoints for entities, with the current time.
-    fn entities<'a>(&'a self, caller: &'a Caller) -> EntityApi<'a> {
-        EntityApi {
-            ledger: &self.handles.ledger,
-            live: &self.handles.live,
-            plugins: &self.handles.plugins,
-            caller,
-            now_s: unix_s(),
-        }
-    }
+/// Returns the write of a request, which first checks the caller's scope and the conditions.
+fn guarded_write<'a>(
+    entities: EntityApi<'a>,
+    endpoint: &'a AdminEndpoint<'_>,
+    request: AdminRequest<'_>,
+    conditions: &'a RequestConditions,
+) -> PlanResult<'a> {
+    let method = request.method.clone();
+    let write = kind_endpoints::plan_write(endpoint, entities, request)?;
+    Ok(Box::new(move |draft| {
+        let refusal = kind_endpoints::check_path(entities.caller, &method, endpoint, draft).err();
+        refusal.or_else(|| conditions.check(&method, endpoint, draft)).map_or_else(|| write(draft), Ok)
+    }))
+}
+
+/// Returns the members of the group in the path, if they are too many to be read at once.
+fn long_list(entities: EntityApi<'_>, endpoint: &AdminEndpoint<'_>) -> Option<LinkedEntities> {
+    entities.read(|draft| linked::long_list(&*conditional::tagged_by_extra(endpoint, draft)?, draft))
 }
 
 /// Adds a request id to a 404 for `/consumers/{consumer}/acls/{group}`. Kong's endpoint for ACLs reports this error in

@@ -8,6 +8,7 @@
 mod access;
 pub mod answers;
 mod api;
+mod background;
 mod caller;
 mod compat;
 pub mod config_file;
@@ -18,6 +19,7 @@ pub mod endpoints;
 mod entities;
 pub mod handles;
 mod history;
+mod long_reply;
 mod negotiation;
 mod openapi;
 mod paths;

@@ -37,7 +37,7 @@ use crate::readiness::Readiness;
 
 /// One row for each method of each path. The dispatch, the header `Allow` and the reference page follow from it.
 pub(super) static TABLE: &[StatusRow] = &[
-    read("/status", contract::node::STATUS, |api, query, _| info::status(&api.handles, &api.loader, query)),
+    awaited("/status", contract::node::STATUS, |api, query, _| info::status(&api.handles, &api.loader, query).boxed()),
     read("/status/ready", contract::node::READINESS, |api, _, _| api.readiness()),
     StatusRow {
         path: "/status/ready",
@@ -45,15 +45,11 @@ pub(super) static TABLE: &[StatusRow] = &[
         handler: StatusHandler::Write(Right::ADMIN, |api, headers, body| api.set_draining(headers, body).boxed()),
     },
     read("/status/dns", contract::node::DNS_STATUS, |_, _, _| info::status_dns()),
-    StatusRow {
-        path: "/metrics",
-        operation: contract::node::METRICS,
-        handler: StatusHandler::AwaitedRead(|api, headers| {
-            metrics::reply(&api.node_info, &api.handles, headers).boxed()
-        }),
-    },
+    awaited("/metrics", contract::node::METRICS, |api, _, headers| {
+        metrics::reply(&api.node_info, &api.handles, headers).boxed()
+    }),
     read("/cluster", contract::cluster::SHOW, |api, _, _| cluster::show(&api.handles)),
-    read("/cluster/limits", contract::cluster::LIMITS, StatusApi::limits),
+    awaited("/cluster/limits", contract::cluster::LIMITS, |api, query, headers| api.limits(query, headers).boxed()),
 ];
 
 /// One method of one path of the status listener.
@@ -65,14 +61,19 @@ pub(super) struct StatusRow {
 
 enum StatusHandler {
     Read(ReadHandler),
-    AwaitedRead(for<'a> fn(&'a StatusApi, &'a HeaderMap) -> BoxFuture<'a, Reply>),
+    Awaited(AwaitedHandler),
     Write(Right, for<'a> fn(&'a StatusApi, &'a HeaderMap, Bytes) -> BoxFuture<'a, Reply>),
 }
 
 type ReadHandler = fn(&StatusApi, &QueryArguments, &HeaderMap) -> Reply;
+type AwaitedHandler = for<'a> fn(&'a StatusApi, &'a QueryArguments, &'a HeaderMap) -> BoxFuture<'a, Reply>;
 
 const fn read(path: &'static str, operation: ApiOperation<'static>, show: ReadHandler) -> StatusRow {
     StatusRow { path, operation, handler: StatusHandler::Read(show) }
+}
+
+const fn awaited(path: &'static str, operation: ApiOperation<'static>, show: AwaitedHandler) -> StatusRow {
+    StatusRow { path, operation, handler: StatusHandler::Awaited(show) }
 }
 
 /// The service behind the status listener.
@@ -119,13 +120,11 @@ impl AdminService for StatusApi {
         }
         let method = if head.method == Method::HEAD { "GET" } else { head.method.as_str() };
         let Some(row) = rows().find(|row| row.operation.method == method) else { return reply::method_not_allowed() };
-        match row.handler {
-            StatusHandler::Read(show) => match QueryArguments::parse(head.uri.query()) {
-                Ok(query) => show(self, &query, &head.headers),
-                Err(_) => reply::bad_request("Too many arguments"),
-            },
-            StatusHandler::AwaitedRead(show) => show(self, &head.headers).await,
-            StatusHandler::Write(right, change) => {
+        match (&row.handler, QueryArguments::parse(head.uri.query())) {
+            (StatusHandler::Read(show), Ok(query)) => show(self, &query, &head.headers),
+            (StatusHandler::Awaited(show), Ok(query)) => show(self, &query, &head.headers).await,
+            (StatusHandler::Read(_) | StatusHandler::Awaited(_), Err(_)) => reply::bad_request("Too many arguments"),
+            (&StatusHandler::Write(right, change), _) => {
                 match self.admin_auth.identify(&head.headers).and_then(|identity| identity.require(right, true)) {
                     Ok(()) => change(self, &head.headers, body).await,
                     Err(refusal) => refusal,
@@ -137,8 +136,9 @@ impl AdminService for StatusApi {
 
 impl StatusApi {
     /// Clients on other machines see the consumers and addresses of counters only if they send a token.
-    fn limits(&self, query: &QueryArguments, headers: &HeaderMap) -> Reply {
+    async fn limits(&self, query: &QueryArguments, headers: &HeaderMap) -> Reply {
         limits::list(&self.handles, query, self.is_private || self.admin_auth.accepts_token(headers, Right::USAGE))
+            .await
     }
 
     fn readiness(&self) -> Reply {

@@ -6,6 +6,7 @@ mod connections;
 mod crash;
 mod databases;
 mod disks;
+mod exports;
 mod far;
 mod going_back;
 mod history;

@@ -100,6 +100,7 @@ pub(crate) fn finish(
     }
     if is_head {
         *reply.body_mut() = Bytes::new();
+        reply.extensions_mut().remove::<ReplyStream>();
     }
 }
 

@@ -15,12 +15,15 @@ use tidegate_base::lock::Lock;
 use tidegate_base::pace::thread_cpu_time;
 use tokio::time::Instant;
 
+use crate::background;
 use crate::console::page::ApiAnswer;
 
 /// Minimum time for which an answer is reused; a little less than the interval of live pages.
 const REUSE_MIN: Duration = Duration::from_millis(1_800);
-/// Maximum time for which an answer is reused, or shown while the next one is on its way.
+/// Maximum time for which an answer is reused.
 const REUSE_MAX: Duration = Duration::from_secs(60);
+/// Maximum age of an answer that is shown while the next one is on its way. It exceeds `REUSE_MAX` by the time of a slow read.
+const AGE_MAX: Duration = Duration::from_secs(90);
 /// An answer is reused for this multiple of its CPU time, so each path takes at most 0.17 % of a core.
 const REUSE_PER_CPU_TIME: u32 = 600;
 /// Estimate of the CPU time that the question to one node takes on the thread of the connections, where it is not measured.
@@ -51,7 +54,7 @@ impl SharedReads {
     pub(super) fn read(&self, path: &str, fetch: BoxFuture<'static, Fetched>) -> SharedRead {
         let mut reads = self.0.locked();
         let now = Instant::now();
-        reads.retain(|_, read| now < read.started + REUSE_MAX);
+        reads.retain(|_, read| now < read.started + AGE_MAX);
         let previous = match reads.get(path).map(|read| (read, read.current.peek())) {
             Some((_, Some((answer, until)))) if *until <= now => Some(answer.clone()),
             Some((read, _)) => return read.clone(),
@@ -88,17 +91,17 @@ impl SharedRead {
 }
 
 async fn measured(fetch: impl Future<Output = Fetched>) -> (SharedAnswer, Instant) {
-    let mut fetch = pin!(fetch);
+    let mut fetch = pin!(background::with_cpu_time(fetch));
     let mut cpu_time = Duration::ZERO;
-    let (answer, nodes) = std::future::poll_fn(|context| {
+    let ((answer, nodes), in_background) = std::future::poll_fn(|context| {
         let before = thread_cpu_time();
         let polled = fetch.as_mut().poll(context);
         cpu_time += thread_cpu_time().saturating_sub(before);
         polled
     })
     .await;
-    cpu_time += CPU_TIME_PER_NODE * nodes as u32;
-    (answer, Instant::now() + (cpu_time * REUSE_PER_CPU_TIME).max(REUSE_MIN))
+    cpu_time += in_background + CPU_TIME_PER_NODE * nodes as u32;
+    (answer, Instant::now() + (cpu_time * REUSE_PER_CPU_TIME).clamp(REUSE_MIN, REUSE_MAX))
 }
 
 #[cfg(test)]

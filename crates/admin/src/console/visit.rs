@@ -21,6 +21,7 @@ use tidegate_admin_http::server::service::{AdminService, ClientIp};
 use tidegate_admin_http::typed::TypedBody;
 
 use crate::api::AdminApi;
+use crate::background::VIEWS;
 use crate::caller::Caller;
 use crate::console::page::{ApiAnswer, Outcome, Page};
 use crate::console::rights;
@@ -118,7 +119,25 @@ impl Visit {
     pub(crate) async fn recent<T: Any + Send + Sync>(&self, target: &str) -> Result<Option<Arc<T>>, ApiAnswer> {
         let is_small = self.handles().cluster.view().nodes.len() <= RECENT_NODES_MAX;
         let limit = if is_small { RECENT_WAIT } else { Duration::ZERO };
+        self.within(target, limit).await
+    }
+
+    /// As `shared`, but returns the answer before, if there is one, unless the current one arrives within `limit`.
+    pub(crate) async fn within<T: Any + Send + Sync>(
+        &self,
+        target: &str,
+        limit: Duration,
+    ) -> Result<Option<Arc<T>>, ApiAnswer> {
         self.shared_read(target).within(limit).await.map(downcast).transpose()
+    }
+
+    /// Runs a read whose work grows with the number of customers.
+    pub(crate) async fn in_background<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> Result<T, ApiAnswer> {
+        let visit = self.clone();
+        VIEWS.run(move || read(&visit)).await.map_err(|panic| parsed(reply::unexpected(&panic)))
     }
 
     /// Reads the path of an entity.

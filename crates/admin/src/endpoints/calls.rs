@@ -13,7 +13,7 @@ pub fn add_handlers(handles: &AdminHandles, handlers: &mut Handlers) {
     handlers.on_read(timeline::ROUTE_TIMELINE, &handles.traffic, |traffic, request| {
         timeline::answer_for_routes(traffic, &request)
     });
-    handlers.on_read(FULLEST_COUNTERS, &handles.cluster, |cluster, size| counters::answer(&**cluster, size));
+    handlers.on(FULLEST_COUNTERS, &handles.cluster, counters::answer);
     handlers.on_read(UPSTREAM_STATES, &handles.live, |live, ()| upstreams::answer(live));
     handlers.on_read(SHADOW, &handles.cluster, |cluster, ()| shadow::answer(&**cluster));
     if let Some(counters) = handles.cluster.counters() {

@@ -13,7 +13,6 @@ use tidegate_admin_http::query::{encode_offset, link};
 use tidegate_admin_http::reply::{self, Reply};
 use tidegate_admin_http::server::cross_site;
 use tidegate_admin_http::typed;
-use tidegate_base::pace;
 use tidegate_base::problem_codes;
 use tidegate_base::version::split_build;
 use tidegate_cluster::core::databases::DatabaseRelation;
@@ -23,6 +22,7 @@ use tidegate_entity::catalog::conflicts::{DanglingReference, KeyConflict};
 use tidegate_entity::{Doc, Kind};
 use tidegate_lua::custom::registry;
 use tidegate_plugins::bundled;
+use tidegate_store::ledger::Ledger;
 use uuid::Uuid;
 
 use crate::access::identity::Identity;
@@ -30,6 +30,7 @@ use crate::answers::cluster::{ClusterReport, NodeProblem, RemovalRefusal, ShownM
 use crate::answers::conflicts::{ConflictReport, DeletedEntity, ShownConflict, ShownReference};
 use crate::answers::counters::LimitMode;
 use crate::answers::word::Word;
+use crate::background::VIEWS;
 use crate::endpoints::info::uuid_of_node;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
@@ -37,6 +38,9 @@ use crate::rollouts::notice;
 
 /// Maximum number of missing plugins that a problem names.
 const MISSING_PLUGINS_MAX: usize = 5;
+
+/// Number of entities whose references are checked under one lock of the catalog.
+const SEARCHED_PER_LOCK: usize = 500;
 
 const DEPRECATION: HeaderName = HeaderName::from_static("deprecation");
 
@@ -143,8 +147,8 @@ fn is_named_by_weights(handles: &AdminHandles, node_id: &str) -> bool {
 /// embedded`, where every node accepts writes. The search reads all documents, so it runs in the background.
 pub(crate) async fn conflicts(handles: &AdminHandles) -> Reply {
     let ledger = handles.ledger.clone();
-    let find = move || ledger.read(|catalog| (catalog.conflicts(), catalog.dangling()));
-    let (conflicts, dangling) = match pace::run_in_background(find).await {
+    let find = move || (ledger.read(|catalog| catalog.conflicts()), dangling_references(&ledger));
+    let (conflicts, dangling) = match VIEWS.run(find).await {
         Ok(found) => found,
         Err(panic) => return reply::unexpected(&panic),
     };
@@ -162,6 +166,22 @@ pub(crate) async fn conflicts(handles: &AdminHandles) -> Reply {
         conflicts: conflicts.into_iter().map(conflict).collect(),
         dangling: dangling.into_iter().map(reference).collect(),
     })
+}
+
+/// As `Catalog::dangling`, with many brief locks. A long one would make a write wait, and all readers behind that write.
+fn dangling_references(ledger: &Ledger) -> Vec<DanglingReference> {
+    let mut found = Vec::new();
+    let mut position = None;
+    loop {
+        position = ledger.read(|catalog| {
+            let entities = catalog.after(position).take(SEARCHED_PER_LOCK);
+            let last = entities.inspect(|entity| found.extend(catalog.dangling_of(entity))).last()?;
+            Some((last.kind().name, last.id()))
+        });
+        if position.is_none() {
+            return found;
+        }
+    }
 }
 
 /// `POST /cluster/leave`: the node drains, leaves the cluster and exits. Repeated requests have no further effect.

@@ -3,7 +3,7 @@
 //! Only one configuration is loaded at a time; requests that arrive meanwhile get status 429. An invalid configuration
 //! changes nothing.
 
-use std::io;
+use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 
 use aws_lc_rs::digest::{Context, SHA256};
@@ -27,11 +27,12 @@ use tidegate_proto::Revision;
 use tidegate_store::StoreError;
 use tidegate_store::ledger::Ledger;
 
-use crate::answers::shared::ExportedConfig;
+use crate::background::VIEWS;
 use crate::endpoints::config_reply;
 use crate::endpoints::usage::credits;
 use crate::entities::AdminRequest;
 use crate::handles::AdminHandles;
+use crate::long_reply::LongReply;
 
 /// Hash of a configuration without entities, as in Kong.
 const EMPTY_HASH: &str = "00000000000000000000000000000000";
@@ -64,6 +65,9 @@ struct Arguments {
     flatten_errors: bool,
 }
 
+/// Writes text as the content of a JSON string. Each write must consist of whole characters.
+struct JsonEscaping<'a>(&'a mut dyn Write);
+
 /// Responds to a request for `/config`, which exists only if the node has no database. `GET /config?export=true`
 /// works with any database, for backups.
 pub(super) async fn respond(
@@ -75,16 +79,13 @@ pub(super) async fn respond(
     (media, body): (MediaType, Bytes),
 ) -> Reply {
     if request.method == Method::GET && request.query.is_on("export") {
-        let loader = loader.clone();
-        let handles = handles.clone();
-        let export = pace::run_in_background(move || loader.export(&handles, credits::unstored(&handles)));
-        return export.await.unwrap_or_else(|panic| reply::unexpected(&panic));
+        return export(handles, credits::unstored).await;
     }
     if handles.ledger.store().writable() {
         return reply::bad_request("this endpoint is only available when Kong is configured to not use a database");
     }
     if request.method == Method::GET {
-        return loader.export(handles, Vec::new());
+        return export(handles, |_| Vec::new()).await;
     }
     let loader = loader.clone();
     let handles = handles.clone();
@@ -94,14 +95,37 @@ pub(super) async fn respond(
     pace::run_async_in_background(load).await.unwrap_or_else(|panic| reply::unexpected(&panic))
 }
 
+/// `GET /config`: an `ExportedConfig` with the current configuration, and with the entities that `more` returns.
+async fn export(handles: &AdminHandles, more: fn(&AdminHandles) -> Vec<Arc<Entity>>) -> Reply {
+    let handles = handles.clone();
+    let write = move |out: &mut dyn Write| {
+        let exported = Kind::all().iter().filter(|kind| kind.exported);
+        let mut entities =
+            handles.ledger.read(|catalog| Vec::from_iter(exported.flat_map(|kind| catalog.all(*kind)).cloned()));
+        entities.extend(more(&handles));
+        out.write_all(br#"{"config":""#)?;
+        declarative::export_to(&entities, &handles.plugins, &mut JsonEscaping(out))?;
+        out.write_all(br#""}"#)
+    };
+    LongReply::begin().await.send(write).await
+}
+
 impl ConfigLoader {
+    /// As `hash`. Only the first call for a revision reads all entities, in the background.
+    pub(crate) async fn hash_in_background(self: &Arc<Self>, ledger: &Arc<Ledger>) -> String {
+        if let Some(hash) = self.cached(ledger) {
+            return hash;
+        }
+        let loader = Arc::clone(self);
+        let ledger = Arc::clone(ledger);
+        VIEWS.run(move || loader.hash(&ledger)).await.unwrap_or_default()
+    }
+
     /// Returns the hash of the current configuration: 32 hexadecimal characters, all zeros if there are no entities.
     /// Kong returns the MD5 of the submitted text, tidegate the first half of a SHA-256. Clients only compare hashes.
-    pub(crate) fn hash(&self, ledger: &Ledger) -> String {
-        let revision = ledger.read(|catalog| catalog.revision());
-        let mut cached_hash = self.cached_hash.locked();
-        if let Some((_, hash)) = cached_hash.as_ref().filter(|(cached_revision, _)| *cached_revision == revision) {
-            return hash.clone();
+    fn hash(&self, ledger: &Ledger) -> String {
+        if let Some(hash) = self.cached(ledger) {
+            return hash;
         }
         let (mut entities, revision) = ledger.entities();
         entities.retain(|entity| !entity.kind().is_history());
@@ -109,20 +133,24 @@ impl ConfigLoader {
             true => EMPTY_HASH.to_owned(),
             false => hash_of_parts(entities.iter().map(|entity| entity.text())),
         };
-        *cached_hash = Some((revision, hash.clone()));
+
+        // A load may have stored the hash of its text meanwhile.
+        let mut cached_hash = self.cached_hash.locked();
+        if cached_hash.as_ref().is_none_or(|(cached_revision, _)| *cached_revision < revision) {
+            *cached_hash = Some((revision, hash.clone()));
+        }
         hash
+    }
+
+    fn cached(&self, ledger: &Ledger) -> Option<String> {
+        let revision = ledger.read(|catalog| catalog.revision());
+        let (cached_revision, hash) = self.cached_hash.locked().clone()?;
+        (cached_revision == revision).then_some(hash)
     }
 
     /// Whether the current configuration has no entities.
     pub(crate) fn is_empty(&self, ledger: &Ledger) -> bool {
         ledger.read(|catalog| Kind::all().iter().all(|kind| catalog.count(*kind) == 0))
-    }
-
-    /// `GET /config`: the current configuration and `more` as declarative YAML.
-    fn export(&self, handles: &AdminHandles, more: Vec<Arc<Entity>>) -> Reply {
-        let (mut entities, _) = handles.ledger.entities();
-        entities.extend(more);
-        reply::ok(&ExportedConfig { config: declarative::export(&entities, &handles.plugins) })
     }
 
     /// `POST /config`: replaces the configuration. Run this in the background, since a large configuration takes long
@@ -218,6 +246,17 @@ impl ConfigLoader {
     }
 }
 
+impl Write for JsonEscaping<'_> {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        let quoted = serde_json::to_vec(str::from_utf8(text).map_err(io::Error::other)?)?;
+        self.0.write_all(&quoted[1..quoted.len() - 1]).map(|()| text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
 /// Returns the `entities` of a new configuration with the history, which gets an entry for them.
 fn with_history(catalog: &Catalog, mut entities: Vec<Arc<Entity>>, author: &HistoryAuthor) -> Vec<Arc<Entity>> {
     let changes = history::of_replacement(catalog, &entities, author, unix_s());
@@ -298,9 +337,9 @@ fn hash_of_parts(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> String {
 }
 
 /// Returns the hash of the bytes that `write` writes. Yields the CPU to requests at regular intervals.
-fn hashed(write: impl FnOnce(&mut dyn io::Write) -> io::Result<()>) -> String {
+fn hashed(write: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> String {
     struct Hashing(Context);
-    impl io::Write for Hashing {
+    impl Write for Hashing {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.update(bytes);
             Ok(bytes.len())
@@ -314,7 +353,7 @@ fn hashed(write: impl FnOnce(&mut dyn io::Write) -> io::Result<()>) -> String {
     let mut out = pace::yielding_writer(&mut hashing);
     // Writing to a hash cannot fail, and neither can the serialization of a JSON document.
     let _ = write(&mut out);
-    let _ = io::Write::flush(&mut out);
+    let _ = out.flush();
     drop(out);
     hex(&hashing.0.finish().as_ref()[..16])
 }

@@ -3,21 +3,29 @@
 //! A membership is an entity that refers to one consumer and one group. The Admin API shows memberships from two sides:
 //! the consumers of a group, and the groups of a consumer.
 
+use std::io::{self, Write};
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use tidegate_admin_http::reply::{self, ReplyResult};
+use tidegate_admin_http::reply::{self, Reply, ReplyResult};
+use tidegate_base::pace;
 use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::catalog::draft::Draft;
-use tidegate_entity::validate::{foreign_id, foreign_key};
+use tidegate_entity::catalog::linked::{LinkedEntities, LinkedRows};
+use tidegate_entity::validate::foreign_key;
 use tidegate_entity::{Entity, Kind};
 use uuid::Uuid;
 
+use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
-use crate::entities::linked::linked_entities;
 use crate::entities::planned_write::PlanResult;
 use crate::entities::{AdminRequest, EntityApi, list};
+use crate::handles::AdminHandles;
+use crate::long_reply::LongReply;
+
+/// Name of the endpoint `/consumer_groups/{group}`.
+pub(crate) const SINGLE: &str = "consumer-group";
 
 const MEMBERSHIPS: Kind = Kind::CONSUMER_GROUP_CONSUMERS;
 
@@ -167,7 +175,7 @@ impl MembershipSide {
 
     /// Returns the listed entity that a membership refers to.
     fn member_of(&self, draft: &Draft<'_>, membership: &Entity) -> Option<Arc<Entity>> {
-        draft.get(self.member, foreign_id(membership.doc().get(self.member_field)?)?)
+        draft.get(self.member, membership.reference(self.member_field)?)
     }
 }
 
@@ -175,10 +183,11 @@ impl MembershipSide {
 /// `list_consumers=false`.
 pub(crate) fn single(entities: &EntityApi<'_>, group: &str, request: &AdminRequest<'_>) -> ReplyResult {
     let address = EntityAddress::parse(Kind::CONSUMER_GROUPS, group)?;
-    let with_consumers = request.query.first("list_consumers") != Some("false");
+    let with_consumers = lists_consumers(request);
     let found = entities.read(|draft| {
         let group = address.find(Kind::CONSUMER_GROUPS, draft)?;
-        let mut consumers = if with_consumers { linked_entities(group.kind(), group.id(), draft) } else { Vec::new() };
+        let list = LinkedEntities::of(&group).filter(|_| with_consumers);
+        let mut consumers = list.map(|list| list.members(draft)).unwrap_or_default();
         consumers.retain(|consumer| entities.caller.sees(consumer, draft));
         Some((group, consumers))
     });
@@ -188,4 +197,49 @@ pub(crate) fn single(entities: &EntityApi<'_>, group: &str, request: &AdminReque
         body["consumers"] = consumers.iter().map(|consumer| entities.show(consumer)).collect();
     }
     Ok(reply::ok(&body))
+}
+
+/// Whether the response to a GET of `/consumer_groups/{group}` has the consumers.
+pub(crate) fn lists_consumers(request: &AdminRequest<'_>) -> bool {
+    request.query.first("list_consumers") != Some("false")
+}
+
+/// As `single`, for a group with a long list of consumers.
+pub(crate) async fn streamed(handles: &AdminHandles, caller: &Caller, group: &str) -> Reply {
+    let address = match EntityAddress::parse(Kind::CONSUMER_GROUPS, group) {
+        Ok(address) => address,
+        Err(rejection) => return reply::rejected(rejection),
+    };
+    let long_reply = LongReply::begin().await;
+    let handles = handles.clone();
+    let caller = caller.clone();
+    let find = move || {
+        let (group, rows) = EntityApi::of(&handles, &caller).read(|draft| {
+            // The name may have passed to another group while the request waited.
+            let group = address.find(Kind::CONSUMER_GROUPS, draft).filter(|group| caller.sees(group, draft))?;
+            LinkedEntities::of(&group).map(|list| (group, list.rows(draft)))
+        })?;
+        Some(move |out: &mut dyn Write| write_group(EntityApi::of(&handles, &caller), &group, rows, out))
+    };
+    match pace::run_in_background(find).await {
+        Ok(Some(write)) => long_reply.send(write).await,
+        Ok(None) => reply::not_found(),
+        Err(panic) => reply::unexpected(&panic),
+    }
+}
+
+fn write_group(entities: EntityApi<'_>, group: &Entity, rows: LinkedRows, out: &mut dyn Write) -> io::Result<()> {
+    write!(out, r#"{{"consumer_group":{},"consumers":["#, entities.show(group))?;
+    let mut members = rows.into_members().peekable();
+    let mut separator = "";
+    while members.peek().is_some() {
+        let mut consumers = Vec::from_iter(members.by_ref().take(PAGE_SIZE));
+        entities.read(|draft| consumers.retain(|consumer| entities.caller.sees(consumer, draft)));
+        for consumer in consumers {
+            pace::yield_point();
+            out.write_all(std::mem::replace(&mut separator, ",").as_bytes())?;
+            serde_json::to_writer(&mut *out, &entities.show(&consumer))?;
+        }
+    }
+    out.write_all(b"]}")
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::process;
 use std::sync::atomic::Ordering;
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use http::StatusCode;
@@ -125,7 +125,7 @@ pub fn uuid_of_node(node_id: &str) -> Uuid {
 
 /// `GET /status`: connections, memory, database and limits. Has status 200 even if the database is unreachable. As in
 /// Kong, a node without a database shows `configuration_hash` instead of `database`.
-pub(crate) fn status(handles: &AdminHandles, loader: &ConfigLoader, query: &QueryArguments) -> Reply {
+pub(crate) async fn status(handles: &AdminHandles, loader: &Arc<ConfigLoader>, query: &QueryArguments) -> Reply {
     let (unit, scale) = match (Unit::parse(query), scale_of(query)) {
         (Ok(unit), Ok(scale)) => (unit, scale),
         (Err(text), _) | (_, Err(text)) => return reply::bad_request(&text),
@@ -154,7 +154,7 @@ pub(crate) fn status(handles: &AdminHandles, loader: &ConfigLoader, query: &Quer
     if handles.ledger.store().writable() {
         status["database"] = json!({ "reachable": handles.ledger.reachable() });
     } else {
-        status["configuration_hash"] = loader.hash(&handles.ledger).into();
+        status["configuration_hash"] = loader.hash_in_background(&handles.ledger).await.into();
     }
     for (protocol, sessions) in traffic.streams().by_protocol() {
         status["streams"][protocol] = json!({

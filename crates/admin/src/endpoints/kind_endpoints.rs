@@ -89,7 +89,7 @@ static TABLE: &[KindRow] = &[
         plan: None,
     },
     KindRow {
-        name: "consumer-group",
+        name: consumer_groups::SINGLE,
         path: "/consumer_groups/{consumer_groups}",
         right: Right::ANY,
         operations: kinds::GROUP,

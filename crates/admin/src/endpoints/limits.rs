@@ -10,10 +10,13 @@ use tidegate_base::order::Order;
 use tidegate_cluster::core::view::{Attendance, LimitStats, Member, MemberState, Reachability, SeedState};
 use tidegate_limits::counter::{AnyPeriod, Window};
 use tidegate_limits::report::CounterSummary;
+use tokio::task::JoinError;
 
 use crate::answers::counters::{CountCoverage, CounterList, LimitMode, LimitSummary, NodeCounter};
 use crate::answers::shared::EntityId;
+use crate::background::VIEWS;
 use crate::endpoints::overview::counters;
+use crate::endpoints::overview::ranking::{self, CounterRanking, RANKED_MAX};
 use crate::endpoints::usage::current_limits::{self, CurrentLimit};
 use crate::handles::AdminHandles;
 
@@ -78,7 +81,7 @@ pub(crate) fn current_mode(handles: &AdminHandles) -> LimitMode {
 /// `GET /cluster/limits`: the `size` rate-limit counters that have used the largest part of their limit. Kong has no
 /// such endpoint. With `identifiers`, the response contains the consumer, address or header value that each counter
 /// belongs to.
-pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: bool) -> Reply {
+pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: bool) -> Reply {
     let size = match query.first("size").map_or(Ok(SIZE_DEFAULT), |_| query.size()) {
         Ok(size) => size,
         Err(rejection) => return reply::rejected(rejection),
@@ -93,20 +96,33 @@ pub(crate) fn list(handles: &AdminHandles, query: &QueryArguments, identifiers: 
         offset_ms: stats.offset_ms,
     };
 
-    let data = most_used(handles, size).iter().map(|(usage, current)| row(usage, current, identifiers)).collect();
-    reply::ok(&CounterList { me: attendance.view.me, summary, data })
+    match listed(handles, size, identifiers).await {
+        Ok(data) => reply::ok(&CounterList { me: attendance.view.me, summary, data }),
+        Err(panic) => reply::unexpected(&panic),
+    }
+}
+
+async fn listed(handles: &AdminHandles, size: usize, identifiers: bool) -> Result<Vec<NodeCounter>, JoinError> {
+    let ranking = ranking::of_node(&handles.cluster).await?;
+    let handles = handles.clone();
+    let counters = VIEWS.run(move || most_used(&handles, &ranking, size)).await?;
+    Ok(counters.iter().map(|(usage, current)| row(usage, current, identifiers)).collect())
 }
 
 /// Returns the fullest counters with the limits that apply now, including their credits.
-fn most_used(handles: &AdminHandles, size: usize) -> Vec<(CounterSummary<AnyPeriod>, CurrentLimit)> {
+fn most_used(
+    handles: &AdminHandles,
+    ranking: &CounterRanking,
+    size: usize,
+) -> Vec<(CounterSummary<AnyPeriod>, CurrentLimit)> {
     let read = |max: usize| {
-        let usages = counters::most_used(&*handles.cluster, max);
+        let usages = counters::first(ranking, max).to_vec();
         let rows = counters::rows(&*handles.cluster, &usages);
         (usages, current_limits::find(handles, &rows), rows)
     };
     let (mut usages, mut limits, mut rows) = read(size);
     if rows.len() == size && rows.iter().any(|row| counters::is_overrated(row, &limits)) {
-        (usages, limits, rows) = read(counters::SEARCHED_MAX);
+        (usages, limits, rows) = read(RANKED_MAX);
     }
     let current = usages.into_iter().zip(rows).filter_map(|(mut usage, row)| {
         let current = limits.get(&row.key)?.clone();

@@ -80,8 +80,8 @@ static TABLE: &[FixedEndpoint] = &[
     direct("/cluster/leave", Right::CLUSTER, of_cluster::LEAVE, |call| {
         cluster::leave(call.handles, call.headers, &call.request.body.into_doc())
     }),
-    direct("/cluster/limits", Right::USAGE, &[of_cluster::LIMITS], |call| {
-        limits::list(call.handles, &call.request.query, true)
+    awaited("/cluster/limits", Right::USAGE, &[of_cluster::LIMITS], |call| {
+        async move { limits::list(call.handles, &call.request.query, true).await }.boxed()
     }),
     report("/cluster/limits/fullest", Right::USAGE, of_overview::FULLEST, |handles, query| {
         overview::counters::list(handles, query).boxed()
@@ -201,7 +201,9 @@ static TABLE: &[FixedEndpoint] = &[
         schemas::of_plugin(call.key(), &call.handles.plugins)
     }),
     direct("/schemas/vaults/{name}", Right::ANY, configuration::VAULT_SCHEMA, |call| schemas::of_vault(call.key())),
-    direct("/status", Right::ANY, &[node::STATUS], |call| info::status(call.handles, call.loader, &call.request.query)),
+    awaited("/status", Right::ANY, &[node::STATUS], |call| {
+        async move { info::status(call.handles, call.loader, &call.request.query).await }.boxed()
+    }),
     direct("/status/dns", Right::ANY, &[node::DNS_STATUS], |_| info::status_dns()),
     direct("/tags", Right::CLUSTER, configuration::TAGS, all_tags),
     direct("/tags/{tags}", Right::CLUSTER, configuration::TAG, |call| {

@@ -18,7 +18,7 @@ use tidegate_entity::{Entity, Kind};
 
 use crate::caller::Caller;
 use crate::entities::address::EntityAddress;
-use crate::entities::linked::linked_entities;
+use crate::entities::linked;
 use crate::entities::writer::{ChildInPath, ParentInPath};
 use crate::paths::AdminEndpoint;
 
@@ -51,9 +51,13 @@ impl RequestConditions {
         Self { if_match: Some(TagList::parse(tag)), if_none_match: None }
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
     /// Returns the refusal if a condition is not met in the state of `draft`, otherwise `None`.
     pub(crate) fn check(&self, method: &Method, endpoint: &AdminEndpoint<'_>, draft: &Draft<'_>) -> Option<Reply> {
-        if *self == Self::default() {
+        if self.is_empty() {
             return None;
         }
         self.refusal(method, current_tag(endpoint, draft).as_deref())
@@ -124,11 +128,15 @@ pub(crate) fn current_tag(endpoint: &AdminEndpoint<'_>, draft: &Draft<'_>) -> Op
             let parent_id = ChildInPath { kind: *child, address, field }.parent(draft)?;
             of(draft.get(*parent, parent_id))
         }
-        AdminEndpoint::Extra(declared, keys) => {
-            let kind = Kind::named(declared.tag_of?)?;
-            of(EntityAddress::parse(kind, keys.first()?).ok()?.find(kind, draft))
-        }
+        AdminEndpoint::Extra(..) => of(tagged_by_extra(endpoint, draft)),
     }
+}
+
+/// Returns the entity whose tag an additional endpoint of a kind has.
+pub(crate) fn tagged_by_extra(endpoint: &AdminEndpoint<'_>, draft: &Draft<'_>) -> Option<Arc<Entity>> {
+    let AdminEndpoint::Extra(declared, keys) = endpoint else { return None };
+    let kind = Kind::named(declared.tag_of?)?;
+    EntityAddress::parse(kind, keys.first()?).ok()?.find(kind, draft)
 }
 
 /// Returns the tag of an entity. It also covers the entities that responses show with it, such as the server names of a
@@ -136,8 +144,8 @@ pub(crate) fn current_tag(endpoint: &AdminEndpoint<'_>, draft: &Draft<'_>) -> Op
 pub(crate) fn entity_tag(entity: &Entity, draft: &Draft<'_>) -> String {
     let lists = entity.kind().declaration().child_lists.iter();
     let children = lists.flat_map(|list| draft.children(Kind::of(list.child), list.parent, entity.id()));
-    let linked = linked_entities(entity.kind(), entity.id(), draft);
-    quoted(children.chain(linked).fold(entity.digest(), |sum, other| sum.wrapping_add(other.digest())))
+    let sum = entity.digest().wrapping_add(linked::digest(entity, draft));
+    quoted(children.fold(sum, |sum, child| sum.wrapping_add(child.digest())))
 }
 
 fn collection_tag(kind: Kind, draft: &Draft<'_>) -> String {

@@ -23,6 +23,7 @@ use tidegate_access::secrets;
 use tidegate_admin_http::body::ParsedBody;
 use tidegate_admin_http::query::QueryArguments;
 use tidegate_admin_http::reply::{self, Reply, ReplyResult};
+use tidegate_base::clock::unix_s;
 use tidegate_base::order::Order;
 use tidegate_core::traffic::key_uses::KEY_USES;
 use tidegate_entity::catalog::draft::Draft;
@@ -42,6 +43,7 @@ use crate::caller::Caller;
 use crate::entities::address::{EntityAddress, addressing_list};
 use crate::entities::list::{NextPage, PageRequest};
 use crate::entities::writer::{ChildInPath, DraftWriter, ParentInPath};
+use crate::handles::AdminHandles;
 use crate::paths::NestedCollection;
 
 /// Implements the endpoints for entities. Created for each request.
@@ -70,6 +72,11 @@ pub(crate) struct AdminRequest<'a> {
 }
 
 impl<'a> EntityApi<'a> {
+    /// Returns the implementation for a caller, with the current time.
+    pub(crate) fn of(handles: &'a AdminHandles, caller: &'a Caller) -> Self {
+        Self { ledger: &handles.ledger, live: &handles.live, plugins: &handles.plugins, caller, now_s: unix_s() }
+    }
+
     /// GET of `/services`.
     pub(crate) fn collection(&self, kind: Kind, request: &AdminRequest<'_>) -> ReplyResult {
         match list::lookup(kind, &request.query) {

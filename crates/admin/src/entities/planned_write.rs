@@ -13,7 +13,9 @@ use tidegate_entity::rollout::{StoredRollout, changes, live_write};
 use tidegate_entity::validate::rejection::Rejection;
 use tidegate_entity::write::{link_warning, may_have_warnings, warnings};
 use tidegate_entity::{Doc, Kind};
+use tidegate_proto::Revision;
 use tidegate_proto::rollout::RolloutState;
+use tidegate_store::ledger::WriteError;
 
 use crate::caller::OpenRollout;
 use crate::entities::address::EntityAddress;
@@ -161,7 +163,22 @@ impl<'a> EntityApi<'a> {
             return self.try_out(write);
         }
         let recorded = |draft: &mut Draft<'_>| self.checked(&write, draft).inspect(|_| self.record(draft));
-        match self.ledger.write_from_anywhere(self.now_s, recorded).await {
+        self.await_snapshot(self.ledger.write_from_anywhere(self.now_s, recorded).await).await
+    }
+
+    /// As `execute`, for a write of very many entities. Call this in the background. The write is not forwarded to a
+    /// peer, because its lookups would take more memory than its changes.
+    pub(crate) async fn execute_large(self, write: PlannedWrite<'_>, is_dry_run: bool) -> Reply {
+        if is_dry_run || !self.ledger.store().writable() {
+            return self.execute(write, is_dry_run).await;
+        }
+        let recorded = |draft: &mut Draft<'_>| self.checked(&write, draft).inspect(|_| self.record(draft));
+        self.await_snapshot(self.ledger.write(self.now_s, recorded).await).await
+    }
+
+    /// Returns the response to a transaction, when the proxy uses its changes.
+    async fn await_snapshot(&self, written: Result<(Reply, Revision), WriteError>) -> Reply {
+        match written {
             // After an error response, nothing was written.
             Ok((reply, _)) if !reply.status().is_success() => reply,
             Ok((reply, revision)) => {

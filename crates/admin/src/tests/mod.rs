@@ -14,6 +14,7 @@ mod expressions;
 mod health;
 mod hostile;
 mod kinds;
+mod large_groups;
 mod long_input;
 mod metrics;
 mod openapi;

@@ -126,7 +126,8 @@ impl Catalog {
         Entity::from_doc(kind, &doc).map(Arc::new)
     }
 
-    fn dangling_of(&self, entity: &Entity) -> Vec<DanglingReference> {
+    /// Returns the references of one entity to deleted ones.
+    pub fn dangling_of(&self, entity: &Entity) -> Vec<DanglingReference> {
         let kind = entity.kind();
         let id = entity.id();
         let doc = entity.indexed_members();

@@ -13,6 +13,7 @@ pub mod conflicts;
 pub mod draft;
 pub mod journal;
 pub(crate) mod keys;
+pub mod linked;
 pub mod lookup;
 mod merge;
 mod pages;

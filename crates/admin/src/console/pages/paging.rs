@@ -1,5 +1,7 @@
 //! The search field and the pages of a long list.
 
+use std::ops::Range;
+
 use maud::{Markup, html};
 use tidegate_admin_http::query::link;
 
@@ -25,6 +27,11 @@ impl Paging {
     /// Returns the position of the page's first row, counted from 0.
     pub(super) fn first(&self) -> usize {
         (self.number - 1) * Self::SIZE
+    }
+
+    /// Returns the positions of the page's rows.
+    pub(super) fn positions(&self) -> Range<usize> {
+        self.first()..self.first() + Self::SIZE
     }
 
     /// Returns the rows of this page.

@@ -3,72 +3,46 @@
 //! `GET /cluster/limits` shows the counters of one node.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use tidegate_admin_http::query::QueryArguments;
-use tidegate_admin_http::reply::ReplyResult;
+use tidegate_admin_http::reply::{self, ReplyResult};
 use tidegate_admin_http::typed;
 use tidegate_base::clock::unix_ms;
 use tidegate_base::order::Order;
 use tidegate_cluster::core::view::Cluster;
 use tidegate_limits::counter::strict::StrictCounters;
-use tidegate_limits::counter::{AnyPeriod, Consistency, Counters, ScanCursor, Window};
-use tidegate_limits::report::{CounterSummary, keep_most_used};
+use tidegate_limits::counter::{AnyPeriod, Consistency, Counters, Window};
+use tidegate_limits::report::CounterSummary;
+use tidegate_proto::call::CallError;
 use tidegate_proto::call::messages::{CounterRow, RowName};
 use tidegate_proto::call::topics::FULLEST_COUNTERS;
+use tokio::task::JoinError;
 use uuid::Uuid;
 
 use crate::answers::counters::FullCounter;
 use crate::answers::shared::{ClusterRows, EntityId};
 use crate::answers::word::Word;
+use crate::background::VIEWS;
+use crate::endpoints::overview::ranking::{self, CounterRanking, RANKED_MAX};
 use crate::endpoints::usage::current_limits::{self, CurrentLimit};
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
 
 /// Maximum number of counters in the answer of a node, which then stays below 1 MB.
 const COUNTERS_MAX: usize = 1_000;
-/// Number of its own counters among which a node looks for the fullest, if limits of the first ones have changed.
-pub(crate) const SEARCHED_MAX: usize = 10_000;
-/// Number of counters that are read at a time.
-const PART_LEN: usize = 4_096;
 
 /// Returns this node's answer to `FULLEST_COUNTERS`. It has twice as many counters as are asked for, because the nodes
 /// rank them a little differently.
-pub(crate) fn answer(cluster: &dyn Cluster, size: usize) -> Vec<CounterRow> {
-    rows(cluster, &most_used(cluster, size.saturating_mul(2).min(COUNTERS_MAX)))
+pub(crate) async fn answer(cluster: Arc<dyn Cluster>, size: usize) -> Result<Vec<CounterRow>, CallError> {
+    let ranking = ranking::of_node(&cluster).await.map_err(|_| CallError::Lost)?;
+    Ok(rows(&*cluster, first(&ranking, size.saturating_mul(2).min(COUNTERS_MAX))))
 }
 
-/// Returns the fullest counters of this node. Each is measured against the limit that applied at its last request.
-pub(crate) fn most_used(cluster: &dyn Cluster, max: usize) -> Vec<CounterSummary<AnyPeriod>> {
-    let mut usages = cluster.top_counters_any(max);
-    let Some(counters) = cluster.counters() else { return usages };
-    // With a mesh, these are only the shared ones.
-    let has_mesh = cluster.view().has_mesh();
-    let now_ms = counters.cluster_ms(unix_ms());
-    let mut cursor = ScanCursor::default();
-    let mut local = Vec::new();
-    let parts = std::iter::repeat_with(|| Vec::from_iter(counters.scan(&mut cursor, PART_LEN)));
-    for part in parts.take_while(|part| has_mesh && !part.is_empty()) {
-        let readings = part.into_iter().filter_map(|handle| counters.read_any(handle, now_ms));
-        let readings = readings.filter(|it| it.consistency == Consistency::Local && it.own > 0);
-        let current = readings.filter(|it| it.window == Window::at(it.window.period, now_ms / 1000));
-        local.extend(current.map(|reading| CounterSummary::from_reading(&reading, None)));
-        if local.len() > 2 * max {
-            keep_most_used(&mut local, max);
-        }
-    }
-    for (reading, remote) in counters.fullest_stored(max, now_ms) {
-        let usage = CounterSummary::from_reading(&reading, None);
-        if usage.own + remote > 0 && counters.strict().counted_by(usage.key, usage.period).is_none() {
-            local.push(CounterSummary { remote, remaining: usage.remaining.saturating_sub(remote), ..usage });
-        }
-    }
-    let mut listed: HashSet<u64> = usages.iter().map(|usage| usage.key).collect();
-    local.retain(|usage| listed.insert(usage.key));
-    usages.extend(local.into_iter().map(|usage| CounterSummary { name: counters.name_of(usage.key), ..usage }));
-    keep_most_used(&mut usages, max);
-    usages
+/// Returns the `count` fullest counters of a ranking.
+pub(crate) fn first(ranking: &CounterRanking, count: usize) -> &[CounterSummary<AnyPeriod>] {
+    ranking.get(..count).unwrap_or(ranking)
 }
 
 pub(crate) fn rows(cluster: &dyn Cluster, usages: &[CounterSummary<AnyPeriod>]) -> Vec<CounterRow> {
@@ -107,25 +81,43 @@ pub(crate) fn is_overrated(row: &CounterRow, limits: &HashMap<u64, CurrentLimit>
 
 /// Responds with the `size` counters that have used the largest part of their limit.
 pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> ReplyResult {
-    let size = query.size()?;
-    let cluster = &*handles.cluster;
+    Ok(of_cluster(handles, query.size()?).await.map_or_else(|panic| reply::unexpected(&panic), typed::ok))
+}
+
+async fn of_cluster(handles: &AdminHandles, size: usize) -> Result<ClusterRows<FullCounter>, JoinError> {
+    let ranking = ranking::of_node(&handles.cluster).await?;
     let mut asked = size;
     loop {
-        let own = rows(cluster, &most_used(cluster, 2 * asked));
+        let cluster = Arc::clone(&handles.cluster);
+        let ranking = Arc::clone(&ranking);
+        let own = VIEWS.run(move || rows(&*cluster, first(&ranking, 2 * asked))).await?;
         let (reports, missing) = node_answers::collect(handles, FULLEST_COUNTERS, asked, own).await;
-        let mut distinct = Vec::from_iter(reports.iter().flat_map(|report| report.response.clone()));
-        distinct.order_by_key(|row| (row.key, row.name.is_none(), Reverse(row.own)));
-        distinct.dedup_by_key(|row| row.key);
-        let limits = current_limits::find(handles, &distinct);
-        let hides_others = |rows: &[CounterRow]| {
-            rows.len() >= 2 * asked && rows.iter().filter(|row| !is_overrated(row, &limits)).count() < size
-        };
-        if asked > size || !reports.iter().any(|report| hides_others(&report.response)) {
-            let data = fullest(reports, &limits).into_iter().take(size).collect();
-            return Ok(typed::ok(ClusterRows { data, missing }));
+        let handles = handles.clone();
+        if let Some(data) = VIEWS.run(move || merged(&handles, reports, size, asked)).await? {
+            return Ok(ClusterRows { data, missing });
         }
-        asked = SEARCHED_MAX / 2;
+        asked = RANKED_MAX / 2;
     }
+}
+
+/// Returns the `size` fullest counters in the answers to a call for `asked` ones. `None`: the limits of so many counters
+/// have changed that the nodes must be asked for more.
+fn merged(
+    handles: &AdminHandles,
+    reports: Vec<NodeAnswer<Vec<CounterRow>>>,
+    size: usize,
+    asked: usize,
+) -> Option<Vec<FullCounter>> {
+    let mut distinct = Vec::from_iter(reports.iter().flat_map(|report| report.response.clone()));
+    distinct.order_by_key(|row| (row.key, row.name.is_none(), Reverse(row.own)));
+    distinct.dedup_by_key(|row| row.key);
+    let limits = current_limits::find(handles, &distinct);
+
+    let hides_others = |rows: &[CounterRow]| {
+        rows.len() >= 2 * asked && rows.iter().filter(|row| !is_overrated(row, &limits)).count() < size
+    };
+    let suffices = asked > size || !reports.iter().any(|report| hides_others(&report.response));
+    suffices.then(|| fullest(reports, &limits).into_iter().take(size).collect())
 }
 
 fn fullest(reports: Vec<NodeAnswer<Vec<CounterRow>>>, limits: &HashMap<u64, CurrentLimit>) -> Vec<FullCounter> {

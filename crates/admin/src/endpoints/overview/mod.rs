@@ -3,5 +3,6 @@
 
 pub(crate) mod counters;
 pub(crate) mod failures;
+pub(crate) mod ranking;
 pub(crate) mod timeline;
 pub(crate) mod upstreams;

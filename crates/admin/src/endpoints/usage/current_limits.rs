@@ -29,6 +29,8 @@ use crate::handles::AdminHandles;
 
 /// Maximum number of visits of plugin instances on behalf of consumers in one search; they take about 0.1 s.
 const STEPS_MAX: usize = 200_000;
+/// Maximum number of consumers for which a search asks all of them. With more, it would run out of steps anyway.
+const CONSUMERS_MAX: usize = STEPS_MAX / 4;
 /// Maximum number of limits that are compared for one counter.
 const CANDIDATES_MAX: usize = 16;
 
@@ -206,6 +208,9 @@ impl LimitSearch<'_> {
 
     /// Asks for all consumers and credentials, until all counters are found. Returns `false` if that takes too long.
     fn ask_all(&mut self) -> bool {
+        if self.handles.ledger.read(|catalog| catalog.count(Kind::CONSUMERS)) > CONSUMERS_MAX {
+            return false;
+        }
         for kind in std::iter::once(Kind::CONSUMERS).chain(credential_kinds()) {
             let entities = self.handles.ledger.read(|it| Vec::from_iter(it.all(kind).take(STEPS_MAX + 1).cloned()));
             for entity in entities {

@@ -12,7 +12,7 @@ use tidegate_entity::validate::foreign_id;
 use tidegate_entity::validate::rejection::Rejection;
 use uuid::Uuid;
 
-use crate::console::page::{Outcome, Page};
+use crate::console::page::Outcome;
 use crate::console::pages::config::effects;
 use crate::console::pages::config::kinds::KindView;
 use crate::console::pages::config::progress::{after_write, require_writable};
@@ -27,9 +27,9 @@ const NAMED_MAX: usize = 10;
 const TAG: &str = "_tag";
 
 /// GET of `/console/config/{kind}/{id}/delete`.
-pub(super) fn confirm(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
+pub(super) async fn confirm(visit: &Visit, view: &'static KindView, key: &str) -> Outcome {
     require_writable(visit)?;
-    Ok(confirmation(visit, &StoredEntities(visit).open(view, key)?, None))
+    confirmation(visit, &StoredEntities(visit).open(view, key)?, None).await
 }
 
 /// POST of `/console/config/{kind}/{id}/delete`. Leads to the owner, such as the consumer of a key, or to the list.
@@ -42,7 +42,7 @@ pub(super) async fn execute(visit: &Visit, view: &'static KindView, key: &str) -
     if !answer.status.is_success() {
         let changed = "Somebody has changed it since you were asked. Look at it again before you delete it.";
         let reason = if answer.status == StatusCode::PRECONDITION_FAILED { changed } else { answer.message() };
-        return Ok(confirmation(visit, &entity, Some(reason)).status(answer.status));
+        return Ok(confirmation(visit, &entity, Some(reason)).await?.status(answer.status));
     }
     let is_required = |field: &str| view.kind.field(field).is_some_and(|field| field.required);
     let owner = view.references().filter(|(field, _)| is_required(field)).find_map(|(field, owner)| {
@@ -53,12 +53,19 @@ pub(super) async fn execute(visit: &Visit, view: &'static KindView, key: &str) -
     Ok(after_write(visit, &before, &path, &format!("The {} was deleted.", view.singular)).await)
 }
 
-fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> Page {
+async fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> Outcome {
     let stored = StoredEntities(visit);
+    let kind = entity.view.kind;
+    let id = entity.id;
+    let others = match stored.long_list(kind, &id.to_string()) {
+        Some(_) => Ok(visit.in_background(move |visit| deleted_with_group(StoredEntities(visit), kind, id)).await?),
+        None => deleted_with(stored, entity),
+    };
+
     let singular = entity.view.singular;
     let subject = html! { (singular) " " strong { (parts::name(&entity.title)) } };
     let back = |text: &str| html! { a.button href=(entity.path()) { (text) } };
-    let body = match deleted_with(stored, entity) {
+    let body = match others {
         Ok(others) => html! {
             p { "This deletes the " (subject) " on all nodes." }
             (effects::of_write(stored, entity.view, &entity.doc, &Value::Null))
@@ -92,7 +99,7 @@ fn confirmation(visit: &Visit, entity: &OpenedEntity, failure: Option<&str>) -> 
         }
         div.card.stack.question { (body) }
     };
-    entity.action_page("Delete", content)
+    Ok(entity.action_page("Delete", content))
 }
 
 /// Returns the other entities that a deletion would remove now, or the reason for which it would be rejected.
@@ -106,6 +113,16 @@ fn deleted_with(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Result<BTr
         others.entry(change.kind).or_default().push(change.id);
     }
     Ok(others)
+}
+
+/// As `deleted_with`, without trying the deletion, which would lock the catalog for long. All that refers to a group is
+/// deleted with it.
+fn deleted_with_group(stored: StoredEntities<'_>, kind: Kind, id: Uuid) -> BTreeMap<Kind, Vec<Uuid>> {
+    let referrers = KindView::enabled(&stored.0.handles().plugins).filter_map(|view| {
+        let (field, _) = view.references().find(|(_, parent)| parent.kind == kind)?;
+        Some((view.kind, Vec::from_iter(stored.children(view.kind, field, id).iter().map(|child| child.id()))))
+    });
+    referrers.filter(|(_, ids)| !ids.is_empty()).collect()
 }
 
 fn by_kind(rejection: &Rejection) -> Option<&'static KindView> {

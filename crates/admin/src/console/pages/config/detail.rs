@@ -163,13 +163,14 @@ async fn referrers(visit: &Visit, entity: &OpenedEntity) -> Result<Markup, ApiAn
         views.filter_map(|view| Some((view, field_of(view)?))).collect();
     let mut listings = Vec::new();
     for &(view, field) in &children {
-        let listing = EntityListing::search(visit, view, Some((field, entity.id)), "").await?;
+        let listing =
+            EntityListing::search(visit, view, Some((field, entity.id)), "", |_, _| 0..REFERRERS_SHOWN).await?;
         listings.push((listing, field, link(&view.list_path(), &[(field, Some(&id))])));
     }
     listings.extend(services_naming(stored, entity));
     Ok(html! {
-        @for (listing, field, all) in listings.iter().filter(|(listing, ..)| !listing.found.is_empty()) {
-            (parts::card(listing.view.plural, listing.excerpt(stored, REFERRERS_SHOWN, field, all)))
+        @for (listing, field, all) in listings.iter().filter(|(listing, ..)| listing.total > 0) {
+            (parts::card(listing.view.plural, listing.excerpt(stored, field, all)))
         }
         @if visit.may_configure() && !children.is_empty() {
             div.row {
@@ -191,7 +192,7 @@ fn services_naming(stored: StoredEntities<'_>, entity: &OpenedEntity) -> Option<
     let mut services = stored.all(view.kind);
     let names = |value: &Value| value == name || value.as_array().is_some_and(|ids| ids.iter().any(|id| id == name));
     services.retain(|service| service.contains(name) && service.doc().get(field).is_some_and(names));
-    Some((EntityListing::of(view, services), field, link(&view.list_path(), &[("q", Some(name))])))
+    Some((EntityListing::of(view, &services, 0..REFERRERS_SHOWN), field, link(&view.list_path(), &[("q", Some(name))])))
 }
 
 /// Returns links to what the other pages of the console show about an entity.

@@ -326,14 +326,14 @@ impl Editor<'_> {
         for field in self.form.members() {
             let FormControl::Reference(kind) = field.control else { continue };
             if let Some(view) = KindView::of(kind) {
-                listings.push(EntityListing::search(self.visit, view, None, "").await?);
+                listings.push(EntityListing::search(self.visit, view, None, "", |_, _| 0..SUGGESTIONS_MAX).await?);
             }
         }
         let key = |view: &KindView, id: Uuid| StoredEntities(self.visit).key(view, id);
         Ok(html! {
-            @for EntityListing { view, found } in &listings {
+            @for EntityListing { view, rows, .. } in &listings {
                 datalist id=(view.kind.name) {
-                    @for (title, entity) in found.iter().take(SUGGESTIONS_MAX) {
+                    @for (title, entity) in rows {
                         @let key = key(view, entity.id());
                         option value=(key) { @if key != *title { (parts::visible(title)) } }
                     }

@@ -25,6 +25,8 @@ const FOUND_PER_KIND: usize = 5;
 pub(super) async fn overview(visit: &Visit) -> Outcome {
     let content = match visit.argument("q") {
         Some(search) => found_in_all_kinds(visit, search).await?,
+        // The entities of a scope have to be counted one by one.
+        None if visit.caller.identity.scope().is_some() => visit.in_background(kinds).await?,
         None => kinds(visit),
     };
     let content = html! {
@@ -61,8 +63,9 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
     });
     let filter = parent.as_ref().map(|(field, .., id)| (*field, id.as_str()));
     let selected = parent.as_ref().map(|(field, _, id, _)| (*field, *id));
-    let listing = EntityListing::search(visit, view, selected, search.unwrap_or_default()).await?;
-    let paging = Paging::of(visit, listing.found.len());
+    let shown = |visit: &Visit, total| Paging::of(visit, total).positions();
+    let listing = EntityListing::search(visit, view, selected, search.unwrap_or_default(), shown).await?;
+    let paging = Paging::of(visit, listing.total);
     let arguments: Vec<_> = filter.iter().map(|(field, id)| (*field, Some(*id))).collect();
     let may_create = visit.may_configure() && visit.may_open(&format!("{path}/new"));
     let new = html! {
@@ -81,8 +84,8 @@ pub(super) async fn of_kind(visit: &Visit, view: &'static KindView) -> Outcome {
                 a href=(link(&path, &[("q", search)])) { "Show all " (view.several()) }
             }
         }
-        @if !listing.found.is_empty() {
-            div.card { (listing.table(stored, paging.first(), Paging::SIZE, "")) (paging.links(visit, &path)) }
+        @if listing.total > 0 {
+            div.card { (listing.table(stored, "")) (paging.links(visit, &path)) }
         } @else if search.is_some() {
             (parts::empty("Nothing found", html! {
                 "Try fewer words, or " a href=(path) { "list all " (view.several()) } "."
@@ -127,13 +130,13 @@ async fn found_in_all_kinds(visit: &Visit, search: &str) -> Result<Markup, ApiAn
     let views: Vec<_> = KindView::enabled(&visit.handles().plugins).collect();
     let mut listings = Vec::new();
     for view in views {
-        listings.push(EntityListing::search(visit, view, None, search).await?);
+        listings.push(EntityListing::search(visit, view, None, search, |_, _| 0..FOUND_PER_KIND).await?);
     }
-    listings.retain(|listing| !listing.found.is_empty());
+    listings.retain(|listing| listing.total > 0);
     Ok(html! {
         @for listing in &listings {
             @let all = link(&listing.view.list_path(), &[("q", Some(search))]);
-            @let table = listing.excerpt(StoredEntities(visit), FOUND_PER_KIND, "", &all);
+            @let table = listing.excerpt(StoredEntities(visit), "", &all);
             (parts::card(listing.view.plural, table))
         }
         @if listings.is_empty() {

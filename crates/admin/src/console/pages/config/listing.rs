@@ -1,8 +1,10 @@
 //! Searches and sorts the entities of a kind, and shows them as a table.
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use http::StatusCode;
 use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_base::clock::unix_s;
@@ -24,75 +26,77 @@ use crate::console::visit::Visit;
 /// Maximum number of the elements of a list that a cell shows.
 const CELL_ELEMENTS_MAX: usize = 3;
 
-/// More entities than this are searched in the background, where a busy node gives them little time.
-const INLINE_ENTITIES_MAX: usize = 500;
-
-/// Entities of one kind with their titles, in alphabetical order.
+/// Some rows of a list of entities of one kind, which is in the alphabetical order of their titles.
 pub(super) struct EntityListing {
     pub view: &'static KindView,
-    pub found: Vec<(String, Arc<Entity>)>,
+    /// Number of entities in the whole list.
+    pub total: usize,
+    pub rows: Vec<(String, Arc<Entity>)>,
 }
 
 impl EntityListing {
-    /// Returns the entities that have all words of `search` in their id, title, tags or columns. `parent` selects those
-    /// whose foreign key has an id.
+    /// Lists the entities that have all words of `search` in their id, title, tags or columns. `parent` selects those
+    /// whose foreign key has an id. `shown` gets the number of entities, and returns the positions of the rows.
     pub(super) async fn search(
         visit: &Visit,
         view: &'static KindView,
         parent: Option<(&'static str, Uuid)>,
         search: &str,
+        shown: impl FnOnce(&Visit, usize) -> Range<usize> + Send + 'static,
     ) -> Result<Self, ApiAnswer> {
-        let stored = StoredEntities(visit);
-        let mut entities = match parent {
-            Some((field, id)) => stored.children(view.kind, field, id),
-            None => stored.all(view.kind),
-        };
-        let is_small = entities.len() <= INLINE_ENTITIES_MAX;
-        let visit = visit.clone();
         let search = search.to_lowercase();
-        let now_s = unix_s();
-        let select = move || {
-            entities.retain(|entity| !view.kind.ttl || !expired(view.kind, &entity.doc(), now_s));
-            if !search.is_empty() {
-                entities.retain(|entity| {
-                    pace::yield_point();
-                    let text = searched_text(StoredEntities(&visit), view, entity);
-                    search.split_whitespace().all(|word| text.contains(word))
-                });
-            }
-            Self::of(view, entities)
+        let select = move |visit: &Visit| {
+            let stored = StoredEntities(visit);
+            let mut entities = match parent {
+                Some((field, id)) => stored.children(view.kind, field, id),
+                None => stored.all(view.kind),
+            };
+            let now_s = unix_s();
+            entities.retain(|entity| {
+                pace::yield_point();
+                let has_expired = view.kind.ttl && expired(view.kind, &entity.members(&["expires_at"]), now_s);
+                !has_expired && (search.is_empty() || has_words(&searched_text(stored, view, entity), &search))
+            });
+            Self::of(view, &entities, shown(visit, entities.len()))
         };
-        if is_small {
-            return Ok(select());
+        // In the background, a busy node gives the search little time.
+        if StoredEntities(visit).has_many(view.kind, parent) {
+            visit.in_background(select).await
+        } else {
+            Ok(select(visit))
         }
-        let failed = |_| ApiAnswer::refusal(StatusCode::INTERNAL_SERVER_ERROR, "the search failed: see the node's log");
-        pace::run_in_background(select).await.map_err(failed)
     }
 
-    pub(super) fn of(view: &'static KindView, entities: Vec<Arc<Entity>>) -> Self {
-        let mut found: Vec<_> = entities.into_iter().map(|entity| (title(view, &entity), entity)).collect();
-        found.sort_by_cached_key(|(title, _)| title.to_lowercase());
-        Self { view, found }
+    /// Lists `entities`, with the rows at the positions `shown`.
+    pub(super) fn of(view: &'static KindView, entities: &[Arc<Entity>], shown: Range<usize>) -> Self {
+        let keys = entities.iter().enumerate().map(|(at, entity)| {
+            pace::yield_point();
+            (title(view, entity).to_lowercase(), at)
+        });
+        let rows = sorted_part(keys, shown).into_iter().filter_map(|(_, at)| entities.get(at));
+        Self {
+            view,
+            total: entities.len(),
+            rows: rows.map(|entity| (title(view, entity), Arc::clone(entity))).collect(),
+        }
     }
 
-    /// Returns the table of the first `count` entities, and a link to `all` if there are more.
-    pub(super) fn excerpt(&self, stored: StoredEntities<'_>, count: usize, omitted: &str, all: &str) -> Markup {
+    /// Returns the table, and a link to `all` if the list has more entities.
+    pub(super) fn excerpt(&self, stored: StoredEntities<'_>, omitted: &str, all: &str) -> Markup {
         html! {
-            (self.table(stored, 0, count, omitted))
-            @if self.found.len() > count {
+            (self.table(stored, omitted))
+            @if self.total > self.rows.len() {
                 p.paging {
-                    a href=(all) { "Show all " (units::count(self.found.len() as u64)) " " (self.view.several()) }
+                    a href=(all) { "Show all " (units::count(self.total as u64)) " " (self.view.several()) }
                 }
             }
         }
     }
 
-    /// Returns the table of `count` entities from the position `first` on. It leaves out the column `omitted`, and
-    /// those that are empty in all rows.
-    pub(super) fn table(&self, stored: StoredEntities<'_>, first: usize, count: usize, omitted: &str) -> Markup {
+    /// Returns the table of the rows. It leaves out the column `omitted`, and those that are empty in all rows.
+    pub(super) fn table(&self, stored: StoredEntities<'_>, omitted: &str) -> Markup {
         let view = self.view;
-        let shown = self.found.iter().skip(first).take(count);
-        let rows: Vec<_> = shown.map(|(title, entity)| (title, entity.id(), stored.show(entity))).collect();
+        let rows: Vec<_> = self.rows.iter().map(|(title, entity)| (title, entity.id(), stored.show(entity))).collect();
         let is_used =
             |field: &&str| *field != omitted && rows.iter().any(|(.., doc)| !elements(&doc[*field]).is_empty());
         let columns: Vec<&str> = view.columns.iter().copied().chain(["tags"]).filter(is_used).collect();
@@ -194,13 +198,56 @@ fn elements(value: &Value) -> &[Value] {
 
 /// Returns what a list shows of an entity, its id and those of its CA certificates, in lower case.
 fn searched_text(stored: StoredEntities<'_>, view: &KindView, entity: &Entity) -> String {
-    let doc = if view.kind.child_lists.is_empty() { entity.doc().into() } else { stored.show(entity) };
-    let fields =
-        view.columns.iter().chain(&["id", "tags", "ca_certificates"]).filter(|field| !field.starts_with("cert"));
-    let own = fields.flat_map(|field| elements(&doc[*field])).filter(|value| !value.is_object()).map(text_of);
+    let columns = view.columns.iter().copied().chain(["id", "tags", "ca_certificates"]);
+    let fields = Vec::from_iter(columns.filter(|field| !["cert", "cert_alt"].contains(field)));
+    let doc = if view.kind.child_lists.is_empty() { entity.members(&fields).into() } else { stored.show(entity) };
+    let own = fields.iter().flat_map(|field| elements(&doc[*field])).filter(|value| !value.is_object()).map(text_of);
     let parents = view
         .references()
         .filter(|(field, _)| view.columns.contains(field))
         .filter_map(|(field, parent)| stored.title(parent.kind, foreign_id(&doc[field])?));
     own.chain(parents).chain([title(view, entity)]).collect::<Vec<_>>().join("\n").to_lowercase()
+}
+
+fn has_words(text: &str, search: &str) -> bool {
+    search.split_whitespace().all(|word| text.contains(word))
+}
+
+/// Returns the keys that would be at these positions if all were sorted. Keeps only the keys between the positions and
+/// the nearer end, so the first and the last pages of a long list take little memory.
+fn sorted_part<K: Ord>(keys: impl ExactSizeIterator<Item = K>, positions: Range<usize>) -> Vec<K> {
+    let end = positions.end.min(keys.len());
+    let start = positions.start.min(end);
+    let to_end = keys.len() - start;
+    if end <= to_end {
+        return least(keys, end).split_off(start);
+    }
+    least(keys.map(Reverse), to_end).into_iter().rev().take(end - start).map(|Reverse(key)| key).collect()
+}
+
+/// Returns the `count` least keys in ascending order.
+fn least<K: Ord>(keys: impl Iterator<Item = K>, count: usize) -> Vec<K> {
+    let mut kept = BinaryHeap::with_capacity(count);
+    for key in keys {
+        if kept.len() < count {
+            kept.push(key);
+        } else if let Some(mut greatest) = kept.peek_mut().filter(|greatest| key < **greatest) {
+            *greatest = key;
+        }
+    }
+    kept.into_sorted_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn a_part_equals_that_of_the_sorted_list(mut keys: Vec<u8>, start in 0..120_usize, len in 0..60_usize) {
+            let part = sorted_part(keys.iter().copied(), start..start + len);
+            keys.sort_unstable();
+            assert_eq!(part, Vec::from_iter(keys.into_iter().skip(start).take(len)));
+        }
+    }
 }

@@ -21,7 +21,9 @@ pub(super) mod stored;
 
 use crate::console::page::{ApiAnswer, Outcome};
 use crate::console::pages::config::kinds::KindView;
+use crate::console::pages::config::stored::StoredEntities;
 use crate::console::visit::Visit;
+use crate::entities::linked;
 
 /// Responds to a request whose path has these segments after `/console/config`.
 pub(crate) async fn respond(visit: &Visit, segments: &[&str]) -> Outcome {
@@ -31,12 +33,15 @@ pub(crate) async fn respond(visit: &Visit, segments: &[&str]) -> Outcome {
     }
     let is_named = |view: &&KindView| view.kind.name == *kind || view.kind.path == Some(*kind);
     let view = KindView::enabled(&visit.handles().plugins).find(is_named).ok_or_else(ApiAnswer::not_found)?;
+    if let Some(list) = rest.first().and_then(|key| StoredEntities(visit).long_list(view.kind, key)) {
+        linked::prepare_digest(&visit.handles().ledger, list).await;
+    }
     match (visit.is_post(), rest) {
         (false, []) => list::of_kind(visit, view).await,
         (_, ["new"]) => edit::create(visit, view).await,
         (false, [key]) => detail::show(visit, view, key).await,
         (_, [key, "edit"]) => edit::change(visit, view, key).await,
-        (false, [key, "delete"]) => delete::confirm(visit, view, key),
+        (false, [key, "delete"]) => delete::confirm(visit, view, key).await,
         (true, [key, "delete"]) => delete::execute(visit, view, key).await,
         _ => Err(ApiAnswer::not_found()),
     }

@@ -8,8 +8,9 @@ use maud::{Markup, html};
 use serde_json::Value;
 use tidegate_access::right::Right;
 use tidegate_access::secret_fields::is_secret_of;
-use tidegate_base::clock::unix_s;
+use tidegate_entity::catalog::ListFilter;
 use tidegate_entity::catalog::draft::Draft;
+use tidegate_entity::catalog::linked::LinkedEntities;
 use tidegate_entity::kind::plugin_declaration::PluginDeclaration;
 use tidegate_entity::validate::foreign_id;
 use tidegate_entity::{Entity, Kind};
@@ -21,13 +22,13 @@ use crate::console::pages::config::form::model::FormField;
 use crate::console::pages::config::kinds::{CONFIG_PATH, KindView};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
-use crate::entities::EntityApi;
 use crate::entities::address::EntityAddress;
 use crate::entities::conditional::entity_tag;
 use crate::entities::visibility::is_guess;
+use crate::entities::{EntityApi, linked};
 
-/// Number of characters of an id that name an entity without a name.
-const SHORT_ID_LEN: usize = 8;
+/// Number of entities that are read under one lock of the catalog.
+const ENTITIES_PER_LOCK: usize = 500;
 
 /// The entities of the node that a visitor sees.
 #[derive(Clone, Copy)]
@@ -79,9 +80,31 @@ impl StoredEntities<'_> {
         }
     }
 
-    /// Returns the entities of a kind whose foreign key `field` refers to `parent`.
-    pub(super) fn children(self, kind: Kind, field: &str, parent: Uuid) -> Vec<Arc<Entity>> {
-        self.seen(self.read(|draft| draft.children(kind, field, parent)))
+    /// Returns the entities of a kind whose foreign key `field` refers to `parent`, also expired ones.
+    pub(super) fn children(self, kind: Kind, field: &'static str, parent: Uuid) -> Vec<Arc<Entity>> {
+        let filter = ListFilter { parent: Some((field, parent)), tags: None };
+        let mut children = Vec::new();
+        let mut after = None;
+        loop {
+            let page = self.0.handles().ledger.read(|catalog| catalog.page(kind, &filter, after, ENTITIES_PER_LOCK));
+            children.extend(page.entities);
+            after = page.next;
+            if after.is_none() {
+                return self.seen(children);
+            }
+        }
+    }
+
+    /// Whether there are too many entities of a kind, or below a parent, for a thread that has other work.
+    pub(super) fn has_many(self, kind: Kind, parent: Option<(&'static str, Uuid)>) -> bool {
+        let filter = ListFilter { parent, tags: None };
+        self.0.handles().ledger.read(|catalog| catalog.page(kind, &filter, None, ENTITIES_PER_LOCK).next.is_some())
+    }
+
+    /// Returns the members of the group with this id or name, if they are too many to be read at once.
+    pub(super) fn long_list(self, kind: Kind, key: &str) -> Option<LinkedEntities> {
+        let entity = self.find(kind, key)?;
+        self.read(|draft| linked::long_list(&entity, draft))
     }
 
     /// Returns the tags that the visitor's new entities need.
@@ -89,12 +112,16 @@ impl StoredEntities<'_> {
         self.0.caller.identity.scope().filter(|scope| !scope.tags.is_empty()).map(|scope| scope.tags.clone()).into()
     }
 
-    /// Takes the lock of the catalog for one entity at a time, so that writes need not wait for all.
-    fn seen(self, mut entities: Vec<Arc<Entity>>) -> Vec<Arc<Entity>> {
-        if self.0.caller.identity.token().is_some() {
-            entities.retain(|entity| self.read(|draft| self.0.caller.sees(entity, draft)));
+    /// Takes the lock of the catalog for some entities at a time, so that writes need not wait for all.
+    fn seen(self, entities: Vec<Arc<Entity>>) -> Vec<Arc<Entity>> {
+        if self.0.caller.identity.token().is_none() {
+            return entities;
         }
-        entities
+        let mut seen = Vec::new();
+        for part in entities.chunks(ENTITIES_PER_LOCK) {
+            self.read(|draft| seen.extend(part.iter().filter(|entity| self.0.caller.sees(entity, draft)).cloned()));
+        }
+        seen
     }
 
     /// Returns the entity that has this id or name.
@@ -151,13 +178,7 @@ impl StoredEntities<'_> {
     }
 
     fn api(&self) -> EntityApi<'_> {
-        EntityApi {
-            ledger: &self.0.handles().ledger,
-            live: &self.0.handles().live,
-            plugins: &self.0.handles().plugins,
-            caller: &self.0.caller,
-            now_s: unix_s(),
-        }
+        EntityApi::of(self.0.handles(), &self.0.caller)
     }
 }
 
@@ -183,8 +204,7 @@ pub(super) fn title(view: &KindView, entity: &Entity) -> String {
     let name = if view.columns.contains(&"cert") {
         entity.doc().get("cert").and_then(|cert| CertificateFacts::of_field("cert", cert)).map(|facts| facts.name)
     } else {
-        let doc = entity.indexed_members();
-        view.title.iter().find_map(|field| doc.get(*field)?.as_str()).map(str::to_owned)
+        view.title.iter().find_map(|field| entity.text_member(field)).map(String::from)
     };
     name.filter(|name| !name.is_empty()).unwrap_or_else(|| format!("id {}", short(entity.id())))
 }
@@ -204,6 +224,7 @@ pub(super) fn if_match(tag: &str) -> HeaderMap {
     HeaderMap::from_iter([(IF_MATCH, HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"\"")))])
 }
 
+/// Returns the first 8 characters of an id.
 fn short(id: Uuid) -> String {
-    id.to_string().chars().take(SHORT_ID_LEN).collect()
+    format!("{:08x}", id.as_fields().0)
 }

@@ -1,6 +1,7 @@
 //! The rows of a report, in JSON and in CSV.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 
 use tidegate_base::order::Order;
 use tidegate_limits::meter::entry::{COST_SCALE, HOUR_S};
@@ -32,7 +33,7 @@ impl RowSource for ReportRows {
         mut visit: impl FnMut(ReportPlace, UsageReportRow),
     ) -> Result<Option<ReportPlace>, String> {
         let sums = self.period.rows(&self.selection, after, size)?;
-        let last = sums.last_key_value().filter(|_| sums.len() == size).map(|(place, _)| place.clone());
+        let last = last_of_full(&sums, size);
         for (place, sum) in sums {
             let row = self.row(&place, sum);
             visit(place, row);
@@ -78,11 +79,13 @@ impl ReportRows {
         let mut largest = Vec::new();
         let mut after = None;
         loop {
-            after = self.read(after.as_ref(), BATCH_ROWS, |_, row| largest.push(row))?;
-            largest.order_by_key(|row| Reverse((row.units, row.requests)));
+            let sums = self.period.rows(&self.selection, after.as_ref(), BATCH_ROWS)?;
+            after = last_of_full(&sums, BATCH_ROWS);
+            largest.extend(sums);
+            largest.order_by_key(|(_, sum)| Reverse((sum.counts.units, sum.counts.requests)));
             largest.truncate(size);
             if after.is_none() {
-                return Ok(largest);
+                return Ok(largest.into_iter().map(|(place, sum)| self.row(&place, sum)).collect());
             }
         }
     }
@@ -120,4 +123,9 @@ impl ReportRows {
             estimated_cost: doubts.estimated_cost as f64 / COST_SCALE,
         }
     }
+}
+
+/// Returns the last place of a batch that has `size` rows, after which further ones may follow.
+fn last_of_full(sums: &BTreeMap<ReportPlace, UsageSum>, size: usize) -> Option<ReportPlace> {
+    sums.last_key_value().filter(|_| sums.len() == size).map(|(place, _)| place.clone())
 }
