@@ -17,8 +17,8 @@ use crate::catalog::Catalog;
 use crate::catalog::billing_dates::{ANCHORED, RECORDS, changes_anchor, has_anchored_plan, with_replaced};
 use crate::catalog::keys::{foreign_keys, index_keys, index_text, key_text, together_text};
 use crate::catalog::lookup::Lookup;
+use crate::declare::EntityLookup;
 use crate::declare::violations::Violations;
-use crate::declare::{EntityLookup, FieldType, OnDelete};
 use crate::doc::Doc;
 use crate::kind::Kind;
 use crate::stored::checked::{Checked, expired};
@@ -226,16 +226,16 @@ impl<'a> Draft<'a> {
         if self.get(kind, id).is_none() {
             return Ok(false);
         }
-        let deleted = self.cascade(kind, id);
-        for (kind, id) in &deleted {
-            if let Some(by) = self.restricting_kind(*kind, *id, &deleted) {
+        let cascade = self.cascade(kind, id);
+        for (kind, id) in &cascade.deleted {
+            if let Some(by) = cascade.restricting_kind(*kind, *id) {
                 return Err(Rejection::StillReferenced { kind: *kind, by });
             }
             if let Some(check) = kind.deletion_check {
                 check(*id, self).map_err(|message| Rejection::ReferencedByOthers { message })?;
             }
         }
-        deleted.into_iter().for_each(|(kind, id)| self.remove(kind, id));
+        cascade.deleted.into_iter().for_each(|(kind, id)| self.remove(kind, id));
         Ok(true)
     }
 
@@ -302,7 +302,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Every method that reads `catalog` calls this. `lookup` gets the name of the kind.
-    fn record(&self, kind: Kind, lookup: impl FnOnce(String) -> Lookup) {
+    pub(super) fn record(&self, kind: Kind, lookup: impl FnOnce(String) -> Lookup) {
         if let Some(lookups) = self.lookups {
             lookups.locked().insert(lookup(kind.name.to_owned()));
         }
@@ -333,7 +333,7 @@ impl<'a> Draft<'a> {
         self.written.by_key_text(kind, key).or_else(|| self.catalog.entities_with_key(kind, key).find(is_visible))
     }
 
-    fn child_ids(&self, kind: Kind, field: &str, parent: Uuid) -> BTreeSet<Uuid> {
+    pub(super) fn child_ids(&self, kind: Kind, field: &str, parent: Uuid) -> BTreeSet<Uuid> {
         self.record(kind, |kind| Lookup::Children(kind, field.to_owned(), parent));
         let of = |catalog: &'_ Catalog| -> Vec<Uuid> {
             let children = catalog.table(kind).into_iter().flat_map(|table| table.children_of(field, parent, None));
@@ -394,7 +394,7 @@ impl<'a> Draft<'a> {
 
     /// Removes an expired entity and the entities that are deleted with it.
     fn remove_expired(&mut self, kind: Kind, id: Uuid) {
-        self.cascade(kind, id).into_iter().for_each(|(kind, id)| self.remove(kind, id));
+        self.cascade(kind, id).deleted.into_iter().for_each(|(kind, id)| self.remove(kind, id));
     }
 
     /// Removes an entity from the view of this transaction, without checking rules.
@@ -405,51 +405,6 @@ impl<'a> Draft<'a> {
         if self.catalog.get(kind, id).is_some() {
             self.hidden.insert((kind, id));
         }
-    }
-
-    /// Returns an entity and all entities that are deleted with it. Each entity is visited once, so cyclic references
-    /// end.
-    fn cascade(&self, kind: Kind, id: Uuid) -> BTreeSet<(Kind, Uuid)> {
-        let mut deleted = BTreeSet::from([(kind, id)]);
-        let mut unvisited = vec![(kind, id)];
-        while let Some((kind, id)) = unvisited.pop() {
-            for (child_kind, child, on_delete) in self.referrers(kind, id) {
-                // An expired entity does not prevent the deletion; it is deleted too.
-                let is_deleted = on_delete == OnDelete::Cascade || self.get(child_kind, child).is_none();
-                if is_deleted && deleted.insert((child_kind, child)) {
-                    unvisited.push((child_kind, child));
-                }
-            }
-        }
-        deleted
-    }
-
-    /// Returns the kind of an entity that refers to `id` and is not in `deleted`. Such a reference prevents the
-    /// deletion.
-    fn restricting_kind(&self, kind: Kind, id: Uuid, deleted: &BTreeSet<(Kind, Uuid)>) -> Option<Kind> {
-        let referrers = self.referrers(kind, id).into_iter();
-        referrers.map(|(kind, id, _)| (kind, id)).find(|referrer| !deleted.contains(referrer)).map(|(kind, _)| kind)
-    }
-
-    /// Returns the entities that refer to `id`, with the effect that its deletion has on them.
-    pub(crate) fn referrers(&self, kind: Kind, id: Uuid) -> Vec<(Kind, Uuid, OnDelete)> {
-        self.record(kind, |kind| Lookup::Referrers(kind, id));
-        let kinds: BTreeSet<Kind> = [self.catalog, &self.written]
-            .iter()
-            .flat_map(|catalog| catalog.tables.values().map(|table| table.kind))
-            .collect();
-        let mut referrers = Vec::new();
-        for child in kinds {
-            for field in child.fields {
-                if let FieldType::Foreign { kind: parent, on_delete } = field.field_type
-                    && parent == kind.name
-                {
-                    let ids = self.child_ids(child, field.name, id);
-                    referrers.extend(ids.into_iter().map(|id| (child, id, on_delete)));
-                }
-            }
-        }
-        referrers
     }
 }
 

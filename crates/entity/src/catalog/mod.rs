@@ -9,6 +9,7 @@
 //! These rules are not constraints in the database, so that all stores behave alike and report Kong's error texts.
 
 pub mod billing_dates;
+mod cascade;
 pub mod conflicts;
 pub mod draft;
 pub mod journal;
