@@ -23,6 +23,7 @@ pub mod head;
 mod index;
 pub mod keeper;
 pub mod message;
+mod month_sums;
 mod own;
 pub mod part;
 mod periods;

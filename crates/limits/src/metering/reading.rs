@@ -19,6 +19,7 @@ use crate::metering::eviction::{LineFilter, LineVisitor, UsageDatabase};
 use crate::metering::files::{PartSource, UsageFiles};
 use crate::metering::head::{PartDetails, PartId, PartRank};
 use crate::metering::message::PartVersion;
+use crate::metering::month_sums::KeptSums;
 use crate::metering::part::PartReader;
 use crate::metering::shelf::{Shelf, Suspects};
 use crate::metering::standing::UsageStanding;
@@ -36,6 +37,9 @@ pub struct UsagePeriod {
     pub(super) database: Option<Arc<dyn UsageDatabase>>,
     pub(super) suspects: Suspects,
     pub(super) erased: ErasedCustomers,
+    pub(super) month_sums: KeptSums,
+    /// The parts of earlier days seldom change.
+    pub(super) first_open_day: u32,
 }
 
 pub(super) struct ListedPart {
@@ -57,6 +61,9 @@ pub(super) trait OpenPage: Send {
     fn last_consumer(&self) -> Option<Uuid>;
 
     fn add(&mut self, line: &UsageLine);
+
+    /// Receives the rank of a file after its lines. The file may have changed since its part was listed.
+    fn end_file(&mut self, _rank: PartRank) {}
 }
 
 type FileReader = PartReader<Box<dyn PartSource>>;
@@ -83,6 +90,10 @@ impl ListedPart {
         })
     }
 
+    pub(super) fn rank(&self) -> PartRank {
+        PartRank { version: self.version, has_details: self.details.are_complete }
+    }
+
     /// Reads lines from the database. Fails unless that has the listed version, because the sums would be too small.
     fn read_from(
         &self,
@@ -97,8 +108,7 @@ impl ListedPart {
                  database answers, or ask for later days"
             )
         })?;
-        let needed = PartRank { version: self.version, has_details: self.details.are_complete };
-        match stored.filter(|(head, details)| details.rank(head) >= needed) {
+        match stored.filter(|(head, details)| details.rank(head) >= self.rank()) {
             Some((head, details)) => Ok(head.is_folded.then_some(details)),
             None => Err(format!("neither this node nor the database has all usage of {day}: ask again")),
         }
@@ -142,6 +152,7 @@ impl UsagePeriod {
         match self.open(part)? {
             LineSource::File(mut reader) => {
                 self.fill_from_file(&mut reader, only.as_ref(), page).map_err(|error| self.unreadable(part, &error))?;
+                page.end_file(reader.details.rank(&reader.head));
                 Ok(reader.head.is_folded.then_some(reader.details))
             }
             LineSource::Database(database) => {

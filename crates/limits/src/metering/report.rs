@@ -6,14 +6,16 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use tidegate_base::lock::Lock;
 use uuid::Uuid;
 
 use crate::meter::day_of;
-use crate::meter::entry::{HOUR_S, UsageCounts, UsageNames};
+use crate::meter::entry::{DAY_S, HOUR_S, UsageCounts, UsageNames};
 use crate::meter::line::{UsageDoubts, UsageLine, UsageTotals};
-use crate::metering::head::{PartDetails, PartId};
-use crate::metering::reading::OpenPage;
+use crate::metering::head::{PartDetails, PartId, PartRank};
+use crate::metering::month_sums::MonthSums;
 pub use crate::metering::reading::UsagePeriod;
+use crate::metering::reading::{ListedPart, OpenPage};
 use crate::metering::statements::StatementSheet;
 
 /// The usage of the cluster, as the Admin API reaches it.
@@ -124,6 +126,14 @@ struct ReportPage<'a> {
     place: ReportPlace,
 }
 
+/// Adds all lines of one part to the sums of a month.
+struct MonthPage<'a> {
+    sums: &'a mut MonthSums,
+    day: u32,
+    /// Of the copy that was read.
+    rank: PartRank,
+}
+
 impl UsageScope {
     fn contains(&self, route: Uuid, service: Uuid) -> bool {
         self.routes.get(&route).copied().unwrap_or_else(|| self.services.contains(&service))
@@ -150,6 +160,12 @@ impl UsagePeriod {
         after: Option<&ReportPlace>,
         size: usize,
     ) -> Result<BTreeMap<ReportPlace, UsageSum>, String> {
+        let by_day = ReportQuery { step_s: Some(DAY_S), ..ReportQuery::default() };
+        if *selection == ReportSelection::from(by_day) && self.has_month_sums() {
+            let rows = self.sum_month()?.days.into_iter().map(row_of_day);
+            return Ok(rows.filter(|(place, _)| after.is_none_or(|after| place > after)).take(size).collect());
+        }
+
         let place = ReportPlace::default();
         let mut page = ReportPage { selection, after, size, sums: BTreeMap::new(), day_s: 0, range: 0..0, place };
         for part in &self.parts {
@@ -167,6 +183,56 @@ impl UsagePeriod {
             }
         }
         Ok(page.sums)
+    }
+
+    /// Returns a selection that has at least the `size` rows of `selection` with the most units, and among equal ones those
+    /// with the most requests. It has few others if it can use the sums of a month.
+    #[doc(hidden)]
+    pub fn narrow_to_largest(&self, selection: &ReportSelection, size: usize) -> Result<ReportSelection, String> {
+        let by_consumer = ReportQuery { by_consumer: true, ..ReportQuery::default() };
+        let mut narrowed = selection.clone();
+        if *selection == ReportSelection::from(by_consumer) && self.has_month_sums() {
+            narrowed.consumers = self.sum_month()?.largest(size);
+        }
+        Ok(narrowed)
+    }
+
+    /// Whether the period has whole days, as many as a month. Other periods would displace the sums that are kept.
+    fn has_month_sums(&self) -> bool {
+        let Range { start, end } = self.range;
+        start.is_multiple_of(DAY_S)
+            && end.is_multiple_of(DAY_S)
+            && (28..=31).contains(&(end.saturating_sub(start) / DAY_S))
+    }
+
+    /// Returns the sums of all parts. Reads those that may still grow, and those that the kept sums lack.
+    fn sum_month(&self) -> Result<MonthSums, String> {
+        let (past, open) = self.parts.split_at(self.parts.partition_point(|part| part.id.day < self.first_open_day));
+        let ranks = BTreeMap::from_iter(past.iter().map(|part| (part.id, part.rank())));
+
+        let mut kept = self.month_sums.locked();
+        // An error leaves no sums, because they would have a fraction of a part.
+        let mut sums = std::mem::take(&mut *kept);
+        if sums.parts.iter().any(|(id, rank)| ranks.get(id) != Some(rank)) {
+            sums = MonthSums::default();
+        }
+        self.add_missing(past, &mut sums)?;
+        *kept = sums.clone();
+        drop(kept);
+
+        self.add_missing(open, &mut sums)?;
+        Ok(sums)
+    }
+
+    fn add_missing(&self, parts: &[ListedPart], sums: &mut MonthSums) -> Result<(), String> {
+        for part in parts {
+            if !sums.parts.contains_key(&part.id) {
+                let mut page = MonthPage { sums: &mut *sums, day: part.id.day, rank: part.rank() };
+                self.fill(part, &mut page)?;
+                page.sums.parts.insert(part.id, page.rank);
+            }
+        }
+        Ok(())
     }
 
     fn needs_hours(&self, query: &ReportQuery, id: PartId, details: &PartDetails) -> bool {
@@ -217,6 +283,24 @@ impl OpenPage for ReportPage<'_> {
     }
 }
 
+impl OpenPage for MonthPage<'_> {
+    fn consumers(&self) -> (Option<&BTreeSet<Uuid>>, Uuid) {
+        (None, Uuid::nil())
+    }
+
+    fn last_consumer(&self) -> Option<Uuid> {
+        None
+    }
+
+    fn add(&mut self, line: &UsageLine) {
+        self.sums.add(self.day, line);
+    }
+
+    fn end_file(&mut self, rank: PartRank) {
+        self.rank = rank;
+    }
+}
+
 impl ReportPage<'_> {
     /// Returns the last place if the page is full.
     fn last(&self) -> Option<&ReportPlace> {
@@ -252,4 +336,9 @@ impl UsageSum {
             self.route_name.clone_from(&context.route_name);
         }
     }
+}
+
+fn row_of_day((day, UsageTotals { counts, doubts }): (u32, UsageTotals)) -> (ReportPlace, UsageSum) {
+    let group = UsageGroup { start_s: u64::from(day) * DAY_S, ..UsageGroup::default() };
+    (ReportPlace { group, route: Uuid::nil() }, UsageSum { counts, doubts, ..UsageSum::default() })
 }

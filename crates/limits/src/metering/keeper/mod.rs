@@ -235,6 +235,8 @@ impl UsageKeeper {
             database: self.stock.eviction.as_ref().and_then(|eviction| eviction.database.clone()),
             suspects: Arc::clone(&shelf.suspects),
             erased: shelf.index.erasures.all.clone(),
+            month_sums: Arc::clone(&shelf.month_sums),
+            first_open_day: day_of((now.cluster_ms / 1_000).saturating_sub(HOUR_S)),
         }
     }
 

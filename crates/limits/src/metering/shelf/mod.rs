@@ -13,6 +13,7 @@ use crate::metering::files::{BufferedFiles, PartSource, UsageFiles};
 use crate::metering::head::{PartDetails, PartHead, PartId, PartRank, damage, is_damage};
 use crate::metering::index::ShelfIndex;
 use crate::metering::message::UsagePiece;
+use crate::metering::month_sums::KeptSums;
 use crate::metering::part::{PartChange, PartReader, PartWriter, WholePart};
 use crate::metering::record::PartIncrement;
 
@@ -45,6 +46,7 @@ pub(super) struct Shelf {
     /// Ids of the stubs whose versions the database lacked at the last survey.
     pub lost: BTreeSet<PartId>,
     pub suspects: Suspects,
+    pub month_sums: KeptSums,
     recent: RecentIncrements,
     /// The error of the last write, if the data could not be buffered in memory either.
     pub failure: Option<String>,
@@ -89,6 +91,7 @@ impl Shelf {
             damaged: BTreeSet::new(),
             lost: BTreeSet::new(),
             suspects: Suspects::default(),
+            month_sums: KeptSums::default(),
             recent: RecentIncrements::default(),
             failure: None,
             list_failure: None,

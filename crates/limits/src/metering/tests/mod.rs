@@ -1,6 +1,7 @@
 //! Tests of one keeper with its files. `tests/sim/laws` tests keepers together.
 
 mod database;
+mod month_sums;
 mod statements;
 
 use std::collections::BTreeMap;

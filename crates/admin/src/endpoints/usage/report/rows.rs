@@ -76,10 +76,11 @@ impl RowSource for ReportRows {
 impl ReportRows {
     /// Returns the `size` rows with the most units, and among equal ones those with the most requests. Blocks.
     pub(super) fn largest(&self, size: usize) -> Result<Vec<UsageReportRow>, String> {
+        let selection = self.period.narrow_to_largest(&self.selection, size)?;
         let mut largest = Vec::new();
         let mut after = None;
         loop {
-            let sums = self.period.rows(&self.selection, after.as_ref(), BATCH_ROWS)?;
+            let sums = self.period.rows(&selection, after.as_ref(), BATCH_ROWS)?;
             after = last_of_full(&sums, BATCH_ROWS);
             largest.extend(sums);
             largest.order_by_key(|(_, sum)| Reverse((sum.counts.units, sum.counts.requests)));
