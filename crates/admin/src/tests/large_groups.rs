@@ -12,11 +12,13 @@ use tidegate_entity::{Entity, Kind, declarative};
 use tidegate_store::StoreContents;
 use uuid::Uuid;
 
+use crate::tests::scopes::shop_token;
 use crate::tests::{AdminTestNode, AdminTestResponse, request};
 
 const MEMBERS: usize = 3_000;
 
-/// Returns a node with `MEMBERS` consumers in the group `free`, and the consumer `outside`.
+/// Returns a node with `MEMBERS` consumers in the group `free`, and the consumer `outside`. The group and its
+/// members have the tag `shop`, except for each tenth member.
 fn node() -> AdminTestNode {
     let mut contents = StoreContents::default();
     let mut add = |kind: Kind, mut doc: Value| {
@@ -25,11 +27,12 @@ fn node() -> AdminTestNode {
         contents.entities.push(Arc::new(Entity::from_doc(kind, doc.as_object().unwrap()).unwrap()));
         json!({ "id": doc["id"] })
     };
-    let group = add(Kind::CONSUMER_GROUPS, json!({"name": "free"}));
+    let group = add(Kind::CONSUMER_GROUPS, json!({"name": "free", "tags": ["shop"]}));
     add(Kind::CONSUMERS, json!({"username": "outside"}));
     for number in 0..MEMBERS {
-        let consumer =
-            add(Kind::CONSUMERS, json!({"username": format!("c{number:04}"), "custom_id": format!("\"é\\{number}")}));
+        let mut consumer = json!({"username": format!("c{number:04}"), "custom_id": format!("\"é\\{number}")});
+        consumer["tags"] = json!([if number % 10 == 0 { "other" } else { "shop" }]);
+        let consumer = add(Kind::CONSUMERS, consumer);
         add(Kind::CONSUMER_GROUP_CONSUMERS, json!({"consumer_group": group, "consumer": consumer}));
     }
     AdminTestNode::new().containing(contents)
@@ -74,6 +77,21 @@ async fn streams_show_one_revision_and_let_writes_pass() {
         assert_eq!(node.call("DELETE /consumers/c2999", Value::Null).await.status, 204);
         assert!(text(parts).await == expected.to_string(), "{line}");
     }
+}
+
+#[tokio::test]
+async fn a_scoped_token_sees_only_its_own_members() {
+    let node = node();
+    let request = request("GET /consumer_groups/free").header("kong-admin-token", shop_token(&node).await);
+    let reply = node.api.answer(request.body(Bytes::new()).unwrap()).await;
+    let parts = reply.extensions().get::<ReplyStream>().unwrap().take().unwrap();
+    let group: Value = serde_json::from_str(&text(parts).await).unwrap();
+
+    let mut names =
+        Vec::from_iter(group["consumers"].as_array().unwrap().iter().map(|it| it["username"].as_str().unwrap()));
+    names.sort_unstable();
+    let own = (0..MEMBERS).filter(|number| number % 10 != 0).map(|number| format!("c{number:04}"));
+    assert_eq!(names, Vec::from_iter(own));
 }
 
 #[tokio::test]

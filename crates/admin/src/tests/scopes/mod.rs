@@ -93,6 +93,11 @@ async fn play(seed: u64, findings: &mut Findings) {
     }
 }
 
+/// Returns a token that may write the entities with the tag `shop`.
+pub(super) async fn shop_token(node: &AdminTestNode) -> String {
+    issue(node, SHOP).await
+}
+
 async fn issue(node: &AdminTestNode, team: Party) -> String {
     // Named tokens need a snapshot. After so long a build, no write waits for the next one.
     let empty = Observer::new().observe(&AdminTestNode::new().handles.ledger).snapshot;
