@@ -1,9 +1,11 @@
 //! Summaries of counters and the statistics of limits, in plain values for the Admin API and metrics.
 
+use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use crate::counter::{
-    self, AnyPeriod, AnyWindow, Consistency, CounterName, CounterReading, Counters, Period, ScanCursor, WindowCounts,
+    self, AnyPeriod, AnyWindow, ColdReading, Consistency, CounterName, CounterReading, Counters, Period, ScanCursor,
+    WindowCounts,
 };
 
 #[doc(hidden)]
@@ -37,6 +39,19 @@ pub struct CounterSummary<P = Period> {
     pub name: Option<CounterName>,
 }
 
+/// Collects the `max` counters that `keep_most_used` would keep, in memory for twice as many.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct MostUsed {
+    rows: Vec<CounterSummary<AnyPeriod>>,
+    max: usize,
+    /// At least `max` rows are this full.
+    floor: Option<Fullness>,
+}
+
+/// The bits of the used fraction, which sort like the fraction; the number of hits; the key.
+type Fullness = (u64, u64, Reverse<u64>);
+
 impl<P: Copy + Into<AnyPeriod>> CounterSummary<P> {
     /// Returns the summary of this node alone, without the counts of peers.
     pub fn from_reading(reading: &CounterReading<P>, name: Option<CounterName>) -> Self {
@@ -57,15 +72,49 @@ impl<P: Copy + Into<AnyPeriod>> CounterSummary<P> {
     }
 
     /// Returns the used part of the limit; above 1 after an overshoot.
-    #[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]
     pub fn used_fraction(&self) -> f64 {
-        (self.own + self.remote) as f64 / self.limit.max(1) as f64
+        used_fraction(self.own + self.remote, self.limit)
     }
 
     pub fn with_period<Q>(self, period: Q) -> CounterSummary<Q> {
         let Self { key, period: _, window_start_s, limit, own, remote, forecast, remaining, sources, strict, name } =
             self;
         CounterSummary { key, period, window_start_s, limit, own, remote, forecast, remaining, sources, strict, name }
+    }
+}
+
+impl MostUsed {
+    pub fn new(max: usize) -> Self {
+        Self { rows: Vec::new(), max, floor: None }
+    }
+
+    /// Whether a counter with this number of hits can still be in the result.
+    pub fn has_room_for(&self, key: u64, hits: u64, limit: u64) -> bool {
+        limit != counter::AUXILIARY_LIMIT && self.floor.is_none_or(|floor| fullness(key, hits, limit) >= floor)
+    }
+
+    /// Whether a counter of the table can still be in the result, so that its stored counts are worth a lookup. The first
+    /// hit in a window reads them into the table, and later ones raise it.
+    pub fn is_candidate(&self, reading: &ColdReading, now_ms: u64) -> bool {
+        let CounterReading { key, window, own, limit, .. } = reading.counts;
+        let has_all_counts = own > 0 && window == AnyWindow::at(window.period, now_ms / 1_000);
+        !has_all_counts || self.has_room_for(key, own + reading.peers, limit)
+    }
+
+    pub fn add(&mut self, row: CounterSummary<AnyPeriod>) {
+        if self.has_room_for(row.key, row.own + row.remote, row.limit) {
+            self.rows.push(row);
+        }
+        if self.rows.len() > self.max.saturating_mul(2) {
+            keep_most_used(&mut self.rows, self.max);
+            self.floor = self.rows.last().filter(|_| self.rows.len() == self.max).map(fullness_of);
+        }
+    }
+
+    /// The fullest counter is first.
+    pub fn into_rows(mut self) -> Vec<CounterSummary<AnyPeriod>> {
+        keep_most_used(&mut self.rows, self.max);
+        self.rows
     }
 }
 
@@ -77,38 +126,47 @@ pub fn of_calendar(rows: Vec<CounterSummary<AnyPeriod>>) -> Vec<CounterSummary> 
 /// Sorts counters by the used fraction of their limit, largest first, and keeps the first `max`. Counters with the same
 /// fraction are sorted by their number of requests, largest first. Of several rows with one key, the earliest stays.
 pub fn keep_most_used<P: Copy + Into<AnyPeriod>>(rows: &mut Vec<CounterSummary<P>>, max: usize) {
-    let by_fraction = |a: &CounterSummary<P>, b: &CounterSummary<P>| b.used_fraction().total_cmp(&a.used_fraction());
-    let by_hits = |a: &CounterSummary<P>, b: &CounterSummary<P>| (b.own + b.remote).cmp(&(a.own + a.remote));
     let mut listed = HashSet::new();
     rows.retain(|row| row.limit != counter::AUXILIARY_LIMIT && listed.insert((row.key, row.strict)));
-    rows.sort_by(|a, b| by_fraction(a, b).then(by_hits(a, b)).then(a.key.cmp(&b.key)));
+    rows.sort_by_key(|row| Reverse(fullness_of(row)));
     rows.truncate(max);
 }
 
 /// Returns the `max` fullest among the shared counters in the table and those that peers have sent, without forecasts.
 /// Reads all of them, and needs no access to the tally.
 pub fn most_used_cold(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
-    let mut rows = Vec::new();
-    let mut add = |row: Option<CounterSummary<AnyPeriod>>| {
-        rows.extend(row);
-        if rows.len() > max.saturating_mul(2) {
-            keep_most_used(&mut rows, max);
-        }
-    };
-
+    let mut fullest = MostUsed::new(max);
     let mut cursor = ScanCursor::default();
     while let Some(readings) = counters.read_chunk(&mut cursor, now_ms) {
-        for counts in readings.iter().map(|it| it.counts).filter(|it| it.consistency == Consistency::Cluster) {
-            add(cold_summary(counters, counts.key, counts.window.period, now_ms));
+        for reading in readings.iter().filter(|it| it.counts.consistency == Consistency::Cluster) {
+            if fullest.is_candidate(reading, now_ms)
+                && let Some(row) = cold_summary(counters, reading.counts.key, reading.counts.window.period, now_ms)
+            {
+                fullest.add(row);
+            }
         }
     }
+
     let received = Vec::from_iter(counters.received().iter().map(|(_, total)| (total.key, total.window.period)));
-    for (key, period) in received.into_iter().filter(|(key, _)| counters.find(*key).is_none()) {
-        add(cold_summary(counters, key, period, now_ms));
+    let not_in_table = received.into_iter().filter(|(key, _)| counters.find(*key).is_none());
+    for row in not_in_table.filter_map(|(key, period)| cold_summary(counters, key, period, now_ms)) {
+        fullest.add(row);
     }
 
-    keep_most_used(&mut rows, max);
-    rows.into_iter().map(|row| CounterSummary { name: counters.name_of(row.key), ..row }).collect()
+    fullest.into_rows().into_iter().map(|row| CounterSummary { name: counters.name_of(row.key), ..row }).collect()
+}
+
+fn fullness_of<P>(row: &CounterSummary<P>) -> Fullness {
+    fullness(row.key, row.own + row.remote, row.limit)
+}
+
+fn fullness(key: u64, hits: u64, limit: u64) -> Fullness {
+    (used_fraction(hits, limit).to_bits(), hits, Reverse(key))
+}
+
+#[expect(clippy::cast_precision_loss, reason = "counts are far below 2^53")]
+fn used_fraction(hits: u64, limit: u64) -> f64 {
+    hits as f64 / limit.max(1) as f64
 }
 
 /// `None` if nothing is counted in the current window, or in the previous one of a sliding period.
@@ -202,6 +260,36 @@ impl LimitStats {
             sketched: stats.sketched,
             strict_refused: stats.strict_refused,
             ..Self::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::counter::{CounterOptions, Limit};
+
+    proptest! {
+        #[test]
+        fn a_short_ranking_is_the_start_of_the_whole_one(
+            subjects in prop::collection::vec((1..6u64, 1..9u32, any::<bool>()), 0..60),
+            max in 0..8usize,
+        ) {
+            let now_ms = 1_800_000_000_000;
+            let counters = Counters::new(CounterOptions { capacity: 4_096, key: [0; 16] });
+            for (subject, (hits, limit, is_current)) in (1..).zip(subjects) {
+                let limits = [Limit { period: Period::Minute, limit: f64::from(limit) }];
+                for _ in 0..hits {
+                    let at_ms = if is_current { now_ms } else { now_ms - 60_000 };
+                    let _ = counters.hit(subject, Consistency::Cluster, &limits, at_ms);
+                }
+            }
+
+            let mut expected = most_used_cold(&counters, usize::MAX, now_ms);
+            expected.truncate(max);
+            prop_assert_eq!(most_used_cold(&counters, max, now_ms), expected);
         }
     }
 }

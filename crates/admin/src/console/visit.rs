@@ -119,15 +119,6 @@ impl Visit {
     pub(crate) async fn recent<T: Any + Send + Sync>(&self, target: &str) -> Result<Option<Arc<T>>, ApiAnswer> {
         let is_small = self.handles().cluster.view().nodes.len() <= RECENT_NODES_MAX;
         let limit = if is_small { RECENT_WAIT } else { Duration::ZERO };
-        self.within(target, limit).await
-    }
-
-    /// As `shared`, but returns the answer before, if there is one, unless the current one arrives within `limit`.
-    pub(crate) async fn within<T: Any + Send + Sync>(
-        &self,
-        target: &str,
-        limit: Duration,
-    ) -> Result<Option<Arc<T>>, ApiAnswer> {
         self.shared_read(target).within(limit).await.map(downcast).transpose()
     }
 

@@ -16,7 +16,7 @@ use crate::answers::counters::{CountCoverage, CounterList, LimitMode, LimitSumma
 use crate::answers::shared::EntityId;
 use crate::background::VIEWS;
 use crate::endpoints::overview::counters;
-use crate::endpoints::overview::ranking::{self, CounterRanking, RANKED_MAX};
+use crate::endpoints::overview::ranking::{self, RANKED_MAX};
 use crate::endpoints::usage::current_limits::{self, CurrentLimit};
 use crate::handles::AdminHandles;
 
@@ -103,20 +103,15 @@ pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments, identif
 }
 
 async fn listed(handles: &AdminHandles, size: usize, identifiers: bool) -> Result<Vec<NodeCounter>, JoinError> {
-    let ranking = ranking::of_node(&handles.cluster).await?;
     let handles = handles.clone();
-    let counters = VIEWS.run(move || most_used(&handles, &ranking, size)).await?;
+    let counters = VIEWS.run(move || most_used(&handles, size)).await?;
     Ok(counters.iter().map(|(usage, current)| row(usage, current, identifiers)).collect())
 }
 
 /// Returns the fullest counters with the limits that apply now, including their credits.
-fn most_used(
-    handles: &AdminHandles,
-    ranking: &CounterRanking,
-    size: usize,
-) -> Vec<(CounterSummary<AnyPeriod>, CurrentLimit)> {
+fn most_used(handles: &AdminHandles, size: usize) -> Vec<(CounterSummary<AnyPeriod>, CurrentLimit)> {
     let read = |max: usize| {
-        let usages = counters::first(ranking, max).to_vec();
+        let usages = ranking::most_used(&*handles.cluster, max);
         let rows = counters::rows(&*handles.cluster, &usages);
         (usages, current_limits::find(handles, &rows), rows)
     };

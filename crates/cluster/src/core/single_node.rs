@@ -6,16 +6,13 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tidegate_core::balancer::manual_health::ManualHealth;
-use tidegate_limits::counter::{AnyPeriod, AnyWindow, Consistency, Counters, ScanCursor, Window};
-use tidegate_limits::report::{CounterSummary, of_calendar};
+use tidegate_limits::counter::{AnyPeriod, AnyWindow, Consistency, Counters, ScanCursor};
+use tidegate_limits::report::{CounterSummary, MostUsed, of_calendar};
 use tidegate_limits::rights::StrictStatus;
 use tidegate_proto::VersionVector;
 use uuid::Uuid;
 
-use crate::core::view::{Cluster, ClusterStats, ClusterView, LimitStats, Member, keep_most_used};
-
-/// Number of counters read at a time, which bounds the memory of a scan.
-const PART: usize = 4_096;
+use crate::core::view::{Cluster, ClusterStats, ClusterView, LimitStats, Member};
 
 /// A cluster whose only member is this node.
 pub struct SingleNodeCluster {
@@ -69,29 +66,29 @@ impl Cluster for SingleNodeCluster {
     fn top_counters_any(&self, max: usize) -> Vec<CounterSummary<AnyPeriod>> {
         let now_ms = (self.unix_ms)();
         let mut cursor = ScanCursor::default();
-        let mut rows = Vec::new();
-        loop {
-            let part: Vec<_> = self.counters.scan(&mut cursor, PART).collect();
-            if part.is_empty() {
-                break;
-            }
-            let readings = part.into_iter().filter_map(|handle| self.counters.read_any(handle, now_ms));
-            let is_current = |window: AnyWindow| window == Window::at(window.period, now_ms / 1000);
-            let usages = readings.filter(|reading| is_current(reading.window)).map(|reading| {
-                let usage = CounterSummary::from_reading(&reading, None);
+        let mut fullest = MostUsed::new(max);
+        while let Some(readings) = self.counters.read_chunk(&mut cursor, now_ms) {
+            for cold in &readings {
+                let reading = &cold.counts;
                 let period = reading.window.period;
-                if !period.is_lasting() {
-                    return usage;
+                if !fullest.is_candidate(cold, now_ms) || reading.window != AnyWindow::at(period, now_ms / 1000) {
+                    continue;
                 }
-                // What earlier processes admitted.
-                let subject = Counters::subject_of(reading.key, period);
-                let all = self.counters.window_counts(subject, reading.consistency, period, now_ms).current;
-                let remote = all.saturating_sub(reading.own);
-                CounterSummary { remote, remaining: usage.remaining.saturating_sub(remote), ..usage }
-            });
-            rows.extend(usages.filter(|usage| usage.own + usage.remote > 0));
-            keep_most_used(&mut rows, max);
+                let mut usage = CounterSummary::from_reading(reading, None);
+                if period.is_lasting() {
+                    // What earlier processes admitted.
+                    let subject = Counters::subject_of(reading.key, period);
+                    let all = self.counters.window_counts(subject, reading.consistency, period, now_ms).current;
+                    usage.remote = all.saturating_sub(reading.own);
+                    usage.remaining = usage.remaining.saturating_sub(usage.remote);
+                }
+                if usage.own + usage.remote > 0 {
+                    fullest.add(usage);
+                }
+            }
         }
+
+        let mut rows = fullest.into_rows();
         for row in &mut rows {
             row.name = self.counters.name_of(row.key);
             if let Some(strict) = self.counters.strict().counted_by(row.key, row.period) {

@@ -57,21 +57,24 @@ impl CountBook {
 
     /// Returns the `max` counters that have used the largest part of their limit in the current window.
     fn fullest(&self, me: ProcessId, max: usize, now_ms: u64) -> Vec<(u64, AnyWindow, StoredCount)> {
+        let rank = |(key, _, stored): &(u64, AnyWindow, StoredCount)| {
+            let count = u128::from(stored.own[1]) + u128::from(stored.others[1]);
+            (Reverse((count << 32) / u128::from(stored.limit.max(1))), *key)
+        };
         let keep = |rows: &mut Vec<(u64, AnyWindow, StoredCount)>| {
-            rows.sort_unstable_by_key(|(key, _, stored)| {
-                let count = u128::from(stored.own[1]) + u128::from(stored.others[1]);
-                (Reverse((count << 32) / u128::from(stored.limit.max(1))), *key)
-            });
+            rows.sort_by_cached_key(rank);
             rows.truncate(max);
         };
         let mut rows = Vec::new();
+        let mut last_rank = None;
         for totals in self.keys() {
             let Some(&Total { counter, .. }) = totals.last() else { continue };
             let window = AnyWindow::at(counter.window.period, now_ms / 1_000);
-            let stored = self.recall(me, totals, window, &[]);
-            rows.extend(stored.map(|stored| (counter.key, window, stored)));
+            let row = self.recall(me, totals, window, &[]).map(|stored| (counter.key, window, stored));
+            rows.extend(row.filter(|row| last_rank.is_none_or(|last| rank(row) < last)));
             if rows.len() > max.saturating_mul(2) {
                 keep(&mut rows);
+                last_rank = rows.last().map(rank);
             }
         }
         keep(&mut rows);

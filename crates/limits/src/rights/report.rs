@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::counter::strict::share::SHARE_PLACES;
 use crate::counter::strict::{CounterFamily, WindowRights};
 use crate::counter::{AnyPeriod, Counters, Window};
-use crate::report::{CounterSummary, keep_most_used};
+use crate::report::{CounterSummary, MostUsed};
 use crate::rights::Rights;
 use crate::rights::assignment::ShareAssignment;
 use crate::rights::automatic::Roster;
@@ -98,13 +98,15 @@ impl Rights {
 /// most `max`. `own` is the number of requests admitted here, `remote` the rights given to peers, and `remaining` the
 /// unspent rights of this node.
 fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSummary<AnyPeriod>> {
-    let mut rows = Vec::new();
+    let mut fullest = MostUsed::new(max);
     counters.strict().for_each_any(|reading| {
         let is_current =
             |rights: &&WindowRights<AnyPeriod>| rights.window == Window::at(rights.window.period, now_ms / 1000);
         // A window that a reclaim has opened has no limit before its next request.
-        if let Some(rights) = reading.windows.iter().find(is_current).filter(|rights| rights.limit > 0) {
-            rows.push(CounterSummary {
+        if let Some(rights) = reading.windows.iter().find(is_current).filter(|rights| rights.limit > 0)
+            && fullest.has_room_for(reading.key, rights.admitted + rights.given, rights.limit)
+        {
+            fullest.add(CounterSummary {
                 key: reading.key,
                 period: rights.window.period,
                 window_start_s: rights.window.start_s(),
@@ -118,12 +120,7 @@ fn strict_usage(counters: &Counters, max: usize, now_ms: u64) -> Vec<CounterSumm
                 name: reading.name.clone(),
             });
         }
-        // Bounds the memory, however many counters there are.
-        if rows.len() >= max.saturating_mul(2).max(1_024) {
-            keep_most_used(&mut rows, max);
-        }
         true
     });
-    keep_most_used(&mut rows, max);
-    rows
+    fullest.into_rows()
 }

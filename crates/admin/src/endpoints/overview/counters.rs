@@ -25,7 +25,7 @@ use crate::answers::counters::FullCounter;
 use crate::answers::shared::{ClusterRows, EntityId};
 use crate::answers::word::Word;
 use crate::background::VIEWS;
-use crate::endpoints::overview::ranking::{self, CounterRanking, RANKED_MAX};
+use crate::endpoints::overview::ranking::{self, RANKED_MAX};
 use crate::endpoints::usage::current_limits::{self, CurrentLimit};
 use crate::handles::AdminHandles;
 use crate::handles::node_answers::{self, NodeAnswer};
@@ -36,13 +36,11 @@ const COUNTERS_MAX: usize = 1_000;
 /// Returns this node's answer to `FULLEST_COUNTERS`. It has twice as many counters as are asked for, because the nodes
 /// rank them a little differently.
 pub(crate) async fn answer(cluster: Arc<dyn Cluster>, size: usize) -> Result<Vec<CounterRow>, CallError> {
-    let ranking = ranking::of_node(&cluster).await.map_err(|_| CallError::Lost)?;
-    Ok(rows(&*cluster, first(&ranking, size.saturating_mul(2).min(COUNTERS_MAX))))
+    fullest_rows(cluster, size.saturating_mul(2).min(COUNTERS_MAX)).await.map_err(|_| CallError::Lost)
 }
 
-/// Returns the `count` fullest counters of a ranking.
-pub(crate) fn first(ranking: &CounterRanking, count: usize) -> &[CounterSummary<AnyPeriod>] {
-    ranking.get(..count).unwrap_or(ranking)
+async fn fullest_rows(cluster: Arc<dyn Cluster>, max: usize) -> Result<Vec<CounterRow>, JoinError> {
+    VIEWS.run(move || rows(&*cluster, &ranking::most_used(&*cluster, max))).await
 }
 
 pub(crate) fn rows(cluster: &dyn Cluster, usages: &[CounterSummary<AnyPeriod>]) -> Vec<CounterRow> {
@@ -85,12 +83,9 @@ pub(crate) async fn list(handles: &AdminHandles, query: &QueryArguments) -> Repl
 }
 
 async fn of_cluster(handles: &AdminHandles, size: usize) -> Result<ClusterRows<FullCounter>, JoinError> {
-    let ranking = ranking::of_node(&handles.cluster).await?;
     let mut asked = size;
     loop {
-        let cluster = Arc::clone(&handles.cluster);
-        let ranking = Arc::clone(&ranking);
-        let own = VIEWS.run(move || rows(&*cluster, first(&ranking, 2 * asked))).await?;
+        let own = fullest_rows(Arc::clone(&handles.cluster), 2 * asked).await?;
         let (reports, missing) = node_answers::collect(handles, FULLEST_COUNTERS, asked, own).await;
         let handles = handles.clone();
         if let Some(data) = VIEWS.run(move || merged(&handles, reports, size, asked)).await? {

@@ -7,8 +7,6 @@ pub(crate) mod usage;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::{OptionFuture, join3, try_join3};
@@ -21,21 +19,17 @@ use crate::answers::counters::{FullCounter, ShadowedClient};
 use crate::answers::shared::ClusterRows;
 use crate::answers::timeline::TimelineReport;
 use crate::answers::word::Word;
-use crate::console::page::{ApiAnswer, Outcome, Page, Section};
+use crate::console::page::{Outcome, Page, Section};
 use crate::console::pages::limits::search::ClientSearch;
 use crate::console::parts::chart::{self, ChartLayer};
 use crate::console::parts::units::{self, part};
 use crate::console::parts::{self, Tone};
 use crate::console::visit::Visit;
 use crate::endpoints::limits::current_mode;
-use crate::endpoints::overview::ranking;
 
 /// The classes of the regions with the most requests in a bar. All further regions are one piece, with `REST`.
 const SHADES: [&str; 3] = ["accent", "accent-2", "accent-3"];
 const REST: &str = "neutral";
-
-/// Time for which the page waits for the ranking of very many counters. Its updates bring a later one.
-const RANKING_WAIT: Duration = Duration::from_millis(500);
 
 const REFUSALS: [ChartLayer; 1] = [ChartLayer { name: "with status 429", class: "warn", count: |step| step.refused }];
 
@@ -43,7 +37,7 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
     let client = ClientSearch::of(visit);
     let timeline = visit.shared::<TimelineReport>("/cluster/traffic/timeline?window=900");
     let reads = try_join3(
-        read_fullest(visit),
+        visit.shared::<ClusterRows<FullCounter>>("/cluster/limits/fullest?size=15"),
         OptionFuture::from(visit.may_read(Right::TRAFFIC).then_some(timeline)).map(Option::transpose),
         visit.shared::<ClusterRows<ShadowedClient>>("/cluster/limits/shadow?size=15"),
     );
@@ -56,16 +50,10 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
             @if let Some(reason) = current_mode(visit.handles()).reason {
                 (parts::notice(Tone::Warn, parts::text(&format!("Rate limits use estimates for some nodes: {reason}."))))
             }
-            @if let Some(counters) = &counters { (parts::missing_nodes(&counters.missing)) }
+            (parts::missing_nodes(&counters.missing))
             @if let Some(card) = of_client { (card) }
             (credits)
-            section #fullest .card.counters {
-                h2 { "Fullest counters" }
-                @match &counters {
-                    Some(counters) => (fullest(visit, &counters.data)),
-                    None => p.muted { "The nodes are ranking their counters. The list appears here in some seconds." },
-                }
-            }
+            section #fullest .card.counters { h2 { "Fullest counters" } (fullest(visit, &counters.data)) }
             @if let Some(timeline) = &timeline {
                 section #refusals .card {
                     h2 { "Refusals per second" }
@@ -76,15 +64,6 @@ pub(crate) async fn show(visit: &Visit) -> Outcome {
         }
     };
     Ok(Page::new(Section::Limits, "Limits", content).live())
-}
-
-/// Returns `None` while the nodes rank very many counters for the first time.
-async fn read_fullest(visit: &Visit) -> Result<Option<Arc<ClusterRows<FullCounter>>>, ApiAnswer> {
-    let target = "/cluster/limits/fullest?size=15";
-    if ranking::is_slow(&*visit.handles().cluster) {
-        return visit.within(target, RANKING_WAIT).await;
-    }
-    visit.shared(target).await.map(Some)
 }
 
 fn fullest(visit: &Visit, counters: &[FullCounter]) -> Markup {
