@@ -27,6 +27,7 @@ pub mod proposal;
 pub mod replacement;
 mod replicate;
 mod room;
+mod smallest_member;
 mod spans;
 pub(crate) mod state;
 
@@ -56,7 +57,7 @@ use crate::ledger::comparison::{changes_to, in_catalog_order};
 use crate::ledger::group::{CHANGES_MAX, CommitOutcome, WriteGroup, WriteLock, WriteLockGuard};
 use crate::ledger::near_peers::WriteForwarding;
 use crate::ledger::peers::Peers;
-use crate::ledger::room::SmallestMember;
+use crate::ledger::smallest_member::SmallestMember;
 use crate::ledger::state::{LedgerState, UpdateOutcome};
 use crate::{ConfirmedRevision, Store, StoreContents, StoreError, StoreUpdates, Transaction};
 
