@@ -1,11 +1,8 @@
 //! The kind `consumers`: users or applications that authenticate against services.
 
-use std::borrow::Cow;
-
 use crate::declare::fields::{CREATED_AT, ID, TAGS, UPDATED_AT};
 use crate::declare::{Declaration, DocumentRule, Field, KindEndpoint, OnKeyConflict};
 use crate::kinds::{billing_tags, setting_tags};
-use crate::stored::Entity;
 
 pub static DECLARATION: Declaration = Declaration {
     name: "consumers",
@@ -48,12 +45,4 @@ pub struct Consumer {
     pub id: uuid::Uuid,
     pub username: Option<String>,
     pub custom_id: Option<String>,
-}
-
-impl Consumer {
-    /// Reads the fields of an entity without parsing its document. A name that is no string counts as absent.
-    pub fn of(entity: &Entity) -> Self {
-        let text = |name| entity.text_member(name).map(Cow::into_owned);
-        Self { id: entity.id(), username: text("username"), custom_id: text("custom_id") }
-    }
 }

@@ -2,6 +2,7 @@
 
 pub mod batch;
 pub mod checked;
+mod customers;
 pub mod index;
 pub(super) mod packed;
 

@@ -22,7 +22,7 @@ impl GroupDirectory {
     /// consumer groups are included.
     pub fn find(&self, consumer: Uuid, include_consumer_groups: bool) -> Option<&GroupList> {
         let all = include_consumer_groups.then(|| self.all_groups.get(&consumer)).flatten();
-        let named = all.filter(|groups| !groups.consumer_groups.is_empty());
+        let named = all.filter(|groups| !groups.names.is_empty());
         named.or_else(|| self.acl_groups.get(&consumer)).map(|groups| &**groups)
     }
 

@@ -15,7 +15,7 @@ use tidegate_entity::stored::index::EntitiesById;
 use crate::plugin::directory::identities::{Credential, CredentialKind, Principal};
 
 /// Maximum number of views of each type that a thread keeps. Those of credentials take 6 MB, and those of consumers 3.
-const VIEWS_MAX: NonZeroUsize = NonZeroUsize::new(8_192).unwrap();
+const VIEWS_MAX: NonZeroUsize = NonZeroUsize::MIN.saturating_add(8_191);
 
 thread_local! {
     static CONSUMERS: RefCell<LruCache<usize, Arc<Principal>>> = RefCell::new(LruCache::sparse(VIEWS_MAX));

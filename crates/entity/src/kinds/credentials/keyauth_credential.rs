@@ -4,8 +4,6 @@
 use crate::declare::fields::{CREATED_AT, ID, TAGS};
 use crate::declare::{Auto, Declaration, Field, OnDelete};
 use crate::doc::{Doc, Reference};
-use crate::stored::Entity;
-use crate::stored::checked::EXPIRES_AT;
 use crate::syntax::key_hash;
 
 /// Member of writes and of responses: whether the key is stored as a hash. It follows from `key`, so it is no field.
@@ -45,20 +43,6 @@ pub struct KeyauthCredential {
     /// Time in Unix seconds at which the key expires. An internal member: the Admin API shows `ttl` instead.
     #[serde(default, deserialize_with = "read_expiry")]
     pub expires_at: Option<i64>,
-}
-
-impl KeyauthCredential {
-    /// As `Entity::read`, but parses no JSON for a key that never expires.
-    pub fn of(entity: &Entity) -> Result<Self, Box<str>> {
-        let is_permanent =
-            entity.packed().undeclared(EXPIRES_AT).is_none_or(|value| matches!(value, b"null" | b"[null]"));
-        match entity.text_member("key").zip(entity.reference("consumer")).filter(|_| is_permanent) {
-            Some((key, id)) => {
-                Ok(Self { id: entity.id(), key: key.into_owned(), consumer: Reference { id }, expires_at: None })
-            }
-            None => entity.read(),
-        }
-    }
 }
 
 impl Declaration {
