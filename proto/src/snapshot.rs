@@ -152,8 +152,9 @@ impl<'i, R: Read> SnapshotReader<'i, R> {
     pub fn for_each(mut self, mut visit: impl FnMut(SnapshotRecord<'_>)) -> Result<(), SnapshotError> {
         for _ in 0..self.records {
             self.next(|bytes| {
-                let (record, len) = bincode::serde::borrow_decode_from_slice(bytes, codec())?;
-                visit(record);
+                // Not through serde, which would decode the id byte by byte.
+                let ((kind, id, text), len) = bincode::borrow_decode_from_slice(bytes, codec())?;
+                visit(SnapshotRecord { kind, id, text });
                 Ok(((), len))
             })?;
         }
@@ -188,10 +189,11 @@ impl<'i, R: Read> SnapshotReader<'i, R> {
         self.buffer.drain(..self.decoded);
         self.decoded = 0;
 
-        let kept = self.buffer.len();
         let len = len_min.max(READ_LEN).min(self.unread());
-        self.buffer.resize(kept + len, 0);
-        self.input.read_exact(&mut self.buffer[kept..]).map_err(|error| SnapshotError::Codec(error.to_string()))
+        let mut more = vec![0; len];
+        self.input.read_exact(&mut more).map_err(|error| SnapshotError::Codec(error.to_string()))?;
+        self.buffer.extend_from_slice(&more);
+        Ok(())
     }
 
     fn unread(&self) -> usize {

@@ -54,11 +54,16 @@ impl GroupLinks {
         }
         let mut acl_groups = Vec::new();
         let mut all_groups = Vec::new();
-        for consumer in self.affected_consumers() {
+        let affected = self.affected_consumers();
+        let memberships = self.memberships_of(&affected);
+        let mut memberships = memberships.chunk_by(|one, other| one.0 == other.0).peekable();
+        for consumer in affected {
             pace::yield_point();
+            while memberships.next_if(|of_other| of_other[0].0 < consumer).is_some() {}
+            let own = memberships.next_if(|own| own[0].0 == consumer).unwrap_or_default();
             let acls =
                 sorted(of_consumer(&self.acls, consumer).filter_map(|acl| Some(acl.text_member("group")?.into())));
-            let groups = sorted(of_consumer(&self.memberships, consumer).filter_map(|it| group_of(it)));
+            let groups = Vec::from_iter(own.iter().map(|(_, group)| *group));
 
             if acls.is_empty() {
                 directory.acl_groups.remove_if(&consumer, |_| true);
@@ -94,6 +99,20 @@ impl GroupLinks {
         let mut consumers = sorted(rows.filter_map(|row| row.reference("consumer")));
         consumers.dedup();
         consumers
+    }
+
+    /// Returns the consumer and the group of at least the memberships of these consumers, in ascending order.
+    fn memberships_of(&self, consumers: &[Uuid]) -> Vec<(Uuid, Uuid)> {
+        let pair = |membership: &Arc<Entity>| {
+            pace::yield_point();
+            membership.reference("consumer").zip(group_of(membership))
+        };
+        let all = &self.memberships.rows.by_id;
+        // Reading all rows in their order is several times faster than looking each one up.
+        if consumers.len() > all.len() / 4 {
+            return sorted(all.iter().filter_map(pair));
+        }
+        sorted(consumers.iter().flat_map(|consumer| of_consumer(&self.memberships, *consumer)).filter_map(pair))
     }
 
     fn list(&mut self, set: GroupSet) -> Arc<GroupList> {

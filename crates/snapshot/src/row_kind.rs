@@ -19,6 +19,7 @@ use crate::secrets;
 #[derive(Clone)]
 pub(crate) struct RowKind {
     kind: Kind,
+    is_credential: bool,
     keys: Arc<Keys>,
     pub(crate) rows: IndexedRows,
     /// The credentials with vault references, as they were written. `rows` has them with the secrets.
@@ -42,6 +43,7 @@ impl RowKind {
     ) -> Self {
         Self {
             kind,
+            is_credential: kind.is_credential(),
             keys: Arc::new(keys),
             rows: IndexedRows::default(),
             from_vaults: EntitiesById::default(),
@@ -133,7 +135,7 @@ impl RowKind {
     fn admit(&mut self, entity: Arc<Entity>, tools: &Tools) -> Option<(Arc<Entity>, KeyHashes)> {
         pace::yield_point();
         let id = entity.id();
-        let row = if secrets::has_references(&entity) && self.kind.is_credential() {
+        let row = if self.is_credential && secrets::has_references(&entity) {
             self.from_vaults.insert(Arc::clone(&entity));
             secrets::resolved_credential(&entity, &tools.secrets).map(Arc::new)
         } else {

@@ -20,6 +20,7 @@ pub mod ledger;
 pub mod local_snapshot;
 pub mod postgres;
 mod snapshot_changes;
+mod snapshot_checksum;
 pub mod snapshot_saver;
 pub mod usage;
 

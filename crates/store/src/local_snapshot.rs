@@ -3,17 +3,16 @@
 //!
 //! A snapshot is written to a temporary file, synced and renamed, and the previous one is kept. So a crash at any time
 //! leaves a complete file, and a damaged current file is replaced by the previous one. The file has the format of
-//! `tidegate_proto::Snapshot`, followed by its SHA-256. Later changes are appended to a second file
-//! (`snapshot_changes`), which older program versions ignore. All functions block.
+//! `tidegate_proto::Snapshot`, followed by its checksum (`snapshot_checksum`). Later changes are appended to a second
+//! file (`snapshot_changes`), which older program versions ignore. All functions block.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, Read, Seek, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use aws_lc_rs::digest;
 use tidegate_base::durable_file;
 use tidegate_base::pace;
 use tidegate_base::record;
@@ -26,6 +25,7 @@ use tidegate_proto::{
 use uuid::Uuid;
 
 use crate::known_entities::KnownEntities;
+use crate::snapshot_checksum::{ChecksumReader, ChecksumWriter, FileEnding};
 use crate::{ConfirmedRevision, StoreContents, snapshot_changes};
 
 /// Kind name of the record that holds the confirmed revision: its id is the fingerprint and its text the revision.
@@ -55,14 +55,6 @@ pub(crate) struct SnapshotHead<'a> {
     pub revision: Revision,
     pub confirmed: Option<ConfirmedRevision>,
     pub instances: &'a [u64],
-}
-
-/// Reads or writes a file, and computes the checksum of these bytes.
-struct ChecksummedFile<'a> {
-    file: &'a File,
-    /// The path under which a write is watched.
-    path: Option<&'a Path>,
-    checksum: digest::Context,
 }
 
 /// One snapshot file, with the changes that were applied to it.
@@ -130,13 +122,13 @@ impl LocalSnapshot {
     /// Like `load_with_instances`. Also returns the files, if `SnapshotSaver::resume` can continue them.
     pub fn load_to_resume(&self) -> (LoadedSnapshot, Vec<u64>, Option<IntactFiles>) {
         let mut found = LoadedSnapshot::default();
-        for path in [&self.current, &self.previous] {
-            match File::open(path).and_then(|file| read(&file, Some(&self.origin), &KnownEntities::default())) {
+        let previous = File::open(&self.previous).and_then(|file| FileEnding::of(&file)).ok();
+        for (path, copy) in [(&self.current, previous.as_ref()), (&self.previous, None)] {
+            match File::open(path).and_then(|file| read(&file, copy, Some(&self.origin), &KnownEntities::default())) {
                 Ok(mut file) if file.origin == self.origin => {
                     let mut intact = None;
                     match self.read_changes().and_then(|changes| file.apply_changes(&changes).map(|()| changes)) {
-                        Ok(changes) if *path == self.current => intact = self.intact_files(&file, &changes),
-                        Ok(_) => {}
+                        Ok(changes) => intact = copy.and_then(|copy| file.with_copy(copy, &changes)),
                         Err(error) => found.skipped.push(format!("the rest of {}: {error}", self.changes.display())),
                     }
                     found.contents = Some(file.contents);
@@ -160,7 +152,7 @@ impl LocalSnapshot {
     /// Opens the current snapshot if it belongs to another store. Decodes none of its entities.
     pub fn open_foreign(&self) -> Option<ForeignSnapshot> {
         let file = File::open(&self.current).ok()?;
-        let origin = read(&file, Some(&self.origin), &KnownEntities::default()).ok()?.origin;
+        let origin = read(&file, None, Some(&self.origin), &KnownEntities::default()).ok()?.origin;
         (origin != self.origin).then(|| ForeignSnapshot { file, changes: self.read_changes().unwrap_or_default() })
     }
 
@@ -189,7 +181,6 @@ impl LocalSnapshot {
         let mut checksum = Vec::new();
         let write = |file: &mut File| {
             checksum = self.write_entities(file, head, entities)?;
-            file.write_all(&checksum)?;
             // The current snapshot keeps its name until the new one is on the disk.
             file.sync_all()?;
             match fs::rename(&self.current, &self.previous) {
@@ -224,7 +215,7 @@ impl LocalSnapshot {
     pub(crate) fn encode_changes(&self, head: SnapshotHead<'_>, changes: &[Change]) -> io::Result<Vec<u8>> {
         let mut message = Vec::new();
         let states = changes.iter().map(|change| (change.kind, change.id, change.entity.as_deref()));
-        self.encode(&mut message, head, states)?;
+        self.encode(&mut message, head, states, 0)?;
         Ok(record::frame(&message))
     }
 
@@ -238,36 +229,24 @@ impl LocalSnapshot {
         Ok(bytes)
     }
 
-    /// Returns `None` if a rewrite was interrupted. The other files may then have what it should have removed.
-    fn intact_files(&self, current: &SnapshotFile, changes: &[u8]) -> Option<IntactFiles> {
-        let (previous_len, previous_checksum) = File::open(&self.previous).and_then(|file| ending(&file)).ok()?;
-        let is_copy = previous_len == current.len && previous_checksum == current.checksum;
-        let follows = changes.is_empty() || changes.starts_with(&snapshot_changes::header(&current.checksum));
-
-        (is_copy && follows).then(|| IntactFiles {
-            checksum: current.checksum.clone(),
-            snapshot_len: current.len,
-            changes_len: changes.len() as u64,
-            has_old_keys: current.has_old_keys,
-        })
-    }
-
-    /// Returns the checksum of the written bytes.
+    /// Returns the SHA-256 of the snapshot.
     fn write_entities(&self, file: &File, head: SnapshotHead<'_>, entities: &[Arc<Entity>]) -> io::Result<Vec<u8>> {
-        let mut checksummed =
-            ChecksummedFile { file, path: Some(&self.current), checksum: digest::Context::new(&digest::SHA256) };
+        let mut checksummed = ChecksumWriter::new(file, &self.current);
         let mut buffered = pace::yielding_writer(&mut checksummed);
-        self.encode(&mut buffered, head, entities.iter().map(|entity| (entity.kind(), entity.id(), Some(&**entity))))?;
+        let states = entities.iter().map(|entity| (entity.kind(), entity.id(), Some(&**entity)));
+        self.encode(&mut buffered, head, states, 1)?;
         buffered.flush()?;
         drop(buffered);
-        Ok(checksummed.checksum.finish().as_ref().to_vec())
+        checksummed.finish()
     }
 
+    /// `later` is the number of records that the caller adds.
     fn encode<'a>(
         &self,
         out: &mut impl Write,
         head: SnapshotHead<'_>,
         states: impl ExactSizeIterator<Item = (Kind, Uuid, Option<&'a Entity>)>,
+        later: usize,
     ) -> io::Result<()> {
         let SnapshotHead { revision, confirmed, instances } = head;
         let text = confirmed.map(|confirmed| confirmed.revision.to_string()).unwrap_or_default();
@@ -276,7 +255,7 @@ impl LocalSnapshot {
             id: *confirmed.fingerprint.as_bytes(),
             text: &text,
         });
-        let count = states.len() + usize::from(confirmed.is_some()) + instances.len();
+        let count = states.len() + usize::from(confirmed.is_some()) + instances.len() + later;
         let mut pieces = SnapshotWriter::begin(out, &self.origin, revision, count).map_err(io::Error::other)?;
         if let Some(confirmed) = confirmed {
             pieces.add(&confirmed).map_err(io::Error::other)?;
@@ -297,7 +276,7 @@ impl LocalSnapshot {
 impl ForeignSnapshot {
     /// Loads the contents, with the `known` entities in place of equal ones.
     pub fn load(&self, known: &KnownEntities) -> Option<StoreContents> {
-        let mut file = read(&self.file, None, known).ok()?;
+        let mut file = read(&self.file, None, None, known).ok()?;
         // The changes before a defect are applied.
         let _ = file.apply_changes(&self.changes);
         Some(file.contents)
@@ -324,6 +303,19 @@ impl SnapshotFile {
             }
         })?;
         Ok(file)
+    }
+
+    /// Returns `None` if a rewrite was interrupted. The other files may then have what it should have removed.
+    fn with_copy(&self, previous: &FileEnding, changes: &[u8]) -> Option<IntactFiles> {
+        let is_copy = previous.len == self.len && previous.sha256 == self.checksum;
+        let follows = changes.is_empty() || changes.starts_with(&snapshot_changes::header(&self.checksum));
+
+        (is_copy && follows).then(|| IntactFiles {
+            checksum: self.checksum.clone(),
+            snapshot_len: self.len,
+            changes_len: changes.len() as u64,
+            has_old_keys: self.has_old_keys,
+        })
     }
 
     /// Applies a record that is no entity. Returns false for all others.
@@ -364,57 +356,29 @@ impl SnapshotFile {
     }
 }
 
-/// Reads a snapshot as a stream. The arguments are those of `SnapshotFile::decode`.
-fn read(mut file: &File, wanted: Option<&str>, known: &KnownEntities) -> io::Result<SnapshotFile> {
-    let (len, checksum) = ending(file)?;
-    file.rewind()?;
-    let checksummed = ChecksummedFile { file, path: None, checksum: digest::Context::new(&digest::SHA256) };
-    let mut input = checksummed.take(len - checksum.len() as u64);
+/// Reads a snapshot as a stream. `copy` is the ending of another file that may be a copy of it. The further arguments are
+/// those of `SnapshotFile::decode`.
+fn read(
+    file: &File,
+    copy: Option<&FileEnding>,
+    wanted: Option<&str>,
+    known: &KnownEntities,
+) -> io::Result<SnapshotFile> {
+    let ending = FileEnding::of(file)?;
+    let mut input = ChecksumReader::new(file, &ending, copy == Some(&ending))?;
     let decoded = SnapshotFile::decode(&mut input, wanted, known);
 
     // A wrong checksum explains an error of the decoder, so it is reported first.
     io::copy(&mut input, &mut io::sink())?;
-    if input.into_inner().checksum.finish().as_ref() != checksum {
+    if !input.into_inner().matches() {
         return Err(damaged("the checksum does not match"));
     }
-    Ok(SnapshotFile { checksum, len, ..decoded.map_err(|error| damaged(&error.to_string()))? })
-}
-
-/// Returns the length of a snapshot file, and the checksum at its end.
-fn ending(file: &File) -> io::Result<(u64, Vec<u8>)> {
-    let len = file.metadata()?.len();
-    let mut checksum = vec![0; digest::SHA256_OUTPUT_LEN];
-    let start = len.checked_sub(checksum.len() as u64).ok_or_else(|| damaged("too short"))?;
-    file.read_exact_at(&mut checksum, start)?;
-    Ok((len, checksum))
+    let decoded = decoded.map_err(|error| damaged(&error.to_string()))?;
+    Ok(SnapshotFile { checksum: ending.sha256, len: ending.len, ..decoded })
 }
 
 fn damaged(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason.to_owned())
-}
-
-impl Read for ChecksummedFile<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        pace::yield_if_due();
-        let len = self.file.read(buffer)?;
-        self.checksum.update(&buffer[..len]);
-        Ok(len)
-    }
-}
-
-impl Write for ChecksummedFile<'_> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let written = self.file.write(bytes)?;
-        self.checksum.update(&bytes[..written]);
-        if let Some(path) = self.path {
-            write_watch::note_progress(path);
-        }
-        Ok(written)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
-    }
 }
 
 /// Decodes the record of the confirmed revision.
@@ -431,6 +395,8 @@ fn entity(record: &SnapshotRecord<'_>) -> Option<Arc<Entity>> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+
+    use aws_lc_rs::digest;
 
     use super::*;
 
@@ -479,9 +445,30 @@ mod tests {
     #[test]
     fn the_stored_sample_with_instances_is_read() {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases/with-instances.snapshot");
-        let file = read(&File::open(path).unwrap(), None, &KnownEntities::default()).unwrap();
+        let file = read(&File::open(path).unwrap(), None, None, &KnownEntities::default()).unwrap();
         assert_eq!(file.instances, [3_504_289_725_025_012_451, 3_225_809_543_526_943_334]);
         assert_eq!((file.contents.revision, file.contents.entities.len()), (Revision::new(3, 4), 4));
+    }
+
+    #[test]
+    fn the_stored_sample_with_a_crc_is_written_and_each_damaged_byte_of_it_is_noticed() {
+        let directory = tempfile::tempdir().unwrap();
+        let local = LocalSnapshot::new(directory.path(), "config", "here");
+        local.save_entities(Revision::new(1, 1), &[service(1)]).unwrap();
+        local.copy_to_previous().unwrap();
+        let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/releases/with-crc.snapshot");
+        let sample = fs::read(sample).unwrap();
+        assert_eq!(fs::read(&local.current).unwrap(), sample);
+        assert!(local.load_to_resume().2.is_some());
+
+        for at in 0..sample.len() {
+            let mut damaged = sample.clone();
+            damaged[at] ^= 4;
+            fs::write(&local.current, damaged).unwrap();
+            let (found, _, intact) = local.load_to_resume();
+            assert_eq!(found.contents.unwrap().entities, [service(1)]);
+            assert!(intact.is_none() && found.skipped[0].contains("checksum"), "byte {at}");
+        }
     }
 
     #[test]

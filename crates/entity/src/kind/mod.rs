@@ -184,9 +184,9 @@ impl Kind {
 
     /// Whether a node keeps the entities only as packed rows. It compiles those of the other kinds.
     pub(crate) fn stays_packed(self) -> bool {
-        let is_ticket = [Self::OAUTH2_AUTHORIZATION_CODES, Self::OAUTH2_TOKENS, Self::SESSIONS].contains(&self);
-        [Self::CONSUMERS, Self::CONSUMER_GROUP_CONSUMERS, Self::ACLS].contains(&self)
-            || self.is_credential() && !is_ticket
+        let is_ticket = || [Self::OAUTH2_AUTHORIZATION_CODES, Self::OAUTH2_TOKENS, Self::SESSIONS].contains(&self);
+        [Self::CONSUMERS, Self::KEYAUTH_CREDENTIALS, Self::CONSUMER_GROUP_CONSUMERS, Self::ACLS].contains(&self)
+            || self.is_credential() && !is_ticket()
             || !self.is_configuration()
     }
 
@@ -205,7 +205,7 @@ impl Deref for Kind {
 
 impl PartialEq for Kind {
     fn eq(&self, other: &Self) -> bool {
-        self.name == other.name
+        std::ptr::eq(self.0, other.0) || self.name == other.name
     }
 }
 

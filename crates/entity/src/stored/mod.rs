@@ -164,7 +164,8 @@ impl Entity {
     /// Returns about the resident bytes that the entity causes in a node, with its indexes and its compiled form.
     pub fn memory_bytes(&self) -> usize {
         let document = self.packed.len().next_multiple_of(16);
-        ROW_BYTES + document + if self.kind.stays_packed() { 0 } else { COMPILED_BYTES + document }
+        let compiled = if self.kind.stays_packed() { 0 } else { COMPILED_BYTES + document };
+        ROW_BYTES + document + compiled
     }
 
     /// Whether both documents have the same text, apart from the `ignored` fields. Parses neither.

@@ -3,7 +3,6 @@
 //! Stored rollouts contain it, and peers compare it, so its input is a format of its own that never changes: the members
 //! in sorted order, each encoded as in a packed document, but with integers as text and with the entity's own id.
 
-use std::io::Write;
 use std::ops::Range;
 
 use serde_json::Value;
@@ -24,7 +23,10 @@ impl Packed<'_> {
             members.push(start..bytes.len());
         }
 
-        members.sort_unstable_by(|one, other| bytes[one.clone()].iter().cmp(&bytes[other.clone()]));
+        // The first bytes differ, unless both members are undeclared.
+        members.sort_unstable_by(|one, other| {
+            bytes[one.start].cmp(&bytes[other.start]).then_with(|| bytes[one.clone()].cmp(&bytes[other.clone()]))
+        });
         let start = bytes.len();
         for member in members {
             bytes.extend_from_within(member);
@@ -47,7 +49,7 @@ fn write_member(bytes: &mut Vec<u8>, member: Member<'_>) {
         }
         PackedValue::Integer(number) => {
             bytes.push(first + TEXT);
-            let _ = write!(bytes, "{number}");
+            let _ = serde_json::to_writer(&mut *bytes, &number);
             bytes.push(END);
         }
         PackedValue::Text(text) if text.contains(&b'{') => {

@@ -121,15 +121,18 @@ impl<'p> Packed<'p> {
     }
 
     /// Returns the field and the value of a declared member.
-    pub(crate) fn member(self, name: &str) -> Option<(&'static Field, PackedValue<'p>)> {
-        self.into_iter().find_map(|member| match member {
-            Member::Declared(position, value) => Some((self.field(position), value)).filter(|it| it.0.name == name),
-            Member::Undeclared(_) => None,
+    #[inline]
+    pub(crate) fn member(mut self, name: &str) -> Option<(&'static Field, PackedValue<'p>)> {
+        let (wanted, field) = declared_field(self.kind, name)?;
+        self.find_map(|member| match member {
+            Member::Declared(position, value) if position == wanted => Some((field, value)),
+            Member::Declared(..) | Member::Undeclared(_) => None,
         })
     }
 
     /// Returns the JSON text of an undeclared member. The name must need no escapes.
     pub(crate) fn undeclared(self, name: &str) -> Option<&'p [u8]> {
+        memchr::memchr(UNDECLARED, self.bytes)?;
         self.into_iter().find_map(|member| match member {
             Member::Declared(..) => None,
             Member::Undeclared(member) => member.get(1..)?.strip_prefix(name.as_bytes())?.strip_prefix(b"\":"),
@@ -171,7 +174,7 @@ impl<'p> Packed<'p> {
 impl<'p> Iterator for Packed<'p> {
     type Item = Member<'p>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<Member<'p>> {
         let [first] = self.take_bytes()?;
         if first == UNDECLARED {
@@ -227,6 +230,12 @@ impl BinaryForm {
             _ => Self::Id,
         }
     }
+}
+
+/// Returns the position and the declaration of a field that is encoded by its position.
+#[inline]
+fn declared_field(kind: Kind, name: &str) -> Option<(u8, &'static Field)> {
+    (0..).zip(kind.declaration().fields).take(FIELDS_MAX).find(|(_, field)| field.name == name)
 }
 
 fn as_text(bytes: &[u8]) -> &str {

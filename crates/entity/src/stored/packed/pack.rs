@@ -6,13 +6,12 @@ use serde::Deserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
-use smallvec::SmallVec;
 use uuid::Uuid;
 
 use crate::declare::{Field, FieldType, Literal};
 use crate::doc::Doc;
 use crate::kind::Kind;
-use crate::stored::packed::{BINARY, BinaryForm, DEFAULT, END, FIELDS_MAX, NULL, PackedValue, TEXT, UNDECLARED};
+use crate::stored::packed::{BINARY, BinaryForm, DEFAULT, END, NULL, PackedValue, TEXT, UNDECLARED, declared_field};
 
 /// Collects the encoded members of one document.
 struct Packer {
@@ -48,20 +47,27 @@ impl<'t> Visitor<'t> for Packer {
 
     fn visit_map<M: MapAccess<'t>>(mut self, mut members: M) -> Result<Self::Value, M::Error> {
         let mut id = None;
-        let mut names = SmallVec::<[&str; 32]>::new();
+        let mut declared_seen = 0_u64;
+        let mut undeclared_seen = Vec::new();
         while let Some((name, value)) = members.next_entry::<&str, &RawValue>()? {
-            if names.contains(&name) {
-                return Ok(None);
-            }
-            names.push(name);
-            if name == "id" {
-                id = plain_string(value.get()).and_then(|text| text.parse().ok());
+            let text = value.get();
+            let declared = declared_field(self.kind, name);
+            match declared {
+                Some((position, _)) if declared_seen & (1 << position) == 0 => declared_seen |= 1 << position,
+                None if !undeclared_seen.contains(&name) => undeclared_seen.push(name),
+                Some(_) | None => return Ok(None),
             }
 
-            let declared = self.field(name).filter(|(_, field)| field.default.is_none());
-            match declared.and_then(|(position, field)| Some((position, field, plain_value(field, value.get())?))) {
+            let plain = declared.and_then(|(position, field)| Some((position, field, plain_value(field, text)?)));
+            if name == "id" {
+                id = match plain {
+                    Some((.., PackedValue::Id(id))) if text.starts_with('"') => Some(id),
+                    Some(_) | None => plain_string(text).and_then(|text| text.parse().ok()),
+                };
+            }
+            match plain {
                 Some((position, field, plain)) => self.push(position, field, plain),
-                None => self.add(name, &serde_json::from_str(value.get()).map_err(M::Error::custom)?),
+                None => self.add(name, &serde_json::from_str(text).map_err(M::Error::custom)?),
             }
         }
         Ok(id.map(|id| (id, self.finish())))
@@ -77,13 +83,8 @@ impl Packer {
         self.bytes.as_slice().into()
     }
 
-    /// Returns the position and the declaration of a field.
-    fn field(&self, name: &str) -> Option<(u8, &'static Field)> {
-        (0..).zip(self.kind.declaration().fields).take(FIELDS_MAX).find(|(_, field)| field.name == name)
-    }
-
     fn add(&mut self, name: &str, value: &Value) {
-        let Some((position, field)) = self.field(name) else {
+        let Some((position, field)) = declared_field(self.kind, name) else {
             self.bytes.push(UNDECLARED);
             self.push_json(name);
             self.bytes.push(b':');
@@ -140,31 +141,37 @@ fn short_value(field: &Field, value: &Value) -> Option<PackedValue<'static>> {
     }
 }
 
-/// Returns the encoding of valid JSON text in a field without a default, for the values that need no parser.
+/// Returns the encoding of valid JSON text, for the values that need no parser.
 fn plain_value<'t>(field: &Field, text: &'t str) -> Option<PackedValue<'t>> {
     match field.field_type {
         _ if text == "null" => Some(PackedValue::Null),
+        _ if field.default.is_some() => None,
         FieldType::Integer => text.parse().ok().map(PackedValue::Integer),
         FieldType::Foreign { .. } => {
-            as_id(plain_string(text.strip_prefix("{\"id\":")?.strip_suffix('}')?.trim_ascii_start())?)
+            as_id(unquoted(text.strip_prefix("{\"id\":")?.strip_suffix('}')?.trim_ascii_start())?)
         }
-        FieldType::String => as_id(plain_string(text)?).or(Some(PackedValue::Text(text.as_bytes()))),
+        FieldType::String => {
+            as_id(unquoted(text)?).or_else(|| plain_string(text).map(|_| PackedValue::Text(text.as_bytes())))
+        }
         _ => None,
     }
 }
 
 /// Returns the content of a JSON string without escapes.
 pub(crate) fn plain_string(text: &str) -> Option<&str> {
-    let content = text.strip_prefix('"')?.strip_suffix('"')?;
-    memchr::memchr(b'\\', content.as_bytes()).is_none().then_some(content)
+    unquoted(text).filter(|content| !content.as_bytes().contains(&b'\\'))
+}
+
+fn unquoted(text: &str) -> Option<&str> {
+    text.strip_prefix('"')?.strip_suffix('"')
 }
 
 /// Returns the encoding of a UUID. Returns `None` for another spelling, because decoding would not give the same text.
 fn as_id(text: &str) -> Option<PackedValue<'static>> {
-    if text.len() != 36 || text.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        return None;
-    }
-    Uuid::try_parse(text).ok().map(PackedValue::Id)
+    let hyphenated: &[u8; 36] = text.as_bytes().try_into().ok()?;
+    // Of the characters of a UUID, only upper-case letters lack this bit.
+    let is_lower_case = hyphenated.iter().fold(0x20, |bit, byte| bit & byte) != 0;
+    Uuid::try_parse_ascii(hyphenated).ok().filter(|_| is_lower_case).map(PackedValue::Id)
 }
 
 /// Whether a value has the same JSON text as a default. False for all floats, because equal floats can have different

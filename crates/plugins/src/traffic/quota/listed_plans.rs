@@ -4,11 +4,13 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use http::HeaderValue;
 use tidegate_base::order::Order;
 use tidegate_core::plugin::chain::selection::InstanceSelection;
-use tidegate_core::plugin::directory::{Directory, Principal};
+use tidegate_core::plugin::directory::Directory;
 use tidegate_counters::counter::Counters;
 use tidegate_counters::meter::context::{LimitPeriod, LimitTerms, PlanCustomer};
+use tidegate_entity::Entity;
 use tidegate_plugin_kit::limiting::strict::namespace_id;
 use tidegate_plugin_kit::limiting::subject::consumer_identifier;
 use uuid::Uuid;
@@ -44,14 +46,17 @@ impl ListedPlans {
         visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms),
     ) {
         let mut limits = Vec::new();
-        for consumer in directory.consumer_entities().map(Principal::of) {
+        for consumer in directory.consumer_entities() {
             for selection in &self.0 {
-                add_limits(&mut limits, selection, directory, counters, &consumer, unix_s);
+                add_limits(&mut limits, selection, directory, counters, consumer, unix_s);
             }
             limits.order_by_key(|limit| Reverse((!limit.is_stacked, limit.is_personal, limit.included, limit.plan)));
 
-            let username = consumer.username.as_deref();
-            let customer = PlanCustomer { id: consumer.id, username, custom_id: consumer.custom_id() };
+            // As `Principal::custom_id`, by which requests are recorded.
+            let custom_id = consumer.text_member("custom_id").filter(|text| HeaderValue::from_str(text).is_ok());
+            let username = consumer.text_member("username");
+            let customer =
+                PlanCustomer { id: consumer.id(), username: username.as_deref(), custom_id: custom_id.as_deref() };
             for ListedLimit { period, plan, included, .. } in limits.drain(..) {
                 visit(customer, LimitTerms::new(period, plan, included));
             }
@@ -70,17 +75,17 @@ fn add_limits<'a>(
     selection: &InstanceSelection,
     directory: &'a Directory,
     counters: &Counters,
-    consumer: &Principal,
+    consumer: &Arc<Entity>,
     unix_s: u64,
 ) {
-    let Some(quota) = selected(selection, consumer.id, directory) else { return };
+    let Some(quota) = selected(selection, consumer.id(), directory) else { return };
     let is_personal = selection.select_for(None, &directory.groups).is_none_or(|general| general.id != quota.id);
-    let groups = directory.groups.find(consumer.id, true).map_or(&[][..], |list| list.consumer_groups());
+    let groups = directory.groups.find(consumer.id(), true).map_or(&[][..], |list| list.consumer_groups());
     let group = groups.iter().find(|(_, id)| Some(*id) == quota.group);
     let plan = group.map(|(name, _)| &**name);
 
     for limit in quota.limits.iter().filter(|limit| LimitPeriod::has_statements(limit.template.period)) {
-        let period = quota.period_of(limit, counters, Some(&consumer.entity), unix_s);
+        let period = quota.period_of(limit, counters, Some(consumer), unix_s);
         limits.push(ListedLimit {
             is_stacked: !quota.stack_key.is_empty(),
             is_personal,
