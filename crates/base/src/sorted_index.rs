@@ -111,6 +111,19 @@ impl<T: Clone> SortedIndex<T> {
         self.len += 1;
     }
 
+    /// Returns the value at a place, if it has the tag.
+    pub fn find_mut(&mut self, tag: u32, is_before: impl Fn(&T) -> bool) -> Option<&mut T> {
+        let (at, offset) = self.place(tag, is_before);
+        let chunk = Arc::make_mut(Arc::make_mut(&mut self.chunks).values.get_mut(at)?);
+        chunk.values.get_mut(offset).filter(|_| chunk.tags.get(offset) == Some(&tag))
+    }
+
+    /// Returns all entries. A change of a value must keep the order.
+    pub fn entries_mut(&mut self) -> impl Iterator<Item = (u32, &mut T)> {
+        let chunks = Arc::make_mut(&mut self.chunks).values.iter_mut().map(Arc::make_mut);
+        chunks.flat_map(|chunk| chunk.tags.iter().copied().zip(&mut chunk.values))
+    }
+
     /// Removes the first value with the tag, from a place on, for which `is_wanted` returns true.
     pub fn remove(&mut self, tag: u32, is_before: impl Fn(&T) -> bool, is_wanted: impl Fn(&T) -> bool) -> Option<T> {
         let ((at, offset), ..) = self
@@ -183,9 +196,10 @@ impl<T> Tagged<T> {
     }
 
     fn insert(&mut self, at: usize, tag: u32, value: T) {
-        // A vector would double its capacity.
-        if self.values.len() == self.values.capacity() {
-            let more = self.values.len() / 16 + 1;
+        // A vector would double its capacity. That of a full chunk is a size that the allocator does not round up.
+        let len = self.values.len();
+        if len == self.values.capacity() {
+            let more = (len / 16 + 1).min(CHUNK_LEN_MAX - len % CHUNK_LEN_MAX);
             self.tags.reserve_exact(more);
             self.values.reserve_exact(more);
         }
@@ -251,6 +265,9 @@ mod tests {
                     prop_assert_eq!(index.remove(tag, |other| *other < value, |other| *other == value), expected);
                 }
 
+                let next = model.get(at).filter(|(other, _)| *other == tag).map(|(_, value)| *value);
+                prop_assert_eq!(index.find_mut(tag, |other| *other < value).copied(), next);
+                prop_assert!(index.entries_mut().map(|(tag, value)| (tag, *value)).eq(model.iter().copied()));
                 prop_assert_eq!(listed(&clone), before);
                 prop_assert_eq!(&listed(&index), &model);
                 prop_assert_eq!(index.len(), model.len());

@@ -4,12 +4,12 @@
 //! for each difference. A note has the time at which its node got that state, and the latest one counts. So a node that
 //! is behind overrules nobody, and any node may review. No process writes a note for a period that it has closed.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
-use foldhash::fast::RandomState;
 use foldhash::quality::FixedState;
+use tidegate_base::sorted_index::SortedIndex;
 use uuid::Uuid;
 
 use crate::counter::Counters;
@@ -19,10 +19,10 @@ use crate::meter::entry::{DAY_S, TOTAL_MAX, UsageKey, UsageNames};
 use crate::meter::line::UsageLine;
 use crate::metering::erasures::ErasedCustomers;
 
-/// Maximum number of customers in one period, at 40 to 80 bytes each. Further ones have the terms of their requests.
+/// Maximum number of customers in one period, at 28 bytes each. Further ones have the terms of their requests.
 const CUSTOMERS_MAX: usize = 2_000_000;
 /// The digest of terms that have to be written again.
-const UNKNOWN: TermsDigest = [0; 7];
+const UNKNOWN: TermsDigest = [0; 5];
 
 /// The plans of one configuration.
 pub trait PlanSource: Send + Sync {
@@ -46,7 +46,8 @@ pub(super) struct NotedTerms {
 
 #[derive(Default)]
 struct PeriodNotes {
-    latest: HashMap<Uuid, LatestNote, RandomState>,
+    /// By the id of the customer: its first four bytes are the tag, and the others are beside the note.
+    latest: SortedIndex<([u8; 12], LatestNote)>,
     credits: NotedCredits,
 }
 
@@ -54,12 +55,13 @@ struct PeriodNotes {
 #[derive(Default)]
 struct NotedCredits(BTreeMap<Uuid, u64>);
 
-/// Seven bytes, so that a `LatestNote` has 16.
-type TermsDigest = [u8; 7];
+/// Five bytes, so that a `LatestNote` has 12.
+type TermsDigest = [u8; 5];
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct LatestNote {
-    as_of_ms: u64,
+    /// The lower six bytes of the Unix time in ms, which last until the year 10889.
+    as_of_ms: [u8; 6],
     digest: TermsDigest,
     /// Whether the running review has found these terms in the configuration.
     is_listed: bool,
@@ -102,10 +104,11 @@ impl NotedTerms {
         for terms in note.limits() {
             let Some((latest, credits)) = self.latest(id, &terms.period) else { continue };
             let digest = digest(customer, terms);
-            if note.as_of_ms > latest.as_of_ms {
-                *latest = LatestNote { as_of_ms: note.as_of_ms, digest, is_listed: false };
+            if note.as_of_ms > latest.as_of_ms() {
+                *latest = LatestNote { digest, ..LatestNote::default() };
+                latest.set_as_of_ms(note.as_of_ms);
                 credits.set(id, terms.credited);
-            } else if note.as_of_ms == latest.as_of_ms && digest != latest.digest {
+            } else if note.as_of_ms == latest.as_of_ms() && digest != latest.digest {
                 latest.digest = UNKNOWN;
             }
         }
@@ -131,9 +134,9 @@ impl NotedTerms {
         });
 
         for (period, PeriodNotes { latest: customers, credits }) in &mut self.periods {
-            for (id, latest) in customers {
+            for (tag, (rest, latest)) in customers.entries_mut() {
                 if !std::mem::take(&mut latest.is_listed) && period.contains(review.at_s) {
-                    let customer = PlanCustomer { id: *id, ..PlanCustomer::default() };
+                    let customer = PlanCustomer { id: joined_id(tag, rest), ..PlanCustomer::default() };
                     let terms = LimitTerms::new(period.clone(), None, 0).unlisted();
                     review.compare(latest, credits, customer, terms, &mut write);
                 }
@@ -147,9 +150,25 @@ impl NotedTerms {
             self.periods.insert(period.clone(), PeriodNotes::default());
         }
         let PeriodNotes { latest, credits } = self.periods.get_mut(period)?;
-        let has_room = latest.len() < CUSTOMERS_MAX;
-        let note = if has_room { latest.entry(customer).or_default() } else { latest.get_mut(&customer)? };
+        let [first, second, third, fourth, rest @ ..] = customer.into_bytes();
+        let tag = u32::from_be_bytes([first, second, third, fourth]);
+        let is_before = |(other, _): &([u8; 12], LatestNote)| *other < rest;
+        if latest.len() < CUSTOMERS_MAX && latest.find_mut(tag, is_before).is_none_or(|(other, _)| *other != rest) {
+            latest.insert(tag, (rest, LatestNote::default()), is_before);
+        }
+        let (_, note) = latest.find_mut(tag, is_before).filter(|(other, _)| *other == rest)?;
         Some((note, credits))
+    }
+}
+
+impl LatestNote {
+    fn as_of_ms(&self) -> u64 {
+        self.as_of_ms.iter().fold(0, |time, byte| time << 8 | u64::from(*byte))
+    }
+
+    fn set_as_of_ms(&mut self, time_ms: u64) {
+        let [_, _, lower @ ..] = time_ms.min(u64::MAX >> 16).to_be_bytes();
+        self.as_of_ms = lower;
     }
 }
 
@@ -190,29 +209,33 @@ impl TermsReview<'_> {
         }
 
         // A note from the future is that of a wrong clock, and would otherwise overrule all changes until then.
-        let is_overruled = (self.as_of_ms..=self.now_ms).contains(&latest.as_of_ms) && latest.digest != UNKNOWN;
+        let is_overruled = (self.as_of_ms..=self.now_ms).contains(&latest.as_of_ms()) && latest.digest != UNKNOWN;
         let digest = digest(customer, &terms);
         if digest == latest.digest || is_overruled {
             return;
         }
 
         // A note for each idle customer on each day would outgrow the usage, and requests have their terms with them.
-        let is_first = std::mem::replace(&mut latest.digest, digest) == UNKNOWN && latest.as_of_ms == 0;
+        let is_first = std::mem::replace(&mut latest.digest, digest) == UNKNOWN && latest.as_of_ms() == 0;
         if is_first && window.period.length_s() == DAY_S && terms.credited == 0 && !terms.is_unlisted {
             return;
         }
 
         credits.set(customer.id, terms.credited);
-        latest.as_of_ms = self.as_of_ms.max(latest.as_of_ms + 1);
+        latest.set_as_of_ms(self.as_of_ms.max(latest.as_of_ms() + 1));
         let key = UsageKey { consumer: customer.id, ..UsageKey::default() };
         let [username, custom_id] = [customer.username, customer.custom_id].map(|name| name.map(str::to_owned));
         let context = Arc::new(UsageContext::new(None, None, vec![terms]));
-        write(UsageLine::new(key, Some(context), UsageNames { username, custom_id, service: None }, latest.as_of_ms));
+        write(UsageLine::new(key, Some(context), UsageNames { username, custom_id, service: None }, latest.as_of_ms()));
     }
+}
+
+fn joined_id(tag: u32, rest: &[u8; 12]) -> Uuid {
+    Uuid::from_u128(rest.iter().fold(u128::from(tag), |id, byte| id << 8 | u128::from(*byte)))
 }
 
 fn digest(customer: PlanCustomer<'_>, terms: &LimitTerms) -> TermsDigest {
     let terms = (&terms.plan, terms.included, terms.credited, terms.is_unlisted);
-    let [digest @ .., _] = (FixedState::default().hash_one((customer, terms)) | 1).to_le_bytes();
+    let [digest @ .., _, _, _] = (FixedState::default().hash_one((customer, terms)) | 1).to_le_bytes();
     digest
 }
