@@ -161,9 +161,10 @@ fn fill(database: &Database, traffic: Traffic, days: u32) -> DaySums {
     node.start();
     node.wait_for("the parts are not stored", 5 * START_LIMIT, |_| {
         std::thread::sleep(Duration::from_millis(100));
-        database.sql("SELECT count(*) FROM usage_parts") == (2 * REGIONS).to_string()
+        database.sql("SELECT count(*) FROM usage_parts WHERE region <> 'local'") == (2 * REGIONS).to_string()
     });
     node.kill();
+    database.sql("DELETE FROM usage_parts WHERE region = 'local'");
 
     for day in (today() - days..hourly).filter(|day| *day != folded) {
         database.sql(&copy_statements(if day < folded { folded } else { hourly }, day));
@@ -212,12 +213,14 @@ fn check_new_node(traffic: Traffic, days: u32, setting: Option<&str>, room: u64,
     }
     let mut node = node.into_ready();
     let mut peak = 0;
+    // The node also has a part of its own, whose name begins with this date.
+    let date = database.sql(&format!("SELECT DATE '1970-01-01' + {}", today()));
     node.wait_for("the node lacks days, or they do not fit", 10 * START_LIMIT, |node| {
         std::thread::sleep(Duration::from_millis(100));
         let files = files(node);
         let len = files.values().sum();
         peak = peak.max(len);
-        files.len() == REGIONS * days as usize && len <= room
+        files.range(..date.clone()).count() == REGIONS * days as usize && len <= room
     });
     let kept_days = days as usize - stubs(&node).len() / REGIONS;
     println!("{:.0?}: the node keeps {kept_days} days, and had at most {peak} bytes", began.elapsed());
