@@ -83,7 +83,8 @@ fn customers_are_refused_after_a_problem_and_before_the_smallest_member_is_full(
 fn a_declarative_configuration_that_does_not_fit_is_refused() {
     let mut node = Node::new([("database", "off"), ("nginx_admin_client_max_body_size", "20m")]);
     node.limits = memory_limit();
-    let node = node.into_ready();
+    node.start();
+    node.wait_for_log(" serves ");
     let configuration =
         |count| json!({ "_format_version": "3.0", "consumers": Value::from_iter((0..count).map(consumer)) });
 
