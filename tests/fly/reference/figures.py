@@ -1,6 +1,7 @@
 """The measurements. Each row is a function that yields figures, and rows share the sites that take long to create."""
 
 import contextlib
+import statistics
 import time
 from argparse import Namespace
 from collections.abc import Callable, Iterator
@@ -299,8 +300,10 @@ def sign_up_costs(bench: Bench, count: int, routes: int) -> dict[str, float]:
         operations.sign_up(site.machines[0], "first")
         at_once(gauges.settle, site.machines)
         took_s, busy = measure(sign_ups)
-        idle_s, idle = measure(lambda: time.sleep(IDLE_SAMPLE_S))
-    costs = [(used - unused * took_s / idle_s) / SIGN_UPS for used, unused in zip(busy, idle)]
+        samples = [measure(lambda: time.sleep(1)) for _ in range(IDLE_SAMPLE_S)]
+    # The median, because a node may use one of these seconds to review the plans of all customers.
+    idle = [statistics.median(used[at] / idle_s for idle_s, used in samples) for at in range(len(busy))]
+    costs = [(used - share * took_s) / SIGN_UPS for used, share in zip(busy, idle)]
     return {node.region: cost for node, cost in zip(site.machines, costs)}
 
 
