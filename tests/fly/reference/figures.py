@@ -75,8 +75,9 @@ class MachineSize(NamedTuple):
 
 
 SIZES = [
-    MachineSize("shared-cpu-1x", 1, SHARED_CPU_QUOTA_US, 512),
+    MachineSize("shared-cpu-1x", 1, SHARED_CPU_QUOTA_US, 256),
     MachineSize("shared-cpu-2x", 2, 2 * SHARED_CPU_QUOTA_US, 512),
+    MachineSize("shared-cpu-4x", 4, 4 * SHARED_CPU_QUOTA_US, 1024),
     MachineSize("performance-1x", 1, PERIOD_US, 2048),
 ]
 

@@ -18,6 +18,8 @@ from reference import configuration, customers, load, operations
 from reference.workplace import Workplace
 
 SIGN_UPS = 10
+# The addresses of a month arrive within minutes. At 8,000 a second, the tables of 512 MB are full, as the status then says.
+ADDRESSES_PER_S = 2_500
 # Seconds between two scrapes of the metrics, as on Fly.io.
 SCRAPE_INTERVAL_S = 15
 
@@ -98,7 +100,10 @@ def visitors_come(world: ReferenceWorld) -> None:
     """Completes the day's part of the addresses."""
     due = world.options.addresses * (world.day + 1) // world.options.days
     visits = [world.callers.visit() for _ in range(due - world.callers.addresses)]
-    load.require_served(load.send_all(world.machines, visits))
+    for first in range(0, len(visits), ADDRESSES_PER_S):
+        next_at = time.monotonic() + 1
+        load.require_served(load.send_all(world.machines, visits[first : first + ADDRESSES_PER_S]))
+        time.sleep(max(0, next_at - time.monotonic()))
 
 
 def customers_sign_up(world: ReferenceWorld) -> None:
