@@ -212,6 +212,7 @@ fn check_new_node(traffic: Traffic, days: u32, setting: Option<&str>, room: u64,
         node.change_setting("usage_max_size", size);
     }
     let mut node = node.into_ready();
+    node.admin_ok("POST", "/plugins", &json!({ "name": "metering" }));
     let mut peak = 0;
     // The node also has a part of its own, whose name begins with this date.
     let date = database.sql(&format!("SELECT DATE '1970-01-01' + {}", today()));

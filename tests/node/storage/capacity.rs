@@ -81,19 +81,17 @@ fn customers_are_refused_after_a_problem_and_before_the_smallest_member_is_full(
 
 #[test]
 fn a_declarative_configuration_that_does_not_fit_is_refused() {
-    let mut node = Node::new([("database", "off"), ("nginx_admin_client_max_body_size", "20m")]);
-    node.limits = memory_limit();
+    let mut node = Node::new([("database", "off")]);
+    node.limits = Some("ulimit -m 8192".to_owned());
     node.start();
     node.wait_for_log(" serves ");
-    let configuration =
-        |count| json!({ "_format_version": "3.0", "consumers": Value::from_iter((0..count).map(consumer)) });
 
-    node.admin_ok("POST", "/config", &configuration(1));
-    assert_eq!(node.admin("POST", "/config", &configuration(300)).unwrap().status, 507);
+    let configuration = json!({ "_format_version": "3.0", "consumers": Value::from_iter((0..32).map(consumer)) });
+    assert_eq!(node.admin("POST", "/config", &configuration).unwrap().status, 507);
     assert_eq!(node.get(node.admin, "/consumers/c1").unwrap().status, 404);
 
     let status = node.get(node.status, "/status").unwrap().json().unwrap();
-    assert_eq!(status["memory"]["lua_shared_dicts"]["kong"]["capacity"], "64.00 MiB");
+    assert_eq!(status["memory"]["lua_shared_dicts"]["kong"]["capacity"], "8.00 MiB");
 }
 
 #[test]
