@@ -75,7 +75,8 @@ async fn streams_show_one_revision_and_let_writes_pass() {
         let node = self::node();
         let parts = stream(&node, line).await;
         assert_eq!(node.call("DELETE /consumers/c2999", Value::Null).await.status, 204);
-        assert!(text(parts).await == expected.to_string(), "{line}");
+        let expected_text = expected.to_string();
+        assert!(text(parts).await == expected_text, "{line}");
     }
 }
 
