@@ -1,4 +1,4 @@
-//! Measures the space on the volume that has the prefix of a node, and decides when it runs low.
+//! Measures the free space of the file system that holds the node's files (`prefix`), and decides when it is low.
 
 use std::io;
 use std::path::Path;

@@ -105,8 +105,8 @@ pub(crate) struct PluginTraffic {
 }
 
 impl RunningPlugin {
-    /// Returns the instance with its scope. For that of a consumer group, the group takes the place of the consumer, so no
-    /// scope depends on who is a member.
+    /// Returns the instance and its scope. If the instance is limited to a consumer group, `Scope::consumer` holds an id
+    /// that stands for the group, so the scope stays the same when members join or leave.
     pub(crate) fn scoped(&self) -> (Scope, Arc<Instance>) {
         let consumer = self.consumer_group.map(ClaimedGroups::scope_of).or(self.scope.consumer);
         (Scope { consumer, ..self.scope }, Arc::clone(&self.instance))

@@ -18,7 +18,7 @@ from reference import configuration, customers, load, operations
 from reference.workplace import Workplace
 
 SIGN_UPS = 10
-# The addresses of a month arrive within minutes. At 8,000 a second, the tables of 512 MB are full, as the status then says.
+# New addresses per second in all regions together, so that those of a month arrive within minutes.
 ADDRESSES_PER_S = 2_500
 # Seconds between two scrapes of the metrics, as on Fly.io.
 SCRAPE_INTERVAL_S = 15

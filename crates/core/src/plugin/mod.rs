@@ -394,7 +394,8 @@ impl Exchange<'_> {
     pub fn set_consumer(&mut self, consumer: Option<&Arc<Principal>>) {
         self.consumer = consumer.and_then(|consumer| {
             let held = self.details.external_consumers().and_then(|all| all.hold(consumer));
-            // Only for an exchange outside the proxy, whose details have no place for consumers.
+            // The exchange cannot keep the consumer alive if it runs outside the proxy, or already holds the maximum
+            // number. The reference then points into the directory, which unpacks all consumers.
             held.or_else(|| self.directory.consumers.get(&consumer.id).map(Arc::as_ref))
         });
     }

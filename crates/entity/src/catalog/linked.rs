@@ -34,8 +34,8 @@ pub struct LinkedEntities {
     fields: &'static LinkedList,
 }
 
-/// The links and members of all lists of one kind at one revision: 8 bytes for each. Copying these pointers holds the
-/// lock of the catalog much more briefly than following the links of a long list.
+/// Pointers to all links and all members at one revision, such as all memberships and all consumers. Copying them
+/// takes far less time under the catalog's lock than looking up each member of a long list.
 pub struct LinkedRows {
     list: LinkedEntities,
     links: Vec<Arc<Entity>>,
@@ -47,7 +47,7 @@ pub struct LinkedRows {
 pub struct LinkedDigests(Mutex<BTreeMap<Uuid, BucketSums>>);
 
 struct BucketSums {
-    /// The state of the catalog to which the sums apply.
+    /// The sums include all changes of the catalog's journal up to this position.
     position: JournalPosition,
     /// `None`: the bucket has not been summed since its last change.
     sums: [Option<u128>; 256],

@@ -185,8 +185,8 @@ impl UsagePeriod {
         Ok(page.sums)
     }
 
-    /// Returns a selection that has at least the `size` rows of `selection` with the most units, and among equal ones those
-    /// with the most requests. It has few others if it can use the sums of a month.
+    /// Narrows `selection`, keeping at least its `size` largest rows, ranked by units and then by requests. The result
+    /// is small only if the cached sums of a month cover the selection.
     #[doc(hidden)]
     pub fn narrow_to_largest(&self, selection: &ReportSelection, size: usize) -> Result<ReportSelection, String> {
         let by_consumer = ReportQuery { by_consumer: true, ..ReportQuery::default() };

@@ -125,7 +125,7 @@ impl TrialChanges {
 }
 
 impl<'a> TriedRequest<'a> {
-    /// Returns a request at its beginning. Each argument has the old configuration first.
+    /// Creates a request that no plugin has seen yet. Both arguments are pairs: old configuration, new configuration.
     pub(crate) fn new([old, new]: [Option<&'a RoutePlan>; 2], groups: [&'a GroupDirectory; 2]) -> Self {
         Self { old, new, groups, consumer: None, depth: RequestDepth::default(), failed: &[] }
     }

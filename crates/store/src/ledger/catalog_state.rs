@@ -23,7 +23,7 @@ use crate::{StoreContents, StoreUpdates};
 /// Maximum number of unconfirmed changes. Beyond that the complete contents are read from the database.
 const UNCONFIRMED_MAX: usize = 10_000;
 
-/// The catalog, and how its changes are ordered.
+/// The catalog, with the replication state that decides between concurrent writes.
 pub struct CatalogState {
     pub catalog: Catalog,
     pub write_mode: WriteMode,

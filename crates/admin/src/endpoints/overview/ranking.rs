@@ -1,4 +1,4 @@
-//! Ranks the rate-limit counters of this node by the used part of their limit.
+//! Ranks this node's rate-limit counters by how close each is to its limit.
 //!
 //! Counters have no index, so a ranking reads all of them. It looks up stored counts and names only for the fullest ones.
 

@@ -1,4 +1,4 @@
-//! The groups of consumers, by which the plugin `acl` decides and the plugin instances of a request are selected.
+//! The groups that each consumer belongs to. The plugin `acl` checks them, and they select a group's plugin instances.
 
 use std::sync::Arc;
 

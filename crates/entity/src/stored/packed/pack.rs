@@ -129,7 +129,7 @@ impl Packer {
     }
 }
 
-/// Returns the encoding of a value that needs no JSON text.
+/// Returns the compact encoding of null, a default, an integer or a UUID. Other values are stored as JSON text.
 fn short_value(field: &Field, value: &Value) -> Option<PackedValue<'static>> {
     match (&field.field_type, value) {
         (_, Value::Null) => Some(PackedValue::Null),
