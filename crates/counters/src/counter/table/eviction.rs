@@ -11,6 +11,8 @@ use crate::counter::view::ColdReading;
 const SAMPLE_LEN: u32 = 16 * ENTRIES_PER_COUNTER as u32;
 /// Number of samples that are tried before a new key is left to the count-min sketch.
 const SAMPLES_MAX: usize = 6;
+/// Time in ms for which one sample suffices, after all samples of a search had only counters that are in use.
+const SHORT_SEARCH_MS: u64 = 1_000;
 
 /// What the eviction of a counter costs, from the least to the most.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -28,6 +30,14 @@ enum Harm {
 /// The harm of an eviction, and the usage of the counter as a share of its limit. The least rank is evicted.
 type Rank = (Harm, f64);
 
+/// An entry that may be evicted, unless its own count changes first.
+#[derive(Clone, Copy)]
+struct Candidate {
+    rank: Rank,
+    entry: u32,
+    own: u64,
+}
+
 impl CounterTable {
     /// Makes room for one counter, if a search finds one that may be evicted.
     pub(super) fn evict(&self, shard: &TableShard, allocator: &mut Allocator, now_ms: u64) {
@@ -39,16 +49,14 @@ impl CounterTable {
 
     /// Frees one expired counter, or evicts the one with the least rank of a sample. Returns `false` if no sample has
     /// a counter that may be evicted.
+    ///
+    /// Adjacent counters were often created at the same time. So a sample can have only counters that are in use although
+    /// most others are idle, and further samples are read before a count is lost.
     fn free_one_of_samples(&self, shard: &TableShard, allocator: &mut Allocator, now_ms: u64) -> bool {
         let has_book = self.recall.has_book();
-        for _ in 0..SAMPLES_MAX {
-            let mut least: Option<(Rank, u32, u64)> = None;
-            let first = allocator.sample;
-            let used = allocator.used;
-            // Adjacent entries are fast to read, but their counters were often created at the same time; so the next
-            // sample is far away.
-            allocator.sample = (first + SAMPLE_LEN + used / 8 * 5) % used;
-            for entry in (0..SAMPLE_LEN.min(used)).map(|step| (first + step) % used) {
+        let mut least: Option<Candidate> = None;
+        for samples_left in (0..SAMPLES_MAX).rev() {
+            for entry in allocator.next_sample() {
                 if self.expire_entry(shard, allocator, entry, now_ms) {
                     return true;
                 }
@@ -56,21 +64,32 @@ impl CounterTable {
                 let is_stored = has_book && !self.feeds.lasting.contains(self.position_of(counter.key(), entry));
                 let own = counter.own();
                 let Some(rank) = rank(counter, allocator.period(entry, counter), is_stored, now_ms) else { continue };
-                if least.is_none_or(|(other, ..)| rank < other) {
-                    least = Some((rank, entry, own));
+                if least.is_none_or(|other| rank < other.rank) {
+                    least = Some(Candidate { rank, entry, own });
                 }
             }
-            let Some(((harm, _), entry, own)) = least else { continue };
-            // Before the entry is free, so that a concurrent hit finds one of the two.
-            self.evicted.fetch_add(1, Relaxed);
-            if let Some(counter) = shard.counter(entry).filter(|_| harm != Harm::Ended) {
-                self.keep_counts(entry, counter.read_cold(allocator.period(entry, counter), now_ms));
+
+            let may_search_on = samples_left > 0 && now_ms >= allocator.short_search_until_ms;
+            let Some(chosen) = least.take_if(|it| it.rank.0 <= Harm::Idle || !may_search_on) else { continue };
+            if samples_left == 0 && chosen.rank.0 > Harm::Idle {
+                allocator.short_search_until_ms = now_ms + SHORT_SEARCH_MS;
             }
-            if self.free(shard, allocator, entry, own) {
+            if self.evict_candidate(shard, allocator, chosen, now_ms) {
                 return true;
             }
         }
         false
+    }
+
+    /// Returns `false` if a request has used the counter since it was chosen.
+    fn evict_candidate(&self, shard: &TableShard, allocator: &mut Allocator, chosen: Candidate, now_ms: u64) -> bool {
+        let Candidate { rank: (harm, _), entry, own } = chosen;
+        // Before the entry is free, so that a concurrent hit finds one of the two.
+        self.evicted.fetch_add(1, Relaxed);
+        if let Some(counter) = shard.counter(entry).filter(|_| harm != Harm::Ended) {
+            self.keep_counts(entry, counter.read_cold(allocator.period(entry, counter), now_ms));
+        }
+        self.free(shard, allocator, entry, own)
     }
 
     /// Keeps the counts of an entry that is about to be evicted, until the book and the peers have them.
@@ -89,6 +108,16 @@ impl CounterTable {
 
     fn position_of(&self, key: u64, entry: u32) -> usize {
         self.position((self.shard(key) as u32) << 24 | entry)
+    }
+}
+
+impl Allocator {
+    /// Returns adjacent entries, which are fast to read. Each sample is far from the previous one.
+    fn next_sample(&mut self) -> impl Iterator<Item = u32> + use<> {
+        let first = self.sample;
+        let used = self.used;
+        self.sample = (first + SAMPLE_LEN + used / 8 * 5) % used;
+        (0..SAMPLE_LEN.min(used)).map(move |step| (first + step) % used)
     }
 }
 

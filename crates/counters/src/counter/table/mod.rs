@@ -120,6 +120,8 @@ struct Allocator {
     sweep: u32,
     /// First entry of the next sample for an eviction.
     sample: u32,
+    /// Time until which an eviction takes the best counter of its first sample, even if that is in use.
+    short_search_until_ms: u64,
     backoff: SearchBackoff,
     /// By entry: the code of a period that is not one of the calendar, else 0. A `Counter` has no room for it, and hits
     /// bring their period with them. Empty while there are only calendar periods.

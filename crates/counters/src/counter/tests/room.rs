@@ -34,3 +34,16 @@ fn idle_counters_that_the_book_has_make_room_without_a_loss() {
     add(&counters, Period::Minute, 0..200);
     assert_eq!((counters.stats().evicted, counters.estimated.table.losses.load(Relaxed)), (200, 0));
 }
+
+/// The newest counters are adjacent, so some samples have no other.
+#[test]
+fn counters_in_use_survive_the_first_evictions_while_most_are_idle() {
+    let counters = small(65_536);
+    add(&counters, Period::Month, 0..49_152);
+    counters.lasting_changes(&mut ChangeMarks::default(), NOW_MS, |_| {});
+    counters.use_stored(Box::new(|_, _, _| None), NOW_MS);
+
+    add(&counters, Period::Minute, 0..20_000);
+    assert!(counters.stats().evicted > 3_000);
+    assert_eq!(counters.losses(), 0);
+}
