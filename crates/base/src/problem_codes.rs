@@ -92,6 +92,11 @@ declare! {
                   10 s of the start",
         way_out: "Set `cluster_seeds`",
     }
+    NODE_FULL = "node_full" {
+        meaning: "Within the last 20 s, the node has refused requests or connections, or left them waiting, for lack of \
+                  CPU time, connections or memory. The sentence names the resource",
+        way_out: "Repair a service that is slow, limit a client that sends too much, or add nodes or use larger ones",
+    }
     NODES_DEAD = "nodes_dead" {
         meaning: "Nodes that have neither left nor been removed do not answer. They have failed, or the cluster is \
                   split",

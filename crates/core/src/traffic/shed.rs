@@ -1,4 +1,4 @@
-//! Counts of the requests that got 503 because their service held most of a scarce resource.
+//! Counts of the requests that got 503 because a resource was scarce.
 
 use std::sync::atomic::AtomicU64;
 
@@ -13,4 +13,7 @@ pub struct ShedRequests {
     pub upstreams: AtomicU64,
     /// Space for the temporary files of request bodies.
     pub disk: AtomicU64,
+    pub cpu: AtomicU64,
+    /// Number of times that a worker has left new connections in the accept queue for lack of room. Not a metric.
+    pub accept_pauses: AtomicU64,
 }
