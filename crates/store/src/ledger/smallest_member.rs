@@ -48,13 +48,14 @@ impl SmallestMember {
     }
 
     fn refusal(&self, needed_bytes: u64) -> Rejection {
-        let mebibytes = |bytes: u64| bytes as f64 / f64::from(1 << 20);
+        // Rounded away from each other, so that the two sizes never look equal.
+        let tenths_of_mib = |bytes: u64| bytes as f64 * 10.0 / f64::from(1 << 20);
+        let needed_mib = tenths_of_mib(needed_bytes).ceil() / 10.0;
+        let room_mib = tenths_of_mib(self.room.max_bytes).floor() / 10.0;
         let member = self.node_id.as_ref().map_or_else(|| "this machine".to_owned(), |id| format!("the node '{id}'"));
         Rejection::insufficient_memory(format!(
-            "the configuration would take {:.1} MiB, but {member} has room for {:.1} MiB in its {} MiB of memory: give it \
-             more memory, or delete entities",
-            mebibytes(needed_bytes),
-            mebibytes(self.room.max_bytes),
+            "the configuration would take {needed_mib:.1} MiB, but {member} has room for {room_mib:.1} MiB in its {} MiB \
+             of memory: give it more memory, or delete entities",
             self.room.limit_bytes >> 20,
         ))
     }
