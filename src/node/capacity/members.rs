@@ -57,11 +57,10 @@ impl Capacities {
 
         let is_in_use = room != ConfigurationRoom::planned(room.limit_bytes);
         let cause = if is_in_use { ", most of which is in use" } else { "" };
+        // Without the sizes that keep changing, because each new sentence is logged.
         Some(format!(
-            "the configuration takes {} MiB, and the node '{node_id}' has room for {} MiB in its {} MiB of memory{cause}. \
-             Writes beyond that are refused: give the nodes more memory, or delete entities",
-            configuration_bytes >> 20,
-            room.max_bytes >> 20,
+            "the node '{node_id}' has little room left for the configuration in its {} MiB of memory{cause}. Writes that \
+             exceed the room are refused: give the nodes more memory, or delete entities",
             room.limit_bytes >> 20,
         ))
     }
