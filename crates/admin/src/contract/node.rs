@@ -255,7 +255,11 @@ const NODE_STATUS: JsonShape = Named(
                 member(
                     "lua_shared_dicts",
                     Map(&Object(&[
-                        memory("allocated_slabs"),
+                        member(
+                            "allocated_slabs",
+                            MEMORY_SIZE,
+                            "The resident memory without the program's file, in the same form.",
+                        ),
                         member("capacity", MEMORY_SIZE, "The memory that the process may use."),
                     ])),
                     "One field, `kong`.",

@@ -133,12 +133,13 @@ pub(crate) async fn status(handles: &AdminHandles, loader: &Arc<ConfigLoader>, q
     let traffic = &handles.traffic;
     let count = |counter: &std::sync::atomic::AtomicU64| counter.load(Ordering::Relaxed);
     let resident = memory::resident_bytes();
+    let used = memory::used_bytes();
     let total = memory::limit_bytes();
     let mut status = json!({
         "memory": {
             "workers_lua_vms": [{ "pid": process::id(), "http_allocated_gc": unit.show(resident, scale) }],
             "lua_shared_dicts": {
-                "kong": { "allocated_slabs": unit.show(resident, scale), "capacity": unit.show(total, scale) },
+                "kong": { "allocated_slabs": unit.show(used, scale), "capacity": unit.show(total, scale) },
             },
         },
         "server": {
