@@ -19,6 +19,7 @@ use tidegate_proto::Revision;
 use uuid::Uuid;
 
 use crate::client_authentication::ClientAuthentication;
+use crate::consumer_journal::ConsumerJournal;
 use crate::plan::{Destination, RoutePlan};
 use crate::stream_routes::StreamRoutes;
 use crate::target_groups::TargetGroups;
@@ -30,6 +31,7 @@ pub struct Snapshot {
     pub revision: Revision,
     /// The consumers and their credentials.
     pub directory: Arc<Directory>,
+    pub consumer_journal: ConsumerJournal,
     /// Certificates of TLS listeners for individual server names.
     pub certificates: Arc<CertificatesByName>,
     /// The global plugin instances, for requests that match no route or end before the `access` phase (426). Only

@@ -48,7 +48,8 @@ impl GroupLinks {
     }
 
     /// Updates the groups of the consumers whose entities changed, and of the members of changed consumer groups.
-    pub(crate) fn update(&mut self, directory: &mut GroupDirectory) {
+    /// Returns these consumers.
+    pub(crate) fn update(&mut self, directory: &mut GroupDirectory) -> Vec<Uuid> {
         if self.groups.changed() {
             self.shared.clear();
         }
@@ -57,7 +58,7 @@ impl GroupLinks {
         let affected = self.affected_consumers();
         let memberships = self.memberships_of(&affected);
         let mut memberships = memberships.chunk_by(|one, other| one.0 == other.0).peekable();
-        for consumer in affected {
+        for &consumer in &affected {
             pace::yield_point();
             while memberships.next_if(|of_other| of_other[0].0 < consumer).is_some() {}
             let own = memberships.next_if(|own| own[0].0 == consumer).unwrap_or_default();
@@ -78,6 +79,7 @@ impl GroupLinks {
         }
         directory.acl_groups.insert_distinct(acl_groups);
         directory.all_groups.insert_distinct(all_groups);
+        affected
     }
 
     /// Returns the ids of all consumer groups by name.

@@ -16,6 +16,7 @@ pub mod compile_cache;
 pub mod compiled;
 mod compiled_kind;
 mod consumer_groups;
+pub mod consumer_journal;
 mod deletions;
 mod directory_links;
 pub mod evaded_route;

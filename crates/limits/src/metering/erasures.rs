@@ -73,10 +73,13 @@ impl Erasures {
         }
     }
 
-    /// Drops the erasures before the oldest day that has a file.
-    pub(super) fn expire(&mut self, oldest_day: u32) {
+    /// Drops the erasures before the oldest day that has a file, and returns their customers.
+    pub(super) fn expire(&mut self, oldest_day: u32) -> Vec<Uuid> {
+        let mut expired = Vec::new();
         for (customer, _) in Arc::make_mut(&mut self.all.0).extract_if(.., |_, day| *day < oldest_day) {
             self.digest ^= xxh3_64(customer.as_bytes());
+            expired.push(customer);
         }
+        expired
     }
 }

@@ -59,6 +59,7 @@ impl ShelfIndex {
             }
             if line.is_erasure() {
                 self.erasures.add(line.key.consumer, day);
+                self.terms.outdate([line.key.consumer]);
             } else if line.is_note() {
                 self.terms.add(line);
             }
@@ -86,6 +87,6 @@ impl ShelfIndex {
     /// Drops what has ended before the oldest day that has a file.
     pub(super) fn expire(&mut self, oldest_day: u32) {
         self.periods.retain(|period| day_of(period.end_s) >= oldest_day);
-        self.erasures.expire(oldest_day);
+        self.terms.outdate(self.erasures.expire(oldest_day));
     }
 }

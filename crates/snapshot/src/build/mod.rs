@@ -47,6 +47,7 @@ use crate::compile_cache::compile_output;
 use crate::compiled::{BuildError, DestinationsById, Snapshot};
 use crate::compiled_kind::{AnyCompiledKind, CompiledKind, UpdatesByKind};
 use crate::consumer_groups::GroupLinks;
+use crate::consumer_journal::ConsumerJournal;
 use crate::deletions;
 use crate::directory_links;
 use crate::plan::{RoutePlan, ServiceBackend};
@@ -84,6 +85,7 @@ pub struct SnapshotBuilder {
     certificates_by_name: Arc<CertificatesByName>,
     tickets: Vec<CompiledKind<TicketData>>,
     directory: Arc<Directory>,
+    consumer_journal: ConsumerJournal,
     /// The plugin instances for requests by scope.
     instances: Arc<ScopedInstances>,
     /// The same for streams.
@@ -163,6 +165,7 @@ impl SnapshotBuilder {
             certificates_by_name: Arc::default(),
             tickets: tickets.collect(),
             directory: Arc::default(),
+            consumer_journal: ConsumerJournal::new(),
             instances: Arc::default(),
             stream_instances: Arc::default(),
             streams: Arc::default(),
@@ -251,6 +254,7 @@ impl SnapshotBuilder {
             let services = self.services.cache();
             self.streams = Arc::new(StreamRoutes::link(routes, services, &self.stream_instances));
             self.link_routes(services_changed, plugins_changed);
+            self.consumer_journal = ConsumerJournal::new();
         }
         if self.routes.changed() || self.plugins.changed() || self.authorities.changed() {
             let plugins = self.plugins.compiled();
@@ -262,6 +266,7 @@ impl SnapshotBuilder {
         let snapshot = Snapshot {
             revision,
             directory: Arc::clone(&self.directory),
+            consumer_journal: self.consumer_journal.clone(),
             certificates: Arc::clone(&self.certificates_by_name),
             unmatched: Arc::clone(&self.unmatched),
             is_traced: self.instances.is_traced,
@@ -302,10 +307,12 @@ impl SnapshotBuilder {
         if self.consumers.changed() || self.credentials.iter().any(|(_, kind)| kind.changed()) {
             let rows = directory_links::customer_rows(&self.consumers, &self.credentials);
             Arc::make_mut(&mut self.directory).set_rows(rows);
+            self.consumer_journal.record(self.consumers.changed_rows().map(|row| row.id()));
         }
         if self.group_links.changed() {
             let groups = &mut Arc::make_mut(&mut self.directory).groups;
-            self.group_links.update(Arc::make_mut(groups));
+            let affected = self.group_links.update(Arc::make_mut(groups));
+            self.consumer_journal.record(affected);
         }
         if self.group_links.groups.changed() {
             let index = &mut Arc::make_mut(&mut self.directory).credentials;

@@ -96,6 +96,45 @@ proptest! {
             prop_assert_eq!(applicable, expected);
         }
     }
+
+    #[test]
+    fn the_journal_has_each_consumer_whose_entity_or_groups_differ_from_an_earlier_snapshot(
+        changes in prop::collection::vec((0..5, 50..54_u128, prop::sample::select(&GROUPS[..]), any::<bool>()), 1..30),
+    ) {
+        let mut entities = configuration();
+        let mut builder = SnapshotBuilder::default();
+        let mut snapshots = vec![build(&mut builder, entities.clone()).0];
+        let mut route_changed_at = 0;
+        for (step, (kind, id, group, is_deleted)) in (1..).zip(changes) {
+            let changed = match kind {
+                0 => consumer(id, &format!("c{step}")),
+                1 => key(id, id, &format!("k{step}")),
+                2 => membership(60 + id % 2, group, id),
+                3 => entity(Kind::CONSUMER_GROUPS, group, json!({"name": format!("g{step}")})),
+                _ => {
+                    route_changed_at = step;
+                    route(ROUTE, &format!("/{step}"), Some(SERVICE), &["http"])
+                }
+            };
+            entities.retain(|it| (it.kind(), it.id()) != (changed.kind(), changed.id()));
+            entities.extend((!is_deleted || route_changed_at == step).then_some(changed));
+            let (snapshot, _) = build(&mut builder, entities.clone());
+
+            let state = |snapshot: &Snapshot, id: Uuid| {
+                let username = snapshot.directory.find_consumer(id).map(|it| it.username.clone());
+                (username, snapshot.directory.groups.all_groups.get(&id).cloned())
+            };
+            for (at, earlier) in snapshots.iter().enumerate() {
+                let listed = snapshot.consumer_journal.since(earlier.consumer_journal.position());
+                prop_assert_eq!(listed.is_some(), at >= route_changed_at);
+                for id in (50..54).map(Uuid::from_u128) {
+                    let is_listed = listed.as_ref().is_none_or(|listed| listed.contains(&id));
+                    prop_assert!(is_listed || state(earlier, id) == state(&snapshot, id));
+                }
+            }
+            snapshots.push(snapshot);
+        }
+    }
 }
 
 #[test]
@@ -110,6 +149,8 @@ fn a_sign_up_keeps_the_plans_of_routes_and_shares_the_list_of_its_groups() {
     assert!(Arc::ptr_eq(find(&before, "/a").unwrap(), find(&after, "/a").unwrap()));
     let [ann, bob] = [CONSUMER, 50].map(|id| after.directory.groups.find(Uuid::from_u128(id), true).unwrap());
     assert!(std::ptr::eq(ann, bob));
+    let changed = after.consumer_journal.since(before.consumer_journal.position()).unwrap();
+    assert_eq!(BTreeSet::from_iter(changed), [Uuid::from_u128(50)].into());
     assert!(run_plugins(&after, "/a", "/?apikey=other").starts_with("402"));
     assert!(run_plugins(&before, "/a", "/?apikey=other").starts_with("401"));
 }
@@ -133,4 +174,12 @@ fn each_key_finds_its_consumer_when_there_are_more_than_a_thread_has_views() {
         let credential = snapshot.directory.find_credential(Kind::KEYAUTH_CREDENTIALS, &format!("k{id}")).unwrap();
         assert_eq!(credential.consumer.username_header.as_ref().unwrap(), &format!("c{id}"));
     }
+}
+
+#[test]
+fn the_journal_does_not_reach_back_beyond_a_large_import() {
+    let mut builder = SnapshotBuilder::default();
+    let (before, _) = build(&mut builder, Vec::new());
+    let (after, _) = build(&mut builder, (100..1_000).map(|id| consumer(id, &format!("c{id}"))).collect());
+    assert_eq!(after.consumer_journal.since(before.consumer_journal.position()), None);
 }

@@ -115,7 +115,7 @@ impl UsageKeeper {
     /// Replaces the plans. Call it only once the counters have the credits and the key of the cluster. `poll` has to follow.
     pub fn set_plans(&mut self, source: Arc<dyn PlanSource>, now: Now) {
         self.reviews.observe(&mut self.stock, &self.counters, now);
-        self.reviews.set_source(source, now);
+        self.reviews.set_source(source, &mut self.stock, now);
     }
 
     /// Replaces the members.

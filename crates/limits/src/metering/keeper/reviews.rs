@@ -1,4 +1,4 @@
-//! Decides when this process reviews the terms of all customers (`metering::terms`).
+//! Decides when this process reviews the terms of customers (`metering::terms`).
 //!
 //! The oldest node does so soon after a change. The others wait for its notes, so they seldom write the same. No node
 //! waits beyond the end of a period, its own stop, or a request for statements.
@@ -13,7 +13,8 @@ use crate::metering::keeper::stock::Stock;
 use crate::metering::terms::{PlanSource, TermsReview};
 use crate::rights::Now;
 
-/// The pause after a review is this many ms, and 1 ms for this many terms. Reviews then take below 1 % of a processor.
+/// The pause after a review is this many ms, and 1 ms for this many terms. Reviews of all customers then
+/// take below 1 % of a processor, and the notes of many sign-ups are written together.
 const PAUSE_MIN_MS: u64 = 200;
 const TERMS_PER_MS: u64 = 2;
 /// Time in ms within which the notes of an older node arrive, after its pause.
@@ -38,8 +39,13 @@ pub(super) struct Reviews {
 
 impl Reviews {
     /// `observe` has to precede it.
-    pub(super) fn set_source(&mut self, source: Arc<dyn PlanSource>, now: Now) {
+    pub(super) fn set_source(&mut self, source: Arc<dyn PlanSource>, stock: &mut Stock, now: Now) {
         if self.source.as_ref().is_none_or(|known| known.identity() != source.identity()) {
+            let terms = &mut stock.shelf.index.terms;
+            match self.source.as_ref().and_then(|known| source.changed_since(known.position()?)) {
+                Some(customers) => terms.outdate(customers),
+                None => terms.outdate_all(),
+            }
             self.source = Some(source);
             self.on_change(now);
         }
@@ -50,6 +56,7 @@ impl Reviews {
         let key = counters.subject(Uuid::nil(), Uuid::nil(), b"");
         let of_counters = [counters.credits().digest(), key, counters.anchors().version()];
         if std::mem::replace(&mut self.of_counters, of_counters) != of_counters {
+            stock.shelf.index.terms.outdate_all();
             self.on_change(now);
         }
 

@@ -2,6 +2,7 @@
 
 mod database;
 mod month_sums;
+mod reviews;
 mod statements;
 
 use std::collections::BTreeMap;

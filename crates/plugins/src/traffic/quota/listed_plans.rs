@@ -45,8 +45,20 @@ impl ListedPlans {
         unix_s: u64,
         visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms),
     ) {
+        self.list_consumers(directory.consumer_entities(), directory, counters, unix_s, visit);
+    }
+
+    /// As `list`, for some consumers of the directory.
+    pub fn list_consumers<'a>(
+        &self,
+        consumers: impl Iterator<Item = &'a Arc<Entity>>,
+        directory: &Directory,
+        counters: &Counters,
+        unix_s: u64,
+        visit: &mut dyn FnMut(PlanCustomer<'_>, LimitTerms),
+    ) {
         let mut limits = Vec::new();
-        for consumer in directory.consumer_entities() {
+        for consumer in consumers {
             for selection in &self.0 {
                 add_limits(&mut limits, selection, directory, counters, consumer, unix_s);
             }
